@@ -1,7 +1,7 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(exhaustive processes browser jcs peers clients drivers queues valkey transfer packages systemd fuzz)
+full_foreground=(exhaustive processes browser jcs peers clients drivers queues valkey tier transfer packages systemd fuzz)
 full_background=(modules workflow gosec advisories cross mutants)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -9,7 +9,7 @@ step_processes() {
   local packages
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/compare|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin)$' "${packages[@]}"
+  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory)$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -36,6 +36,9 @@ step_queues() {
 }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
+
+# Ten times the memory of a host, on a Valkey Cluster.
+step_tier() { real_processes; gotest ./test/acceptance -run '^TestBeyondMemory$'; }
 
 # Data goes from Redis and Valkey to Lateral and back.
 step_transfer() { real_processes; with_race ./test/transfer; }

@@ -32,6 +32,10 @@ func (r *reader) readAuxiliaries() {
 		defined[builtinDiskName] = entry{}
 		r.builtinDisk()
 	}
+	if _, wanted := used[builtinRemoteName]; wanted && r.remoteLine.key != "" {
+		defined[builtinRemoteName] = entry{}
+		r.builtinRemote()
+	}
 	read := len(r.c.Auxiliaries)
 	for _, name := range names {
 		e := defined[name]

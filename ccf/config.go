@@ -173,6 +173,7 @@ type Remote struct {
 	MasterName           string         `json:"master_name"` // "": Servers are no Sentinels
 	GetOnly              bool           `json:"get_only"`
 	WriteThrough         bool           `json:"write_through"`
+	Backing              bool           `json:"backing,omitempty"`
 	GetTimeout           time.Duration  `json:"get_timeout_ns"`
 	ZombieQueueMaxSize   int            `json:"zombie_queue_max_size"`
 	UserName             string         `json:"user_name"`

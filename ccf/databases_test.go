@@ -25,6 +25,7 @@ func TestDatabaseRegion(t *testing.T) {
 		"ordered, limits":    {ordered + limits + ofDefault + "MaxObjects=5", "ordered [LTCP] 5 1048576 1m0s 0", ""},
 		"ordered, disk":      {ordered + "DiskPath=/d", "ordered [DC LTCP] -1 0 0s 0", ""},
 		"ordered, remote":    {ordered + remote, "ordered [VC LTCP] -1 0 0s 0", ""},
+		"ordered, backing":   {ordered + "jcs.auxiliary.VC.attributes.FailoverServers=localhost:1", "ordered [LTCP VC] -1 0 0s 0", ""},
 		"released":           {released, "replicate [LTCP] 1000000 0 0s 0", "note|MaxObjects=100000"},
 		"released, limits":   {released + limits, "replicate [LTCP] 1000000 0 0s 0", "warning: f:3|prefix: MaxObjects=100000, MaxBytes=1M, MaxLifeSeconds=60"},
 		"released, short":    {replicate + "MaxBytes=1M\nMaxLifeSeconds=60", "replicate [LTCP] 1000000 1048576 1m0s 0", ""},

@@ -22,16 +22,25 @@ func (r *reader) findBuiltinDisk() {
 		return
 	}
 	at := slices.IndexFunc(l.lines, func(e entry) bool { return strings.EqualFold(place(e.key).attr, "DiskPath") })
-	listed, classes := false, false
-	for i, e := range r.sheet.entries {
-		isList := r.paths[i].part == partDefault || r.paths[i].part == partRegion
-		listed = listed || (isList && slices.Contains(splitList(e.value), builtinDiskName))
+	listed, classes := r.isListed(builtinDiskName), false
+	for _, e := range r.sheet.entries {
 		g, _ := genOf(javaTrim(e.value))
 		classes = classes || g != 0
 	}
 	if at >= 0 && (r.modes || (!listed && !classes)) {
 		r.diskLine, r.diskAll = l.lines[at], !listed
 	}
+}
+
+// isListed reports whether the list of a region names an auxiliary.
+func (r *reader) isListed(name string) bool {
+	for i, e := range r.sheet.entries {
+		isList := r.paths[i].part == partDefault || r.paths[i].part == partRegion
+		if isList && slices.Contains(splitList(e.value), name) {
+			return true
+		}
+	}
+	return false
 }
 
 // withBuiltinDisk adds the built-in disk tier to jcs.default and to the regions that have its list.

@@ -84,7 +84,7 @@ func (r *reader) declares(e entry, p keyPath) bool {
 		return strings.HasSuffix(javaTrim(e.value), "Factory")
 	case partRegion:
 		return !slices.ContainsFunc(readList(e.value), func(name string) bool {
-			return !r.sheet.has("jcs.auxiliary."+name) && name != builtinName && name != builtinDiskName
+			return !r.sheet.has("jcs.auxiliary."+name) && name != builtinName && name != builtinDiskName && name != builtinRemoteName
 		})
 	}
 	return false
@@ -99,7 +99,8 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	p := place(e.key)
 	definition, defined := r.sheet.get("jcs.auxiliary." + p.name)
 	wellPlaced := p.part == partAttributes && p.attr == g.name
-	if wellPlaced && defined && javaTrim(definition.value) == valkeyFactory && byName(scopeValkey, g.name) != nil {
+	isRemote := (defined && javaTrim(definition.value) == valkeyFactory) || (p.name == builtinRemoteName && r.remoteLine.key != "")
+	if wellPlaced && isRemote && byName(scopeValkey, g.name) != nil {
 		return // a certificate for a remote tier
 	}
 	ofOtherEndpoint := wellPlaced && !superseded && r.isLateral(p.name)

@@ -19,12 +19,13 @@ type reader struct {
 	groups map[string]*lineGroup // by prefix
 	paths  []keyPath             // of the sheet's entries
 
-	modes    bool              // some line sets a Mode
-	mapped   map[string]string // RespMap item → region
-	laterals []string          // names of the lateral auxiliaries that the files define
-	builtin  Pos               // the first Mode that needs the built-in endpoint
-	diskLine entry             // the DiskPath of the built-in disk tier, if there is one
-	diskAll  bool              // no list names that tier, so regions have it by default
+	modes      bool              // some line sets a Mode
+	mapped     map[string]string // RespMap item → region
+	laterals   []string          // names of the lateral auxiliaries that the files define
+	builtin    Pos               // the first Mode that needs the built-in endpoint
+	remoteLine entry             // the FailoverServers of the built-in remote tier, if there is one
+	diskLine   entry             // the DiskPath of the built-in disk tier, if there is one
+	diskAll    bool              // no list names that tier, so regions have it by default
 
 	stored  map[string]bool // keys that set an attribute
 	guarded []entry         // the lines among them that set a guard of an endpoint
@@ -45,6 +46,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.sort()
 	r.gen = r.generation()
 	r.findBuiltinDisk()
+	r.findBuiltinRemote()
 	r.readDefault()
 	r.readRegions()
 	r.readAuxiliaries()

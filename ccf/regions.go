@@ -106,7 +106,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 	if native {
 		auxiliaries = r.applyMode(b, el, splitList(e.value))
 	}
-	auxiliaries = r.withBuiltinDisk(prefix, b, auxiliaries)
+	auxiliaries = r.withBuiltinRemote(b, r.withBuiltinDisk(prefix, b, auxiliaries))
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
 	b.doc = must(scopeTop, "jcs.region.NAME").doc
 	if base == nil {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"lateral/cache"
 )
 
 // maxRemotes bounds the servers that a remote tier lists.
@@ -51,6 +53,11 @@ func (r *reader) remote(b *block) *Remote {
 	if c.ZombieQueueMaxSize < 1 {
 		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "the write queue needs room; it counts as 1", "write 50000, the default")
 		c.ZombieQueueMaxSize = 1
+	}
+	c.Backing = b.bool(s, "Backing")
+	c.WriteThrough = c.WriteThrough || c.Backing
+	if c.Backing && c.GetOnly {
+		say(Error, "GetOnly", "GetOnly with Backing", "keys that leave memory would be lost", "remove GetOnly, or write Backing=false")
 	}
 	if c.WriteThrough && c.GetOnly {
 		say(Warning, "WriteThrough", "WriteThrough with GetOnly", "nothing is written", "remove one of the two lines")
@@ -118,4 +125,47 @@ func (r *reader) checkRemotes() {
 			r.fs.add(Error, g.Where, "jcs.region."+g.Name, "Strict=true with "+printable(name)+", a remote tier", "what the server holds is under no lease: others would be served what was removed", "leave one of the two out")
 		}
 	}
+}
+
+// builtinRemoteName is the backing tier that needs no class, only its FailoverServers.
+const builtinRemoteName = "VC"
+
+// findBuiltinRemote decides whether the files have that tier.
+func (r *reader) findBuiltinRemote() {
+	const head = "jcs.auxiliary." + builtinRemoteName
+	l := r.groups[head+".attributes"]
+	if l == nil || l.class != nil || r.sheet.has(head) || !r.modes {
+		return
+	}
+	for _, e := range l.lines {
+		if strings.EqualFold(place(e.key).attr, "FailoverServers") {
+			r.remoteLine = e
+		}
+	}
+}
+
+// withBuiltinRemote adds that tier to the ordered regions, unless a list names the regions that have it.
+func (r *reader) withBuiltinRemote(b *block, auxiliaries []string) []string {
+	if r.remoteLine.key == "" || b.text(scopeCache, "Mode") != ModeOrdered || r.isListed(builtinRemoteName) {
+		return auxiliaries
+	}
+	return append(auxiliaries, builtinRemoteName)
+}
+
+// backingTimeout outlasts the transfer of the largest key.
+const backingTimeout = 5 * time.Second
+
+// builtinRemote reads the attributes of that tier.
+func (r *reader) builtinRemote() {
+	b := &block{prefix: "jcs.auxiliary." + builtinRemoteName + ".attributes", scopes: valkeyMaker.scopes,
+		gen: r.gen, native: true, set: map[*key]setting{}, pos: r.remoteLine.pos}
+	r.fill(b, r.groups[b.prefix])
+	for name, value := range map[string]any{"Backing": true, "GetTimeoutMillis": backingTimeout} {
+		if !b.written(scopeValkey, name) {
+			b.imply(must(scopeValkey, name), value, Pos{})
+		}
+	}
+	r.c.blocks = append(r.c.blocks, b)
+	r.c.Auxiliaries = append(r.c.Auxiliaries, Auxiliary{Name: builtinRemoteName, Kind: cache.RemoteTier, Generation: r.gen.String(),
+		Factory: valkeyFactory, Where: b.pos, Remote: r.remote(b)})
 }

@@ -204,12 +204,13 @@ func idle(reason string, list ...*key) []*key {
 
 // valkeyKeys: those of JCS's auxiliary.remote.RemoteCacheAttributes that mean something, then Lateral's own.
 var valkeyKeys = []*key{
-	row(scopeValkey, gAll, "FailoverServers", tList, "", "Servers in failover order, Cluster nodes or Sentinels, as host:port. Needs jcs.auxiliary.VC="+valkeyFactory+".").shown("127.0.0.1:6379"),
+	row(scopeValkey, gAll, "FailoverServers", tList, "", "Servers in failover order, Cluster nodes or Sentinels, as host:port. A shared cache needs jcs.auxiliary.VC="+valkeyFactory+".").shown("127.0.0.1:6379"),
 	row(scopeValkey, gAll, "GetOnly", tBool, "false", "Never write."),
 	row(scopeValkey, g13to3, "GetTimeoutMillis", tMillis, "1000", "Timeout of a get.").or(g4, "GetTimeout", tISO, "PT1S"),
 	row(scopeValkey, gAll, "ZombieQueueMaxSize", tInt, "50000", "Write queue length per region, as MaxPurgatorySize."),
 	mine(scopeValkey, "MasterName", tString, "", "Sentinel master name.").shown("mymaster"),
 	mine(scopeValkey, "WriteThrough", tBool, "false", "Writes wait for the server."),
+	mine(scopeValkey, "Backing", tBool, "false", "The server holds all keys of ordered regions, for this cluster alone. Implies WriteThrough. The default of VC without a class."),
 	mine(scopeValkey, "UserName", tString, "", "ACL user.").shown("lateral"),
 	mine(scopeValkey, "PasswordFile", tString, "", "Private file; its first line is read at each connection.").shown("/etc/lateral/valkey.password"),
 	mine(scopeValkey, "SentinelPasswordFile", tString, "", "The same for Sentinels.").shown("/etc/lateral/sentinel.password"),

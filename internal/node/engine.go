@@ -13,6 +13,7 @@ import (
 	"lateral/internal/order"
 	"lateral/internal/region"
 	"lateral/internal/region/merge"
+	"lateral/internal/remote"
 )
 
 // An engine holds the elements of one region. A memoryEngine has them in package region, with
@@ -41,6 +42,8 @@ type reader interface {
 	Asks() bool
 	// TiersMayLack reports whether Find asks the primary, in place of this node's tiers.
 	TiersMayLack() bool
+	// Backing returns the remote tier that has all keys, or nil.
+	Backing() *remote.Tier
 	// Find is the second half of a get, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Current is a get that sees the write of the token in ctx. If asked is false, it has done

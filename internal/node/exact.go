@@ -21,6 +21,7 @@ import (
 	"lateral/internal/rawsock"
 	"lateral/internal/region"
 	"lateral/internal/region/merge"
+	"lateral/internal/remote"
 	"lateral/internal/store"
 )
 
@@ -381,3 +382,5 @@ func (x *exactEngine) housekeep(now time.Time) {
 func (x *exactEngine) ordering() *order.Order { return nil }
 
 func (x *exactEngine) TiersMayLack() bool { return false }
+
+func (x *exactEngine) Backing() *remote.Tier { return nil }

@@ -152,6 +152,8 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Name(), m.observed)
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
 		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, m.Name())
+	case c.Origin == cache.Application && !c.Checked && m.Backing() != nil:
+		return m.Backing().CheckWrite(c.Op, c.Key)
 	}
 	return nil
 }

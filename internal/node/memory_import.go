@@ -70,6 +70,9 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, importSettle)
 	defer cancel()
+	if t := m.Backing(); t != nil {
+		t.Flush(ctx) // after a failure the next write is refused
+	}
 	for ctx.Err() == nil {
 		status := m.Status()
 		disk := slices.ContainsFunc(status.Disks, func(d cache.DiskStatus) bool { return d.Works && d.Queued > shortQueue })

@@ -171,7 +171,10 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			t := m.openTier(name, server, s, mode)
 			m.tiers = append(m.tiers, t)
 			to.Kind, to.Aux = cache.RemoteTier, t
-			to.MergesMembers = true
+			to.MergesMembers = !t.Backs()
+			if t.Backs() {
+				to.Backing, s.Stable = t, m.backedStable
+			}
 			to.Gates = region.Gates{UseRemote: c.UseRemote}
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)

@@ -120,6 +120,9 @@ func (c orderedCopy) Clear() {
 		c.repairer.WithdrawCoverage(m.Name())
 		m.Region.Reset()
 		m.wipeDisks()
+		if t := m.Backing(); t != nil {
+			t.Discard()
+		}
 	}
 	c.n.resetOrderedTime()
 }

@@ -140,8 +140,11 @@ func publicRoots() (*x509.CertPool, error) {
 
 // openTier makes a remote tier of a region that is about to be made.
 func (m *memoryEngine) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
-	return &regionTier{name: name, s: on, Tier: on.Tier(remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(),
-		Retention: s.TierRetention(), Attr: m.attr, Hear: tierView{m}})}
+	c := remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(), Retention: s.TierRetention(), Attr: m.attr, Hear: tierView{m}}
+	if on.c.Backing && m.order != nil && m.useRemote {
+		c.Owner, c.Retention = tierOwner{m}, 0
+	}
+	return &regionTier{name: name, s: on, Tier: on.Tier(c)}
 }
 
 // runTiers connects the region with its remote tiers. It is not in the table yet.

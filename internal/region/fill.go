@@ -47,7 +47,8 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		if c.Origin == cache.FromRemote && r.role() == store.Follower {
 			return false, nil // the tier may be behind the log, whose next change would build on it
 		}
-		if c.Stamp.Time <= r.merge.Stable() {
+		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // that tier has every removal
+		if !backed && c.Stamp.Time <= r.merge.Stable() {
 			return false, nil // since it was asked for, its removal may have come and been forgotten
 		}
 		if c.Origin == cache.FromRemote {

@@ -71,6 +71,7 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	if rec.State == cache.Live {
 		r.journal.dropped(rec.Key)
 	}
+	r.aux.writeBack(&rec)
 	role := r.mem.Role()
 	if shared := rec.SharedStamp(); role == store.Primary && rec.State == cache.Live && !shared.IsZero() {
 		r.aux.sendNotice(rec.Key, shared, max(rec.Accessed, rec.LifeBegan()))

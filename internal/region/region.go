@@ -89,6 +89,7 @@ type Binding struct {
 
 	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
 	MergesMembers bool
+	Backing       Backing // nil unless it is such a tier
 }
 
 // A Region is a named cache. Its methods may be called by many goroutines.

@@ -37,6 +37,9 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			op = cache.Remove // an emptied collection; only replicas take it as a value
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Gates)
+		if what == Nothing && b.Backing != nil && c.Origin == cache.Application {
+			what = TheValue // also a key that has its attributes from before the tier
+		}
 		switch what {
 		case TheValue:
 			x.sendValue(b, c, rec, replaced, delta)

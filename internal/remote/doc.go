@@ -60,6 +60,12 @@
 // set of masters changes, invalidations may have been missed: Since reports it, and when all
 // masters are tracked again every Region gets a Gap before anything is kept.
 //
+// # A backing tier
+//
+// With an Owner the server has the only copy of most keys, and one log decides on them (backing.go). The queue then
+// drops nothing, and is written only when the log has committed it. Nothing is merged, and no invalidation changes
+// memory. The primary compares its memory with the server at the start of its term and after a gap, and memory wins.
+//
 // # Not protected against
 //
 // Clients that can write to the server. The size of replies is not limited before they are read:

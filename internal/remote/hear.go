@@ -17,7 +17,7 @@ const maxChecks = 1 << 16
 // invalidated is called when a key has changed on the server, by this node or another. It runs
 // in the goroutine that reads the connection.
 func (t *Tier) invalidated(key string) {
-	if !elementKey(key) {
+	if t.Backs() || !elementKey(key) {
 		return
 	}
 	here, ok := t.c.Hear.Look(key)
@@ -73,6 +73,7 @@ func (t *Tier) gap() {
 	t.mu.Lock()
 	t.known = false
 	t.asked++
+	t.backing.compared = nil
 	if t.c.ByStamp {
 		t.checkAll = true
 	} else {
@@ -123,6 +124,10 @@ func (t *Tier) verify(ctx context.Context) bool {
 		if err != nil && !t.c.ByStamp {
 			t.c.Hear.Gap()
 		}
+	}
+	if t.Backs() {
+		t.catchUp(ctx)
+		return false
 	}
 	if all {
 		return t.verifyAll(ctx)

@@ -279,7 +279,7 @@ func (t *Tier) resolve(versions []cache.Element) cache.Element {
 	}
 	newest := slices.MaxFunc(versions, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) }).Stamp
 	t.mu.Lock()
-	versions = slices.DeleteFunc(versions, func(e cache.Element) bool { return e.Stamp != newest && t.coveredLocked(&e) })
+	versions = slices.DeleteFunc(versions, func(e cache.Element) bool { return e.Stamp != newest && (t.Backs() || t.coveredLocked(&e)) })
 	t.mu.Unlock()
 	return resolve(versions)
 }

@@ -106,11 +106,11 @@ func (t *Tier) noteLocked(e cache.Element) {
 		return
 	}
 	t.weighLocked(&old, -1)
-	if e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
+	if !t.Backs() && e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
 		t.count.lost++
 		e = void(e)
 	}
-	if !there && len(t.queue.notes) >= t.s.c.MaxQueued+maxMore {
+	if !t.Backs() && !there && len(t.queue.notes) >= t.s.c.MaxQueued+maxMore {
 		t.wipeLocked(e.Stamp)
 		return
 	}
@@ -129,7 +129,7 @@ func (t *Tier) noteLocked(e cache.Element) {
 // the members that the key had before.
 func (t *Tier) keepEndLocked(old cache.Element) {
 	note := t.queue.notes[old.Key]
-	if !hasMembers(&note) {
+	if t.Backs() || !hasMembers(&note) {
 		delete(t.queue.ends, old.Key)
 		return
 	}
@@ -190,6 +190,9 @@ func later(a, b cache.Stamp) cache.Stamp {
 
 // ownLocked records that this node is changing a key on the server.
 func (t *Tier) ownLocked(key string) {
+	if t.Backs() {
+		return
+	}
 	if len(t.own) >= maxGone {
 		clear(t.own) // their invalidations then cost a verification, or a further read
 	}
@@ -215,7 +218,7 @@ func (t *Tier) finish(left batch) {
 	defer t.mu.Unlock()
 	seq, ends := t.writing.seq, t.writing.ends
 	t.writing = newBatch()
-	if left.size() == 0 {
+	if left.size() == 0 || seq <= t.backing.discarded {
 		t.settleLocked(seq)
 		t.oldest = t.s.c.Now() // approximately, for what was queued meanwhile
 		return
@@ -229,7 +232,7 @@ func (t *Tier) finish(left batch) {
 			t.keepEndLocked(e)
 			continue
 		}
-		if e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
+		if !t.Backs() && e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
 			t.count.lost++
 			e = void(e)
 		}
@@ -255,7 +258,7 @@ func (t *Tier) settleLocked(seq uint64) {
 // Flush returns when everything that was queued before is written, or ctx ends.
 func (t *Tier) Flush(ctx context.Context) error {
 	t.mu.Lock()
-	seq := t.seq
+	seq, done := t.seq, t.done
 	for t.done < seq {
 		settled := t.settled
 		t.mu.Unlock()
@@ -269,7 +272,10 @@ func (t *Tier) Flush(ctx context.Context) error {
 		}
 		t.mu.Lock()
 	}
-	t.mu.Unlock()
+	defer t.mu.Unlock()
+	if t.backing.discarded > done {
+		return errDiscarded
+	}
 	return nil
 }
 

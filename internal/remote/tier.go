@@ -42,6 +42,7 @@ type TierConfig struct {
 	Retention time.Duration     // ByStamp: how long the removal of a key is kept
 	Attr      *cache.Attributes // of strings that other programs write
 	Hear      Region
+	Owner     Owner // nil unless it is a backing tier
 }
 
 // A Tier is one region on a Server. Its methods may be called concurrently.
@@ -74,6 +75,7 @@ type Tier struct {
 	own      map[string]time.Time      // keys that this node wrote a moment ago
 	check    map[string]struct{}       // keys to verify
 	checkAll bool
+	backing  backing
 	count    counters
 	oldest   time.Time // when the oldest queued change was made
 }
@@ -115,7 +117,7 @@ var ErrDown = errors.New("the remote tier does not answer")
 // most.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	own, queued := t.waiting(key)
-	if queued && !hasMembers(&own) {
+	if queued && (t.Backs() || !hasMembers(&own)) {
 		return t.judge(own)
 	}
 	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
@@ -189,7 +191,8 @@ func (t *Tier) waiting(key string) (e cache.Element, ok bool) {
 }
 
 func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
-	if e, ok = t.queue.notes[key]; !ok {
+	e, ok = t.queue.notes[key]
+	if !ok && t.writing.seq > t.backing.discarded {
 		e, ok = t.writing.notes[key]
 	}
 	return e, ok
@@ -257,7 +260,7 @@ func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element)
 		e = withOwnLife(e, &unwritten[len(unwritten)-1])
 	}
 	e.Key = key
-	tooLarge := len(e.Value.Bytes) > cache.MaxValue
+	tooLarge := len(e.Value.Bytes) > cache.MaxValue && !t.Backs()
 	if foreign || tooLarge {
 		t.mu.Lock()
 		t.count.odd++

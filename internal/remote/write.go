@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -48,6 +49,10 @@ func (t *Tier) writes(ctx context.Context) {
 func (t *Tier) write(ctx context.Context) (left batch) {
 	left = newBatch()
 	b := t.writing
+	committed := t.awaitCommit(ctx)
+	if !committed {
+		return b
+	}
 	if len(b.floors) > 0 && t.writeFloors(ctx, b.floors) != nil {
 		left.floors = b.floors
 	}
@@ -95,8 +100,9 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	for i := range part {
 		e := &part[i]
 		r := res[perElement*i : perElement*(i+1)]
-		err := r[0].Error()
-		if isKind(err, "WRONGTYPE") || isKind(err, "OOM") {
+		err := cmp.Or(r[0].Error(), r[1].Error())
+		dispensable := !t.Backs() || e.State != cache.Live
+		if isKind(err, "WRONGTYPE") || (isKind(err, "OOM") && dispensable) {
 			if isKind(err, "OOM") {
 				refused = err
 			}
@@ -112,7 +118,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		names, err := r[2].AsStrSlice()
 		switch {
 		case err != nil || len(names) <= 1:
-		case needsJoin(e, names):
+		case !t.Backs() && needsJoin(e, names):
 			diverged = append(diverged, *e)
 		default:
 			clean = append(clean, t.cleaning(cl, e, names, now)...)

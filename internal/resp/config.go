@@ -55,6 +55,8 @@ type Config struct {
 	Barrier       func(context.Context) error
 	// TiersMayLack reports whether only the primary can answer for a key that a region's memory lacks. It may be nil.
 	TiersMayLack func(region string) bool
+	// Backing returns the remote tier that has all keys of a region, or nil. It may be nil.
+	Backing func(region string) keyspace.Backing
 	// Atomic is called before and after writes that must reach the disk together. It may be nil.
 	Atomic func(open bool)
 	// Memory returns the memory of a result of Open. Both it and its result may be nil.

@@ -22,7 +22,7 @@ func (s *Server) housekeeper() func() {
 		s.budget.reviewLoan()
 		s.space.OpenUsed()
 		for _, r := range s.space.Regions() {
-			if _, evicted := r.Gone(); evicted > 0 && !warned[r] {
+			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
 				warned[r] = true
 				s.log.Warn("region of RESP clients is full and evicts elements", "region", r.Name(), "evicted", evicted)
 			}

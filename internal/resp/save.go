@@ -5,6 +5,7 @@ package resp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -109,13 +110,19 @@ func (v *saver) save() error {
 
 // Snapshot returns the databases as they are now. The server need not run.
 func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
+	s.space.OpenUsed()
+	for _, r := range s.space.Regions() {
+		if r.Backed() {
+			return nil, fmt.Errorf("the remote tier has the keys of region %s, and this host only a part of them; back up the servers of that tier", r.Name())
+		}
+	}
 	return backup.Take(ctx, s.space, s.config.Image)
 }
 
 // take is the first half of save.
 func (v *saver) take() (*backup.Snapshot, error) {
 	s := v.server
-	snapshot, err := backup.Take(s.stopped, s.space, s.config.Image)
+	snapshot, err := s.Snapshot(s.stopped)
 	if err != nil {
 		v.end(err)
 	}

@@ -147,6 +147,9 @@ func (s *Server) openRegion(name string) (keyspace.Backend, error) {
 		return keyspace.Backend{Store: exactCopy{store, s.config.Exact(name)}, Forwarded: true}, nil
 	}
 	backend := keyspace.Backend{Store: store}
+	if s.config.Backing != nil {
+		backend.Backing = s.config.Backing(name)
+	}
 	if s.config.Memory != nil {
 		backend.Memory = s.config.Memory(store)
 	}

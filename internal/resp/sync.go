@@ -106,7 +106,7 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	case <-ctx.Done():
 		return reply(c, "", context.Cause(ctx))
 	}
-	snapshot, err := backup.Take(ctx, s.space, s.config.Image)
+	snapshot, err := s.Snapshot(ctx)
 	if err != nil {
 		return reply(c, "", err)
 	}

@@ -59,6 +59,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	} else {
 		err = cmd.Control(r, w, args)
 	}
+	if unread := keyspace.TakeReadError(r.Session); unread != nil {
+		err = unread
+	}
 	if writes { // what a write looks up is no read
 		r.Session.Hits, r.Session.Misses = hits, misses
 	}

@@ -220,12 +220,12 @@ func (d *draft) len(now int64, r *Region) (n int) {
 }
 
 // scan is Store.Scan with the writes of the draft. The keys that it has added come with the first call.
-func (d *draft) scan(now int64, r *Region, from uint64, n int) (names []string, next uint64) {
+func (d *draft) scan(l lister, r *Region, from uint64, n int) (names []string, next uint64) {
 	cleared := slices.Contains(d.cleared, r)
 	if !cleared {
-		names, next = r.Scan(from, n)
+		names, next = l.stored(r, from, n)
 	}
-	added := func(k Key) bool { return cleared || !k.inMemory(now) }
+	added := func(k Key) bool { return cleared || !k.inMemory(l.now) }
 	names = slices.DeleteFunc(names, func(name string) bool {
 		key, written := d.keys[Key{r, name}]
 		return written && (key == nil || (from == 0 && added(Key{r, name}))) // that one is on a disk

@@ -33,6 +33,7 @@ type Region struct {
 	defaults    *cache.Attributes // of a key without a lifetime of its own
 	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
 	tiers       tiers             // nil if it has neither a disk nor a remote tier
+	backing     Backing           // may be nil
 
 	followed         sync.Once   // see Keyspace.followWrites
 	removalsFollowed sync.Once   // see Keyspace.followRemovals
@@ -57,6 +58,7 @@ func newRegion(b Backend, number int) *Region {
 		defaults:    b.Store.Attributes(),
 		keptDefault: &kept,
 		tiers:       tiersOf(b.Store),
+		backing:     b.Backing,
 	}
 }
 

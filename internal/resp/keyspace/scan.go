@@ -36,9 +36,9 @@ func (l lister) drafting() bool { return l.draft != nil && len(l.draft.steps) > 
 // names is Store.Scan as the session sees it.
 func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
 	if l.drafting() {
-		return l.draft.scan(l.now, r, from, n)
+		return l.draft.scan(l, r, from, n)
 	}
-	return r.Scan(from, n)
+	return l.stored(r, from, n)
 }
 
 // Len is Database.Len as the session sees it.
@@ -130,6 +130,11 @@ func (l lister) hasKind(r *Region, name, kind string) bool {
 
 // readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
 func (l lister) readFromDisk(r *Region, name string) (cache.Element, bool) {
+	if r.Backed() {
+		read := search(l.ctx, Key{r, name}, withoutPeers)
+		failRead(l.Session, r, read.err)
+		return read.element, read.found
+	}
 	pattern := regexp.QuoteMeta(cache.KeyText(name))
 	reply, _ := r.Do(l.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
 	for _, e := range reply.Elements {

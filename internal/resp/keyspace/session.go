@@ -62,6 +62,7 @@ type Session struct {
 	waiter       *Waiter         // registered by Block, and not yet taken
 	fetched      map[Key]reading // from tiers and peers; an entry goes when its key is written
 	fetchedBytes int             // of the values in fetched
+	unread       error           // see TakeReadError
 
 	writes writes
 

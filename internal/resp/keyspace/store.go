@@ -85,8 +85,9 @@ type Memory struct {
 
 // A Backend is what stands behind one region of a Keyspace.
 type Backend struct {
-	Store  Store
-	Memory *Memory // nil: every access takes the general path
+	Store   Store
+	Memory  *Memory // nil: every access takes the general path
+	Backing Backing // nil unless a remote tier has all keys
 	// Forwarded says that commands on the region run on another member. Store is then a copy for
 	// local reads and listings, and has a clock of its own.
 	Forwarded bool

@@ -100,7 +100,7 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 	if err == nil {
 		r.element, r.found = reply.Element, reply.Found
 	}
-	if _, ofTier := errors.AsType[region.TierError](err); ofTier { // a peer that does not answer is a miss
+	if _, ofTier := errors.AsType[region.TierError](err); ofTier || k.Region.Backed() { // a peer that does not answer is a miss
 		r.err = err
 	}
 	return r
@@ -109,6 +109,7 @@ func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
 // lookupTiered is Lookup in a region with tiers.
 func lookupTiered(s *Session, k Key) Value {
 	r := readTiered(s, k)
+	failRead(s, k.Region, r.err)
 	s.draft.noteRead(k, condition{r.element.Stamp, r.generation})
 	v := r.value(k.Region, s.now)
 	if v.found {

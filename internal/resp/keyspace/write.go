@@ -14,6 +14,9 @@ import (
 
 // do carries out a write on the general path. k must own its name.
 func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
+	if s.unread != nil {
+		return cache.Reply{}, s.unread
+	}
 	if s.draft != nil {
 		return cache.Reply{}, s.Transaction().write(k, &cmd, &cache.Element{})
 	}
@@ -218,7 +221,9 @@ func (s *Session) Delete(key []byte) (found bool, err error) {
 	if s.draft != nil {
 		elsewhere = s.Lookup(k).found
 	} else if k.Region.tiers != nil {
-		elsewhere = readTiered(s, k).value(k.Region, s.now).found
+		old := readTiered(s, k).value(k.Region, s.now)
+		failRead(s, k.Region, old.err)
+		elsewhere = old.found
 	}
 	reply, err := s.do(k, cache.Command{Op: cache.Remove})
 	return reply.Found || elsewhere, err

@@ -129,6 +129,12 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
+		Backing: func(name string) keyspace.Backing {
+			if t := region(name).Backing(); t != nil {
+				return t
+			}
+			return nil
+		},
 		Image: func(ctx context.Context, name string) (backup.Image, string, error) {
 			return region(name).NewImage(ctx)
 		},

@@ -39,3 +39,10 @@ func (n Newer) Start(t testing.TB, args ...string) *Server {
 	s.Start()
 	return s
 }
+
+// Cluster is like the function Cluster, with further arguments for each node.
+func (n Newer) Cluster(t testing.TB, masters int, replicas bool, more ...string) []*Server {
+	t.Helper()
+	start := func(t testing.TB, args ...string) *Server { return n.Start(t, append(args, more...)...) }
+	return cluster(t, start, masters, replicas)
+}

@@ -134,12 +134,17 @@ func (s *Server) Until(what string, ok func() bool) {
 // nodes, the masters first.
 func Cluster(t testing.TB, masters int, replicas bool) (nodes []*Server) {
 	t.Helper()
+	return cluster(t, Start, masters, replicas)
+}
+
+func cluster(t testing.TB, start func(testing.TB, ...string) *Server, masters int, replicas bool) (nodes []*Server) {
+	t.Helper()
 	n := masters
 	if replicas {
 		n *= 2
 	}
 	for range n {
-		nodes = append(nodes, Start(t, "--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-config-file", "nodes.conf", "--repl-diskless-sync-delay", "0"))
+		nodes = append(nodes, start(t, "--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-config-file", "nodes.conf", "--repl-diskless-sync-delay", "0"))
 	}
 	ids := make([]string, n)
 	for i, s := range nodes {

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/cache"
+)
+
+// An Owner is the ordered region of a backing tier.
+type Owner interface {
+	// Term returns a context for the time in which this node is the primary, or nil.
+	Term() context.Context
+	// AwaitCommit returns nil when the changes so far can no longer be undone by a failover.
+	AwaitCommit(ctx context.Context) error
+	// Entries yields what memory holds: elements, tombstones and range tombstones.
+	Entries(yield func(cache.Element) bool)
+	// Rewrite calls Note with what memory holds under a key, if anything, while no write of it runs.
+	Rewrite(key string)
+}
+
+// backing is the state that only a backing tier has. Tier.mu guards it.
+type backing struct {
+	compared  context.Context // the last term in which all of memory was compared with the server
+	discarded uint64          // up to which change the queue was given up
+}
+
+// Backs reports whether the server has all keys of the region.
+func (t *Tier) Backs() bool { return t.c.Owner != nil }
+
+// CheckWrite refuses a write that the queue of a backing tier should not take, since that drops nothing.
+func (t *Tier) CheckWrite(op cache.Op, key string) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	k, many := floorOf(&cache.Change{Op: op, Element: cache.Element{Key: key}})
+	_, known := t.floors[k]
+	if many && !known && op != cache.RemoveAll && t.activeFloorsLocked() >= maxFloors/2 {
+		return fmt.Errorf("%w: the remote tier keeps the removals of %d prefixes, groups and tags until the region is cleared", cache.ErrTooLarge, maxFloors/2)
+	}
+	pending := t.queue.size()+t.writing.size() > 0
+	stalled := pending && t.s.c.Now().Sub(t.oldest) >= t.s.c.Timeout
+	refused := t.s.refused.Load()
+	switch {
+	case t.bytes >= t.s.c.MaxQueuedBytes, len(t.queue.notes) >= t.s.c.MaxQueued:
+		return errors.New("the queue of the remote tier is full (MaxQueuedBytes, ZombieQueueMaxSize)")
+	case refused != nil && refused.cause == "oom" && pending:
+		if many || op == cache.Remove {
+			return nil
+		}
+		return fmt.Errorf("%w: the remote tier has no memory left", cache.ErrFull)
+	case refused != nil && stalled:
+		return fmt.Errorf("the remote tier refuses writes: %s", refused.text)
+	case stalled:
+		return ErrDown
+	}
+	return nil
+}
+
+func (t *Tier) activeFloorsLocked() (n int) {
+	cleared := t.floors[floor{op: cache.RemoveAll}]
+	for _, stamp := range t.floors {
+		if cleared.Before(stamp) {
+			n++
+		}
+	}
+	return n + len(t.queue.floors) + len(t.writing.floors)
+}
+
+var errDiscarded = errors.New("another host has become the primary")
+
+// Discard drops the unwritten changes, when the history that they belong to is given up.
+func (t *Tier) Discard() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.backing.discarded = t.seq
+	t.queue, t.bytes, t.values = newBatch(), 0, 0
+	t.gone, t.peers = [2]map[string]cache.Stamp{}, floors{}
+	t.settleLocked(t.seq)
+}
+
+// awaitCommit reports whether the batch may be written: the server must have nothing that the next primary lacks.
+func (t *Tier) awaitCommit(ctx context.Context) bool {
+	if !t.Backs() {
+		return true
+	}
+	err := t.c.Owner.AwaitCommit(ctx)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return err == nil && t.writing.seq > t.backing.discarded
+}
+
+// NeedsEvicted reports whether an element that leaves memory has to be written.
+func (t *Tier) NeedsEvicted(e *cache.Element) bool {
+	term := t.c.Owner.Term()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	idles := !e.Attr.Eternal && e.Attr.MaxIdle > 0 // the server knows of no read
+	return term != nil && (idles || t.backing.compared != term)
+}
+
+// catchUp gives the server what memory has and it lacks: the last writes of a lost primary, those that a failover
+// of the server has lost, and the keys from before the region had the tier.
+func (t *Tier) catchUp(ctx context.Context) {
+	term, losses := t.c.Owner.Term(), t.s.Losses()
+	t.mu.Lock()
+	due := term != nil && t.backing.compared != term
+	t.mu.Unlock()
+	if !due || !t.s.tracking() {
+		return
+	}
+	var keys []string
+	t.c.Owner.Entries(func(e cache.Element) bool {
+		if e.State == cache.Floor {
+			t.rewriteFloor(e)
+		} else {
+			keys = append(keys, e.Key)
+		}
+		return true
+	})
+	for part := range slices.Chunk(keys, chunk) {
+		if err := t.rewriteDiffering(ctx, term, part); err != nil {
+			return // the next heartbeat begins again
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if losses == t.s.Losses() {
+		t.backing.compared = term
+	}
+}
+
+func (t *Tier) rewriteFloor(e cache.Element) {
+	op, name, _ := cache.SplitFloor(e.Key)
+	t.Note(cache.Change{Op: op, Element: cache.Element{Key: name, Stamp: e.Stamp, State: cache.Tombstone}})
+}
+
+func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error {
+	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	defer cancel()
+	cl, err := t.s.data()
+	if err != nil {
+		return err
+	}
+	stored, err := t.fieldsOf(ctx, cl, keys)
+	if err != nil {
+		return err
+	}
+	// A primary that was paused would otherwise take its successor's versions for stray ones.
+	if err := errors.Join(t.c.Owner.AwaitCommit(ctx), term.Err()); err != nil {
+		return err
+	}
+	for i, key := range keys {
+		here, held := t.c.Hear.Look(key)
+		field, there, _ := newest(stored[i])
+		if !held || sameVersion(&here, &there) {
+			continue
+		}
+		if here.Stamp.Before(there.Stamp) { // of a history that has given way
+			if err := cl.Do(ctx, cl.B().Hdel().Key(t.key(key)).Field(field).Build()).Error(); err != nil {
+				return t.s.failed(err)
+			}
+		}
+		t.c.Owner.Rewrite(key)
+	}
+	return t.Flush(ctx)
+}
+
+func sameVersion(here, there *cache.Element) bool {
+	if here.State != cache.Live {
+		return there.Attr == nil
+	}
+	if here.Stamp != there.Stamp || there.Attr == nil {
+		return false
+	}
+	life := here.PlainAttr()
+	return life.Eternal == there.Attr.Eternal && life.MaxLife == there.Attr.MaxLife
+}
+
+// fieldsOf returns the names of the versions of each key.
+func (t *Tier) fieldsOf(ctx context.Context, cl valkey.Client, keys []string) (fields [][]string, err error) {
+	var requests []valkey.Completed
+	for _, key := range keys {
+		requests = append(requests, cl.B().Hkeys().Key(t.key(key)).Build())
+	}
+	for _, reply := range cl.DoMulti(ctx, requests...) {
+		names, err := reply.AsStrSlice()
+		if err != nil && !isKind(err, "WRONGTYPE") {
+			return nil, t.s.failed(err)
+		}
+		fields = append(fields, names)
+	}
+	return fields, nil
+}

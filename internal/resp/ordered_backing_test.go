@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/redistest"
+)
+
+func backedSite(t *testing.T, server *redistest.Server) *site {
+	return orderedSite(t, "jcs.region.O.cacheattributes.MaxObjects=4", "jcs.auxiliary.VC.attributes.FailoverServers="+server.Addr(),
+		"jcs.auxiliary.VC.attributes.GetTimeoutMillis=2000", "jcs.auxiliary.VC.attributes.DrainTimeout=1ms", "jcs.auxiliary.VC.attributes.MaxValueBytes=10")
+}
+
+func TestBackingTierHasAllKeys(t *testing.T) {
+	t.Parallel()
+	follower := backedSite(t, redistest.Start(t)).client(1, "0")
+	follower.Run("SET long more-than-MaxValueBytes", "SET timed v EX 100", "PERSIST timed", "SADD set a b", "SREM set a b")
+	writeLists(follower, 10, "a")
+	follower.Expect("more-than-MaxValueBytes", "GET", "long")
+	follower.Expect("#-1", "TTL", "timed")
+	follower.Expect("[]", "KEYS", "s*")
+	follower.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
+	expectLast(follower, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
+}
+
+func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	follower := backedSite(t, server).client(1, "0")
+	writeLists(follower, 10, "a")
+
+	server.CLI("CONFIG", "SET", "maxmemory", "1")
+	expectPrefix(t, follower.Words("RPUSH l0 b"), "-NOREPLICAS")
+	expectPrefix(t, follower.Words("RPUSH l1 b"), "-OOM")
+	server.CLI("CONFIG", "SET", "maxmemory", "0")
+	follower.Until("OK", "SET", "k", "v")
+	writeLists(follower, 10, "c")
+	expectLists(follower, 0, 1, "[a b c]")
+	expectLists(follower, 1, 10, "[a c]")
+
+	follower.Run("SET k last")
+	server.Kill()
+	for _, request := range []string{"LLEN l0", "EXISTS l0", "DEL l0", "SUNIONSTORE k l0", "SCAN 0", "KEYS *"} {
+		expectPrefix(t, follower.Words(request), "-ERR cannot read from the remote tier")
+	}
+	server.Start() // empty, as after a failover that has lost writes
+	server.Until("it has what memory holds", func() bool { return strings.Contains(server.CLI("HVALS", "lateral:O:k"), "last") })
+}
