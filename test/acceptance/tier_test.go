@@ -18,7 +18,7 @@ import (
 
 const (
 	tierMemory = 64 << 20
-	tierValue  = 64 << 10
+	tierValue  = 64<<10 - 256
 	tierKeys   = 10 * tierMemory / tierValue
 )
 

@@ -71,6 +71,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if err != nil {
 		w.Truncate(from)
 		r.failCommand(cmd, w, args, err)
+		if !r.Session.Transaction().Active() {
+			keyspace.TakeAcks(r.Session) // their failure would hide this one, and say that something was written
+		}
 	}
 }
 
