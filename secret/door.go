@@ -11,6 +11,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/netconn"
 )
 
 // Rights are the rights of a client of an API.
@@ -25,6 +27,9 @@ const (
 // ErrWord refuses a wrong password or token.
 var ErrWord = errors.New("wrong password or token")
 
+// ErrGuesses is wrapped while no password of a host is checked, until the minute is over.
+var ErrGuesses = errors.New("too many wrong passwords from this address")
+
 // A Door authenticates the clients of an API by the password or token in a private file. Its
 // methods may be called concurrently.
 type Door struct {
@@ -32,7 +37,7 @@ type Door struct {
 	fixed      *[sha256.Size]byte // the hash of a password for full access that is in no file
 	now        func() time.Time
 	words      atomic.Pointer[lines]
-	guesses    guesses
+	guesses    netconn.Guesses
 }
 
 // lines has the hashes of the passwords, so that comparing does not reveal their length.
@@ -102,24 +107,22 @@ func (d *Door) Run(ctx context.Context, log *slog.Logger) error {
 	})
 }
 
-// Enter checks a password that came from an address, in constant time. After too many wrong
+// Enter checks a password that came from an address, in constant time. After too many different wrong
 // ones from one host the right one is refused too, for a minute: otherwise each answer would
 // be one more guess.
 func (d *Door) Enter(addr, word string) (Rights, error) {
-	host, now := networkOf(addr), d.now()
-	if !d.guesses.allowed(host, now) {
-		return Nothing, ErrGuesses
-	}
 	w, sum := d.words.Load(), sha256.Sum256([]byte(word))
 	all := subtle.ConstantTimeCompare(sum[:], w.all[:]) == 1 && w.hasAll
 	reads := subtle.ConstantTimeCompare(sum[:], w.reads[:]) == 1 && w.hasReads
+	answered := d.guesses.Try(addr, sum, all || reads, d.now())
 	switch {
+	case !answered:
+		return Nothing, ErrGuesses
 	case all:
 		return All, nil
 	case reads:
 		return Reads, nil
 	}
-	d.guesses.failed(host, now)
 	return Nothing, ErrWord
 }
 

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"lateral/internal/netconn"
 )
 
 func wordFile(t *testing.T, word string) string {
@@ -41,22 +43,24 @@ func TestDoor(t *testing.T) {
 	}
 	enter("10.0.0.1:1", "all", All, nil)
 	enter("10.0.0.1:1", "reads", Reads, nil)
-	for i := range maxWrong {
-		enter(fmt.Sprint("10.0.0.1:", i+1), []string{"", "al", "all ", "x"}[i%4], Nothing, ErrWord)
-		enter(fmt.Sprintf("[2001:db8::%x]:1", i), "x", Nothing, ErrWord)
+	for range 2 * netconn.MaxGuesses {
+		enter("10.0.0.2:1", "the old one", Nothing, ErrWord)
+	}
+	for i := range netconn.MaxGuesses {
+		enter(fmt.Sprint("10.0.0.1:", i+1), []string{"", "al", "all ", fmt.Sprint(i)}[min(i, 3)], Nothing, ErrWord)
+		enter(fmt.Sprintf("[2001:db8::%x]:1", i), fmt.Sprint(i), Nothing, ErrWord)
 	}
 	enter("10.0.0.1:77", "all", Nothing, ErrGuesses)
 	enter("[2001:db8::ffff]:1", "all", Nothing, ErrGuesses) // the same host, by another of its addresses
 	enter("[2001:db8:0:1::]:1", "all", All, nil)
 	enter("10.0.0.2:1", "all", All, nil)
-	now = now.Add(wrongWindow)
+	now = now.Add(netconn.GuessWindow)
 	enter("10.0.0.1:77", "all", All, nil)
-	for i := range 2 * maxGuessers {
+	for i := range 2 * netconn.MaxGuessers {
 		d.Enter(fmt.Sprintf("10.1.%d.%d:1", i/256, i%256), "x")
 	}
-	if n := len(d.guesses.wrong); n != maxGuessers {
-		t.Errorf("%d hosts are remembered, at most %d may be", n, maxGuessers)
-	}
+	enter("10.1.3.255:1", "all", All, nil) // the last that is remembered
+	enter("10.1.4.0:1", "all", Nothing, ErrGuesses)
 	enter("10.1.0.7:1", "all", All, nil)            // it has been counted before
 	enter("10.9.9.9:1", "all", Nothing, ErrGuesses) // wrong passwords from many hosts
 	now = now.Add(-time.Hour)                       // the clock is set back

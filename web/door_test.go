@@ -107,6 +107,7 @@ func TestEntered(t *testing.T) {
 	guess.RemoteAddr = "10.0.0.9:1"
 	guess.Header.Set("Authorization", "Bearer wrong")
 	for w = httptest.NewRecorder(); w.Code != 429; w = httptest.NewRecorder() {
+		guess.Header.Set("Authorization", guess.Header.Get("Authorization")+"x")
 		if h.ServeHTTP(w, guess); w.Code != 401 && w.Code != 429 {
 			t.Fatal(w.Code)
 		}

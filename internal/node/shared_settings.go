@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"lateral/internal/shared"
-	"lateral/internal/vfs"
 	"path/filepath"
 	"time"
+
+	"lateral/internal/shared"
+	"lateral/internal/vfs"
 )
 
 // SharedFile has the shared settings, in the directory of DataDir.
@@ -41,7 +42,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	switch {
 	case e == nil:
 		return nil
-	case e.isUnadmitted(), e.isRemoved():
+	case e.isUnadmitted() && len(e.orderedRegions()) > 0, e.isRemoved():
 		return errors.New(e.order.Unready())
 	case !e.order.HasViews():
 		return nil

@@ -20,14 +20,14 @@ import (
 // The directives are those of Redis 6 to 8 and of Valkey 9.
 var (
 	// Applied are the directives with an equivalent and one value.
-	Applied = strings.Fields(`aclfile appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
+	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
 		maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
 		unixsocket unixsocketgroup unixsocketperm`)
 
 	// examined have one value, which decides whether they are refused or reported.
-	examined = strings.Fields(`acl-pubsub-default appendfsync cluster-enabled daemonize databases enable-debug-command
+	examined = strings.Fields(`appendfsync cluster-enabled daemonize databases enable-debug-command
 		enable-module-command enable-protected-configs hide-user-data-from-log include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
@@ -41,7 +41,7 @@ var (
 	ofProcess = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
 
 	// tuning and the families concern parts of Redis that a service does not have.
-	tuning = strings.Fields(`acllog-max-len active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
+	tuning = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
 		appenddirname appendfilename availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
 		client-query-buffer-limit dbfilename disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
 		gopher-enabled hash-seed hll-sparse-max-bytes hz ignore-warnings import-mode io-threads io-threads-do-reads jemalloc-bg-thread
@@ -133,10 +133,12 @@ func (r *reader) set(l Line) (err error) {
 		r.LogLevel = cmp.Or(logLevels[value], value)
 	case "log-format":
 		r.LogFormat = logFormats[value]
+	case "acl-pubsub-default":
+		r.Options[l.Name] = value
 	case "user":
 		return r.user(l)
 	case "rename-command":
-		return renameCommand(l)
+		return r.renameCommand(l)
 	case "replicaof":
 		if len(l.Args) != 2 {
 			return advise("there are no replicas", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
@@ -164,7 +166,7 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 		r.Notify = value
 	case "slowlog-log-slower-than":
 		return r.setOption(l, -1, maxInt)
-	case "slowlog-max-len", "latency-monitor-threshold", "busy-reply-threshold":
+	case "acllog-max-len", "slowlog-max-len", "latency-monitor-threshold", "busy-reply-threshold":
 		return r.setOption(l, 0, maxInt)
 	case "tracking-table-max-keys":
 		n, err = number(value, 0, maxInt)

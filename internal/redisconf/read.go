@@ -53,9 +53,8 @@ type reader struct {
 	unused []Line
 	errs   ccf.Errors
 
-	snapshots      bool
-	hasDefaultUser bool
-	userSum        *Password // that of the user default
+	snapshots bool
+	userLines []Line
 }
 
 // Load reads files, and then the lines of flags, which take precedence. The error is a ccf.Errors.

@@ -79,6 +79,9 @@ func TestValues(t *testing.T) {
 		{"requirepass a\nuser default on nopass ~* &* +@all\nuser old off", password, sum("a")},
 		{"tls-port 1\ntls-ca-cert-file ca\ntls-protocols TLSv1.3", func(s *Settings) any { return s.TLS },
 			TLS{Port: 1, CAFile: "ca", ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS13}},
+		{"user app on -@all +get ~a:*\nacl-pubsub-default allchannels", func(s *Settings) any { return s.Users["app"].String() },
+			"user app on sanitize-payload ~a:* &* -@all +get"},
+		{"rename-command KEYS \"\"\nrename-command CONFIG Mine", func(s *Settings) any { return fmt.Sprint(s.Renames) }, "map[config: keys: mine:config]"},
 		{`rename-command DEBUG ""`, func(s *Settings) any { return len(s.Findings) }, 0},
 	} {
 		if got := c.get(mustLoad(t, c.text)); !reflect.DeepEqual(got, c.want) {
@@ -98,16 +101,13 @@ func TestRefusals(t *testing.T) {
 		"requirepass\u00a0hunter2":                            "invisible",
 		"requirepass hunter2\u200b":                           "invisible",
 		"requirepass":                                         "missing",
-		"user app on >hunter2 ~* &* +@all":                    "cannot be applied",
-		"user default off":                                    "cannot be applied",
-		"user default on ~* &* +@all":                         "cannot be applied",
-		"user default on >hunter2 ~* +@all":                   "cannot be applied",
-		"user default on >hunter2 >b ~* &* +@all":             "cannot be applied",
-		"user default on nopass ~* &* +@all -flushall":        "cannot be applied",
+		"user app on hunter2":                                 "rule 2: Syntax error",
+		"user app >hunter2 +@all -flushal":                    "rule 3: Unknown command",
+		"user app\nuser app >hunter2":                         "Duplicate user",
 		"user default on >a ~* &* +@all\nrequirepass hunter2": "another password",
 		"aclfile none":                                        "none",
-		`rename-command FLUSHALL ""`:                          "cannot be renamed",
-		"rename-command CONFIG hunter2":                       "cannot be renamed",
+		"rename-command FLUSHAL hunter2":                      "no such command",
+		"rename-command CONFIG get":                           "has the new name already",
 		"tls-port 1":                                          "no authority",
 		secure + "tls-ciphers HIGH":                           "ciphers",
 		secure + "tls-key-file-pass hunter2":                  "encrypted keys",
@@ -142,7 +142,7 @@ func TestOtherFiles(t *testing.T) {
 	if s.Port != 3 || s.IdleTimeout != 4*time.Second || !reflect.DeepEqual(s.Password, sum("a")) {
 		t.Errorf("%+v", s)
 	}
-	if _, err := load("aclfile users", "users", "user app on nopass"); err == nil {
+	if s := mustLoad(t, "aclfile users", "users", "user app on nopass"); s.Users["app"] == nil {
 		t.Error("a user of an aclfile is skipped")
 	}
 }

@@ -5,14 +5,12 @@ package redisconf
 import (
 	"crypto/sha256"
 	"crypto/tls"
-	"encoding/hex"
 	"maps"
 	"slices"
 	"strings"
 
 	"lateral/ccf"
 	"lateral/internal/console"
-	"lateral/internal/resp/command"
 )
 
 // A Password is the SHA-256 of one, which is all that a file may have of it.
@@ -28,132 +26,8 @@ type TLS struct {
 	NoResumption      bool
 }
 
-var errUsers = &console.Problem{Saw: "these rules cannot be applied", Why: "there are two users: default may do everything, and reader may read",
-	Do: "remove them, and set requirepass or --resp-password-file; --resp-read-password-file has the password of reader"}
-
-// rules are what the arguments of user add up to. A user begins without any permission.
-type rules struct {
-	on, keys, channels, commands, noPassword bool
-	passwords                                []Password
-	other                                    bool // there is a rule besides these
-}
-
-func (u *rules) add(rule string) {
-	switch strings.ToLower(rule) {
-	case "on":
-		u.on = true
-	case "off":
-		u.on = false
-	case "~*", "allkeys":
-		u.keys = true
-	case "&*", "allchannels":
-		u.channels = true
-	case "+@all", "allcommands":
-		u.commands = true
-	case "resetkeys":
-		u.keys = false
-	case "resetchannels":
-		u.channels = false
-	case "-@all", "nocommands":
-		u.commands = false
-	case "nopass":
-		u.noPassword, u.passwords = true, nil
-	case "resetpass":
-		u.noPassword, u.passwords = false, nil
-	case "reset":
-		*u = rules{}
-	case "sanitize-payload", "skip-sanitize-payload", "alldbs": // RESTORE always checks its payload
-	default:
-		sum, isPassword := passwordOf(rule)
-		if !isPassword {
-			u.other = true
-			return
-		}
-		u.noPassword = false
-		if !slices.Contains(u.passwords, sum) {
-			u.passwords = append(u.passwords, sum)
-		}
-	}
-}
-
-func passwordOf(rule string) (sum Password, ok bool) {
-	if word, found := strings.CutPrefix(rule, ">"); found {
-		return sha256.Sum256([]byte(word)), true
-	}
-	digits, found := strings.CutPrefix(rule, "#")
-	raw, err := hex.DecodeString(digits)
-	if !found || err != nil || len(raw) != len(sum) {
-		return sum, false
-	}
-	return Password(raw), true
-}
-
-// unrestricted reports whether the user may do everything, with one password or with none.
-func (u *rules) unrestricted() bool {
-	permitted := u.keys && u.channels && u.commands
-	canLogIn := u.on && (u.noPassword || len(u.passwords) == 1)
-	return permitted && canLogIn && !u.other
-}
-
-// user takes the user default if it is unrestricted, and any other that cannot log in.
-func (r *reader) user(l Line) error {
-	var u rules
-	for _, rule := range l.Args[1:] {
-		u.add(rule)
-	}
-	switch isDefault := l.Args[0] == "default"; {
-	case !isDefault && !u.on:
-		return nil
-	case !isDefault, !u.unrestricted():
-		return errUsers
-	case r.hasDefaultUser:
-		return advise("the user default is declared twice", "remove one of the lines")
-	}
-	r.hasDefaultUser = true
-	if !u.noPassword {
-		r.userSum = &u.passwords[0]
-	}
-	return nil
-}
-
-// finishUsers reads aclfile and chooses the password. Redis lets a user without a password override requirepass; here
-// the stricter line counts.
-func (r *reader) finishUsers() {
-	if path := r.pathOf("aclfile"); path != "" {
-		if err := r.file(path, r.applyUser); err != nil {
-			r.fail(r.last["aclfile"], err)
-		}
-	}
-	r.Password = r.userSum
-	if r.word("requirepass") == "" {
-		return
-	}
-	sum := sha256.Sum256([]byte(r.word("requirepass")))
-	differs := r.userSum != nil && *r.userSum != sum
-	if differs && !r.HasFlag("requirepass") {
-		r.fail(r.last["requirepass"], advise("the user default has another password at "+r.Where("user").String(), "remove one of the two"))
-	}
-	r.Password = &sum
-}
-
-func (r *reader) applyUser(l Line) {
-	if l.Name != "user" {
-		r.fail(Line{Pos: l.Pos}, advise("a line of an aclfile must begin with user", "correct or remove the line"))
-		return
-	}
-	r.apply(l)
-}
-
-// renameCommand takes only commands that are not served. Any other could still be run by a script or a client on a peer.
-func renameCommand(l Line) error {
-	for _, refusal := range command.Refusals {
-		if len(l.Args) == 2 && slices.Contains(strings.Fields(refusal.Names), strings.ToLower(l.Args[0])) {
-			return nil
-		}
-	}
-	return &console.Problem{Saw: "commands cannot be renamed or disabled", Why: "without this line clients could run the command",
-		Do: "remove it, and set requirepass; give clients that only read the password of --resp-read-password-file"}
-}
+var errCertificateUsers = &console.Problem{Saw: "this rule cannot be applied", Why: "a certificate logs no user in",
+	Do: "remove it, and have the clients send AUTH"}
 
 var clientAuth = map[string]tls.ClientAuthType{
 	"": tls.RequireAndVerifyClientCert, "yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
@@ -189,7 +63,7 @@ func (r *reader) finishTLS() {
 		r.fail(r.last["tls-key-file-pass"], advise("encrypted keys are not read", "decrypt it with openssl pkey, into a file of mode 600"))
 	}
 	if r.Has("tls-auth-clients-user") && !r.is("tls-auth-clients-user", "off") {
-		r.fail(r.last["tls-auth-clients-user"], errUsers)
+		r.fail(r.last["tls-auth-clients-user"], errCertificateUsers)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/console"
+	"lateral/internal/resp/acl"
 )
 
 // Settings are what the lines mean for a service. A field without a line is zero, unless it names a default.
@@ -25,6 +26,10 @@ type Settings struct {
 	SocketGroup string
 	TLS         TLS
 	Password    *Password
+
+	Users     acl.Users
+	UsersFile string
+	Renames   acl.Renames
 
 	Dir       string
 	Snapshot  string   // the path of Redis's RDB file

@@ -70,8 +70,8 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *cl
 	s.lastID++
 	c := newClient(ctx, s, s.lastID, conn)
 	if trusted {
-		c.trusted = true
-		c.markAuthenticated(true)
+		c.trusted, c.renames = true, nil
+		c.markAuthenticated(c.logInAsDefault())
 	}
 	s.clients[c.id] = c
 	if !c.authenticated {

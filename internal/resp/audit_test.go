@@ -209,7 +209,7 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 	for request, want := range map[string]string{
 		"FCALL f 0": "EVAL", "function LOAD x": "EVAL", "CLUSTER SLOTS": "without cluster mode", "SENTINEL masters": "without sentinel mode",
 		"REPLICAOF NO ONE": "run lateral import", "SHUTDOWN": "systemctl", "JSON.SET k $ 1": "cjson", "ft.search i q": "keep a Redis",
-		"MODULE LOAD x": "EVAL", "ACL SETUSER u": "--resp-password-file", "SWAPDB 0 1": "RENAME",
+		"MODULE LOAD x": "EVAL", "SWAPDB 0 1": "RENAME",
 	} {
 		if got := c.Words(request); !strings.HasPrefix(got, "-ERR ") || !strings.Contains(got, want) {
 			t.Errorf("%s: %s", request, got)

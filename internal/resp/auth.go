@@ -3,39 +3,65 @@
 package resp
 
 import (
-	"errors"
+	"crypto/sha256"
+	"time"
 
+	"lateral/internal/borrow"
 	"lateral/internal/netconn"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
-	"lateral/secret"
 )
 
-// The users: one with all permissions, one that may only read.
 const (
-	userDefault = "default"
-	userReader  = "reader"
+	errPassword  = wire.Error("WRONGPASS invalid username-password pair or user is disabled.")
+	errGuesses   = wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
+	errProtected = wire.Error("DENIED The user default has no password, so it serves only this machine. Set one there, with CONFIG SET requirepass.")
 )
 
-var userOf = map[secret.Rights]string{secret.All: userDefault, secret.Reads: userReader}
+// A login is the identity of a client. It is immutable.
+type login struct {
+	*principal
+	password acl.Password // that it has given; zero without AUTH
+}
 
-const errPassword = wire.Error("WRONGPASS invalid username-password pair or user is disabled.")
+// rights returns the present rules of the client's user.
+func (c *client) rights() *acl.User { return c.login.Load().user.Load() }
 
-func (c *client) user() string {
-	if c.readOnly.Load() {
-		return userReader
+func (c *client) user() string { return c.rights().Name }
+
+// logInAsDefault is the login of a new connection. It reports whether that needs no password.
+func (c *client) logInAsDefault() (authenticated bool) {
+	p := c.server.users.principal(acl.Default)
+	if c.trusted {
+		p = c.server.users.owner
 	}
-	return userDefault
+	c.login.Store(&login{principal: p})
+	u := p.user.Load()
+	return u.Open() && !c.isKeptFrom(u)
+}
+
+// isKeptFrom applies Logins.Protected.
+func (c *client) isKeptFrom(u *acl.User) bool {
+	remote := c.ip.IsValid() && !c.ip.IsLoopback()
+	return remote && c.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
+}
+
+func (c *client) whyUnauthenticated() error {
+	if c.isKeptFrom(c.rights()) {
+		return errProtected
+	}
+	return wire.Error("NOAUTH Authentication required.")
 }
 
 func runAuth(c *client, args [][]byte) error {
-	user, password := []byte(userDefault), args[1]
+	user, password := []byte(acl.Default), args[1]
 	switch {
 	case len(args) > 3:
 		return command.ErrSyntax
 	case len(args) == 3:
 		user, password = args[1], args[2]
-	case c.server.config.Authenticator == nil:
+	case c.server.users.named(acl.Default).NoPassword:
 		return wire.Error("ERR AUTH <password> called without any password configured for the default user. " +
 			"Are you sure your configuration is correct?")
 	}
@@ -43,27 +69,48 @@ func runAuth(c *client, args [][]byte) error {
 	return c.authenticate(user, password)
 }
 
-func (c *client) authenticate(user, password []byte) error {
-	authenticator := c.server.config.Authenticator
-	if authenticator == nil {
-		if string(user) != userDefault {
-			return errPassword
-		}
-		return nil
+func (c *client) authenticate(name, password []byte) error {
+	l := &login{c.server.users.principal(string(name)), sha256.Sum256(password)}
+	if err := c.checkLogin(l); err != nil {
+		c.logDenial(&acl.Denial{User: borrow.String(name), Reason: acl.Login, Object: "AUTH"}, c.denialContext())
+		return err
 	}
-	rights, err := authenticator.Enter(c.conn.RemoteAddr().String(), string(password))
-	if errors.Is(err, secret.ErrGuesses) {
-		return wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
-	}
-	if err != nil || string(user) != userOf[rights] {
-		return errPassword
-	}
-	c.readOnly.Store(rights == secret.Reads)
-	if rights == secret.Reads {
+	c.login.Store(l)
+	if c.monitoring.Load() && !c.mayMonitor() {
 		c.server.monitors.leave(c)
 	}
 	c.setAuthenticated(true)
 	return nil
+}
+
+func (c *client) checkLogin(l *login) error {
+	if l.principal == nil {
+		return errPassword
+	}
+	u := l.user.Load()
+	switch {
+	case c.isKeptFrom(u):
+		return errProtected
+	case u.Open():
+		return nil
+	}
+	right := u.Admits(l.password)
+	answered := l.guesses.Try(c.conn.RemoteAddr().String(), l.password, right, time.Now())
+	switch {
+	case !answered:
+		c.logLockout(u)
+		return errGuesses
+	case !right:
+		return errPassword
+	}
+	return nil
+}
+
+func (c *client) logLockout(u *acl.User) {
+	due := c.server.users.lockoutLog.allow(time.Minute)
+	if due {
+		c.server.log.Warn("an address has tried many different passwords, and cannot log in for up to a minute", "client", c.String(), "user", u.Name)
+	}
 }
 
 // setAuthenticated is markAuthenticated for a client that the server knows already.

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
@@ -53,7 +52,8 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 
 // suspend begins the wait of a blocked read, until resume is called. The context also ends after the
 // timeout, unless that is 0, and when the client hangs up.
-func (c *client) suspend(timeout time.Duration) (_ context.Context, resume func()) {
+func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
+	c.noteBlocked(args)
 	ctx, cancel := c.beginBlocking(c.session.Context())
 	stopWatching := c.watchConnection(cancel)
 	stopTimer := context.CancelFunc(func() {})
@@ -61,6 +61,7 @@ func (c *client) suspend(timeout time.Duration) (_ context.Context, resume func(
 		ctx, stopTimer = context.WithTimeout(ctx, timeout)
 	}
 	return ctx, func() {
+		c.blockedBy.Store(nil)
 		stopTimer()
 		stopWatching()
 		c.endBlocking(cancel)
@@ -90,10 +91,10 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 
 // giveUp answers a blocked read after its context has ended.
 func (c *client) giveUp(cause error) {
-	switch cause {
-	case errHungUp, errStopping:
+	switch _, isReply := cause.(wire.Error); {
+	case cause == errHungUp, cause == errStopping:
 		c.closing = true
-	case command.ErrUnblocked:
+	case isReply: // of CLIENT UNBLOCK, or of a new ACL rule
 		c.fail(cause)
 	default:
 		c.out.NullArray()
@@ -109,8 +110,8 @@ func (c *client) unlocked(wait func()) {
 }
 
 // awaitRead is awaitItem on this member. After moved it has not answered: there is another primary.
-func (c *client) awaitRead(w *keyspace.Waiter) (moved bool) {
-	ctx, resume := c.suspend(w.Timeout)
+func (c *client) awaitRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
+	ctx, resume := c.suspend(args, w.Timeout)
 	ctx, release := withTermOf(ctx, w)
 	var served bool
 	c.unlocked(func() { served = w.Wait(ctx) })

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/netconn"
 	"lateral/internal/rawsock"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
@@ -35,19 +36,22 @@ type client struct {
 	born    int64              // in Server.second
 	cancel  context.CancelFunc // of the session's context
 	trusted bool               // it needs no password, and is never closed as idle; see Trusted
+	renames acl.Renames        // nil for a trusted client
 	bound   boundPath
 	relay   relayPath
 	commit  commitWait
 
 	// Other goroutines read these while the client works.
 	name, libName, libVersion label
-	lastActive                atomic.Int64 // Server.second of the last request
-	unauthenticatedSince      atomic.Int64 // Server.second plus one; 0: it is authenticated
-	readOnly                  atomic.Bool  // its user may only read
-	killed                    atomic.Bool  // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
-	subscribed                atomic.Bool  // it is never closed as idle
-	monitoring                atomic.Bool  // it is one of Server.monitors
-	waiting                   atomic.Bool  // it is blocked, paused or waits for a load, and so not idle
+	lastActive                atomic.Int64                    // Server.second of the last request
+	unauthenticatedSince      atomic.Int64                    // Server.second plus one; 0: it is authenticated
+	login                     atomic.Pointer[login]           // never nil
+	blockedBy                 atomic.Pointer[command.Request] // nil unless it waits for an item
+	editsUsers                atomic.Bool                     // see expel
+	killed                    atomic.Bool                     // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
+	subscribed                atomic.Bool                     // it is never closed as idle
+	monitoring                atomic.Bool                     // it is one of Server.monitors
+	waiting                   atomic.Bool                     // it is blocked, paused or waits for a load, and so not idle
 	// unblock ends the wait of a blocking command; nil if there is none.
 	unblock atomic.Pointer[context.CancelCauseFunc]
 
@@ -107,6 +111,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		Session: c.session,
 		Table:   s.table,
 		Host:    commandHost{c},
+		Guard:   scriptGuard{c},
 		Scripts: &s.scripts,
 		Logger:  s.log,
 	}
@@ -114,7 +119,8 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)
 	}
 	c.lastActive.Store(c.born)
-	c.markAuthenticated(s.config.Authenticator == nil)
+	c.renames = s.config.Logins.Renames
+	c.markAuthenticated(c.logInAsDefault())
 	c.watch.c = c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)

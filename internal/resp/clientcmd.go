@@ -16,7 +16,6 @@ import (
 type subcommand struct {
 	least, most int
 	run         func(c *client, args [][]byte) error // gets the words after both names
-	admin       bool                                 // refused to a read-only user
 }
 
 var clientSubcommands = map[string]subcommand{
@@ -26,7 +25,7 @@ var clientSubcommands = map[string]subcommand{
 	"setinfo":      {least: 4, most: 4, run: runClientSetInfo},
 	"info":         {least: 2, most: 2, run: runClientInfo},
 	"list":         {least: 2, run: runClientList},
-	"kill":         {least: 3, run: runClientKill, admin: true},
+	"kill":         {least: 3, run: runClientKill},
 	"tracking":     {least: 3, run: runClientTracking},
 	"trackinginfo": {least: 2, most: 2, run: runClientTrackingInfo},
 	"caching":      {least: 3, most: 3, run: runClientCaching},
@@ -34,16 +33,14 @@ var clientSubcommands = map[string]subcommand{
 	"no-evict":     {least: 3, most: 3, run: ignoreSwitch},
 	"no-touch":     {least: 3, most: 3, run: ignoreSwitch},
 	"reply":        {least: 3, most: 3, run: runClientReply},
-	"pause":        {least: 3, most: 4, run: runClientPause, admin: true},
-	"unpause":      {least: 2, most: 2, run: runClientUnpause, admin: true},
-	"unblock":      {least: 3, most: 4, run: runClientUnblock, admin: true},
+	"pause":        {least: 3, most: 4, run: runClientPause},
+	"unpause":      {least: 2, most: 2, run: runClientUnpause},
+	"unblock":      {least: 3, most: 4, run: runClientUnblock},
 }
 
 func clientSubcommand(args [][]byte) subcommand {
 	return clientSubcommands[strings.ToLower(string(args[1][:min(len(args[1]), 32)]))]
 }
-
-func affectsOtherClients(args [][]byte) bool { return clientSubcommand(args).admin }
 
 func runClient(c *client, args [][]byte) error {
 	sub := clientSubcommand(args)

@@ -132,7 +132,7 @@ func TestReaderPausesNobody(t *testing.T) {
 	c := respconn.Dial(t, s.socks[0])
 	c.Expect("OK", "AUTH", "reader", "look")
 	for _, line := range []string{"CLIENT PAUSE 1", "CLIENT UNPAUSE", "CLIENT UNBLOCK 1"} {
-		if got := c.Words(line); got != "-NOPERM this user has no permissions to run the 'client' command" {
+		if got := c.Words(line); got != "-NOPERM User reader has no permissions to run the 'client|"+strings.ToLower(strings.Fields(line)[1])+"' command" {
 			t.Errorf("%s: %s", line, got)
 		}
 	}

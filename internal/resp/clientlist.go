@@ -162,6 +162,9 @@ func runClientKill(c *client, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	if err := c.server.users.checkNamedIn(args); err != nil {
+		return err
+	}
 	var killed int64
 	for _, other := range c.server.listedClients() {
 		spared := slices.ContainsFunc(filters, func(selected clientFilter) bool { return !selected(other) })
@@ -225,9 +228,6 @@ func parseKillFilter(word, value []byte) (clientFilter, error) {
 	case wire.IsWord(word, "type"):
 		return ofType(value)
 	case wire.IsWord(word, "user"):
-		if text != userDefault && text != userReader {
-			return nil, wire.Error(fmt.Sprintf("ERR No such user '%.64s'", text))
-		}
 		return func(c *client) bool { return c.user() == text }, nil
 	case wire.IsWord(word, "maxage"):
 		age, ok := wire.ParseInt(value)

@@ -50,11 +50,6 @@ func (h commandHost) Failed(err error) {
 
 func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	c := h.c
-	if c.readOnly.Load() {
-		if err := cmd.CheckReadOnlyUser(args); err != nil {
-			return err
-		}
-	}
 	if c.sender != nil && c.server.router.Forwards() && forward.ReachOf(c.session, cmd, args).Forwarded() {
 		return keyspace.ErrCrossRegion
 	}

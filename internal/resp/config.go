@@ -15,7 +15,6 @@ import (
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/shared"
-	"lateral/secret"
 )
 
 // A Mesh carries messages to the clients of other nodes, at most once each.
@@ -74,11 +73,10 @@ type Config struct {
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
-	Authenticator *secret.Door // nil: no passwords
-	HasReader     bool         // the read-only user has a password
-	Service       string       // for INFO
-	Version       string
-	Node          string // id, for INFO and HELLO
+	Logins  Logins
+	Service string // for INFO
+	Version string
+	Node    string // id, for INFO and HELLO
 
 	// Status returns the node's status, and MeanLifetime an estimate of how long the keys of a region that
 	// expire have left. Both are for INFO, and may be nil.

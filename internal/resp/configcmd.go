@@ -57,6 +57,8 @@ var setters = map[string]setter{
 		s.tracking.shrink()
 	}),
 	"busy-reply-threshold":      busySetter,
+	"acllog-max-len":            denialsSetter,
+	"acl-pubsub-default":        channelDefaultSetter,
 	"lua-time-limit":            busySetter,
 	"min-replicas-to-write":     minReplicasSetter,
 	"min-slaves-to-write":       minReplicasSetter,
@@ -223,13 +225,14 @@ func (s *Server) reportedOptions() map[string]string {
 		"save":                       "",
 		"slowlog-log-slower-than":    strconv.FormatInt(s.slowLog.micros.Load(), 10),
 		"slowlog-max-len":            strconv.FormatInt(s.slowLog.length.Load(), 10),
+		"aclfile":                    s.config.Logins.File,
+		"acllog-max-len":             strconv.FormatInt(s.users.denials.Limit.Load(), 10),
+		"acl-pubsub-default":         channelDefaults[s.users.allChannels.Load()],
 		"tcp-keepalive":              "15",
 		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
 		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),
 	}
 }
-
-func changesConfig(args [][]byte) bool { return !wire.IsWord(args[1], "get") }
 
 func runConfig(c *client, args [][]byte) error {
 	switch sub, rest := args[1], args[2:]; {

@@ -17,18 +17,18 @@ func connectionCommands() []command.Command {
 		{Name: "HELLO", Arity: -1, Flags: ofConnection | command.Negotiates | command.NoAuth, Control: onClient(runHello),
 			Usage: "[2|3 [AUTH user password] [SETNAME name]]", Summary: "chooses the protocol"},
 		{Name: "AUTH", Arity: -2, Flags: ofConnection | command.NoAuth, Control: onClient(runAuth),
-			Usage: "[user] password", Summary: "authenticates a client, as default or as the read-only user reader"},
+			Usage: "[user] password", Summary: "logs in, by default as the user default"},
 		{Name: "QUIT", Arity: -1, Flags: anyTime, Control: onClient(runQuit),
 			Summary: "ends the connection"},
 		{Name: "RESET", Arity: 1, Flags: anyTime, Control: onClient(runReset),
 			Summary: "makes the connection as new"},
-		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient), Admin: affectsOtherClients,
+		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient),
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
 			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
 		{Name: "COMMAND", Arity: -1, Flags: container, Control: command.Describe,
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
-		{Name: "CONFIG", Arity: -2, Flags: container, Control: onClient(runConfig), Admin: changesConfig,
+		{Name: "CONFIG", Arity: -2, Flags: container, Control: onClient(runConfig),
 			Usage: "GET|SET|RESETSTAT …", Summary: "reads settings, and changes some"},
 		{Name: "INFO", Arity: -1, Flags: ofConnection, Control: onClient(runInfo),
 			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},
@@ -51,8 +51,7 @@ func runReset(c *client, _ [][]byte) error {
 	c.name.set("")
 	c.replyMode = replyOn
 	c.setProtocol(false)
-	c.readOnly.Store(false)
-	c.setAuthenticated(c.server.config.Authenticator == nil || c.trusted)
+	c.setAuthenticated(c.logInAsDefault())
 	c.out.Simple("RESET")
 	return nil
 }
@@ -100,10 +99,11 @@ func runHello(c *client, args [][]byte) error {
 
 // applyHelloOptions authenticates the client if they say so, and returns the name that they give it.
 func applyHelloOptions(c *client, options [][]byte) (name string, named bool, err error) {
+	var credentials [][]byte
 	for len(options) > 0 {
 		switch {
 		case wire.IsWord(options[0], "auth") && len(options) > 2:
-			err = c.authenticate(options[1], options[2])
+			credentials = options[1:3]
 			options = options[3:]
 		case wire.IsWord(options[0], "setname") && len(options) > 1:
 			if !isValidLabel(options[1]) {
@@ -112,13 +112,13 @@ func applyHelloOptions(c *client, options [][]byte) (name string, named bool, er
 			name, named = string(options[1]), true
 			options = options[2:]
 		default:
-			err = wire.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%.64s'", options[0]))
-		}
-		if err != nil {
-			return "", false, err
+			return "", false, wire.Error(fmt.Sprintf("ERR Syntax error in HELLO option '%.64s'", options[0]))
 		}
 	}
-	return name, named, nil
+	if credentials != nil {
+		err = c.authenticate(credentials[0], credentials[1])
+	}
+	return name, named, err
 }
 
 // redisVersion is the version reported to clients. Jedis caches only from 7.4 on; no client

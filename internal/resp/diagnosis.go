@@ -18,11 +18,11 @@ import (
 func diagnosisCommands() []command.Command {
 	const container = ofConnection | command.Container
 	return []command.Command{
-		{Name: "MONITOR", Arity: 1, Flags: ofConnection | command.NoMulti, Control: onClient(runMonitor), Admin: command.Always,
+		{Name: "MONITOR", Arity: 1, Flags: ofConnection | command.NoMulti, Control: onClient(runMonitor),
 			Summary: "shows the commands of this node's clients as they arrive"},
-		{Name: "SLOWLOG", Arity: -2, Flags: container, Control: onClient(runSlowLog), Admin: resets,
+		{Name: "SLOWLOG", Arity: -2, Flags: container, Control: onClient(runSlowLog),
 			Usage: "GET|LEN|RESET …", Summary: "the latest slow commands of this node's clients"},
-		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency), Admin: resets,
+		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency),
 			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
 		{Name: "ROLE", Arity: 1, Flags: ofConnection, Control: onClient(runRole),
 			Summary: "master, as every node takes writes"},
@@ -31,10 +31,10 @@ func diagnosisCommands() []command.Command {
 		{Name: "READWRITE", Arity: 1, Flags: ofConnection, Control: onClient(replyOK),
 			Summary: "has no effect: every node takes writes"},
 		{Name: "ACL", Arity: -2, Flags: container, Control: onClient(runACL),
-			Usage: "WHOAMI|USERS", Summary: "the user of this connection, and the users that there are"},
+			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
 			Usage: "LIST", Summary: "an empty list"},
-		{Name: "MEMORY", Flags: container, Control: onClient(runMemoryOfNode), Admin: purges}, // see Command.Keyless
+		{Name: "MEMORY", Flags: container, Control: onClient(runMemoryOfNode)}, // see Command.Keyless
 	}
 }
 
@@ -56,28 +56,6 @@ func isOneOf(word []byte, names string) bool {
 	return slices.ContainsFunc(strings.Fields(names), func(name string) bool { return wire.IsWord(word, name) })
 }
 
-func runACL(c *client, args [][]byte) error {
-	switch sub := args[1]; {
-	case wire.IsWord(sub, "whoami") && len(args) == 2:
-		c.out.Bulk(c.user())
-	case wire.IsWord(sub, "users") && len(args) == 2:
-		c.out.Bulks(c.server.users())
-	case isOneOf(sub, "cat deluser dryrun genpass getuser list load log save setuser"):
-		return wire.Error("ERR lateral has no ACL rules; --resp-password-file sets the password of the user default, " +
-			"and --resp-read-password-file that of the read-only user reader (see docs/security.md)")
-	default:
-		return command.ErrSubcommand
-	}
-	return nil
-}
-
-func (s *Server) users() []string {
-	if s.config.HasReader {
-		return []string{userDefault, userReader}
-	}
-	return []string{userDefault}
-}
-
 func runModule(c *client, args [][]byte) error {
 	switch sub := args[1]; {
 	case wire.IsWord(sub, "list") && len(args) == 2:
@@ -89,8 +67,6 @@ func runModule(c *client, args [][]byte) error {
 	}
 	return nil
 }
-
-func purges(args [][]byte) bool { return wire.IsWord(args[1], "purge") }
 
 func runMemoryOfNode(c *client, args [][]byte) error {
 	switch sub := args[1]; {

@@ -72,7 +72,7 @@ func TestMonitorAndSlowLogHaveNoPasswords(t *testing.T) {
 		c.Words(line)
 	}
 	expectShown(monitor, `0 unix "AUTH" "(redacted)"`, `0 unix "AUTH" "(redacted)" "(redacted)"`,
-		`0 unix "HELLO" "2" "AUTH" "(redacted)" "(redacted)"`, `0 unix "ACL" "SETUSER" "(redacted)" "(redacted)"`,
+		`0 unix "HELLO" "2" "AUTH" "(redacted)" "(redacted)"`,
 		`0 unix "MULTI"`, `0 unix "AUTH" "(redacted)"`)
 	if log := c.Words("SLOWLOG GET -1"); strings.Contains(log, "secret") || !strings.Contains(log, "[CONFIG SET requirepass (redacted)]") {
 		t.Error(log)
@@ -184,7 +184,6 @@ func TestInfoOfKeysAndPeers(t *testing.T) {
 	expectMatch(c, `keys.count #3 `, "MEMORY STATS")
 	expectMatch(c, `^The data takes`, "MEMORY DOCTOR")
 	expectMatch(c, `^Go heap: [1-9]`, "MEMORY MALLOC-STATS")
-	expectMatch(c, `no ACL rules; --resp-password-file`, "ACL SETUSER u")
 	expectMatch(c, `no modules; use a script`, "MODULE LOAD x")
 }
 

@@ -70,6 +70,9 @@ func (c *client) lookup(args [][]byte) *command.Command {
 	if len(args) == 0 {
 		return nil
 	}
+	if len(c.renames) > 0 {
+		return c.renames.Resolve(c.server.table, args)
+	}
 	if last := c.tally.command; last != nil && wire.IsWord(args[0], last.Name) {
 		return last
 	}
@@ -82,14 +85,12 @@ func (c *client) check(cmd *command.Command, args [][]byte) error {
 	case cmd == nil:
 		return command.Unknown(args)
 	case !c.authenticated && !cmd.Has(command.NoAuth):
-		return wire.Error("NOAUTH Authentication required.")
+		return c.whyUnauthenticated()
 	case !cmd.Takes(len(args)):
 		return command.ErrArity
 	}
-	if c.readOnly.Load() {
-		if err := cmd.CheckReadOnlyUser(args); err != nil {
-			return err
-		}
+	if err := c.permit(cmd, args); err != nil {
+		return err
 	}
 	switch {
 	case c.session.SelectErr() != nil && cmd.TouchesData():
@@ -194,7 +195,7 @@ func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
 	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	return c.awaitRegionsOf(cmd, args, n)
+	return c.awaitRegionsOf(cmd, args, n) && c.permitAgain(cmd, args)
 }
 
 // fetch brings the keys of a request from tiers and peers, if memory lacks them.
@@ -274,7 +275,7 @@ func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 	}
 	requests := c.batch.pending
 	n := 1
-	for n < len(requests) && repeats(requests[n], cmd, args[1]) {
+	for n < len(requests) && c.batch.command(n) == cmd && repeats(requests[n], cmd, args[1]) {
 		n++
 	}
 	if n == 1 {
@@ -300,5 +301,5 @@ func repeats(args [][]byte, cmd *command.Command, key []byte) bool {
 	if !cmd.Takes(len(args)) || len(args) > maxBatch { // a long request would hold the shard's lock for long
 		return false
 	}
-	return bytes.Equal(args[1], key) && wire.IsWord(args[0], cmd.Name)
+	return bytes.Equal(args[1], key)
 }

@@ -15,7 +15,7 @@ import (
 func (s *Server) forwards() bool { return s.router.Forwards() || s.primary != nil }
 
 func (s *Server) executorConfig() forward.ExecutorConfig {
-	return forward.ExecutorConfig{Table: s.table, AnswerLimit: s.replyLimit, Logger: s.log}
+	return forward.ExecutorConfig{Table: s.table, Catalog: Catalog, AnswerLimit: s.replyLimit, Logger: s.log}
 }
 
 // tryForward takes a request that has passed the checks, if it may have to run on another member.
@@ -92,7 +92,6 @@ const refusalPause = time.Second
 // forwardClient is a client as package forward sees it.
 type forwardClient struct{ c *client }
 
-func (f forwardClient) ReadOnly() bool                            { return f.c.readOnly.Load() }
 func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackReads(cmd, args) }
 func (f forwardClient) SendReplies()                              { f.c.flushBeforeWait() }
 func (f forwardClient) Closing() bool                             { return f.c.closing }
@@ -109,8 +108,8 @@ func (f forwardClient) Resumed(cmd *command.Command, args [][]byte) {
 	f.c.invalidateBlockedRead(cmd, args)
 }
 
-func (f forwardClient) Suspend(timeout time.Duration) (context.Context, func()) {
-	return f.c.suspend(timeout)
+func (f forwardClient) Suspend(args [][]byte, timeout time.Duration) (context.Context, func()) {
+	return f.c.suspend(args, timeout)
 }
 
 func (f forwardClient) Abandoned() bool {

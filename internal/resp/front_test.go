@@ -5,12 +5,11 @@ package resp_test
 import (
 	"context"
 	"crypto/sha1"
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +23,6 @@ import (
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/testutil/respconn"
 	"lateral/lateraltest"
-	"lateral/secret"
 )
 
 func TestRegionsAreDatabasesAndPrefixes(t *testing.T) {
@@ -233,17 +231,7 @@ func TestLockScripts(t *testing.T) {
 // locked configures passwords.
 func locked(t *testing.T) func(c *resp.Config) {
 	return func(c *resp.Config) {
-		var files [2]string
-		for i, word := range []string{"secret", "look"} {
-			files[i] = filepath.Join(t.TempDir(), "password")
-			if err := os.WriteFile(files[i], []byte(word), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var err error
-		if c.Authenticator, err = secret.OpenDoor(files[0], files[1], nil); err != nil {
-			t.Fatal(err)
-		}
+		c.Logins.Default, c.Logins.Reader = new(sha256.Sum256([]byte("secret"))), new(sha256.Sum256([]byte("look")))
 	}
 }
 
@@ -279,8 +267,8 @@ func TestGuessing(t *testing.T) {
 	s := newSite(t, 1, locked(t))
 	in, c := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
 	in.Expect("OK", "AUTH", "secret")
-	for range 10 {
-		c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", "wrong")
+	for i := range 10 {
+		c.Expect("-WRONGPASS invalid username-password pair or user is disabled.", "AUTH", fmt.Sprint("wrong", i))
 	}
 	for _, ask := range [][]string{{"AUTH", "secret"}, {"HELLO", "3", "AUTH", "default", "secret"}} {
 		if got := respconn.Dial(t, s.socks[0]).Do(ask...); !strings.HasPrefix(got, "-WRONGPASS too many wrong passwords") {

@@ -20,6 +20,7 @@ func (s *Server) housekeeper() func() {
 		s.rates.update(&s.counts, s.uptime())
 		s.budget.expireSpare(now)
 		s.budget.reviewLoan()
+		s.users.sweepAgain()
 		s.space.OpenUsed()
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {

@@ -143,7 +143,7 @@ var errTermEnded = errors.New("this node is no longer the primary")
 // awaitItem blocks until a registered read is served or given up, and answers it.
 func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]byte) {
 	began := time.Now()
-	moved := c.awaitRead(w)
+	moved := c.awaitRead(w, args)
 	if !moved {
 		return
 	}

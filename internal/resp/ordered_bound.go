@@ -85,7 +85,7 @@ const boundPoll = 50 * time.Millisecond
 
 func (c boundPath) poll(b *redis.BoundRequest, timeout time.Duration) {
 	c.flushBeforeWait()
-	ctx, resume := c.suspend(timeout)
+	ctx, resume := c.suspend(b.Requests[0].Args, timeout)
 	defer resume()
 	for more := true; more; more = ctx.Err() == nil {
 		from := len(c.out.B)

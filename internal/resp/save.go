@@ -19,25 +19,24 @@ import (
 
 func backupCommands() []command.Command {
 	const alone = ofConnection | command.NoMulti
-	always := command.Always
 	return []command.Command{
-		{Name: "SAVE", Arity: 1, Flags: alone, Control: onClient(runSave), Admin: always,
+		{Name: "SAVE", Arity: 1, Flags: alone, Control: onClient(runSave),
 			Summary: "writes all databases to dump.rdb; other clients go on"},
-		{Name: "BGSAVE", Arity: -1, Flags: ofConnection, Control: onClient(runBackgroundSave), Admin: always,
+		{Name: "BGSAVE", Arity: -1, Flags: ofConnection, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "the same in the background"},
 		{Name: "LASTSAVE", Arity: 1, Flags: ofConnection, Control: onClient(runLastSave),
 			Summary: "when that last succeeded, or else when the node started"},
-		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync), Admin: always,
+		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
 			Summary: "sends such a file to redis-cli --rdb, and ends the connection; replicas are refused"},
-		{Name: "REPLCONF", Arity: -1, Flags: ofConnection, Control: onClient(runReplicaConfig), Admin: always,
+		{Name: "REPLCONF", Arity: -1, Flags: ofConnection, Control: onClient(runReplicaConfig),
 			Usage: "[option value …]", Summary: "precedes it"},
 		{Name: "MIGRATE", Arity: -6, Flags: alone | command.MayReplicate, Category: "keyspace", Control: onClient(runMigrate),
 			Keys:    command.Keys{Find: migratedKeys, Usual: 3},
 			Usage:   "host port key database timeout [COPY] [REPLACE] [AUTH password] [AUTH2 user password] [KEYS key …]",
 			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
-		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup), Admin: always,
+		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup),
 			Usage: "options", Summary: "serves lateral backup"},
-		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Admin: always,
+		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport),
 			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
 		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),
 			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},

@@ -53,6 +53,7 @@ type Server struct {
 
 	paused      atomic.Pointer[pause] // nil: no pause
 	subscribers subscribers
+	users       userTable
 	tracking    tracking
 	options     options
 	counts      counts
@@ -116,6 +117,7 @@ func New(c Config) (*Server, error) {
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError
 	s.subscribers.init()
+	s.users.init(s)
 	s.tracking.init(s)
 	s.options.init(&c)
 	s.space.SetBusyThreshold(defaultBusyThreshold)
@@ -175,6 +177,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		mesh.Answer(s.subscribers.answer)
 		defer mesh.Answer(nil)
 	}
+	stopFollowingUsers := s.config.Shared.Watch(s.users.follow)
+	defer stopFollowingUsers()
 	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	var background, accepting sync.WaitGroup

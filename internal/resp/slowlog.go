@@ -128,8 +128,6 @@ func (s *Server) SlowCommands(n int) []SlowCommand {
 	return latest
 }
 
-func resets(args [][]byte) bool { return wire.IsWord(args[1], "reset") }
-
 func runSlowLog(c *client, args [][]byte) error {
 	switch sub := args[1]; {
 	case wire.IsWord(sub, "get") && len(args) <= 3:

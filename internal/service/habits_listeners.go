@@ -42,7 +42,7 @@ func (o *Options) applyListeners() error {
 
 // HasPassword reports whether Redis clients must authenticate. It is valid after Resolve.
 func (o *Options) HasPassword() bool {
-	return o.password != nil || o.RespPasswordFile+o.RespReadPasswordFile != ""
+	return o.password != nil || o.closesDefault() || o.RespPasswordFile+o.RespReadPasswordFile != ""
 }
 
 // choosePassword takes the password of a flag or a URL, else that of a redis.conf.

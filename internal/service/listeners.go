@@ -34,6 +34,7 @@ type listenerOptions struct {
 	credential string // password or token
 	addresses  []address
 	password   *redisconf.Password // takes the place of the file all
+	byRule     bool                // an ACL rule asks for a login
 	all, reads string              // files
 	cert, key  string
 }
@@ -43,7 +44,7 @@ func (o *Options) respListeners() listenerOptions {
 	if len(list) == 0 && len(o.Resp) > 0 { // the default
 		list = []address{{origin: "--port", target: o.Resp[0], network: "tcp"}}
 	}
-	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password,
+	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, byRule: o.closesDefault(),
 		all: o.RespPasswordFile, reads: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
 }
 
@@ -77,7 +78,9 @@ func (o *Options) checkListeners() error {
 	return err
 }
 
-func (l listenerOptions) authenticates() bool { return l.password != nil || l.all+l.reads != "" }
+func (l listenerOptions) authenticates() bool {
+	return l.password != nil || l.byRule || l.all+l.reads != ""
+}
 
 func (l listenerOptions) check() error {
 	if len(l.addresses) == 0 && l.all+l.reads+l.cert+l.key != "" {
@@ -176,7 +179,8 @@ func (o *Options) socketAccess() (resp.Access, error) {
 // listeners are those of an API, with its credentials and its certificate.
 type listeners struct {
 	addresses []address
-	auth      *secret.Door        // nil: none
+	auth      *secret.Door // of HTTP; nil: none
+	passwords resp.Passwords
 	cert      *secret.Certificate // nil: none
 	lns       []net.Listener
 }
@@ -184,8 +188,8 @@ type listeners struct {
 // open reads the private files of an API. It does not listen yet.
 func (l listenerOptions) open() (opened *listeners, err error) {
 	opened = &listeners{addresses: l.addresses}
-	if l.password != nil {
-		opened.auth, err = secret.NewDoor(*l.password, l.reads, nil)
+	if l.flag == "--resp" {
+		opened.passwords, err = l.readPasswords()
 	} else if l.authenticates() {
 		opened.auth, err = secret.OpenDoor(l.all, l.reads, nil)
 	}

@@ -20,7 +20,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/resp"
 	"lateral/internal/resp/keyspace"
-	"lateral/secret"
 )
 
 // stopGrace lets a client that connects for each request finish the one that it has begun.
@@ -57,7 +56,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		close(c.done)
 		return c, nil
 	}
-	api, err := v.openRESP(e.auth)
+	api, err := v.openRESP()
 	if err == nil {
 		err = v.listenRESP()
 	}
@@ -69,6 +68,11 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
 	e.watchFiles(ctx, g, v.log)
+	files := v.options.respListeners()
+	g.Go(func() error {
+		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)
+		return nil
+	})
 	g.Go(func() error { return api.Run(ctx, lns...) })
 	go func() {
 		defer close(c.done)
@@ -96,7 +100,7 @@ func (v *service) listenRESP() error {
 			e.close()
 			return err
 		}
-		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", e.auth != nil)
+		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
 		e.warnPlaintext(v.log, "--resp", a)
 		if e.encrypts(a) {
 			ln = tls.NewListener(ln, v.clientTLS)
@@ -121,7 +125,7 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 	return ln, nil
 }
 
-func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
+func (v *service) openRESP() (*resp.Server, error) {
 	m := v.databases.Mapped
 	v.warnUndeclaredRegions(m)
 	v.warnSmallRegions(m)
@@ -132,7 +136,7 @@ func (v *service) openRESP(auth *secret.Door) (*resp.Server, error) {
 	o, c := v.options, v.databases.ServerConfig(v.node)
 	c.Open, c.Memory = v.openRegion, directMemory
 	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
-	c.Authenticator, c.HasReader = auth, o.RespReadPasswordFile != ""
+	c.Logins = v.logins()
 	c.Notify, c.Notified = notify, v.saveNotifications
 	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
 	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace

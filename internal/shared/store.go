@@ -96,15 +96,24 @@ func (s *Store) Watch(f func(Change)) (stop func()) {
 // Set applies entries together, and returns when all current hosts have applied them. It chooses their versions.
 // The caller must not hold the gate of commands.
 func (s *Store) Set(ctx context.Context, entries ...Entry) error {
-	if s.config.Admit != nil {
-		if err := s.config.Admit(ctx); err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
+	if err := s.Admit(ctx); err != nil {
+		return err
 	}
 	if err := s.Put(entries...); err != nil {
 		return err
 	}
 	return s.Confirm(ctx)
+}
+
+// Admit is the check of Set, for a caller that goes on with Put and Confirm.
+func (s *Store) Admit(ctx context.Context) error {
+	if s.config.Admit == nil {
+		return nil
+	}
+	if err := s.config.Admit(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	return nil
 }
 
 // Put is Set for a caller that cannot wait. The file and the other hosts follow in the background.

@@ -23,7 +23,7 @@ import (
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
 	type/stream type/stream-cgroups
-	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire`)
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.
 const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -needs:config-maxmemory"
@@ -108,7 +108,7 @@ func runUnit(t *testing.T, suite string, i int, port string, listed differences)
 			cmd.Args = append(cmd.Args, "--skiptest", "/"+d.pattern.String())
 		}
 	}
-	cmd.Dir, cmd.Env, cmd.SysProcAttr = suite, append(os.Environ(), "TERM=dumb"), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = suite, append(os.Environ(), "TERM=dumb", "SHIM_PROGRAM="+program.Build(t), "SHIM_DIR="+t.TempDir()), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.CombinedOutput()
 	if len(out) == 0 { // listed failures make it exit with 1
 		t.Fatalf("runtest printed nothing: %v", err)

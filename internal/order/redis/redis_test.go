@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/order"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
@@ -70,8 +71,9 @@ type origin struct {
 	closing  bool
 }
 
-func (o *origin) String() string                   { return "test" }
-func (o *origin) ReadOnly() bool                   { return false }
+func (o *origin) String() string                         { return "test" }
+func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
+
 func (o *origin) Track(*command.Command, [][]byte) {}
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }
@@ -108,7 +110,8 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 		space := o.newKeyspace("0=ordered,1=local,local:*=local")
 		o.runner = command.Runner{Session: space.NewSession(t.Context(), 1, o), Table: command.NewTable(nil), Host: quietHost{}}
 		o.sender, o.target = forward.NewRouter(space, nil).NewSender(o, &o.runner, &o.out), NewTarget(o.order)
-		executor := forward.ExecutorConfig{Table: o.runner.Table, AnswerLimit: func() int { return 1 << 20 }, Logger: log}
+		executor := forward.ExecutorConfig{Catalog: func() *acl.Catalog { return acl.NewCatalog(command.NewTable(nil)) },
+			Table: o.runner.Table, AnswerLimit: func() int { return 1 << 20 }, Logger: log}
 		handle := NewHandler(executor, Config{Keyspace: space})
 		o.order.Handle(order.RESP, func(r *order.Request) {
 			o.requests++

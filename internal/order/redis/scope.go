@@ -344,11 +344,6 @@ func (*scope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 // AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.
 func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := s.session
-	if s.ReadOnly {
-		if err := cmd.CheckReadOnlyUser(args); err != nil {
-			return err
-		}
-	}
 	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
 		return keyspace.ErrNoReplicas
 	}

@@ -45,8 +45,6 @@ type Command struct {
 	// Destination returns the number of the other database that a request names, or nil, and the key
 	// there. A command with OtherDatabases and no Destination uses all databases.
 	Destination func(args [][]byte) (number, key []byte)
-	// Admin reports whether a request is refused to a read-only user though it writes no data.
-	Admin func(args [][]byte) bool
 	// ForForwarding returns a request in a form that another member can run without this one's scripts.
 	ForForwarding func(r *Runner, args [][]byte) [][]byte
 
@@ -139,15 +137,6 @@ func (cmd *Command) IsSlow(args [][]byte) bool {
 
 // UsesAllDatabases reports whether the command concerns every database.
 func (cmd *Command) UsesAllDatabases() bool { return cmd.Has(OtherDatabases) && cmd.Destination == nil }
-
-// CheckReadOnlyUser returns an error if a request is forbidden to a user that may only read.
-func (cmd *Command) CheckReadOnlyUser(args [][]byte) error {
-	admin := cmd.Admin != nil && cmd.Admin(args)
-	if !admin && !cmd.Replicates() {
-		return nil
-	}
-	return wire.Error("NOPERM this user has no permissions to run the '" + cmd.lowerName + "' command")
-}
 
 // Subcommands returns the names of the subcommands, in lower case.
 func (cmd *Command) Subcommands() []string {

@@ -92,7 +92,10 @@ func (cmd *Command) reportedFlags() []string {
 
 // categories returns the ACL categories of Redis that follow from the row.
 func (cmd *Command) categories() []string {
-	return applying([]trait{
+	if cmd.Has(Container) && cmd.Arity != -1 { // it does nothing without a subcommand
+		return []string{"slow"}
+	}
+	names := applying([]trait{
 		{"read", cmd.accesses(ReadOnly)},
 		{"write", cmd.changesKeys()},
 		{cmd.Category, cmd.Category != ""},
@@ -102,6 +105,13 @@ func (cmd *Command) categories() []string {
 		{"blocking", cmd.Has(Blocking)},
 		{"dangerous", cmd.admin || dangerousCommands.has(cmd.lowerName)},
 	})
+	name, _, _ := strings.Cut(cmd.lowerName, "|")
+	for _, further := range furtherCategories {
+		if further.commands.has(name) {
+			names = append(names, further.name)
+		}
+	}
+	return names
 }
 
 func writeInfos(w *wire.Writer, commands []*Command) {

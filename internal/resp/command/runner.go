@@ -21,6 +21,7 @@ type Runner struct {
 	Session    *keyspace.Session
 	Table      *Table
 	Host       Host
+	Guard      Guard // nil: scripts are not restricted
 	Scripts    *Scripts
 	ScriptTime time.Duration // after which a script is ended; 0 is never
 	Logger     *slog.Logger

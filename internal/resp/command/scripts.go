@@ -27,7 +27,7 @@ var scriptCommands = []Command{
 	{Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{readOnly: true}.runStored, ForForwarding: withScriptText("EVAL_RO"),
 		Usage: "sha1 numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
-	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript, Admin: Always,
+	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript,
 		ForForwarding: rememberLoaded,
 		Usage:         "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
 }
@@ -146,7 +146,7 @@ func (h *scriptHost) Log(level int, text string) {
 func (h *scriptHost) Call(args [][]byte) []byte {
 	h.reply.Truncate(0)
 	h.reply.RESP3 = h.run.RESP3()
-	cmd := h.runner.Table.Lookup(args[0])
+	cmd := h.resolve(args)
 	err := h.admit(cmd, args)
 	if err != nil {
 		h.runner.Fail(&h.reply, err)
@@ -169,6 +169,9 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 		return wire.Error("ERR This Redis command is not allowed from script")
 	case h.readOnly && cmd.Replicates():
 		return wire.Error("ERR Write commands are not allowed from read-only scripts.")
+	}
+	if err := h.permit(cmd, args); err != nil {
+		return err
 	}
 	if err := h.runner.Host.AdmitFromScript(cmd, args); err != nil {
 		return err

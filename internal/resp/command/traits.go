@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// What Redis publishes about its commands beyond their rows. None of it changes what a command does.
+// What Redis publishes about its commands beyond their rows. It gives ACL rules their meaning.
 // Commands are listed by name, so that each list can be compared with COMMAND of a real server.
 
 // A nameList is names in lower case, with white space between them.
@@ -26,12 +26,26 @@ const fastCommands nameList = `append auth bitfield_ro bzpopmax bzpopmin dbsize 
 	zmscore zpopmax zpopmin zrank zrem zrevrank zscore`
 
 // adminCommands have Redis's flag admin. MONITOR does not show them.
-const adminCommands nameList = `bgrewriteaof bgsave monitor psync replconf save sync acl|users client|kill client|list client|no-evict
+const adminCommands nameList = `bgrewriteaof bgsave lateral.backup lateral.import monitor psync replconf save sync
+	acl|deluser acl|dryrun acl|getuser acl|list acl|load acl|log acl|save acl|setuser acl|users config|rewrite client|kill client|list client|no-evict
 	client|pause client|unblock client|unpause config|get config|resetstat config|set latency|doctor latency|graph
 	latency|histogram latency|history latency|latest latency|reset module|list slowlog|get slowlog|len slowlog|reset`
 
 // dangerousCommands are in the ACL category of that name, together with adminCommands.
 const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate restore role sort sort_ro"
+
+// furtherCategories are those that follow neither from a row nor from its group. A command includes its subcommands.
+var furtherCategories = []struct {
+	name     string
+	commands nameList
+}{
+	{"connection", "auth client command echo hello ping quit readonly readwrite reset select wait"},
+	{"admin", "lastsave role"},
+	{"blocking", "wait"},
+	{"set", "sort sort_ro"},
+	{"sortedset", "sort sort_ro"},
+	{"string", "lateral.set lateral.tree lateral.type"},
+}
 
 // keyFlags say what commands do to their keys: to the first, and after a semicolon to the others. A
 // command that is not listed reads with "RO access", or writes with "RW access update".
@@ -80,7 +94,8 @@ func (cmd *Command) flagsOfKeys() (first, others string) {
 }
 
 // subcommandArities has the number of words of each subcommand that does not take exactly its two names.
-const subcommandArities nameList = `client|caching=3 client|kill=-3 client|list=-2 client|no-evict=3 client|no-touch=3 client|pause=-3
+const subcommandArities nameList = `acl|cat=-2 acl|deluser=-3 acl|dryrun=-4 acl|genpass=-2 acl|getuser=3 acl|log=-2 acl|setuser=-3
+	client|caching=3 client|kill=-3 client|list=-2 client|no-evict=3 client|no-touch=3 client|pause=-3
 	client|reply=3 client|setinfo=4 client|setname=3 client|tracking=-3 client|unblock=-3 command|docs=-2 command|getkeys=-4
 	command|getkeysandflags=-4 command|info=-2 command|list=-2 config|get=-3 config|set=-4 latency|graph=3 latency|histogram=-2
 	latency|history=3 latency|reset=-2 memory|usage=-3 object|encoding=3 object|freq=3 object|idletime=3 object|refcount=3

@@ -55,7 +55,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	request, _ := s.encode(target, units)
 	s.client.SendReplies() // to earlier requests
 	began := time.Now()
-	wait, resume := s.client.Suspend(timeout)
+	wait, resume := s.client.Suspend(args, timeout)
 	var result struct { // one allocation for the closure's two results
 		reply []byte
 		err   error

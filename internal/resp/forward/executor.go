@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -39,6 +40,7 @@ var ErrBadUnit = errors.New("the leader of the exact region does not know this c
 // ExecutorConfig configures an Executor. All fields are required.
 type ExecutorConfig struct {
 	Table       *command.Table
+	Catalog     func() *acl.Catalog
 	AnswerLimit func() int // bytes of one reply, at present
 	Logger      *slog.Logger
 }
@@ -48,11 +50,13 @@ type Executor struct {
 	scope       Scope
 	caller      *Caller
 	answerLimit func() int
+	guard       guard
 }
 
 // NewExecutor returns an Executor that runs commands in the session of a Scope.
 func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Executor {
 	x := &Executor{scope: scope, caller: scope.caller(), answerLimit: c.AnswerLimit}
+	x.guard = guard{caller: x.caller, catalog: c.Catalog}
 	x.caller.Runner = command.Runner{
 		Session: session,
 		Table:   c.Table,
@@ -79,6 +83,7 @@ func (x *Executor) Handle(request string) (reply []byte, err error) {
 	for {
 		c.reset()
 		u := readUnit(&in)
+		x.guard.strip(&u)
 		if err := x.scope.Run(u, in.Bad == ""); err != nil {
 			return reply, err
 		}
@@ -97,7 +102,7 @@ func (x *Executor) Handle(request string) (reply []byte, err error) {
 func (x *Executor) configure(settings string) error {
 	c, r := x.caller, valuecodec.Reader{Rest: settings}
 	c.Out.RESP3 = readFlag(&r)
-	c.ReadOnly = readFlag(&r)
+	readFlag(&r) // c582e3b marks its user reader, whose scripts are read-only anyway
 	c.Out.Limit = min(x.answerLimit(), cache.MaxValue)
 	return x.scope.Configure(r.Rest)
 }
@@ -105,8 +110,7 @@ func (x *Executor) configure(settings string) error {
 // A Caller stands for the client of a request, which has no connection here. It is the part of a
 // command.Host that all scopes share.
 type Caller struct {
-	Runner   command.Runner
-	ReadOnly bool // the user may only read
+	Runner command.Runner
 
 	// Of the current unit.
 	Out       wire.Writer

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
@@ -68,7 +69,8 @@ func newOrigin(t testing.TB) *origin {
 	o := &origin{Client: resptest.NewClient(space), route: &direct{changed: make(chan struct{}, 1)}}
 	router := forward.NewRouter(space, func(r *keyspace.Region) forward.Route {
 		o.route.tx.Store = r.Store
-		config := forward.ExecutorConfig{Table: o.Table, Logger: slog.New(slog.DiscardHandler), AnswerLimit: func() int { return 1 << 20 }}
+		config := forward.ExecutorConfig{Catalog: func() *acl.Catalog { return acl.NewCatalog(command.NewTable(nil)) },
+			Table: o.Table, Logger: slog.New(slog.DiscardHandler), AnswerLimit: func() int { return 1 << 20 }}
 		o.route.handle = forward.NewTxHandler(config, forward.TxConfig{Region: r, ScriptTime: time.Minute, MaxMessages: 1 << 20})
 		return o.route
 	})
@@ -76,7 +78,9 @@ func newOrigin(t testing.TB) *origin {
 	return o
 }
 
-func (o *origin) ReadOnly() bool                     { return false }
+func (o *origin) Denied(*acl.Denial)                     {}
+func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
+
 func (o *origin) Track(*command.Command, [][]byte)   {}
 func (o *origin) Failed([]byte)                      {}
 func (o *origin) Resumed(*command.Command, [][]byte) {}
@@ -88,7 +92,7 @@ func (o *origin) CloseInDoubt(error)                 { o.closing = true }
 func (o *origin) DelayRefusal(bool)                  { o.delayed++ }
 func (o *origin) GiveUp(error)                       { o.Out.Simple("blocked") }
 
-func (o *origin) Suspend(time.Duration) (context.Context, func()) {
+func (o *origin) Suspend([][]byte, time.Duration) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	if o.onIdle == nil {
 		cancel()

@@ -125,7 +125,7 @@ func (l *leader) Block(s *Sender, cmd *command.Command, args [][]byte, timeout t
 	changed, unwatch := l.Changes(names...)
 	defer unwatch()
 	s.client.SendReplies() // to earlier requests
-	ctx, resume := s.client.Suspend(timeout)
+	ctx, resume := s.client.Suspend(args, timeout)
 	defer resume()
 	defer s.client.Resumed(cmd, args)
 	for { // the first attempt is made whatever the timeout is

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -19,8 +20,9 @@ import (
 
 // A Client is what a Sender needs of a connection.
 type Client interface {
-	// ReadOnly reports whether the user may only read.
-	ReadOnly() bool
+	// Restrictions returns what applies to its scripts, and Denied is given a command that one was refused.
+	Restrictions() (*acl.User, acl.Renames)
+	Denied(*acl.Denial)
 	// Track is called when a command is added to the pending ones.
 	Track(cmd *command.Command, args [][]byte)
 	// Resumed is called when a command that was suspended has been answered.
@@ -42,7 +44,7 @@ type Client interface {
 
 	// Suspend begins the wait of a blocked read, until resume is called. The context ends when the
 	// client is to stop waiting, and GiveUp then answers it.
-	Suspend(timeout time.Duration) (_ context.Context, resume func())
+	Suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func())
 	GiveUp(cause error)
 	// Abandoned ends the connection if the client has hung up during that wait, and reports whether it has.
 	Abandoned() bool
@@ -185,14 +187,18 @@ func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
 // encode returns a request, and whether an event loop would not carry it out either.
 func (s *Sender) encode(target Target, units []Unit) (request []byte, slow bool) {
 	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
-	s.settings = appendFlag(s.settings, s.client.ReadOnly())
+	s.settings = appendFlag(s.settings, false) // see Executor.configure
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 
 	const framing = 16 // a guess at the bytes of a unit's lengths
 	request = make([]byte, 0, s.bytes+framing*(len(units)+2))
 	request = valuecodec.AppendText(request, borrow.String(s.settings))
-	for i := range units {
-		request = units[i].append(request)
+	user, renames := s.client.Restrictions()
+	for i, u := range units {
+		if user.Restricted || len(renames) > 0 {
+			u = s.guarded(u, user, renames)
+		}
+		request = u.append(request)
 		slow = slow || s.isSlow(target, &units[i])
 	}
 	return request, slow
@@ -279,6 +285,7 @@ func (s *Sender) deliver(target Target, u *Unit, o *outcome) {
 func (s *Sender) conclude(target Target, o *outcome) {
 	from := len(s.out.B)
 	for _, args := range o.publish {
+		s.reportDenial(args)
 		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
 			s.runner.Run(cmd, s.out, args)
 		}

@@ -164,9 +164,6 @@ func (s *txScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	if cmd.UsesAllDatabases() {
 		return s.tx.Abort(keyspace.ErrCrossRegion)
 	}
-	if s.ReadOnly {
-		return cmd.CheckReadOnlyUser(args)
-	}
 	return nil
 }
 

@@ -56,6 +56,7 @@ var redisFuncs = map[string]lua.LGFunction{
 		}
 		return result(l, lua.LString(Sum([]byte(checkString(l, 1)))))
 	},
+	"acl_check_cmd":      func(l *lua.LState) int { return runOf(l).checkCommand(l) },
 	"replicate_commands": func(l *lua.LState) int { return result(l, lua.LTrue) },
 	"set_repl":           func(l *lua.LState) int { return 0 },
 	"breakpoint":         func(l *lua.LState) int { return result(l, lua.LFalse) },
@@ -70,6 +71,23 @@ func (r *Run) log(l *lua.LState) int {
 	}
 	r.host.Log(level, strings.Join(words, " "))
 	return 0
+}
+
+func (r *Run) checkCommand(l *lua.LState) int {
+	args := make([][]byte, max(l.GetTop(), 1))
+	size := 0
+	for i := range args {
+		args[i] = []byte(checkString(l, i+1))
+		size += len(args[i])
+		if size > wire.MaxRequest {
+			l.RaiseError("the arguments have more than %d MiB", wire.MaxRequest>>20)
+		}
+	}
+	allowed, valid := r.host.Allows(args)
+	if !valid {
+		raise(l, "ERR Invalid command passed to redis.acl_check_cmd()")
+	}
+	return result(l, lua.LBool(allowed))
 }
 
 // raise ends the current function of the script with a Redis error.

@@ -55,6 +55,8 @@ type Host interface {
 	// Call carries out a command and returns its answer (see Run.RESP3), which is valid
 	// until the next call.
 	Call(args [][]byte) []byte
+	// Allows reports whether the ACL rules of the client allow a command, if that is valid.
+	Allows(args [][]byte) (allowed, valid bool)
 	Log(level int, text string)
 	// Poll is called every few milliseconds once the script is slow. It returns how many bytes the host holds for
 	// the script, which have a limit of their own.

@@ -14,8 +14,10 @@ import (
 // A host gives the same answer to every call.
 type host string
 
-func (h host) Call([][]byte) []byte { return []byte(h) }
-func (host) Log(int, string)        {}
+func (h host) Call([][]byte) []byte                { return []byte(h) }
+func (host) Log(int, string)                       {}
+func (host) Allows([][]byte) (allowed, valid bool) { return true, true }
+
 func (host) Poll(time.Duration) int { return 0 }
 
 func run(t testing.TB, text string, h host, argv ...string) string {

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package acl
+
+import (
+	"slices"
+	"strings"
+)
+
+// A Selector is one set of commands, keys and channels.
+type Selector struct {
+	commands []string // rules in lower case; the first is +@all or -@all
+	keys     []keyPattern
+	channels []string
+
+	// compile sets these.
+	allowed        []bool           // by action.index
+	firstArguments map[int][]string // with which an action is allowed all the same
+}
+
+type keyPattern struct {
+	glob   string
+	grants access
+}
+
+var allKeys = keyPattern{"*", read | write}
+
+func newSelector(allChannels bool) Selector {
+	s := Selector{commands: []string{"-@all"}}
+	if allChannels {
+		s.channels = []string{"*"}
+	}
+	return s
+}
+
+func (s *Selector) clone() Selector {
+	return Selector{commands: slices.Clone(s.commands), keys: slices.Clone(s.keys), channels: slices.Clone(s.channels)}
+}
+
+func (s *Selector) hasAllKeys() bool     { return len(s.keys) == 1 && s.keys[0] == allKeys }
+func (s *Selector) hasAllChannels() bool { return len(s.channels) == 1 && s.channels[0] == "*" }
+
+func (s *Selector) apply(c *Catalog, rule string) error {
+	switch lower(rule) {
+	case "allkeys", "~*":
+		s.keys = []keyPattern{allKeys}
+	case "resetkeys":
+		s.keys = nil
+	case "allchannels", "&*":
+		s.channels = []string{"*"}
+	case "resetchannels":
+		s.channels = nil
+	case "allcommands", "+@all":
+		s.commands = []string{"+@all"}
+	case "nocommands", "-@all":
+		s.commands = []string{"-@all"}
+	case "alldbs": // Valkey writes it into its files
+	default:
+		return s.add(c, rule)
+	}
+	return nil
+}
+
+func (s *Selector) add(c *Catalog, rule string) error {
+	switch rule[0] {
+	case '~', '%':
+		return s.addKeys(rule)
+	case '&':
+		return s.addChannels(rule[1:])
+	case '+', '-':
+		return s.addCommands(c, lower(rule))
+	}
+	return errSyntax
+}
+
+var accessByPrefix = map[string]access{"": read | write, "%r": read, "%w": write, "%rw": read | write, "%wr": read | write}
+
+func (s *Selector) addKeys(rule string) error {
+	prefix, glob, found := strings.Cut(rule, "~")
+	added := keyPattern{glob, accessByPrefix[lower(prefix)]}
+	switch {
+	case s.hasAllKeys():
+		return errAfterAllKeys
+	case !found, added.grants == 0, hasBlank(glob):
+		return errSyntax
+	}
+	if i := slices.IndexFunc(s.keys, func(p keyPattern) bool { return p.glob == glob }); i >= 0 {
+		added.grants |= s.keys[i].grants
+		s.keys[i] = added
+	} else {
+		s.keys = append(s.keys, added)
+	}
+	if added == allKeys {
+		s.keys = []keyPattern{allKeys}
+	}
+	return nil
+}
+
+func (s *Selector) addChannels(glob string) error {
+	switch {
+	case s.hasAllChannels():
+		return errAfterAllChannels
+	case hasBlank(glob):
+		return errSyntax
+	case !slices.Contains(s.channels, glob):
+		s.channels = append(s.channels, glob)
+	}
+	return nil
+}
+
+// addCommands drops the earlier rules that the new one overrides by name.
+func (s *Selector) addCommands(c *Catalog, rule string) error {
+	if err := c.checkRule(rule); err != nil {
+		return err
+	}
+	s.commands = slices.DeleteFunc(s.commands, func(old string) bool {
+		rest, found := strings.CutPrefix(old[1:], rule[1:])
+		return found && (rest == "" || rest[0] == '|')
+	})
+	s.commands = append(s.commands, rule)
+	return nil
+}
+
+func (s *Selector) compile(c *Catalog) {
+	s.allowed, s.firstArguments = make([]bool, len(c.actions)), map[int][]string{}
+	for _, rule := range s.commands {
+		name, argument, hasArgument := strings.Cut(rule[1:], "|")
+		if a := c.byName[name]; hasArgument && a != nil && len(a.subcommands) == 0 {
+			s.firstArguments[a.index] = append(s.firstArguments[a.index], argument)
+			continue
+		}
+		for _, a := range c.actions {
+			if a.isNamedBy(rule[1:]) {
+				s.allowed[a.index] = rule[0] == '+'
+				delete(s.firstArguments, a.index)
+			}
+		}
+	}
+}
+
+// Commands returns the rules of commands.
+func (s *Selector) Commands() []string { return slices.Clone(s.commands) }
+
+// Keys returns the rules of keys.
+func (s *Selector) Keys() (rules []string) {
+	prefixes := [...]string{read: "%R~", write: "%W~", read | write: "~"}
+	for _, p := range s.keys {
+		rules = append(rules, prefixes[p.grants]+p.glob)
+	}
+	return rules
+}
+
+// Channels returns the rules of channels.
+func (s *Selector) Channels() (rules []string) {
+	for _, glob := range s.channels {
+		rules = append(rules, "&"+glob)
+	}
+	return rules
+}
+
+func (s *Selector) rules() []string {
+	rules := s.Keys()
+	if !s.hasAllChannels() {
+		rules = append(rules, "resetchannels")
+	}
+	return slices.Concat(rules, s.Channels(), s.commands)
+}
+
+// Names and patterns are bytes, so only ASCII has blanks and cases.
+const blanks = " \t\n\v\f\r\x00"
+
+func hasBlank(text string) bool { return strings.ContainsAny(text, blanks) }
+
+func words(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(blanks, r) })
+}
+
+func lower(text string) string {
+	b := []byte(text)
+	for i, c := range b {
+		if 'A' <= c && c <= 'Z' {
+			b[i] += 'a' - 'A'
+		}
+	}
+	return string(b)
+}

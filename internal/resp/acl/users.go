@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package acl
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Users are a set of them, by name.
+type Users map[string]*User
+
+// Sorted returns them in the order of their names.
+func (us Users) Sorted() []*User {
+	return slices.SortedFunc(maps.Values(us), func(a, b *User) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// Unrestricted returns the user default as it is without any rule.
+func (c *Catalog) Unrestricted() *User { return c.builtIn(Default, "on nopass ~* &* +@all") }
+
+// Reader returns the user of --resp-read-password-file, without its password.
+func (c *Catalog) Reader() *User { return c.builtIn(Reader, "on "+readerRules) }
+
+// Disabled returns a user that cannot log in, and may do nothing.
+func (c *Catalog) Disabled(name string) *User {
+	u := c.builtIn(Default, "")
+	u.Name = name
+	return u
+}
+
+// Reader is the name of the built-in user that may only read.
+const Reader = "reader"
+
+const readerRules = "~* &* +@all -@write -@admin -eval -evalsha -script -publish -spublish -memory|purge +acl|users +client|list " +
+	"+client|no-evict +config|get +lastsave +latency -latency|reset +module|list +role +slowlog -slowlog|reset"
+
+func (c *Catalog) builtIn(name, rules string) *User {
+	u, err := Parser{Catalog: c}.New(name, words(rules)...)
+	if err != nil {
+		panic(err)
+	}
+	return u
+}
+
+// Declare adds the user of a line of a file.
+func (p Parser) Declare(to Users, name string, rules []string) error {
+	if to[name] != nil {
+		return ruleFault(fmt.Sprintf("Duplicate user '%.64s' found", name))
+	}
+	u, err := p.New(name, rules...)
+	if err == nil {
+		to[name] = u
+	}
+	return err
+}
+
+// MaxFile bounds an aclfile.
+const MaxFile = 4 << 20
+
+// ReadFile reads an aclfile. As in Redis, quotes have no meaning in it.
+func (p Parser) ReadFile(r io.Reader) (Users, error) {
+	text, err := io.ReadAll(io.LimitReader(r, MaxFile+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > MaxFile {
+		return nil, fmt.Errorf("it has more than %d MiB", MaxFile>>20)
+	}
+	users, number := Users{}, 0
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		number++
+		switch w := words(line); {
+		case len(w) == 0, w[0][0] == '#':
+		case len(w) < 2, lower(w[0]) != "user":
+			err = errors.New("it must begin with user and a name")
+		default:
+			err = p.Declare(users, w[1], w[2:])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", number, err)
+		}
+	}
+	return users, nil
+}
+
+// File returns the text of an aclfile. It fails for a user that would be another when it is read.
+func (us Users) File() (text []byte, err error) {
+	for _, u := range us.Sorted() {
+		line := u.String()
+		read, err := Parser{Catalog: u.catalog}.New(u.Name, words(line)[2:]...)
+		if err != nil || read.permissions != u.permissions {
+			return nil, fmt.Errorf("a rule in a selector of user %.64s ends with a parenthesis, which a file cannot express", u.Name)
+		}
+		text = append(append(text, line...), '\n')
+	}
+	return text, nil
+}
