@@ -31,6 +31,8 @@
 //	uvarint  length of the key
 //	bytes    the key, then the value up to the end of the record
 //
+// A put may be an effect, or a part of a long value: see effect.go.
+//
 // An example, a put of k=v into region 3 by the owner of the log:
 //
 //	0e                       14 bytes follow

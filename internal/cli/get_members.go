@@ -40,7 +40,7 @@ func membersText(e *cache.Element) (kind, text string, err error) {
 	return c.Kind().String(), b.String(), nil
 }
 
-func memberParts(kind collection.Kind, m *collection.Member) []string {
+func memberParts(kind collection.Kind, m collection.Member) []string {
 	switch kind {
 	case collection.Set:
 		return []string{m.Name}

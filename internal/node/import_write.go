@@ -16,6 +16,7 @@ import (
 	"lateral/internal/order/commands"
 	"lateral/internal/region"
 	"lateral/internal/store"
+	"lateral/internal/store/collection"
 )
 
 // An importWriter is the node as an import uses it. All regions that it is given exist.
@@ -48,6 +49,10 @@ func (w importWriter) Measure(p *bulk.Put) (size, replaced bulk.Size, err error)
 	r, now := w.n.regions.lookup(p.Region), w.n.now()
 	if err := r.check(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
 		return size, replaced, err
+	}
+	edit, isEdit := p.Value.Held.(*collection.Edit)
+	if m, ok := r.engine.(interface{ Sequential() bool }); ok && isEdit && m.Sequential() {
+		edit.SetPlain()
 	}
 	value := store.Stored(p.Value, now)
 	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())

@@ -58,6 +58,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
 		m.order = m.endpoints[0].order
 		s.LogTime, s.Order = m.order.LogTime, evictionOrder{m.order, &n.persistence}
+		s.Copies, s.Mirrored = &n.copies, m.endpoints[0].mesh.MirrorsOrdered
 	}
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {

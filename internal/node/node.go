@@ -20,6 +20,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/bulk"
 	"lateral/internal/mutant"
+	"lateral/internal/region"
 	"lateral/internal/shared"
 	"lateral/internal/vfs"
 )
@@ -71,6 +72,7 @@ type Node struct {
 	remotes       remotes
 	recording     recording
 	limiter       limiter
+	copies        region.Copies
 	forks         forks
 	stateDir      string
 	fs            vfs.FS
@@ -101,6 +103,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.time.steady.wall, n.time.suspended = c.Now, suspensionOf(c.Network)
 	n.wall = n.time.now
 	n.limiter.open(n.now)
+	n.copies.Region = n.copySource
 	n.openHolds()
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)

@@ -50,7 +50,7 @@ type orderedLog struct {
 func (l orderedLog) Append(c *cache.Change) {
 	l.n.noteOrdered(&c.Element)
 	taken := l.order.Append(c)
-	if !taken || l.MirrorsOrdered() {
+	if !taken || (l.MirrorsOrdered() && !changelog.IsEffect(c)) {
 		l.Mesh.Append(c)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/order"
 	"lateral/internal/order/replica"
+	"lateral/internal/region"
 )
 
 // An orderedCopy is the order.Copy of an endpoint.
@@ -101,12 +102,33 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 }
 
 func (c orderedCopy) Export(to *replica.Refill) error {
+	pass := c.n.copies.Begin()
+	defer pass.End()
 	for _, m := range c.orderedRegions() {
 		if err := m.Region.Export(to); err != nil {
 			return err
 		}
 		if err := m.exportDisks(to); err != nil {
 			return err
+		}
+	}
+	to.Begin("")
+	again := pass.End()
+	to.End()
+	for _, copied := range again {
+		to.SetRegion(copied.Region.Name())
+		if err := copied.AppendTo(to, to.Flush); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copySource is region.Copies.Region.
+func (n *Node) copySource(name string) *region.Region {
+	for _, m := range n.regions.memories() {
+		if m.order != nil && m.Name() == name {
+			return m.Region
 		}
 	}
 	return nil

@@ -93,11 +93,24 @@ func (n *Node) persistBytes() (sum int64) {
 }
 
 func (n *Node) snapshot(s *persist.Snapshot) error {
+	pass := n.copies.Begin()
+	defer pass.End()
 	for _, m := range n.persistent() {
 		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
 			return err
 		}
 		if err := m.Snapshot(s, m.keepsTombstones(), s.Flush); err != nil {
+			return err
+		}
+	}
+	for _, copied := range pass.End() {
+		if copied.Region.Settings().Journal == nil {
+			continue
+		}
+		if err := s.Region(n.storedName(copied.Region.Name(), true)); err != nil {
+			return err
+		}
+		if err := copied.AppendTo(s, s.Flush); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,7 @@ func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) { return
 // ApplyOwned is Apply without a copy of the command, whose value it may change, and of a command
 // with a stamp also the rest.
 func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
-	err := check(c)
+	err := r.check(c)
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
@@ -63,7 +63,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 
 // Check returns the error that Apply would return for the command's limits.
 func (r *Region) Check(c cache.Command) error {
-	err := check(&c)
+	err := r.check(&c)
 	if err != nil {
 		return r.commandError(&c, err)
 	}
@@ -95,7 +95,7 @@ func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated",
 			r.settings.Name, c.State)
 	}
-	err := check(c)
+	err := r.check(c)
 	if err != nil {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.settings.Name, err)
 	}

@@ -129,7 +129,7 @@ func TestWeightFollowsHeap(t *testing.T) {
 		"tiny values":  func(g *rig) { g.putMany("key:", 40_000, 8, forAnHour) },
 		"small values": func(g *rig) { g.putMany("key:", 10_000, 300, nil) },
 		"odd values":   func(g *rig) { g.putMany("key:", 200, 33_000, nil) },
-		"small sets":   members(collection.Set, 5000, 3),
+		"small sets":   members(collection.Set, 30_000, 3),
 		"a large set":  members(collection.Set, 1, 30_000),
 		"a sorted set": members(collection.SortedSet, 1, 30_000),
 		"own lifetimes": func(g *rig) {

@@ -7,13 +7,48 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
-// CheckLimits fails for a command that every region refuses.
+// CheckLimits fails for a command that a region refuses unless it is sequential.
 func CheckLimits(c cache.Command) error { return check(&c) }
+
+// check is the function of that name, with the wider limits of a sequential region.
+func (r *Region) check(c *cache.Command) error {
+	size, limit, sequential := len(c.Value.Bytes), MaxString, false
+	switch held := c.Value.Held.(type) {
+	case *collection.Edit:
+		size, limit = held.Size(), changelog.MaxParted-cache.MaxKey
+		sequential = r.SequentialFor(held.ResultSize() + held.Freed())
+	case *Source:
+		sequential = true
+	default:
+		sequential = size > cache.MaxValue && c.Value.Form == cache.FormBytes && !foreign(c) && r.Sequential()
+	}
+	if !sequential {
+		return r.explain(c, check(c))
+	}
+	if size > limit {
+		return tooLarge("value", size, limit)
+	}
+	return check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr})
+}
+
+// explain adds why a value is too large for this region.
+func (r *Region) explain(c *cache.Command, err error) error {
+	switch {
+	case err == nil || !errors.Is(err, cache.ErrTooLarge) || check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
+		return err
+	case r.tiered:
+		return fmt.Errorf("%w; a key has at most 64 MiB in a region with a disk or remote tier", err)
+	case r.settings.Ordered && !r.Sequential():
+		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
+	}
+	return err
+}
 
 // check tests a command against the limits, and decodes its collection. It needs no lock.
 func check(c *cache.Command) error {
@@ -24,6 +59,8 @@ func check(c *cache.Command) error {
 		return tooLarge("value", len(c.Value.Bytes), cache.MaxValue)
 	case len(c.Pattern) > cache.MaxKey:
 		return tooLarge("pattern", len(c.Pattern), cache.MaxKey)
+	case c.Value.Form >= changelog.FormOperations:
+		return fmt.Errorf("a value of the unknown form %d", c.Value.Form)
 	case store.IsCollection(&c.Value):
 		err := decodeCollection(c)
 		if err != nil {

@@ -50,7 +50,10 @@
 //  4. commit stores the record  and notifies the watchers. A removal stores a tombstone
 //     instead (remove.go).
 //
-// Patch changes some bytes in place, and holds back the versions of a long value from the log
+// A local region and an ordered one are sequential, unless they have a tier or a peer that merges. They log
+// what a write has changed (sequential.go, copy.go), and followers and restarts repeat that (repeat.go).
+//
+// Patch changes some bytes in place. Where replicas merge, it holds back the versions of a long value from the log
 // (patch.go). A change of many members is merged before the shard is locked (plan.go).
 //
 // Each node removes the expired fields of a hash by itself, before any access (field_expiry.go). During a

@@ -5,6 +5,8 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/changelog"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
@@ -18,7 +20,7 @@ type Editor struct {
 	changes  uint64          // of these, those that changed a member; from the first on, a write is begun
 	stamp    cache.Stamp     // of the last change; the entry gets it in Close
 	checksum uint64          // of the collection when the editor was opened, as the digest counts it
-	encoded  []byte          // all changes as one delta; empty without peers and journal
+	encoded  []byte          // all changes as one delta, or as operations; empty without peers and journal
 }
 
 // maxEncoded is the size of its changes from which an Editor takes no more. It bounds the buffer
@@ -75,6 +77,9 @@ func (ed *Editor) Edit(kind collection.Kind, f func(*collection.Edit) bool) bool
 	if !ed.fits(len(ed.Entry.Key()) + c.Size() + edit.Size() + len(ed.encoded)) {
 		return false // the sum bounds both the collection and the record in the log
 	}
+	if edit.Size() > cache.MaxValue {
+		return false // the general path knows the limit of one change
+	}
 	ed.edits++
 	if edit.Changed() {
 		ed.apply(c)
@@ -88,8 +93,16 @@ func (ed *Editor) apply(c *collection.Collection) {
 	ed.changes++
 	if first {
 		ed.stamp = ed.nextStamp()
-	} else {
+	} else if !c.IsPlain() {
 		ed.stamp = ed.region.clock.Next(ed.now)
+	}
+	if c.IsPlain() {
+		c.Perform(&ed.edit)
+		c.Restamp(ed.stamp)
+		if ed.Entry.IsShared() || ed.region.journal != nil {
+			ed.encoded = ed.edit.AppendOperations(ed.encoded)
+		}
+		return
 	}
 	ed.region.collisions.NoteDependent(ed.hash, ed.edit.Dependency(), ed.Entry.Stamp(), ed.stamp)
 	delta := ed.edit.Commit(c, ed.stamp, 0)
@@ -109,18 +122,22 @@ func (ed *Editor) Close() (changed bool) {
 	u := ed.update // a copy: the editor belongs to the shard's next writer once that is unlocked
 	u.CountEdits(ed.edits)
 	changed = ed.changes > 0
+	plain, checksum := u.Collection().IsPlain(), u.Collection().Checksum()
+	u.CollectionChanged()
 	if changed {
-		c := u.Collection()
 		replaced := u.Entry.Stamp()
-		u.CollectionChanged()
-		u.restamp(ed.stamp, u.now, ed.checksum, c.Checksum())
-		u.send(replaced, borrow.String(ed.encoded))
+		u.restamp(ed.stamp, u.now, ed.checksum, checksum)
+		if plain {
+			u.sendEffect(effect{form: changelog.FormOperations, bytes: borrow.String(ed.encoded), base: replaced})
+		} else {
+			u.send(replaced, borrow.String(ed.encoded))
+		}
 		u.CountPuts(ed.changes - 1) // end counts the last
 	} else if ed.edits > 0 {
 		u.Touch(u.now)
 	}
 	ed.edit.End()
-	ed.Entry = nil
+	ed.Cursor = store.Cursor{}
 	ed.encoded = ed.encoded[:0]
 	if cap(ed.encoded) > 2*maxEncoded {
 		ed.encoded = nil

@@ -64,20 +64,21 @@ func (u *update) removeFields(expiry *collection.Delta) {
 	}
 }
 
-// removeLastFields applies an expiry that empties a hash. A replica keeps it as a tombstone, like any
+// removeLastFields applies an expiry that empties a hash. A replica that merges keeps it as a tombstone, like any
 // emptied collection.
 func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	prev := &w.Prev
 	switch {
 	case prev.Hidden != nil:
 		r.forgetLocally(w)
-	case prev.Shared:
+	case prev.Shared && !prev.Collection().IsPlain():
 		rec := *prev
 		rec.PurgeAfter = r.clock.Reached(w.Now)
 		rec.Value, rec.State = r.members.Merge(prev.Collection(), expiry, rec.PurgeAfter).Value(), cache.Tombstone
 		r.merge.UpdateDigest(prev, &rec)
 		r.mem.Store(rec, w.Hash, w.Now)
 	default:
+		r.merge.RemoveFromDigest(prev)
 		r.mem.Drop(prev.Key, w.Hash)
 	}
 	r.aux.dropFromDisks(cache.Remove, prev.Key, prev.Stamp)

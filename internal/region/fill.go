@@ -36,7 +36,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if c.Origin == cache.Application {
 		c.Origin = cache.LocalOnly
 	}
-	err = check(&c)
+	err = r.check(&c)
 	if err != nil {
 		return false, fmt.Errorf("fill in region %s: %w", r.settings.Name, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 )
@@ -23,11 +24,14 @@ func (r *Region) role() store.Role {
 	return r.settings.Order.Role()
 }
 
-// Follow is ApplyOwned for a change from the log of the primary. Neither the clock, nor the memory limit, nor what
-// the key holds makes it refuse one.
+// Follow is ApplyOwned for a change from the log of the primary. Neither the clock nor the memory limit makes it
+// refuse one. After an error the copy differs from the primary's.
 func (r *Region) Follow(now int64, c *cache.Command) error {
-	if err := check(c); err != nil {
-		return r.commandError(c, err)
+	isEffect := changelog.IsEffect(&cache.Change{Op: c.Op, Hash: c.Hash, Element: cache.Element{Value: c.Value}})
+	if !isEffect {
+		if err := r.check(c); err != nil {
+			return r.commandError(c, err)
+		}
 	}
 	e := cache.Element{Stamp: c.Stamp, Attr: c.Attr}
 	newest := cache.Stamp{Time: max(e.Stamp.Time, e.LifeTime())}
@@ -35,6 +39,12 @@ func (r *Region) Follow(now int64, c *cache.Command) error {
 
 	ofOneKey := c.Op == cache.Put || (c.Op == cache.Remove && !cache.IsPrefix(c.Key))
 	switch {
+	case isEffect:
+		err := r.repeat(now, c, ofLog)
+		if err != nil {
+			return r.commandError(c, err)
+		}
+		r.mem.Evict()
 	case ofOneKey && store.IsCollection(&c.Value):
 		if c.Op == cache.Remove {
 			c.Op, c.Attr = cache.Put, nil
@@ -118,7 +128,7 @@ func (r *Region) settleIdle(w *store.Write) {
 
 func (r *Region) dropIdle(rec *store.Record, hash uint64) {
 	r.merge.RemoveFromDigest(rec)
-	r.journal.dropped(rec.Key)
+	r.journal.removed(rec.Key, rec.Stamp)
 	r.mem.Drop(rec.Key, hash)
 	r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
 	r.watchers.notifyGone(cache.Expired, rec)

@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/changelog"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -38,6 +39,8 @@ type scratch struct {
 	change cache.Change
 	digits [maxDigits]byte
 	editor Editor
+	patch  []byte                 // the effect of a Patch
+	before []byte                 // the value before a Patch without Spans
 	flat   *collection.FlatEditor // nil until a flat hash is edited
 }
 
@@ -317,6 +320,10 @@ func (u *update) nextStamp() cache.Stamp {
 // write that nextStamp began.
 func (u *update) send(replaced cache.Stamp, value string) {
 	r, e := u.region, u.Entry
+	if len(value) > changelog.PartSize && e.Form() == cache.FormBytes && r.SequentialFor(len(value)) {
+		u.sendEffect(effect{bytes: value})
+		return
+	}
 	r.journal.changedInPlace(e, value)
 	if !e.IsShared() { // the region is not replicated: see holdsOrdinary
 		return

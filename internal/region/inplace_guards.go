@@ -71,7 +71,7 @@ func (u *update) holdsOrdinary(form cache.Form) bool {
 // is over MaxValue, and evicts one at once that is over MaxBytes, rather than all others.
 func (u *update) fits(size int) bool {
 	limit := u.region.settings.MaxBytes
-	return size <= cache.MaxValue && (limit <= 0 || int64(size) <= limit)
+	return (size <= cache.MaxValue || u.region.Sequential()) && (limit <= 0 || int64(size) <= limit)
 }
 
 // hasAttr reports whether the entry has the attributes of a write. Others would have to be stored,
@@ -99,7 +99,7 @@ func (u *update) keepsLife() bool {
 
 // canPut reports whether put may store size bytes of key and value.
 func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
-	if !u.fits(size) {
+	if !u.fits(size) || size-len(key) > MaxString {
 		return false
 	}
 	if u.Absent() {
@@ -159,6 +159,9 @@ func (u *update) canEditFlat() bool {
 	if !u.holdsOrdinary(cache.FormHash) || !u.canRewrite() {
 		return false
 	}
+	if u.region.Sequential() {
+		return false // it becomes a plain collection
+	}
 	return u.Entry.Size() <= store.MaxPrivate // it is decoded, encoded and copied under the lock
 }
 
@@ -168,7 +171,10 @@ func (u *update) canEdit() bool {
 	if !u.holdsOrdinary(cache.FormCollection) || !u.keepsLife() {
 		return false
 	}
-	return !u.Collection().Due(u.now) // expired fields must be removed first
+	if u.HoldsPlain() != u.region.Sequential() {
+		return false // it has to change its form
+	}
+	return !u.FieldsDue(u.now) // expired fields must be removed first
 }
 
 // canReceive reports whether a foreign put directly follows the entry's version, and is live.

@@ -5,13 +5,14 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/changelog"
 	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
 
-// A journal gets the result of each change, whatever its origin, under the lock of the key's shard.
+// A journal gets the result or the effect of each change, whatever its origin, under the lock of the key's shard.
 // Restore repeats the results without deciding anything, so it depends on neither time nor peers.
 // Expiry and the purging of tombstones are left out, since they happen again.
 //
@@ -29,8 +30,9 @@ const (
 	recordMerged              // a delta of the live collection that the key holds
 	recordRefilled            // a delta of an emptied collection, which may have been purged
 	recordRange               // a removal of many keys
-	recordDropped             // the key holds nothing
+	recordDropped             // the key holds nothing; with a stamp, no version up to that
 	recordTouched             // an access, at the time of the stamp
+	recordEffect              // see changelog.IsEffect
 )
 
 // ChangesContent reports whether a kind of record is more than an access.
@@ -59,7 +61,7 @@ func (j *journal) written(w *store.Write, rec *store.Record) {
 	}
 	followsJournal := w.Prev.Shared || j.merge == nil
 	if members == nil || delta == nil || !followsJournal {
-		appendElement(j.to, rec.Element)
+		appendVersioned(j.to, rec.Element, noFlush)
 		return
 	}
 	kind := byte(recordRefilled)
@@ -75,7 +77,7 @@ func (j *journal) written(w *store.Write, rec *store.Record) {
 // only the tombstone that it may have sent them is kept.
 func (j *journal) local(rec *store.Record) {
 	if hidden := rec.Hidden; hidden != nil && hidden.State == cache.Tombstone {
-		appendElement(j.to, rec.SharedElement())
+		appendVersioned(j.to, rec.SharedElement(), noFlush)
 		return
 	}
 	j.merge.NoteMissing(rec.SharedStamp())
@@ -93,9 +95,11 @@ func (j *journal) stored(rec *store.Record) {
 	}
 }
 
-func (j *journal) dropped(key string) {
+func (j *journal) dropped(key string) { j.removed(key, cache.Stamp{}) }
+
+func (j *journal) removed(key string, upTo cache.Stamp) {
 	if j != nil && !mutant.Off(mutant.JournalHasEvictions) {
-		j.to.Append(recordDropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key}})
+		j.to.Append(recordDropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: upTo}})
 	}
 }
 
@@ -139,18 +143,53 @@ func changeOf(e cache.Element) cache.Change {
 	return cache.Change{Op: cache.Put, Element: e}
 }
 
-// appendElement appends all of an element; a large collection takes several records.
-func appendElement(to Journal, e cache.Element) {
+// appendElement appends all of an element. A large one takes several records, and flush follows each.
+func (r *Region) appendElement(to Journal, e cache.Element, flush func() error) (err error) {
+	members, _ := e.Value.Held.(*collection.Collection)
+	plain := members != nil && members.IsPlain()
+	long := len(e.Value.Bytes) > cache.MaxValue || (len(e.Value.Bytes) > changelog.PartSize && r.Sequential())
+	if !plain && !long {
+		return appendVersioned(to, e, flush)
+	}
+	appendPart := func(part *cache.Change) bool {
+		to.Append(recordEffect, *part)
+		err = flush()
+		return err == nil
+	}
+	c := changeOf(e)
+	if long {
+		changelog.Split(&c, appendPart)
+		return err
+	}
+	for operations := range members.Operations(changelog.PartSize / 2) {
+		c.Element.Value = cache.Value{Bytes: operations, Form: changelog.FormOperations}
+		changelog.Split(&c, appendPart)
+		if err != nil {
+			break
+		}
+		c.Replaced = e.Stamp
+	}
+	return err
+}
+
+func noFlush() error { return nil }
+
+// appendVersioned is appendElement without effects.
+func appendVersioned(to Journal, e cache.Element, flush func() error) error {
 	if !store.IsCollection(&e.Value) {
 		to.Append(recordStored, changeOf(e))
-		return
+		return flush()
 	}
 	kind := byte(recordStored)
 	for part := range collection.PartsOf(e.Value, journalPart) {
 		e.Value = part.Encoded()
 		to.Append(kind, changeOf(e))
 		kind = recordRefilled
+		if err := flush(); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 // journalPart bounds the memory that the encoding of a collection takes.
@@ -167,10 +206,10 @@ func (r *Region) Snapshot(to Journal, tombstones bool, flush func() error) error
 	visit := func(e *store.Entry) { others = r.snapshotEntry(e, to, others) }
 	return r.mem.Walk(visit, func() error {
 		for _, e := range others {
-			if e.State == cache.Live || (e.State == cache.Tombstone && tombstones) {
-				appendElement(to, e)
+			if e.State != cache.Live && (e.State != cache.Tombstone || !tombstones) {
+				continue
 			}
-			if err := flush(); err != nil {
+			if err := r.appendElement(to, e, flush); err != nil {
 				return err
 			}
 		}

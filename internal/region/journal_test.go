@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/changelog"
+	"lateral/internal/store"
 	"lateral/internal/store/collection"
 	"lateral/internal/testutil/lab"
 )
@@ -198,6 +199,11 @@ func FuzzRestore(f *testing.F) {
 		g.writeAtRandom(random)
 	}
 	f.Add([]byte(journal), true)
+	ordered := newOrderedRig(f, store.Primary)
+	for range 20 {
+		ordered.write(random)
+	}
+	f.Add([]byte(ordered.files), true)
 	f.Fuzz(func(t *testing.T, records []byte, replicated bool) {
 		g := journalRig(t, map[bool]uint64{true: 1}[replicated], nil, 7)
 		tape(records).restore(g.Region, g.now)

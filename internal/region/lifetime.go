@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/store"
 )
 
@@ -81,6 +82,13 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 		return rep
 	}
 	w.Live = true // for watchers, also if the element was outside memory
+	if r.SequentialFor(rec.Value.Size()) && r.reachesCopies(&own, &w) {
+		r.storeEffect(&own, &w, &rec, effect{form: changelog.FormLifetime, base: rec.Stamp})
+		return cache.Reply{Found: true, Stamp: rec.Stamp}
+	}
+	if members := rec.Collection(); members != nil { // the other copies merge the change
+		rec.Value = members.Versioned().Value()
+	}
 	r.storeLifetime(&own, &w, &rec)
 	return cache.Reply{Found: true, Stamp: rec.Stamp}
 }

@@ -69,7 +69,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	r.merge.RemoveFromDigest(&rec)
 	if rec.State == cache.Live {
-		r.journal.dropped(rec.Key)
+		r.journal.removed(rec.Key, rec.Stamp)
 	}
 	r.aux.writeBack(&rec)
 	role := r.mem.Role()

@@ -4,6 +4,7 @@ package region
 
 import (
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/coherence"
 	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
@@ -35,6 +36,9 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.Unlock(hash)
 
+	if c.Value.Form == changelog.FormCopy {
+		r.settings.Copies.note(r, c.Key)
+	}
 	if stored || r.tiered { // see recall
 		r.mem.Evict()
 	}
@@ -82,6 +86,10 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, stored bool) {
 	keepFieldLifetimes(c, w)
+	stamp, stored = r.putSequential(c, w)
+	if stored {
+		return stamp, true
+	}
 	if store.IsCollection(&c.Value) {
 		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)

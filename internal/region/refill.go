@@ -30,7 +30,7 @@ func (r *Region) Export(to Refill) error {
 	return r.mem.Walk(visit, func() error {
 		to.End()
 		defer to.Begin(r.settings.Name)
-		err := exportElements(to, others)
+		err := r.exportElements(to, others)
 		others = others[:0]
 		return err
 	})
@@ -53,20 +53,15 @@ func (r *Region) ExportSpooled(to Refill, keys []string) (rest []string, err err
 		}
 	}
 	to.End()
-	for _, e := range elements {
-		if e.State != cache.Forgotten {
-			appendElement(to, e)
-		}
-	}
-	return keys, to.Flush()
+	return keys, r.exportElements(to, elements)
 }
 
-func exportElements(to Refill, elements []cache.Element) error {
+func (r *Region) exportElements(to Refill, elements []cache.Element) error {
 	for _, e := range elements {
-		if e.State != cache.Forgotten {
-			appendElement(to, e)
+		if e.State == cache.Forgotten {
+			continue
 		}
-		if err := to.Flush(); err != nil {
+		if err := r.appendElement(to, e, to.Flush); err != nil {
 			return err
 		}
 	}
@@ -75,13 +70,13 @@ func exportElements(to Refill, elements []cache.Element) error {
 
 // Import stores a record of Export in a region that is in use. The journal gets nothing.
 func (r *Region) Import(now int64, kind byte, c *cache.Change) error {
-	if r.tiered && kind == recordStored { // not between the parts of a collection
+	if r.tiered && (kind == recordStored || (kind == recordEffect && c.Replaced.IsZero())) { // not between the parts of a collection
 		r.mem.Evict()
 	}
 	if r.mem.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}
-	return r.restore(now, kind, c, true)
+	return r.restore(now, kind, c, ofRefill)
 }
 
 // EndImport follows the last record.
@@ -96,6 +91,7 @@ func (r *Region) EndImport() {
 func (r *Region) Reset() {
 	r.mem.Clear(r.merge.RemoveFromDigest)
 	r.merge.Rewind(0)
+	r.parts.drop()
 	r.partials.dropped.Store(false)
 	r.partials.refilling.Store(true)
 	r.watchers.Doubt()

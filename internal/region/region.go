@@ -47,6 +47,9 @@ type Settings struct {
 	// not look for collisions.
 	Ordered bool
 	Order   store.Order // of an ordered region; may be nil
+	Copies  *Copies     // of an ordered region; else nil
+	// Mirrored reports whether a peer merges an ordered region. nil is never.
+	Mirrored func() bool
 	// LogTime returns the time that the log of an ordered region has reached here: no change is still to
 	// come that its writer made earlier. On the primary that is now. nil is always now.
 	LogTime func(now int64) int64
@@ -125,6 +128,7 @@ type Region struct {
 	unsent   atomic.Int64          // versions that patches hold back, in all shards
 	flush    atomic.Pointer[Flush] // the last one, until TakeFlush
 	partials partials
+	parts    parts
 }
 
 // counts are the part of cache.Stats that the region keeps itself.

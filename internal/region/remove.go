@@ -76,9 +76,16 @@ func (r *Region) forgetLocally(w *store.Write) {
 	r.leaveTombstone(w, w.Prev.Key, cache.LocalOnly, cache.Stamp{}, nil)
 }
 
-// leaveTombstone replaces what a key holds by a tombstone. A region that does not merge keeps nothing.
-// attr may be nil.
+// leaveTombstone replaces what a key holds by a tombstone. A region that does not merge, or is sequential, keeps
+// nothing. attr may be nil.
 func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
+	if r.merge != nil && origin != cache.LocalOnly && r.Sequential() {
+		r.merge.Forget(stamp.Time)
+		r.merge.RemoveFromDigest(&w.Prev)
+		r.journal.removed(key, stamp)
+		r.mem.Drop(key, w.Hash)
+		return
+	}
 	rec, leaves := r.merge.Tombstone(w, key, origin, stamp, attr)
 	if leaves {
 		r.merge.UpdateDigest(&w.Prev, &rec)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -16,7 +17,7 @@ import (
 // The journal must ignore what it is given meanwhile. EndRestore follows the last record.
 func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
 	r.mem.SetRestoring(true)
-	return r.restore(now, kind, c, false)
+	return r.restore(now, kind, c, ofFiles)
 }
 
 // Salvage is Restore after records have been lost. It keeps the change of a collection whose earlier members are
@@ -25,10 +26,11 @@ func (r *Region) Salvage(now int64, kind byte, c *cache.Change) error {
 	if kind == recordMerged {
 		kind = recordRefilled
 	}
-	return r.Restore(now, kind, c)
+	r.mem.SetRestoring(true)
+	return r.restore(now, kind, c, ofDamaged)
 }
 
-func (r *Region) restore(now int64, kind byte, c *cache.Change, refill bool) error {
+func (r *Region) restore(now int64, kind byte, c *cache.Change, from replay) error {
 	e := &c.Element
 	if kind == recordTouched {
 		r.mem.RecordAccess(now, e.Key, e.Stamp.UnixMilli())
@@ -41,6 +43,10 @@ func (r *Region) restore(now int64, kind byte, c *cache.Change, refill bool) err
 		r.restoreRange(now, c.Op, strings.Clone(e.Key), e.Stamp)
 		return nil
 	}
+	if kind == recordEffect && changelog.IsEffect(c) && e.Key != "" {
+		return r.repeat(now, &cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed}, from)
+	}
 	if kind < recordStored || kind > recordTouched || e.Key == "" {
 		return fmt.Errorf("a record of the unknown kind %d, or without a key", kind)
 	}
@@ -49,7 +55,10 @@ func (r *Region) restore(now int64, kind byte, c *cache.Change, refill bool) err
 	defer r.mem.Unlock(hash)
 	var prev store.Record
 	r.mem.PeekInto(&prev, e.Key, hash)
-	if kind == recordRefilled && refill && r.tiered && prev.Collection() == nil { // its first part has been evicted
+	if from != ofRefill && r.settings.Ordered && !e.Stamp.IsZero() && e.Stamp.Before(prev.Stamp) {
+		return nil // the journal may be unable to make that version again: see Copies
+	}
+	if kind == recordRefilled && from == ofRefill && r.tiered && prev.Collection() == nil { // its first part has been evicted
 		r.dropPartial(now, strings.Clone(e.Key), e.Stamp, hash)
 		return nil
 	}
@@ -125,6 +134,7 @@ func (r *Region) EndRestore(now int64) {
 		r.Shrink(now)
 	}
 	r.mem.SetRestoring(false)
+	r.parts.drop()
 	r.mem.Evict()
 }
 

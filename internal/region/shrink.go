@@ -69,6 +69,9 @@ func (r *Region) Shrink(now int64) int {
 	r.mem.Evict() // of tombstones
 	r.renew(now, again)
 	r.versions.expire(now)
+	if r.role() == store.Primary {
+		r.parts.drop()
+	}
 	r.mem.DropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))
 	return n

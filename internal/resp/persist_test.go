@@ -55,9 +55,9 @@ func purge(c *cluster.Cluster) {
 	time.Sleep(5 * time.Second)
 	for host := range c.Nodes {
 		before, client := persistenceOf(c, host).Snapshots, c.Client(host)
-		client.Run("SELECT 2", "SET ballast "+strings.Repeat("x", 30<<10))
-		for range 20 {
-			client.Run("APPEND ballast x")
+		client.Run("SELECT 2")
+		for range 21 {
+			client.Run("SET ballast " + strings.Repeat("x", 30<<10))
 		}
 		client.Run("DEL ballast")
 		time.Sleep(11 * time.Second)

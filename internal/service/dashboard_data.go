@@ -126,7 +126,7 @@ func expiryText(deadline int64) string {
 	return time.UnixMilli(deadline).UTC().Format(time.DateTime + " UTC")
 }
 
-func rowOf(kind collection.Kind, m *collection.Member, index int) []string {
+func rowOf(kind collection.Kind, m collection.Member, index int) []string {
 	switch kind {
 	case collection.Set:
 		return []string{m.Name}

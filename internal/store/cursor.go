@@ -18,8 +18,10 @@ type Cursor struct {
 	slot  uint32
 
 	// Of the collection, as of OwnCollection.
+	own      *collection.Collection
+	unpacker *collection.Unpacker // if it is inline
 	size     int
-	weight   int64 // see membersWeight
+	weight   int64
 	deadline int64
 }
 
@@ -97,33 +99,6 @@ func (c *Cursor) KeepLife() {
 		kept.attr = t.attrs.Kept
 		t.traits.change(e, kept)
 	}
-}
-
-// Collection returns that of an entry of cache.FormCollection, for reading.
-func (c *Cursor) Collection() *collection.Collection {
-	return c.Entry.extra.object.(*collection.Collection)
-}
-
-// OwnCollection returns the collection for a change in place: a fork, if a reader may have it.
-// CollectionChanged follows the change.
-func (c *Cursor) OwnCollection() *collection.Collection {
-	if !c.Entry.Private() {
-		c.Entry.extra.object = c.Collection().Fork()
-		c.Entry.head.Or(privateBit)
-	}
-	own := c.Collection()
-	c.size = own.Size()
-	c.weight = membersWeight(own)
-	c.deadline = own.NextDeadline()
-	return own
-}
-
-// CollectionChanged accounts for the changes since OwnCollection.
-func (c *Cursor) CollectionChanged() {
-	own := c.Collection()
-	grown := own.Size() - c.size
-	c.table.moveDeadline(c.shard, c.Entry.Key(), c.deadline, own.NextDeadline())
-	c.resized(grown, int64(grown)+membersWeight(own)-c.weight)
 }
 
 // Restamp gives the entry the stamp of its new value, and counts that write as an access.

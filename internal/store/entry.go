@@ -89,6 +89,9 @@ func (e *Entry) load(el *cache.Element) {
 	el.Stamp = e.Stamp()
 	el.Accessed = e.LastAccess()
 	el.State = e.state
+	if e.inline() {
+		el.Value = unpacked(el.Value.Bytes, el.Stamp)
+	}
 }
 
 // Record returns a copy that stays valid outside the lock.
@@ -106,6 +109,9 @@ func (e *Entry) loadRecord(rec *Record) {
 
 // Size counts the bytes of key and value.
 func (e *Entry) Size() int64 {
+	if e.inline() {
+		return int64(len(e.Key()) + collection.PackedSize(e.Bytes()))
+	}
 	if e.form != cache.FormCollection || e.extra == nil {
 		return int64(e.dataLen())
 	}
@@ -129,7 +135,7 @@ func (e *Entry) fill(rec *Record, common *traitCache) {
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }
 
-// members returns the collection of an entry, or nil. It must not leave the shard's lock.
+// members returns the collection of an entry, or nil if it has none or an inline one. It must not leave the shard's lock.
 func (e *Entry) members() *collection.Collection {
 	if e.form != cache.FormCollection || e.extra == nil {
 		return nil

@@ -92,6 +92,8 @@ func (m *Image) Each(yield func(*cache.Element) bool) {
 		e.Value = cache.Value{Bytes: whole[keyLen:], Form: cache.Form(from.keyLen >> imageFormShift)}
 		if from.members != nil {
 			e.Value.Held = from.members
+		} else if e.Value.Form == cache.FormCollection {
+			e.Value = unpacked(e.Value.Bytes, e.Stamp)
 		}
 		e.State = cache.Live
 		if from.attr == nil {

@@ -173,11 +173,16 @@ func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collec
 	t.rlock(s)
 	defer t.runlock(s)
 	e, _ := s.find(key, uint32(hash))
-	if e == nil || e.state != cache.Live || e.extra == nil || e.Expired(now) {
+	if e == nil || e.state != cache.Live || e.Expired(now) {
 		return false
 	}
-	c, ok := e.extra.object.(*collection.Collection)
-	if !ok || c.Kind() != kind || c.Due(now) {
+	c := e.members()
+	if e.inline() {
+		u := unpackers.Get().(*collection.Unpacker)
+		defer unpackers.Put(u)
+		c = u.Read(e.Bytes(), e.Stamp())
+	}
+	if c == nil || c.Kind() != kind || c.Due(now) {
 		return false
 	}
 	s.hits.Add(1)

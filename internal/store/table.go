@@ -264,6 +264,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 		t.weigh(s, e, -1)
 	}
 	t.recount(e, fresh, rec.State, size)
+	rec.pack()
 	e.fill(rec, &t.traits)
 	t.weigh(s, e, 1)
 	s.byTime.add(e)

@@ -6,7 +6,6 @@ import (
 	"unsafe"
 
 	"lateral/cache"
-	"lateral/internal/store/collection"
 )
 
 // WarmAtOnce is how many keys Warm prefetches, at most.
@@ -51,8 +50,7 @@ func (t *Table) Warm(keys []string) {
 			prefetch(uintptr(unsafe.Pointer(all[i].e)))
 		}
 	}
-	var trees [WarmAtOnce]*traits
-	found := 0
+
 	for i := range n {
 		if e := all[i].e; e != nil {
 			for at := uintptr(0); at < warmBytes; at += 64 {
@@ -60,38 +58,11 @@ func (t *Table) Warm(keys []string) {
 			}
 			if t := e.traits; t != nil && t.extra != nil && t.form == cache.FormCollection {
 				prefetch(uintptr(unsafe.Pointer(t)))
-				trees[found] = t
-				found++
-			}
-		}
-	}
-	if found > 1 {
-		warmCollections(trees[:found])
-	}
-}
 
-// warmCollections continues Warm to the roots of trees. An extra that has held a collection never
-// holds another type, so its racy read cannot mix two.
-//
-// Pipelined ZADD on 100,000 small sorted sets is 1.13 to 1.3 times as fast with it
-// (benchmarks/resp -tests zadd_keys).
-//
-//go:norace
-func warmCollections(all []*traits) {
-	for depth := range collection.RootDepth {
-		for _, t := range all {
-			if t.extra == nil {
-				continue
-			}
-			if c, _ := t.extra.object.(*collection.Collection); c != nil {
-				for _, p := range c.RootAddresses(depth) {
-					if p != 0 {
-						prefetch(p)
-					}
-				}
 			}
 		}
 	}
+
 }
 
 // likely returns the entry that find would compare first, or nil.

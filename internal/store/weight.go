@@ -13,14 +13,12 @@ import (
 // The weight of an entry is an estimate of the heap that it takes. TestWeightFollowsHeap compares
 // these constants with the runtime's figures.
 const (
-	slotWeight       = 32 + 8 // the entry, and its cells in the index
-	rankWeight       = 20     // of a slot, once the heaps are built
-	ownAttrWeight    = 80     // attributes that no other entry shares
-	ownTraitsWeight  = 48
-	boxWeight        = 96  // traits and extra
-	collectionWeight = 272 // a collection without members
-	memberWeight     = 64  // beyond Collection.Size
-	scoreWeight      = 28  // the second tree of a sorted set, or of a hash with lifetimes
+	slotWeight      = 32 + 8 // the entry, and its cells in the index
+	rankWeight      = 20     // of a slot, once the heaps are built
+	ownAttrWeight   = 80     // attributes that no other entry shares
+	ownTraitsWeight = 48
+	boxWeight       = 96 // traits and extra
+
 )
 
 // Weight estimates the heap that a key and a value take, without the structure that indexes them.
@@ -28,18 +26,9 @@ const (
 func Weight(key string, v *cache.Value) int64 {
 	weight := allocated(len(key) + len(v.Bytes))
 	if c, ok := v.Held.(*collection.Collection); ok {
-		weight += collectionWeight + int64(c.Size()) + membersWeight(c)
+		weight += int64(c.Weight())
 	}
 	return weight
-}
-
-// membersWeight is what the members of a collection and its tombstones take beyond its Size.
-func membersWeight(c *collection.Collection) int64 {
-	each := memberWeight
-	if c.Kind() == collection.SortedSet {
-		each += scoreWeight
-	}
-	return int64(c.Len()*each + (c.Lifetimes()+c.AllPending())*scoreWeight + c.RemovedBytes())
 }
 
 // payloadWeight is that of key, bytes and attributes.
@@ -67,7 +56,7 @@ func (e *Entry) weight() int64 {
 		return weight
 	}
 	if c, ok := e.extra.object.(*collection.Collection); ok {
-		weight += collectionWeight + int64(c.Size()) + membersWeight(c)
+		weight += int64(c.Weight())
 	}
 	return weight
 }
@@ -213,6 +202,9 @@ func Stored(v cache.Value, now int64) cache.Value {
 		return v
 	}
 	stamp := cache.StampAt(now, 1)
+	if edit.IsPlain() {
+		return edit.Result(edit.Base()).Value()
+	}
 	if flat, ok := edit.Flat(stamp, false, true); ok {
 		return flat
 	}
@@ -222,6 +214,9 @@ func Stored(v cache.Value, now int64) cache.Value {
 // EntryWeight returns what a stored value counts against the Budget. ownLife says that the element shares
 // its lifetime with no other.
 func EntryWeight(key string, v *cache.Value, ownLife bool) int64 {
+	rec := Record{Element: cache.Element{Value: *v}}
+	rec.pack()
+	v = &rec.Value
 	size := len(key) + len(v.Bytes)
 	switch {
 	case v.Held != nil || size > MaxPrivate:

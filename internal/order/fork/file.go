@@ -81,4 +81,4 @@ func (l *Loss) writeKey(w *rdb.Writer, database int, e cache.Element, ahead int6
 	return w.Write(&entry)
 }
 
-func members(all *collection.Collection) []*collection.Member { return slices.Collect(all.All()) }
+func members(all *collection.Collection) []collection.Member { return slices.Collect(all.All()) }

@@ -129,6 +129,9 @@ func (r *Refill) Begin(region string) {
 	r.region, r.at = region, r.log.Index()
 }
 
+// SetRegion names that of the next records of a step. The others have been flushed.
+func (r *Refill) SetRegion(region string) { r.region = region }
+
 // End lets the writers go on.
 func (r *Refill) End() { r.gate.Unlock() }
 

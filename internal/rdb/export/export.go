@@ -29,7 +29,7 @@ func Shifted(t, by int64) int64 {
 
 // Collection returns a value that shares the strings of the collection. list gives the order of the members, and
 // ahead is by how many ms the region's clock is ahead of that of the file.
-func Collection(all *collection.Collection, list func(*collection.Collection) []*collection.Member, ahead int64) rdb.Value {
+func Collection(all *collection.Collection, list func(*collection.Collection) []collection.Member, ahead int64) rdb.Value {
 	kind := all.Kind()
 	out := rdb.Value{Kind: exportedKinds[kind]}
 	if kind == collection.Stream {
@@ -43,7 +43,7 @@ func Collection(all *collection.Collection, list func(*collection.Collection) []
 	return out
 }
 
-func exportMember(kind collection.Kind, m *collection.Member, ahead int64) rdb.Member {
+func exportMember(kind collection.Kind, m collection.Member, ahead int64) rdb.Member {
 	switch kind {
 	case collection.List:
 		return rdb.Member{Name: m.Value}

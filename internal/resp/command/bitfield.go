@@ -183,7 +183,13 @@ func runBitField(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	w.Array(len(ops))
 	from := len(w.B)
-	return editBitmap(ks, args[1], written, func(b []byte) (changed bool) {
+	spans := make([]keyspace.Span, 0, 4)
+	for _, op := range ops {
+		if op.verb != bitfieldGet {
+			spans = append(spans, bytesOf(op.offset, op.width))
+		}
+	}
+	return editBitmap(ks, args[1], written, spans, func(b []byte) (changed bool) {
 		w.Truncate(from) // the replies of an attempt that met a conflict
 		for _, op := range ops {
 			old := op.read(text(b))

@@ -25,12 +25,18 @@ var bitmapCommands = []Command{
 }
 
 // editBitmap calls write with a key's string, padded to so many bits; see keyspace.Patch.
-func editBitmap(ks *keyspace.Session, key []byte, bits int64, write func(b []byte) (changed bool)) error {
+func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.Span, write func(b []byte) (changed bool)) error {
 	_, err := ks.Patch(key, "setbit", keyspace.Patch{
 		Length: func(present int) (int, error) { return max(present, int((bits+7)/8)), nil },
 		Write:  write,
+		Spans:  spans,
 	})
 	return err
+}
+
+// bytesOf returns the bytes that have so many bits at an offset.
+func bytesOf(offset, width int64) keyspace.Span {
+	return keyspace.Span{Offset: int(offset / 8), Length: int((offset%8 + width + 7) / 8)}
 }
 
 // parseBitOffset reads the position of the first of width bits, given in units of so many bits.
@@ -83,7 +89,7 @@ func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return wire.Error("ERR bit is not an integer or out of range")
 	}
 	var old uint64
-	err = editBitmap(ks, args[1], offset+1, func(b []byte) bool {
+	err = editBitmap(ks, args[1], offset+1, []keyspace.Span{bytesOf(offset, 1)}, func(b []byte) bool {
 		old = readBits(text(b), offset, 1)
 		writeBits(b, offset, 1, uint64(bit))
 		return old != uint64(bit)

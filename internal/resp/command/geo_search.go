@@ -263,7 +263,7 @@ func (s *geoSearch) check(name []byte) error {
 }
 
 type foundPlace struct {
-	member   *collection.Member
+	member   collection.Member
 	distance float64 // in metres
 }
 
@@ -286,7 +286,7 @@ func (s *geoSearch) find(places []foundPlace) []foundPlace {
 }
 
 func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range) []foundPlace {
-	from := s.set.Search(func(m *collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
+	from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
 	for m := range s.set.Range(from, s.set.Len(), false) {
 		score := collection.ParseScore(m.Value)
 		if score >= r.To || (s.any && len(places) == s.count) {

@@ -85,7 +85,7 @@ func itemAt(list *collection.Collection, index []byte) (*collection.Member, erro
 		return nil, err
 	}
 	if from, to := span(i, i, list.Len()); from < to {
-		return list.At(from), nil
+		return new(list.At(from)), nil
 	}
 	return nil, nil
 }
@@ -122,9 +122,9 @@ func runLSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-// occurrences yields index and item wherever a value is among the first or last n items.
-func occurrences(list *collection.Collection, value []byte, n int, fromTail bool) iter.Seq2[int, *collection.Member] {
-	return func(yield func(int, *collection.Member) bool) {
+// occurrences yields the index wherever a value is among the first or last n items.
+func occurrences(list *collection.Collection, value []byte, n int, fromTail bool) iter.Seq[int] {
+	return func(yield func(int) bool) {
 		from := 0
 		index, step := 0, 1
 		if fromTail {
@@ -132,7 +132,7 @@ func occurrences(list *collection.Collection, value []byte, n int, fromTail bool
 			index, step = list.Len()-1, -1
 		}
 		for m := range list.Range(from, from+n, fromTail) {
-			if m.Value == text(value) && !yield(index, m) {
+			if m.Value == text(value) && !yield(index) {
 				return
 			}
 			index += step
@@ -170,13 +170,15 @@ func runLRem(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var removed int64
 	err = ks.EditSlowly(args[1], collection.List, "lrem", func(e *collection.Edit) error {
 		removed = 0
-		for _, item := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
-			e.RemoveMember(item)
+		from, to := e.Len(), 0
+		for i := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
+			from, to = min(from, i), max(to, i+1)
 			removed++
 			if removed == max(count, -count) || e.Defer(int(removed)) { // a count of 0 is all
 				break
 			}
 		}
+		e.RemoveEqual(from, to, text(args[3]), int(removed))
 		return nil
 	})
 	w.Int(removed)

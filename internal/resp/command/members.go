@@ -87,7 +87,7 @@ func beginMembers(w *wire.Writer, kind collection.Kind, n int, values bool) memb
 	return l
 }
 
-func (l memberList) add(m *collection.Member) error {
+func (l memberList) add(m collection.Member) error {
 	if l.values && l.w.RESP3 {
 		l.w.Array(2)
 	}
@@ -98,7 +98,7 @@ func (l memberList) add(m *collection.Member) error {
 	return l.w.CheckSize(l.from)
 }
 
-func writeMembers(w *wire.Writer, kind collection.Kind, members []*collection.Member, values bool) error {
+func writeMembers(w *wire.Writer, kind collection.Kind, members []collection.Member, values bool) error {
 	list := beginMembers(w, kind, len(members), values)
 	for _, m := range members {
 		if err := list.add(m); err != nil {

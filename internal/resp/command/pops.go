@@ -76,11 +76,11 @@ type pop struct {
 }
 
 // onePopped is room for the result of the usual pop, which spares it an allocation.
-type onePopped [1]*collection.Member
+type onePopped [1]collection.Member
 
 // take removes up to n members, the outermost first. found says whether the key existed.
 func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room *onePopped) (
-	popped []*collection.Member, found bool, err error,
+	popped []collection.Member, found bool, err error,
 ) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
 		size := e.Len()
@@ -97,7 +97,7 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room 
 }
 
 // checkPopped refuses a pop of several members if its reply would be too long, while it can still be undone.
-func checkPopped(w *wire.Writer, popped []*collection.Member) error {
+func checkPopped(w *wire.Writer, popped []collection.Member) error {
 	if len(popped) < 2 {
 		return nil
 	}
@@ -118,14 +118,14 @@ func (p pop) rank(i, size int) int {
 }
 
 // write writes an item of a list, or a member of a sorted set and its score.
-func (p pop) write(w *wire.Writer, m *collection.Member) {
+func (p pop) write(w *wire.Writer, m collection.Member) {
 	if p.kind == collection.SortedSet {
 		w.Bulk(m.Name)
 	}
 	writeValue(w, p.kind, m.Value)
 }
 
-func (p pop) writeAll(w *wire.Writer, popped []*collection.Member) {
+func (p pop) writeAll(w *wire.Writer, popped []collection.Member) {
 	w.Array(len(popped))
 	for _, m := range popped {
 		if p.kind == collection.SortedSet {

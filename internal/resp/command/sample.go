@@ -34,7 +34,7 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
 			return err
 		}
-		var found []*collection.Member
+		var found []collection.Member
 		if cursor == 0 && all.Len() <= keyspace.FewMembers {
 			found = keyspace.Listed(all)
 		} else {
@@ -112,7 +112,7 @@ func parseRandomOptions(options [][]byte, withValues string) (n int, values bool
 	return int(min(count, math.MaxInt32)), values, nil
 }
 
-func writeFirstName(w *wire.Writer, members []*collection.Member) {
+func writeFirstName(w *wire.Writer, members []collection.Member) {
 	if len(members) == 0 {
 		w.Null()
 	} else {
@@ -121,7 +121,7 @@ func writeFirstName(w *wire.Writer, members []*collection.Member) {
 }
 
 // pick draws n different members, or -n with repetition.
-func pick(all *collection.Collection, n int) (picked []*collection.Member) {
+func pick(all *collection.Collection, n int) (picked []collection.Member) {
 	size := all.Len()
 	if n >= size || size == 0 {
 		return keyspace.Listed(all)

@@ -38,8 +38,8 @@ const (
 )
 
 // of yields the members of the result, each once.
-func (op setOperation) of(sets []*collection.Collection) iter.Seq[*collection.Member] {
-	return func(yield func(*collection.Member) bool) {
+func (op setOperation) of(sets []*collection.Collection) iter.Seq[collection.Member] {
+	return func(yield func(collection.Member) bool) {
 		switch op {
 		case union:
 			eachOfUnion(sets, yield)
@@ -51,7 +51,7 @@ func (op setOperation) of(sets []*collection.Collection) iter.Seq[*collection.Me
 	}
 }
 
-func eachOfUnion(sets []*collection.Collection, yield func(*collection.Member) bool) {
+func eachOfUnion(sets []*collection.Collection, yield func(collection.Member) bool) {
 	seen := map[string]bool{}
 	for _, set := range sets {
 		for m := range set.All() {
@@ -66,7 +66,7 @@ func eachOfUnion(sets []*collection.Collection, yield func(*collection.Member) b
 	}
 }
 
-func eachOfIntersection(sets []*collection.Collection, yield func(*collection.Member) bool) {
+func eachOfIntersection(sets []*collection.Collection, yield func(collection.Member) bool) {
 	smallest := slices.MinFunc(sets, func(a, b *collection.Collection) int { return a.Len() - b.Len() })
 	for m := range smallest.All() {
 		missing := slices.ContainsFunc(sets, func(s *collection.Collection) bool { return s != smallest && !s.Has(m.Name) })
@@ -76,7 +76,7 @@ func eachOfIntersection(sets []*collection.Collection, yield func(*collection.Me
 	}
 }
 
-func eachOfDifference(sets []*collection.Collection, yield func(*collection.Member) bool) {
+func eachOfDifference(sets []*collection.Collection, yield func(collection.Member) bool) {
 	// Looking each member up in each of many small sets would cost the product, so those are merged.
 	inSmaller := map[string]bool{}
 	var larger []*collection.Collection

@@ -3,7 +3,9 @@
 package command
 
 import (
+	"iter"
 	"math/rand/v2"
+	"slices"
 
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -57,13 +59,17 @@ func runSMembers(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	return writeSet(w, keyspace.Listed(set))
+	return streamSet(w, set.Len(), keyspace.EachListed(set))
 }
 
-func writeSet(w *wire.Writer, members []*collection.Member) error {
+func writeSet(w *wire.Writer, members []collection.Member) error {
+	return streamSet(w, len(members), slices.Values(members))
+}
+
+func streamSet(w *wire.Writer, n int, members iter.Seq[collection.Member]) error {
 	from := len(w.B)
-	w.Set(len(members))
-	for _, m := range members {
+	w.Set(n)
+	for m := range members {
 		w.Bulk(m.Name)
 		if err := w.CheckSize(from); err != nil {
 			return err
@@ -93,8 +99,8 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	var one [1]*collection.Member // spares the usual pop an allocation
-	var picked []*collection.Member
+	var one [1]collection.Member // spares the usual pop an allocation
+	var picked []collection.Member
 	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) error {
 		if n == 1 && e.Len() > 0 {
 			picked = append(one[:0], e.RemoveAt(rand.IntN(e.Len())))
@@ -104,8 +110,8 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return nil
 		}
 		picked = pick(e.Base(), n)
-		for _, m := range picked {
-			e.PopMember(m)
+		for i, m := range picked {
+			picked[i] = e.PopMember(m)
 		}
 		return checkPopped(w, picked)
 	})

@@ -124,7 +124,12 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 
 func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
 	list := collection.Replace(collection.List)
-	for i := 0; i < len(items)*len(s.get) && !list.TooLarge(); i++ {
+	for i := range len(items) * len(s.get) {
+		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
+			if err := w.Allows(list.ResultSize()); err != nil {
+				return err
+			}
+		}
 		value, _ := resolvePattern(ks, s.get[i%len(s.get)], items[i/len(s.get)].text)
 		list.Push(collection.Tail, value)
 	}
@@ -133,7 +138,7 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 }
 
 // sortedText returns what SORT takes a member for.
-func sortedText(kind collection.Kind, m *collection.Member) string {
+func sortedText(kind collection.Kind, m collection.Member) string {
 	if kind == collection.List {
 		return m.Value
 	}
@@ -152,7 +157,7 @@ func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, 
 		return items, nil
 	}
 	items = make([]sortItem, 0, all.Len())
-	for _, m := range keyspace.Listed(all) {
+	for m := range keyspace.EachListed(all) {
 		item, err := s.weigh(ks, sortedText(all.Kind(), m))
 		if err != nil {
 			return nil, err

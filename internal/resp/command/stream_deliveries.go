@@ -235,7 +235,7 @@ func appendUndelivered(entries []*collection.Member, d *delivery, count int64) [
 	}
 	from := stream.Seek(d.group.LastDelivered, true)
 	to := from + int(min(count, int64(stream.Len()-from)))
-	for to < stream.Len() && stream.EntryAt(to).ID() == stream.EntryAt(to-1).ID() {
+	for to < stream.Len() && stream.IDAt(to) == stream.IDAt(to-1) {
 		to++
 	}
 	return stream.AppendEntries(entries, from, to)
@@ -294,7 +294,7 @@ func countersOf(stream *collection.Collection) streamCounters {
 	entries := stream.Entries()
 	c := streamCounters{StreamState: stream.StreamState(), length: int64(entries)}
 	if entries > 0 {
-		c.first = stream.EntryAt(stream.Len() - entries).ID()
+		c.first = stream.IDAt(stream.Len() - entries)
 	}
 	return c
 }

@@ -34,11 +34,12 @@ func TestDeliveryWithTooLongAReplyTakesNothing(t *testing.T) {
 }
 
 func TestFullStreamCanBeDrained(t *testing.T) {
-	c := newClient(t, "Local", true)
+	c := newClient(t, "Local", false) // without its memory the session takes the region for one with a cap, like an exact one
 	expectReply(t, c, "XGROUP CREATE s g 0 MKSTREAM", "OK")
 	reply := ""
 	for _, size := range []int{4 << 20, 64 << 10, 1 << 10, 1} {
-		for reply = ""; !strings.HasPrefix(reply, "-"); {
+		reply = ""
+		for i := 0; i < 100 && !strings.HasPrefix(reply, "-"); i++ {
 			reply = c.Do(append(resptest.Words("XADD s 1-* f"), make([]byte, size)))
 		}
 	}

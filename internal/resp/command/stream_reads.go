@@ -126,7 +126,7 @@ func (x xrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 func writeEntries(w *wire.Writer, stream *collection.Collection, from, to int, reverse bool) {
 	w.Array(to - from)
 	for m := range stream.Range(from, to, reverse) {
-		writeEntry(w, m)
+		writeEntry(w, &m)
 	}
 }
 

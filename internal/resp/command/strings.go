@@ -280,6 +280,7 @@ const errTooLong = wire.Error("ERR string exceeds maximum allowed size (proto-ma
 func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	value := args[2]
 	length, err := ks.Patch(args[1], "append", keyspace.Patch{
+		Spans: []keyspace.Span{{Offset: -len(value), Length: len(value)}},
 		Length: func(present int) (int, error) {
 			if present+len(value) > wire.MaxBulk {
 				return 0, errTooLong
@@ -308,6 +309,7 @@ func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return runStrlen(ks, w, args)
 	}
 	length, err := ks.Patch(args[1], "setrange", keyspace.Patch{
+		Spans: []keyspace.Span{{Offset: int(offset), Length: len(value)}},
 		Length: func(present int) (int, error) {
 			if offset > int64(wire.MaxBulk-len(value)) {
 				return 0, errTooLong

@@ -65,7 +65,7 @@ func (op setOperation) storeSorted(event string) Func {
 }
 
 // storeSortedSet replaces a key by a sorted set of distinct members, and answers with its size.
-func storeSortedSet(ks *keyspace.Session, w *wire.Writer, key []byte, event string, members iter.Seq[*collection.Member]) error {
+func storeSortedSet(ks *keyspace.Session, w *wire.Writer, key []byte, event string, members iter.Seq[collection.Member]) error {
 	result := collection.Replace(collection.SortedSet)
 	for m := range members {
 		result.Add(m.Name, m.Value)
@@ -193,10 +193,10 @@ func zeroForNaN(f float64) float64 {
 }
 
 // of returns the members of the result, in no order.
-func (c *combination) of(sets []*collection.Collection) (result []*collection.Member) {
+func (c *combination) of(sets []*collection.Collection) (result []collection.Member) {
 	if c.op == difference {
 		for m := range difference.of(sets) { // a member of a set has no score, and counts as 1
-			result = append(result, &collection.Member{Name: m.Name, Value: cmp.Or(m.Value, collection.Score(1))})
+			result = append(result, collection.Member{Name: m.Name, Value: cmp.Or(m.Value, collection.Score(1))})
 		}
 		return result
 	}
@@ -227,7 +227,7 @@ func (c *combination) of(sets []*collection.Collection) (result []*collection.Me
 		}
 	}
 	for name, score := range total {
-		result = append(result, &collection.Member{Name: name, Value: collection.Score(score)})
+		result = append(result, collection.Member{Name: name, Value: collection.Score(score)})
 	}
 	return result
 }

@@ -88,27 +88,27 @@ func parseRanks(first, last []byte, reverse bool) (selection, error) {
 
 // scoreBound returns a test for members that come after an end of a range, nil if that is invalid.
 // A member at the bound comes after a closed lower end, and after an open upper one.
-func scoreBound(s string, upper bool) func(*collection.Member) bool {
+func scoreBound(s string, upper bool) func(collection.Member) bool {
 	s, open := strings.CutPrefix(s, "(")
 	bound, _, ok := parseDouble(strings.TrimLeft(cmp.Or(s, "0"), cSpace))
 	if !ok {
 		return nil
 	}
 	value, boundIsAfter := collection.Score(bound), open == upper
-	return func(m *collection.Member) bool { return m.Value > value || (m.Value == value && boundIsAfter) }
+	return func(m collection.Member) bool { return m.Value > value || (m.Value == value && boundIsAfter) }
 }
 
 // nameBound is scoreBound for names.
-func nameBound(s string, upper bool) func(*collection.Member) bool {
+func nameBound(s string, upper bool) func(collection.Member) bool {
 	if s == "-" || s == "+" {
-		return func(*collection.Member) bool { return s == "-" }
+		return func(collection.Member) bool { return s == "-" }
 	}
 	open := strings.HasPrefix(s, "(")
 	if !open && !strings.HasPrefix(s, "[") {
 		return nil
 	}
 	name, boundIsAfter := s[1:], open == upper
-	return func(m *collection.Member) bool { return m.Name > name || (m.Name == name && boundIsAfter) }
+	return func(m collection.Member) bool { return m.Name > name || (m.Name == name && boundIsAfter) }
 }
 
 // runCount is ZCOUNT or ZLEXCOUNT.

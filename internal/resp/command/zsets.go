@@ -179,7 +179,7 @@ func runZMScore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 // byScore is the order of a sorted set.
-func byScore(a, b *collection.Member) int {
+func byScore(a, b collection.Member) int {
 	return cmp.Or(strings.Compare(a.Value, b.Value), strings.Compare(a.Name, b.Name))
 }
 
@@ -199,7 +199,7 @@ func rankFrom(end collection.End) Func {
 		}
 		value, found := set.Get(text(args[2]))
 		sought := collection.Member{Name: text(args[2]), Value: value}
-		rank := set.Search(func(m *collection.Member) bool { return byScore(m, &sought) >= 0 })
+		rank := set.Search(func(m collection.Member) bool { return byScore(m, sought) >= 0 })
 		if end == collection.Tail {
 			rank = set.Len() - 1 - rank
 		}

@@ -25,7 +25,7 @@ type step struct {
 	event byte // see eventShift
 }
 
-// A stepValue has either a value, or changes, or only a lifetime.
+// A stepValue has either a value, or changes, or a source, or only a lifetime.
 type stepValue struct {
 	value   cache.Value
 	changes collection.Changes
@@ -33,6 +33,7 @@ type stepValue struct {
 	ends    int64 // when the element that it builds on expires, or 0
 	depends cache.Dependency
 	isText  bool
+	source  *Key // of a copy
 }
 
 var errRestart = errors.New("a key was written by a peer while the transaction ran")
@@ -108,6 +109,9 @@ func (st *step) apply(s *Session) error {
 	if v == nil {
 		_, err := s.do(k, cache.Command{Op: st.op, Caller: caller})
 		return err
+	}
+	if v.source != nil {
+		return st.applyCopy(s, caller)
 	}
 	kind := v.changes.Kind()
 	keepsLifetime := v.attr != nil && v.attr.LifeFrom != 0

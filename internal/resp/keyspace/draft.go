@@ -186,6 +186,14 @@ func (d *draft) preview(now int64, k Key, key *draftKey, cmd *cache.Command, old
 // edited returns the result of the pending edit, in the encoding that the region will choose.
 func (d *draft) edited(key *draftKey) cache.Value {
 	edit := key.pending
+	if edit.IsPlain() {
+		if base := edit.Base(); base != key.fork || key.lookups > 1 || !base.IsPlain() {
+			key.fork = base.ForkPlain()
+		}
+		key.fork.Perform(edit)
+		key.fork.Restamp(key.element.Stamp)
+		return key.fork.Value()
+	}
 	if flat, ok := edit.Flat(cache.Stamp{}, false, false); ok {
 		d.bytes += len(flat.Bytes)
 		return flat

@@ -11,7 +11,7 @@ import (
 // removed. event names the keyspace event, or two with a + between them. If f fails, nothing is changed.
 //
 // f may be called several times, and under a lock of the region. So it must be quick, must not use
-// the session or write a reply, and must keep nothing of the collection but members that it removes.
+// the session or write a reply, and must keep nothing of the collection but members that it pops.
 // Before it changes many members it asks collection.Edit.Defer.
 func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	if s.series.editor != nil {
@@ -59,13 +59,16 @@ func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Ed
 	if err != nil {
 		return Change{}, err
 	}
+	if m := v.region.memory; m != nil && m.SequentialFor(edit.ResultSize()) {
+		edit.SetPlain()
+	}
 	err = f(edit)
 	if err != nil || !edit.Changed() {
 		return Change{}, err
 	}
 	// A collection stays when it is empty if its tombstones have to reach peers or a tier.
 	var change Change
-	if edit.Len() == 0 && !v.region.replicated && v.region.tiers == nil {
+	if edit.Len() == 0 && (edit.IsPlain() || (!v.region.replicated && v.region.tiers == nil)) {
 		change = v.Remove()
 	} else {
 		change = v.Overwrite(edit.Value())

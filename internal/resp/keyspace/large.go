@@ -142,14 +142,14 @@ func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
 	}
 }
 
-// largeCollection returns the collection of a key if that has many members, else nil. It counts no read.
+// largeCollection returns the collection of a key if a copy takes many new versions, else nil. It counts no read.
 func largeCollection(k Key, now int64) *collection.Collection {
 	if k.Region.memory == nil {
 		return nil
 	}
 	e, found := k.Region.memory.Peek(now, k.Name)
 	c, ok := e.Value.Held.(*collection.Collection)
-	if !found || !ok || c.Len() <= collection.ManyChanges {
+	if !found || !ok || c.Len() <= collection.ManyChanges || c.IsPlain() {
 		return nil
 	}
 	return c

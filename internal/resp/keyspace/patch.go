@@ -9,6 +9,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/region"
+	"lateral/internal/resp/wire"
 )
 
 // A Patch changes some bytes of a string. Its functions may be called several times, and under a
@@ -19,9 +20,14 @@ type Patch struct {
 	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
 	// not keep b.
 	Write func(b []byte) (changed bool)
+	// Spans has all bytes that Write may change. It may be nil for a short string.
+	Spans []Span
 	// Frequent has the patches gathered for peers even if the string is short.
 	Frequent bool
 }
+
+// A Span is some bytes of a string.
+type Span = region.Span
 
 // Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
 // new length. event names the keyspace event; as a field it would move the functions to the heap.
@@ -40,6 +46,9 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 		if err != nil {
 			return Change{}, err
 		}
+		if err := s.space.checkPadding(length - len(present)); err != nil {
+			return Change{}, err
+		}
 		b := make([]byte, length)
 		copy(b, present)
 		changed := p.Write(b)
@@ -52,6 +61,17 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 	return length, err
 }
 
+// uncheckedGrowth is by how much a patch may lengthen a string without a look at the free memory.
+const uncheckedGrowth = 1 << 20
+
+// checkPadding keeps a short request from taking more memory than is left.
+func (k *Keyspace) checkPadding(bytes int) error {
+	if bytes <= uncheckedGrowth || k.config.TransactionLimit == nil || bytes <= k.config.TransactionLimit() {
+		return nil
+	}
+	return wire.OverLimit("the string would grow by %d MiB, for which maxmemory leaves no room", bytes>>20)
+}
+
 func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 	m := s.inPlace().writableMemory(k.Region)
 	if m == nil {
@@ -61,9 +81,10 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 		Length: func(present int) (int, bool) {
 			n, err := p.Length(present)
 			length = n
-			return n, err == nil
+			return n, err == nil && n-present <= uncheckedGrowth
 		},
 		Write:       p.Write,
+		Spans:       p.Spans,
 		Frequent:    p.Frequent,
 		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})

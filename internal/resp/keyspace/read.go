@@ -199,7 +199,7 @@ func (h Hash) Len() int {
 // Each calls f with each field, in the order in which replies have them.
 func (h Hash) Each(f func(name, value string)) error {
 	if h.tree != nil {
-		for _, m := range Listed(h.tree) {
+		for m := range EachListed(h.tree) {
 			f(m.Name, m.Value)
 		}
 		return nil

@@ -46,18 +46,18 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if editor == nil {
 		return 0
 	}
-	var fingers [MaxSeries]collection.Finger
+
 	members := editor.Collection()
 	if member != nil && members.Cold() {
 		names := make([]string, n, MaxSeries)
 		for i := range names {
 			names[i] = borrow.String(member(i))
 		}
-		members.Warm(names, &fingers)
+		members.Warm(names)
 	}
 	s.series = series{editor: editor}
 	for more := true; more && done < n; done++ {
-		members.Point(fingers[done])
+
 		s.sampler.begin(m)
 		more = run(done)
 		if s.series.declined {

@@ -31,7 +31,7 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 	if s.Turn.needsNote(k.Region) {
 		s.note(&cmd)
 	}
-	if cmd.Value.Form == cache.FormCollection {
+	if cmd.Value.Held != nil {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
 	}
 	if len(s.fetched) > 0 {
@@ -236,38 +236,6 @@ func (s *Session) StoreText(key []byte, text string) error {
 		cmd = cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}}
 	}
 	_, err := s.do(s.Key(key).Clone(), cmd)
-	return err
-}
-
-// Copy stores a value that was found, with its lifetime, under another key. event names the
-// keyspace event.
-func (s *Session) Copy(v *Value, to Key, event string) error {
-	value := v.element.Value
-	if !v.isString() {
-		members, err := v.Members(v.Kind())
-		if err != nil {
-			return err
-		}
-		if members.HasGroups() && to.Region != v.region {
-			if err := to.Region.CheckGroups(); err != nil {
-				return err
-			}
-		}
-		if members.NextDeadline() != 0 && to.Region != v.region {
-			if err := to.Region.CheckExtension(FieldLifetimes); err != nil {
-				return err
-			}
-		}
-		value = s.prepared.copyOf(members).Value() // its members are written now, and merge with nothing older
-	}
-	caller := s.space.events.bits(Event{classGeneric, event})
-	_, err := s.do(to.Clone(), cache.Command{Op: cache.Put, Value: value, Attr: v.remainingLifetime(to.Region), Caller: caller})
-	return err
-}
-
-// DeleteMoved removes a key after Copy has stored its value elsewhere. event takes the place of del.
-func (s *Session) DeleteMoved(k Key, event string) error {
-	_, err := s.do(k.Clone(), cache.Command{Op: cache.Remove, Caller: s.space.events.bits(Event{classGeneric, event})})
 	return err
 }
 

@@ -2,74 +2,34 @@
 
 package collection
 
-import (
-	"lateral/cache"
-	"lateral/internal/borrow"
-)
+import "lateral/internal/borrow"
 
-// An arena has room for the first members of an edit in place, which are often only copied
-// over their predecessors.
-type arena struct {
-	used    int // of members
-	filled  int // of bytes, which have the names and values of these
-	members [4]timedMember
-	bytes   [1024]byte
+// An arena gives many short texts one allocation. The zero value is ready for use.
+type arena struct{ chunk []byte }
+
+const maxChunk = 4 << 10
+
+// take returns an empty buffer with room for so many bytes.
+func (a *arena) take(size int) []byte {
+	if size > maxChunk/2 {
+		return make([]byte, 0, size)
+	}
+	if size > cap(a.chunk)-len(a.chunk) {
+		a.chunk = make([]byte, 0, min(2*cap(a.chunk)+size, maxChunk))
+	}
+	from := len(a.chunk)
+	a.chunk = a.chunk[:from+size]
+	return a.chunk[from : from : from+size]
 }
 
-// reset makes all room available again.
+// member returns one with copies of a name and a value.
+func (a *arena) member(name, value string) Member {
+	both := view(append(append(a.take(len(name)+len(value)), name...), value...))
+	return Member{Name: both[:len(name)], Value: both[len(name):]}
+}
+
+// reset makes the memory of the latest texts available again.
 func (a *arena) reset() {
-	borrow.Release(a.bytes[:a.filled])
-	a.used, a.filled = 0, 0
-}
-
-// member is newMember; a may be nil.
-func (a *arena) member(name, value string) *Member {
-	if !a.fits(name, value) {
-		return newMember(name, value, cache.Stamp{})
-	}
-	return a.take(name, value)
-}
-
-// timedMember is newTimedMember; a may be nil.
-func (a *arena) timedMember(name, value string, s cache.Stamp, l lifetime) *Member {
-	if !a.fits(name, value) {
-		return newTimedMember(name, value, s, l)
-	}
-	m := a.take(name, value)
-	m.time = timedBit
-	m.setStamp(s)
-	*m.lifetime() = l
-	return m
-}
-
-func (a *arena) fits(name, value string) bool {
-	return a != nil && a.used < len(a.members) && a.filled+len(name)+len(value) < len(a.bytes)
-}
-
-func (a *arena) take(name, value string) *Member {
-	m := &a.members[a.used].Member
-	m.time = 0
-	m.fill(a.bytes[a.filled:], name, value)
-	a.used, a.filled = a.used+1, a.filled+len(name)+len(value)
-	return m
-}
-
-func (a *arena) has(m *Member) bool {
-	for i := 0; a != nil && i < a.used; i++ {
-		if m == &a.members[i].Member {
-			return true
-		}
-	}
-	return false
-}
-
-// lasting returns the member, or a copy if it is in the arena.
-func (a *arena) lasting(m *Member) *Member {
-	switch {
-	case !a.has(m):
-		return m
-	case m.timed():
-		return newTimedMember(m.Name, m.Value, m.stamp(), *m.lifetime())
-	}
-	return newMember(m.Name, m.Value, m.stamp())
+	borrow.Release(a.chunk)
+	a.chunk = a.chunk[:0]
 }

@@ -7,7 +7,7 @@ package collection
 // planned result instead. They are found by comparing the trees, which share all other nodes.
 
 // maxCompared bounds the items that this comparison inspects.
-const maxCompared = maxItems * ManyChanges
+const maxCompared = maxLeafMembers * ManyChanges
 
 // catchUp merges what c has beyond the snapshot into the planned result, and reports whether it could.
 // now is that of Apply.
@@ -17,7 +17,7 @@ func (p *plan) catchUp(c *Collection, now uint64) bool {
 	}
 	since := &Delta{header: c.header}
 	compare := comparison{left: maxCompared}
-	since.written = compare.appendNew(nil, c.byName, p.before.byName, nil)
+	since.written = compare.appendNew(nil, c.members, p.before.members, tree{})
 	for _, g := range c.removed {
 		since.removed = compare.appendNew(since.removed, g.members, p.before.removed[0].members, p.before.removed[1].members)
 	}
@@ -29,37 +29,43 @@ func (p *plan) catchUp(c *Collection, now uint64) bool {
 	if replayed.checksum != c.checksum || replayed.Len() != c.Len() {
 		return false
 	}
-	p.after.applyMembers(since, since.written, false, now)
-	p.after.applyMembers(since, since.removed, true, now)
+	p.after.applyMembers(since, now)
 	return true
 }
 
 // A comparison finds the members of a tree that others lack. Its result is incomplete if left is negative.
 type comparison struct{ left int }
 
-// appendNew appends the members below n that are in neither of two older trees.
-func (c *comparison) appendNew(found []*Member, n, old, older *node) []*Member {
-	if n == nil || c.left < 0 || old.has(n) || older.has(n) {
+// appendNew appends the members of a tree that are in neither of two older ones.
+func (c *comparison) appendNew(found []Member, t, old, older tree) []Member {
+	if t.root == nil || c.left < 0 || old.hasPart(t) || older.hasPart(t) {
 		return found
 	}
-	c.left -= len(n.items)
-	for i, it := range n.items {
-		switch {
-		case n.children != nil:
-			found = c.appendNew(found, n.children[i].node, old, older)
-		case old.find(it.key, it.member.Name) != it.member && older.find(it.key, it.member.Name) != it.member:
-			found = append(found, it.member)
+	for _, below := range t.root.children {
+		found = c.appendNew(found, t.below(below.node), old, older)
+	}
+	if t.root.children != nil {
+		return found
+	}
+	c.left -= t.len()
+	for m := range t.all {
+		if !old.hasVersion(&m) && !older.hasVersion(&m) {
+			found = append(found, m)
 		}
 	}
 	return found
 }
 
-// has reports whether a node is a part of the tree.
-func (n *node) has(part *node) bool {
-	first := part.items[0]
-	for n != nil && n != part && n.children != nil {
-		i, _ := n.seek(first.key, first.member.Name)
-		n = n.children[i].node
+func (t tree) hasVersion(m *Member) bool {
+	own, found := t.find(m)
+	return found && own.stamp == m.stamp && own.life == m.life
+}
+
+// hasPart reports whether the tree shares the root of another.
+func (t tree) hasPart(part tree) bool {
+	n, first := t.root, part.at(0)
+	for n != nil && n != part.root && n.children != nil {
+		n = n.children[n.childFor(t.order.key(&first), first.Name)].node
 	}
-	return n == part
+	return n == part.root
 }

@@ -12,6 +12,7 @@ import (
 // Changes are those of an edit without its base and its stamps, to be made again on another collection.
 type Changes struct {
 	list    []change
+	spans   []span
 	counted uint32
 	kind    Kind
 	depends cache.Dependency
@@ -26,13 +27,16 @@ const (
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	return Changes{append([]change(nil), e.changes...), e.counted, e.Kind(), e.depends, e.Size() > mostBytes}
+	return Changes{append([]change(nil), e.changes...), e.spans, e.counted, e.Kind(), e.depends, e.Size() > mostBytes}
 }
 
 // Extend adds the changes of the next edit while they are few and small, and reports whether it has. The
 // Dependency stays that of the first.
 func (c *Changes) Extend(next *Edit) (extended bool) {
 	if c.kind != next.Kind() || next.replaces || next.Len() == 0 {
+		return false
+	}
+	if len(c.spans) > 0 || len(next.spans) > 0 { // their ranks are those of one base
 		return false
 	}
 	if len(c.list)+len(next.changes) > mostChanges || next.Size() > mostBytes || c.large {
@@ -53,6 +57,9 @@ func (e *Edit) Weight() int {
 
 // Repeat makes some changes in an edit that has none yet.
 func (e *Edit) Repeat(c *Changes) {
+	for _, s := range c.spans {
+		e.removeSpan(s)
+	}
 	for _, ch := range c.list {
 		switch {
 		case ch.removed:
@@ -76,7 +83,8 @@ const (
 	memberRetimed
 )
 
-// Append appends the changes for another node: the kind, and a list of a way, a name, a value and a deadline.
+// Append appends the changes of an edit that is not plain for another node: the kind,
+// and a list of a way, a name, a value and a deadline.
 func (c *Changes) Append(b []byte) []byte {
 	b = binary.AppendUvarint(append(b, byte(c.kind)), uint64(len(c.list)))
 	for _, ch := range c.list {

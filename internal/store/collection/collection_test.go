@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"lateral/cache"
@@ -38,59 +39,81 @@ func contents(c *Collection) map[string]string {
 	return all
 }
 
-func balanced(n *node) bool {
+// balanced checks the bounds, the sizes, the weights and the order of a tree.
+func balanced(t tree) bool {
+	n := t.root
 	if n == nil {
 		return true
 	}
+	measured := *n
+	t.measure(&measured)
+	if n.children == nil {
+		last := n.spotOf(n.size - 1)
+		return n.size > 0 && n.size <= maxLeafMembers && n.after(last.offset) == len(n.data) && n.spotOf(n.size).offset == len(n.data)
+	}
 	for i, c := range n.children {
-		if c.size != c.node.size || n.items[i] != c.node.items[0] || len(c.node.items) < minItems || !balanced(c.node) {
+		below := t.below(c.node)
+		for _, m := range []Member{below.at(0), below.at(c.size - 1)} {
+			if n.childFor(t.order.key(&m), m.Name) != i {
+				return false
+			}
+		}
+		if c.size != c.node.size || !balanced(below) {
 			return false
 		}
 	}
-	return len(n.items) < maxItems && n.size == cmp.Or(sizeOf(n.children), len(n.items))
+	return len(n.children) < maxChildren && n.size == measured.size && n.weight == measured.weight
 }
 
-// The tree grows to three levels and shrinks to nothing, in place between snapshots.
+// A tree grows to three levels and shrinks to nothing, in place between snapshots.
 func TestTreeAgainstASlice(t *testing.T) {
-	rnd, o := rand.New(rand.NewPCG(3, 4)), newOwner()
-	var root, snapshot *node
-	var model, snapped []*Member
-	key := func(name string) uint64 { return prefix(name[:2]) } // with many ties
-	for step := 0; step < 4000 || root != nil; step++ {
-		m := newMember(strconv.Itoa(1000+rnd.IntN(9000)), "", at(step))
-		i, found := slices.BinarySearchFunc(model, m.Name, func(m *Member, name string) int { return cmp.Compare(m.Name, name) })
-		if (root.find(key(m.Name), m.Name) != nil) != found || root.search(func(it item) bool { return it.member.Name >= m.Name }) != i {
-			t.Fatalf("step %d: %s is not sought at rank %d", step, m.Name, i)
+	text := strings.Repeat("0123456789", 500)
+	for _, order := range []order{byHash, byPosition, byScore} {
+		rnd, o := rand.New(rand.NewPCG(3, 4)), newOwner()
+		live, snapshot := tree{order: order}, tree{}
+		var model, snapped []Member
+		compare := func(a, b Member) int {
+			return cmp.Or(cmp.Compare(order.key(&a), order.key(&b)), cmp.Compare(a.Name, b.Name))
 		}
-		switch {
-		case step >= 4000 && step%4 != 0:
-			i = rnd.IntN(len(model))
-			name := root.at(i).member.Name
-			o.remove(&root, key(name), name)
-			model = slices.Delete(model, i, i+1)
-		case found:
-			if o.put(&root, key(m.Name), m) != model[i] {
-				t.Fatalf("step %d: another member was replaced", step)
+		deep := false
+		for step := 0; step < 1500 || live.root != nil; step++ {
+			name := text[:[]int{0, 7, 15, 200}[rnd.IntN(4)]] + strconv.Itoa(rnd.IntN(900))
+			m := newMember(name, text[rnd.IntN(3):][:[]int{0, 9, 300, 1000, 4500}[rnd.IntN(5)]], at(step))
+			i, found := slices.BinarySearchFunc(model, m, compare)
+			old, has := live.find(&m)
+			if has != found || (found && old != model[i]) || live.rank(order.key(&m), name) != i || live.search(func(x Member) bool { return compare(x, m) >= 0 }) != i {
+				t.Fatalf("order %d, step %d: %s is not sought at rank %d", order, step, name, i)
 			}
-			model[i] = m
-		default:
-			if o.remove(&root, key(m.Name), m.Name) != nil || o.put(&root, key(m.Name), m) != nil {
-				t.Fatalf("step %d: an absent member was found", step)
+			switch {
+			case step >= 1500 && step%8 != 0:
+				i = rnd.IntN(len(model))
+				live.remove(o, &model[i])
+				model = slices.Delete(model, i, i+1)
+			case found:
+				live.put(o, &m)
+				model[i] = m
+			default:
+				live.remove(o, &m)
+				live.put(o, &m)
+				model = slices.Insert(model, i, m)
 			}
-			model = slices.Insert(model, i, m)
+			if step%100 != 0 {
+				continue
+			}
+			deep = deep || (live.len() > 500 && live.root.children[0].node.children != nil)
+			back := slices.Collect((&Collection{members: live}).Range(i/2, i, true))
+			slices.Reverse(back)
+			if !balanced(live) || !slices.Equal(slices.Collect(live.all), model) || !slices.Equal(back, model[i/2:i]) {
+				t.Fatalf("order %d, step %d: the tree differs from the slice", order, step)
+			}
+			if !slices.Equal(slices.Collect(snapshot.all), snapped) {
+				t.Fatalf("order %d, step %d: a snapshot has changed", order, step)
+			}
+			snapshot, snapped, o = live, slices.Clone(model), newOwner()
 		}
-		if step%50 != 0 {
-			continue
+		if !deep {
+			t.Errorf("order %d: the tree never had three levels", order)
 		}
-		back := slices.Collect((&Collection{byName: root}).Range(i/2, i, true))
-		slices.Reverse(back)
-		if !balanced(root) || !slices.Equal(slices.Collect(root.all), model) || !slices.Equal(back, model[i/2:i]) {
-			t.Fatalf("step %d: the tree differs from the slice", step)
-		}
-		if !slices.Equal(slices.Collect(snapshot.all), snapped) {
-			t.Fatalf("step %d: a snapshot has changed", step)
-		}
-		snapshot, snapped, o = root, slices.Clone(model), newOwner()
 	}
 }
 
@@ -101,7 +124,7 @@ func TestSortedSetAgainstAMap(t *testing.T) {
 		old, before := c, maps.Clone(model)
 		c, _ = apply(c, at(i), func(e *Edit) {
 			for range 1 + rnd.IntN(20) {
-				name := strconv.Itoa(rnd.IntN(150))
+				name := strconv.Itoa(rnd.IntN(200))
 				if delete(model, name); rnd.IntN(200) < i%200 {
 					e.Remove(name)
 				} else {
@@ -110,7 +133,7 @@ func TestSortedSetAgainstAMap(t *testing.T) {
 				}
 			}
 		})
-		inOrder := slices.IsSortedFunc(slices.Collect(c.All()), func(a, b *Member) int {
+		inOrder := slices.IsSortedFunc(slices.Collect(c.All()), func(a, b Member) int {
 			return cmp.Or(cmp.Compare(ParseScore(a.Value), ParseScore(b.Value)), cmp.Compare(a.Name, b.Name))
 		})
 		switch {
@@ -118,7 +141,7 @@ func TestSortedSetAgainstAMap(t *testing.T) {
 			t.Fatalf("step %d: %q, want %q", i, contents(c), model)
 		case !maps.Equal(contents(old), before):
 			t.Fatalf("step %d changed its predecessor", i)
-		case !balanced(c.byName) || !balanced(c.byScore):
+		case !balanced(c.members) || !balanced(c.index):
 			t.Fatalf("step %d: out of balance", i)
 		case len(c.Encode()) > c.Size():
 			t.Fatalf("step %d: %d bytes, Size says %d", i, len(c.Encode()), c.Size())
@@ -140,7 +163,7 @@ func TestListAgainstASlice(t *testing.T) {
 			e.Insert(rank, strconv.Itoa(i))
 			model = slices.Insert(model, rank, strconv.Itoa(i))
 		})
-		if !slices.EqualFunc(slices.Collect(c.All()), model, func(m *Member, v string) bool { return m.Value == v }) {
+		if !slices.EqualFunc(slices.Collect(c.All()), model, func(m Member, v string) bool { return m.Value == v }) {
 			t.Fatalf("step %d: not %v", i, model)
 		}
 	}
@@ -161,7 +184,7 @@ func TestMergeInAnyOrder(t *testing.T) {
 			e.Remove(strconv.Itoa(rnd.IntN(6)))
 			deltas = append(deltas, e.Commit(want, at(i), 0))
 			if want = want.Merge(deltas[len(deltas)-1], uint64(i)); rnd.IntN(5) == 0 {
-				deltas = slices.AppendSeq(deltas, want.Whole().split(120))
+				deltas = slices.AppendSeq(deltas, want.split(120))
 			}
 		}
 		got := Empty(SortedSet)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"strings"
 	"unsafe"
 
 	"lateral/cache"
@@ -40,17 +41,16 @@ func (h *header) LifeCutoff() uint64 { return max(h.lifeCutoff, h.cleared.Time) 
 // A Delta is some or all members and tombstones of a collection.
 type Delta struct {
 	header
-	written, removed []*Member
-	first            [3]*Member // saves most deltas the allocations of these
-	arena            *arena     // of its edit
-	plan             *plan      // or nil
-	encoded          string     // by Edit.Plan; else empty
-	whole            bool       // see IsWhole
+	written, removed []Member
+	expiry           bool   // it removes expired fields, and so leaves a plain collection plain
+	plan             *plan  // or nil
+	encoded          string // by Edit.Plan; else empty
+	whole            bool   // see IsWhole
 }
 
 func (d *Delta) begin(h header) {
 	d.header = h
-	d.written, d.removed = d.first[:0:2], d.first[2:2]
+	d.written, d.removed = d.written[:0], d.removed[:0]
 }
 
 // Len counts the members and tombstones.
@@ -63,8 +63,8 @@ func (d *Delta) Removes() bool { return len(d.removed) > 0 }
 func (d *Delta) Newest() cache.Stamp {
 	newest := d.cleared
 	for m := range d.members {
-		if newest.Before(m.stamp()) {
-			newest = m.stamp()
+		if newest.Before(m.stamp) {
+			newest = m.stamp
 		}
 		if newest.Time < m.changed() {
 			newest = cache.Stamp{Time: m.changed()}
@@ -73,8 +73,8 @@ func (d *Delta) Newest() cache.Stamp {
 	return newest
 }
 
-func (d *Delta) members(yield func(m *Member, removed bool) bool) {
-	for i, list := range [...][]*Member{d.written, d.removed} {
+func (d *Delta) members(yield func(m Member, removed bool) bool) {
+	for i, list := range [...][]Member{d.written, d.removed} {
 		for _, m := range list {
 			if !yield(m, i == 1) {
 				return
@@ -83,7 +83,7 @@ func (d *Delta) members(yield func(m *Member, removed bool) bool) {
 	}
 }
 
-func (d *Delta) add(m *Member, removed bool) {
+func (d *Delta) add(m Member, removed bool) {
 	if removed {
 		d.removed = append(d.removed, m)
 	} else {
@@ -93,18 +93,20 @@ func (d *Delta) add(m *Member, removed bool) {
 
 // split yields deltas of at most limit bytes, or of one member, that have the same effect
 // together. A merge of two replicas can be larger than any one value may be.
-func (d *Delta) split(limit int) iter.Seq[*Delta] {
+func (c *Collection) split(limit int) iter.Seq[*Delta] {
 	return func(yield func(*Delta) bool) {
-		part, size := &Delta{header: d.header}, headerSize
-		for m, removed := range d.members {
-			if size > headerSize && size+m.size() > limit {
-				if !yield(part) {
-					return
+		part, size := c.Unchanged(), headerSize
+		for i, members := range [...]iter.Seq[Member]{c.versions, c.removed[0].members.all, c.removed[1].members.all} {
+			for m := range members {
+				if size > headerSize && size+c.kind.size(&m) > limit {
+					if !yield(part) {
+						return
+					}
+					part, size = c.Unchanged(), headerSize
 				}
-				part, size = &Delta{header: d.header}, headerSize
+				part.add(m, i > 0)
+				size += c.kind.size(&m)
 			}
-			part.add(m, removed)
-			size += m.size()
 		}
 		yield(part)
 	}
@@ -121,7 +123,7 @@ func PartsOf(v cache.Value, limit int) iter.Seq[cache.Value] {
 			yield(v)
 			return
 		}
-		for part := range c.Whole().split(limit) {
+		for part := range c.split(limit) {
 			if !yield(part.Value()) {
 				return
 			}
@@ -146,7 +148,7 @@ func (d *Delta) Value() cache.Value {
 func (d *Delta) Size() int {
 	size := headerSize
 	for m := range d.members {
-		size += m.size()
+		size += d.kind.size(&m)
 	}
 	return size
 }
@@ -175,17 +177,21 @@ func (d *Delta) AppendMembers(b []byte) []byte {
 		if removed {
 			flags |= flagRemoved
 		}
-		if m.stamp() == last {
+		if m.stamp == last {
 			b = append(b, flags|flagSameStamp)
 		} else {
-			b = valuecodec.AppendStamp(append(b, flags), m.stamp())
+			b = valuecodec.AppendStamp(append(b, flags), m.stamp)
 		}
-		last = m.stamp()
+		last = m.stamp
 		if m.timed() {
-			b = m.lifetime().append(b, last)
+			b = m.life.append(b, last)
 		}
 		b = valuecodec.AppendText(b, m.Name)
-		if !removed {
+		switch {
+		case removed:
+		case d.kind == SortedSet:
+			b = binary.BigEndian.AppendUint64(append(b, scoreSize), prefix(m.Value))
+		default:
 			b = valuecodec.AppendText(b, m.Value)
 		}
 	}
@@ -203,7 +209,7 @@ const maxDecoded = cache.MaxValue / memberOverhead
 func (k Kind) allows(value string) bool {
 	switch k {
 	case SortedSet:
-		return len(value) == 8 && !math.IsNaN(ParseScore(value))
+		return value != "" && len(value) <= scoreSize && value == trimScore(value) && !math.IsNaN(ParseScore(value))
 	case Set:
 		return value == ""
 	}
@@ -242,7 +248,7 @@ func (m *encodedMember) read(r *valuecodec.Reader) {
 
 // Decode is the inverse of Encode. The delta does not refer to s.
 func Decode(s string) (*Delta, error) {
-	r := valuecodec.Reader{Rest: s}
+	r := valuecodec.Reader{Rest: strings.Clone(s)}
 	d := new(Delta)
 	d.begin(readHeader(&r))
 	if d.kind == None || d.kind > Stream {
@@ -252,6 +258,9 @@ func Decode(s string) (*Delta, error) {
 	for r.Rest != "" {
 		m.read(&r)
 		removed := m.flags&flagRemoved != 0
+		if d.kind == SortedSet {
+			m.value = trimScore(m.value)
+		}
 		switch {
 		case m.flags&flagTimed != 0 && d.kind != Hash:
 			r.Fail("a lifetime outside a hash")
@@ -261,7 +270,7 @@ func Decode(s string) (*Delta, error) {
 			r.Fail("too many members")
 		}
 		if m.flags&flagTimed != 0 {
-			d.add(newTimedMember(m.name, m.value, m.stamp, m.lifetime), removed)
+			d.add(Member{m.name, m.value, m.stamp, m.lifetime}, removed)
 		} else {
 			d.add(newMember(m.name, m.value, m.stamp), removed)
 		}

@@ -11,13 +11,12 @@ import (
 // It returns these tombstones, or nil if there are none, and whether any is of a member without a lifetime.
 func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint64) (removals *Delta, lasting bool) {
 	removals = &Delta{header: d.header}
-	var kept []*Member
+	var kept []Member
 	for _, m := range d.written {
-		key, stamp := d.kind.key(m.Name), m.stamp()
-		held := replica.byName.find(key, m.Name) != nil
+		stamp, held := m.stamp, replica.Has(m.Name)
 		forgotten := had(stamp) && m.changed() <= max(known, stamp.Time)
 		// A tombstone is no protection: the merge of this delta may purge it first.
-		if held || (!forgotten && !replica.outdates(key, m, false)) {
+		if held || (!forgotten && !replica.outdates(&m, false)) {
 			kept = append(kept, m)
 			continue
 		}

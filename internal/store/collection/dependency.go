@@ -31,7 +31,9 @@ func (e *Edit) Dependency() Dependency { return Dependency{e.depends, e.counted,
 func (e *Edit) Increment(name, value string) {
 	e.Rewrite(name, value)
 	e.depends = cache.Increments
-	e.counted, e.read = MemberID(name), e.baseStamp(name)
+	if !e.plain {
+		e.counted, e.read = MemberID(name), e.baseStamp(name)
+	}
 }
 
 // baseStamp returns the version that a member has in the base, zero if it is not there.
@@ -39,13 +41,8 @@ func (e *Edit) baseStamp(name string) cache.Stamp {
 	if e.flat != nil {
 		return e.flat.Stamp(name)
 	}
-	if e.arena != nil {
-		if at := e.base.pointed(name); at != nil {
-			return at.member.stamp()
-		}
-	}
-	if m := e.base.byName.find(e.base.kind.key(name), name); m != nil {
-		return m.stamp()
+	if m, found := e.base.find(name); found {
+		return m.stamp
 	}
 	return cache.Stamp{}
 }
@@ -56,10 +53,11 @@ func (e *Edit) Pop(name string) {
 	e.depends = cache.Pops
 }
 
-// PopMember is Pop with the conditions of RemoveMember.
-func (e *Edit) PopMember(m *Member) {
+// PopMember is Pop with the conditions of RemoveMember. It returns the member with texts that may be kept.
+func (e *Edit) PopMember(m Member) Member {
 	e.RemoveMember(m)
 	e.depends = cache.Pops
+	return m.lasting()
 }
 
 // Dependency returns that of the last edit.
@@ -75,7 +73,7 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 		}
 		d, ok := v.Held.(*Delta)
 		for i := 0; ok && i < len(d.written); i++ {
-			ok = yield(d.written[i].Name, d.written[i].stamp())
+			ok = yield(d.written[i].Name, d.written[i].stamp)
 		}
 	}
 }
@@ -84,9 +82,9 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 // stream, and that the collection has never had. It is zero if there is none.
 func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
-		inRange := max(after, missed.Time) < m.stamp().Time && m.stamp().Time <= before
-		if inRange && m.Name != "" && !c.outdates(c.kind.key(m.Name), m, false) {
-			missed = m.stamp()
+		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
+		if inRange && m.Name != "" && !c.outdates(&m, false) {
+			missed = m.stamp
 		}
 	}
 	return missed
@@ -96,13 +94,13 @@ func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.St
 // removed again after it. It is zero if there is none.
 func (c *Collection) MissedPop(d *Delta, after uint64, node cache.NodeID) (missed cache.Stamp) {
 	for _, m := range d.removed {
-		if m.stamp().Node == node || m.stamp().Time <= max(after, missed.Time) {
+		if m.stamp.Node == node || m.stamp.Time <= max(after, missed.Time) {
 			continue
 		}
 		for _, g := range c.removed {
-			own := g.members.find(c.kind.key(m.Name), m.Name)
-			if own != nil && own.stamp().Node == node && m.stamp().Before(own.stamp()) {
-				missed = m.stamp()
+			own, found := g.members.find(&m)
+			if found && own.stamp.Node == node && m.stamp.Before(own.stamp) {
+				missed = m.stamp
 			}
 		}
 	}

@@ -1,20 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package collection holds sets, sorted sets, lists, streams and large hashes: values whose members
-// have versions of their own, so that a write costs by what it changes and replicas merge
-// member by member (a delta-state CRDT).
+// Package collection holds hashes, sets, sorted sets, lists and streams.
+//
+// Members are packed bytes in the leaves of a B+ tree (record.go, tree.go), so the garbage collector follows a few
+// pointers for each leaf and none for a member. A small collection is one leaf, which its holder keeps as bytes
+// (packed.go).
 //
 // A Collection that a reader has seen is immutable, like every value of a region. The next write
-// copies O(log n) tree nodes, so readers, watchers and the disk's queue keep snapshots without
-// locks; further writes change the copies in place, and overwrite values. A callback that sees
-// such a collection only borrows its values (lend.go).
+// copies O(log n) nodes, so readers, watchers and the disk's queue keep snapshots without
+// locks; further writes change the copies in place. A callback that sees
+// such a collection only borrows its texts (lend.go).
 //
-// A command describes its changes in an Edit; the region gives them a version,
-// which makes them a Delta, merges that into the collection and appends it to the log. Peers
-// merge the same Delta. A whole collection is sent and stored as a Delta, too.
+// A command describes its changes in an Edit, and the region decides what becomes of it:
 //
-// A delta of many members rebuilds the trees in one pass (bulk.go), and can be merged before the
-// region takes its lock (plan.go).
+//   - Where one log decides, the collection is plain (plain.go). The edit becomes operations, which the other
+//     copies repeat. Only memory bounds such a collection.
+//   - Where replicas merge, each member has a version (a delta-state CRDT). The edit becomes a Delta, which
+//     all replicas merge. A whole collection is sent and stored as a Delta, too.
+//
+// A change of many members can be computed before the region takes its lock (plan.go).
 //
 // # Merge
 //

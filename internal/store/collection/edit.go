@@ -11,7 +11,7 @@ import (
 	"lateral/internal/borrow"
 )
 
-// MaxBytes bounds a collection, in which a member counts with its name, its value and 25
+// MaxBytes bounds a collection that is not plain, in which a member counts with its name, its value and 25
 // bytes: it has to fit into one record on disk.
 const MaxBytes = cache.MaxValue - headerSize
 
@@ -21,7 +21,10 @@ type Edit struct {
 	loans    loans            // active during Run
 	base     *Collection      // an empty hash if flat is set
 	flat     *fields.Hash     // the base, if that is a hash in flat form
-	arena    *arena           // of an edit in place, else nil
+	arena    arena            // has the texts of the changes
+	plain    bool             // see SetPlain
+	spans    []span           // the highest ranks first; they precede the changes
+	result   *Collection      // see PlanPlain
 	replaces bool             // then the base is empty
 	hurried  bool             // see Hurry
 	deferred bool             // see Defer
@@ -33,14 +36,14 @@ type Edit struct {
 	changes  []change       // at most one for each name
 	index    map[string]int // by name, into the first len(index) changes; nil while there are few
 	len      int            // members of the base, with the changes
-	bytes    int            // their size
+	bytes    int            // their size, with the members of spans
 	ends     [2]uint64      // of a list: the last positions given out, zero before the first Push
 	delta    Delta          // the result of Commit
 	first    [2]change      // saves most edits an allocation
 }
 
 type change struct {
-	*Member
+	Member
 	removed    bool
 	keepsStamp bool // only the lifetime is new
 }
@@ -55,11 +58,9 @@ func (c *Collection) Edit() *Edit {
 // Begin reuses the edit for changes in place: to a result of Fork that no reader has seen. Its
 // delta may be applied only to that, and is valid until the next Begin.
 func (e *Edit) Begin(c *Collection) {
-	if e.arena == nil {
-		e.arena = new(arena)
-	}
+
 	e.arena.reset()
-	e.base = c
+	e.base, e.plain, e.spans = c, c.plain, e.spans[:0]
 	e.len, e.bytes = c.Len(), c.bytes
 	e.changes, e.index = e.first[:0], nil
 	e.ends = [2]uint64{}
@@ -69,7 +70,21 @@ func (e *Edit) Begin(c *Collection) {
 }
 
 // End releases what a reused edit refers to.
-func (e *Edit) End() { *e = Edit{arena: e.arena} }
+func (e *Edit) End() {
+	clear(e.delta.written)
+	clear(e.delta.removed)
+	written, removed := e.delta.written, e.delta.removed
+	*e = Edit{arena: e.arena}
+	if cap(written)+cap(removed) <= fewChanges {
+		e.delta.written, e.delta.removed = written, removed
+	}
+}
+
+// SetPlain says that the result will be a plain collection, which spares the edit what only a merge needs.
+func (e *Edit) SetPlain() { e.plain = true }
+
+// IsPlain reports whether SetPlain was called.
+func (e *Edit) IsPlain() bool { return e.plain }
 
 // Replace begins a collection that takes the place of whatever the key holds.
 func Replace(k Kind) *Edit {
@@ -82,7 +97,7 @@ func Replace(k Kind) *Edit {
 func (c *Collection) Copy() *Edit {
 	e := Replace(c.kind)
 	e.changes = slices.Grow(e.changes, c.Len())
-	for m := range c.byName.all {
+	for m := range c.members.all {
 		if deadline := m.Deadline(); deadline != 0 {
 			e.AddUntil(m.Name, m.Value, deadline)
 		} else {
@@ -102,10 +117,13 @@ func (e *Edit) Kind() Kind { return e.base.kind }
 func (e *Edit) Replaces() bool { return e.replaces }
 
 // Changed reports whether the edit has any changes.
-func (e *Edit) Changed() bool { return len(e.changes) > 0 }
+func (e *Edit) Changed() bool { return len(e.changes) > 0 || len(e.spans) > 0 }
 
 // Len counts the members, with the changes so far.
 func (e *Edit) Len() int { return e.len }
+
+// ResultSize is at least Collection.Size of the result, without tombstones.
+func (e *Edit) ResultSize() int { return headerSize + e.bytes }
 
 // Freed returns by how many bytes the collection would shrink.
 func (e *Edit) Freed() int { return e.base.bytes - e.bytes }
@@ -116,7 +134,7 @@ func (e *Edit) TooLarge() bool { return e.bytes > max(MaxBytes, e.base.bytes) }
 // Size returns the size of the changes.
 func (e *Edit) Size() (size int) {
 	for _, ch := range e.changes {
-		size += ch.size()
+		size += e.Kind().size(&ch.Member)
 	}
 	return size
 }
@@ -135,8 +153,8 @@ const fewChanges = 8
 // pending returns the index of a member's change, or -1.
 func (e *Edit) pending(name string) int {
 	if len(e.changes) <= fewChanges {
-		for i, ch := range e.changes {
-			if ch.Name == name {
+		for i := range e.changes {
+			if e.changes[i].Name == name {
 				return i
 			}
 		}
@@ -170,10 +188,8 @@ func (e *Edit) get(name string) (value string, ok bool) {
 		return e.changes[i].Value, !e.changes[i].removed
 	case e.flat != nil:
 		return e.flat.Get(name)
-	case e.arena != nil:
-		return e.base.getPointing(name)
 	}
-	return e.base.Get(name)
+	return e.base.get(name)
 }
 
 // Set writes a member and reports whether it is new. It copies name and value. A field loses its
@@ -181,7 +197,7 @@ func (e *Edit) get(name string) (value string, ok bool) {
 func (e *Edit) Set(name, value string) (added bool) {
 	added = !e.uncount(name)
 	m := e.arena.member(name, value)
-	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.record(change{Member: m})
 	return added
 }
@@ -189,7 +205,7 @@ func (e *Edit) Set(name, value string) (added bool) {
 // Add is Set for a name that neither the base nor the edit has. It searches for nothing.
 func (e *Edit) Add(name, value string) {
 	m := e.arena.member(name, value)
-	e.len, e.bytes = e.len+1, e.bytes+m.size()
+	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.changes = append(e.changes, change{Member: m})
 }
 
@@ -203,28 +219,15 @@ func (e *Edit) Remove(name string) (found bool) {
 }
 
 // RemoveAt pops the member that has a rank in the base, which the edit must not have changed.
-func (e *Edit) RemoveAt(rank int) *Member {
-	m := e.baseCollection().At(rank)
-	e.PopMember(m)
-	return m
+func (e *Edit) RemoveAt(rank int) Member {
+	return e.PopMember(e.baseCollection().At(rank))
 }
 
 // RemoveMember removes a member of the base, which the edit must not have changed. Unlike Remove it
 // searches for nothing.
-func (e *Edit) RemoveMember(m *Member) {
-	e.len, e.bytes = e.len-1, e.bytes-m.size()
+func (e *Edit) RemoveMember(m Member) {
+	e.len, e.bytes = e.len-1, e.bytes-e.Kind().size(&m)
 	e.changes = append(e.changes, change{Member: e.arena.member(m.Name, ""), removed: true})
-}
-
-// RemoveRange is RemoveMember for the ranks [from, to), unless it defers them.
-func (e *Edit) RemoveRange(from, to int) {
-	if from >= to || e.Defer(to-from) {
-		return
-	}
-	e.changes = slices.Grow(e.changes, to-from)
-	for m := range e.baseCollection().Range(from, to, false) {
-		e.RemoveMember(m)
-	}
 }
 
 // uncount takes a member out of len and bytes, and reports whether it is there.
@@ -237,8 +240,8 @@ func (e *Edit) uncount(name string) (found bool) {
 }
 
 func (e *Edit) uncountFound(name, value string) {
-	e.len, e.bytes = e.len-1, e.bytes-len(name)-len(value)-memberOverhead
-	if e.timedMember(name) != nil {
+	e.len, e.bytes = e.len-1, e.bytes-e.Kind().size(&Member{Name: name, Value: value})
+	if e.lifetime(name) != (lifetime{}) {
 		e.bytes -= lifetimeOverhead
 	}
 }
@@ -261,8 +264,9 @@ func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta
 		}
 		e.Unplan()
 	}
+	e.expandSpans()
 	d.begin(onto.header)
-	d.lifeCutoff, d.arena = max(d.lifeCutoff, lifeCutoff), e.arena
+	d.lifeCutoff = max(d.lifeCutoff, lifeCutoff)
 	if e.replaces {
 		d.cleared = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
 	}
@@ -274,7 +278,7 @@ func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta
 			ch.setStamp(s)
 		}
 		if ch.timed() {
-			ch.lifetime().set = s.Time
+			ch.life.set = s.Time
 		}
 		d.add(ch.Member, ch.removed)
 	}

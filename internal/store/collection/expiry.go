@@ -2,40 +2,44 @@
 
 package collection
 
-import "lateral/cache"
+import (
+	"strings"
+
+	"lateral/cache"
+)
 
 // This package reads no clock. The holder of a hash removes its expired fields before it is read or
 // edited, so no other method has to skip them.
 
-// NextDeadline returns when the first field expires, or 0 if none does. It takes constant time.
+// NextDeadline returns when the first field expires, or 0 if none does.
 func (c *Collection) NextDeadline() int64 {
 	if !c.HasLifetimes() {
 		return 0
 	}
-	return c.byScore.items[0].deadline() % never
+	return int64(c.index.keyAt(0)) % never
 }
 
 // Due reports whether a field has expired at a time, in ms since 1970.
 func (c *Collection) Due(now int64) bool {
-	return c.HasLifetimes() && c.byScore.items[0].deadline() <= now
+	return c.HasLifetimes() && int64(c.index.keyAt(0)) <= now
 }
 
 // Over reports whether the collection is a hash that has nothing but expired fields.
 func (c *Collection) Over(now int64) bool {
-	return c.Due(now) && c.byScore.size == c.Len() && c.byScore.at(c.Len()-1).deadline() <= now
+	return c.Due(now) && c.index.len() == c.Len() && int64(c.index.keyAt(c.Len()-1)) <= now
 }
 
 // Expiry returns the delta that removes the expired fields: up to limit, the earliest first.
 func (c *Collection) Expiry(now int64, limit int) *Delta {
-	d := new(Delta)
-	d.begin(c.header)
+	d := &Delta{header: c.header, expiry: true}
 	if !c.Due(now) {
 		return d
 	}
-	c.byScore.walk(0, limit, false, func(m *Member) bool {
-		due := m.lifetime().deadline <= now
+	c.index.walk(0, limit, func(m Member) bool {
+		due := m.life.deadline <= now
 		if due {
-			d.removed = append(d.removed, newTimedMember(m.Name, "", m.stamp(), *m.lifetime()))
+			field, _ := c.find(m.Name)
+			d.removed = append(d.removed, Member{strings.Clone(m.Name), "", field.stamp, field.life})
 		}
 		return due
 	})
@@ -103,7 +107,7 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	d := c.Whole()
 	for i, m := range d.written {
 		if m.Deadline() != 0 {
-			d.written[i] = newTimedMember(m.Name, m.Value, m.stamp(), lifetime{validDeadline(m.Deadline() + ms), m.changed()})
+			d.written[i].life.deadline = validDeadline(m.Deadline() + ms)
 		}
 	}
 	return d.Collect()
@@ -122,8 +126,8 @@ func (c *Collection) KeepingLifetimes(v cache.Value) cache.Value {
 	}
 	e := Replace(Hash)
 	for _, m := range d.written {
-		old := c.byName.find(Hash.key(m.Name), m.Name)
-		if old != nil && old.stamp() == m.stamp() && old.Deadline() != 0 {
+		old, found := c.find(m.Name)
+		if found && old.stamp == m.stamp && old.Deadline() != 0 {
 			e.AddUntil(m.Name, m.Value, old.Deadline())
 		} else {
 			e.Add(m.Name, m.Value)

@@ -20,7 +20,7 @@ import (
 func isGroupState(name string) bool { return strings.HasPrefix(name, zeroID) }
 
 // extensionFlags returns the flags that mark a member as an extension, or 0.
-func (k Kind) extensionFlags(m *Member) byte {
+func (k Kind) extensionFlags(m Member) byte {
 	switch {
 	case m.timed():
 		return flagTimed
@@ -80,9 +80,9 @@ func WithoutExtensions(encoded string) (string, error) {
 			basic.add(m, removed)
 		case !m.timed(): // of a consumer group
 		case m.Deadline() == 0:
-			basic.add(newMember(m.Name, m.Value, m.stamp()), removed)
+			basic.add(newMember(m.Name, m.Value, m.stamp), removed)
 		default:
-			basic.add(newMember(m.Name, "", predecessor(m.stamp())), true)
+			basic.add(newMember(m.Name, "", predecessor(m.stamp)), true)
 		}
 	}
 	return basic.Encode(), nil

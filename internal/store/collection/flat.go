@@ -8,8 +8,8 @@ import (
 	"lateral/internal/borrow"
 )
 
-// A small hash stays in the flat form of package fields, one string that is replicated whole.
-// That takes a third of the memory, and a node never holds a part of a session. Go programs
+// Where replicas merge, a small hash stays in the flat form of package fields, one string that is replicated whole.
+// So a node never holds a part of a session. Go programs
 // and nodes before mesh protocol 7 see all hashes in that form. It has no lifetimes of fields.
 const (
 	maxFlatFields = 64
@@ -199,7 +199,7 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 	versions := make([]fields.Version, 0, c.Len())
 	for m, removed := range c.Whole().members {
 		if len(versions) < fields.MaxFields { // tombstones come last
-			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp(), Removed: removed})
+			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp, Removed: removed})
 		}
 	}
 	h := fields.FromVersions(c.cleared, versions)

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Edits in place, with fingers that go stale, have the result of edits that copy. They leave
+// Edits in place have the result of edits that copy. They leave
 // snapshots alone, and a replica gets the same from their joint encoding.
 func TestEditsInPlace(t *testing.T) {
 	lab.Sequential(t)
@@ -24,13 +24,15 @@ func TestEditsInPlace(t *testing.T) {
 		})
 		c, replica, snapshot, encoded := model.Fork(), model.Fork(), model, model.Encode()
 		var edit Edit
-		var fingers [WarmAtOnce]Finger
+
 		for round := range 400 {
 			some := make([]string, WarmAtOnce)
 			for i := range some {
 				some[i] = strconv.Itoa(rnd.IntN(names))
 			}
-			c.Warm(some, &fingers)
+			if c.Cold() {
+				c.Warm(some)
+			}
 			record := c.Unchanged().Append(nil)
 			for i, name := range some {
 				score, removes := Score(float64(rnd.IntN(50))), rnd.IntN(10) < 1+round/5%2*7
@@ -41,7 +43,7 @@ func TestEditsInPlace(t *testing.T) {
 				}
 				time++
 				model, _ = apply(model, at(time), change)
-				c.Point(fingers[i])
+
 				edit.Begin(c)
 				change(&edit)
 				d := edit.Commit(c, at(time), 0)
@@ -54,8 +56,8 @@ func TestEditsInPlace(t *testing.T) {
 			}
 			replica.Apply(d, uint64(time))
 			for _, got := range []*Collection{c, replica} {
-				if got.Checksum() != model.Checksum() || !balanced(got.byName) || !balanced(got.byScore) ||
-					!slices.EqualFunc(slices.Collect(got.All()), slices.Collect(model.All()), func(a, b *Member) bool { return *a == *b }) {
+				if got.Checksum() != model.Checksum() || !balanced(got.members) || !balanced(got.index) ||
+					!slices.EqualFunc(slices.Collect(got.All()), slices.Collect(model.All()), func(a, b Member) bool { return a == b }) {
 					t.Fatalf("%d names, round %d: other members; replica: %v", names, round, got == replica)
 				}
 			}

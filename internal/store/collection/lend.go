@@ -4,12 +4,12 @@ package collection
 
 import "lateral/internal/borrow"
 
-// A write in place overwrites the value of a member, and the memory of an edit is reused. So the
-// callbacks that see such a collection only borrow its values. Under the race detector they get
+// A write in place moves the bytes of a leaf, and the memory of an edit is reused. So the
+// callbacks that see such a collection only borrow its texts. Under the race detector they get
 // copies, which are overwritten when the callback returns (package borrow).
 
 // View calls f with a collection that may be changed in place afterwards. f must not keep the
-// collection, its members or their values. It may keep names, and values longer than MaxMutable.
+// collection, or the texts of its members, but for values longer than MaxMutable.
 // Several calls may run at once.
 func (c *Collection) View(f func(*Collection)) {
 	if borrow.Checked {
@@ -41,17 +41,17 @@ func (c *Collection) lendValue(value string) string {
 }
 
 // lend returns a member of the collection as a callback gets it.
-func (c *Collection) lend(m *Member) *Member {
+func (c *Collection) lend(m Member) Member {
 	if borrow.Checked && c.loans.active() {
-		return m.withValue(c.lendValue(m.Value))
+		m.Name, m.Value = c.loans.text(m.Name), c.lendValue(m.Value)
 	}
 	return m
 }
 
 // lending returns yield, with lend applied to its argument.
-func (c *Collection) lending(yield func(*Member) bool) func(*Member) bool {
+func (c *Collection) lending(yield func(Member) bool) func(Member) bool {
 	if borrow.Checked && c.loans.active() {
-		return func(m *Member) bool { return yield(c.lend(m)) }
+		return func(m Member) bool { return yield(c.lend(m)) }
 	}
 	return yield
 }

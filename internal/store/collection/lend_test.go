@@ -32,7 +32,7 @@ var readers = map[string]func(c *Collection) string{
 		return found[0].Value
 	},
 	"Search": func(c *Collection) (value string) {
-		c.Search(func(m *Member) bool {
+		c.Search(func(m Member) bool {
 			value = m.Value
 			return true
 		})
@@ -83,7 +83,7 @@ func editInPlace(c *Collection, edit *Edit, time int, f func(*Edit)) {
 	c.Apply(edit.Commit(c, at(time), 0), 0)
 }
 
-// Names, long values and removed members outlast their callback, and later writes in place.
+// Long values and removed members outlast their callback, and later writes in place.
 func TestWhatCallbacksMayKeep(t *testing.T) {
 	var edit Edit
 	c := hashOf("other", "")
@@ -94,12 +94,12 @@ func TestWhatCallbacksMayKeep(t *testing.T) {
 	c.View(func(lent *Collection) {
 		keptValue, _ = lent.Get("name")
 		for m := range lent.All() {
-			keptNames = append(keptNames, m.Name)
+			keptNames = append(keptNames, strings.Clone(m.Name))
 		}
 	})
 	editInPlace(c, &edit, 3, func(e *Edit) { e.Set("name", strings.ToUpper(long)) })
 	editInPlace(c, &edit, 4, func(e *Edit) { e.Set("name", "short") })
-	var removed *Member
+	var removed Member
 	editInPlace(c, &edit, 5, func(e *Edit) { removed = e.RemoveAt(slices.Index(keptNames, "name")) })
 	editInPlace(c, &edit, 6, func(e *Edit) { e.Set("name", "SHORT") })
 	if keptValue != long || removed.Name != "name" || removed.Value != "short" {
@@ -135,12 +135,12 @@ func TestEditsKeepNoArgument(t *testing.T) {
 	}
 }
 
-// The check costs normal builds no memory: a collection fills its size class exactly.
+// The check costs normal builds no memory.
 func TestLoansTakeNoMemory(t *testing.T) {
 	if borrow.Checked {
 		t.Skip("the race detector is on")
 	}
-	if size := unsafe.Sizeof(Collection{}); size > 192 {
-		t.Errorf("a collection has %d bytes", size)
+	if size := unsafe.Sizeof(loans{}); size > 0 {
+		t.Errorf("loans have %d bytes", size)
 	}
 }

@@ -5,7 +5,7 @@ package collection
 import (
 	"cmp"
 	"encoding/binary"
-	"unsafe"
+	"math"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -26,19 +26,8 @@ type lifetime struct {
 }
 
 // never is the deadline of a lifetime that was taken back.
-// It is later than any that Redis takes, and leaves room for tieBits.
-const never = 1<<(64-tieBits) - 1
-
-// tieBits of a name's hash follow the deadline in a key of the second tree. Fields often share a
-// deadline, and a search would have to load each of them for its name.
-const tieBits = 17
-
-// deadlineKey places a timed member in the second tree.
-func (m *Member) deadlineKey() uint64 {
-	return uint64(m.lifetime().deadline)<<tieBits | Hash.key(m.Name)&(1<<tieBits-1)
-}
-
-func (it item) deadline() int64 { return int64(it.key >> tieBits) }
+// It is later than any that Redis takes.
+const never = 1<<47 - 1
 
 // validDeadline returns the nearest deadline that is one.
 func validDeadline(deadline int64) int64 { return min(max(deadline, 1), never-1) }
@@ -46,86 +35,33 @@ func validDeadline(deadline int64) int64 { return min(max(deadline, 1), never-1)
 // lifetimeOverhead is the most that the encoding adds for a lifetime.
 const lifetimeOverhead = 9 + 9
 
-// A timedMember is a Member with a lifetime. A field of Member would move all members of all
-// collections to a larger size class.
-type timedMember struct {
-	Member
-	life lifetime
-}
-
-// timedBit is set in Member.time only if the member is the head of a timedMember.
-const timedBit = 1 << 63
-
-func (m *Member) timed() bool { return m.time&timedBit != 0 }
-
-// lifetime returns that of a timed member.
-func (m *Member) lifetime() *lifetime { return &(*timedMember)(unsafe.Pointer(m)).life }
-
-// newTimedMember is newMember with a lifetime.
-func newTimedMember(name, value string, s cache.Stamp, l lifetime) *Member {
-	var m *timedMember
-	var b []byte
-	switch size := len(name) + len(value); {
-	case size <= 16:
-		m, b = timedWithBytes[[16]byte]()
-	case size <= 32:
-		m, b = timedWithBytes[[32]byte]()
-	case size <= 64:
-		m, b = timedWithBytes[[64]byte]()
-	case size <= 128:
-		m, b = timedWithBytes[[128]byte]()
-	default:
-		m, b = new(timedMember), make([]byte, size)
-	}
-	m.fill(b, name, value)
-	m.time, m.life = timedBit, l
-	m.setStamp(s)
-	return &m.Member
-}
-
-func timedWithBytes[Array any]() (*timedMember, []byte) {
-	p := new(struct {
-		timedMember
-		bytes Array
-	})
-	return &p.timedMember, unsafe.Slice((*byte)(unsafe.Pointer(&p.bytes)), unsafe.Sizeof(p.bytes))
-}
-
-// withValue returns a member that differs only in its value. It copies no text.
-func (m *Member) withValue(value string) *Member {
-	other := *m
-	other.Value = value
-	if m.timed() {
-		return &(&timedMember{other, *m.lifetime()}).Member
-	}
-	return new(other)
-}
+func (m *Member) timed() bool { return m.life.deadline != 0 }
 
 // Deadline returns when a field expires, in ms since 1970, or 0 if it does not.
-func (m *Member) Deadline() int64 {
-	if !m.timed() || m.lifetime().deadline == never {
+func (m Member) Deadline() int64 {
+	if !m.timed() || m.life.deadline == never {
 		return 0
 	}
-	return m.lifetime().deadline
+	return m.life.deadline
 }
 
 // changed returns the time of the last change of the value or the lifetime.
 func (m *Member) changed() uint64 {
 	if m.timed() {
-		return m.lifetime().set
+		return m.life.set
 	}
-	return m.time
+	return m.stamp.Time
 }
 
 // supersedes reports whether m is a later version than old. ends says that m is a tombstone and old is not.
 func (m *Member) supersedes(old *Member, ends bool) bool {
-	if m.stamp() != old.stamp() {
-		return old.stamp().Before(m.stamp())
+	if m.stamp != old.stamp {
+		return old.stamp.Before(m.stamp)
 	}
 	if !m.timed() || !old.timed() {
 		return m.timed()
 	}
-	ours, theirs := m.lifetime(), old.lifetime()
+	ours, theirs := m.life, old.life
 	order := cmp.Or(cmp.Compare(ours.set, theirs.set), cmp.Compare(ours.deadline, theirs.deadline))
 	return order > 0 || (order == 0 && ends)
 }
@@ -138,7 +74,7 @@ func (l *lifetime) append(b []byte, s cache.Stamp) []byte {
 
 func readLifetime(r *valuecodec.Reader, s cache.Stamp) lifetime {
 	l := lifetime{set: s.Time + r.Uvarint(), deadline: cmp.Or(int64(r.Uvarint()), never)}
-	if s.Time >= timedBit || l.set >= timedBit || l.deadline > never {
+	if max(s.Time, l.set) > math.MaxInt64 || l.deadline > never {
 		r.Fail("a lifetime with a time out of range")
 	}
 	return l
@@ -146,21 +82,21 @@ func readLifetime(r *valuecodec.Reader, s cache.Stamp) lifetime {
 
 // Deadline returns that of a field, and whether the field exists.
 func (c *Collection) Deadline(name string) (deadline int64, found bool) {
-	if m := c.byName.find(c.kind.key(name), name); m != nil {
+	if m, found := c.find(name); found {
 		return m.Deadline(), true
 	}
 	return 0, false
 }
 
 // HasLifetimes reports whether a field has a lifetime, or one that was taken back.
-func (c *Collection) HasLifetimes() bool { return c.kind == Hash && c.byScore != nil }
+func (c *Collection) HasLifetimes() bool { return c.kind == Hash && c.index.root != nil }
 
 // Lifetimes counts those fields.
 func (c *Collection) Lifetimes() int {
 	if c.kind != Hash {
 		return 0
 	}
-	return c.byScore.len()
+	return c.index.len()
 }
 
 // HasLifetimes reports whether the edit has set a lifetime, or taken one back.
@@ -168,32 +104,19 @@ func (e *Edit) HasLifetimes() bool { return e.timed }
 
 // Deadline returns that of a field, with the changes so far; 0 if it has none or does not exist.
 func (e *Edit) Deadline(name string) int64 {
-	if m := e.timedMember(name); m != nil {
-		return m.Deadline()
-	}
-	return 0
+	return e.lifetime(name).deadline % never
 }
 
-// timedMember returns a member, with the changes so far, if it is timed; else nil.
-func (e *Edit) timedMember(name string) *Member {
+// lifetime returns that of a member, with the changes so far; zero if it has none.
+func (e *Edit) lifetime(name string) lifetime {
 	if !e.timed && !e.base.HasLifetimes() {
-		return nil
+		return lifetime{}
 	}
-	return e.findTimed(name)
-}
-
-func (e *Edit) findTimed(name string) (m *Member) {
 	if i := e.pending(name); i >= 0 {
-		m = e.changes[i].Member
-	} else if at := e.base.pointed(name); at != nil {
-		m = at.member
-	} else {
-		m = e.base.byName.find(Hash.key(name), name)
+		return e.changes[i].life
 	}
-	if m == nil || !m.timed() {
-		return nil
-	}
-	return m
+	m, _ := e.base.find(name)
+	return m.life
 }
 
 // SetUntil is Set for a field of a hash that expires at a deadline, in ms since 1970. 0 is none.
@@ -235,9 +158,10 @@ func (e *Edit) SetDeadline(name string, deadline int64) (found bool) {
 }
 
 // countTimed makes a timed member, and adds it to len and bytes.
-func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) *Member {
-	m := e.arena.timedMember(name, value, s, lifetime{deadline: deadline})
-	e.len, e.bytes = e.len+1, e.bytes+m.size()
+func (e *Edit) countTimed(name, value string, s cache.Stamp, deadline int64) Member {
+	m := e.arena.member(name, value)
+	m.stamp, m.life.deadline = s, deadline
+	e.len, e.bytes = e.len+1, e.bytes+Hash.size(&m)
 	e.timed = true
 	return m
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"unsafe"
 
 	"lateral/cache"
 	"lateral/fields"
@@ -30,19 +29,19 @@ func checkDeadlines(t testing.TB, c *Collection) {
 	var timed, bytes int
 	var next int64
 	for m := range c.All() {
-		bytes += m.size()
+		bytes += Hash.size(&m)
 		if !m.timed() {
 			continue
 		}
 		timed++
-		if c.byScore.find(m.deadlineKey(), m.Name) != m {
+		if indexed, _ := c.index.find(&m); indexed.life != m.life {
 			t.Fatalf("%q is not under its deadline", m.Name)
 		}
 		if m.Deadline() != 0 && (next == 0 || m.Deadline() < next) {
 			next = m.Deadline()
 		}
 	}
-	if timed != c.Lifetimes() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.byScore) {
+	if timed != c.Lifetimes() || next != c.NextDeadline() || bytes != c.bytes || !balanced(c.index) {
 		t.Fatalf("%d lifetimes, the next at %d, %d bytes; want %d, %d, %d", c.Lifetimes(), c.NextDeadline(), c.bytes, timed, next, bytes)
 	}
 }
@@ -57,12 +56,6 @@ func decoded(t testing.TB, encoded string) *Delta {
 }
 
 func expire(c *Collection, now int64) *Collection { return c.Merge(c.Expiry(now, c.Len()), 1) }
-
-func TestPlainMembersPayNothingForLifetimes(t *testing.T) {
-	if size, want := unsafe.Sizeof(Member{}), 2*unsafe.Sizeof("")+16; size != want {
-		t.Errorf("a member has %d bytes, want %d", size, want)
-	}
-}
 
 func randomFieldChange(random *rand.Rand, e *Edit, now int64) {
 	name, value, deadline := strconv.Itoa(random.IntN(6)), strconv.Itoa(random.IntN(100)), now+1+random.Int64N(12)
@@ -148,7 +141,7 @@ func TestConcurrentChangesOfAField(t *testing.T) {
 }
 
 func TestManyFieldsExpireAtOnce(t *testing.T) {
-	const n = 3 * minBulk
+	const n = 3 * 1024
 	c, _ := apply(Empty(Hash), at(1), func(e *Edit) {
 		for i := range n {
 			e.SetUntil(strconv.Itoa(i), "v", int64(i%3)*100)
@@ -160,7 +153,7 @@ func TestManyFieldsExpireAtOnce(t *testing.T) {
 	}
 	rest := expire(c, 199)
 	checkDeadlines(t, rest)
-	if rest.Len() != 2*minBulk || rest.NextDeadline() != 200 || rest.Over(200) || c.Len() != n {
+	if rest.Len() != 2*1024 || rest.NextDeadline() != 200 || rest.Over(200) || c.Len() != n {
 		t.Errorf("%d fields are left, the next until %d", rest.Len(), rest.NextDeadline())
 	}
 }
@@ -226,7 +219,7 @@ func FuzzLifetimes(f *testing.F) {
 			t.Fatalf("%v is %v after encoding", lives(c), lives(again))
 		}
 		left, err := Of(e.Value, cache.Stamp{})
-		if err != nil || slices.ContainsFunc(slices.Collect(left.All()), func(m *Member) bool { return m.Deadline() != 0 && m.Deadline() <= now }) {
+		if err != nil || slices.ContainsFunc(slices.Collect(left.All()), func(m Member) bool { return m.Deadline() != 0 && m.Deadline() <= now }) {
 			t.Fatalf("at %d there is %v: %v", now, lives(left), err)
 		}
 		if exists == c.Over(now) || (over && left.Len() > 0) {

@@ -5,13 +5,12 @@ package collection
 import (
 	"encoding/binary"
 	"math/rand/v2"
-	"unsafe"
 
 	"lateral/cache"
 )
 
 // The name of a list item is its position: a fraction in base 256, so that there is room
-// between any two. Its first eight bytes count pushes outwards from the middle. Its last eight
+// between any two. Its first eight bytes count pushes outwards from the middle. Where replicas merge, its last eight
 // are random: items that two nodes push at once both stay, and the removal of an item never
 // hits a later one at the same place.
 
@@ -24,12 +23,14 @@ const (
 	Tail
 )
 
+const middle = 1 << 63
+
 // Push adds an item at an end of a list.
 func (e *Edit) Push(end End, value string) {
 	if e.ends == [2]uint64{} {
-		e.ends = [2]uint64{1 << 63, 1 << 63}
-		if items := e.base.byName; items != nil {
-			e.ends = [2]uint64{items.at(0).key, items.at(items.size - 1).key}
+		e.ends = [2]uint64{middle, middle}
+		if n := e.base.Len(); n > 0 {
+			e.ends = [2]uint64{e.base.members.keyAt(0), e.base.members.keyAt(n - 1)}
 		}
 	}
 	if end == Head {
@@ -52,12 +53,14 @@ func (e *Edit) Insert(rank int, value string) {
 	}
 }
 
+// addItem adds a member at a place. A position never ends in a zero byte, before which there would be no room.
 func (e *Edit) addItem(place []byte, value string) {
-	// A position never ends in a zero byte, before which there would be no room.
-	name := binary.BigEndian.AppendUint64(place, rand.Uint64()|1)
-	m := newMember(unsafe.String(&name[0], len(name)), value, cache.Stamp{})
-	e.len, e.bytes = e.len+1, e.bytes+m.size()
-	e.changes = append(e.changes, change{Member: m})
+	if !e.plain && !e.replaces {
+		place = binary.BigEndian.AppendUint64(place, rand.Uint64()|1)
+	} else if e.Kind() == List {
+		place = binary.BigEndian.AppendUint64(place, 1)
+	}
+	e.Add(view(place), value)
 	e.depends = cache.Appends
 }
 

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
-	"unsafe"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -31,102 +31,82 @@ func (k Kind) String() string {
 	return [...]string{"string", "hash", "set", "zset", "list", "stream"}[k]
 }
 
-// key places a name in a tree. Hash order gives scans a cursor that stays valid while members
-// come and go, and on every node. It has 53 bits for clients that keep it in a double.
-func (k Kind) key(name string) uint64 {
-	if k == List || k == Stream {
-		return prefix(name)
-	}
-	return xxh3.HashString(name) >> 11
-}
-
-// prefix returns the first eight bytes as a number that sorts as they do.
-func prefix(s string) uint64 {
-	if len(s) >= 8 {
-		return binary.BigEndian.Uint64([]byte(s[:8]))
-	}
-	var b [8]byte
-	copy(b[:], s)
-	return binary.BigEndian.Uint64(b[:])
-}
-
-// A Member is a field of a hash, a member of a set or an item of a list. Callers must not change it.
+// A Member is a field of a hash, a member of a set, an item of a list or an entry of a stream.
 type Member struct {
 	Name, Value string
-	time        uint64 // of its stamp, and timedBit
-	writer      cache.NodeID
+	stamp       cache.Stamp // the version of the value
+	life        lifetime    // zero if it has none
 }
 
-// stamp returns the version of the value.
-func (m *Member) stamp() cache.Stamp { return cache.Stamp{Time: m.time &^ timedBit, Node: m.writer} }
-
-// setStamp keeps timedBit. A time that needs this bit is thousands of years ahead, and no clock follows it.
-func (m *Member) setStamp(s cache.Stamp) {
-	m.time, m.writer = m.time&timedBit|min(s.Time, timedBit-1), s.Node
+func newMember(name, value string, s cache.Stamp) Member {
+	return Member{Name: name, Value: value, stamp: s}
 }
 
-// newMember copies name and value, which are parts of a request or a frame. Short ones share
-// the member's allocation, which also saves a cache miss when they are compared.
-func newMember(name, value string, s cache.Stamp) (m *Member) {
-	var b []byte
-	switch size := len(name) + len(value); {
-	case size <= 16:
-		m, b = withBytes[[16]byte]()
-	case size <= 32:
-		m, b = withBytes[[32]byte]()
-	case size <= 64:
-		m, b = withBytes[[64]byte]()
-	case size <= 128:
-		m, b = withBytes[[128]byte]()
-	case size <= 160:
-		m, b = withBytes[[160]byte]()
-	default:
-		m, b = new(Member), make([]byte, size)
+// lasting returns the member with texts that no write changes.
+func (m Member) lasting() Member {
+	if len(m.Value) > MaxMutable {
+		m.Name = strings.Clone(m.Name)
+		return m
 	}
-	m.fill(b, name, value)
-	m.setStamp(s)
+	own := new(arena).member(m.Name, m.Value)
+	m.Name, m.Value = own.Name, own.Value
 	return m
 }
 
-func (m *Member) fill(b []byte, name, value string) {
-	both := unsafe.String(&b[0], copy(b, name)+copy(b[len(name):], value))
-	m.Name, m.Value = both[:len(name)], both[len(name):]
-}
-
-func withBytes[Array any]() (*Member, []byte) {
-	p := new(struct {
-		Member
-		bytes Array
-	})
-	return &p.Member, unsafe.Slice((*byte)(unsafe.Pointer(&p.bytes)), unsafe.Sizeof(p.bytes))
+// setStamp gives the value and the lifetime one version.
+func (m *Member) setStamp(s cache.Stamp) {
+	m.stamp = s
+	if m.timed() {
+		m.life.set = s.Time
+	}
 }
 
 // memberOverhead is the most that the encoding adds to a name and a value.
 const memberOverhead = 1 + 16 + 4 + 4
 
-func (m *Member) size() int {
-	if m.timed() {
-		return len(m.Name) + len(m.Value) + memberOverhead + lifetimeOverhead
+// size is at least the length of a member's encoding.
+func (k Kind) size(m *Member) int {
+	size := len(m.Name) + len(m.Value) + memberOverhead
+	if k == SortedSet && m.Value != "" {
+		size += scoreSize - len(m.Value)
 	}
-	return len(m.Name) + len(m.Value) + memberOverhead
+	if m.timed() {
+		size += lifetimeOverhead
+	}
+	return size
 }
 
 // checksum identifies a version of a member.
 func (m *Member) checksum() uint64 {
-	const odd = 0x9e3779b97f4a7c15
-	version := m.time
+	const odd, timedBit = 0x9e3779b97f4a7c15, 1 << 63
+	version := m.stamp.Time
 	if m.timed() {
-		version += (m.lifetime().set*odd + uint64(m.lifetime().deadline)) * odd
+		version += timedBit + (m.life.set*odd+uint64(m.life.deadline))*odd
 	}
-	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^version*odd, (uint64(m.writer)<<1|1)*odd)
+	hi, lo := bits.Mul64(xxh3.HashString(m.Name)^version*odd, (uint64(m.stamp.Node)<<1|1)*odd)
 	return hi ^ lo
 }
 
-// Score returns the value of a member of a sorted set: eight bytes that sort as the numbers do.
+// Score returns the value of a member of a sorted set: bytes that sort as the numbers do. They are eight, less
+// the zeros at their end.
 func Score(f float64) string {
 	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], scoreKey(f))
-	return string(b[:])
+	return string(b[:putScore(&b, f)])
+}
+
+// putScore is apart so that Score is inlined, and its result can stay on the stack.
+//
+//go:noinline
+func putScore(b *[scoreSize]byte, f float64) (length int) {
+	key := scoreKey(f)
+	binary.BigEndian.PutUint64(b[:], key)
+	return scoreSize - bits.TrailingZeros64(key)/8
+}
+
+const scoreSize = 8
+
+func trimScore(value string) string {
+	return strings.TrimRight(value, "\x00")
 }
 
 func scoreKey(f float64) uint64 {

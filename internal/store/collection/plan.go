@@ -31,20 +31,20 @@ func (d *Delta) Plan(snapshot *Collection, now uint64) {
 		return
 	}
 	for m := range d.members {
-		if m.stamp().Before(p.oldest) {
-			p.oldest = m.stamp()
+		if m.stamp.Before(p.oldest) {
+			p.oldest = m.stamp
 		}
 	}
 	p.before = *p.after
-	p.after.applyMembers(d, d.written, false, now)
-	p.after.applyMembers(d, d.removed, true, now)
+	p.after.owner = newOwner() // applyHeader may have made nodes, which before shares
+	p.after.applyMembers(d, now)
 	d.plan = p
 }
 
 // fits reports whether merging the members into c has the planned result. No node of a snapshot is
 // changed in place, so trees with the same root are equal.
 func (p *plan) fits(c *Collection) bool {
-	if c.byName != p.before.byName {
+	if c.members != p.before.members {
 		return false
 	}
 	clearsNone := c.cleared.Before(p.oldest) && p.before.cleared.Before(p.oldest)
@@ -58,7 +58,7 @@ func (p *plan) fits(c *Collection) bool {
 		}
 	}
 	young := c.removed[0].members
-	return !p.addsTombstones() || young == nil || young == p.before.removed[0].members
+	return !p.addsTombstones() || young.root == nil || young == p.before.removed[0].members
 }
 
 func (p *plan) addsTombstones() bool {
@@ -67,10 +67,10 @@ func (p *plan) addsTombstones() bool {
 
 // adopt takes over the result of a plan that fits.
 func (c *Collection) adopt(p *plan, now uint64) {
-	c.byName, c.byScore = p.after.byName, p.after.byScore
+	c.members, c.index = p.after.members, p.after.index
 	c.bytes, c.checksum = p.after.bytes, p.after.checksum
 	c.newest = max(c.newest, p.after.newest)
-	c.owner, c.finger = p.after.owner, Finger{}
+	c.owner = p.after.owner
 	if p.addsTombstones() {
 		c.removed[0] = p.after.removed[0]
 		c.removed[0].until = max(c.removed[0].until, now)
@@ -78,7 +78,9 @@ func (c *Collection) adopt(p *plan, now uint64) {
 }
 
 // Large reports whether the edit is worth a plan.
-func (e *Edit) Large() bool { return len(e.changes) > ManyChanges && e.flat == nil }
+func (e *Edit) Large() bool {
+	return max(len(e.changes), e.base.Len()-e.len) > ManyChanges && e.flat == nil
+}
 
 // Plan gives the changes a stamp in advance and plans their delta. With replicated, that leaves
 // tombstones and is encoded, in so many bytes. Commit keeps this stamp unless Unplan was called.

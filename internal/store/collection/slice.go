@@ -8,9 +8,9 @@ package collection
 func (c *Collection) Slice(from, limit int) (d *Delta, next int) {
 	d = &Delta{header: c.header}
 	size := 0
-	c.byName.walk(from, c.Len(), false, func(m *Member) bool {
-		d.written = append(d.written, m)
-		size += m.size()
+	c.members.walk(from, c.Len(), func(m Member) bool {
+		d.written = append(d.written, c.versionOf(m))
+		size += c.kind.size(&m)
 		return size < limit
 	})
 	next = from + len(d.written)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
+	"math/bits"
 	"slices"
 	"strconv"
 	"unsafe"
@@ -14,7 +15,7 @@ import (
 	"lateral/internal/valuecodec"
 )
 
-// The entries of a stream are its last members. The name of one is its ID and, as in a list, eight
+// The entries of a stream are its last members. The name of one is its ID and, where replicas merge, eight
 // random bytes: two nodes may give out the same ID. Before them are the members of its consumer groups
 // (stream_groups.go). The member of rank 0 has no name; it keeps a stream without entries in existence,
 // and its value is the StreamState:
@@ -56,10 +57,10 @@ func skip(s string, n int) string { return s[min(len(s), n):] }
 func parseID(s string) ID { return ID{prefix(s), prefix(skip(s, 8))} }
 
 // ID returns the ID of an entry.
-func (m *Member) ID() ID { return parseID(m.Name) }
+func (m Member) ID() ID { return parseID(m.Name) }
 
 // AppendWords appends the fields and values of an entry.
-func (m *Member) AppendWords(words []string) []string {
+func (m Member) AppendWords(words []string) []string {
 	for r := (valuecodec.Reader{Rest: m.Value}); r.Rest != ""; {
 		words = append(words, r.Text())
 	}
@@ -67,17 +68,15 @@ func (m *Member) AppendWords(words []string) []string {
 }
 
 // Entry returns the ID of an entry and its fields and values.
-func (m *Member) Entry() (id ID, words []string) { return m.ID(), m.AppendWords(nil) }
+func (m Member) Entry() (id ID, words []string) { return m.ID(), m.AppendWords(nil) }
 
 // Entries counts the entries of a stream.
 func (c *Collection) Entries() int { return c.Len() - c.firstEntry() }
 
 // firstEntry returns the rank of the first entry. Each trim asks for it.
 func (c *Collection) firstEntry() int {
-	if c.Len() > 1 && c.byName.items[0].member.Name == "" && c.byName.at(1).key > 0 {
-		return 1
-	}
-	return c.byName.rank(0, afterGroups)
+
+	return c.members.rank(0, afterGroups)
 }
 
 // Seek returns the rank of the first entry with at least an ID, or with after a larger one.
@@ -85,23 +84,31 @@ func (c *Collection) Seek(id ID, after bool) int {
 	if id == (ID{}) && !after {
 		return c.firstEntry()
 	}
-	return c.byName.search(func(it item) bool {
-		if it.key != id.Time {
-			return it.key > id.Time
-		}
-		seq := it.member.ID().Seq
-		return seq > id.Seq || (seq == id.Seq && !after)
-	})
+	if after && id == MaxID {
+		return c.Len()
+	}
+	if after {
+		seq, carry := bits.Add64(id.Seq, 1, 0)
+		id = ID{id.Time + carry, seq}
+	}
+	return c.members.rank(id.Time, view(id.appendBinary(make([]byte, 0, idSize))))
 }
 
-// EntryAt returns the entry of a rank. No write changes an entry, so even a callback may keep it.
-func (c *Collection) EntryAt(rank int) *Member { return c.byName.at(rank).member }
+// EntryAt returns the entry of a rank. It is a copy, so even a callback may keep it.
+func (c *Collection) EntryAt(rank int) *Member { return new(c.members.at(rank).lasting()) }
+
+// IDAt returns the ID of the entry of a rank.
+func (c *Collection) IDAt(rank int) ID {
+	var r record
+	c.members.recordAt(rank, &r)
+	return ID{r.high, r.low}
+}
 
 // AppendEntries is EntryAt for the ranks [from, to).
 func (c *Collection) AppendEntries(entries []*Member, from, to int) []*Member {
 	entries = slices.Grow(entries, to-from)
-	c.byName.walk(from, to, false, func(m *Member) bool {
-		entries = append(entries, m)
+	c.members.walk(from, to, func(m Member) bool {
+		entries = append(entries, new(m.lasting()))
 		return true
 	})
 	return entries
@@ -124,7 +131,7 @@ func (c *Collection) TopID() ID {
 	if c.Len() == 0 {
 		return ID{}
 	}
-	return c.EntryAt(c.Len() - 1).ID() // that of any other member reads as zero
+	return c.IDAt(c.Len() - 1) // that of any other member reads as zero
 }
 
 // LastID returns the largest ID that a stream has had.
@@ -165,8 +172,11 @@ func (c *Collection) StreamState() StreamState {
 
 // StreamStateWrittenAt reports whether the write with a stamp has set the state.
 func (c *Collection) StreamStateWrittenAt(s cache.Stamp) bool {
-	m := c.byName.find(0, "")
-	return m != nil && m.stamp() == s
+	if c.plain {
+		return c.stateWritten
+	}
+	m, found := c.find("")
+	return found && m.stamp == s
 }
 
 // SetStreamState writes the state of a stream, which then exists even without entries.

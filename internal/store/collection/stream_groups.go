@@ -5,6 +5,7 @@ package collection
 import (
 	"encoding/binary"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 
@@ -102,44 +103,15 @@ func pendingID(name string) ID { return parseID(name[len(name)-idSize:]) }
 // group and ID.
 func ownerKey(consumer string) uint64 { return xxh3.HashString(consumer) }
 
-// indexPending adds a member of a stream to the second tree, if it is a pending entry.
-func (c *Collection) indexPending(o owner, m *Member) {
-	if strings.HasPrefix(m.Name, pendingPrefix) {
-		o.put(&c.byScore, ownerKey(ownerOf(m.Value)), m)
-	}
-}
-
-func (c *Collection) unindexPending(o owner, m *Member) {
-	if strings.HasPrefix(m.Name, pendingPrefix) {
-		o.remove(&c.byScore, ownerKey(ownerOf(m.Value)), m.Name)
-	}
-}
-
-// rank counts the members before a key and a name.
-func (n *node) rank(key uint64, name string) (rank int) {
-	for n != nil {
-		i, found := n.seek(key, name)
-		if n.children == nil {
-			return rank + i
-		}
-		rank += sizeOf(n.children[:i])
-		if found {
-			break
-		}
-		n = n.children[i].node
-	}
-	return rank
-}
-
 // withPrefix returns the ranks [from, to) of the members that have a key, and names that begin with some
 // bytes. It overwrites these, of which the first is not 0xff.
-func (n *node) withPrefix(key uint64, prefix []byte) (from, to int) {
-	from = n.rank(key, view(prefix))
+func (t tree) withPrefix(key uint64, prefix []byte) (from, to int) {
+	from = t.rank(key, view(prefix))
 	for prefix[len(prefix)-1] == 0xff {
 		prefix = prefix[:len(prefix)-1]
 	}
 	prefix[len(prefix)-1]++
-	return from, n.rank(key, view(prefix))
+	return from, t.rank(key, view(prefix))
 }
 
 // HasGroups reports whether the collection is a stream with any member of a consumer group.
@@ -147,12 +119,7 @@ func (c *Collection) HasGroups() bool {
 	if c.kind != Stream {
 		return false
 	}
-	for rank := range min(c.Len(), 2) {
-		if it := c.byName.at(rank); it.key == 0 && isGroupState(it.member.Name) {
-			return true
-		}
-	}
-	return false
+	return c.members.rank(0, zeroID) < c.firstEntry()
 }
 
 // AllPending counts the pending entries of all groups; it is 0 for any other kind.
@@ -160,7 +127,7 @@ func (c *Collection) AllPending() int {
 	if c.kind != Stream {
 		return 0
 	}
-	return c.byScore.len()
+	return c.index.len()
 }
 
 // Group returns a consumer group of a stream.
@@ -171,7 +138,7 @@ func (c *Collection) Group(name string) (g Group, found bool) {
 
 // Groups returns the consumer groups of a stream, in the order of their names.
 func (c *Collection) Groups() (groups []Group) {
-	from, to := c.byName.withPrefix(0, []byte(groupPrefix))
+	from, to := c.members.withPrefix(0, []byte(groupPrefix))
 	for m := range c.Range(from, to, false) {
 		groups = append(groups, parseGroup(m.Name[len(groupPrefix):], m.Value))
 	}
@@ -180,7 +147,7 @@ func (c *Collection) Groups() (groups []Group) {
 
 // ConsumerCount counts the consumers of a group, but for those that a merge has removed.
 func (c *Collection) ConsumerCount(group string) int {
-	from, to := c.byName.withPrefix(0, consumerName(make([]byte, 0, nameRoom), group, ""))
+	from, to := c.members.withPrefix(0, consumerName(make([]byte, 0, nameRoom), group, ""))
 	return to - from
 }
 
@@ -188,7 +155,7 @@ func (c *Collection) ConsumerCount(group string) int {
 // owner among them, even if a merge has removed that and kept the entry.
 func (c *Collection) Consumers(group string) (consumers []Consumer) {
 	names := string(consumerName(nil, group, ""))
-	from, to := c.byName.withPrefix(0, []byte(names))
+	from, to := c.members.withPrefix(0, []byte(names))
 	owned := 0
 	for m := range c.Range(from, to, false) {
 		consumer := parseConsumer(m.Name[len(names):], m.Value)
@@ -215,29 +182,29 @@ func (c *Collection) Consumers(group string) (consumers []Consumer) {
 // A PendingList is pending entries of one group, in the order of their IDs.
 type PendingList struct {
 	stream   *Collection
-	tree     *node
+	tree     tree
 	from, to int // ranks in the tree
 }
 
 // Pending returns the pending entries of a group.
 func (c *Collection) Pending(group string) PendingList {
-	from, to := c.byName.withPrefix(0, pendingNames(make([]byte, 0, nameRoom), group))
-	return PendingList{c, c.byName, from, to}
+	from, to := c.members.withPrefix(0, pendingNames(make([]byte, 0, nameRoom), group))
+	return PendingList{c, c.members, from, to}
 }
 
 // PendingOf returns those of one consumer.
 func (c *Collection) PendingOf(group, consumer string) PendingList {
-	from, to := c.byScore.withPrefix(ownerKey(consumer), pendingNames(make([]byte, 0, nameRoom), group))
-	return PendingList{c, c.byScore, from, to}
+	from, to := c.index.withPrefix(ownerKey(consumer), pendingNames(make([]byte, 0, nameRoom), group))
+	return PendingList{c, c.index, from, to}
 }
 
 // Len counts the entries.
 func (l PendingList) Len() int { return l.to - l.from }
 
 // At returns the entry with an index from 0 to Len()-1.
-func (l PendingList) At(i int) Pending { return l.parse(l.tree.at(l.from + i).member) }
+func (l PendingList) At(i int) Pending { return l.parse(l.tree.at(l.from + i)) }
 
-func (l PendingList) parse(m *Member) Pending {
+func (l PendingList) parse(m Member) Pending {
 	return parsePending(pendingID(m.Name), l.stream.lendValue(m.Value))
 }
 
@@ -247,12 +214,13 @@ func (l PendingList) From(id ID, after bool) PendingList {
 		return l
 	}
 	first := l.tree.at(l.from)
-	name := append(make([]byte, 0, nameRoom), first.member.Name[:len(first.member.Name)-idSize]...)
+	key := l.tree.order.key(&first)
+	name := append(make([]byte, 0, nameRoom), first.Name[:len(first.Name)-idSize]...)
 	name = id.appendBinary(name)
 	if after {
 		name = append(name, 0)
 	}
-	l.from = min(max(l.from, l.tree.rank(first.key, view(name))), l.to)
+	l.from = min(max(l.from, l.tree.rank(key, view(name))), l.to)
 	return l
 }
 
@@ -265,7 +233,7 @@ func (l PendingList) First(n int64) PendingList {
 // All yields the entries.
 func (l PendingList) All() iter.Seq[Pending] {
 	return func(yield func(Pending) bool) {
-		l.tree.walk(l.from, l.to, false, func(m *Member) bool { return yield(l.parse(m)) })
+		l.tree.walk(l.from, l.to, func(m Member) bool { return yield(l.parse(m)) })
 	}
 }
 
@@ -278,8 +246,8 @@ func (e *Edit) SetGroup(g Group) {
 // ClearGroup removes the consumers and pending entries of a group, which the edit must not have changed.
 // It may defer them, as RemoveRange does.
 func (e *Edit) ClearGroup(name string) {
-	e.RemoveRange(e.base.byName.withPrefix(0, consumerName(nil, name, "")))
-	e.RemoveRange(e.base.byName.withPrefix(0, pendingNames(nil, name)))
+	e.RemoveRange(e.base.members.withPrefix(0, consumerName(nil, name, "")))
+	e.RemoveRange(e.base.members.withPrefix(0, pendingNames(nil, name)))
 }
 
 // RemoveGroup is ClearGroup, and removes the group itself. It reports whether that was there.
@@ -308,7 +276,13 @@ func (e *Edit) RemoveConsumer(group, name string) (pending int) {
 	if e.Defer(owned.Len()) {
 		return 0
 	}
-	owned.tree.walk(owned.from, owned.to, false, func(m *Member) bool {
+	if e.plain && owned.Len() > fewChanges {
+		all := e.base.Pending(group)
+		from, to := all.From(owned.At(0).ID, false).from, all.From(owned.At(owned.Len()-1).ID, true).from
+		e.RemoveEqual(from, to, name, owned.Len())
+		return owned.Len()
+	}
+	owned.tree.walk(owned.from, owned.to, func(m Member) bool {
 		e.RemoveMember(m)
 		return true
 	})
@@ -333,4 +307,9 @@ func (e *Edit) RemovePending(group string, id ID) (found bool) {
 }
 
 // Room returns by how many bytes the collection could still grow after the edit.
-func (e *Edit) Room() int { return MaxBytes - e.bytes }
+func (e *Edit) Room() int {
+	if e.plain {
+		return math.MaxInt
+	}
+	return MaxBytes - e.bytes
+}

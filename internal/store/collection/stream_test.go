@@ -33,13 +33,13 @@ var (
 	testConsumers = []string{"", "ann", "anne", "bob"}
 )
 
-// changeGroups makes one random change. A few are large enough for the merge in bulk.
+// changeGroups makes one random change. A few are large.
 func changeGroups(random *rand.Rand, e *Edit) {
 	group, consumer := testGroups[random.IntN(4)], testConsumers[random.IntN(4)]
 	id := ID{uint64(random.IntN(3)), uint64(1 + random.IntN(500))}
 	switch n := random.IntN(100); {
 	case n < 2:
-		for seq := range uint64(minBulk) {
+		for seq := range uint64(1024) {
 			e.SetPending(group, Pending{ID: ID{1, 1 + seq}, Consumer: consumer})
 		}
 	case n < 4:

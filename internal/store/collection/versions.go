@@ -30,14 +30,14 @@ func SharedSince(version uint64) uint64 {
 func (c *Collection) Shared(version cache.Stamp) *Delta {
 	d := c.Whole()
 	since := SharedSince(version.Time)
-	d.removed = slices.DeleteFunc(d.removed, func(m *Member) bool { return m.stamp().Time <= since })
+	d.removed = slices.DeleteFunc(d.removed, func(m Member) bool { return m.stamp.Time <= since })
 	if c.RemovedBytes() <= SharedRemovedBytes {
 		return d
 	}
-	slices.SortStableFunc(d.removed, func(a, b *Member) int { return b.stamp().Compare(a.stamp()) })
+	slices.SortStableFunc(d.removed, func(a, b Member) int { return b.stamp.Compare(a.stamp) })
 	size := 0
 	for i, m := range d.removed {
-		size += m.size()
+		size += d.kind.size(&m)
 		if size >= SharedRemovedBytes {
 			d.removed = d.removed[:i+1]
 			break
@@ -60,8 +60,8 @@ func VersionOf(v cache.Value, s cache.Stamp) (Version, error) {
 	}
 	oldest, size := s.Time, 0
 	for _, m := range d.removed {
-		oldest = min(oldest, m.stamp().Time)
-		size += m.size()
+		oldest = min(oldest, m.stamp.Time)
+		size += d.kind.size(&m)
 	}
 	horizon := SharedSince(s.Time)
 	if size >= SharedRemovedBytes || len(d.removed) >= fields.MaxRemoved {
@@ -83,8 +83,8 @@ func (v Version) Join(other Version) *Collection {
 // without returns the version less the members that another has removed without a trace.
 func (v Version) without(other Version) *Delta {
 	d := v.whole.Whole()
-	d.written = slices.DeleteFunc(d.written, func(m *Member) bool {
-		inRange := m.changed() <= other.horizon && !m.stamp().Before(other.whole.born)
+	d.written = slices.DeleteFunc(d.written, func(m Member) bool {
+		inRange := m.changed() <= other.horizon && !m.stamp.Before(other.whole.born)
 		return inRange && !other.whole.Has(m.Name)
 	})
 	return d

@@ -30,13 +30,13 @@ func BenchmarkWarm(b *testing.B) {
 				set(name)
 			}
 			rand.Shuffle(members, func(i, j int) { names[i], names[j] = names[j], names[i] })
-			var fingers [WarmAtOnce]Finger
+
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				if warm && i%batch == 0 {
-					c.Warm(names[i%members:][:batch], &fingers)
+					c.Warm(names[i%members:][:batch])
 				}
-				c.Point(fingers[i%batch])
+
 				set(names[i%members])
 			}
 		})

@@ -28,24 +28,22 @@ func randomDelta(random *rand.Rand, kind Kind, size, names, from, to int) *Delta
 	return d
 }
 
-// mergeSingly is Merge without the bulk path and without a plan.
+// mergeSingly is Merge  without a plan.
 func mergeSingly(c *Collection, d *Delta, now uint64) *Collection {
 	c = c.Fork()
 	if hasMembers := c.applyHeader(d); hasMembers {
-		for m, removed := range d.members {
-			c.applyMember(d, m, removed, now)
-		}
+		c.applyMembers(d, now)
 	}
 	return c
 }
 
 func difference(got, want *Collection) string {
 	switch {
-	case !balanced(got.byName) || !balanced(got.byScore) || !balanced(got.removed[0].members):
+	case !balanced(got.members) || !balanced(got.index) || !balanced(got.removed[0].members):
 		return "a tree is not balanced"
-	case !slices.Equal(slices.Collect(got.byName.all), slices.Collect(want.byName.all)):
+	case !slices.Equal(slices.Collect(got.members.all), slices.Collect(want.members.all)):
 		return "the members differ"
-	case !slices.Equal(slices.Collect(got.byScore.all), slices.Collect(want.byScore.all)):
+	case !slices.Equal(slices.Collect(got.index.all), slices.Collect(want.index.all)):
 		return "the order of scores differs"
 	case got.bytes != want.bytes || got.checksum != want.checksum || got.header != want.header:
 		return fmt.Sprintf("%d bytes, checksum %x, want %d, %x", got.bytes, got.checksum, want.bytes, want.checksum)
@@ -56,28 +54,24 @@ func difference(got, want *Collection) string {
 // lostTombstone names a removal that want would hold against an older write, and got would not.
 func lostTombstone(got, want *Collection) string {
 	for m := range want.removed[0].members.all {
-		if !got.outdates(got.kind.key(m.Name), m, false) {
+		if !got.outdates(&m, false) {
 			return "the tombstone of " + m.Name + " is lost"
 		}
 	}
 	return ""
 }
 
-// A delta has the same effect member by member, in bulk, and by a plan, whatever happens to the
+// A delta has the same effect member by member and by a plan, whatever happens to the
 // collection between the plan and the merge.
-func TestBulkAndPlanAsSingly(t *testing.T) {
+func TestPlanAsSingly(t *testing.T) {
 	outcomes := map[string]int{}
 	for seed := range lab.Count[uint64](12, 200) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		kind := []Kind{Set, SortedSet, List}[seed%3]
 		snapshot := mergeSingly(Empty(kind), randomDelta(random, kind, 3000*int(seed/4%3), 4000, 10, 100), 100)
-		d := randomDelta(random, kind, 3*minBulk, 4000, 50+random.IntN(2)*100, 200)
+		d := randomDelta(random, kind, 3000, 4000, 50+random.IntN(2)*100, 200)
 		if random.IntN(3) == 0 {
 			d.cleared = at(40 + random.IntN(100))
-		}
-		inBulk, singly := snapshot.Merge(d, 200), mergeSingly(snapshot, d, 200)
-		if diff := cmp.Or(difference(inBulk, singly), lostTombstone(inBulk, singly)); diff != "" {
-			t.Errorf("seed %d, in bulk: %s", seed, diff)
 		}
 
 		d.Plan(snapshot, 200)
@@ -100,25 +94,6 @@ func TestBulkAndPlanAsSingly(t *testing.T) {
 	for _, outcome := range []string{"nothing true", "writes true", "purged writes false", "a cut false"} {
 		if outcomes[outcome] == 0 {
 			t.Errorf("whether a plan was used, by what happened meanwhile: %v", outcomes)
-		}
-	}
-}
-
-// A finger from before a merge in bulk points into a leaf that has left the tree.
-func TestFingerDoesNotSurviveBulk(t *testing.T) {
-	c, _ := apply(Empty(Hash), at(1), func(e *Edit) { e.Set("a", "old"); e.Set("b", "old") })
-	c.getPointing("a")
-	fingerA := c.finger
-	c.getPointing("b")
-	fingerB := c.finger
-	c.Apply(randomDelta(rand.New(rand.NewPCG(1, 1)), Hash, 3*minBulk, 4000, 2, 9), 9)
-	for name, finger := range map[string]Finger{"a": fingerA, "b": fingerB} {
-		e := c.Edit()
-		e.Set(name, "newer")
-		c.Point(finger)
-		c.Apply(e.Commit(c, at(10), 0), 10)
-		if value, _ := c.Get(name); value != "newer" {
-			t.Errorf("%s is %q", name, value)
 		}
 	}
 }

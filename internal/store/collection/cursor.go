@@ -1,0 +1,292 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"math/rand/v2"
+	"slices"
+	"unsafe"
+)
+
+// An owner is one writer. It changes the nodes that it has made in place, since no reader has
+// seen them yet, and copies all others.
+type owner uint64
+
+func newOwner() owner { return owner(rand.Uint64() | 1) }
+
+func (o owner) own(n *node) *node {
+	if n.owner == o {
+		return n
+	}
+	own := *n
+	own.children, own.data, own.long = slices.Clone(n.children), slices.Clone(n.data), slices.Clone(n.long)
+	own.owner, own.reused = o, false
+	return &own
+}
+
+const (
+	maxChildren = 32
+	// maxDepth is never reached: each level takes sixteen times as many insertions as the one before.
+	maxDepth = 14
+	// nodeWeight is a node with its place in a parent that is half full.
+	nodeWeight = int(unsafe.Sizeof(node{})+8) + 2*int(unsafe.Sizeof(child{}))
+)
+
+// A cursor is a place in a tree, for one change. All nodes on the way to it are owned.
+type cursor struct {
+	owner   owner
+	parents [maxDepth]*node
+	indexes [maxDepth]uint8
+	depth   int
+	leaf    *node
+	at      spot
+	found   bool // a member is at the spot
+}
+
+// descend goes to a leaf, through the children that choose names.
+func (c *cursor) descend(t *tree, o owner, choose func(*node) int) {
+	if t.root == nil {
+		t.root = &node{owner: o}
+	}
+	t.root = o.own(t.root)
+	n := t.root
+	for c.depth = 0; n.children != nil; c.depth++ {
+		i := choose(n)
+		c.parents[c.depth], c.indexes[c.depth] = n, uint8(i)
+		below := &n.children[i]
+		if below.node.owner != o {
+			below.node = o.own(below.node)
+		}
+		n = below.node
+	}
+	c.owner, c.leaf = o, n
+}
+
+// seek goes to the key and the name of a member. In an empty tree, put must follow.
+func (c *cursor) seek(t *tree, o owner, like *Member) {
+	key := t.order.key(like)
+	c.descend(t, o, func(n *node) int { return n.childFor(key, like.Name) })
+	if !t.order.numbered() {
+		c.leaf.load()
+	}
+	c.at, c.found = c.leaf.seek(t.order, key, like.Name)
+}
+
+// seekRank goes to a rank that exists.
+func (c *cursor) seekRank(t *tree, o owner, rank int) {
+	c.descend(t, o, func(n *node) (i int) {
+		i, rank = n.childAt(rank)
+		return i
+	})
+	c.at, c.found = c.leaf.spotOf(rank), true
+}
+
+// member returns the one that was found, which has a name. Its value is valid until the change.
+func (c *cursor) member(t *tree, name string) Member {
+	var r record
+	c.leaf.parse(t.order, c.at.offset, &r)
+	r.nameLen = 0 // so that it is not made again
+	m := c.leaf.member(t.order, &r, new(arena))
+	m.Name = name
+	return m
+}
+
+// put stores a member at the place that was sought for it.
+func (c *cursor) put(t *tree, m *Member) {
+	n := c.leaf
+	size, weight := n.size, n.weight
+	var right *node
+	switch {
+	case c.found:
+		n.replace(t.order, c.at, m)
+	case c.overfull(t, n.size+1, len(n.data)+len(n.data)/max(n.size, 1)) && c.atEdge():
+		right = c.extend(t, m)
+	default:
+		n.insert(t.order, c.at, m)
+	}
+	if right == nil && c.overfull(t, n.size, len(n.data)) {
+		right = t.splitLeaf(n)
+	}
+	c.ascend(t, size, weight, right)
+}
+
+// cut removes so many members of the leaf.
+func (c *cursor) cut(t *tree, count int) {
+	size, weight := c.leaf.size, c.leaf.weight
+	c.leaf.cut(t.order, c.at, count)
+	c.ascend(t, size, weight, nil)
+}
+
+// overfull reports whether a leaf at the cursor's depth may not have so many members and bytes.
+func (c *cursor) overfull(t *tree, members, bytes int) bool {
+	share := 1
+	if c.depth > 0 && !t.order.numbered() {
+		share = 2
+	}
+	return members > maxLeafMembers/share || (bytes > maxLeafBytes/share && members > 2)
+}
+
+// atEdge reports whether the place is before or after all members.
+func (c *cursor) atEdge() bool {
+	first, last := c.at.index == 0, c.at.index == c.leaf.size
+	for d, i := range c.indexes[:c.depth] {
+		first, last = first && i == 0, last && int(i) == len(c.parents[d].children)-1
+	}
+	return first || last
+}
+
+// extend begins a leaf at an edge, and returns the right one of the two. Halving would leave all leaves of a
+// queue half empty.
+func (c *cursor) extend(t *tree, m *Member) (right *node) {
+	const manyLeaves = 8 * maxLeafBytes
+	full := c.leaf
+	full.fit(cap(full.data) / 16)
+	right = &node{owner: c.owner}
+	if t.root.weight > manyLeaves { // growing step by step makes garbage
+		right.data = allocate(min(len(full.data), maxLeafBytes))
+	}
+	right.insert(t.order, spot{}, m)
+	if c.at.index == 0 {
+		*full, *right = *right, *full
+	}
+	return right
+}
+
+func (t *tree) splitLeaf(n *node) (right *node) {
+	whole := *n
+	*n, right = node{owner: n.owner}, &node{owner: n.owner}
+	n.appendLeaf(t.order, &whole, 0, whole.size/2)
+	right.appendLeaf(t.order, &whole, whole.size/2, whole.size)
+	return right
+}
+
+// ascend brings the parents up to date with a leaf that had a size and a weight, and may have been split.
+func (c *cursor) ascend(t *tree, size, weight int, right *node) {
+	n := c.leaf
+	t.measure(n)
+	var added child
+	if right != nil {
+		t.measure(right)
+		added = t.boundary(n, right)
+	}
+	for d := c.depth - 1; d >= 0; d-- {
+		parent, i := c.parents[d], int(c.indexes[d])
+		grown, heavier := n.size-size, n.weight-weight
+		size, weight = parent.size, parent.weight
+		parent.children[i].size = n.size
+		parent.size, parent.weight = size+grown, weight+heavier
+		if added.node != nil {
+			added = t.adopt(parent, i+1, added)
+		} else if grown < 0 {
+			c.shrink(t, parent, i)
+		}
+		n = parent
+	}
+	if added.node != nil {
+		n = &node{children: []child{{node: n, size: n.size}, added}, owner: c.owner}
+		t.measure(n)
+	}
+	for len(n.children) == 1 {
+		n = n.children[0].node
+	}
+	t.root = n
+	if n.size == 0 {
+		t.root = nil
+	}
+}
+
+// measure computes the weight of a node, and the size of one with children.
+func (t *tree) measure(n *node) {
+	n.weight = nodeWeight + cap(n.data) + cap(n.long)*int(unsafe.Sizeof("")) + len(n.fields)
+	if !t.isIndex {
+		n.weight += n.longWeight
+	}
+	if n.children == nil {
+		return
+	}
+	n.size = sizeOf(n.children)
+	for i := range n.children {
+		n.weight += n.children[i].node.weight
+	}
+}
+
+// boundary returns the right one of two leaves as a child. It has a name only if their keys meet.
+func (t *tree) boundary(left, right *node) child {
+	c := child{key: t.below(right).keyAt(0), node: right, size: right.size}
+	if t.below(left).keyAt(left.size-1) == c.key {
+		c.name = t.below(right).at(0).lasting().Name
+	}
+	return c
+}
+
+// adopt inserts a child. If that makes too many, it returns a node with the upper half.
+func (t *tree) adopt(parent *node, i int, added child) (upper child) {
+	parent.children = slices.Insert(parent.children, i, added)
+	if len(parent.children) >= maxChildren {
+		upper = parent.children[maxChildren/2]
+		upper.node = &node{children: slices.Clone(parent.children[maxChildren/2:]), owner: parent.owner}
+		parent.children = slices.Clone(parent.children[:maxChildren/2])
+		t.measure(upper.node)
+		upper.size = upper.node.size
+	}
+	t.measure(parent)
+	return upper
+}
+
+// shrink drops a child that is empty, or joins a small one with a neighbour.
+func (c *cursor) shrink(t *tree, parent *node, i int) {
+	n := parent.children[i].node
+	switch {
+	case n.size == 0:
+	case !c.fitTogether(t, n, n):
+		return
+	case i > 0 && c.fitTogether(t, parent.children[i-1].node, n):
+		c.join(t, &parent.children[i-1], parent.children[i])
+	case i+1 < len(parent.children) && c.fitTogether(t, n, parent.children[i+1].node):
+		c.join(t, &parent.children[i], parent.children[i+1])
+		i++
+	default:
+		return
+	}
+	parent.children = slices.Delete(parent.children, i, i+1)
+	t.measure(parent)
+}
+
+// fitTogether reports whether two nodes fill at most three quarters of one.
+func (c *cursor) fitTogether(t *tree, a, b *node) bool {
+	if a.children != nil {
+		return len(a.children)+len(b.children) <= maxChildren*3/4
+	}
+	return !c.overfull(t, (a.size+b.size)*4/3, (len(a.data)+len(b.data))*4/3)
+}
+
+func (c *cursor) join(t *tree, left *child, right child) {
+	n := c.owner.own(left.node)
+	if first := len(n.children); first > 0 {
+		n.children = append(n.children, right.node.children...)
+		n.children[first].key, n.children[first].name = right.key, right.name
+	} else {
+		n.appendLeaf(t.order, right.node, 0, right.size)
+	}
+	t.measure(n)
+	left.node, left.size = n, n.size
+}
+
+// put adds a member, or replaces the one with its key and name.
+func (t *tree) put(o owner, m *Member) {
+	var c cursor
+	c.seek(t, o, m)
+	c.put(t, m)
+}
+
+// remove takes out the member with the key and the name of another, if there is one.
+func (t *tree) remove(o owner, like *Member) {
+	if t.root == nil {
+		return
+	}
+	var c cursor
+	c.seek(t, o, like)
+	if c.found {
+		c.cut(t, 1)
+	}
+}

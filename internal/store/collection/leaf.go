@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"runtime"
+	"slices"
+	"sort"
+)
+
+// The bounds of a leaf. One that is searched at random is read from its beginning, and so has half of
+// them, unless it is the whole tree.
+const (
+	maxLeafMembers = 128
+	maxLeafBytes   = 8 << 10
+)
+
+// A spot is the place of a record in a leaf.
+type spot struct{ offset, index int }
+
+// unknownOffset is node.last until the next write at the end.
+const unknownOffset = -1
+
+// offsets has those of all records of a leaf, which may be one over its bound, and their end.
+type offsets [maxLeafMembers + 2]int32
+
+func (n *node) list(all *offsets) {
+	at := 0
+	for i := range n.size {
+		at = n.after(at)
+		all[i+1] = int32(at)
+	}
+}
+
+// spotOf returns the place of an index from 0 to n.size.
+func (n *node) spotOf(index int) spot {
+	if index == n.size-1 && n.last != unknownOffset {
+		return spot{int(n.last), index}
+	}
+	at := 0
+	for range index {
+		at = n.after(at)
+	}
+	return spot{at, index}
+}
+
+// seek returns where a member is, or belongs.
+func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
+	var r record
+	if o != byHash && n.size > 0 { // queues and time series are used at their ends
+		n.parse(o, 0, &r)
+		if c := r.compare(o, key, name); c >= 0 {
+			return spot{}, c == 0
+		}
+		last := n.spotOf(n.size - 1)
+		n.parse(o, last.offset, &r)
+		switch c := r.compare(o, key, name); {
+		case c < 0:
+			return spot{len(n.data), n.size}, false
+		case c == 0:
+			return last, true
+		}
+	}
+	var all offsets
+	n.list(&all)
+	index, found := sort.Find(n.size, func(i int) int {
+		n.parse(o, int(all[i]), &r)
+		return -r.compare(o, key, name)
+	})
+	return spot{int(all[index]), index}, found
+}
+
+// scan finds a name that is not numbered without the help of the order.
+func (n *node) scan(name string, r *record) (found bool) {
+	data := view(n.data)
+	for at := 0; at < len(data); {
+		size, body := uvarint(data, at)
+		head, text := uvarint(data, body)
+		if head&1 != 0 || data[text:text+int(head>>1)] == name {
+			n.parse(byHash, at, r)
+			if r.name == name {
+				return true
+			}
+		}
+		at = body + int(size)
+	}
+	return false
+}
+
+// load reads each cache line of a leaf. These misses overlap, and those of a walk over its records do not.
+func (n *node) load() {
+	var sum byte
+	for at := 0; at < len(n.data); at += 64 {
+		sum += n.data[at]
+	}
+	runtime.KeepAlive(sum)
+}
+
+// insert adds a member before a spot.
+func (n *node) insert(o order, at spot, m *Member) {
+	if n.size == 0 {
+		n.base = prefix(m.Name)
+	}
+	n.write(o, at.offset, at.offset, m)
+	if at.index == n.size {
+		n.last = int32(at.offset)
+	}
+	n.size++
+}
+
+// replace overwrites the member at a spot.
+func (n *node) replace(o order, at spot, m *Member) {
+	n.write(o, at.offset, n.release(o, at.offset), m)
+	n.fit(cap(n.data) / 4)
+}
+
+// cut removes so many members from a spot on.
+func (n *node) cut(o order, at spot, count int) {
+	end := at.offset
+	for range count {
+		end = n.release(o, end)
+	}
+	n.resize(at.offset, end, 0)
+	n.size -= count
+	if at.index == n.size {
+		n.last = unknownOffset
+	}
+	if o.numbered() { // the leaf of a queue is soon gone
+		n.fit(cap(n.data) / 2)
+	} else {
+		n.fit(cap(n.data) / 4)
+	}
+}
+
+// resize makes room for so many bytes in place of those in [from, to).
+func (n *node) resize(from, to, size int) {
+	old, grown := n.data, size-(to-from)
+	if grown == 0 {
+		return
+	}
+	if len(old)+grown > cap(old) {
+		n.data = append(allocate(len(old)+grown), old[:from]...)
+	}
+	n.data = n.data[:len(old)+grown]
+	copy(n.data[from+size:], old[to:])
+	if int(n.last) >= to {
+		n.last += int32(grown)
+	}
+}
+
+// allocate returns an empty buffer with the capacity of a size's class in the heap.
+func allocate(size int) []byte { return slices.Grow([]byte(nil), size) }
+
+// fit moves the data to a smaller buffer if more than so many bytes are unused.
+func (n *node) fit(unused int) {
+	const negligible = 64
+	if cap(n.data)-len(n.data) > max(unused, negligible) && !n.reused {
+		n.data = append(allocate(len(n.data)), n.data...)
+	}
+}
+
+// keep stores a long text, and returns its index.
+func (n *node) keep(text string) [slotSize]byte {
+	i := slices.Index(n.long, "")
+	if i < 0 {
+		i, n.long = len(n.long), append(n.long, "")
+	}
+	n.long[i] = text
+	n.longWeight += textWeight(text)
+	return [slotSize]byte{byte(i >> 8), byte(i)}
+}
+
+// release drops the long texts of the record at an offset, and returns the next offset.
+func (n *node) release(o order, at int) (next int) {
+	if n.long == nil {
+		return n.after(at)
+	}
+	var r record
+	next = n.parse(o, at, &r)
+	for i, flag := range [...]byte{hasLongName, hasLongValue} {
+		if r.flags&flag != 0 {
+			n.longWeight -= textWeight(n.long[r.slots[i]])
+			n.long[r.slots[i]] = ""
+		}
+	}
+	if n.longWeight == 0 {
+		n.long = nil
+	}
+	return next
+}
+
+// textWeight estimates the heap that a long text takes: half of the way to the next size class or page is unused.
+func textWeight(text string) int { return len(text) + min(len(text)/16, 4<<10) }
+
+// appendLeaf adds the members of the indexes [from, to) of another leaf.
+func (n *node) appendLeaf(o order, other *node, from, to int) {
+	at, end := other.spotOf(from).offset, other.spotOf(to).offset
+	n.data = append(allocate(len(n.data)+end-at), n.data...)
+	if n.size == 0 {
+		n.base, n.fields = other.base, other.fields
+	}
+	if other.long == nil && (!o.numbered() || (n.base == other.base && n.fields == other.fields)) {
+		n.data, n.size, n.last = append(n.data, other.data[at:end]...), n.size+to-from, unknownOffset
+		return
+	}
+	var r record
+	var room arena
+	for at < end {
+		at = other.parse(o, at, &r)
+		m := other.member(o, &r, &room)
+		n.insert(o, spot{len(n.data), n.size}, &m)
+	}
+}

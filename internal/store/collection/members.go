@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import "strings"
+
+// The changes of members, with or without versions. They keep the index, the size and the checksum true.
+
+// minIndexed is the size below which a sorted set in one leaf drops its index of names.
+const minIndexed = maxLeafMembers / 4
+
+// lookup reads a record that has the value of a member, and returns its leaf; nil if there is none.
+func (c *Collection) lookup(name string, r *record) *node {
+	switch {
+	case c.kind != SortedSet || c.Len() == 0:
+		return c.members.lookup(&Member{Name: name}, r)
+	case c.index.root != nil:
+		return c.index.lookup(&Member{Name: name}, r)
+	}
+	found := c.members.root.scan(name, r)
+	if !found {
+		return nil
+	}
+	return c.members.root
+}
+
+// find returns a member with its version.
+func (c *Collection) find(name string) (m Member, found bool) {
+	like := Member{Name: name}
+	if c.kind == SortedSet {
+		like.Value, _ = c.get(name)
+	}
+	m, found = c.members.find(&like)
+	return c.versionOf(m), found
+}
+
+func (c *Collection) get(name string) (value string, found bool) {
+	var r record
+	leaf := c.lookup(name, &r)
+	if leaf == nil {
+		return "", false
+	}
+	return leaf.valueOf(&r, new(arena)), true
+}
+
+// put stores a member, and keeps none of its texts.
+func (c *Collection) put(m Member) {
+	if len(m.Name) > maxShortName {
+		m.Name = strings.Clone(m.Name)
+	}
+	if len(m.Value) > MaxMutable {
+		m.Value = strings.Clone(m.Value)
+	}
+	var at cursor
+	if c.kind == SortedSet { // its place changes, and that in the index does not
+		c.seek(&at, m.Name)
+	}
+	if at.found {
+		c.count(at.member(&c.members, m.Name), -1)
+		at.cut(&c.members, 1)
+	}
+	at.seek(&c.members, c.owner, &m)
+	if at.found {
+		c.unindex(at.member(&c.members, m.Name))
+	}
+	at.put(&c.members, &m)
+	c.count(m, 1)
+	c.newest = max(c.newest, m.changed())
+	if entry, indexed := c.indexEntry(m); indexed {
+		c.index.put(c.owner, &entry)
+	}
+	c.reviewIndex()
+}
+
+// seek moves a new cursor to a member, if there is one with the name.
+func (c *Collection) seek(at *cursor, name string) {
+	like, possible := Member{Name: name}, c.Len() > 0
+	if c.kind == SortedSet {
+		like.Value, possible = c.get(name)
+	}
+	if possible {
+		at.seek(&c.members, c.owner, &like)
+	}
+}
+
+func (c *Collection) remove(name string) {
+	var at cursor
+	c.seek(&at, name)
+	if at.found {
+		c.unindex(at.member(&c.members, name))
+		at.cut(&c.members, 1)
+		c.reviewIndex()
+	}
+}
+
+// removeRanks removes the members of the ranks [from, to), which exist, a leaf at a time.
+func (c *Collection) removeRanks(from, to int) {
+	for from < to {
+		var at cursor
+		at.seekRank(&c.members, c.owner, from)
+		count := min(to-from, at.leaf.size-at.at.index)
+		c.members.below(at.leaf).walk(at.at.index, at.at.index+count, func(m Member) bool {
+			c.unindex(m)
+			return true
+		})
+		at.cut(&c.members, count)
+		to -= count
+	}
+	c.reviewIndex()
+}
+
+func (c *Collection) count(m Member, sign int) {
+	c.bytes += sign * c.kind.size(&m)
+	if !c.plain {
+		c.checksum += uint64(sign) * m.checksum()
+	}
+}
+
+// unindex takes a member out of everything but the tree of members.
+func (c *Collection) unindex(old Member) {
+	c.count(old, -1)
+	if entry, indexed := c.indexEntry(old); indexed {
+		c.index.remove(c.owner, &entry)
+	}
+}
+
+// indexEntry returns what the index has of a member.
+func (c *Collection) indexEntry(m Member) (entry Member, indexed bool) {
+	switch c.kind {
+	case Hash:
+		return Member{Name: m.Name, life: m.life}, m.timed()
+	case SortedSet:
+		indexed = c.index.root != nil
+	case Stream:
+		indexed = strings.HasPrefix(m.Name, pendingPrefix)
+	}
+	return Member{Name: m.Name, Value: m.Value}, indexed
+}
+
+// reviewIndex gives a sorted set an index once it has several leaves, and takes that of a small one away.
+func (c *Collection) reviewIndex() {
+	if c.kind != SortedSet || c.Len() == 0 {
+		return
+	}
+	switch oneLeaf := c.members.root.children == nil; {
+	case oneLeaf && c.Len() < minIndexed:
+		c.index.root = nil
+	case !oneLeaf && c.index.root == nil:
+		for m := range c.members.all {
+			c.index.put(c.owner, &Member{Name: m.Name, Value: m.Value})
+		}
+	}
+}
