@@ -64,12 +64,6 @@ func (c *Config) settings() (*ccf.Config, error) {
 		return nil, err
 	}
 	settings.Files = []string{}
-	for i, r := range settings.Regions { // a Redis database has the capacity that it has in lateral run
-		_, limited := keys[regionKey(r.Name, "MaxObjects")]
-		if strings.HasPrefix(r.Name, ccf.DatabasePrefix) && !limited {
-			settings.Regions[i].MaxObjects = settings.DatabaseRegion().MaxObjects
-		}
-	}
 	return settings, nil
 }
 

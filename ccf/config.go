@@ -53,6 +53,9 @@ type Config struct {
 	// Databases is the map of a node that serves Redis clients, which its peers compare with
 	// theirs. Parse leaves it empty.
 	Databases []Database `json:"-"`
+	// Directives are what a redis.conf and the flags of redis-server say, by the names of CONFIG GET. A node
+	// applies those about eviction. Parse leaves it empty.
+	Directives map[string]cache.Setting `json:"-"`
 
 	errs   Errors
 	blocks []*block // every group of attributes, with its effective values

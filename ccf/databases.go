@@ -11,7 +11,7 @@ import (
 	"lateral/cache"
 )
 
-// databaseObjects is the least MaxObjects of a database, unless the files are known to mean it.
+// databaseObjects is the least MaxObjects that a database takes from jcs.default, unless the files are known to mean it.
 const databaseObjects = 1_000_000
 
 // DatabaseRegion returns the settings, without a name, of a Redis database that is neither mapped
@@ -39,7 +39,7 @@ type leftLine struct {
 func (c *Config) inherit(mapped []string) *inheritance {
 	d := &c.Default
 	h := &inheritance{c: c, region: Region{
-		MaxObjects: databaseObjects, MaxMemoryIdle: -1, MaxSpoolPerRun: -1, SpoolChunk: d.SpoolChunk,
+		MaxObjects: -1, MaxMemoryIdle: -1, MaxSpoolPerRun: -1, SpoolChunk: d.SpoolChunk,
 		AckTimeout: d.AckTimeout, Persist: d.Persist, PersistWait: d.PersistWait, RespNotify: d.RespNotify,
 		UseLateral: true, Attr: cache.Attributes{Eternal: true, Lateral: true}, Where: d.Where,
 	}}
@@ -133,11 +133,8 @@ func (c *Config) databaseEndpoint(mapped []string) (_ Auxiliary, ok bool) {
 
 func (h *inheritance) takeCapacity() {
 	r, d := &h.region, &h.c.Default
-	switch {
-	case d.MaxObjects >= databaseObjects, h.takes(scopeCache, "MaxObjects"):
+	if d.MaxObjects >= databaseObjects || h.takes(scopeCache, "MaxObjects") {
 		r.MaxObjects = d.MaxObjects
-	case d.Mode == ModeOrdered:
-		r.MaxObjects = -1 // the memory limit bounds it, as in Redis
 	}
 	if d.MaxBytes > 0 && h.takes(scopeCache, "MaxBytes") {
 		r.MaxBytes = d.MaxBytes

@@ -107,6 +107,10 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 		auxiliaries = r.applyMode(b, el, splitList(e.value))
 	}
 	auxiliaries = r.withBuiltinRemote(b, r.withBuiltinDisk(prefix, b, auxiliaries))
+	isDatabase := strings.HasPrefix(name, DatabasePrefix) || b.text(scopeCache, "RespMap") != ""
+	if isDatabase && !b.written(scopeCache, "MaxObjects") { // the memory limit bounds it, as in Redis
+		b.imply(must(scopeCache, "MaxObjects"), int64(-1), Pos{})
+	}
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
 	b.doc = must(scopeTop, "jcs.region.NAME").doc
 	if base == nil {

@@ -126,3 +126,10 @@ func (r *Roster) Owns(writer cache.NodeID) bool {
 	}
 	return true
 }
+
+// compatDefaultLimits reports whether two values of MaxObjects differ only because c582e3b bounds a database by
+// default. An upgrade waits for a mesh without differences.
+func compatDefaultLimits(a, b cache.Setting, version int) bool {
+	unbounded := a.Value == "-1" || b.Value == "-1"
+	return version <= orderedVersion && unbounded && a.Where == "default" && b.Where == "default"
+}

@@ -194,7 +194,9 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 		}
 	}
 	limit := limitEffect(mode, a.Tiered && b.Tiered)
-	add("MaxObjects", "0", a.MaxObjects, b.MaxObjects, limit)
+	if !compatDefaultLimits(a.MaxObjects, b.MaxObjects, min(here.version, there.version)) {
+		add("MaxObjects", "0", a.MaxObjects, b.MaxObjects, limit)
+	}
 	add("MaxBytes", "0", a.MaxBytes, b.MaxBytes, limit)
 	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the node")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")

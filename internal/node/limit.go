@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/eviction"
 	"lateral/internal/mesh"
 	"lateral/internal/mutant"
 	"lateral/internal/store"
@@ -100,6 +101,11 @@ func stores(op cache.Op) bool {
 }
 
 func (m *memoryEngine) CheckMemory() error {
+	fits := m.Table().Admit()
+	if !fits {
+		m.n.limiter.refusals.Add(1)
+		return fmt.Errorf("%w of this database", cache.ErrMemory)
+	}
 	if m.order != nil && m.order.HasViews() {
 		return m.n.limiter.checkOrdered(m.Table().Role())
 	}
@@ -287,6 +293,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 
 // policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
 func (n *Node) policy() string {
+	if chosen := n.Eviction()[eviction.PolicyName].Value; chosen != "" {
+		return chosen
+	}
 	for _, m := range n.regions.memories() {
 		if m.fronted.Load() && m.Table().Overflowed() {
 			return "allkeys-lru"

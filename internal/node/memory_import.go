@@ -32,7 +32,7 @@ func (m *memoryEngine) maxBytes() int64 {
 
 func (m *memoryEngine) sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
-	if volatile {
+	if m.Table().Rule().Takes(volatile) {
 		size.Evictable = size.Memory
 	}
 	return size, nil

@@ -17,6 +17,7 @@ type tableView interface {
 	Memory() (data, tombstones int64)
 	Expiring() int
 	Evictable() int64
+	MergeUse(now int64, key string, frequency uint8)
 	FieldStats() (hashes int, expired uint64)
 	Marked() bool
 }

@@ -73,6 +73,7 @@ type Node struct {
 	recording     recording
 	limiter       limiter
 	copies        region.Copies
+	eviction      evictionState
 	forks         forks
 	stateDir      string
 	fs            vfs.FS
@@ -223,6 +224,8 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadForks(ctx); return nil })
 	g.Go(func() error { n.keepShared(ctx); return nil })
+	g.Go(func() error { n.publishFlags(ctx); return nil })
+	g.Go(func() error { n.sendUses(ctx); return nil })
 	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {
 		g.Go(func() error { n.roster.run(ctx); return nil })

@@ -100,6 +100,7 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 		r.engine = orderedEngine{m}
 	}
 	rs.publish(&next, r)
+	rs.n.applyEviction(m)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
 		e.disc.Announce() // Java nodes know regions by name

@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 package node
 
 import (
@@ -33,6 +35,7 @@ func (n *Node) openShared() error {
 		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.fs, path, file) }
 	}
 	n.shared = shared.New(c)
+	n.shared.Watch(func(shared.Change) { n.applyEviction(n.regions.memories()...) })
 	return nil
 }
 
@@ -63,13 +66,7 @@ func (n *Node) confirmShared(ctx context.Context) error {
 
 // keepShared stores the changes that no caller waits for, until ctx ends.
 func (n *Node) keepShared(ctx context.Context) {
-	changed := make(chan struct{}, 1)
-	stop := n.shared.Watch(func(shared.Change) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})
+	changed, stop := n.sharedChanges()
 	defer stop()
 	var retry <-chan time.Time
 	for ctx.Err() == nil {
@@ -88,4 +85,14 @@ func (n *Node) keepShared(ctx context.Context) {
 		}
 		retry = time.After(time.Second)
 	}
+}
+
+func (n *Node) sharedChanges() (_ <-chan struct{}, stop func()) {
+	changed := make(chan struct{}, 1)
+	return changed, n.shared.Watch(func(shared.Change) {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	})
 }

@@ -233,3 +233,10 @@ func (o *Order) Stop(ctx context.Context) {
 		return heir == nil || own.Process != o.config.Node || (!own.Current && !own.Votes)
 	})
 }
+
+// Self returns the id of this host.
+func (o *Order) Self() view.HostID {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.views.self
+}

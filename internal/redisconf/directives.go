@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"lateral/internal/eviction"
 	"maps"
 	"math"
 	"net/netip"
@@ -21,7 +22,7 @@ import (
 var (
 	// Applied are the directives with an equivalent and one value.
 	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
-		maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
+		lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
 		unixsocket unixsocketgroup unixsocketperm`)
@@ -52,7 +53,7 @@ var (
 		rdbchecksum rdbcompression server-cpulist server_cpulist set-proc-title shutdown-timeout slot-migration-max-failover-repl-bytes
 		socket-mark-id stop-writes-on-bgsave-error tcp-backlog tcp-keepalive use-exit-on-panic vset-force-single-threaded-execution
 		watchdog-period`)
-	families = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- lfu- list-
+	families = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- list-
 		oom-score- rdb- rdma- repl- replica- set-max- slave- slowlog-entry- stream- syslog- zset-max-`)
 
 	aliases = map[string]string{"slaveof": "replicaof", "lua-time-limit": "busy-reply-threshold",
@@ -65,7 +66,9 @@ var (
 func Names() []string { return slices.Clone(names) }
 
 // Known reports whether Redis or Valkey has a directive.
-func Known(name string) bool { return slices.Contains(names, name) || familyOf(name) != "" }
+func Known(name string) bool {
+	return slices.Contains(names, name) || familyOf(name) != "" || eviction.IsSetting(name)
+}
 
 // TakesSeveral reports whether a directive may have more than one value.
 func TakesSeveral(name string) bool { return slices.Contains(several, name) || name == "slaveof" }
@@ -106,6 +109,10 @@ func (r *reader) set(l Line) (err error) {
 		if !slices.Contains(allowed, value) {
 			return advise(fmt.Sprintf("%.40q is no valid value", l.Args[0]), "write one of "+strings.Join(allowed, ", "))
 		}
+	}
+	if eviction.IsSetting(l.Name) {
+		r.Options[l.Name], err = eviction.Canonical(l.Name, value)
+		return err
 	}
 	switch l.Name {
 	case "include":
@@ -212,17 +219,12 @@ func number(text string, least, most int) (int, error) {
 	return n, nil
 }
 
-var units = map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}
-
 func size(text string) (int64, error) {
-	lower := strings.ToLower(text)
-	digits := strings.TrimRight(lower, "kmgb")
-	unit := units[lower[len(digits):]]
-	n, err := strconv.ParseUint(digits, 10, 63)
-	if err != nil || unit == 0 || int64(n) > math.MaxInt64/unit {
+	bytes, err := eviction.ParseSize(text)
+	if err != nil {
 		return 0, advise(fmt.Sprintf("%.40q is not a size", text), "write a whole number of bytes, or one with kb, mb or gb")
 	}
-	return int64(n) * unit, nil
+	return bytes, nil
 }
 
 func permissions(text string) (fs.FileMode, error) {

@@ -192,7 +192,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 }
 
 func TestDifferencesAreWarnings(t *testing.T) {
-	for _, text := range []string{"maxmemory-policy allkeys-lru", "maxmemory-policy noeviction", "appendonly yes\nappendfsync always",
+	for _, text := range []string{"appendonly yes\nappendfsync always",
 		"databases 17", "tls-cert-file c", "maxmemory 1mb"} {
 		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
 			t.Errorf("%q: %v", text, found)

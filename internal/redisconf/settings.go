@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/resp/acl"
@@ -68,6 +69,15 @@ func (s *Settings) HasFlag(name string) bool { return s.Has(name) && s.last[name
 
 // Where returns the place of the line that counts for a directive.
 func (s *Settings) Where(name string) ccf.Pos { return s.last[name].Pos }
+
+// Directives returns the Options with their places.
+func (s *Settings) Directives() map[string]cache.Setting {
+	all := map[string]cache.Setting{}
+	for name, value := range s.Options {
+		all[name] = cache.Setting{Value: value, Where: s.Where(name).String()}
+	}
+	return all
+}
 
 // Differences returns the directives that have other values in old, or that only one of the two has.
 func (s *Settings) Differences(old *Settings) (changed []string) {
@@ -207,13 +217,6 @@ func (r *reader) refuseRoles() {
 // reportDifferences names the lines that promise something about data which does not hold here.
 func (r *reader) reportDifferences() {
 	warn := func(name, saw, do string) { r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, saw, "", do)) }
-	const policy = "the policy is volatile-lru: at maxmemory only keys with a lifetime are evicted"
-	switch value := strings.ToLower(r.word("maxmemory-policy")); {
-	case strings.HasPrefix(value, "allkeys-"):
-		warn("maxmemory-policy", policy, "to evict other keys too, set jcs.default.cacheattributes.MaxBytes in a cache.ccf")
-	case value != "" && value != "volatile-lru":
-		warn("maxmemory-policy", policy, "give keys that must stay no lifetime, or raise maxmemory")
-	}
 	if r.is("appendfsync", "always") && r.is("appendonly", "yes") {
 		warn("appendfsync", "the disk is synced every second", "add a host with lateral invite: a write is then answered once both have it")
 	}
@@ -222,7 +225,7 @@ func (r *reader) reportDifferences() {
 	}
 	if 0 < r.MaxMemory && r.MaxMemory < ccf.MinMemory {
 		r.MaxMemory = ccf.MinMemory
-		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the least for a process", "limit data with MaxBytes in a cache.ccf")
+		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the least for a process", "limit the data of database 0 with maxmemory-db0")
 	} else if r.MaxMemory > 0 {
 		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, and data gets a little over half", "", ""))
 	}

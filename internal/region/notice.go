@@ -59,7 +59,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 	if !r.mem.Budget().OverCeiling(c.Origin == cache.FromSync) || mutant.Off(mutant.FullNodeRefusesPeers) {
 		return nil
 	}
-	if c.Attr != nil && store.IsVolatile(c.Attr) {
+	if r.mem.Rule().Takes(c.Attr != nil && store.IsVolatile(c.Attr)) {
 		return nil // it is evicted again
 	}
 	return fmt.Errorf("%w; this node is too small for the cluster's keys without a lifetime", cache.ErrMemory)

@@ -91,6 +91,8 @@ type Config struct {
 
 	// Shared has the settings of the cluster; nil keeps them to this server.
 	Shared *shared.Store
+	// Eviction returns the settings of package eviction that the node applies. It may be nil.
+	Eviction func() map[string]cache.Setting
 	// Options are set at the start, by the names of CONFIG SET.
 	Options map[string]string
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/eviction"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
@@ -21,7 +22,9 @@ import (
 
 // options are the settings that CONFIG SET changes.
 type options struct {
-	changing sync.Mutex // held while one CONFIG SET is applied, so that Config.Notified gets the last value last
+	changing sync.Mutex        // held while a setting is applied, so that Config.Notified gets the last value last
+	own      map[string]string // the values at the start, without those of the cluster
+	unwatch  func()
 
 	maxClients  atomic.Int64
 	idleSeconds atomic.Int64 // 0: no timeout
@@ -59,11 +62,8 @@ var setters = map[string]setter{
 	"busy-reply-threshold":      busySetter,
 	"acllog-max-len":            denialsSetter,
 	"acl-pubsub-default":        channelDefaultSetter,
-	"lua-time-limit":            busySetter,
 	"min-replicas-to-write":     minReplicasSetter,
-	"min-slaves-to-write":       minReplicasSetter,
 	"min-replicas-max-lag":      maxLagSetter,
-	"min-slaves-max-lag":        maxLagSetter,
 	"notify-keyspace-events":    classesSetter,
 	"slowlog-log-slower-than":   numberSetter(-1, math.MaxInt64, func(s *Server, n int64) { s.slowLog.micros.Store(n) }),
 	"slowlog-max-len":           numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.slowLog.setLength(n) }),
@@ -141,7 +141,6 @@ var errUnchangeable = errors.New("lateral does not let clients change it")
 var equivalents = []struct{ options, instead string }{
 	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; SAVE writes an RDB file"},
 	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
-	{"maxmemory-policy", "keys with a lifetime are evicted at maxmemory; MaxBytes in the cache.ccf evicts others too"},
 	{"requirepass", "start the service with --resp-password-file, which is read again when it changes"},
 	{"port bind unixsocket unixsocketperm tls-port", "start the service with the flag of this name"},
 	{"protected-mode", "a password is always required beyond loopback"},
@@ -184,15 +183,18 @@ func classesSetter(s *Server, value string) (func(), error) {
 	}, nil
 }
 
-// reportedOptions returns the options that clients ask for.
-func (s *Server) reportedOptions() map[string]string {
-	databases := 0
+func (s *Server) countDatabases() (databases int) {
 	for index := range s.space.Databases() {
 		databases = max(databases, index+1)
 	}
 	for index := range s.config.OnDemand {
 		databases = max(databases, index+1)
 	}
+	return databases
+}
+
+// reportedOptions returns the options that clients ask for.
+func (s *Server) reportedOptions() map[string]string {
 	memory := s.memoryStatus()
 	busyThreshold := strconv.FormatInt(s.space.BusyThreshold().Milliseconds(), 10)
 	minReplicas, maxLag := strconv.FormatInt(s.options.minReplicas.Load(), 10), strconv.FormatInt(s.options.maxLag.Load(), 10)
@@ -200,7 +202,7 @@ func (s *Server) reportedOptions() map[string]string {
 	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
 	}
-	return map[string]string{
+	all := map[string]string{
 		"appendfsync":                "everysec",
 		"appendonly":                 appendOnly,
 		"busy-reply-threshold":       busyThreshold,
@@ -208,14 +210,13 @@ func (s *Server) reportedOptions() map[string]string {
 		"cluster-enabled":            "no",
 		"dbfilename":                 dumpFile,
 		"dir":                        s.config.SaveDir,
-		"databases":                  strconv.Itoa(databases),
+		"databases":                  strconv.Itoa(s.countDatabases()),
 		"latency-monitor-threshold":  strconv.FormatInt(s.spikes.millis.Load(), 10),
 		"latency-tracking":           "yes",
 		"lua-time-limit":             busyThreshold,
 		"maxclients":                 strconv.Itoa(s.maxClients()),
 		"maxmemory":                  strconv.FormatInt(memory.Limit, 10),
 		"maxmemory-clients":          strconv.FormatInt(memory.ClientLimit, 10),
-		"maxmemory-policy":           evictionPolicy(&memory),
 		"min-replicas-max-lag":       maxLag,
 		"min-replicas-to-write":      minReplicas,
 		"min-slaves-max-lag":         maxLag,
@@ -232,6 +233,12 @@ func (s *Server) reportedOptions() map[string]string {
 		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
 		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),
 	}
+	maps.Copy(all, eviction.Defaults)
+	for name, setting := range s.evictionSettings() {
+		all[name] = setting.Value
+	}
+	all[eviction.PolicyName] = s.evictionPolicy(&memory)
+	return all
 }
 
 func runConfig(c *client, args [][]byte) error {
@@ -239,8 +246,10 @@ func runConfig(c *client, args [][]byte) error {
 	case wire.IsWord(sub, "get") && len(rest) > 0:
 		writeOptions(&c.out, c.server.reportedOptions(), rest)
 	case wire.IsWord(sub, "set") && len(rest) > 1:
+		if err := c.setOptions(rest); err != nil {
+			return err
+		}
 		c.out.OK()
-		return c.server.setOptions(rest)
 	case wire.IsWord(sub, "resetstat") && len(rest) == 0:
 		c.server.resetStats()
 		c.out.OK()
@@ -262,39 +271,4 @@ func writeOptions(w *wire.Writer, all map[string]string, patterns [][]byte) {
 		w.Bulk(name)
 		w.Bulk(all[name])
 	}
-}
-
-// setOptions changes all options or none.
-func (s *Server) setOptions(pairs [][]byte) error {
-	if len(pairs)%2 != 0 {
-		return command.ErrSyntax
-	}
-	changes := map[string]func(){}
-	for i := 0; i < len(pairs); i += 2 {
-		name := strings.ToLower(string(pairs[i]))
-		var err error
-		switch set := setters[name]; {
-		case set == nil:
-			if _, known := s.reportedOptions()[name]; !known {
-				return wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, equivalentOf(name)))
-			}
-			err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
-		case changes[name] != nil:
-			err = errors.New("duplicate parameter")
-		default:
-			changes[name], err = set(s, string(pairs[i+1]))
-		}
-		if err != nil {
-			return wire.Error(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - %v", name, err))
-		}
-	}
-	s.options.changing.Lock()
-	defer s.options.changing.Unlock()
-	for _, apply := range changes {
-		apply()
-	}
-	if s.config.Order != nil {
-		s.config.Order.SetMinReplicas(s.options.replicasToWrite())
-	}
-	return nil
 }

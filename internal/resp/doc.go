@@ -69,7 +69,7 @@
 //
 //   - In a transaction, a subcommand's arguments are checked at EXEC, and PUBSUB counts only this node.
 //     With Acks, -NOREPLICAS replaces the whole reply of EXEC.
-//   - OBJECT IDLETIME counts from the last write.
+//   - OBJECT IDLETIME counts the reads on other hosts only as far as the eviction policy needs them.
 //   - RENAME, MOVE and SMOVE notify of the destination first, and XADD reports no xtrim. In a replicated
 //     region, pipelined writes to one collection travel as one change, for which peers report one event.
 //   - PFCOUNT does not store its estimate in the value, so it is no write for WATCH or for peers. Nor is

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/eviction"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
@@ -246,7 +247,7 @@ func writeMemory(s *Server, line func(string, any)) {
 	} else {
 		line("maxmemory_human", megabytes(uint64(st.Limit)))
 	}
-	line("maxmemory_policy", evictionPolicy(&st))
+	line("maxmemory_policy", s.evictionPolicy(&st))
 	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(m.Sys-m.HeapReleased)/float64(m.HeapAlloc)))
 	line("mem_clients_normal", s.budget.used.Load())
 	line("mem_replication_backlog", st.Log)
@@ -256,7 +257,10 @@ func writeMemory(s *Server, line func(string, any)) {
 
 // evictionPolicy is what happens at maxmemory. Symfony's tag-aware cache refuses to work with an allkeys
 // policy; Sidekiq and BullMQ only warn of a volatile one.
-func evictionPolicy(m *cache.MemoryStatus) string {
+func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
+	if chosen, ok := s.evictionSettings()[eviction.PolicyName]; ok {
+		return chosen.Value
+	}
 	if m.Limit == 0 {
 		return "noeviction"
 	}

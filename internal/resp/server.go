@@ -124,10 +124,8 @@ func New(c Config) (*Server, error) {
 	s.slowLog.micros.Store(defaultSlowMicros)
 	s.slowLog.length.Store(defaultSlowLength)
 	s.setClasses(classes)
-	for name, value := range c.Options {
-		if err := s.setOptions([][]byte{[]byte(name), []byte(value)}); err != nil {
-			return nil, err
-		}
+	if err := s.openSettings(); err != nil {
+		return nil, err
 	}
 	s.logFewerClients()
 	if c.Bulk != nil {
@@ -166,6 +164,7 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 // Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
 // replies under way, and returns when all connections have ended. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
+	defer s.options.unwatch()
 	if s.options.notifyClasses() != "" {
 		if err := s.space.WatchEvents(); err != nil {
 			return err

@@ -240,6 +240,7 @@ func (v *service) logHabits() error {
 
 // finishHabits adds the findings about flags and redis.conf to those of the ccf files.
 func (o *Options) finishHabits(p *Plan) error {
+	p.Config.Directives = o.redis.Directives()
 	err := o.checkBesideCCF(p)
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)

@@ -198,11 +198,8 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 			continue
 		}
 		seen[x.Region] = true
-		most := v.config.Default.MaxObjects
-		if i := slices.IndexFunc(v.config.Regions, func(r ccf.Region) bool { return r.Name == x.Region }); i >= 0 {
-			most = v.config.Regions[i].MaxObjects
-		}
-		if most >= 0 && most <= few {
+		settings, _ := v.config.Region(x.Region)
+		if most := settings.MaxObjects; most >= 0 && most <= few {
 			v.log.Warn("a region that RESP clients write to holds few elements, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
 		}
 	}

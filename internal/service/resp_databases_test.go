@@ -30,7 +30,7 @@ jcs.region.RespDB2.cacheattributes.Mode=local
 		t.Fatalf("%+v, %v", d, err)
 	}
 	for _, name := range []string{"RespDB0", "RespDB15"} {
-		if r, _ := c.Region(name); r.Mode != ccf.ModeOrdered || len(r.Auxiliaries) != 1 || r.MaxObjects != 1_000_000 || !r.Attr.Eternal {
+		if r, _ := c.Region(name); r.Mode != ccf.ModeOrdered || len(r.Auxiliaries) != 1 || r.MaxObjects != -1 || !r.Attr.Eternal {
 			t.Errorf("%s does not suit a cache: %+v", name, r)
 		}
 	}

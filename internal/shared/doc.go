@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 // Package shared holds the settings that all hosts of a cluster have in common: texts by name.
 //
 // They are kept apart from the data, so a password is in force while the files are read, during a refill, and

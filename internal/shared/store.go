@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 package shared
 
 import (
@@ -15,6 +17,15 @@ import (
 
 // MaxBytes bounds all entries together, because each change writes them all.
 const MaxBytes = 4 << 20
+
+// Prefixes of names.
+const (
+	ConfigPrefix = "config/" // what CONFIG SET has chosen
+	FlagPrefix   = "flag/"   // a flag of one host that counts for all
+)
+
+// Source is where a stored value comes from, as operators see it.
+const Source = "cluster"
 
 // ErrFull refuses a change that would pass MaxBytes.
 var ErrFull = errors.New("the shared settings would exceed 4 MiB")

@@ -35,9 +35,10 @@ type Budget struct {
 	ordered    atomic.Int64 // the part of used that is in tables with an Order
 	_          [64]byte
 
-	now     func() int64
-	changed chan struct{} // has room for one
-	tables  atomic.Pointer[[]*Table]
+	now      func() int64
+	changed  chan struct{} // has room for one
+	reported chan struct{} // likewise
+	tables   atomic.Pointer[[]*Table]
 
 	evictions, sessionEvictions atomic.Uint64
 
@@ -59,7 +60,7 @@ var noBudget = NewBudget(func() int64 { return 0 })
 
 // NewBudget returns a Budget without a limit. now is the clock of the tables, in ms.
 func NewBudget(now func() int64) *Budget {
-	b := &Budget{now: now, changed: make(chan struct{}, 1)}
+	b := &Budget{now: now, changed: make(chan struct{}, 1), reported: make(chan struct{}, 1)}
 	b.grain.Store(unlimitedGrain)
 	b.tables.Store(new([]*Table))
 	return b
@@ -170,6 +171,9 @@ func (b *Budget) afterWrite() {
 func (b *Budget) Review() {
 	if b.limit.Load() > 0 || b.copyRoom.Load() > 0 {
 		b.reweigh()
+	}
+	for _, t := range *b.tables.Load() {
+		t.Admit() // its rule may have changed
 	}
 	b.reviewTolerance()
 	fits := b.evict()

@@ -13,7 +13,7 @@ import (
 // Evict evicts until the table is within its bounds, and the node within its Budget.
 // The caller must hold no lock of a shard.
 func (t *Table) Evict() {
-	if t.full() || t.tooManyTombstones() {
+	if t.full() || t.exceedsRule() || t.tooManyTombstones() {
 		t.evictToBounds()
 	}
 	t.budget.afterWrite()
@@ -28,7 +28,8 @@ func (t *Table) evictToBounds() {
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
 	t.Decide(func() {
-		for more := true; more && t.full(); {
+		t.evictByRule()
+		for more := !t.rule.Load().bounds; more && t.full(); {
 			more = t.evictFrom(cache.Live)
 			t.reorder()
 		}
@@ -55,7 +56,7 @@ func (t *Table) evictFrom(state cache.State) bool {
 // evictForBounds is evictSlot for the table's own bounds, which may take any element.
 func (t *Table) evictForBounds(s *shard, slot uint32) {
 	e := s.at(slot)
-	if isLive(e.state) && !t.overflowed.Load() && !t.evictable(e) {
+	if isLive(e.state) && !t.overflowed.Load() && !t.hasCopies && !IsVolatile(e.attr) {
 		t.overflowed.Store(true)
 	}
 	t.evictSlot(s, slot)

@@ -18,15 +18,15 @@ type freeze struct {
 	overBudget atomic.Bool  // one of the Budget does
 
 	mu      sync.Mutex // guards waiting; no other lock is taken under it
-	waiting []eviction
+	waiting []postponedEviction
 }
 
 // freezing is the time of a freeze that is about to read the clock. An expiry that does not see it has read
 // the clock earlier.
 const freezing = 1
 
-// An eviction is a call of EvictOlder that waits for the end of a freeze.
-type eviction struct {
+// A postponedEviction is a call of EvictOlder that waits for the end of a freeze.
+type postponedEviction struct {
 	table *Table
 	key   string
 	stamp cache.Stamp
@@ -95,7 +95,7 @@ func (f *freeze) beginOrPostpone(t *Table, key string, stamp cache.Stamp, heat i
 	defer f.mu.Unlock()
 	allowed = f.beginEviction()
 	if !allowed {
-		f.waiting = append(f.waiting, eviction{t, strings.Clone(key), stamp, heat})
+		f.waiting = append(f.waiting, postponedEviction{t, strings.Clone(key), stamp, heat})
 	}
 	return allowed
 }

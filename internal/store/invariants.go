@@ -2,7 +2,10 @@
 
 package store
 
-import "lateral/internal/invariant"
+import (
+	"lateral/internal/eviction"
+	"lateral/internal/invariant"
+)
 
 // Check tests all invariants of a table that is not in use, in any build.
 func (t *Table) Check() {
@@ -109,9 +112,9 @@ func (y *tally) check() {
 	}
 }
 
-// checkVictim guards the promise that the memory limit loses no element without a lifetime.
+// checkVictim leaves out databases, whose rule may change at any time.
 func (t *Table) checkVictim(e *Entry) {
-	if !t.hasCopies && !IsVolatile(e.attr) {
+	if t.Rule() == (eviction.Rule{}) && !t.hasCopies && !IsVolatile(e.attr) {
 		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.Key())
 	}
 }

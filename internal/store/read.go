@@ -115,7 +115,7 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 		result = Miss
 	case e.form == cache.FormBytes && (e.attr.Eternal || (now != 0 && !e.Expired(now))):
 		s.hits.Add(1)
-		if t.policy != ByStamp || !e.attr.Eternal {
+		if r := t.rule.Load(); t.policy != ByStamp || !e.attr.Eternal || r.Database || r.tracks {
 			t.touch(s, e, now)
 		}
 		if use != nil && e.Private() {

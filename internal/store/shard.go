@@ -51,6 +51,7 @@ type shard struct {
 	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
 
 	passes          atomic.Int32 // over the slots, that let go of the lock on their way
+	reports         useReports
 	tally           tally
 	sparesPermanent bool // see volatile.go; changed under Table.evicting, too
 

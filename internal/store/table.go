@@ -38,16 +38,20 @@ type Table struct {
 	attrs       *Attributes
 	class       class
 	marker      string
-	sampler     Sampler     // beside the fields that Get reads anyway
-	budget      *Budget     // never nil
-	hasCopies   bool        // what is evicted is still on a disk, in a remote tier, or at its source
-	hadVolatile atomic.Bool // an element has had a lifetime
-	marked      atomic.Bool // see Marked
-	shards      []shard     // a power of two of them
-	traits      traitCache  // also keeps what every read needs out of the cache line of the counters
+	sampler     Sampler              // beside the fields that Get reads anyway
+	budget      *Budget              // never nil
+	hasCopies   bool                 // what is evicted is still on a disk, in a remote tier, or at its source
+	rule        atomic.Pointer[rule] // never nil
+	hadVolatile atomic.Bool          // an element has had a lifetime
+	marked      atomic.Bool          // see Marked
+	shards      []shard              // a power of two of them
+	traits      traitCache           // also keeps what every read needs out of the cache line of the counters
 
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
+
+	pool       pool        // of evictByRule; guarded by evicting
+	hasReports atomic.Bool // see TakeUses
 
 	byTime timeIndex
 
@@ -77,6 +81,7 @@ func New(c Config) *Table {
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
 	t.traits.attrs = t.attrs
+	t.rule.Store(new(rule))
 	if c.Session {
 		t.class = sessions
 	}
@@ -152,6 +157,10 @@ func (t *Table) runlock(s *shard) {
 
 // recordWrite records a write as an access. Replicas share the time of the last one.
 func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
+	if r := t.rule.Load(); r.tracks {
+		r.trackWrite(e, accessed)
+		return
+	}
 	switch t.policy {
 	case ByStamp:
 		e.accessed = uint64(accessed)<<tickBits | e.accessed&readBits
@@ -164,7 +173,9 @@ func (t *Table) recordWrite(s *shard, e *Entry, accessed, now int64) {
 
 // touch notes an access, where anything depends on it.
 func (t *Table) touch(s *shard, e *Entry, now int64) {
-	switch {
+	switch r := t.rule.Load(); {
+	case r.tracks:
+		t.trackRead(s, e, now)
 	case t.policy == ByFrequency:
 		e.use(now)
 	case t.policy == ByMRU:
@@ -192,6 +203,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 		if e.touchPeriod(old) != e.touchPeriod(accessed) {
 			t.hooks.Touched(e.Key(), now)
 		}
+	case r.Database && t.policy == ByStamp && !t.hasCopies:
+		e.noteRead(now)
 	}
 }
 
@@ -232,7 +245,7 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	size := int64(len(rec.Key) + rec.Value.Size())
 	neverFits := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
-	if isLive(rec.State) && neverFits && t.Role() != Follower {
+	if isLive(rec.State) && neverFits && t.Role() != Follower && t.mayDrop(rec.Attr) {
 		t.Drop(rec.Key, hash) // rather than everything else first
 		t.hooks.Evicted(rec)
 		return
@@ -249,7 +262,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	}
 	fresh, size := e == nil, int64(len(rec.Key)+rec.Value.Size())
 	if fresh {
-		if t.policy == ByFrequency && t.maxObjects > 0 && !t.restoring {
+		if t.policy == ByFrequency && t.maxObjects > 0 && !t.restoring && !t.rule.Load().bounds {
 			t.makeRoom(s, rec.Attr)
 		}
 		if !s.ranked && t.ranksEarly() {

@@ -35,7 +35,7 @@ func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 	accessed := uint64(max(min(at, now), 0)) << tickBits
 	for { // readers may write it at the same time
 		old := atomic.LoadUint64(&e.accessed)
-		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed, old)|readBits)
+		swapped := atomic.CompareAndSwapUint64(&e.accessed, old, max(accessed|old&frequencyBits, old)|readBits)
 		if swapped {
 			return accessed > old
 		}
@@ -68,6 +68,9 @@ func (t *Table) recordRead(e *Entry, now int64) {
 	due := old&bits != bits || e.readPeriod(old) != e.readPeriod(accessed)
 	idles := e.attr.MaxIdle > 0
 	if accessed == old || (!due && !idles) {
+		if t.rule.Load().Database {
+			e.noteRead(now)
+		}
 		return
 	}
 	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)

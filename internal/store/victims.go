@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/eviction"
 	"lateral/internal/mutant"
 )
 
@@ -70,13 +71,19 @@ func (t *Table) evictable(e *Entry) bool {
 	if e.free() || !isLive(e.state) {
 		return false
 	}
-	return t.hasCopies || IsVolatile(e.attr)
+	if t.hasCopies {
+		return true
+	}
+	return t.rule.Load().Takes(IsVolatile(e.attr)) && (!t.Marked() || e.Key() != t.marker)
 }
 
 // evictableIn returns the number and the weight of a shard's evictable entries.
 func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
-	if t.hasCopies {
+	switch r := t.rule.Load(); {
+	case t.hasCopies, r.AllKeys:
 		return s.elements(), s.tally.live
+	case r.Order == eviction.Never:
+		return 0, 0
 	}
 	return s.tally.volatile, s.tally.volatileBytes
 }
@@ -89,13 +96,26 @@ type candidate struct {
 	slot  uint32
 	time  uint64
 	heat  int64
-	order int64 // heat, or 0 if it has expired
+	order int64 // victimOrder, or 0 if it has expired
 }
 
 // A pool has the victims that remain of the last sample of a class, the coldest last.
 type pool struct {
 	victims []candidate
 	at      int64 // when the sample was taken
+}
+
+// fill keeps the coldest part of a sample.
+func (p *pool) fill(sample []candidate, now int64) {
+	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
+	p.victims, p.at = sample[:min(max(len(sample)/victimsPart, 1), len(sample))], now
+	slices.Reverse(p.victims)
+}
+
+func (p *pool) take() candidate {
+	victim := p.victims[len(p.victims)-1]
+	p.victims = p.victims[:len(p.victims)-1]
+	return victim
 }
 
 // poolLife (ms) is the age from which a pool is replaced: colder elements may have come.
@@ -114,8 +134,7 @@ func (b *Budget) evictOne(now int64, c class) bool {
 		if len(p.victims) == 0 {
 			return false
 		}
-		victim := p.victims[len(p.victims)-1]
-		p.victims = p.victims[:len(p.victims)-1]
+		victim := p.take()
 		var gone, evicted bool
 		victim.table.Decide(func() { gone, evicted = victim.table.evictCandidate(now, victim) })
 		if evicted {
@@ -133,16 +152,22 @@ func (b *Budget) evictOne(now int64, c class) bool {
 
 // A source is a table with the weight of its evictable elements.
 type source struct {
-	table *Table
-	bytes int64
+	table  *Table
+	bytes  int64
+	policy eviction.Policy
 }
 
-// refill replaces the victims of a class.
+// refill replaces the victims of a class. The orders of two policies cannot be compared, so it takes
+// those tables that have the policy of the largest.
 func (b *Budget) refill(now int64, c class) {
-	sources := b.sourcesOf(c)
-	if len(sources) == 0 {
-		return
+	for rest := b.sourcesOf(c); len(rest) > 0 && len(b.pools[c].victims) == 0; {
+		policy := rest[len(rest)-1].policy
+		b.refillFrom(now, c, slices.DeleteFunc(slices.Clone(rest), func(s source) bool { return s.policy != policy }))
+		rest = slices.DeleteFunc(rest, func(s source) bool { return s.policy == policy })
 	}
+}
+
+func (b *Budget) refillFrom(now int64, c class, sources []source) {
 	spared := countSpared(sources, b.limitOf(c))
 	b.chooseVictims(now, c, sources[spared:])
 	if len(b.pools[c].victims) == 0 && spared > 0 {
@@ -162,7 +187,7 @@ func (b *Budget) sourcesOf(c class) []source {
 			continue
 		}
 		if bytes := t.evictableBytes(); bytes > 0 {
-			b.sources = append(b.sources, source{t, bytes})
+			b.sources = append(b.sources, source{t, bytes, t.Rule().Policy})
 		}
 	}
 	slices.SortFunc(b.sources, func(x, y source) int { return cmp.Compare(x.bytes, y.bytes) })
@@ -193,20 +218,19 @@ func (b *Budget) chooseVictims(now int64, c class, sources []source) {
 	for _, from := range sources {
 		sample = from.table.candidates(sample, now, int((sampleSize*from.bytes+total-1)/total))
 	}
-	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
-	n := min(max(len(sample)/victimsPart, 1), len(sample))
-	// A hot element goes only if the sample has nothing colder, and the sources are large.
-	if cold := slices.IndexFunc(sample[:n], func(x candidate) bool { return isHot(x.order, now) }); cold >= 0 {
-		if cold > 0 || total <= b.limitOf(c)/hotReserve[c] {
-			n = cold
-		}
+	p.fill(sample, now)
+	if len(p.victims) == 0 || !sources[0].policy.IsDefault() {
+		return
 	}
-	p.victims, p.at = sample[:n], now
-	slices.Reverse(p.victims)
+	// A hot element goes only if the sample has nothing colder, and the sources are large.
+	hot := func(x candidate) bool { return isHot(x.order, now) }
+	if !hot(p.victims[len(p.victims)-1]) || total <= b.limitOf(c)/hotReserve[c] {
+		p.victims = slices.DeleteFunc(p.victims, hot)
+	}
 }
 
 func (t *Table) evictableBytes() (bytes int64) {
-	if !t.hasCopies && !t.hadVolatile.Load() {
+	if !t.hasCopies && !t.rule.Load().Takes(t.hadVolatile.Load()) {
 		return 0
 	}
 	for i := range t.shards {
@@ -234,7 +258,7 @@ func (t *Table) candidates(to []candidate, now int64, n int) []candidate {
 		steps += t.walkEvictable(s, min(perShard, n-found), func(e *Entry, slot uint32) {
 			x := candidate{table: t, shard: s, slot: slot, time: e.time, heat: t.heat(e)}
 			if !e.Expired(t.Horizon(now)) {
-				x.order = x.heat
+				x.order = t.victimOrder(e, now)
 			}
 			to = append(to, x)
 		})

@@ -6,6 +6,7 @@ import (
 	"cmp"
 
 	"lateral/cache"
+	"lateral/internal/eviction"
 	"lateral/internal/invariant"
 	"lateral/internal/store/collection"
 )
@@ -181,7 +182,10 @@ func (t *Table) Marked() bool { return t.marked.Load() }
 
 // Evictable returns the part of Memory that the Budget may evict.
 func (t *Table) Evictable() (bytes int64) {
-	all := t.hasCopies || t.Overflowed()
+	if t.Rule().Order == eviction.Never {
+		return 0
+	}
+	all := t.hasCopies || t.Overflowed() || t.Rule().AllKeys
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()

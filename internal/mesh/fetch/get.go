@@ -63,6 +63,7 @@ func New(m *mesh.Mesh, c Config) *Fetcher {
 		mesh.Frame{Type: frameGet, Name: "get", Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
 		mesh.Frame{Type: frameReply, Name: "reply", Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
 		mesh.Frame{Type: frameTouches, Name: "touches", Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
+		mesh.Frame{Type: frameUses, Name: "uses", Since: usesVersion, Limit: maxUsesFrame, Receive: f.receiveUses},
 	)
 	m.AddTask(f.publishTouches)
 	m.On.Status.Add(f.touches.export)

@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 // Package gossip carries the shared settings between the members that have an order.
 //
 // A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a

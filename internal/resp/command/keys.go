@@ -51,9 +51,13 @@ func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	inspect := ks.Glance
+	if isWord(args[0], "touch") {
+		inspect = ks.Inspect
+	}
 	var n int64
 	for _, key := range args[1:] {
-		if v := ks.Inspect(ks.Key(key)); v.Found() {
+		if v := inspect(ks.Key(key)); v.Found() {
 			n++
 		}
 	}
@@ -62,7 +66,7 @@ func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	v := ks.Inspect(ks.Key(args[1]))
+	v := ks.Glance(ks.Key(args[1]))
 	if !v.Found() {
 		w.Simple("none")
 		return nil
@@ -87,14 +91,20 @@ func runObject(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if !known || len(args) != 3 {
 		return ErrSubcommand
 	}
-	v := ks.Get(args[2])
+	key := ks.Key(args[2])
+	usage := ks.Usage(key)
+	v := ks.Glance(key)
 	switch {
 	case !v.Found():
 		w.Null()
 	case isWord(sub, "encoding"):
 		w.Bulk(encodings[v.Kind()])
-	case isWord(sub, "idletime"): // since the last write: reads are recorded only where a policy needs them
-		w.Int(max(ks.Now()-v.Written(), 0) / seconds)
+	case isWord(sub, "idletime") && usage.Counted:
+		return wire.Error("ERR An LFU maxmemory policy is selected, idle time not tracked.")
+	case isWord(sub, "idletime"):
+		w.Int(max(ks.Now()-max(v.Written(), usage.Last), 0) / seconds)
+	case isWord(sub, "freq") && usage.Counted:
+		w.Int(int64(usage.Frequency))
 	case isWord(sub, "refcount"):
 		w.Int(1)
 	default:

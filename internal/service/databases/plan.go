@@ -44,6 +44,7 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	for _, m := range d.Mapped {
 		c.Databases = append(c.Databases, databaseOf(c, m, flag))
 		regions = append(regions, m.Region)
+		unbound(c, m.Region)
 	}
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
@@ -123,7 +124,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: n.HasRegion,
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
-		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(),
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(), Eviction: inner.Eviction,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
@@ -139,4 +140,18 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 			return region(name).NewImage(ctx)
 		},
 	}
+}
+
+// unbound takes the default of MaxObjects from a region that a flag maps.
+func unbound(c *ccf.Config, region string) {
+	if c.Position(region, "MaxObjects") != (ccf.Pos{}) {
+		return
+	}
+	settings, _ := c.Region(region)
+	settings.MaxObjects = -1
+	if i := slices.IndexFunc(c.Regions, func(r ccf.Region) bool { return r.Name == region }); i >= 0 {
+		c.Regions[i] = settings
+		return
+	}
+	c.OnDemand = append(c.OnDemand, settings)
 }

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package eviction has Redis's eviction policies, and the settings that choose them. Package store carries them out.
+package eviction
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+)
+
+// A Policy is a value of maxmemory-policy. The zero value is the default, volatile-lru.
+type Policy struct {
+	AllKeys bool // else only keys with a TTL
+	Order   Order
+}
+
+// An Order says which keys are evicted first.
+type Order uint8
+
+// The orders.
+const (
+	LRU Order = iota
+	LFU
+	LRM // least recently modified
+	Random
+	TTL
+	Never
+)
+
+// Policies are all that Redis has.
+var Policies = []Policy{{false, LRU}, {false, LFU}, {false, Random}, {false, TTL}, {false, LRM},
+	{true, LRU}, {true, LFU}, {true, Random}, {true, LRM}, {false, Never}}
+
+// IsDefault reports whether the policy is volatile-lru.
+func (p Policy) IsDefault() bool { return p == Policy{} }
+
+func (p Policy) String() string {
+	order := [...]string{"lru", "lfu", "lrm", "random", "ttl", "noeviction"}[p.Order]
+	switch {
+	case p.Order == Never:
+		return order
+	case p.AllKeys:
+		return "allkeys-" + order
+	}
+	return "volatile-" + order
+}
+
+// Takes reports whether a key with or without a TTL may be evicted.
+func (p Policy) Takes(volatile bool) bool { return p.AllKeys || (volatile && p.Order != Never) }
+
+func parsePolicy(text string) (Policy, error) {
+	var names []string
+	for _, p := range Policies {
+		if strings.EqualFold(text, p.String()) {
+			return p, nil
+		}
+		names = append(names, p.String())
+	}
+	return Policy{}, errors.New("argument(s) must be one of the following: " + strings.Join(names, ", "))
+}
+
+// The names of the settings. Those of a database end with its number.
+const (
+	PolicyName     = "maxmemory-policy"
+	DatabasePolicy = "maxmemory-policy-db"
+	DatabaseLimit  = "maxmemory-db"
+	logFactorName  = "lfu-log-factor"
+	decayName      = "lfu-decay-time"
+)
+
+// Settings are results of Canonical, by name.
+type Settings map[string]string
+
+// Defaults are those of the settings that concern all databases.
+var Defaults = Settings{PolicyName: Policy{}.String(), logFactorName: "10", decayName: "1"}
+
+// DatabaseOf returns the database that a setting is for.
+func DatabaseOf(name string) (number int, ok bool) {
+	for _, prefix := range []string{DatabasePolicy, DatabaseLimit} {
+		digits, found := strings.CutPrefix(name, prefix)
+		number, _ = strconv.Atoi(digits)
+		if found && number >= 0 && strconv.Itoa(number) == digits {
+			return number, true
+		}
+	}
+	return 0, false
+}
+
+// IsSetting reports whether a name is that of a setting of this package.
+func IsSetting(name string) bool {
+	_, ofDatabase := DatabaseOf(name)
+	return ofDatabase || Defaults[name] != ""
+}
+
+// Canonical checks the value of a setting, and returns it as CONFIG GET shows it.
+func Canonical(name, value string) (string, error) {
+	switch {
+	case strings.HasPrefix(name, DatabasePolicy) && value == "": // that of all databases
+		return "", nil
+	case strings.HasPrefix(name, PolicyName):
+		p, err := parsePolicy(value)
+		return p.String(), err
+	case strings.HasPrefix(name, DatabaseLimit):
+		bytes, err := ParseSize(value)
+		return strconv.FormatInt(bytes, 10), err
+	}
+	n, err := strconv.ParseUint(value, 10, 31)
+	if err != nil {
+		return "", fmt.Errorf("argument must be between 0 and %d inclusive", math.MaxInt32)
+	}
+	return strconv.FormatUint(n, 10), nil
+}
+
+var units = map[string]int64{"": 1, "b": 1, "k": 1e3, "kb": 1 << 10, "m": 1e6, "mb": 1 << 20, "g": 1e9, "gb": 1 << 30}
+
+// ParseSize reads a number of bytes with Redis's units.
+func ParseSize(text string) (int64, error) {
+	lower := strings.ToLower(text)
+	digits := strings.TrimRight(lower, "kmgb")
+	unit := units[lower[len(digits):]]
+	n, err := strconv.ParseUint(digits, 10, 63)
+	if err != nil || unit == 0 || int64(n) > math.MaxInt64/unit {
+		return 0, errors.New("argument must be a memory value")
+	}
+	return int64(n) * unit, nil
+}
+
+// A Rule is what the settings mean for one region.
+type Rule struct {
+	Policy
+	Database     bool  // the region is one, so its clients can be refused for its bounds
+	Limit        int64 // 0 is none
+	LogFactor    int64
+	DecayMinutes int64
+}
+
+// Rule returns that of the region of some databases, or without any, of a key prefix. The first database with a value counts.
+func (s Settings) Rule(databases ...int) Rule {
+	var policy, limit string
+	for _, number := range databases {
+		policy = cmp.Or(policy, s[DatabasePolicy+strconv.Itoa(number)])
+		limit = cmp.Or(limit, s[DatabaseLimit+strconv.Itoa(number)])
+	}
+	r := Rule{Database: len(databases) > 0}
+	r.Policy, _ = parsePolicy(cmp.Or(policy, s[PolicyName]))
+	r.Limit, _ = ParseSize(limit)
+	r.LogFactor, _ = ParseSize(cmp.Or(s[logFactorName], Defaults[logFactorName]))
+	r.DecayMinutes, _ = ParseSize(cmp.Or(s[decayName], Defaults[decayName]))
+	return r
+}
