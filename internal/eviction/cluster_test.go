@@ -34,7 +34,7 @@ func count(conn *respconn.Conn, command, prefix string, n int) int {
 	for i := range n {
 		request = append(request, fmt.Sprint(prefix, i))
 	}
-	found, _ := strconv.Atoi(strings.TrimPrefix(conn.Do(request...), ":"))
+	found, _ := strconv.Atoi(strings.TrimPrefix(conn.Do(request...), "#"))
 	return found
 }
 
@@ -47,7 +47,7 @@ func TestPoliciesAtEachLimit(t *testing.T) {
 		"MaxObjects":    {File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxObjects=120")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "MaxObjects" {
+			if name != "maxmemory" {
 				lab.Long(t)
 			}
 			cluster.Run(t, o, func(c *cluster.Cluster) {
@@ -103,7 +103,7 @@ func TestCacheBesideQueue(t *testing.T) {
 		if left := count(queue, "EXISTS", "lock", 10); left != 10 || refused == 0 {
 			t.Errorf("%d locks are left, and %d jobs were refused", left, refused)
 		}
-		pages.Expect(":0", "DBSIZE")
+		pages.Expect("#0", "DBSIZE")
 	})
 }
 
@@ -113,18 +113,18 @@ func TestObjectCountsReadsOfAllHosts(t *testing.T) {
 		here.Run("SET old v")
 		time.Sleep(3 * time.Second)
 		here.Run("GET old", "CONFIG SET maxmemory-policy allkeys-lru")
-		here.Expect(":0", "OBJECT", "IDLETIME", "old")
+		here.Expect("#0", "OBJECT", "IDLETIME", "old")
 		here.Run("GET old")
 		time.Sleep(2500 * time.Millisecond)
-		there.Expect(":2", "OBJECT", "IDLETIME", "old")
+		there.Expect("#2", "OBJECT", "IDLETIME", "old")
 
 		here.Run("CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0", "SET k v", "TYPE k", "TTL k", "OBJECT FREQ k")
-		here.Expect(":5", "OBJECT", "FREQ", "k")
+		here.Expect("#5", "OBJECT", "FREQ", "k")
 		here.Run("GET k", "GET k", "GET k")
 		time.Sleep(time.Second)
-		there.Expect(":8", "OBJECT", "FREQ", "k")
+		there.Expect("#8", "OBJECT", "FREQ", "k")
 		time.Sleep(2 * time.Minute)
-		there.Expect(":6", "OBJECT", "FREQ", "k")
+		there.Expect("#6", "OBJECT", "FREQ", "k")
 	})
 }
 

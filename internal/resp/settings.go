@@ -149,7 +149,7 @@ func (c *client) storeSettings(entries ...shared.Entry) error {
 	switch {
 	case len(entries) == 0:
 		return nil
-	case c.session.IsAtomic():
+	case c.session.Transaction().Active():
 		return store.Put(entries...)
 	}
 	c.session.MayWait()

@@ -30,6 +30,3 @@ func (s *Session) Usage(k Key) (u Usage) {
 	}
 	return u
 }
-
-// IsAtomic reports whether the command is a part of a transaction or script, and so must not wait.
-func (s *Session) IsAtomic() bool { return s.atomic }
