@@ -253,6 +253,12 @@ func writeMemory(s *Server, line func(string, any)) {
 	line("mem_replication_backlog", st.Log)
 	line("lateral_dataset_limit", st.DataLimit)
 	line("lateral_memory_state", memoryState(&st))
+	databases := s.space.Databases()
+	for _, index := range slices.Sorted(maps.Keys(databases)) {
+		if bytes, ok := databases[index].Base.Counted(); ok {
+			line("lateral_used_memory_db"+strconv.Itoa(index), bytes)
+		}
+	}
 }
 
 // evictionPolicy is what happens at maxmemory. Symfony's tag-aware cache refuses to work with an allkeys

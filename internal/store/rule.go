@@ -32,9 +32,12 @@ func (t *Table) Rule() eviction.Rule { return t.rule.Load().Rule }
 // all times, and equal on all hosts.
 const KeyOverhead = 48
 
+// Counted returns what counts against Rule.Limit.
+func (t *Table) Counted() int64 { return t.bytes.Load() + t.elements.Load()*KeyOverhead }
+
 func (t *Table) exceedsRule() bool {
 	r := t.rule.Load()
-	if r.Limit > 0 && t.bytes.Load()+t.elements.Load()*KeyOverhead > r.Limit {
+	if r.Limit > 0 && t.Counted() > r.Limit {
 		return true
 	}
 	return r.bounds && t.full()
@@ -77,7 +80,8 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 	case r.Order == eviction.Random:
 		return 1 + rand.Int64N(1<<timeBits)
 	case r.Order == eviction.TTL:
-		head := cache.Element{Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
+		var attr cache.Attributes
+		head := cache.Element{Attr: e.AttrIn(&attr), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 		at, _ := head.Ends()
 		return at
 	case atomic.LoadUint64(&e.accessed)&wasRead != 0:

@@ -50,12 +50,15 @@ func (r *rule) count(accessed uint64, now int64) (frequency uint8, raised bool) 
 }
 
 func (r *rule) trackWrite(e *Entry, at int64) {
-	if e.LastAccess() == 0 || !isLive(e.state) { // the key is new, or was removed
+	switch {
+	case !isLive(e.state):
+		e.accessed = withUsage(0, at, newFrequency-1) // the write that revives the key adds one
+	case e.LastAccess() == 0:
 		e.accessed = withUsage(0, at, newFrequency)
-		return
+	default:
+		frequency, _ := r.count(e.accessed, at)
+		e.accessed = withUsage(e.accessed, at, frequency)
 	}
-	frequency, _ := r.count(e.accessed, at)
-	e.accessed = withUsage(e.accessed, at, frequency)
 }
 
 func (t *Table) trackRead(s *shard, e *Entry, now int64) {

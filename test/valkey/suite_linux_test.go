@@ -23,10 +23,10 @@ import (
 
 var units = strings.Fields(`type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3
 	type/stream type/stream-cgroups
-	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2`)
+	expire keyspace scan multi scripting pubsub tracking protocol introspection bitops bitfield sort dump hyperloglog geo hashexpire acl acl-v2 maxmemory`)
 
 // deniedTags are the suite's own marks of tests that need more than a server's commands.
-const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save -needs:config-maxmemory"
+const deniedTags = "-needs:debug -needs:pfdebug -needs:repl -needs:save"
 
 // outcome matches the line that the suite prints for a test, and the explanation of a failure.
 var outcome = regexp.MustCompile(`(?m)^\[(ok|err|skip|ignore)\]: (.*?)(?: \(\d+ ms\)| in tests/\S+\n(.*))?$`)

@@ -30,3 +30,11 @@ func (s *Session) Usage(k Key) (u Usage) {
 	}
 	return u
 }
+
+// Counted returns the bytes that count against the region's own limit, if it can have one.
+func (r *Region) Counted() (bytes int64, ok bool) {
+	if r.memory == nil {
+		return 0, false
+	}
+	return r.memory.Table().Counted(), true
+}
