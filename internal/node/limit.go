@@ -102,7 +102,7 @@ func stores(op cache.Op) bool {
 
 func (m *memoryEngine) CheckMemory() error {
 	fits := m.Table().Admit()
-	if !fits {
+	if !fits && (m.order == nil || !m.order.Relays()) { // the copy of a host that relays may be outdated
 		m.n.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}

@@ -43,13 +43,13 @@ func (t *Table) exceedsRule() bool {
 	return r.bounds && t.full()
 }
 
-// Admit is Budget.Admit for the table's own limit. On a Follower it is left to the Primary.
+// Admit is Budget.Admit for the table's own limit.
 func (t *Table) Admit() bool {
-	if !t.exceedsRule() || t.Role() == Follower {
+	if !t.exceedsRule() {
 		return true
 	}
 	t.evictToBounds()
-	return !t.exceedsRule() || t.evictableBytes() > 0 // a freeze postpones the eviction
+	return t.evictableBytes() > 0 || !t.exceedsRule() // the Primary evicts for a Follower, and a freeze postpones that
 }
 
 // evictByRule is called with evicting held.
