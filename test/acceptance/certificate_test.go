@@ -162,9 +162,9 @@ func joined(st cache.MeshStatus, a, b *lab.Host) bool {
 	})
 }
 
-// TestExpiredByClock: a node whose clock is days off makes certificates of the
-// cluster's secret that are over, or are not yet good.
-func TestExpiredByClock(t *testing.T) {
+// TestClockOffByDays: the cluster's secret needs no clock, so nodes of regions that merge are kept apart by
+// MaxClockSkew, and both say so.
+func TestClockOffByDays(t *testing.T) {
 	t.Parallel()
 	for _, off := range []time.Duration{-72 * time.Hour, 72 * time.Hour} {
 		s := newSite(t, lab.Options{Hosts: 2})
@@ -184,9 +184,9 @@ func TestExpiredByClock(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.WaitLine("links are authenticated", lab.Patience)
-		for i, h := range s.Hosts {
-			why := "neighbour " + s.Hosts[1-i].Addr.String() + ": its certificate is good from"
-			s.told(h, why)
+		for _, h := range s.Hosts {
+			const why = "ahead of this node's clock"
+			s.eventually(h, why, func(st cache.MeshStatus) bool { return strings.Contains(fmt.Sprint(st), why) })
 			s.doctor(h, nil, func(out string, _ int) bool { return strings.Contains(out, why) })
 			if st, _ := s.mesh(h); st.Complete || joined(st, s.Hosts[0], s.Hosts[1]) {
 				t.Errorf("%v: %s: complete %v, links %+v", off, h.Name, st.Complete, st.Links)
