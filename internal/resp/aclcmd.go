@@ -16,6 +16,7 @@ import (
 
 	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 	"lateral/internal/shared"
 	"lateral/internal/vfs"
@@ -110,12 +111,19 @@ func writeSelector(w *wire.Writer, s *acl.Selector) {
 func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error {
 	store, ctx := c.server.config.Shared, c.session.Context()
 	if c.session.Transaction().Active() {
+		if c.server.mayLackUsers() {
+			return keyspace.ErrLoading
+		}
 		return c.putUsers(edit)
 	}
+	before := c.rights()
 	c.beginWait()
 	defer c.endWait()
 	if err := store.Admit(ctx); err != nil {
 		return err
+	}
+	if c.killed.Load() || c.rights().Permissions() != before.Permissions() {
+		return wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 	}
 	if err := c.putUsers(edit); err != nil {
 		return err
@@ -124,6 +132,11 @@ func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error 
 		return wire.Error("ERR " + err.Error())
 	}
 	return nil
+}
+
+// mayLackUsers reports whether the cluster may have changed them without this host.
+func (s *Server) mayLackUsers() bool {
+	return s.space.Regions().AnyOrdered() && !s.config.Order.Current() && !s.relays()
 }
 
 func (c *client) putUsers(edit func(*userTable) ([]shared.Entry, error)) error {

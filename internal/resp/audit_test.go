@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/resp"
+	"lateral/internal/resp/acl"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/script"
 	"lateral/internal/testutil/redistest"
@@ -182,6 +183,66 @@ func TestEveryDataCommandOfTheReportedVersion(t *testing.T) {
 	t.Logf("%d commands, %d requests", commands, requests)
 	if commands < 150 {
 		t.Errorf("only %d commands were audited", commands)
+	}
+}
+
+// A rule allows and forbids the same requests as in the reported version.
+func TestPermissionsOfTheReportedVersion(t *testing.T) {
+	server := redistest.Redis74.Start(t)
+	theirs, ours := respconn.Dial(t, server.Addr()), newSite(t, 1).client(0, "0")
+	namesIn := func(c *respconn.Conn, category string) []string {
+		return strings.Fields(strings.Trim(c.Do("ACL", "CAT", category), "[]"))
+	}
+	served := append(namesIn(ours, "fast"), namesIn(ours, "slow")...)
+	common := slices.DeleteFunc(append(namesIn(theirs, "fast"), namesIn(theirs, "slow")...), func(name string) bool {
+		return !slices.Contains(served, name)
+	})
+	if len(common) < 250 {
+		t.Fatalf("only %d commands are compared", len(common))
+	}
+	for _, category := range acl.Categories {
+		want, got := namesIn(theirs, category), namesIn(ours, category)
+		for _, name := range common {
+			if belongs := slices.Contains(want, name); belongs != slices.Contains(got, name) {
+				t.Errorf("%s in @%s: want %v", name, category, belongs)
+			}
+		}
+	}
+	docs := commandDocs(t, server)
+	for _, doc := range slices.Collect(maps.Values(docs)) {
+		maps.Copy(docs, doc.Subcommands)
+	}
+	for _, keys := range []string{"~none", "%R~*", "%W~*"} {
+		theirs.Run("ACL SETUSER u reset +@all " + keys)
+		ours.Run("ACL SETUSER u reset +@all " + keys)
+		for name, doc := range docs {
+			if auditData[doc.Group] == "" || notAudited[name] != "" || doc.Subcommands != nil {
+				continue
+			}
+			for _, form := range append(allForms(name, doc.Arguments), furtherForms[name]...) {
+				request := strings.Fields("ACL DRYRUN u " + strings.Replace(name, "|", " ", 1) + " " + form)
+				want, got := theirs.Do(request...), ours.Do(request...)
+				ofPattern := strings.HasPrefix(name, "sort") && strings.Contains(got, "*") // Redis refuses that when it runs
+				overlooked := name == "pfmerge" && len(request) == 5                       // without a source, Redis does not check the destination
+				if got != want && !ofPattern && !overlooked {
+					t.Errorf("%s %s:\nRedis says   %s\nlateral says %s", keys, request[3:], want, got)
+					break
+				}
+			}
+		}
+	}
+}
+
+// A file of Redis or Valkey may name each of their commands and categories.
+func TestEveryCommandIsValidInARule(t *testing.T) {
+	ours := newSite(t, 1).client(0, "0")
+	for _, newer := range []redistest.Newer{redistest.Redis74, redistest.Redis8, redistest.Valkey9} {
+		server := newer.Start(t)
+		for sign, names := range map[string]string{"-": server.CLI("COMMAND", "LIST"), "-@": server.CLI("ACL", "CAT")} {
+			for name := range strings.FieldsSeq(names) {
+				ours.Expect("OK", "ACL", "SETUSER", "u", "reset", sign+name)
+			}
+		}
 	}
 }
 

@@ -79,7 +79,7 @@ var intended = []struct {
 	}},
 	{"`INFO` has fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "client_output_buffer_limit_disconnections",
-			"expired_subkeys") // of Redis 7.4
+			"expired_subkeys", "acl_access_denied_") // of Redis 7.4
 	}},
 	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {
 		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs, "lib-name", "lib-ver") &&

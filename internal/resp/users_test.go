@@ -220,3 +220,21 @@ func TestUsersFile(t *testing.T) {
 		one.Expect(want, "ACL", "LIST")
 	})
 }
+
+// A host that is cut off still admits a user that the cluster has deleted.
+func TestDeletedUserDoesNotReturnByAnAbsentHost(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(1).Run("ACL SETUSER former on nopass +@all")
+		c.Partition(1, 2)
+		time.Sleep(5 * time.Second)
+		c.Client(1).Run("ACL DELUSER former")
+		expectPart(loggedIn(c, 2, "former x"), "LOADING", "MULTI", "ACL SETUSER former on", "EXEC")
+		waiting := loggedIn(c, 2, "former x")
+		waiting.Send("ACL", "SETUSER", "former", "on")
+		time.Sleep(time.Second)
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		expectExpelled(waiting)
+		c.Client(1).Expect("[default]", "ACL", "USERS")
+	})
+}

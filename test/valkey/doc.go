@@ -14,7 +14,7 @@
 //
 //	1,599  Pass
 //	  188  Need FUNCTION
-//	   23  Need other missing commands: SWAPDB, ACL …
+//	   23  Need other missing commands: SWAPDB, WAITAOF …
 //	   28  Need settings that CONFIG lacks or cannot change
 //	   11  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
 //	    8  Read missing fields of INFO or CLIENT LIST
@@ -26,6 +26,9 @@
 // gigabytes of memory or a server of their own. Encodings are not checked, so a test of only an encoding
 // passes trivially. In the suite's client, testdata/shim.tcl answers FUNCTION FLUSH, and CONFIG for save
 // and Valkey's encoding thresholds. Every other command reaches the service.
+//
+// The units acl and acl-v2 are counted apart: 131 of their 137 tests pass. Five need DEBUG, FUNCTION or Valkey's own
+// program, and one counts a refused blocked read otherwise. testdata/acl.tcl starts a service for each redis.conf.
 //
 // The unit hashexpire comes from Valkey 9.0.4, and is counted apart. Of its 350 tests for one server, 316
 // pass. Of the others, 24 expect an error text or an event where Valkey differs from Redis 8, 8 expect an

@@ -92,7 +92,7 @@ func (cmd *Command) reportedFlags() []string {
 
 // categories returns the ACL categories of Redis that follow from the row.
 func (cmd *Command) categories() []string {
-	if cmd.Has(Container) && cmd.Arity != -1 { // it does nothing without a subcommand
+	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" { // they do nothing
 		return []string{"slow"}
 	}
 	names := applying([]trait{
