@@ -31,7 +31,7 @@ step_queues() {
   local status=0
   real_processes
   named test/exact TestQueues TestMemoryOfAJoin || status=1
-  named test/acceptance TestJobQueues TestQueuesThroughBlips || status=1
+  named test/acceptance TestJobQueues TestQueuesThroughBlips TestQueuesReturnLargeResults || status=1
   return $status
 }
 

@@ -41,3 +41,10 @@ func (l *Link) takeMessage(s *Payload) error {
 	}
 	return nil
 }
+
+// CountMessages adds those of another protocol to the endpoint's counters.
+func (l *Link) CountMessages(received, sent, dropped int) {
+	l.m.counters.messagesIn.Add(int64(received))
+	l.m.counters.messagesOut.Add(int64(sent))
+	l.m.counters.messagesDropped.Add(int64(dropped))
+}

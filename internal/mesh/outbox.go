@@ -236,7 +236,8 @@ type frameQueue struct {
 }
 
 func (q *frameQueue) push(f []byte) (room bool) {
-	room = len(q.frames) == 0 || (len(q.frames) < maxQueue && q.bytes+len(f) <= maxQueueBytes)
+	few := len(q.frames) < maxQueue || FrameType(f[0]) == frameMessage // those of a transaction come at once
+	room = len(q.frames) == 0 || (few && q.bytes+len(f) <= maxQueueBytes)
 	if room {
 		q.force(f)
 	}

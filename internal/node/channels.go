@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 
+	"lateral/internal/mesh/bus"
+
 	"lateral/cache"
 )
 
@@ -16,7 +18,8 @@ import (
 // their sender, to the nodes that are linked when they are sent. They are not kept and not
 // acknowledged.
 type Channels struct {
-	n *Node
+	n   *Node
+	bus *bus.Bus
 
 	mu      sync.RWMutex // guards what follows
 	hearers []*func(channel, message string)
@@ -34,6 +37,16 @@ const (
 	channelAnswer = "\x00lateral:answer"
 	askHead       = 16
 )
+
+func (c *Channels) open(n *Node) {
+	c.n = n
+	c.bus = bus.New(bus.Config{
+		Deliver: func(t bus.Topic, text string) { c.deliverToProgram(t.CompatChannel(), text) },
+	})
+}
+
+// Bus returns what connects the node's Redis server with those of its peers.
+func (n *Node) Bus() *bus.Bus { return n.channels.bus }
 
 // Channels returns those of the node.
 func (n *Node) Channels() *Channels { return &n.channels }
@@ -54,10 +67,12 @@ func (c *Channels) Hear(f func(channel, message string)) (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hearers = append(slices.Clone(c.hearers), &f)
+	c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.hearers))
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.hearers = slices.DeleteFunc(slices.Clone(c.hearers), func(h *func(string, string)) bool { return h == &f })
+		c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.hearers))
 	}
 }
 
@@ -106,13 +121,12 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 
 func (c *Channels) deliver(channel, message string) {
 	c.mu.RLock()
-	hearers, answer := c.hearers, c.answer
+	answer := c.answer
 	c.mu.RUnlock()
 	switch {
 	case channel != channelAsk && channel != channelAnswer:
-		for _, h := range hearers {
-			(*h)(channel, message)
-		}
+		c.bus.CompatDeliver(channel, message)
+		c.deliverToProgram(channel, message)
 	case len(message) < askHead:
 	case channel == channelAsk && strings.HasPrefix(message[askHead:], importQuestion):
 		go func() { // the answer waits for clients, and they may wait for this link
@@ -132,5 +146,14 @@ func (c *Channels) deliver(channel, message string) {
 		case in <- message[askHead:]:
 		default: // the asker has given up
 		}
+	}
+}
+
+func (c *Channels) deliverToProgram(channel, message string) {
+	c.mu.RLock()
+	hearers := c.hearers
+	c.mu.RUnlock()
+	for _, h := range hearers {
+		(*h)(channel, message)
 	}
 }

@@ -131,6 +131,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 func (e *endpoint) registerProtocols() {
 	e.leases = lease.New(e.mesh, leaseOf(e.n.ccf, e.name))
 	e.voters = lease.NewVoters(e.mesh)
+	e.n.channels.bus.Attach(e.mesh)
 	e.repairer = repair.New(e.mesh, e.repairConfig())
 	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.repairer.Unmerged})
 	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})

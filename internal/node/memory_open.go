@@ -57,6 +57,9 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
 		m.order = m.endpoints[0].order
+		if e := m.endpoints[0]; !e.c.Standalone {
+			s.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + c.Name)
+		}
 		s.LogTime, s.Order = m.order.LogTime, evictionOrder{m.order, &n.persistence}
 		s.Copies, s.Mirrored = &n.copies, m.endpoints[0].mesh.MirrorsOrdered
 	}

@@ -97,7 +97,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n := &Node{service: cmp.Or(c.Service, "lateral"), host: c.Host, pid: os.Getpid(), files: c.Files, stateDir: c.StateDir, started: time.Now(),
 		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
 	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
-	n.regions.n, n.channels.n = n, n
+	n.regions.n = n
+	n.channels.open(n)
 	n.disks.life, n.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})

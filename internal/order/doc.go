@@ -47,10 +47,8 @@
 //
 // # Limits
 //
-//   - SCRIPT LOAD and CLIENT PAUSE concern one node. SCRIPT KILL reaches the others (scripts.go), unless a
+//   - SCRIPT KILL reaches the other nodes (scripts.go), unless a
 //     script in a database of another mode keeps a follower from reading its link.
-//     PUBLISH in a forwarded transaction or script answers with the number of subscribers on
-//     the primary.
 //   - When the primary changes, the blocked clients of each other node keep their order, but the nodes
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"lateral/internal/eviction"
 	"maps"
 	"math"
 	"net/netip"
@@ -16,6 +15,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"lateral/internal/eviction"
+
+	"lateral/internal/resp/outputlimit"
 )
 
 // The directives are those of Redis 6 to 8 and of Valkey 9.
@@ -175,6 +178,9 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 		return r.setOption(l, -1, maxInt)
 	case "acllog-max-len", "slowlog-max-len", "latency-monitor-threshold", "busy-reply-threshold":
 		return r.setOption(l, 0, maxInt)
+	case "client-output-buffer-limit": // each line names some classes
+		r.Options[l.Name] = strings.TrimSpace(r.Options[l.Name] + " " + strings.Join(l.Args, " "))
+		_, err = outputlimit.Classes{}.With(r.Options[l.Name])
 	case "tracking-table-max-keys":
 		n, err = number(value, 0, maxInt)
 		if err == nil && (n == 0 || n > 1_000_000) { // the table always has a limit

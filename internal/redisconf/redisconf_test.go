@@ -62,6 +62,8 @@ func TestValues(t *testing.T) {
 		{"lua-time-limit 200", func(s *Settings) any { return s.Options["busy-reply-threshold"] }, "200"},
 		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
 		{"min-slaves-to-write 1", func(s *Settings) any { return s.Options }, map[string]string{"min-replicas-to-write": "1"}},
+		{"client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit pubsub 1gb 0 0", func(s *Settings) any { return s.Options },
+			map[string]string{"client-output-buffer-limit": "normal 0 0 0 pubsub 1gb 0 0"}},
 		{"slowlog-max-len 7", func(s *Settings) any { return s.Options }, map[string]string{"slowlog-max-len": "7"}},
 		{"maxmemory 1g", memory, int64(1e9)},
 		{"maxmemory 1GB", memory, int64(1 << 30)},
@@ -185,7 +187,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "without effect here: tcp-backlog, daemonize, logfile, dbfilename, repl-*, lazyfree-*, client-output-buffer-limit, hz"
+	const want = "without effect here: tcp-backlog, daemonize, logfile, dbfilename, repl-*, lazyfree-*, hz"
 	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
 		t.Errorf("%v", s.Findings)
 	}

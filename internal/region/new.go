@@ -3,6 +3,7 @@
 package region
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -84,7 +85,7 @@ func (r *Region) tableConfig() store.Config {
 		order = nil
 	}
 	return store.Config{
-		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
+		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: cmp.Or(s.Seed, r.versions.seed), Attr: s.Attr,
 		Budget: s.Budget, Order: order, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
 		Hooks: store.Hooks{
 			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.onChosen, Touched: r.forwardTouches(), LogTime: s.LogTime,

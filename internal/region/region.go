@@ -54,6 +54,9 @@ type Settings struct {
 	// come that its writer made earlier. On the primary that is now. nil is always now.
 	LogTime func(now int64) int64
 
+	// Seed is that of the hash of keys, and so decides the order of a scan. 0 is a random one.
+	Seed uint64
+
 	Auxiliaries []Binding // in lookup order
 	Journal     Journal   // nil unless the region is kept in files; see journal.go
 

@@ -93,7 +93,7 @@ func (b *budget) reviewLoan() {
 
 // borrowed returns the bytes of the buffers that are too large for the share. The caller has the budget's lock.
 func (a *account) borrowed() int64 {
-	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands]
+	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands] + a.sizes[pushBuffer]
 	if size <= a.budget.share.Load()/3 {
 		return 0
 	}

@@ -86,7 +86,8 @@ type client struct {
 	refusals      refusals
 	sync          syncOptions
 	upload        upload
-	messages      heldMessages
+	peers         peerWait
+	listed        map[string]string // see listAhead; by the arguments
 	tally         tally
 	watch         stopwatch
 }
@@ -101,19 +102,20 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		c.polled.init(c)
 	}
 	ctx, c.cancel = context.WithCancel(ctx)
-	c.session = s.space.NewSession(ctx, id, c)
+	c.session = s.space.NewSession(ctx, uint64(uint32(id)), c)
 	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
 	c.in.Room = (*requestRoom)(c)
 	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c), Loan: s.replyLoan}
 	c.in.Loan = s.requestLoan
 	c.adoptLimits()
 	c.runner = command.Runner{
-		Session: c.session,
-		Table:   s.table,
-		Host:    commandHost{c},
-		Guard:   scriptGuard{c},
-		Scripts: &s.scripts,
-		Logger:  s.log,
+		Session:     c.session,
+		Table:       s.table,
+		Host:        commandHost{c},
+		Guard:       scriptGuard{c},
+		Scripts:     &s.scripts,
+		ShareScript: commandHost{c}.ShareScript,
+		Logger:      s.log,
 	}
 	if s.forwards() {
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)
@@ -168,6 +170,9 @@ func (c *client) flush() {
 	c.session.Release()
 	c.watch.answered()
 	c.commit.await()
+	if c.peers.pending() {
+		c.peers.await(c)
+	}
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
 	long := c.splice
@@ -187,7 +192,7 @@ func (c *client) flush() {
 		c.out.Truncate(0)
 	}
 	sent := c.write(replies, large)
-	if !sent {
+	if !sent && !c.sender.Pending() { // a client that has closed at once still has its commands carried out
 		c.closing = true
 	}
 }

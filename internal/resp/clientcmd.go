@@ -6,8 +6,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
+	"lateral/internal/mesh/bus"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 )
@@ -16,6 +18,28 @@ import (
 type subcommand struct {
 	least, most int
 	run         func(c *client, args [][]byte) error // gets the words after both names
+	onNode      nodePart                             // nil if it concerns only its connection
+}
+
+// A nodePart is what each node does for a subcommand. The caller is nil on the other nodes.
+type nodePart func(s *Server, caller *client, args [][]byte) (result string, err error)
+
+func (sub subcommand) takes(words int) bool {
+	return words >= sub.least && (sub.most == 0 || words <= sub.most)
+}
+
+// everywhere carries out the part on all nodes, and returns the sum of their results.
+func (part nodePart) everywhere(c *client, name string, args [][]byte) (sum int64, err error) {
+	own, err := part(c.server, c, args)
+	if err != nil {
+		return 0, err
+	}
+	replies, err := askPeers(c, name, args)
+	for _, reply := range append(replies, bus.Reply{Text: own}) {
+		n, _ := strconv.ParseInt(reply.Text, 10, 64) // "" is 0
+		sum += n
+	}
+	return sum, err
 }
 
 var clientSubcommands = map[string]subcommand{
@@ -24,8 +48,8 @@ var clientSubcommands = map[string]subcommand{
 	"setname":      {least: 3, most: 3, run: runClientSetName},
 	"setinfo":      {least: 4, most: 4, run: runClientSetInfo},
 	"info":         {least: 2, most: 2, run: runClientInfo},
-	"list":         {least: 2, run: runClientList},
-	"kill":         {least: 3, run: runClientKill},
+	"list":         {least: 2, run: runClientList, onNode: listClients},
+	"kill":         {least: 3, run: runClientKill, onNode: killClients},
 	"tracking":     {least: 3, run: runClientTracking},
 	"trackinginfo": {least: 2, most: 2, run: runClientTrackingInfo},
 	"caching":      {least: 3, most: 3, run: runClientCaching},
@@ -33,9 +57,9 @@ var clientSubcommands = map[string]subcommand{
 	"no-evict":     {least: 3, most: 3, run: ignoreSwitch},
 	"no-touch":     {least: 3, most: 3, run: ignoreSwitch},
 	"reply":        {least: 3, most: 3, run: runClientReply},
-	"pause":        {least: 3, most: 4, run: runClientPause},
-	"unpause":      {least: 2, most: 2, run: runClientUnpause},
-	"unblock":      {least: 3, most: 4, run: runClientUnblock},
+	"pause":        {least: 3, most: 4, run: runClientPause, onNode: pauseClients},
+	"unpause":      {least: 2, most: 2, run: runClientUnpause, onNode: unpauseClients},
+	"unblock":      {least: 3, most: 4, run: runClientUnblock, onNode: unblockClient},
 }
 
 func clientSubcommand(args [][]byte) subcommand {
@@ -44,8 +68,7 @@ func clientSubcommand(args [][]byte) subcommand {
 
 func runClient(c *client, args [][]byte) error {
 	sub := clientSubcommand(args)
-	tooMany := sub.most != 0 && len(args) > sub.most
-	if sub.run == nil || len(args) < sub.least || tooMany {
+	if sub.run == nil || !sub.takes(len(args)) {
 		return command.ErrSubcommand
 	}
 	return sub.run(c, args[2:])
@@ -106,27 +129,33 @@ func ignoreSwitch(c *client, args [][]byte) error {
 
 // runClientUnblock is CLIENT UNBLOCK id [TIMEOUT|ERROR].
 func runClientUnblock(c *client, args [][]byte) error {
+	n, err := nodePart(unblockClient).everywhere(c, "unblock", args)
+	c.out.Int(n)
+	return err
+}
+
+func unblockClient(s *Server, _ *client, args [][]byte) (count string, err error) {
 	cause := context.Canceled
 	switch {
 	case len(args) == 1, wire.IsWord(args[1], "timeout"):
 	case wire.IsWord(args[1], "error"):
 		cause = command.ErrUnblocked
 	default:
-		return wire.Error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+		return "", wire.Error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
 	}
 	id, err := command.ParseInt(args[0])
 	if err != nil {
-		return err
+		return "", err
 	}
 	var cancel *context.CancelCauseFunc
-	if other := c.server.client(uint64(id)); other != nil {
+	if other := s.client(uint64(id)); other != nil {
 		cancel = other.unblock.Swap(nil)
 	}
-	if cancel != nil {
-		(*cancel)(cause)
+	if cancel == nil {
+		return "0", nil
 	}
-	c.out.IntOf(cancel != nil)
-	return nil
+	(*cancel)(cause)
+	return "1", nil
 }
 
 // A replyMode is the state of CLIENT REPLY.

@@ -3,9 +3,13 @@
 package resp
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
+	"math"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"lateral/internal/resp/command"
@@ -126,7 +130,42 @@ func withIDs(args [][]byte, invalid error) (clientFilter, error) {
 }
 
 // runClientList is CLIENT LIST, of all clients or those of a TYPE or with an ID.
-func runClientList(c *client, args [][]byte) (err error) {
+func runClientList(c *client, args [][]byte) error {
+	own, err := listClients(c.server, c, args)
+	if err != nil {
+		return err
+	}
+	others := c.listed[string(bytes.Join(args, []byte(" ")))]
+	if !c.session.Transaction().Active() {
+		others, err = listClientsOfPeers(c, args)
+	}
+	c.out.Verbatim(own + others)
+	return err
+}
+
+func listClientsOfPeers(c *client, args [][]byte) (lines string, err error) {
+	replies, err := askPeers(c, "list", args)
+	for _, reply := range replies {
+		lines += strings.ReplaceAll(reply.Text, "\n", " host="+url.PathEscape(reply.Host)+"\n")
+	}
+	return lines, err
+}
+
+// listAhead asks the other nodes when CLIENT LIST is queued, since a transaction cannot wait for them. It returns
+// the bytes that it keeps.
+func listAhead(c *client, cmd *command.Command, args [][]byte) (size int, err error) {
+	if !cmd.Has(command.NoPause) || len(args) < 2 || !wire.IsWord(args[1], "list") {
+		return 0, nil
+	}
+	if c.listed == nil {
+		c.listed = map[string]string{}
+	}
+	lines, err := listClientsOfPeers(c, args[2:])
+	c.listed[string(bytes.Join(args[2:], []byte(" ")))] = lines
+	return len(lines), err
+}
+
+func listClients(s *Server, c *client, args [][]byte) (lines string, err error) {
 	var selected clientFilter
 	switch {
 	case len(args) == 0:
@@ -139,9 +178,9 @@ func runClientList(c *client, args [][]byte) (err error) {
 		err = command.ErrSyntax
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
-	all := c.server.listedClients()
+	all := s.listedClients()
 	slices.SortFunc(all, func(a, b *client) int { return cmp.Compare(a.id, b.id) })
 	var b strings.Builder
 	for _, other := range all {
@@ -149,44 +188,63 @@ func runClientList(c *client, args [][]byte) (err error) {
 			b.WriteString(describe(other, other == c))
 		}
 	}
-	c.out.Verbatim(b.String())
-	return nil
+	return b.String(), nil
 }
 
 // runClientKill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
-func runClientKill(c *client, args [][]byte) error {
+func runClientKill(c *client, args [][]byte) (err error) {
+	var killed int64
+	if namesOwnAddress(c.server, args) {
+		var count string
+		count, err = killClients(c.server, c, args)
+		killed, _ = strconv.ParseInt(count, 10, 64)
+	} else {
+		killed, err = nodePart(killClients).everywhere(c, "kill", args)
+	}
+	switch {
+	case len(args) > 1:
+		c.out.Int(killed)
+	case killed == 0 && err == nil:
+		return wire.Error("ERR No such client")
+	default:
+		c.out.OK()
+	}
+	return err
+}
+
+// namesOwnAddress reports whether CLIENT KILL means a client of this node. On loopback, one of another may have the same address.
+func namesOwnAddress(s *Server, args [][]byte) bool {
+	addr := args[0]
+	for i := 0; i+1 < len(args); i += 2 {
+		if wire.IsWord(args[i], "addr") {
+			addr = args[i+1]
+		}
+	}
+	return slices.ContainsFunc(s.listedClients(), func(c *client) bool { return c.String() == string(addr) })
+}
+
+func killClients(s *Server, caller *client, args [][]byte) (count string, err error) {
+	most := math.MaxInt
 	if len(args) == 1 {
-		return killByAddress(c, string(args[0]))
+		args, most = [][]byte{[]byte("addr"), args[0], []byte("skipme"), []byte("no")}, 1
 	}
 	filters, skipMe, err := parseKill(args)
 	if err != nil {
-		return err
+		return "", err
 	}
-	if err := c.server.users.checkNamedIn(args); err != nil {
-		return err
+	if err := s.users.checkNamedIn(args); err != nil {
+		return "", err
 	}
-	var killed int64
-	for _, other := range c.server.listedClients() {
+	killed := 0
+	for _, other := range s.listedClients() {
 		spared := slices.ContainsFunc(filters, func(selected clientFilter) bool { return !selected(other) })
-		if spared || (skipMe && other == c) {
+		if spared || (skipMe && other == caller) || killed == most {
 			continue
 		}
-		kill(c, other)
+		kill(caller, other)
 		killed++
 	}
-	c.out.Int(killed)
-	return nil
-}
-
-func killByAddress(c *client, addr string) error {
-	for _, other := range c.server.listedClients() {
-		if other.String() == addr {
-			kill(c, other)
-			c.out.OK()
-			return nil
-		}
-	}
-	return wire.Error("ERR No such client")
+	return strconv.Itoa(killed), nil
 }
 
 // kill closes a connection; the caller's own is closed after the reply is written.
@@ -195,7 +253,7 @@ func kill(caller, other *client) {
 		caller.closing = true
 	} else {
 		other.killed.Store(true)
-		other.conn.Close()
+		closeAtOnce(other.conn)
 	}
 }
 

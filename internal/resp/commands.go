@@ -35,6 +35,16 @@ func onClient(run func(c *client, args [][]byte) error) func(*command.Runner, *w
 	}
 }
 
+// ofServer are the flags of a row that describes the client's node. In a script it describes the node that runs that.
+const ofServer = command.Connection
+
+// onServer makes the Control of such a row.
+func onServer(run func(s *Server, w *wire.Writer, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
+	return func(r *command.Runner, w *wire.Writer, args [][]byte) error { return run(serverOf(r), w, args) }
+}
+
+func serverOf(r *command.Runner) *Server { return r.Table.Server.(*Server) }
+
 // commandHost is a client as package command sees it.
 type commandHost struct{ c *client }
 
@@ -73,7 +83,8 @@ func (h commandHost) Interruptible(ctx context.Context) (context.Context, func()
 func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }
 
 func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
-	return h.c.publish(string(args[1]), string(args[2]), shard)
+	c := h.c
+	return c.server.broker.publish(c.session, args, shard, func() { c.peers.messages = true })
 }
 
 func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {
@@ -85,3 +96,7 @@ func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {
 }
 
 func (h commandHost) Unwatch() { h.c.tx.watched = keyspace.Watchlist{} }
+
+func (h commandHost) ShareScript(change command.ScriptChange, source string) {
+	h.c.peers.note(h.c.server.config.Bus.Request(verbScript+string(change), source))
+}

@@ -11,18 +11,15 @@ import (
 	"lateral/cache"
 	"lateral/internal/bulk"
 	"lateral/internal/exact"
+	"lateral/internal/mesh/bus"
 	"lateral/internal/order"
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/shared"
 )
 
-// A Mesh carries messages to the clients of other nodes, at most once each.
+// A Mesh carries the queries of PUBSUB beside nodes that have no bus.
 type Mesh interface {
-	// Publish sends a message to every linked node and returns how many there are.
-	Publish(channel, message string) int
-	// Hear calls f, which must not block, with each message of another node.
-	Hear(f func(channel, message string)) (stop func())
 	// Ask returns what the other nodes answer before ctx ends. Answer registers f, which must
 	// not block, to answer such questions.
 	Ask(ctx context.Context, question string) (answers []string)
@@ -42,7 +39,8 @@ type MemoryLimit interface {
 // Config configures a Server. Zero numbers take the defaults.
 type Config struct {
 	Open func(region string) (keyspace.Store, error)
-	Mesh Mesh // nil: messages stay on this node
+	Bus  *bus.Bus // nil: messages stay on this node
+	Mesh Mesh     // required with a Bus
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
@@ -110,7 +108,7 @@ type Config struct {
 	// reads (Redis: client-output-buffer-limit normal); 256 MiB.
 	OutputLimit int
 	// PushLimit bounds the messages pending for a subscriber (Redis: client-output-buffer-limit
-	// pubsub); 8 MiB.
+	// pubsub); 32 MiB.
 	PushLimit int
 	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
 	AnswerLimit int
@@ -130,7 +128,10 @@ func (c Config) withDefaults() Config {
 	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
 	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
 	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
-	c.PushLimit = cmp.Or(c.PushLimit, 8<<20)
+	c.PushLimit = cmp.Or(c.PushLimit, 32<<20)
+	if c.Bus == nil {
+		c.Bus = bus.New(bus.Config{})
+	}
 	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
 	c.ExactScriptTime = cmp.Or(c.ExactScriptTime, 2*time.Second)
 	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)

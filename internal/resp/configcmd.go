@@ -52,6 +52,8 @@ func (s *Server) setClasses(classes string) {
 type setter func(s *Server, value string) (apply func(), err error)
 
 var setters = map[string]setter{
+	"client-output-buffer-limit": outputLimitSetter,
+
 	"maxclients": maxClientsSetter,
 	"maxmemory":  maxMemorySetter,
 	"timeout":    numberSetter(0, 1<<30, func(s *Server, n int64) { s.options.idleSeconds.Store(n) }),
@@ -146,7 +148,7 @@ var equivalents = []struct{ options, instead string }{
 	{"protected-mode", "a password is always required beyond loopback"},
 	{"loglevel", "run lateral loglevel"},
 	{"databases", "RespMap in the cache.ccf maps further databases to regions"},
-	{"maxmemory-clients client-output-buffer-limit", "the limits of clients follow maxmemory"},
+	{"maxmemory-clients", "the limits of clients follow maxmemory"},
 }
 
 // equivalentOf returns the end of an error about an option; "" if it has no equivalent.
@@ -206,7 +208,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"appendfsync":                "everysec",
 		"appendonly":                 appendOnly,
 		"busy-reply-threshold":       busyThreshold,
-		"client-output-buffer-limit": fmt.Sprintf("normal 0 0 0 slave 0 0 0 pubsub %d 0 0", s.limits.Load().pushes),
+		"client-output-buffer-limit": s.outputLimits.Load().String(),
 		"cluster-enabled":            "no",
 		"dbfilename":                 dumpFile,
 		"dir":                        s.config.SaveDir,

@@ -26,11 +26,11 @@ func connectionCommands() []command.Command {
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
 			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
-		{Name: "COMMAND", Arity: -1, Flags: container, Control: command.Describe,
+		{Name: "COMMAND", Arity: -1, Flags: ofServer | command.Container, Control: command.Describe,
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
 		{Name: "CONFIG", Arity: -2, Flags: container, Control: onClient(runConfig),
 			Usage: "GET|SET|RESETSTAT …", Summary: "reads settings, and changes some"},
-		{Name: "INFO", Arity: -1, Flags: ofConnection, Control: onClient(runInfo),
+		{Name: "INFO", Arity: -1, Flags: ofServer, Control: onServer(runInfo),
 			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},
 	}
 }

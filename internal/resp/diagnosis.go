@@ -20,26 +20,26 @@ func diagnosisCommands() []command.Command {
 	return []command.Command{
 		{Name: "MONITOR", Arity: 1, Flags: ofConnection | command.NoMulti, Control: onClient(runMonitor),
 			Summary: "shows the commands of this node's clients as they arrive"},
-		{Name: "SLOWLOG", Arity: -2, Flags: container, Control: onClient(runSlowLog),
+		{Name: "SLOWLOG", Arity: -2, Flags: ofServer | command.Container, Control: onServer(runSlowLog),
 			Usage: "GET|LEN|RESET …", Summary: "the latest slow commands of this node's clients"},
 		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency),
 			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
 		{Name: "ROLE", Arity: 1, Flags: ofConnection, Control: onClient(runRole),
 			Summary: "master, as every node takes writes"},
-		{Name: "READONLY", Arity: 1, Flags: ofConnection, Control: onClient(replyOK),
+		{Name: "READONLY", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
 			Summary: "has no effect: every node answers reads"},
-		{Name: "READWRITE", Arity: 1, Flags: ofConnection, Control: onClient(replyOK),
+		{Name: "READWRITE", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
 			Summary: "has no effect: every node takes writes"},
 		{Name: "ACL", Arity: -2, Flags: container, Control: onClient(runACL),
 			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
 			Usage: "LIST", Summary: "an empty list"},
-		{Name: "MEMORY", Flags: container, Control: onClient(runMemoryOfNode)}, // see Command.Keyless
+		{Name: "MEMORY", Flags: ofServer | command.Container, Control: runMemoryOfNode}, // see Command.Keyless
 	}
 }
 
-func replyOK(c *client, _ [][]byte) error {
-	c.out.OK()
+func replyOK(s *Server, w *wire.Writer, _ [][]byte) error {
+	w.OK()
 	return nil
 }
 
@@ -68,23 +68,23 @@ func runModule(c *client, args [][]byte) error {
 	return nil
 }
 
-func runMemoryOfNode(c *client, args [][]byte) error {
+func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
 	switch sub := args[1]; {
 	case wire.IsWord(sub, "stats"):
-		writeMemoryStats(&c.out, c.server)
+		writeMemoryStats(w, serverOf(r))
 	case wire.IsWord(sub, "doctor"):
-		c.out.Verbatim(memoryReport(new(c.server.memoryStatus())))
+		w.Verbatim(memoryReport(new(serverOf(r).memoryStatus())))
 	case wire.IsWord(sub, "malloc-stats"):
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		c.out.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
+		w.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
 			m.HeapAlloc, m.HeapObjects, m.HeapInuse, m.HeapIdle, m.HeapReleased, m.NumGC))
 	case wire.IsWord(sub, "purge"):
-		if !c.session.Transaction().Active() { // in which all clients would wait for the collection
-			c.session.MayWait()
+		if !r.Session.Transaction().Active() { // in which all clients would wait for the collection
+			r.Session.MayWait()
 			debug.FreeOSMemory()
 		}
-		c.out.OK()
+		w.OK()
 	default:
 		return command.ErrSubcommand
 	}

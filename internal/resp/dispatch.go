@@ -149,6 +149,9 @@ func (c *client) execute(cmd *command.Command, args [][]byte) {
 
 // carryOut is execute for a request that has been admitted.
 func (c *client) carryOut(cmd *command.Command, args [][]byte) {
+	if c.peers.forwarded && !c.session.Turn.Held() { // a message or a subscription must not overtake those
+		c.peers.await(c)
+	}
 	if err := c.fetch(cmd, args); err != nil {
 		c.fail(err)
 		return
@@ -187,7 +190,7 @@ func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 
 func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
 	if c.server.paused.Load() != nil {
-		c.awaitUnpaused(cmd)
+		c.awaitUnpaused(c.runner.Effective(cmd, args))
 		if c.closing {
 			return false
 		}

@@ -65,18 +65,18 @@ func TestTable(t *testing.T) {
 	for _, g := range newTable().Groups {
 		for _, c := range g.Commands {
 			for problem, has := range map[string]bool{
-				"its name is taken":                             seen[c.Name],
-				"its name is too long, or not in upper case":    c.Name != strings.ToUpper(c.Name) || len(c.Name) > command.MaxName,
-				"it lacks Arity or Summary":                     c.Arity == 0 || c.Summary == "",
-				"it needs either Run or Control":                (c.Run == nil) == (c.Control == nil),
-				"First and Step go together":                    (c.Keys.First == 0) != (c.Keys.Step == 0),
-				"it is both ReadOnly and Write":                 c.Has(command.ReadOnly) && c.Has(command.Write),
-				"Blocking and ParseWait go together":            c.Has(command.Blocking) != (c.ParseWait != nil),
-				"Blocking needs Atomic":                         c.Has(command.Blocking) && !c.Has(command.Atomic),
-				"Destination needs OtherDatabases":              c.Destination != nil && !c.Has(command.OtherDatabases),
-				"Member needs Series":                           c.Member != nil && !c.Has(command.Series),
-				"Series needs its only key as first argument":   c.Has(command.Series) && (c.Keys.First != 1 || c.Keys.Last != 1),
-				"Connection needs NoScript, and touches no key": c.Has(command.Connection) && (!c.Has(command.NoScript) || c.TouchesData()),
+				"its name is taken":                           seen[c.Name],
+				"its name is too long, or not in upper case":  c.Name != strings.ToUpper(c.Name) || len(c.Name) > command.MaxName,
+				"it lacks Arity or Summary":                   c.Arity == 0 || c.Summary == "",
+				"it needs either Run or Control":              (c.Run == nil) == (c.Control == nil),
+				"First and Step go together":                  (c.Keys.First == 0) != (c.Keys.Step == 0),
+				"it is both ReadOnly and Write":               c.Has(command.ReadOnly) && c.Has(command.Write),
+				"Blocking and ParseWait go together":          c.Has(command.Blocking) != (c.ParseWait != nil),
+				"Blocking needs Atomic":                       c.Has(command.Blocking) && !c.Has(command.Atomic),
+				"Destination needs OtherDatabases":            c.Destination != nil && !c.Has(command.OtherDatabases),
+				"Member needs Series":                         c.Member != nil && !c.Has(command.Series),
+				"Series needs its only key as first argument": c.Has(command.Series) && (c.Keys.First != 1 || c.Keys.Last != 1),
+				"Connection touches no key":                   c.Has(command.Connection) && c.TouchesData(),
 			} {
 				if has {
 					t.Errorf("%s: %s", c.Name, problem)

@@ -83,7 +83,7 @@ func (c *client) mayLeavePending() bool {
 	if c.track.on || c.subscriptions.count > 0 { // a push could overtake the replies
 		return false
 	}
-	return !c.closing && !c.in.Large() // a large buffer is not kept beyond its turn
+	return !c.closing && !c.peers.pending() && !c.in.Large() // a large buffer is not kept beyond its turn
 }
 
 // refusalPause is how long a queue without a majority delays a refusal.
@@ -98,6 +98,8 @@ func (f forwardClient) Closing() bool                             { return f.c.c
 func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(cause) }
 func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
+
+func (f forwardClient) Published() { f.c.peers.forwarded = true }
 
 func (f forwardClient) Failed(name []byte) {
 	s := f.c.server

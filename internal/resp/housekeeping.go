@@ -41,6 +41,7 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 		unread = now - since
 	}
 	since := c.unauthenticatedSince.Load()
+	overLimit := exceedsOutputLimit(c, now)
 	switch {
 	case since != 0 && now-since >= maxUnauthenticatedTime:
 	case unread > int64(s.config.SendTimeout/time.Second):
@@ -49,6 +50,9 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 	case unread > stallTime && c.output.stalled.Load():
 		s.counts.slow.Add(1)
 		s.log.Warn("RESP client closed: output limit reached", "client", c.String(), "pending", c.output.pending(), "limit", s.limits.Load().output)
+	case overLimit:
+		s.counts.slow.Add(1)
+		s.log.Warn("RESP client closed: client-output-buffer-limit reached", "client", c.String())
 	case c.isHogging(now, unread):
 		s.counts.slow.Add(1)
 		s.log.Warn("RESP client closed: it neither reads nor sends, and others wait for the memory that it holds", "client", c.String())

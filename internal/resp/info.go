@@ -301,7 +301,7 @@ func eachNonZero(counts map[string]uint64, report func(name string, n uint64)) {
 	}
 }
 
-func runInfo(c *client, args [][]byte) error {
+func runInfo(s *Server, w *wire.Writer, args [][]byte) error {
 	var b strings.Builder
 	for _, section := range infoSections {
 		if !section.selectedBy(args[1:]) {
@@ -311,9 +311,9 @@ func runInfo(c *client, args [][]byte) error {
 			b.WriteString("\r\n")
 		}
 		fmt.Fprintf(&b, "# %s\r\n", section.name)
-		section.write(c.server, func(name string, value any) { fmt.Fprintf(&b, "%s:%v\r\n", name, value) })
+		section.write(s, func(name string, value any) { fmt.Fprintf(&b, "%s:%v\r\n", name, value) })
 	}
-	c.out.Verbatim(b.String())
+	w.Verbatim(b.String())
 	return nil
 }
 

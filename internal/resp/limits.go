@@ -20,7 +20,7 @@ type limits struct {
 	request     int // 0: only those of package wire
 	reply       int
 	output      int
-	pushes      int
+	pushes      int // beside the largest message
 	transaction int
 	tracking    int // bytes of the table of tracked keys
 	clients     int
@@ -38,7 +38,7 @@ const (
 )
 
 func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
-	l := &limits{reply: c.AnswerLimit, output: c.OutputLimit, pushes: c.PushLimit, transaction: maxQueuedBytes,
+	l := &limits{reply: c.AnswerLimit, output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
 		tracking: math.MaxInt, clients: math.MaxInt}
 	if c.ClientCeiling > 0 {
 		l.clients = c.ClientCeiling
@@ -51,7 +51,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
 	l.transaction = share / 2
-	l.pushes = min(l.pushes, max(share/4, command.MaxMessage+wire.FlushSize)) // the largest message is still delivered
+	l.pushes = max(share/4, 1<<20)
 	l.tracking = share / 4
 	l.clients = int(min(int64(l.clients), m.Limit/memoryPerClient))
 	return l
@@ -72,6 +72,9 @@ func (s *Server) fitLimits() {
 }
 
 func (s *Server) replyLimit() int { return s.limits.Load().reply }
+
+// scriptLimit returns the bytes that loaded scripts may take.
+func (s *Server) scriptLimit() int { return min(s.limits.Load().transaction, 256<<20) }
 
 // transactionLimit returns the bytes that the writes of a transaction may take before its commit. That copies them
 // into the regions, the log and the queue for the disk, so they get a quarter of the room that data has left.

@@ -83,7 +83,7 @@ func TestMessagesReachOtherNodes(t *testing.T) {
 		t.Errorf("a subscriber of RESP2 may do more: %s", got)
 	}
 	a.Expect("nil", "GET", "k")
-	p.Expect("#2", "PUBLISH", "news", "hello") // subscribers of its own node
+	p.Expect("#3", "PUBLISH", "news", "hello")
 	if got := a.Receive(); got != ">message news hello<" {
 		t.Error(got)
 	}
@@ -93,7 +93,7 @@ func TestMessagesReachOtherNodes(t *testing.T) {
 	p.Until("[news #2]", "PUBSUB", "NUMSUB", "news")
 	b.Expect("[unsubscribe news #1]", "UNSUBSCRIBE")
 	b.Expect("[punsubscribe n* #0]", "PUNSUBSCRIBE", "n*")
-	p.Expect("#0", "PUBLISH", "news", "again")
+	p.Expect("#1", "PUBLISH", "news", "again")
 	if got := a.Receive(); got != ">message news again<" {
 		t.Error(got)
 	}

@@ -57,7 +57,7 @@ func runMulti(c *client, _ [][]byte) error {
 	if c.tx.open {
 		return wire.Error("ERR MULTI calls can not be nested")
 	}
-	c.tx.open = true
+	c.tx.open, c.listed = true, nil
 	c.out.OK()
 	return nil
 }
@@ -68,7 +68,12 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, err)
 		return
 	}
-	size, most := c.tx.bytes+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
+	listed, err := listAhead(c, cmd, args)
+	if err != nil {
+		c.refuse(cmd, args, err)
+		return
+	}
+	size, most := c.tx.bytes+listed+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
 	if size > most {
 		most = max(most, min(most+c.server.requestLoan(), maxQueuedBytes))
 	}

@@ -68,6 +68,9 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	}
 	for i := range changes {
 		change := &changes[i]
+		if change.Kind == cache.Missed && r.Ordered {
+			s.disconnectIf("region "+r.Name(), isNotification)
+		}
 		key := keyspace.Key{Region: r, Name: change.Element.Key}
 		if change.Kind == cache.Written && !change.Found {
 			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes)

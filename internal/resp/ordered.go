@@ -19,7 +19,7 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Receivers: s.subscribers.receivers, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
+	config := redis.Config{Keyspace: s.space, Publish: s.broker.publish, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
 	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 
@@ -53,6 +53,9 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	}
 	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
+	}
+	if c.peers.forwarded || c.peers.messages {
+		awaitMessagesBefore(c, cmd)
 	}
 	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
 	if !admitted {
@@ -164,5 +167,16 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 	return ctx, func() {
 		stop()
 		cancel(nil)
+	}
+}
+
+// awaitMessagesBefore keeps the order of a client's messages if the next may leave from another node than the last.
+func awaitMessagesBefore(c *client, cmd *command.Command) {
+	elsewhere := c.peers.messages
+	if c.server.config.Order.Acts() {
+		elsewhere = c.peers.forwarded
+	}
+	if elsewhere && cmd.Has(command.Script|command.Executes) {
+		c.peers.await(c)
 	}
 }

@@ -60,42 +60,4 @@ func (c commitWait) ended(err error) {
 		c.out.Truncate(0)
 		forwardClient{c.client}.CloseInDoubt(err)
 	}
-	if len(c.messages.list) > 0 {
-		c.messages.send(c.server.config.Mesh)
-	}
-}
-
-// heldMessages are what a client has published after writes that are not committed yet. A subscriber on
-// another member must find these writes when it receives the message.
-type heldMessages struct {
-	list  []heldMessage
-	bytes int
-}
-
-type heldMessage struct{ channel, text string }
-
-// Beyond these limits the messages leave early, since a link drops a larger burst.
-const (
-	maxHeldMessages = 256
-	maxHeldBytes    = 1 << 20
-)
-
-// publish sends a message to the other members, or holds it back.
-func (h *heldMessages) publish(mesh Mesh, channel, text string, hold bool) {
-	if !hold && len(h.list) == 0 {
-		mesh.Publish(channel, text)
-		return
-	}
-	h.list = append(h.list, heldMessage{channel, text})
-	h.bytes += len(channel) + len(text)
-	if len(h.list) >= maxHeldMessages || h.bytes >= maxHeldBytes {
-		h.send(mesh)
-	}
-}
-
-func (h *heldMessages) send(mesh Mesh) {
-	for _, m := range h.list {
-		mesh.Publish(m.channel, m.text)
-	}
-	*h = heldMessages{}
 }

@@ -22,6 +22,10 @@ import (
 
 // orderedSite has two nodes, of which the first is the primary. Database 0 is ordered, but for the exact keys x:*.
 func orderedSite(t *testing.T, more ...string) *site {
+	return mappedOrderedSite(t, "0=O,x:*=X", more...)
+}
+
+func mappedOrderedSite(t *testing.T, databases string, more ...string) *site {
 	s := emptySite(t, `jcs.region.O.cacheattributes.Mode=ordered
 jcs.region.O.cacheattributes.Persist=true
 jcs.region.X.cacheattributes.Mode=exact
@@ -29,7 +33,7 @@ jcs.region.X.cacheattributes.Founders=2
 `+strings.Join(more, "\n"))
 	s.persists = true
 	for i := range 2 {
-		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O,x:*=X") })
+		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(databases) })
 	}
 	for _, key := range []string{"x:ready", "ready"} { // the exact region needs the link
 		for i := range 2 {
@@ -106,4 +110,15 @@ func TestOrderedReadsNeverGoBack(t *testing.T) {
 		first.Receive()
 		writer.Receive()
 	}
+}
+
+func TestFollowerRunsTheWritesOfAClientThatHasClosed(t *testing.T) {
+	t.Parallel()
+	s := orderedSite(t)
+	for range 20 {
+		conn := s.client(1, "0")
+		conn.Write([]byte("SELECT 0\r\nINCR n\r\n"))
+		conn.Close()
+	}
+	s.client(0, "0").Until("20", "GET", "n")
 }

@@ -230,7 +230,7 @@ func TestOrderedScriptCountsSubscribers(t *testing.T) {
 		for host := range c.Nodes {
 			c.Client(host).Expect("[psubscribe n* #1]", "PSUBSCRIBE", "n*")
 		}
-		c.Client(2).Expect("#1", "EVAL", "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'news', 1)", "1", "k")
+		c.Client(2).Expect("#2", "EVAL", "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'news', 1)", "1", "k")
 	})
 }
 

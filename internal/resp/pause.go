@@ -27,17 +27,22 @@ func (p *pause) end() {
 
 // runClientPause is CLIENT PAUSE milliseconds [WRITE|ALL].
 func runClientPause(c *client, args [][]byte) error {
+	_, err := nodePart(pauseClients).everywhere(c, "pause", args)
+	c.out.OK()
+	return err
+}
+
+func pauseClients(s *Server, _ *client, args [][]byte) (string, error) {
 	onlyWrites := len(args) == 2 && wire.IsWord(args[1], "write")
 	if len(args) == 2 && !onlyWrites && !wire.IsWord(args[1], "all") {
-		return wire.Error("ERR CLIENT PAUSE mode must be WRITE or ALL")
+		return "", wire.Error("ERR CLIENT PAUSE mode must be WRITE or ALL")
 	}
 	duration, err := command.ParseMilliseconds(args[0])
 	if err != nil {
-		return err
+		return "", err
 	}
-	c.server.pauseUntil(time.Now().Add(duration), onlyWrites)
-	c.out.OK()
-	return nil
+	s.pauseUntil(time.Now().Add(duration), onlyWrites)
+	return "", nil
 }
 
 // pauseUntil begins a pause. If one is in force, the later end counts, and ALL wins over WRITE.
@@ -60,9 +65,14 @@ func (s *Server) pauseUntil(end time.Time, onlyWrites bool) {
 }
 
 func runClientUnpause(c *client, _ [][]byte) error {
-	c.server.paused.Swap(nil).end()
+	_, err := nodePart(unpauseClients).everywhere(c, "unpause", nil)
 	c.out.OK()
-	return nil
+	return err
+}
+
+func unpauseClients(s *Server, _ *client, _ [][]byte) (string, error) {
+	s.paused.Swap(nil).end()
+	return "", nil
 }
 
 // holds reports whether a command has to wait. queued is what EXEC would run.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"lateral/internal/mesh/bus"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 )
@@ -28,7 +29,7 @@ func pubsubCommands() []command.Command {
 			Usage: "channel [channel …]", Summary: "subscribes to shard channels"},
 		{Name: "SUNSUBSCRIBE", Arity: -1, Flags: flags, Keys: channels, Control: onClient(byShardChannel.unsubscribe),
 			Usage: "[channel …]", Summary: "unsubscribes from shard channels"},
-		{Name: "PUBSUB", Arity: -2, Flags: ofConnection | command.Container, Control: onClient(runPubSub),
+		{Name: "PUBSUB", Arity: -2, Flags: ofServer | command.Container, Control: runPubSub,
 			Usage: "CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB …", Summary: "the subscriptions on all linked nodes"},
 	}
 }
@@ -38,10 +39,10 @@ func pubsubCommands() []command.Command {
 type subscriptionKind int
 
 const (
-	byChannel subscriptionKind = iota
-	byPattern
-	byShardChannel
-	subscriptionKinds
+	byChannel         = subscriptionKind(bus.Channel)
+	byPattern         = subscriptionKind(bus.Pattern)
+	byShardChannel    = subscriptionKind(bus.ShardChannel)
+	subscriptionKinds = byShardChannel + 1
 )
 
 // kindPrefix precedes "subscribe", "unsubscribe" and "message" in replies.
@@ -125,39 +126,6 @@ func (kind subscriptionKind) confirm(c *client, verb, name string, named bool) {
 	c.out.Int(int64(n))
 }
 
-const (
-	// reserved is the prefix of channels on which nodes send each other queries.
-	reserved = "\x00lateral:"
-	// shardMark precedes the name of a shard channel between nodes.
-	shardMark = reserved + "shard:"
-)
-
-// publish sends a message to the subscribers of all linked nodes, and returns how many this node has.
-func (c *client) publish(channel, message string, shard bool) (receivers int, err error) {
-	s := c.server
-	kind, meshChannel := byChannel, channel
-	if shard {
-		kind, meshChannel = byShardChannel, shardMark+channel
-	}
-	if err := command.CheckMessage(len(meshChannel) + len(message)); err != nil {
-		return 0, err
-	}
-	if strings.HasPrefix(channel, reserved) {
-		return 0, wire.Error("ERR channels that begin with " + reserved[1:] + " are those of the nodes")
-	}
-	if tx := c.session.Transaction(); tx.Active() {
-		postponed := tx.AtCommit(len(channel)+len(message), func() { c.publish(channel, message, shard) })
-		if postponed {
-			return s.subscribers.receivers(channel, shard), nil
-		}
-	}
-	receivers = s.subscribers.deliver(kind, channel, message)
-	if s.config.Mesh != nil {
-		c.messages.publish(s.config.Mesh, meshChannel, message, c.session.Turn.Uncommitted())
-	}
-	return receivers, nil
-}
-
 // subscribers has the clients of this node by kind and name of their subscriptions.
 type subscribers struct {
 	mu    sync.RWMutex
@@ -170,63 +138,35 @@ func (s *subscribers) init() {
 	}
 }
 
-// receive delivers a message of another node.
-func (s *subscribers) receive(channel, message string) {
-	if name, ok := strings.CutPrefix(channel, shardMark); ok {
-		s.deliver(byShardChannel, name, message)
-	} else {
-		s.deliver(byChannel, channel, message)
-	}
-}
-
-// deliver sends a message to the subscribers of this node and returns how many there are.
-func (s *subscribers) deliver(kind subscriptionKind, channel, message string) (n int) {
+// deliver sends a message to the subscribers of this node.
+func (s *subscribers) deliver(kind subscriptionKind, channel, message string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for c := range s.names[kind][channel] {
-		c.pushes.add(func(w *wire.Writer) {
+		c.pushes.addMessage(len(message), func(w *wire.Writer) {
 			w.Push(3)
 			w.Bulk(kindPrefix[kind] + "message")
 			w.Bulk(channel)
 			w.Bulk(message)
 		})
-		n++
 	}
 	if kind == byShardChannel {
-		return n
+		return
 	}
 	for pattern, clients := range s.names[byPattern] {
 		if !command.MatchGlob(pattern, channel) {
 			continue
 		}
 		for c := range clients {
-			c.pushes.add(func(w *wire.Writer) {
+			c.pushes.addMessage(len(message), func(w *wire.Writer) {
 				w.Push(4)
 				w.Bulk("pmessage")
 				w.Bulk(pattern)
 				w.Bulk(channel)
 				w.Bulk(message)
 			})
-			n++
 		}
 	}
-	return n
-}
-
-// receivers returns what deliver would.
-func (s *subscribers) receivers(channel string, shard bool) int {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if shard {
-		return len(s.names[byShardChannel][channel])
-	}
-	n := len(s.names[byChannel][channel])
-	for pattern, clients := range s.names[byPattern] {
-		if command.MatchGlob(pattern, channel) {
-			n += len(clients)
-		}
-	}
-	return n
 }
 
 // has reports whether a client has subscribed to a channel.
@@ -244,6 +184,7 @@ func (s *subscribers) add(c *client, kind subscriptionKind, name string) {
 		byName[name] = map[*client]bool{}
 	}
 	byName[name][c] = true
+	kind.announce(c, name, len(byName[name]))
 }
 
 func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
@@ -251,6 +192,7 @@ func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
 	defer s.mu.Unlock()
 	byName := s.names[kind]
 	delete(byName[name], c)
+	kind.announce(c, name, len(byName[name]))
 	if len(byName[name]) == 0 {
 		delete(byName, name)
 	}
@@ -273,4 +215,36 @@ func (s *subscribers) count() (channels, patterns int) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return len(s.names[byChannel]), len(s.names[byPattern])
+}
+
+// announce sends the other nodes a number of subscribers that a client has changed.
+func (kind subscriptionKind) announce(c *client, name string, n int) {
+	c.peers.note(c.server.config.Bus.SetSubscribers(bus.Topic{Kind: bus.Kind(kind), Name: name}, n))
+}
+
+// disconnectSubscribers is the only way to let them know that messages of a host may be missing. Notifications and
+// invalidations arise on this node, so their subscribers stay.
+func (s *Server) disconnectSubscribers(host string) {
+	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && !isNotification(name) })
+}
+
+func isNotification(name string) bool { return strings.HasPrefix(name, "__key") }
+
+func (s *Server) disconnectIf(source string, missed func(name string) bool) {
+	affected := map[*client]bool{}
+	s.subscribers.mu.RLock()
+	for _, byName := range s.subscribers.names {
+		for name, clients := range byName {
+			if missed(name) {
+				maps.Copy(affected, clients)
+			}
+		}
+	}
+	s.subscribers.mu.RUnlock()
+	for c := range affected {
+		kill(nil, c)
+	}
+	if len(affected) > 0 {
+		s.log.Warn("RESP subscribers closed: they may have missed messages", "from", source, "clients", len(affected))
+	}
 }

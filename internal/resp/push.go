@@ -3,14 +3,16 @@
 package resp
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"sync"
 
 	"lateral/internal/resp/wire"
 )
 
 // pushes are what a client is sent without a request: messages and invalidations. Adding one
-// does not block; a client that does not read them is disconnected when PushLimit bytes are
-// pending.
+// does not block; a client that does not read them is disconnected at its limit.
 type pushes struct {
 	c    *client
 	wake chan struct{}
@@ -19,8 +21,11 @@ type pushes struct {
 	mu         sync.Mutex // guards the fields below; only the budget's lock is taken under it
 	earlier    [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
 	size, held int        // the lengths and the capacities of those
+	largest    int        // of the messages in those and in queue
 	queue      wire.Writer
 	ended      bool
+
+	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
 }
 
 func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
@@ -39,7 +44,10 @@ func (p *pushes) isRESP3() bool {
 }
 
 // add queues what f writes.
-func (p *pushes) add(f func(w *wire.Writer)) {
+func (p *pushes) add(f func(w *wire.Writer)) { p.addMessage(0, f) }
+
+// addMessage is add for a message with a text of some size.
+func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended || p.c.memory.removed.Load() {
@@ -50,13 +58,17 @@ func (p *pushes) add(f func(w *wire.Writer)) {
 		p.size += len(b)
 		p.held += cap(b)
 	}
+	p.largest = max(p.largest, size)
+	if size >= outputChunk {
+		p.queue.B = slices.Grow(p.queue.B, size+1<<10) // with the channel, so that it is copied once
+	}
 	f(&p.queue)
-	if limit := p.c.server.limits.Load().pushes; p.size+len(p.queue.B) > limit {
+	if limit := p.limitLocked(); p.size+len(p.queue.B) > limit {
 		p.ended = true
 		p.takeLocked()
 		p.c.server.counts.slow.Add(1)
 		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", limit)
-		p.c.conn.Close()
+		closeAtOnce(p.c.conn)
 	}
 	p.c.memory.charge(pushBuffer, p.held+cap(p.queue.B))
 	if p.done == nil {
@@ -73,7 +85,7 @@ func (p *pushes) add(f func(w *wire.Writer)) {
 func (p *pushes) write(done chan struct{}) {
 	defer close(done)
 	for range p.wake {
-		p.c.output.drain() // what is added meanwhile counts towards PushLimit
+		p.c.output.drain() // what is added meanwhile counts towards the limit
 		p.c.mu.Lock()
 		ok := p.send()
 		p.c.mu.Unlock()
@@ -94,7 +106,7 @@ func (p *pushes) discard() {
 func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
 	earlier, last = p.earlier, p.queue.B
 	p.earlier, p.queue.B = nil, nil
-	p.size, p.held = 0, 0
+	p.size, p.held, p.largest = 0, 0, 0
 	p.c.memory.charge(pushBuffer, 0)
 	return earlier, last
 }
@@ -130,4 +142,33 @@ func (p *pushes) close() {
 	if done != nil {
 		<-done
 	}
+}
+
+func (p *pushes) limitLocked() int {
+	s := p.c.server
+	hard := int(min(cmp.Or(s.outputLimits.Load().PubSub.Hard, math.MaxInt), math.MaxInt))
+	return min(hard-p.largest, s.limits.Load().pushes) + p.largest
+}
+
+// exceedsOutputLimit applies client-output-buffer-limit to all that a client has not read. It is called once a second.
+func exceedsOutputLimit(c *client, now int64) bool {
+	classes, p := c.server.outputLimits.Load(), &c.pushes
+	limit := classes.Normal
+	if c.subscribed.Load() {
+		limit = classes.PubSub
+	}
+	unread := int64(c.output.pending())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	unread += int64(p.size + len(p.queue.B))
+	p.overSince = cmp.Or(p.overSince, now)
+	if limit.Soft == 0 || unread < limit.Soft {
+		p.overSince = 0
+	}
+	return (limit.Hard > 0 && unread >= limit.Hard) || (p.overSince != 0 && now-p.overSince > limit.Seconds)
+}
+
+func outputLimitSetter(s *Server, value string) (func(), error) {
+	next, err := s.outputLimits.Load().With(value)
+	return func() { s.outputLimits.Store(next) }, err
 }

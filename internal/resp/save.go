@@ -24,7 +24,7 @@ func backupCommands() []command.Command {
 			Summary: "writes all databases to dump.rdb; other clients go on"},
 		{Name: "BGSAVE", Arity: -1, Flags: ofConnection, Control: onClient(runBackgroundSave),
 			Usage: "[SCHEDULE]", Summary: "the same in the background"},
-		{Name: "LASTSAVE", Arity: 1, Flags: ofConnection, Control: onClient(runLastSave),
+		{Name: "LASTSAVE", Arity: 1, Flags: ofServer, Control: onServer(runLastSave),
 			Summary: "when that last succeeded, or else when the node started"},
 		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
 			Summary: "sends such a file to redis-cli --rdb, and ends the connection; replicas are refused"},
@@ -250,7 +250,7 @@ func runBackgroundSave(c *client, args [][]byte) error {
 	return reply(c, "Background saving started", err)
 }
 
-func runLastSave(c *client, _ [][]byte) error {
-	c.out.Int(c.server.saver.lastSave())
+func runLastSave(s *Server, w *wire.Writer, _ [][]byte) error {
+	w.Int(s.saver.lastSave())
 	return nil
 }

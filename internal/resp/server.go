@@ -21,6 +21,7 @@ import (
 	"lateral/internal/resp/eventloop"
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
+	"lateral/internal/resp/outputlimit"
 	"lateral/internal/sleep"
 )
 
@@ -50,6 +51,9 @@ type Server struct {
 
 	limits atomic.Pointer[limits] // set by New
 	budget budget
+
+	broker       broker
+	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
 
 	paused      atomic.Pointer[pause] // nil: no pause
 	subscribers subscribers
@@ -112,11 +116,13 @@ func New(c Config) (*Server, error) {
 	if c.Order != nil {
 		s.primary = redis.NewTarget(c.Order)
 	}
-	s.scripts.KeepText = s.forwards()
+	s.scripts.Limit = s.scriptLimit
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError
 	s.subscribers.init()
+	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
+	s.outputLimits.Store(outputlimit.Defaults(c.PushLimit))
 	s.users.init(s)
 	s.tracking.init(s)
 	s.options.init(&c)
@@ -134,6 +140,7 @@ func New(c Config) (*Server, error) {
 	if c.Order != nil {
 		s.servePrimary()
 	}
+	c.Bus.Serve(peerServer{s})
 	return s, nil
 }
 
@@ -171,8 +178,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		}
 	}
 	if mesh := s.config.Mesh; mesh != nil {
-		stop := mesh.Hear(s.subscribers.receive)
-		defer stop()
+
 		mesh.Answer(s.subscribers.answer)
 		defer mesh.Answer(nil)
 	}
@@ -199,6 +205,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	accepting.Wait()
 	s.drain(cancel)
 	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
+	s.broker.drain()
 	cancel()
 	background.Wait()
 	s.saver.background.Wait()

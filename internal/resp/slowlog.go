@@ -128,22 +128,22 @@ func (s *Server) SlowCommands(n int) []SlowCommand {
 	return latest
 }
 
-func runSlowLog(c *client, args [][]byte) error {
+func runSlowLog(s *Server, w *wire.Writer, args [][]byte) error {
 	switch sub := args[1]; {
 	case wire.IsWord(sub, "get") && len(args) <= 3:
-		return writeSlowLog(c, args[2:])
+		return writeSlowLog(s, w, args[2:])
 	case wire.IsWord(sub, "len") && len(args) == 2:
-		c.out.Int(int64(c.server.slowLog.len()))
+		w.Int(int64(s.slowLog.len()))
 	case wire.IsWord(sub, "reset") && len(args) == 2:
-		c.server.slowLog.reset()
-		c.out.OK()
+		s.slowLog.reset()
+		w.OK()
 	default:
 		return command.ErrSubcommand
 	}
 	return nil
 }
 
-func writeSlowLog(c *client, count [][]byte) error {
+func writeSlowLog(s *Server, w *wire.Writer, count [][]byte) error {
 	n := int64(10)
 	if len(count) == 1 {
 		var ok bool
@@ -155,8 +155,7 @@ func writeSlowLog(c *client, count [][]byte) error {
 	if n == -1 || n > maxSlowLogBytes {
 		n = maxSlowLogBytes // more than it can have
 	}
-	entries := c.server.SlowCommands(int(n))
-	w := &c.out
+	entries := s.SlowCommands(int(n))
 	w.Array(len(entries))
 	for _, e := range entries {
 		w.Array(6)

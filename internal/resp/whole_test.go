@@ -187,7 +187,6 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 		{"RENAME", "n", longKey},
 		{"SETRANGE", "new", "100000000", "x"},
 		{"SETBIT", "new", "1000000000", "1"},
-		{"PUBLISH", "news", large},
 		{"MGET", "large", "large", "large", "large", "large"},
 	}
 	scripts := []string{

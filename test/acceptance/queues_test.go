@@ -342,3 +342,27 @@ func checkOnce(t *testing.T, jobs jobCounts) {
 		t.Errorf("%d jobs ran more than once: %v", len(jobs), jobs)
 	}
 }
+
+// Celery stores and publishes a result in one transaction, and the caller waits for the message.
+func TestQueuesReturnLargeResults(t *testing.T) {
+	const limitMiB = 512
+	lab.Long(t)
+	packages, source := queuePaths(t)
+	c := process.Start(t, process.Options{})
+	for _, h := range c.Hosts {
+		h.Client().Run(fmt.Sprintf("CONFIG SET maxmemory %dmb", limitMiB))
+	}
+	celery := []string{"PYTHONPATH=" + packages + "/py", "python3", "-B", source + "/large_result.py"}
+	for _, h := range c.Hosts {
+		worker, err := h.StartCmd(exec.Command("env", append(celery, "work")...))
+		if err != nil {
+			t.Fatal(err)
+		}
+		output, err := c.After(h).Command("env", append(celery, "call")...).CombinedOutput()
+		if !strings.Contains(string(output), "returned 20000000") {
+			t.Errorf("%v: %.1000s", err, output)
+		}
+		worker.Kill()
+	}
+	checkPeaks(t, c, limitMiB)
+}

@@ -194,10 +194,18 @@ func checkTierLimits(t *testing.T, c *process.Cluster) {
 		}
 		output, _ := h.Try("backup", h.Path("dump.rdb"))
 		expectTierRefusal(t, "backup", strings.Join(strings.Fields(output), " "))
+	}
+}
+
+func checkPeaks(t *testing.T, c *process.Cluster, limitMiB int) {
+	for _, h := range c.Hosts {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.Proc.PID))
 		_, line, _ := strings.Cut(string(status), "VmHWM:")
 		var peakKiB int
 		fmt.Sscan(line, &peakKiB)
 		t.Logf("%s has used %d MiB at most", h.Name, peakKiB>>10)
+		if peakKiB == 0 || peakKiB>>10 > limitMiB {
+			t.Errorf("%s has a limit of %d MiB", h.Name, limitMiB)
+		}
 	}
 }

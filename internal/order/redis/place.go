@@ -100,9 +100,9 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 }
 
 // Relayable reports whether the primary can answer a request in place of a copy that is behind. The versions
-// of WATCH and the cursor of SCAN belong to one copy, and a read that blocks could miss entries between two primaries.
+// of WATCH belong to one copy, and a read that blocks could miss entries between two primaries.
 func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
-	if cmd.Has(command.Watches | command.OwnCursor) {
+	if cmd.Has(command.Watches) {
 		return false
 	}
 	if cmd.Has(command.Blocking) && !cmd.Has(command.Write) {
@@ -133,7 +133,7 @@ func JoinsPending(ks *keyspace.Session, cmd *command.Command, args [][]byte) boo
 	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Blocking|command.Script) || cmd.IsSlow(args) {
 		return false
 	}
-	return cmd.Keys.Any() && ordersOnly(ks, cmd, args) // the cursor of a SCAN is valid on one member
+	return cmd.Keys.Any() && ordersOnly(ks, cmd, args)
 }
 
 // CheckReplicas refuses a write to an ordered region while there are fewer replicas than min-replicas-to-write.

@@ -23,9 +23,8 @@ import (
 // Config configures a handler. All fields are required.
 type Config struct {
 	Keyspace *keyspace.Keyspace
-	// Receivers counts the subscribers of this member that a message will reach. A script needs a number
-	// before the origin has published anything.
-	Receivers func(channel string, shard bool) int
+	// Publish carries out PUBLISH in a session. It calls sent if the reply has to wait for the message.
+	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
 	// Barrier waits until the peers have what this member has written to replicated regions.
 	Barrier func(context.Context) error
 	// ReplyLoan is the wire.Writer.Loan of replies.
@@ -72,9 +71,6 @@ func (s *scope) release() {
 	}
 	s.request, s.bound, s.await = nil, nil, nil
 }
-
-// maxMessages bounds what one forwarded command or transaction may publish.
-const maxMessages = 16 << 20
 
 // Why a unit has not been carried out.
 var (
@@ -326,7 +322,6 @@ func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err err
 
 func (s *scope) runTransaction(requests []command.Request) {
 	err := s.Runner.Exec(&s.Out, requests, func() error {
-		s.Published = 0
 		s.bound.restart()
 		return s.Runner.RunQueued(&s.Out, requests, s.beginCommand)
 	})
@@ -365,18 +360,5 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 }
 
 func (s *scope) Publish(args [][]byte, shard bool) (receivers int, err error) {
-	if err := command.CheckMessage(len(args[1]) + len(args[2])); err != nil {
-		return 0, err
-	}
-	s.Published += wire.Size(args)
-	if s.Published > maxMessages {
-		return 0, wire.OverLimit("a transaction or script may publish %d MiB", maxMessages>>20)
-	}
-	kept := forward.CloneArgs(args)
-	publish := func() { s.PublishAtOrigin(kept) }
-	postponed := s.session.Transaction().AtCommit(wire.Size(args), publish)
-	if !postponed {
-		publish()
-	}
-	return s.config.Receivers(borrow.String(args[1]), shard), nil
+	return s.config.Publish(s.session, args, shard, s.NotePublished)
 }

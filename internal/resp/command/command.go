@@ -78,7 +78,6 @@ const (
 	Stores                          // only stores strings, as a transaction that fills a cache does
 	Flushes                         // empties databases, so the log names its client
 	Linearizable                    // is never answered from the local copy of a forwarded region
-	OwnCursor                       // continues from a cursor that is valid on one member
 	DenyOOM                         // may need more memory, so it is refused at the limit; unlike in Redis, a move is not
 
 	// Where a command is allowed, and what it does to a connection.

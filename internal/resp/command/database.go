@@ -14,7 +14,7 @@ import (
 var databaseCommands = []Command{
 	{Name: "KEYS", Arity: 2, Flags: ReadOnly | Slow, Run: runKeys,
 		Usage: "pattern", Summary: "the keys that this node holds, in memory or on disk"},
-	{Name: "SCAN", Arity: -2, Flags: ReadOnly | OwnCursor, Run: runScan, SlowIf: scansManyKeys,
+	{Name: "SCAN", Arity: -2, Flags: ReadOnly, Run: runScan, SlowIf: scansManyKeys,
 		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "the same in pieces"},
 	{Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Run: runRandomKey,
 		Summary: "any key"},

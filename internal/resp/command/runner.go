@@ -18,13 +18,14 @@ import (
 // A Runner carries out commands in one session. It is not safe for concurrent use. Its owner takes
 // the gate, and deals with a Waiter that a command leaves.
 type Runner struct {
-	Session    *keyspace.Session
-	Table      *Table
-	Host       Host
-	Guard      Guard // nil: scripts are not restricted
-	Scripts    *Scripts
-	ScriptTime time.Duration // after which a script is ended; 0 is never
-	Logger     *slog.Logger
+	Session     *keyspace.Session
+	Table       *Table
+	Host        Host
+	Guard       Guard // nil: scripts are not restricted
+	Scripts     *Scripts
+	ShareScript func(change ScriptChange, source string) // may be nil
+	ScriptTime  time.Duration                            // after which a script is ended; 0 is never
+	Logger      *slog.Logger
 }
 
 // A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.
@@ -39,7 +40,7 @@ type Host interface {
 
 	// Subscribed reports whether the client has subscriptions.
 	Subscribed() bool
-	// Publish sends the message of a request, and returns how many clients of this node receive it.
+	// Publish sends the message of a request, and returns how many clients receive it.
 	Publish(args [][]byte, shard bool) (receivers int, err error)
 	// Watch answers WATCH.
 	Watch(w *wire.Writer, keys [][]byte) error

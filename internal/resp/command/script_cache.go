@@ -3,105 +3,163 @@
 package command
 
 import (
-	"bytes"
+	"cmp"
+	"maps"
+	"math"
 	"strings"
 	"sync"
 
-	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/script"
 	"lateral/internal/resp/wire"
 )
 
-// Limits of the stored scripts.
+// Limits of the scripts that only EVAL has brought. Those of SCRIPT LOAD are never dropped.
 const (
 	maxScripts     = 1000
 	maxScriptBytes = 8 << 20
 )
 
-// Scripts are those that clients have sent, by the hash of their text. The zero value is empty. Its
+// Scripts are those that the clients of any node have sent, by the hash of their text. The zero value is empty. Its
 // methods may be called concurrently.
 type Scripts struct {
-	// KeepText is for a server that forwards scripts, as other members are sent their text.
-	KeepText bool
-	// Private keeps EVALSHA from finding any. It is for the executor of forwarded commands: whether a
-	// client's script is known must depend on its own server alone.
+	// Private keeps EVALSHA from finding any. It is for the executor of forwarded commands, which is sent the text
+	// of each script that the origin knows.
 	Private bool
+	// Limit returns the bytes beyond which SCRIPT LOAD is refused. It may be nil.
+	Limit func() int
 
-	mu    sync.Mutex // guards the fields below; no other lock is taken under it
-	bySum map[string]storedScript
-	bytes int // the sum of Script.Bytes
+	mu             sync.Mutex // guards the fields below; no other lock is taken under it
+	loaded, cached scriptSet
 }
 
+type scriptSet struct {
+	bySum map[string]*storedScript
+	bytes int
+}
+
+// A storedScript of another node is compiled at its first use.
 type storedScript struct {
-	*script.Script
-	loaded bool // by SCRIPT LOAD
+	source  []byte
+	compile func() (*script.Script, error)
+	bytes   int
 }
+
+// A ScriptChange is what other nodes have to repeat. These are wire names.
+type ScriptChange string
+
+const (
+	scriptCached   ScriptChange = "eval"
+	scriptLoaded   ScriptChange = "load"
+	scriptsFlushed ScriptChange = "flush"
+)
 
 // sumLength is that of a SHA-1 in hexadecimal digits.
 const sumLength = 40
 
 // find returns the script that a client names by its hash, or nil.
-func (s *Scripts) find(sum []byte) *script.Script {
+func (s *Scripts) find(sum []byte) *storedScript {
 	if s.Private || len(sum) != sumLength {
 		return nil
 	}
 	return s.get(strings.ToLower(text(sum)))
 }
 
-func (s *Scripts) get(sum string) *script.Script {
+func (s *Scripts) get(sum string) *storedScript {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bySum[sum].Script
+	return cmp.Or(s.loaded.bySum[sum], s.cached.bySum[sum])
+}
+
+func newStoredScript(source string) *storedScript {
+	const overhead, codePerByte = 2 << 10, 8 // an estimate, until it is compiled
+	stored := &storedScript{source: []byte(source), bytes: overhead + codePerByte*len(source)}
+	stored.compile = sync.OnceValues(func() (*script.Script, error) {
+		compiled, err := script.Compile(stored.source)
+		if err != nil {
+			return nil, wire.Error(err.Error())
+		}
+		return compiled, nil
+	})
+	return stored
 }
 
 // longScript is the size from which compiling would hold up the other clients of an event loop.
 const longScript = 16 << 10
 
-// load compiles and stores a script, unless that has been done. explicit is for SCRIPT LOAD.
-func (s *Scripts) load(ks *keyspace.Session, source []byte, explicit bool) (*script.Script, error) {
-	if known := s.get(script.Sum(source)); known != nil {
-		return s.store(known, explicit), nil
+// loadScript compiles and stores a script, unless that has been done.
+func (r *Runner) loadScript(source []byte, how ScriptChange) (*script.Script, error) {
+	s, sum := r.Scripts, script.Sum(source)
+	stored := s.get(sum)
+	if stored == nil {
+		if len(source) > longScript {
+			r.Session.MayWait()
+		}
+		stored = newStoredScript(text(source))
+		compiled, err := stored.compile()
+		if err != nil {
+			return nil, err
+		}
+		stored.bytes = compiled.Bytes
 	}
-	if len(source) > longScript {
-		ks.MayWait()
+	limit := math.MaxInt
+	if s.Limit != nil {
+		limit = s.Limit()
 	}
-	compiled, err := script.Compile(source)
+	changed, err := s.store(sum, stored, how, limit)
 	if err != nil {
-		return nil, wire.Error(err.Error())
+		return nil, err
 	}
-	if s.KeepText {
-		compiled.Text = bytes.Clone(source)
+	if changed || how == scriptLoaded { // an earlier load may still be on its way
+		r.shareScript(how, text(stored.source))
 	}
-	return s.store(compiled, explicit), nil
+	return stored.compile()
 }
 
-func (s *Scripts) store(sc *script.Script, explicit bool) *script.Script {
+func (r *Runner) shareScript(change ScriptChange, source string) {
+	if r.ShareScript != nil {
+		r.ShareScript(change, source)
+	}
+}
+
+func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit int) (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if old, ok := s.bySum[sc.Sum]; ok {
-		s.bySum[sc.Sum] = storedScript{old.Script, old.loaded || explicit}
-		return old.Script
+	switch {
+	case s.loaded.bySum[sum] != nil, how == scriptCached && s.cached.bySum[sum] != nil:
+		return false, nil
+	case how == scriptCached:
+		s.cached.makeRoom(sc.bytes)
+		s.cached.add(sum, sc)
+	case s.loaded.bytes+sc.bytes > limit:
+		return false, wire.OverLimit("the loaded scripts may take %d MiB; SCRIPT FLUSH removes them", limit>>20)
+	default:
+		s.cached.remove(sum)
+		s.loaded.add(sum, sc)
 	}
-	// Those of EVAL go first, since a client that has used SCRIPT LOAD relies on it.
-	s.makeRoomLocked(sc.Bytes, false)
-	s.makeRoomLocked(sc.Bytes, true)
-	if s.bySum == nil {
-		s.bySum = map[string]storedScript{}
-	}
-	s.bytes += sc.Bytes
-	s.bySum[sc.Sum] = storedScript{sc, explicit}
-	return sc
+	return true, nil
 }
 
-func (s *Scripts) makeRoomLocked(size int, dropLoaded bool) {
-	for sum, old := range s.bySum {
-		if len(s.bySum) < maxScripts && s.bytes+size <= maxScriptBytes {
+func (set *scriptSet) add(sum string, sc *storedScript) {
+	if set.bySum == nil {
+		set.bySum = map[string]*storedScript{}
+	}
+	set.bySum[sum] = sc
+	set.bytes += sc.bytes
+}
+
+func (set *scriptSet) remove(sum string) {
+	if old := set.bySum[sum]; old != nil {
+		set.bytes -= old.bytes
+		delete(set.bySum, sum)
+	}
+}
+
+func (set *scriptSet) makeRoom(size int) {
+	for sum := range set.bySum {
+		if len(set.bySum) < maxScripts && set.bytes+size <= maxScriptBytes {
 			return
 		}
-		if dropLoaded || !old.loaded {
-			s.bytes -= old.Bytes
-			delete(s.bySum, sum)
-		}
+		set.remove(sum)
 	}
 }
 
@@ -109,12 +167,31 @@ func (s *Scripts) makeRoomLocked(size int, dropLoaded bool) {
 func (s *Scripts) Len() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.bySum)
+	return len(s.loaded.bySum) + len(s.cached.bySum)
 }
 
-func (s *Scripts) flush() {
+// Apply repeats a change of another node.
+func (s *Scripts) Apply(change ScriptChange, source string) {
+	switch change {
+	case scriptsFlushed:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.loaded, s.cached = scriptSet{}, scriptSet{}
+	case scriptCached, scriptLoaded:
+		stored := newStoredScript(source)
+		s.store(script.Sum(stored.source), stored, change, math.MaxInt) // that node has checked the limit
+	}
+}
+
+// Export passes on the changes that give another node all scripts.
+func (s *Scripts) Export(send func(change ScriptChange, source string)) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	clear(s.bySum)
-	s.bytes = 0
+	loaded, cached := maps.Clone(s.loaded.bySum), maps.Clone(s.cached.bySum)
+	s.mu.Unlock()
+	for _, sc := range loaded {
+		send(scriptLoaded, text(sc.source))
+	}
+	for _, sc := range cached {
+		send(scriptCached, text(sc.source))
+	}
 }

@@ -34,7 +34,7 @@ var scriptCommands = []Command{
 
 // rememberScript keeps a forwarded script for a later EVALSHA.
 func rememberScript(r *Runner, args [][]byte) [][]byte {
-	r.Scripts.load(r.Session, args[1], false) // the member that runs it reports any error
+	r.loadScript(args[1], scriptCached) // the member that runs it reports any error
 	return args
 }
 
@@ -54,7 +54,7 @@ func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
 		if sc == nil {
 			return args
 		}
-		return append([][]byte{word, sc.Text}, args[2:]...)
+		return append([][]byte{word, sc.source}, args[2:]...)
 	}
 }
 
@@ -66,7 +66,7 @@ func (e eval) runText(r *Runner, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	sc, err := r.Scripts.load(r.Session, args[1], false)
+	sc, err := r.loadScript(args[1], scriptCached)
 	if err != nil {
 		return err
 	}
@@ -83,9 +83,13 @@ func (e eval) runStored(r *Runner, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	sc := r.Scripts.find(args[1])
-	if sc == nil {
+	stored := r.Scripts.find(args[1])
+	if stored == nil {
 		return errNoScript
+	}
+	sc, err := stored.compile()
+	if err != nil {
+		return err
 	}
 	return e.run(r, w, sc, keys, argv)
 }
@@ -107,8 +111,11 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
 	ks, from := r.Session, len(w.B)
+	if err := e.checkFlags(ks, sc.Flags); err != nil {
+		return err
+	}
 	prepare := func() *scriptHost {
-		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
+		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, declared: sc.Declared, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
 		host.run = sc.Prepare(context.WithoutCancel(ks.Context()), host, keys, argv)
 		return host
 	}
@@ -124,12 +131,47 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	})
 }
 
+// checkFlags refuses a script that declares that it may write, before it begins.
+func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
+	if !flags.Declared || flags.ReadOnly {
+		return nil
+	}
+	if e.readOnly {
+		return wire.Error("ERR Can not execute a script with write flag using *_ro command.")
+	}
+	if ks.Turn.Held() && ks.Turn.NeedsReplicas() {
+		if err := ks.Turn.CheckReplicas(); err != nil {
+			return err
+		}
+	}
+	if flags.AllowOOM {
+		return nil
+	}
+	return ks.CheckMemory()
+}
+
+// Effective returns a row that only reads for a script with the flag no-writes, and else the command's own.
+func (r *Runner) Effective(cmd *Command, args [][]byte) *Command {
+	if !cmd.Has(Script) {
+		return cmd
+	}
+	source := args[1]
+	if stored := r.Scripts.find(source); stored != nil {
+		source = stored.source
+	}
+	if script.FlagsOf(text(source)).ReadOnly {
+		return r.Table.Lookup([]byte("EVAL_RO"))
+	}
+	return cmd
+}
+
 // A scriptHost carries out the commands of one run of a script.
 type scriptHost struct {
 	keyspace.Script
 	runner   *Runner
 	run      *script.Run
 	readOnly bool
+	declared bool        // it has flags, by which the memory was checked before it began
 	wrote    bool        // a command that may write has been admitted
 	reply    wire.Writer // of the last command
 }
@@ -147,6 +189,9 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 	h.reply.Truncate(0)
 	h.reply.RESP3 = h.run.RESP3()
 	cmd := h.resolve(args)
+	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
+		cmd = cmd.Keyless
+	}
 	err := h.admit(cmd, args)
 	if err != nil {
 		h.runner.Fail(&h.reply, err)
@@ -183,7 +228,7 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	if err := ks.SelectErr(); err != nil {
 		return err
 	}
-	if cmd.Has(DenyOOM) && !h.wrote { // as in Redis, a script that has written is not stopped halfway
+	if cmd.Has(DenyOOM) && !h.wrote && !h.declared { // as in Redis, a script that has written is not stopped halfway
 		if err := ks.CheckMemory(); err != nil {
 			return err
 		}
@@ -209,7 +254,7 @@ func unknownInScript(name []byte) error {
 func runScript(r *Runner, w *wire.Writer, args [][]byte) error {
 	switch sub := args[1]; {
 	case isWord(sub, "load") && len(args) == 3:
-		sc, err := r.Scripts.load(r.Session, args[2], true)
+		sc, err := r.loadScript(args[2], scriptLoaded)
 		if err != nil {
 			return err
 		}
@@ -223,7 +268,8 @@ func runScript(r *Runner, w *wire.Writer, args [][]byte) error {
 		if len(args) == 3 && !isFlushMode(args[2]) {
 			return wire.Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		}
-		r.Scripts.flush()
+		r.Scripts.Apply(scriptsFlushed, "")
+		r.shareScript(scriptsFlushed, "")
 		w.OK()
 	case isWord(sub, "kill") && len(args) == 2:
 		return killScript(r, w)

@@ -35,7 +35,7 @@ var watchCommands = []Command{
 
 var publishCommands = []Command{
 	{Name: "PUBLISH", Arity: 3, Flags: MayReplicate, Control: publish{}.run,
-		Usage: "channel message", Summary: "to subscribers of every linked node; answers with those of this one"},
+		Usage: "channel message", Summary: "sends a message to the subscribers of all hosts, and counts them"},
 	{Name: "SPUBLISH", Arity: 3, Flags: MayReplicate, Keys: oneKey, Control: publish{shard: true}.run,
 		Usage: "channel message", Summary: "PUBLISH on a shard channel"},
 }
@@ -123,24 +123,10 @@ func runUnwatch(r *Runner, w *wire.Writer, _ [][]byte) error {
 	return nil
 }
 
-// MaxMessage bounds the bytes of a channel and a message: they must fit into a frame of the mesh.
-const MaxMessage = 1 << 20
-
-// CheckMessage refuses a channel and a message that have more than MaxMessage bytes together.
-func CheckMessage(size int) error {
-	if size > MaxMessage {
-		return wire.OverLimit("a channel and its message have at most %d MiB together", MaxMessage>>20)
-	}
-	return nil
-}
-
 // A publish is PUBLISH or SPUBLISH.
 type publish struct{ shard bool }
 
 func (p publish) run(r *Runner, w *wire.Writer, args [][]byte) error {
-	if err := CheckMessage(wire.Size(args[1:])); err != nil {
-		return err
-	}
 	receivers, err := r.Host.Publish(args, p.shard)
 	w.Int(int64(receivers))
 	return err

@@ -46,6 +46,8 @@ func dataGroups() []Group {
 
 // A Table has the commands by name. It is immutable.
 type Table struct {
+	Server any // for the rows that the server has added
+
 	Groups []Group
 	byName map[string]*Command
 }

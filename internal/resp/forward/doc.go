@@ -14,8 +14,9 @@
 // are answered before any other command of that client runs. The Executor runs the ordinary
 // functions of package command.
 //
-// The Executor knows no clients. So it leaves messages to the origin, as they must not be seen before the
-// writes are committed. For a forwarded region the origin also has the wait of a blocking command, which is
+// The Executor knows no clients. Messages must not be seen before the writes are committed, so a leader leaves them
+// to the origin, and a primary holds them back.
+// For a forwarded region the origin also has the wait of a blocking command, which is
 // repeated whenever one of its keys changes. A blocked client therefore survives the loss of the leader.
 // A read of a consumer group is repeated only when the origin's own copy has an entry for it.
 //

@@ -144,6 +144,16 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 // PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.
 func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.outcome.publish, args) }
 
+// isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.
+func isPublished(args [][]byte) bool { return len(args) == 1 }
+
+// NotePublished has the origin wait for the messages that this member publishes.
+func (c *Caller) NotePublished() {
+	if !slices.ContainsFunc(c.outcome.publish, isPublished) {
+		c.PublishAtOrigin([][]byte{[]byte("PUBLISHED")})
+	}
+}
+
 // CloneArgs returns a copy of a command that outlasts its request or script.
 func CloneArgs(args [][]byte) [][]byte {
 	kept := make([][]byte, len(args))

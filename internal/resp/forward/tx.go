@@ -161,6 +161,9 @@ func (s *txScope) runCommand(args [][]byte) error {
 }
 
 func (s *txScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
+	if cmd.Has(command.Connection) { // the state of the node is behind the lock under which this script runs
+		return wire.Error("ERR This Redis command is not allowed from a script of an exact region")
+	}
 	if cmd.UsesAllDatabases() {
 		return s.tx.Abort(keyspace.ErrCrossRegion)
 	}

@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 
 	"lateral/internal/order"
@@ -43,6 +44,15 @@ func (t *Turn) NoteReadOfAll() { t.ticket = max(t.ticket, t.order.UncommittedAny
 // Uncommitted reports whether replies have to wait.
 func (t *Turn) Uncommitted() bool {
 	return t.ticket != 0 || (t.uncommitted != nil && !t.uncommitted.Alone())
+}
+
+// UncommittedTerm returns the term of the session's writes that may still be undone, or nil.
+func (t *Turn) UncommittedTerm() *order.Term {
+	term := cmp.Or(t.uncommitted, t.held)
+	if term == nil || term.Alone() {
+		return nil
+	}
+	return term
 }
 
 // A Commit is what the replies of a session wait for. After an error they must not be sent.

@@ -21,11 +21,11 @@ func Compile(text []byte) (*Script, error) {
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("ERR a script may have at most %d KiB", MaxText>>10)
 	}
-	code, readonly, err := shebang(string(text))
+	code, flags, err := shebang(string(text))
 	if err != nil {
 		return nil, err
 	}
-	s := &Script{Sum: Sum(text), ReadOnly: readonly}
+	s := &Script{Sum: Sum(text), Flags: flags}
 	w := newRewriter(s.Sum)
 	s.proto, err = w.compile(code)
 	if err != nil {
@@ -90,37 +90,53 @@ func clip(p *lua.FunctionProto) int {
 	return size
 }
 
+// Flags are those of a script's first line.
+type Flags struct {
+	Declared bool // there is such a line
+	ReadOnly bool
+	AllowOOM bool
+}
+
+// FlagsOf returns the flags of a script without compiling it.
+func FlagsOf(text string) Flags {
+	_, flags, _ := shebang(text) // Compile reports the error
+	return flags
+}
+
 // shebang removes a first line that begins with #!lua, and reads its flags.
-func shebang(text string) (code string, readonly bool, err error) {
+func shebang(text string) (code string, declared Flags, err error) {
 	if !strings.HasPrefix(text, "#!") {
-		return text, false, nil
+		return text, declared, nil
 	}
 	first, rest, ok := strings.Cut(text, "\n")
 	if !ok {
-		return "", false, errors.New("ERR Invalid script shebang")
+		return "", declared, errors.New("ERR Invalid script shebang")
 	}
 	for i, word := range strings.Fields(first[2:]) {
 		flags, isFlags := strings.CutPrefix(word, "flags=")
 		switch {
 		case i == 0 && !strings.EqualFold(word, "lua"):
-			return "", false, fmt.Errorf("ERR Unexpected engine in script shebang: #!%s", word)
+			return "", declared, fmt.Errorf("ERR Unexpected engine in script shebang: #!%s", word)
 		case i == 0:
 		case !isFlags:
-			return "", false, fmt.Errorf("ERR Unknown lua shebang option: %s", word)
+			return "", declared, fmt.Errorf("ERR Unknown lua shebang option: %s", word)
 		}
 		for flag := range strings.SplitSeq(flags, ",") {
 			switch flag {
 			case "no-writes":
-				readonly = true
-			case "", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys": // they have no effect here
+				declared.ReadOnly = true
+			case "allow-oom":
+				declared.AllowOOM = true
+			case "", "allow-stale", "no-cluster", "allow-cross-slot-keys": // they concern replicas and Redis Cluster
 			default:
 				if isFlags {
-					return "", false, fmt.Errorf("ERR Unexpected flag in script shebang: %s", flag)
+					return "", declared, fmt.Errorf("ERR Unexpected flag in script shebang: %s", flag)
 				}
 			}
 		}
 	}
-	return "\n" + rest, readonly, nil
+	declared.Declared = true
+	return "\n" + rest, declared, nil
 }
 
 var place = regexp.MustCompile(`^(?:compile error near line\((\d+)\) )?user_script(?: line:(\d+)\([^)]*\) near '([^']*)':)?[: ]*`)

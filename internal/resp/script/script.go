@@ -36,12 +36,11 @@ const slotSize = 16
 
 // A Script is a compiled script.
 type Script struct {
-	Sum      string // its name for EVALSHA
-	Text     []byte // set by callers that pass the script on
-	Bytes    int    // estimated memory
-	ReadOnly bool   // declared by the script
-	proto    *lua.FunctionProto
-	globals  []global
+	Sum   string // its name for EVALSHA
+	Bytes int    // estimated memory
+	Flags
+	proto   *lua.FunctionProto
+	globals []global
 }
 
 // Sum is the name of a script for EVALSHA.

@@ -123,7 +123,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	return resp.Config{
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: n.HasRegion,
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
-		Mesh: n.Channels(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
+		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(), Eviction: inner.Eviction,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },

@@ -29,7 +29,7 @@ func NewClient(k *keyspace.Keyspace) *Client {
 		Session:    k.NewSession(context.Background(), 1, c),
 		Table:      command.NewTable(nil),
 		Host:       c,
-		Scripts:    &command.Scripts{KeepText: true},
+		Scripts:    &command.Scripts{},
 		ScriptTime: time.Minute,
 		Logger:     slog.New(slog.DiscardHandler),
 	}

@@ -49,7 +49,7 @@ func (c *cluster) serveRESP(l *life) error {
 		b := node.OfStore(r.(*lateral.Store))
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
-	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Order: l.order(), Open: open, Memory: memory,
+	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
 		OnDemand: onDemand, Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
 	if err != nil {
 		return err

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package bus connects the Redis servers of all nodes: it carries their messages, the numbers of their subscribers,
+// and their requests to each other.
+//
+// Each node sends each other one a stream of records, which that acknowledges when it has handled them. No queue
+// drops a record of a linked peer. The callers bound the queues, because they wait for the acknowledgements before they
+// answer a client. So a subscription counts on all nodes once it is confirmed, and a message goes only where it is wanted.
+//
+// Messages are numbered, and a link that returns at once continues where the last one ended. After a longer break, or
+// a gap in the numbers, the Server is told that its subscribers may have missed some.
+//
+// # Format
+//
+//	74 bus       records; the name and the body of the last may continue in the next frames
+//	75 bus-ack   uvarint count of the further records that were handled
+//
+// A record is a byte for its kind, three uvarints (a number, and the lengths of name and body), the name and the body.
+//
+//	kind          number               name   body
+//	1 open        messages before it   name of their numbering
+//	2 subscribers their count          topic
+//	3 complete                                       all subscribers have been reported
+//	4 serving                                        the node has a Server
+//	5 message                          topic  text
+//	6 request     id; 0 for no reply   verb   text
+//	7 reply       id                          text
+//	8 holding                                        see Bus.Holding
+package bus

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bus
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// A Kind says what a subscription names. These are wire numbers.
+type Kind byte
+
+// The kinds.
+const (
+	Channel Kind = iota
+	Pattern
+	ShardChannel // patterns do not match it
+	Everything   // of a Go program, which counts as no subscriber
+	kinds
+)
+
+// A Topic is what clients subscribe to.
+type Topic struct {
+	Kind Kind
+	Name string
+}
+
+func (t Topic) encode() string { return string(rune(t.Kind)) + t.Name }
+
+func decodeTopic(text string) (t Topic, ok bool) {
+	if text == "" || Kind(text[0]) >= kinds {
+		return t, false
+	}
+	return Topic{Kind(text[0]), text[1:]}, true
+}
+
+// counts has the subscribers of one node.
+type counts [kinds]map[string]int
+
+func (c *counts) set(t Topic, n int) {
+	if n > 0 && c[t.Kind] == nil {
+		c[t.Kind] = map[string]int{}
+	}
+	if n > 0 {
+		c[t.Kind][strings.Clone(t.Name)] = n
+		return
+	}
+	delete(c[t.Kind], t.Name)
+	if len(c[t.Kind]) == 0 { // a large map does not shrink otherwise
+		c[t.Kind] = nil
+	}
+}
+
+// A Matcher reports whether a pattern matches a channel.
+type Matcher func(pattern, channel string) bool
+
+func (c *counts) receivers(t Topic, matches Matcher) int {
+	n := c[t.Kind][t.Name]
+	if t.Kind != Channel {
+		return n
+	}
+	for pattern, subscribers := range c[Pattern] {
+		if matches(pattern, t.Name) {
+			n += subscribers
+		}
+	}
+	return n
+}
+
+// SetSubscribers reports how many subscribers a topic has on this node.
+func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.own.set(t, n)
+	return b.broadcast(record{kind: subscribersRecord, number: uint64(n), name: t.encode()})
+}
+
+// Receivers counts the clients of all linked nodes, this one included, that a message would reach.
+func (b *Bus) Receivers(t Topic, matches Matcher) (n int) {
+	b.eachNode(func(c *counts) { n += c.receivers(t, matches) })
+	return n
+}
+
+// Subscribers counts those that have subscribed to the topic itself.
+func (b *Bus) Subscribers(t Topic) (n int) {
+	b.eachNode(func(c *counts) { n += c[t.Kind][t.Name] })
+	return n
+}
+
+// Names returns the sorted names of the topics of a kind that have any.
+func (b *Bus) Names(kind Kind) (names []string) {
+	b.eachNode(func(c *counts) { names = slices.AppendSeq(names, maps.Keys(c[kind])) })
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (b *Bus) eachNode(visit func(*counts)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	visit(&b.own)
+	for _, p := range b.peers {
+		visit(&p.subscribers)
+	}
+}
