@@ -45,7 +45,9 @@
 //     that has deleted anything fetches the region from it.
 //   - A local region keeps the times of reads, for IdleTime, only at a clean stop.
 //
-// # Format, version 1
+// # Format
+//
+// Version 2 differs from version 1 only in that a record may be an effect (package changelog).
 //
 // Numbers are big-endian, checksums CRC-32C, and a text is its length (uvarint) and its bytes. A file begins with
 //

@@ -16,12 +16,16 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/valuecodec"
 	"lateral/internal/vfs"
 )
 
-// Version is that of the format.
-const Version = 1
+// Version is the latest of the format. Files have firstVersion, which c582e3b reads, until the first effect.
+const (
+	Version      = 2
+	firstVersion = 1
+)
 
 const (
 	fileMagic       = "LATERAL\n"
@@ -46,6 +50,7 @@ type file struct {
 	vfs.File
 	path    string
 	salt    uint32
+	version uint32
 	follows int64
 	size    int64  // the end of its last block, once it is written to
 	scratch []byte // of writeBlock
@@ -53,22 +58,41 @@ type file struct {
 	advanced func() // is called after each stride of a long block; may be nil
 }
 
-func createFile(fsys vfs.FS, path string, follows int64) (*file, error) {
+func createFile(fsys vfs.FS, path string, version uint32, follows int64) (*file, error) {
 	opened, err := fsys.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return nil, err
 	}
-	f := &file{File: opened, path: path, salt: rand.Uint32(), follows: follows, size: fileHeaderSize}
-	b := binary.BigEndian.AppendUint32([]byte(fileMagic), Version)
-	b = binary.BigEndian.AppendUint32(b, f.salt)
-	b = binary.BigEndian.AppendUint64(b, uint64(follows))
-	_, err = f.WriteAt(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
+	f := &file{File: opened, path: path, salt: rand.Uint32(), version: version, follows: follows, size: fileHeaderSize}
+	err = f.writeHeader()
 	if err != nil {
 		f.Close()
 		fsys.Remove(path)
 		return nil, err
 	}
 	return f, nil
+}
+
+func (f *file) writeHeader() error {
+	b := binary.BigEndian.AppendUint32([]byte(fileMagic), f.version)
+	b = binary.BigEndian.AppendUint32(b, f.salt)
+	b = binary.BigEndian.AppendUint64(b, uint64(f.follows))
+	_, err := f.WriteAt(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
+	return err
+}
+
+// version returns that of new files.
+func (q *queue) version() uint32 {
+	if q.effects.Load() {
+		return Version
+	}
+	return firstVersion
+}
+
+func (q *queue) noteRecord(c *cache.Change) {
+	if !q.effects.Load() && changelog.IsEffect(c) {
+		q.effects.Store(true)
+	}
 }
 
 func (f *file) readHeader() error {
@@ -79,8 +103,9 @@ func (f *file) readHeader() error {
 	if string(b[:8]) != fileMagic || crc32.Checksum(b[:24], castagnoli) != binary.BigEndian.Uint32(b[24:]) {
 		return errors.New("its header is wrong")
 	}
-	if version := binary.BigEndian.Uint32(b[8:]); version != Version {
-		return fmt.Errorf("%w: %s has version %d, and this release reads version %d", ErrVersion, f.path, version, Version)
+	f.version = binary.BigEndian.Uint32(b[8:])
+	if f.version < firstVersion || f.version > Version {
+		return fmt.Errorf("%w: %s has version %d, and this release reads up to version %d", ErrVersion, f.path, f.version, Version)
 	}
 	f.salt, f.follows = binary.BigEndian.Uint32(b[12:]), int64(binary.BigEndian.Uint64(b[16:]))
 	return nil

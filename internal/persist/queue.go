@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -35,6 +36,8 @@ type batch struct {
 
 // A queue has the records that the writer has not taken yet. Its methods may be called concurrently.
 type queue struct {
+	effects atomic.Bool // a record has needed version 2
+
 	owner cache.NodeID
 	limit int           // bytes
 	loan  func() int64  // Config.Spare
@@ -64,6 +67,7 @@ type queue struct {
 }
 
 func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
+	q.noteRecord(c)
 	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
 	if a := c.Element.Attr; a != nil {
 		need += len(a.Tags)

@@ -37,6 +37,7 @@ func (s *Store) BeginRefill() {
 		q.saved = make(chan struct{})
 	}
 	q.refill, q.latest, q.barrier = refilling, marking{}, q.end.events
+	q.effects.Store(true) // the next log has to take them
 }
 
 // EndRefill returns when the files have what the ordered regions hold now; these may change meanwhile. After an

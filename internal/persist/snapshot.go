@@ -47,6 +47,7 @@ func (s *Snapshot) Region(name string) error {
 
 // Append copies a record into memory.
 func (s *Snapshot) Append(kind byte, c cache.Change) {
+	s.store.queue.noteRecord(&c)
 	s.records = changelog.Append(append(s.records, kind), &c, 0, s.store.c.Owner)
 }
 
@@ -64,6 +65,12 @@ func (s *Snapshot) writeBlock(last bool) error {
 	}
 	if len(s.records) == 0 && !last {
 		return nil
+	}
+	if version := s.store.queue.version(); s.file.version < version { // the file does not count yet
+		s.file.version = version
+		if err := s.file.writeHeader(); err != nil {
+			return err
+		}
 	}
 	h := s.store.newHead()
 	h.last, h.regions = last, []string{s.region}
@@ -148,7 +155,7 @@ func (w *writer) beginSnapshot() {
 	if stage == refilled {
 		w.queue.beginSaving()
 	}
-	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), 0)
+	f, err := createFile(w.c.FS, w.path(w.number, temporarySuffix), firstVersion, 0)
 	if err != nil {
 		w.snapshotFailed(err)
 		return

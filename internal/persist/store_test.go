@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/changelog"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/vfs"
@@ -435,12 +436,33 @@ func TestRegionThatIsNotKeptAnyMoreIsSetAside(t *testing.T) {
 	})
 }
 
+func TestOnlyEffectsRaiseTheVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := filled(t).disk
+		for version, form := range []cache.Form{cache.FormBytes, changelog.FormPatch} {
+			g, value := open(t, disk), fmt.Sprint("of form ", form)
+			g.journal.Append(1, cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: value, Form: form}}})
+			g.Close()
+			var versions []int
+			for path := range disk.Files() {
+				content, _ := vfs.ReadFile(disk.Mount(), path)
+				if strings.Contains(string(content), value) {
+					versions = append(versions, int(content[11]))
+				}
+			}
+			if !slices.Equal(versions, []int{version + 1}) {
+				t.Errorf("a record %s is in files of the versions %v", value, versions)
+			}
+		}
+	})
+}
+
 func TestLaterFormatIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := filled(t)
 		path, _ := g.file(logSuffix)
 		content, _ := vfs.ReadFile(g.disk.Mount(), path)
-		content[11]++
+		content[11] = Version + 1
 		binary.BigEndian.PutUint32(content[24:], crc32.Checksum(content[:24], castagnoli))
 		vfs.ReplaceFile(g.disk.Mount(), path, content)
 		before := g.disk.Files()
@@ -454,7 +476,7 @@ func TestLaterFormatIsLeftAlone(t *testing.T) {
 func writeLog(disk *memfs.Disk, content []byte) {
 	fsys := disk.Mount()
 	fsys.MkdirAll(dir)
-	f, _ := createFile(fsys, dir+"/00000001.log", followsNoData)
+	f, _ := createFile(fsys, dir+"/00000001.log", Version, followsNoData)
 	f.writeBlock(content, nil)
 }
 

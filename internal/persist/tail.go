@@ -161,7 +161,7 @@ func (t *tail) append(x *excerpt) (err error) {
 		f, t.current = other, 1-t.current
 	}
 	if f.file == nil {
-		f.file, err = createFile(t.store.c.FS, filepath.Join(t.store.c.Dir, tailNames[t.current]), followsBreak)
+		f.file, err = createFile(t.store.c.FS, filepath.Join(t.store.c.Dir, tailNames[t.current]), Version, followsBreak)
 		if err != nil {
 			return err
 		}

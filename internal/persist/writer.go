@@ -102,11 +102,21 @@ func (w *writer) write(last bool) (all bool) {
 		}
 	}
 	b := w.nextBlock(last)
+	w.upgradeLog()
 	if b.records.bytes == 0 && len(b.head.notes) == 0 && b.head.end == w.logEnd && w.sealed && !last {
 		return b.all
 	}
 	w.pending = b
 	return w.sync() && b.all
+}
+
+// upgradeLog precedes the first block with effects, so that an earlier release refuses the files by their version.
+// A snapshot that is under way or due has that version itself.
+func (w *writer) upgradeLog() {
+	_, mayRotate := w.queue.maySnapshot()
+	if w.log.version < w.queue.version() && mayRotate && w.finished == nil && w.complete == nil && !w.needsSnapshot() {
+		w.rotate() // after a failure the block goes to the present log, which this release reads all the same
+	}
 }
 
 func (w *writer) nextBlock(last bool) *block {
@@ -190,7 +200,7 @@ func (w *writer) rotate() error {
 	case w.log != nil:
 		follows = w.log.size
 	}
-	next, err := createFile(w.c.FS, w.path(w.number+1, logSuffix), follows)
+	next, err := createFile(w.c.FS, w.path(w.number+1, logSuffix), w.queue.version(), follows)
 	if err != nil {
 		return err
 	}
