@@ -104,7 +104,11 @@ func (o *Order) ReceiveLog(l Link, frame string) error {
 	case err != nil:
 		o.views.lease.Store(0)
 		o.log.Reset(view.Position{}, true)
-		o.refuse(err, failedRefillPause)
+		pause := failedRefillPause
+		if s.Whole() { // the copy has come to differ, which a refill mends
+			pause = 0
+		}
+		o.refuse(err, pause)
 		o.changeCopy(func() error { o.clearCopy(); return nil })
 	case s != f.subscription:
 		o.wake()

@@ -3,6 +3,7 @@
 package region
 
 import (
+	"fmt"
 	"strings"
 	"sync/atomic"
 
@@ -42,7 +43,7 @@ func (r *Region) Follow(now int64, c *cache.Command) error {
 	case isEffect:
 		err := r.repeat(now, c, ofLog)
 		if err != nil {
-			return r.commandError(c, err)
+			return fmt.Errorf("key %.80q of region %s: %w", c.Key, r.settings.Name, err)
 		}
 		r.mem.Evict()
 	case ofOneKey && store.IsCollection(&c.Value):

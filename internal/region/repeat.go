@@ -18,8 +18,8 @@ import (
 // A follower, a refill and a restart repeat effects by this code. An effect applies to one version of its key, so none
 // is applied twice, although a snapshot is read while the log goes on.
 
-// errNoBase is final for a follower, which is then refilled.
-var errNoBase = errors.New("the change builds on a version that this copy lacks")
+// ErrNoBase is final for a follower, which is then refilled.
+var ErrNoBase = errors.New("the change builds on a version that this copy lacks")
 
 // A replay is the source of an effect.
 type replay uint8
@@ -142,7 +142,7 @@ func (r *Region) repeatLocked(c *cache.Command, w *store.Write, source *Source, 
 		base, w.Live = cache.Element{}, w.Live && w.Prev.Live(c.Stamp.UnixMilli())
 	}
 	lacks := base.Stamp != c.Replaced || (!c.Replaced.IsZero() && base.State != cache.Live)
-	value, err := cache.Value{}, errNoBase
+	value, err := cache.Value{}, ErrNoBase
 	if !lacks || (from == ofDamaged && c.Value.Form == changelog.FormOperations && base.Stamp != c.Stamp) {
 		value, err = resultOf(c, &base, source)
 	}
@@ -152,7 +152,7 @@ func (r *Region) repeatLocked(c *cache.Command, w *store.Write, source *Source, 
 	rec := store.Record{Whole: c.Whole, Shared: r.mode.Replicated()}
 	rec.Element = cache.Element{Key: c.Key, Value: value, Attr: r.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: max(c.Accessed, base.Accessed)}
 	if from == ofLog {
-		standalone := !w.Found && !c.Replaced.IsZero() || (source != nil && source.Region.journal == nil)
+		standalone := (!w.Found && !c.Replaced.IsZero()) || (source != nil && source.Region.journal == nil)
 		r.storeEffect(c, w, &rec, effect{c.Value.Form, c.Value.Bytes, c.Replaced, standalone})
 		return nil
 	}
@@ -165,10 +165,12 @@ func (r *Region) repeatLocked(c *cache.Command, w *store.Write, source *Source, 
 func (r *Region) missEffect(c *cache.Command, w *store.Write, from replay, err error) error {
 	prev := &w.Prev
 	switch {
-	case err != errNoBase && from != ofDamaged:
+	case err != ErrNoBase && from != ofDamaged:
 		return err
 	case from >= ofFiles && prev.Stamp == c.Stamp: // the snapshot has its result
 		return nil
+	case from == ofFiles && w.Found && !c.Replaced.IsZero() && prev.Stamp.Before(c.Replaced): // records are missing
+		return err
 	case from >= ofFiles, r.partials.refilling.Load() && from == ofLog: // the key is gone later, or still to come
 	case w.Found && (prev.State == cache.Forgotten || !prev.Shared): // the program has replaced it on this node
 		return nil
@@ -194,7 +196,7 @@ func resultOf(c *cache.Command, base *cache.Element, source *Source) (cache.Valu
 	case form == changelog.FormLifetime && base.Attr != nil:
 		return decoded(base)
 	case form == changelog.FormCopy && source == nil:
-		return cache.Value{}, errNoBase
+		return cache.Value{}, ErrNoBase
 	case form == changelog.FormCopy:
 		value := source.value()
 		if members, ok := value.Held.(*collection.Collection); ok {
@@ -227,7 +229,7 @@ func replayed(c *cache.Command, base *cache.Element) (v cache.Value, err error) 
 	members.Restamp(c.Stamp)
 	err = members.Replay(c.Value.Bytes)
 	if err == nil && members.Len() == 0 { // its writer would have logged a removal
-		err = errNoBase
+		err = ErrNoBase
 	}
 	return members.Value(), err
 }

@@ -174,7 +174,7 @@ func TestFollowerRefusesAnEffectWithoutItsBase(t *testing.T) {
 	if st := g.Status(); len(g.log) > 150 || st.Tombstones != 0 {
 		t.Errorf("a patch, a lifetime and a removal take %d bytes and leave %d tombstones", len(g.log), st.Tombstones)
 	}
-	if err := newOrderedRig(t, store.Follower).follow(g.log); !errors.Is(err, errNoBase) {
+	if err := newOrderedRig(t, store.Follower).follow(g.log); !errors.Is(err, ErrNoBase) {
 		t.Errorf("a follower without the key: %v", err)
 	}
 }

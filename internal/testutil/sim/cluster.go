@@ -126,8 +126,9 @@ func (l *life) story() string {
 }
 
 func newCluster(p *Plan, log *slog.Logger) *cluster {
-	c := &cluster{p: p, net: memnet.New(), began: time.Now(), log: log, source: source{},
+	c := &cluster{p: p, net: memnet.New(), began: time.Now(), source: source{},
 		linked: map[memnet.Link]time.Duration{}, met: map[[2]int]time.Duration{}}
+	c.log = slog.New(divergenceJudge{log.Handler(), c})
 	c.net.Seed(p.Seed + 1)
 	for i := 1; i <= MaxNodes; i++ {
 		c.hosts[i].addr = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
