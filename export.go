@@ -13,6 +13,9 @@ import (
 // Inside a node a collection is a tree. Programs get bytes, as for every other value.
 
 func exported(rep cache.Reply, err error) (cache.Reply, error) {
+	if v := &rep.Element.Value; v.Form == cache.FormCollection && collection.IsOversized(v) {
+		return cache.Reply{}, collection.ErrOversized
+	}
 	rep.Element.Value = collection.Export(rep.Element.Value)
 	for i := range rep.Elements {
 		rep.Elements[i].Value = collection.Export(rep.Elements[i].Value)

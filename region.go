@@ -134,6 +134,9 @@ func (r *Region[V]) now() int64 { return r.ms + time.Since(r.base).Milliseconds(
 
 func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 	if e.Value.Form == cache.FormCollection {
+		if collection.IsOversized(&e.Value) {
+			return v, false, collection.ErrOversized
+		}
 		e.Value = collection.Export(e.Value)
 	}
 	if r.text {

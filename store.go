@@ -101,7 +101,7 @@ func (s *Store) Outdated() string { return s.b.Outdated() }
 func (s *Store) Gone() (expired, evicted uint64) { return s.b.Gone() }
 
 // Get looks in memory only, at a time that Now has told lately: a caller that asks for many
-// keys reads the clock once.
+// keys reads the clock once. A collection beyond cache.MaxValue has no Bytes; see cache.Value.Encoded.
 func (s *Store) Get(now int64, key string) (cache.Element, bool) {
 	if s.unencoded {
 		return s.b.Get(now, key)

@@ -1,15 +1,15 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(exhaustive processes browser jcs peers clients drivers queues valkey tier transfer packages systemd fuzz)
+full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes valkey tier transfer packages systemd fuzz)
 full_background=(modules workflow gosec advisories cross mutants)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
 step_processes() {
   local packages
   real_processes
-  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/compare|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory)$' "${packages[@]}"
+  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes)|packaging)$')
+  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -34,6 +34,15 @@ step_queues() {
   named test/acceptance TestJobQueues TestQueuesThroughBlips TestQueuesReturnLargeResults || status=1
   return $status
 }
+
+# Keys of a gigabyte, on default hosts. It needs 16 GB of memory and 12 GB of disk.
+step_large() {
+  real_processes
+  LATERAL_EXHAUSTIVE=1 named test/acceptance TestLargeBacklogOfSidekiq TestLargeResultsOfBullMQ TestLargeString
+}
+
+# What each write costs on the link and on disk, beside Valkey.
+step_bytes() { real_processes; gotest ./benchmarks/bytes; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 

@@ -40,6 +40,10 @@ func (f *Front) send(w http.ResponseWriter, r *http.Request, rep *cache.Reply) {
 	s := metaOf(rep.Element)
 	switch kind {
 	case "application/json":
+		if len(body) > cache.MaxValue {
+			fail(w, fmt.Errorf("%w for JSON: accept application/octet-stream", cache.ErrTooLarge))
+			return
+		}
 		answer(w, http.StatusOK, f.element(rep.Element))
 		return
 	case "text/plain":

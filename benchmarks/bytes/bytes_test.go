@@ -81,7 +81,7 @@ func traffic(c *cluster.Cluster) int {
 
 // syncedLog waits for the newest log of a host.
 func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
-	time.Sleep(600 * time.Millisecond)
+	time.Sleep(437 * time.Millisecond) // no multiple of a heartbeat
 	for path, bytes := range c.Disks[host].Files() {
 		if strings.HasSuffix(path, ".log") && path > name {
 			name, size = path, int(bytes)
@@ -93,7 +93,7 @@ func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
 // measureLateral takes the least of some runs, since a heartbeat or a snapshot may fall into one.
 func (x *trial) measureLateral(c *cluster.Cluster, conn *respconn.Conn, primary, size int) cost {
 	least := cost{math.MaxInt32, math.MaxInt32}
-	for range 3 {
+	for range 4 {
 		run := x.send(conn, size)
 		log, disk := syncedLog(c, primary)
 		link := traffic(c)

@@ -48,6 +48,19 @@ type Put struct {
 	Region, Key string
 	Value       cache.Value
 	Expires     int64 // ms since 1970; 0: by the region's default
+	Part        *Part // in place of Value; the region is sequential
+}
+
+// A Part is a piece of a large value. It is written when the one before it has been.
+type Part struct {
+	Payload        string // as DUMP returns it
+	Offset, Length int    // of a string: where the piece belongs, and the size of the whole
+	Ahead          int64  // ms by which the region's clock is ahead of the payload's times
+	Later          bool   // it adds to the key, and is dropped if that has expired or was evicted
+	Creates        bool   // it is never dropped, because the fields before it may all have expired
+
+	// Measured belongs to Node.Measure, which is given the same for all parts of a value.
+	Measured *cache.Value
 }
 
 // A Size is what elements count against the limits.
@@ -56,6 +69,11 @@ type Size struct {
 	Bytes     int64 `json:"bytes"`     // MaxBytes
 	Memory    int64 `json:"memory"`    // the data's share of the memory limit
 	Evictable int64 `json:"evictable"` // the part of Memory that the node may evict
+}
+
+// Add adds a further part of an element.
+func (s *Size) Add(part Size) {
+	*s = Size{s.Keys + part.Keys, s.Bytes + part.Bytes, s.Memory + part.Memory, s.Evictable + part.Evictable}
 }
 
 // Grow adds an element that replaces another. One that shrinks makes no room, since it may be written last.
@@ -71,11 +89,12 @@ func (s Size) permanent() int64 { return s.Memory - s.Evictable }
 
 // A Report is the state of one node.
 type Report struct {
-	Name    string           `json:"name"`
-	Limit   int64            `json:"limit"`   // of the memory for data; 0: none
-	Used    Size             `json:"used"`    // the memory of all regions
-	Regions map[string]Usage `json:"regions"` // those that were asked for, if the node stores their elements
-	Busy    bool             `json:"busy"`    // another import holds the node
+	Name     string           `json:"name"`
+	Limit    int64            `json:"limit"`    // of the memory for data; 0: none
+	Overhead int64            `json:"overhead"` // by which the state of the heap has lowered Limit
+	Used     Size             `json:"used"`     // the memory of all regions
+	Regions  map[string]Usage `json:"regions"`  // those that were asked for, if the node stores their elements
+	Busy     bool             `json:"busy"`     // another import holds the node
 }
 
 // A Usage is the state of one copy of a region.

@@ -10,9 +10,10 @@ import (
 
 // A Plan is what an import is going to write.
 type Plan struct {
-	Growth map[string]Size // by region
-	Clears bool            // those regions are cleared first
-	Evicts bool            // elements with a lifetime may be evicted
+	Growth  map[string]Size // by region
+	Clears  bool            // those regions are cleared first
+	Evicts  bool            // elements with a lifetime may be evicted
+	Largest int64           // the memory of one element
 }
 
 // A RoomError says which limit a Plan exceeds.
@@ -79,11 +80,22 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	return nil
 }
 
-// overdraft is the part of its limit by which a node may be overfilled. Writes are refused only beyond the
-// limit, so the backup of a full node has a little more than that.
-const overdraft = 128
+// overdraft returns by how much a node may be overfilled. Writes are refused only beyond the limit, so the
+// backup of a full node has one more write than that.
+func (p *Plan) overdraft(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
 
-func (p *Plan) checkMemory(r *Report) error {
+// limitOf leaves out the overhead of a heap that is about to be cleared.
+func (p *Plan) limitOf(r *Report) int64 {
+	if p.replacesAll(r) {
+		return r.wholeLimit()
+	}
+	return r.Limit
+}
+
+func (r *Report) wholeLimit() int64 { return r.Limit + r.Overhead }
+
+// usedAfter returns the memory of a node that has carried out the plan.
+func (p *Plan) usedAfter(r *Report) Size {
 	after := r.Used
 	for region, u := range r.Regions {
 		if p.Clears || u.Tiered {
@@ -95,17 +107,26 @@ func (p *Plan) checkMemory(r *Report) error {
 			after.Evictable += p.Growth[region].Evictable
 		}
 	}
-	if r.Limit == 0 || after.Memory <= r.Limit {
+	return after
+}
+
+// replacesAll reports whether a node keeps hardly anything of what it has.
+func (p *Plan) replacesAll(r *Report) bool { return p.Clears || r.Used.Memory < r.Limit/128 }
+
+func (p *Plan) checkMemory(r *Report) error {
+	after, limit := p.usedAfter(r), p.limitOf(r)
+	most := limit + p.overdraft(limit)
+	if limit == 0 || after.Memory <= limit || (p.replacesAll(r) && after.Memory <= most) {
 		return nil
 	}
 	remedy := "raise its --maxmemory"
-	if after.permanent() <= r.Limit+r.Limit/overdraft {
+	if after.permanent() <= most {
 		if p.Evicts || after.Evictable <= 0 {
 			return nil
 		}
 		remedy += ", or add --evict to give up keys that have a TTL"
 	}
-	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), r.Name, mebibytes(r.Limit))
+	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), r.Name, mebibytes(limit))
 }
 
 // Verify compares the reports during an import with those before it. It returns a RoomError if a node has
@@ -113,11 +134,11 @@ func (p *Plan) checkMemory(r *Report) error {
 func (p *Plan) Verify(before, now []Report) error {
 	const remedy = "raise the region's limits, or --maxmemory"
 	for _, r := range now {
-		if r.Limit > 0 && r.Used.permanent() > r.Limit+2*r.Limit/overdraft {
+		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.overdraft(limit) {
 			return noRoom(remedy, "%s has run out of memory", r.Name)
 		}
 		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })
-		if i < 0 || p.Evicts {
+		if i < 0 || p.Evicts || p.fillsCache(before, now) {
 			continue
 		}
 		for region, u := range r.Regions {
@@ -127,4 +148,14 @@ func (p *Plan) Verify(before, now []Report) error {
 		}
 	}
 	return nil
+}
+
+// fillsCache reports whether evictions are those of a full cache, which makes them as its heap changes, with or
+// without an import.
+func (p *Plan) fillsCache(before, now []Report) bool {
+	return slices.ContainsFunc(before, func(was Report) bool {
+		limit := was.wholeLimit()
+		kept := func(r Report) bool { return r.Name == was.Name && r.wholeLimit() >= limit-limit/8 }
+		return limit > 0 && p.replacesAll(&was) && p.usedAfter(&was).Memory > limit/4*3 && slices.ContainsFunc(now, kept)
+	})
 }

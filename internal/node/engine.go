@@ -197,6 +197,8 @@ type importTarget interface {
 	// Marked and Evictable are those of store.Table.
 	Marked() bool
 	Evictable() int64
+	// ifSequential returns the region if it takes a key in parts, and else nil.
+	ifSequential() *region.Region
 	// maxBytes is 0 without a limit.
 	maxBytes() int64
 	// sizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of

@@ -48,3 +48,5 @@ func (x *exactEngine) settleImport(ctx context.Context) (version uint64, err err
 	reply, err := x.do(context.WithoutCancel(ctx), cache.Command{Op: cache.RemoveGroup, Region: x.name, Key: region.ImportMarker}, false)
 	return reply.Stamp.Time, err
 }
+
+func (x *exactEngine) ifSequential() *region.Region { return nil }

@@ -79,6 +79,7 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 		report.Limit = max(share(limit, dataShare)-l.overhead.Load(), 1)
 	}
 	imported := n.importedRegions(names, remote)
+	report.Overhead = l.overhead.Load()
 	for _, r := range n.regions.all() {
 		data, tombstones := r.Memory()
 		size := bulk.Size{Memory: data + tombstones, Evictable: r.Evictable()}

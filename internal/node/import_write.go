@@ -50,13 +50,16 @@ func (w importWriter) Measure(p *bulk.Put) (size, replaced bulk.Size, err error)
 	if err := r.check(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
 		return size, replaced, err
 	}
+	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())
 	edit, isEdit := p.Value.Held.(*collection.Edit)
-	if m, ok := r.engine.(interface{ Sequential() bool }); ok && isEdit && m.Sequential() {
+	if isEdit && r.ifSequential() != nil {
 		edit.SetPlain()
 	}
-	value := store.Stored(p.Value, now)
-	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())
-	size, err = r.sizeOf(p.Key, value, volatile, volatile)
+	if p.Part != nil {
+		size, err = measurePart(r, p, now, volatile)
+	} else {
+		size, err = r.sizeOf(p.Key, store.Stored(p.Value, now), volatile, volatile)
+	}
 	if old, found := r.Peek(now, p.Key); found {
 		replaced, _ = r.sizeOf(p.Key, old.Value, store.IsVolatile(old.Attr), false) // the least that it may take
 	}
@@ -104,7 +107,7 @@ func (w importWriter) writeHere(ctx context.Context, b commands.Batch) error {
 		c := w.commandOf(r, &b[i])
 		c.More = i+1 < len(b) && b[i+1].Region == c.Region
 		w.n.limiter.budget.Admit() // it evicts; a lack of room shows in the reports
-		if _, err := r.DoLoaded(ctx, &c); err != nil {
+		if err := w.write(ctx, r, &c, b[i].Part); err != nil {
 			r.Tell()
 			return fmt.Errorf("region %s, key %.100q: %w", c.Region, c.Key, err)
 		}
@@ -157,7 +160,7 @@ const importPace, importSettle = time.Second, time.Minute
 func (w importWriter) Write(ctx context.Context, puts []bulk.Put) <-chan error {
 	b := make(commands.Batch, len(puts))
 	for i, p := range puts {
-		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires}
+		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires, Part: p.Part}
 	}
 	outcome := w.start(ctx, b)
 	w.n.regions.lookup(puts[0].Region).pace(ctx)

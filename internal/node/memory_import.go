@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/bulk"
+	"lateral/internal/region"
 	"lateral/internal/sleep"
 	"lateral/internal/store"
 )
@@ -82,4 +83,11 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 		}
 		sleep.For(ctx, pause)
 	}
+}
+
+func (m *memoryEngine) ifSequential() *region.Region {
+	if !m.Sequential() {
+		return nil
+	}
+	return m.Region
 }

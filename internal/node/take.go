@@ -13,6 +13,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/mesh/lease"
 	"lateral/internal/mutant"
+	"lateral/internal/store/collection"
 )
 
 // votes are those that this node has given to takers, by key: at most one of
@@ -111,6 +112,9 @@ func (m *memoryEngine) take(ctx context.Context, c *cache.Command) (e cache.Elem
 	}
 	if err := m.checkAcks(c.Acks); err != nil { // first, as the element would be lost with the error
 		return e, false, err
+	}
+	if held, found := m.Peek(m.n.now(), c.Key); found && collection.IsOversized(&held.Value) {
+		return e, false, collection.ErrOversized
 	}
 	for range takeTries {
 		e, ok, err = m.takeOnce(ctx, c)

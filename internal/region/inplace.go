@@ -153,6 +153,9 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	if c.Value.Form != cache.FormBytes {
 		return stamp, false // hashes are joined, collections edited, and update.put stores no other form
 	}
+	if c.Depends == cache.Appends && len(c.Value.Bytes) >= minPatched {
+		return stamp, false // a patch leaves out the padding
+	}
 	if r.countsFromCommand(c) {
 		return stamp, false // its attributes depend on its stamp
 	}

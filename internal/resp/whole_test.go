@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/cache"
 	"lateral/internal/resp"
 	"lateral/internal/testutil/cluster"
@@ -218,6 +219,7 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 		}
 	}, func(c *cluster.Options) {
 		c.ConfigureServer = func(_ int, config *resp.Config) { config.Limit = fullMemory{} }
+		c.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = 0 } // so it lends nothing
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/doctor"
 	"lateral/internal/health"
 	"lateral/internal/inspect"
+	"lateral/internal/node"
 	"lateral/web"
 )
 
@@ -33,7 +34,9 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			}
 			return v
 		},
-		Watch:   n.WatchRegion,
+		Watch: func(region string, room int) (cache.Watcher, error) { // that of n would encode each collection
+			return node.OfNode(n).WatchRegion(region, room)
+		},
 		Tree:    valueTree,
 		History: n.History(),
 		Diagnose: func(ctx context.Context) (string, error) {

@@ -17,6 +17,8 @@
 // to be linearizable, and the hosts that go on have to answer within one or three seconds, plus the time for which
 // the machine has stalled. Of more than two hosts only the primary has faults, unless LATERAL_EXHAUSTIVE is set.
 //
+// The tests named TestLarge… have keys of up to a gigabyte: a backlog of Sidekiq, the events of BullMQ, and a string.
+//
 // TestQueuesThroughBlips runs BullMQ and Sidekiq on two hosts, through cuts of 1 to 20 seconds.
 //
 // TestJobQueues runs the programs in directory queues on two such hosts. It needs the libraries that

@@ -36,6 +36,9 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 		switch {
 		case !shared || e.State == cache.Forgotten:
 			continue
+		case collection.IsOversized(&e.Value):
+			s.l.warnOversized(r.Name(), k)
+			continue
 		case e.State == cache.Floor:
 			c = rangeRemoval(e)
 		case e.State == cache.Tombstone:
@@ -66,6 +69,13 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 		return nil
 	}
 	return flush()
+}
+
+func (l *link) warnOversized(region, key string) {
+	l.oversized.Do(func() {
+		l.rp.c.Logger.Warn("a peer has an earlier release or another mode, and is not sent keys of more than 64 MiB",
+			"peer", l.Name(), "region", region, "key", key)
+	})
 }
 
 // expirer is a region that leaves a tombstone for an expired element where one is needed

@@ -78,6 +78,7 @@ type link struct {
 	syncIn          chan mesh.Payload
 	syncWaiting     atomic.Int64 // bytes in syncIn
 	elementsArrived atomic.Int64 // ns since 1970 when the last did
+	oversized       sync.Once    // its warning
 }
 
 // New registers syncs, fills and coverages with a mesh that is not running yet.

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/borrow"
+	"lateral/internal/bulk"
 	"lateral/internal/commandcodec"
 	"lateral/internal/order"
 	"lateral/internal/store/collection"
@@ -19,14 +20,16 @@ import (
 // A Batch is writes of an import, which the primary makes in one group: the service order.Batches. Unlike a
 // command, it does not wait for the hold or the marker of that import.
 //
-// A request is, for each write, a text with its region, its deadline as a varint, and a text with its command. The
+// A request is, for each write, a text with its region, its deadline as a varint, a text with its command, and a
+// part: a text with its payload, and unless that is empty its three numbers as varints and its two flags. The
 // reply is an outcome that has the time of a Receipt, as a uvarint.
 type Batch []BatchWrite
 
 // A BatchWrite is a put or a removal.
 type BatchWrite struct {
 	cache.Command
-	Expires int64 // ms since 1970; 0: by Attr
+	Expires int64      // ms since 1970; 0: by Attr
+	Part    *bulk.Part // in place of Value, or nil
 }
 
 // A Receipt is the outcome of a Batch.
@@ -87,7 +90,7 @@ func (b Batch) encode() (request []byte) {
 		w.Value = collection.Portable(w.Value)
 		command = commandcodec.AppendCommand(command[:0], &w.Command)
 		request = binary.AppendVarint(valuecodec.AppendText(request, w.Region), w.Expires)
-		request = valuecodec.AppendText(request, borrow.String(command))
+		request = appendPart(valuecodec.AppendText(request, borrow.String(command)), w.Part)
 	}
 	return request
 }
@@ -101,9 +104,28 @@ func decodeBatch(request string) (b Batch, err error) {
 			return nil, err
 		}
 		c.Region = region
-		b = append(b, BatchWrite{c, expires})
+		b = append(b, BatchWrite{c, expires, readPart(&in)})
 	}
-	return b, nil
+	return b, commandcodec.ReadError(&in)
+}
+
+func appendPart(b []byte, p *bulk.Part) []byte {
+	if p == nil {
+		return valuecodec.AppendText(b, "")
+	}
+	b = valuecodec.AppendText(b, p.Payload)
+	for _, n := range []int64{int64(p.Offset), int64(p.Length), p.Ahead} {
+		b = binary.AppendVarint(b, n)
+	}
+	return append(b, commandcodec.Flag(p.Later), commandcodec.Flag(p.Creates))
+}
+
+func readPart(in *valuecodec.Reader) *bulk.Part {
+	payload := in.Text()
+	if payload == "" {
+		return nil
+	}
+	return &bulk.Part{Payload: payload, Offset: int(in.Varint()), Length: int(in.Varint()), Ahead: in.Varint(), Later: in.Byte() != 0, Creates: in.Byte() != 0}
 }
 
 func decodeReceipt(reply []byte, err error) Receipt {

@@ -15,6 +15,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/commandcodec"
 	"lateral/internal/order"
+	"lateral/internal/store/collection"
 	"lateral/internal/valuecodec"
 )
 
@@ -85,6 +86,9 @@ func run(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
 	if err != nil || !got.Found {
 		return cache.Reply{}, err
 	}
+	if collection.IsOversized(&got.Element.Value) {
+		return cache.Reply{}, collection.ErrOversized
+	}
 	_, err = r.DoHere(ctx, cache.Command{Op: cache.Remove, Key: c.Key, Caller: c.Caller, Acks: cache.NoAcks})
 	return cache.Reply{Found: err == nil, Element: got.Element, Stamp: got.Element.Stamp}, err
 }
@@ -121,6 +125,9 @@ func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, e
 
 // Forward sends a command to the primary, which may be a read.
 func Forward(ctx context.Context, o *order.Order, region string, c *cache.Command) (cache.Reply, error) {
+	if collection.IsOversized(&c.Value) {
+		return cache.Reply{}, collection.ErrOversized
+	}
 	request := commandcodec.AppendCommand(valuecodec.AppendText(nil, region), c)
 	reply, err := o.Do(ctx, order.Commands, request)
 	if errors.Is(err, order.ErrWithdrawn) {
@@ -173,6 +180,9 @@ func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.C
 }
 
 func outcome(rep cache.Reply, err error) []byte {
+	if collection.IsOversized(&rep.Element.Value) {
+		return keptErrors.Join(nil, collection.ErrOversized)
+	}
 	return keptErrors.Join(commandcodec.EncodeReply(&rep), err)
 }
 

@@ -77,8 +77,6 @@ func (l *Loss) writeKey(w *rdb.Writer, database int, e cache.Element, ahead int6
 	if err != nil || all.Len() == 0 {
 		return err
 	}
-	entry.Value = export.Collection(all, members, ahead)
+	entry.Value = export.Collection(all, (*collection.Collection).All, ahead)
 	return w.Write(&entry)
 }
-
-func members(all *collection.Collection) []collection.Member { return slices.Collect(all.All()) }

@@ -23,6 +23,7 @@ var dumpCommands = []Command{
 
 const (
 	errBusyKey = wire.Error("BUSYKEY Target key name already exists.")
+	errBadData = wire.Error("ERR Bad data format")
 	errPayload = wire.Error("ERR DUMP payload version or checksum are wrong")
 )
 
@@ -34,9 +35,12 @@ func runDump(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		w.Null()
 		return err
 	}
-	payload, err := rdb.Payload(&value, value.LowestVersion())
-	w.Bytes(payload)
-	return err
+	version := value.LowestVersion()
+	w.BulkOf(rdb.PayloadSize(&value, version), func(b []byte) []byte {
+		b, _ = rdb.AppendPayload(b, &value, version) // that version holds the value
+		return b
+	})
+	return nil
 }
 
 func runChanged(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -102,12 +106,16 @@ func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it res
 	if lifetime < 0 {
 		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
 	}
-	it.value, err = rdb.DecodePayload(args[3], rdb.MaxWhole)
+	const memberCost = 25 // as a region counts it
+	room := min(r.RoomForValue(), rdb.MaxPiece)
+	it.value, err = rdb.OpenPayload(args[3], room)
 	switch {
 	case err == rdb.ErrPayload:
 		return it, errPayload
 	case errors.Is(err, rdb.ErrDamaged):
-		return it, wire.Error("ERR Bad data format")
+		return it, errBadData
+	case errors.Is(err, rdb.ErrTooLarge), it.value.Size(memberCost) > room:
+		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
 	case err != nil || lifetime == 0:
 		return it, err
 	}

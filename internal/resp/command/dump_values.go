@@ -3,7 +3,7 @@
 package command
 
 import (
-	"math"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/rdb"
@@ -14,20 +14,16 @@ import (
 
 // The values of a region in the terms of package rdb, and back.
 
-// A Clock is a time of a region's clock, and by how much that is ahead of the host's, both in ms. Files and
-// payloads have the host's times.
-type Clock struct{ Now, Ahead int64 }
+// A Clock converts the times of a value.
+type Clock = export.Clock
 
 // ClockOf reads the clock of a region.
 func ClockOf[R interface {
 	Now() int64
 	Ahead() int64
 }](r R) Clock {
-	return Clock{r.Now(), r.Ahead()}
+	return Clock{Now: r.Now(), Ahead: r.Ahead()}
 }
-
-// onRegion converts a time of the host.
-func (c Clock) onRegion(t int64) int64 { return export.Shifted(t, c.Ahead) }
 
 // Export returns a value without its lifetime. The result shares its strings.
 func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) {
@@ -44,86 +40,39 @@ func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) 
 	if err != nil || all.Len() == 0 {
 		return out, false, err
 	}
-	return export.Collection(all, keyspace.Listed, at.Ahead), true, nil
+	return export.Collection(all, keyspace.EachListed, at.Ahead), true, nil
 }
 
 // Import returns the value of a Put that replaces a key of a region. It does not exist if all its fields
 // have expired.
 func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
-	var e *collection.Edit
-	switch v.Kind {
-	case rdb.String:
-		return cache.Value{Bytes: v.Text}, true, nil
-	case rdb.List:
-		e = collection.Replace(collection.List)
-		for i := range v.Members {
-			e.Push(collection.Tail, v.Members[i].Name)
-		}
-	case rdb.Set:
-		e = collection.Replace(collection.Set)
-		for i := range v.Members {
-			e.Add(v.Members[i].Name, "")
-		}
-	case rdb.SortedSet:
-		e = collection.Replace(collection.SortedSet)
-		for i := range v.Members {
-			e.Add(v.Members[i].Name, collection.Score(v.Members[i].Score))
-		}
-	case rdb.Hash:
-		e, err = importHash(v, r)
-	case rdb.Stream:
-		e, err = importStream(v.Stream, r)
+	if v.Kind == rdb.String {
+		return cache.Value{Bytes: wholeText(v)}, true, nil
 	}
-	if err != nil {
-		return cache.Value{}, false, err
-	}
-	return e.Value(), e.Len() > 0, nil
-}
-
-func importHash(v *rdb.Value, r keyspace.RegionAt) (*collection.Edit, error) {
-	e, at := collection.Replace(collection.Hash), ClockOf(r)
-	for _, f := range v.Members {
-		deadline := at.onRegion(min(f.Expires, maxFieldDeadline))
-		if deadline == 0 {
-			e.Add(f.Name, f.Value)
-		} else if deadline > at.Now {
-			e.AddUntil(f.Name, f.Value, deadline)
+	if v.Kind == rdb.Stream && len(v.Stream.Groups) > 0 {
+		if err := r.CheckGroups(); err != nil {
+			return cache.Value{}, false, err
 		}
+	}
+	e := collection.Replace(export.KindOf(v))
+	distinct := export.Add(e, v, ClockOf(r))
+	if !distinct {
+		return cache.Value{}, false, errBadData
 	}
 	if e.HasLifetimes() {
-		return e, r.CheckExtension(keyspace.FieldLifetimes)
+		err = r.CheckExtension(keyspace.FieldLifetimes)
 	}
-	return e, nil
+	return e.Value(), e.Len() > 0, err
 }
 
-func importStream(s *rdb.StreamValue, r keyspace.RegionAt) (*collection.Edit, error) {
-	if len(s.Groups) > 0 {
-		if err := r.CheckGroups(); err != nil {
-			return nil, err
-		}
+func wholeText(v *rdb.Value) string {
+	if v.Parts == nil {
+		return v.Text
 	}
-	e, at := collection.Replace(collection.Stream), ClockOf(r)
-	for _, g := range s.Groups {
-		e.SetGroup(collection.Group{Name: g.Name, LastDelivered: collection.ID(g.LastID), EntriesRead: g.Read})
-		for _, c := range g.Consumers {
-			e.SetConsumer(g.Name, collection.Consumer{Name: c.Name, Seen: at.onRegion(c.Seen), Active: at.onRegion(c.Active)})
-		}
-		for _, p := range g.Pending {
-			e.SetPending(g.Name, collection.Pending{
-				ID: collection.ID(p.ID), Consumer: p.Consumer, Delivered: at.onRegion(p.Delivered), Deliveries: asCount(p.Deliveries),
-			})
-		}
+	var b strings.Builder
+	b.Grow(v.Len())
+	for part := range v.Parts {
+		b.WriteString(part.Text)
 	}
-	var words [][]byte
-	for _, entry := range s.Entries {
-		words = words[:0]
-		for _, word := range entry.Words {
-			words = append(words, []byte(word))
-		}
-		e.Append(collection.ID(entry.ID), words)
-	}
-	e.SetStreamState(collection.StreamState{LastID: collection.ID(s.LastID), Added: asCount(s.Added), MaxDeleted: collection.ID(s.MaxDeleted)})
-	return e, nil
+	return b.String()
 }
-
-func asCount(n uint64) int64 { return int64(min(n, math.MaxInt64)) }

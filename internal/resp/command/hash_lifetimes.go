@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"lateral/internal/rdb/export"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 	"lateral/internal/store/collection"
@@ -57,7 +58,7 @@ type fieldEnd struct {
 }
 
 // maxFieldDeadline is the latest that Redis takes, in ms since 1970.
-const maxFieldDeadline = 1<<46 - 1
+const maxFieldDeadline = export.MaxFieldDeadline
 
 // clockOffset is Region.Ahead, unless that is only the jitter of an exact region's clock. Seconds are
 // rounded up, so one ms of it would turn the time that a client has set into the next second.

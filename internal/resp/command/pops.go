@@ -88,9 +88,11 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room 
 		if e.Defer(min(n, size)) {
 			return nil
 		}
-		for i := range min(n, size) {
-			popped = append(popped, e.RemoveAt(p.rank(i, size)))
+		if n == 1 && found {
+			popped = append(popped, e.RemoveAt(p.rank(size)))
+			return nil
 		}
+		popped = e.PopMany(p.end, min(n, size))
 		return checkPopped(w, popped)
 	})
 	return popped, found, err
@@ -109,12 +111,12 @@ func checkPopped(w *wire.Writer, popped []collection.Member) error {
 	return w.Allows(size)
 }
 
-// rank returns the rank of the member that is i-th from this end.
-func (p pop) rank(i, size int) int {
+// rank returns that of the member at this end.
+func (p pop) rank(size int) int {
 	if p.end == collection.Tail {
-		return size - 1 - i
+		return size - 1
 	}
-	return i
+	return 0
 }
 
 // write writes an item of a list, or a member of a sorted set and its score.
@@ -346,7 +348,7 @@ func (m listMove) try(ks *keyspace.Session, w *wire.Writer, source []byte) (answ
 	if err != nil || list.Len() == 0 {
 		return false, err
 	}
-	item := list.At(m.from.rank(0, list.Len()))
+	item := list.At(m.from.rank(list.Len()))
 	err = ks.Edit(m.destination, collection.List, pushEvents[m.to], func(e *collection.Edit) error {
 		e.Push(m.to, item.Value)
 		return nil

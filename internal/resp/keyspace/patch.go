@@ -49,6 +49,9 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 		if err := s.space.checkPadding(length - len(present)); err != nil {
 			return Change{}, err
 		}
+		if !k.Region.mayGrow(len(present), length) {
+			return Change{}, wire.OverLimit("the string would have %d MiB, for which maxmemory leaves no room", length>>20)
+		}
 		b := make([]byte, length)
 		copy(b, present)
 		changed := p.Write(b)
@@ -81,7 +84,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 		Length: func(present int) (int, bool) {
 			n, err := p.Length(present)
 			length = n
-			return n, err == nil && n-present <= uncheckedGrowth
+			return n, err == nil && n-present <= uncheckedGrowth && k.Region.mayGrow(present, n)
 		},
 		Write:       p.Write,
 		Spans:       p.Spans,

@@ -2,6 +2,8 @@
 
 package keyspace
 
+import "lateral/cache"
+
 // UnusedMemory returns the room that the node's data has left, or 0 without a limit. It takes no lock.
 func (k *Keyspace) UnusedMemory() int64 {
 	for _, r := range k.Regions() {
@@ -10,4 +12,24 @@ func (k *Keyspace) UnusedMemory() int64 {
 		}
 	}
 	return 0
+}
+
+// Sequential reports whether only memory bounds the region's collections.
+func (r *Region) Sequential() bool { return r.memory != nil && r.memory.Sequential() }
+
+// RoomForValue returns the size of the largest value that a command may decode for the region.
+func (r *Region) RoomForValue() int {
+	const copies = 6 // the edit and its texts, its operations, the value, the log, the queue for the disk
+	if !r.Sequential() {
+		return cache.MaxValue
+	}
+	return r.memory.Table().Budget().RoomForCopies(copies)
+}
+
+// mayGrow reports whether there is room to move a string, as any growth may. It takes no lock.
+func (r *Region) mayGrow(present, length int) bool {
+	if length <= max(present, uncheckedGrowth) || r.memory == nil {
+		return true
+	}
+	return length <= r.memory.Table().Budget().RoomForCopies(2) // the last move has left garbage
 }

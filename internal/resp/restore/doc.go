@@ -12,5 +12,6 @@
 // A Job can be cancelled until step 4. If that step fails, it is repeated with the saved file. If that fails
 // too, or the node crashes, the markers and the saved file stay until another import succeeds.
 //
+// A large key of a sequential region is weighed and written in parts, so it needs no memory beside its own.
 // Old and new data are never in memory together, so either may be as large as the limit allows.
 package restore

@@ -4,14 +4,18 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
+	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/bulk"
 	"lateral/internal/rdb"
 	"lateral/internal/resp/command"
@@ -28,40 +32,60 @@ func EmptyFile() io.ReaderAt {
 	return bytes.NewReader(b.Bytes())
 }
 
-// A record is a key of a file that has not expired.
+// A record is a key of a file that has not expired, or a part of one.
 type record struct {
 	entry  rdb.Entry
 	region *keyspace.Region
 	put    bulk.Put
+	next   bulk.Part // what the next part of the key begins with
 }
 
 // each calls f with the records of a file, and counts them in the Status.
 func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error) error {
 	in := rdb.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
-	var r record
-	for ctx.Err() == nil {
-		var err error
-		r.entry, err = in.Next()
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		lives, err := r.resolve(j.config.Space)
-		if err != nil {
-			return r.failed(err)
-		}
-		if !lives {
-			j.update(func(s *Status) { s.Expired++ })
-			continue
-		}
-		if err := f(&r); err != nil {
-			return err
-		}
-		j.update(func(s *Status) { s.Keys++ })
+	whole := func(e *rdb.Entry) bool {
+		key, err := j.config.Space.Resolve(e.Database, e.Key)
+		return err == nil && !key.Region.Sequential()
 	}
-	return context.Cause(ctx)
+	var r record
+	var failure error
+	take := func(e *rdb.Entry) error {
+		r.entry = *e
+		failure = context.Cause(ctx)
+		if failure == nil {
+			failure = j.take(&r, f)
+		}
+		return failure
+	}
+	for failure == nil {
+		last, err := in.NextInParts(whole, take)
+		if err == io.EOF {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			return cmp.Or(failure, err)
+		}
+		take(&last)
+	}
+	return failure
+}
+
+func (j *Job) take(r *record, f func(*record) error) error {
+	lives, err := r.resolve(j.config.Space)
+	if err != nil {
+		return r.failed(err)
+	}
+	if lives {
+		err = f(r)
+	}
+	switch {
+	case err != nil, r.entry.More:
+	case lives:
+		j.update(func(s *Status) { s.Keys++ })
+	default:
+		j.update(func(s *Status) { s.Expired++ })
+	}
+	return err
 }
 
 func (r *record) resolve(space *keyspace.Keyspace) (lives bool, err error) {
@@ -75,8 +99,25 @@ func (r *record) resolve(space *keyspace.Keyspace) (lives bool, err error) {
 	}
 	r.region = key.Region
 	r.put = bulk.Put{Region: key.Region.Name(), Key: key.Name, Expires: e.Expires}
+	if e.Later || e.More || (e.Size(0) > rdb.PartSize && r.region.Sequential()) {
+		return true, r.resolvePart()
+	}
 	r.put.Value, lives, err = command.Import(&e.Value, key.Region.Present())
 	return lives, err
+}
+
+func (r *record) resolvePart() error {
+	e, region := &r.entry, r.region.Present()
+	if !e.Later {
+		r.next = bulk.Part{Length: e.Length, Ahead: region.Ahead(), Creates: true, Measured: new(cache.Value)}
+	}
+	payload, err := rdb.Payload(&e.Value, fileVersion)
+	r.put.Part = new(r.next)
+	r.put.Part.Payload = borrow.String(payload)
+	permanent := e.Kind != rdb.Hash || slices.ContainsFunc(e.Members, func(m rdb.Member) bool { return m.Expires == 0 })
+	r.next.Later, r.next.Creates = true, r.next.Creates && !permanent
+	r.next.Offset += len(e.Text)
+	return err
 }
 
 func (r *record) failed(err error) error {
@@ -88,15 +129,24 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	j.enter(Measuring)
 	j.plan = bulk.Plan{Growth: map[string]bulk.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
 	seen := newRepetitions(j.config.Space)
+	var size bulk.Size
 	err := j.each(ctx, file, func(r *record) error {
+		part, replaced, err := j.config.Node.Measure(&r.put)
+		if err != nil {
+			return r.failed(err)
+		}
+		if !r.entry.Later {
+			size = bulk.Size{}
+		}
+		size.Add(part)
+		if r.entry.More {
+			return nil
+		}
 		repeated := seen.add(r)
 		if repeated {
 			return nil
 		}
-		size, replaced, err := j.config.Node.Measure(&r.put)
-		if err != nil {
-			return r.failed(err)
-		}
+		j.plan.Largest = max(j.plan.Largest, size.Memory)
 		if j.plan.Clears {
 			replaced = bulk.Size{}
 		}
@@ -226,8 +276,13 @@ func (w *writer) add(ctx context.Context, r *record) error {
 	}
 	const memberCost = 40
 	size := len(r.entry.Key) + r.entry.Size(memberCost)
-	if len(b.puts)+len(b.commands) >= batchKeys || b.bytes+size > batchBytes {
+	if len(b.puts)+len(b.commands) >= batchKeys || b.bytes+size > batchBytes || r.entry.Later {
 		if err := w.flush(ctx, b); err != nil {
+			return err
+		}
+	}
+	if r.entry.Later { // a batch that is sent again may be overtaken
+		if err := w.await(0); err != nil {
 			return err
 		}
 	}

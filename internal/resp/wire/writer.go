@@ -216,6 +216,18 @@ func (w *Writer) Bytes(b []byte) {
 	w.B = append(append(w.B, b...), '\r', '\n')
 }
 
+// BulkOf writes a string of n bytes, which fill appends unless the string is refused.
+func (w *Writer) BulkOf(n int, fill func([]byte) []byte) {
+	if w.full(n) {
+		grown := w.grow(n)
+		if !grown {
+			return
+		}
+	}
+	w.head('$', int64(n))
+	w.B = append(fill(w.B), '\r', '\n')
+}
+
 // Verbatim writes text to be shown to people.
 func (w *Writer) Verbatim(s string) {
 	if !w.RESP3 {

@@ -3,6 +3,8 @@
 package collection
 
 import (
+	"fmt"
+
 	"lateral/cache"
 	"lateral/fields"
 	"lateral/internal/borrow"
@@ -220,9 +222,10 @@ func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	return e, ok
 }
 
-// Export returns a value as callers outside a node see it: as bytes, a hash in flat form.
+// Export returns a value as callers outside a node see it: as bytes, a hash in flat form. A collection
+// beyond cache.MaxValue stays without bytes.
 func Export(v cache.Value) cache.Value {
-	if v.Form != cache.FormCollection {
+	if v.Form != cache.FormCollection || IsOversized(&v) {
 		return v
 	}
 	if KindOf(&v) == Hash {
@@ -234,3 +237,14 @@ func Export(v cache.Value) cache.Value {
 	}
 	return v.Encoded()
 }
+
+// IsOversized reports whether a value is one that only a sequential region holds. It fits no record or frame.
+func IsOversized(v *cache.Value) bool {
+	if c, ok := v.Held.(*Collection); ok {
+		return c.plain && c.Size() > cache.MaxValue
+	}
+	return len(v.Bytes) > cache.MaxValue
+}
+
+// ErrOversized refuses such a value where it would have to be encoded.
+var ErrOversized = fmt.Errorf("%w: the value has more than %d MiB; use a Redis client", cache.ErrTooLarge, cache.MaxValue>>20)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"lateral/cache"
 	"lateral/internal/valuecodec"
 )
 
@@ -113,4 +114,19 @@ func (e *Edit) expandSpans() {
 		e.removeEach(s)
 	}
 	e.spans = nil
+}
+
+// PopMany is RemoveRange for so many members at an end, which it returns, the outermost first.
+func (e *Edit) PopMany(end End, count int) []Member {
+	base, from := e.baseCollection(), 0
+	if end == Tail {
+		from = base.Len() - count
+	}
+	popped := make([]Member, 0, count)
+	for m := range base.Range(from, from+count, end == Tail) {
+		popped = append(popped, m.lasting())
+	}
+	e.RemoveRange(from, from+count)
+	e.depends = cache.Pops
+	return popped
 }
