@@ -71,7 +71,7 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *cl
 	c := newClient(ctx, s, s.lastID, conn)
 	if trusted {
 		c.trusted, c.renames = true, nil
-		c.markAuthenticated(c.logInAsDefault())
+		c.access.markAuthenticated(c.access.logInAsDefault())
 	}
 	s.clients[c.id] = c
 	if !c.authenticated {

@@ -114,18 +114,18 @@ func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error 
 		if c.server.mayLackUsers() {
 			return keyspace.ErrLoading
 		}
-		return c.putUsers(edit)
+		return c.access.putUsers(edit)
 	}
-	before := c.rights()
+	before := c.access.rights()
 	c.beginWait()
 	defer c.endWait()
 	if err := store.Admit(ctx); err != nil {
 		return err
 	}
-	if c.killed.Load() || c.rights().Permissions() != before.Permissions() {
+	if c.killed.Load() || c.access.rights().Permissions() != before.Permissions() {
 		return wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 	}
-	if err := c.putUsers(edit); err != nil {
+	if err := c.access.putUsers(edit); err != nil {
 		return err
 	}
 	if err := store.Confirm(ctx); err != nil {
@@ -139,7 +139,7 @@ func (s *Server) mayLackUsers() bool {
 	return s.space.Regions().AnyOrdered() && !s.config.Order.Current() && !s.relays()
 }
 
-func (c *client) putUsers(edit func(*userTable) ([]shared.Entry, error)) error {
+func (c *clientAccess) putUsers(edit func(*userTable) ([]shared.Entry, error)) error {
 	t := &c.server.users
 	t.editing.Lock()
 	defer t.editing.Unlock()
@@ -294,7 +294,7 @@ func writeDenial(w *wire.Writer, e *acl.Entry) {
 }
 
 // awaitUsersFile returns the path of the aclfile, and lets the client wait for the disk.
-func (c *client) awaitUsersFile() (string, error) {
+func (c *clientAccess) awaitUsersFile() (string, error) {
 	path := c.server.config.Logins.File
 	switch {
 	case path == "":
@@ -322,7 +322,7 @@ func ReadUsers(p acl.Parser, path string) (acl.Users, error) {
 
 // runLoadUsers makes the users of this host's file those of the cluster.
 func runLoadUsers(c *client) error {
-	path, err := c.awaitUsersFile()
+	path, err := c.access.awaitUsersFile()
 	if err != nil {
 		return err
 	}
@@ -355,7 +355,7 @@ func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
 }
 
 func runSaveUsers(c *client) error {
-	path, err := c.awaitUsersFile()
+	path, err := c.access.awaitUsersFile()
 	if err != nil {
 		return err
 	}

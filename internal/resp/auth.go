@@ -4,6 +4,7 @@ package resp
 
 import (
 	"crypto/sha256"
+	"sync/atomic"
 	"time"
 
 	"lateral/internal/borrow"
@@ -25,13 +26,21 @@ type login struct {
 	password acl.Password // that it has given; zero without AUTH
 }
 
-// rights returns the present rules of the client's user.
-func (c *client) rights() *acl.User { return c.login.Load().user.Load() }
+// clientAccess logs a client in, and applies the rules of its user. Other goroutines use its own fields too.
+type clientAccess struct {
+	*client
+	login      atomic.Pointer[login]           // never nil
+	blockedBy  atomic.Pointer[command.Request] // nil unless it waits for an item
+	editsUsers atomic.Bool                     // see expel
+}
 
-func (c *client) user() string { return c.rights().Name }
+// rights returns the present rules of the client's user.
+func (c *clientAccess) rights() *acl.User { return c.login.Load().user.Load() }
+
+func (c *client) user() string { return c.access.rights().Name }
 
 // logInAsDefault is the login of a new connection. It reports whether that needs no password.
-func (c *client) logInAsDefault() (authenticated bool) {
+func (c *clientAccess) logInAsDefault() (authenticated bool) {
 	p := c.server.users.principal(acl.Default)
 	if c.trusted {
 		p = c.server.users.owner
@@ -42,12 +51,12 @@ func (c *client) logInAsDefault() (authenticated bool) {
 }
 
 // isKeptFrom applies Logins.Protected.
-func (c *client) isKeptFrom(u *acl.User) bool {
+func (c *clientAccess) isKeptFrom(u *acl.User) bool {
 	remote := c.ip.IsValid() && !c.ip.IsLoopback()
 	return remote && c.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
 }
 
-func (c *client) whyUnauthenticated() error {
+func (c *clientAccess) whyUnauthenticated() error {
 	if c.isKeptFrom(c.rights()) {
 		return errProtected
 	}
@@ -66,10 +75,10 @@ func runAuth(c *client, args [][]byte) error {
 			"Are you sure your configuration is correct?")
 	}
 	c.out.OK()
-	return c.authenticate(user, password)
+	return c.access.authenticate(user, password)
 }
 
-func (c *client) authenticate(name, password []byte) error {
+func (c *clientAccess) authenticate(name, password []byte) error {
 	l := &login{c.server.users.principal(string(name)), sha256.Sum256(password)}
 	if err := c.checkLogin(l); err != nil {
 		c.logDenial(&acl.Denial{User: borrow.String(name), Reason: acl.Login, Object: "AUTH"}, c.denialContext())
@@ -77,13 +86,13 @@ func (c *client) authenticate(name, password []byte) error {
 	}
 	c.login.Store(l)
 	if c.monitoring.Load() && !c.mayMonitor() {
-		c.server.monitors.leave(c)
+		c.server.monitors.leave(c.client)
 	}
 	c.setAuthenticated(true)
 	return nil
 }
 
-func (c *client) checkLogin(l *login) error {
+func (c *clientAccess) checkLogin(l *login) error {
 	if l.principal == nil {
 		return errPassword
 	}
@@ -106,7 +115,7 @@ func (c *client) checkLogin(l *login) error {
 	return nil
 }
 
-func (c *client) logLockout(u *acl.User) {
+func (c *clientAccess) logLockout(u *acl.User) {
 	due := c.server.users.lockoutLog.allow(time.Minute)
 	if due {
 		c.server.log.Warn("an address has tried many different passwords, and cannot log in for up to a minute", "client", c.String(), "user", u.Name)
@@ -114,21 +123,21 @@ func (c *client) logLockout(u *acl.User) {
 }
 
 // setAuthenticated is markAuthenticated for a client that the server knows already.
-func (c *client) setAuthenticated(authenticated bool) {
+func (c *clientAccess) setAuthenticated(authenticated bool) {
 	s := c.server
 	if authenticated != c.authenticated {
 		s.mu.Lock()
 		if authenticated {
-			s.unauthenticated.Remove(c)
+			s.unauthenticated.Remove(c.client)
 		} else {
-			s.addUnauthenticatedLocked(c)
+			s.addUnauthenticatedLocked(c.client)
 		}
 		s.mu.Unlock()
 	}
 	c.markAuthenticated(authenticated)
 }
 
-func (c *client) markAuthenticated(authenticated bool) {
+func (c *clientAccess) markAuthenticated(authenticated bool) {
 	c.authenticated = authenticated
 	c.in.Unauthenticated = !authenticated
 	if authenticated {

@@ -53,7 +53,7 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 // suspend begins the wait of a blocked read, until resume is called. The context also ends after the
 // timeout, unless that is 0, and when the client hangs up.
 func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
-	c.noteBlocked(args)
+	c.access.noteBlocked(args)
 	ctx, cancel := c.beginBlocking(c.session.Context())
 	stopWatching := c.watchConnection(cancel)
 	stopTimer := context.CancelFunc(func() {})
@@ -61,7 +61,7 @@ func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Contex
 		ctx, stopTimer = context.WithTimeout(ctx, timeout)
 	}
 	return ctx, func() {
-		c.blockedBy.Store(nil)
+		c.access.blockedBy.Store(nil)
 		stopTimer()
 		stopWatching()
 		c.endBlocking(cancel)

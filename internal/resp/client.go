@@ -42,16 +42,14 @@ type client struct {
 	commit  commitWait
 
 	// Other goroutines read these while the client works.
+	access                    clientAccess
 	name, libName, libVersion label
-	lastActive                atomic.Int64                    // Server.second of the last request
-	unauthenticatedSince      atomic.Int64                    // Server.second plus one; 0: it is authenticated
-	login                     atomic.Pointer[login]           // never nil
-	blockedBy                 atomic.Pointer[command.Request] // nil unless it waits for an item
-	editsUsers                atomic.Bool                     // see expel
-	killed                    atomic.Bool                     // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
-	subscribed                atomic.Bool                     // it is never closed as idle
-	monitoring                atomic.Bool                     // it is one of Server.monitors
-	waiting                   atomic.Bool                     // it is blocked, paused or waits for a load, and so not idle
+	lastActive                atomic.Int64 // Server.second of the last request
+	unauthenticatedSince      atomic.Int64 // Server.second plus one; 0: it is authenticated
+	killed                    atomic.Bool  // by CLIENT KILL; it is no longer listed, though its goroutine may not have ended
+	subscribed                atomic.Bool  // it is never closed as idle
+	monitoring                atomic.Bool  // it is one of Server.monitors
+	waiting                   atomic.Bool  // it is blocked, paused or waits for a load, and so not idle
 	// unblock ends the wait of a blocking command; nil if there is none.
 	unblock atomic.Pointer[context.CancelCauseFunc]
 
@@ -121,8 +119,9 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 		c.sender = s.router.NewSender(forwardClient{c}, &c.runner, &c.out)
 	}
 	c.lastActive.Store(c.born)
+	c.access.client = c
 	c.renames = s.config.Logins.Renames
-	c.markAuthenticated(c.logInAsDefault())
+	c.access.markAuthenticated(c.access.logInAsDefault())
 	c.watch.c = c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)

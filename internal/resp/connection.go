@@ -51,7 +51,7 @@ func runReset(c *client, _ [][]byte) error {
 	c.name.set("")
 	c.replyMode = replyOn
 	c.setProtocol(false)
-	c.setAuthenticated(c.logInAsDefault())
+	c.access.setAuthenticated(c.access.logInAsDefault())
 	c.out.Simple("RESET")
 	return nil
 }
@@ -116,7 +116,7 @@ func applyHelloOptions(c *client, options [][]byte) (name string, named bool, er
 		}
 	}
 	if credentials != nil {
-		err = c.authenticate(credentials[0], credentials[1])
+		err = c.access.authenticate(credentials[0], credentials[1])
 	}
 	return name, named, err
 }

@@ -85,11 +85,11 @@ func (c *client) check(cmd *command.Command, args [][]byte) error {
 	case cmd == nil:
 		return command.Unknown(args)
 	case !c.authenticated && !cmd.Has(command.NoAuth):
-		return c.whyUnauthenticated()
+		return c.access.whyUnauthenticated()
 	case !cmd.Takes(len(args)):
 		return command.ErrArity
 	}
-	if err := c.permit(cmd, args); err != nil {
+	if err := c.access.permit(cmd, args); err != nil {
 		return err
 	}
 	switch {
@@ -198,7 +198,7 @@ func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
 	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	return c.awaitRegionsOf(cmd, args, n) && c.permitAgain(cmd, args)
+	return c.awaitRegionsOf(cmd, args, n) && c.access.permitAgain(cmd, args)
 }
 
 // fetch brings the keys of a request from tiers and peers, if memory lacks them.

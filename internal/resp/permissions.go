@@ -15,7 +15,7 @@ import (
 // the commands of a script are checked where that runs (forward/guard.go).
 
 // permit refuses a request that the user may not make. EXEC is checked with its commands, as the rules may have changed.
-func (c *client) permit(cmd *command.Command, args [][]byte) error {
+func (c *clientAccess) permit(cmd *command.Command, args [][]byte) error {
 	u := c.rights()
 	if !u.Restricted {
 		return nil
@@ -38,7 +38,7 @@ func (c *client) permit(cmd *command.Command, args [][]byte) error {
 
 // permitAgain follows a wait, in which the rules may have changed. After false the request has been answered, or the
 // connection is closing.
-func (c *client) permitAgain(cmd *command.Command, args [][]byte) bool {
+func (c *clientAccess) permitAgain(cmd *command.Command, args [][]byte) bool {
 	if c.killed.Load() {
 		c.closing = true
 		return false
@@ -51,18 +51,18 @@ func (c *client) permitAgain(cmd *command.Command, args [][]byte) bool {
 	return err == nil
 }
 
-func (c *client) denialContext() string {
+func (c *clientAccess) denialContext() string {
 	if c.tx.open {
 		return "multi"
 	}
 	return "toplevel"
 }
 
-func (c *client) logDenial(d *acl.Denial, context string) {
-	c.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describe(c, true), "\n"))
+func (c *clientAccess) logDenial(d *acl.Denial, context string) {
+	c.server.users.denials.Add(time.Now(), *d, context, strings.TrimSuffix(describe(c.client, true), "\n"))
 }
 
-func (c *client) mayMonitor() bool {
+func (c *clientAccess) mayMonitor() bool {
 	request := [][]byte{[]byte("MONITOR")}
 	return c.rights().Check(c.server.table.Lookup(request[0]), request) == nil
 }
@@ -75,51 +75,51 @@ func (g scriptGuard) Resolve(args [][]byte) *command.Command {
 }
 
 func (g scriptGuard) Allows(cmd *command.Command, args [][]byte) bool {
-	return g.c.rights().Check(cmd, args) == nil
+	return g.c.access.rights().Check(cmd, args) == nil
 }
 
 func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
-	d := g.c.rights().Check(cmd, args)
+	d := g.c.access.rights().Check(cmd, args)
 	if d == nil {
 		return nil
 	}
-	g.c.logDenial(d, "lua")
+	g.c.access.logDenial(d, "lua")
 	return d.ScriptReply()
 }
 
 // Restrictions leaves out those of the built-in reader, which only has EVAL_RO. So its scripts also run on a host of c582e3b.
 func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
-	u := f.c.rights()
+	u := f.c.access.rights()
 	if u.Restricted && u.Permissions() == builtIn().reader.Permissions() {
 		u = builtIn().unrestricted
 	}
 	return u, f.c.renames
 }
 
-func (f forwardClient) Denied(d *acl.Denial) { f.c.logDenial(d, "lua") }
+func (f forwardClient) Denied(d *acl.Denial) { f.c.access.logDenial(d, "lua") }
 
 // noteBlocked records the request for which a client begins to wait, for sweepClients.
-func (c *client) noteBlocked(args [][]byte) {
+func (c *clientAccess) noteBlocked(args [][]byte) {
 	c.blockedBy.Store(&command.Request{Command: c.server.table.Lookup(args[0]), Args: forward.CloneArgs(args)})
 }
 
 // sweepClients ends what the rules no longer allow: the connections of deleted users, subscriptions, monitors and blocked reads.
 func (s *Server) sweepClients() {
 	for _, c := range s.allClients() {
-		if c.login.Load().deleted.Load() || (c.monitoring.Load() && !c.mayMonitor()) {
-			c.expel()
+		if c.access.login.Load().deleted.Load() || (c.monitoring.Load() && !c.access.mayMonitor()) {
+			c.access.expel()
 			continue
 		}
-		unblock, q := c.unblock.Load(), c.blockedBy.Load()
+		unblock, q := c.unblock.Load(), c.access.blockedBy.Load()
 		if unblock == nil || q == nil {
 			continue
 		}
-		if d := c.rights().Check(q.Command, q.Args); d != nil {
+		if d := c.access.rights().Check(q.Command, q.Args); d != nil {
 			(*unblock)(d.Reply())
 		}
 	}
 	for _, c := range s.subscribers.unpermitted() {
-		c.expel()
+		c.access.expel()
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *subscribers) unpermitted() (found []*client) {
 	for kind, names := range s.names {
 		for name, clients := range names {
 			for c := range clients {
-				if !c.rights().MayReceive(name, kind == int(byPattern)) {
+				if !c.access.rights().MayReceive(name, kind == int(byPattern)) {
 					found = append(found, c)
 				}
 			}
@@ -141,16 +141,16 @@ func (s *subscribers) unpermitted() (found []*client) {
 // logOutStale follows changes of which this host has learned late. It may have let clients in that the cluster would not have.
 func (s *Server) logOutStale(before acl.Users) {
 	for _, c := range s.allClients() {
-		l := c.login.Load()
+		l := c.access.login.Load()
 		u := l.user.Load()
 		if was := before[u.Name]; was != nil && was.Admits(l.password) && !u.Admits(l.password) {
-			c.expel()
+			c.access.expel()
 		}
 	}
 }
 
 // expel closes a connection. A client that is changing the users itself gets its reply first.
-func (c *client) expel() {
+func (c *clientAccess) expel() {
 	c.killed.Store(true)
 	if !c.editsUsers.Load() {
 		closeAtOnce(c.conn)
