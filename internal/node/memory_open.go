@@ -35,6 +35,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		MaxMemoryIdle: c.MaxMemoryIdle,
 		MaxPerShrink:  c.MaxSpoolPerRun,
 		Join:          fields.Merge,
+		Copies:        &n.copies,
 		Ordered:       c.Mode == ccf.ModeOrdered,
 	}
 	m := &memoryEngine{
@@ -61,7 +62,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 			s.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + c.Name)
 		}
 		s.LogTime, s.Order = m.order.LogTime, evictionOrder{m.order, &n.persistence}
-		s.Copies, s.Mirrored = &n.copies, m.endpoints[0].mesh.MirrorsOrdered
+		s.Mirrored = m.endpoints[0].mesh.MirrorsOrdered
 	}
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {

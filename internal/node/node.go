@@ -73,15 +73,17 @@ type Node struct {
 	recording     recording
 	limiter       limiter
 	copies        region.Copies
-	eviction      evictionState
-	forks         forks
-	stateDir      string
-	fs            vfs.FS
-	persistence   persistence
-	dataLock      io.Closer  // nil unless a region has Persist
-	membership    membership // as it was at the start
-	recorder      membershipRecorder
-	roster        *roster // nil without stateDir or exact regions
+
+	coverage    orderedCoverage
+	eviction    evictionState
+	forks       forks
+	stateDir    string
+	fs          vfs.FS
+	persistence persistence
+	dataLock    io.Closer  // nil unless a region has Persist
+	membership  membership // as it was at the start
+	recorder    membershipRecorder
+	roster      *roster // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
 	closed   atomic.Bool

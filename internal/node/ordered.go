@@ -50,6 +50,9 @@ type orderedLog struct {
 func (l orderedLog) Append(c *cache.Change) {
 	l.n.noteOrdered(&c.Element)
 	taken := l.order.Append(c)
+	if taken && c.Op == cache.Put {
+		l.n.coverage.raise(c.Element.Stamp)
+	}
 	if !taken || (l.MirrorsOrdered() && !changelog.IsEffect(c)) {
 		l.Mesh.Append(c)
 	}

@@ -87,6 +87,9 @@ func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
 		if err != nil {
 			return err
 		}
+		if c.Op == cache.Put {
+			m.n.coverage.raise(e.Stamp)
+		}
 	}
 	return nil
 }
@@ -97,6 +100,7 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 		return c.checkShared(change.Region)
 	}
 	c.n.noteOrdered(&change.Element)
+	c.n.coverage.raise(change.Element.Stamp)
 	m.awaitDisks()
 	return m.Region.Import(c.n.now(), kind, change)
 }
@@ -116,6 +120,9 @@ func (c orderedCopy) Export(to *replica.Refill) error {
 	again := pass.End()
 	to.End()
 	for _, copied := range again {
+		if !copied.Region.Settings().Ordered {
+			continue
+		}
 		to.SetRegion(copied.Region.Name())
 		if err := copied.AppendTo(to, to.Flush); err != nil {
 			return err
@@ -127,7 +134,7 @@ func (c orderedCopy) Export(to *replica.Refill) error {
 // copySource is region.Copies.Region.
 func (n *Node) copySource(name string) *region.Region {
 	for _, m := range n.regions.memories() {
-		if m.order != nil && m.Name() == name {
+		if m.Name() == name {
 			return m.Region
 		}
 	}
@@ -135,6 +142,7 @@ func (n *Node) copySource(name string) *region.Region {
 }
 
 func (c orderedCopy) Clear() {
+	c.n.coverage.setPartial(true)
 	if store := c.orderedFiles(); store != nil {
 		store.BeginRefill()
 	}
@@ -156,6 +164,9 @@ func (c orderedCopy) Filled(ctx context.Context) {
 	c.n.settleFork(ctx) // first, since a restart finds the fork again only in the old files
 	if store := c.orderedFiles(); store != nil {
 		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory
+	}
+	if ctx.Err() == nil {
+		c.n.coverage.setPartial(false)
 	}
 	if c.mesh.MirrorsOrdered() {
 		c.repairer.Compare()

@@ -107,7 +107,7 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if copied.Region.Settings().Journal == nil {
 			continue
 		}
-		if err := s.Region(n.storedName(copied.Region.Name(), true)); err != nil {
+		if err := s.Region(n.storedName(copied.Region.Name(), copied.Region.Settings().Order != nil)); err != nil {
 			return err
 		}
 		if err := copied.AppendTo(s, s.Flush); err != nil {

@@ -26,7 +26,7 @@ func (r *Region) check(c *cache.Command) error {
 	case *Source:
 		sequential = true
 	default:
-		sequential = size > cache.MaxValue && c.Value.Form == cache.FormBytes && !foreign(c) && r.Sequential()
+		sequential = size > cache.MaxValue && c.Value.Form == cache.FormBytes && !merge.FromPeer(c.Origin) && r.Sequential()
 	}
 	if !sequential {
 		return r.explain(c, check(c))

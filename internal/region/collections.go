@@ -133,6 +133,9 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 		r.merge.RequestResync() // another replica may have kept them
 	}
 	next := w.Prev.Collection().Cut(removal)
+	if next.IsPlain() { // it has lost nothing, and records no removal
+		return
+	}
 	w.Merged = next.Unchanged() // its header has the removal
 	rec := store.Record{Element: w.Prev.Element}
 	rec.Attr = r.attrs.ValidLife(rec.Attr, next)

@@ -15,7 +15,7 @@ import (
 )
 
 // A Source is an element whose value a put copies. The log then names the element, and a collection shares
-// its leaves. No other write may run between the read and the put.
+// its leaves. In an ordered region no other write may run between the read and the put.
 type Source struct {
 	Region  *Region
 	Element cache.Element
@@ -52,12 +52,12 @@ func (s *Source) effect(to *Region) effect {
 	return effect{form: changelog.FormCopy, bytes: string(b), standalone: to.settings.Copies == nil || s.Region.journal == nil}
 }
 
-// Copies connects the regions of one log, for the puts that have a Source.
+// Copies connects the regions of a node, for the puts that have a Source.
 //
 // A pass over the keys, for a snapshot or a refill, may see the destination before such a put and the source
 // after its next write. The log could then not repeat the put. So a pass ends by reading those destinations again.
 type Copies struct {
-	Region func(name string) *Region // nil if the log has none with the name
+	Region func(name string) *Region // nil if the node has none with the name
 
 	mu     sync.Mutex // taken before the lock of a shard
 	passes []*Pass
@@ -125,7 +125,7 @@ func (p *Pass) End() (copied []Source) {
 	p.of.passes = slices.DeleteFunc(p.of.passes, func(other *Pass) bool { return other == p })
 	for at := range p.copied {
 		rec, found := at.region.mem.Lookup(at.key)
-		if found && rec.State == cache.Live && rec.Shared {
+		if found && rec.State == cache.Live && rec.Shared == at.region.mode.Replicated() {
 			copied = append(copied, Source{at.region, rec.Element})
 		}
 	}
@@ -139,4 +139,27 @@ func (p *Pass) End() (copied []Source) {
 // AppendTo is Region.Snapshot for one element.
 func (s *Source) AppendTo(to Journal, flush func() error) error {
 	return s.Region.appendElement(to, s.Element, flush)
+}
+
+// secureCopy journals the value of a copy if its source has been written meanwhile, perhaps before it in the journal.
+// Only the other APIs of a local region can do that.
+func (r *Region) secureCopy(s *Source, key string) {
+	if r.journal == nil || r.settings.Ordered {
+		return
+	}
+	if source, _ := s.Region.mem.Lookup(s.Element.Key); source.Stamp == s.Element.Stamp {
+		return
+	}
+	hash := r.mem.Hash(key)
+	r.mem.Lock(hash)
+	defer r.mem.Unlock(hash)
+	if rec, found := r.mem.Peek(key, hash); found {
+		r.journalWhole(rec.Element)
+	}
+}
+
+func (r *Region) journalWhole(e cache.Element) {
+	r.parts.sending.Lock()
+	defer r.parts.sending.Unlock()
+	r.appendElement(r.journal.to, e, noFlush)
 }

@@ -60,6 +60,9 @@ func (j *journal) written(w *store.Write, rec *store.Record) {
 		delta = members.Unchanged()
 	}
 	followsJournal := w.Prev.Shared || j.merge == nil
+	if len(rec.Value.Bytes) > cache.MaxValue {
+		return // the rewind of a clock has stored it again, and a snapshot follows
+	}
 	if members == nil || delta == nil || !followsJournal {
 		appendVersioned(j.to, rec.Element, noFlush)
 		return

@@ -4,7 +4,6 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/changelog"
 	"lateral/internal/coherence"
 	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
@@ -36,8 +35,9 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.Unlock(hash)
 
-	if c.Value.Form == changelog.FormCopy {
+	if source, ok := c.Value.Held.(*Source); ok {
 		r.settings.Copies.note(r, c.Key)
+		r.secureCopy(source, c.Key)
 	}
 	if stored || r.tiered { // see recall
 		r.mem.Evict()

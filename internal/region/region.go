@@ -47,7 +47,7 @@ type Settings struct {
 	// not look for collisions.
 	Ordered bool
 	Order   store.Order // of an ordered region; may be nil
-	Copies  *Copies     // of an ordered region; else nil
+	Copies  *Copies     // shared by the regions of a node; may be nil
 	// Mirrored reports whether a peer merges an ordered region. nil is never.
 	Mirrored func() bool
 	// LogTime returns the time that the log of an ordered region has reached here: no change is still to

@@ -97,7 +97,7 @@ func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin,
 		invariant.Fail("the removal of %q leaves no tombstone, though peers hold the key", key)
 	}
 	if w.Found {
-		r.journal.dropped(key)
+		r.journal.removed(key, w.Prev.Stamp)
 		r.mem.Drop(key, w.Hash)
 	}
 }

@@ -55,7 +55,7 @@ func (r *Region) restore(now int64, kind byte, c *cache.Change, from replay) err
 	defer r.mem.Unlock(hash)
 	var prev store.Record
 	r.mem.PeekInto(&prev, e.Key, hash)
-	if from != ofRefill && r.settings.Ordered && !e.Stamp.IsZero() && e.Stamp.Before(prev.Stamp) {
+	if from != ofRefill && prev.State == cache.Live && !e.Stamp.IsZero() && e.Stamp.Before(prev.Stamp) {
 		return nil // the journal may be unable to make that version again: see Copies
 	}
 	if kind == recordRefilled && from == ofRefill && r.tiered && prev.Collection() == nil { // its first part has been evicted

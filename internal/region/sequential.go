@@ -144,9 +144,7 @@ func (r *Region) storeEffect(c *cache.Command, w *store.Write, rec *store.Record
 	ch := cache.Change{Op: cache.Put, Region: r.settings.Name, Element: rec.Element, Replaced: how.base, More: c.More}
 	ch.Element.Value = cache.Value{Bytes: how.bytes, Form: how.form}
 	if how.standalone && r.journal != nil {
-		r.parts.sending.Lock()
-		r.appendElement(r.journal.to, rec.Element, noFlush)
-		r.parts.sending.Unlock()
+		r.journalWhole(rec.Element)
 	}
 	r.record(&ch, !how.standalone, !foreign(c))
 	if r.tiered { // of a follower whose primary has none

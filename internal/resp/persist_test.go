@@ -455,3 +455,33 @@ func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
 		}
 	})
 }
+
+// An ordered region leaves no tombstones, and its files name the sources of renames.
+func TestChangeToReplicateKeepsRemovalsAndRenames(t *testing.T) {
+	for _, first := range []int{1, 2} {
+		for _, together := range []bool{false, true} {
+			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				other, long := 3-first, strings.Repeat("v", 100)
+				client := c.Client(other)
+				client.Run("RPUSH q a b c", "SADD s x y", "HSET h f 1 g 2", "SET gone 1", "SADD lost x", "SET a "+long, "RENAME a b")
+				c.Stop(first)
+				client.Run("LPOP q", "SREM s x", "HDEL h f", "DEL gone lost", "RENAME b c", "SET new 1")
+				want := contentsOf(client)
+				c.File = cluster.Same(mergingFile)
+				if together {
+					c.Stop(other)
+					c.Boot(first, other)
+				} else {
+					c.Boot(first)
+					time.Sleep(5 * time.Second)
+					expectContents(c.Client(first), want)
+					c.Stop(other)
+					c.Boot(other)
+				}
+				time.Sleep(5 * time.Second)
+				expectContents(c.Client(1), want)
+				expectContents(c.Client(2), want)
+			})
+		}
+	}
+}

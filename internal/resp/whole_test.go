@@ -193,6 +193,7 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 	scripts := []string{
 		"for i = 1, 1e9 do redis.call('set', i, string.rep('x', 10000)) end",
 		"pcall(string.rep, 'x', 1e8)",
+		"for i = 1, 100 do redis.call('copy', 'large', i) end",
 		"local v = redis.call('get', 'large') return {v, v, v, v, v, v}",
 	}
 	const writes = "redis.call('lpop', 'list') redis.call('incr', 'n') "

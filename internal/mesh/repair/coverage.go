@@ -28,6 +28,8 @@ type PersistentRegion interface {
 	mesh.Region
 	// Persists reports whether this node keeps the region in files.
 	Persists() bool
+	// AddOrdered adds what it has had through the log of an order, if it is a whole copy of that.
+	AddOrdered(*converge.Coverage) (whole bool)
 	// Evicted, Deny and DropIf are those of region.Region.
 	Evicted() uint64
 	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
@@ -145,6 +147,10 @@ func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Cove
 		}
 		c := cs.ofLocked(r.Name())
 		c.Raise(rp.c.Node, own)
+		whole := persistent.AddOrdered(c)
+		if whole {
+			delete(cs.withdrawn, r.Name())
+		}
 		c.Evicted = max(c.Evicted, persistent.Evicted())
 		all[r.Name()] = c.Clone()
 		if cs.withdrawn[r.Name()] {

@@ -36,7 +36,7 @@ var (
 
 // apply writes before it removes: a write that fails loses nothing.
 func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
-	err := ks.Copy(v, to, t.to)
+	err := ks.Copy(v, to, t.to, t.from == "")
 	if err != nil || t.from == "" {
 		return err
 	}

@@ -5,18 +5,19 @@ package keyspace
 import (
 	"lateral/cache"
 	"lateral/internal/region"
+	"lateral/internal/store"
 )
 
 // Copy stores a value that was found, with its lifetime, under another key. event names the
-// keyspace event. The session holds the gate exclusively.
-func (s *Session) Copy(v *Value, to Key, event string) error {
+// keyspace event. Without keeps, DeleteMoved follows. The session holds the gate exclusively.
+func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 	if err := v.checkCopy(to.Region); err != nil {
 		return err
 	}
 	to = to.Clone()
 	cmd := cache.Command{Op: cache.Put, Attr: v.remainingLifetime(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
 	if s.draft != nil && v.copiesByName(to.Region) {
-		return s.draft.copy(s, v, to, &cmd)
+		return s.draft.copy(s, v, to, &cmd, keeps)
 	}
 	return v.putCopy(s, to, cmd)
 }
@@ -62,7 +63,7 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 
 // copy adds a step that copies what the source holds at that point of the commit. So no later write of either key
 // may join an earlier step.
-func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
+func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command, keeps bool) error {
 	from := Key{v.region, v.element.Key}
 	for _, key := range []*draftKey{d.keys[from], d.keys[to]} {
 		if key != nil {
@@ -76,6 +77,11 @@ func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
 	key.element.Value = v.element.Value
 	key.element.Stamp.Time = max(key.element.Stamp.Time, v.element.Stamp.Time)
 	key.last.source, key.last.isText = &from, false
+	if keeps { // the copy counts against the memory limit, whatever it shares
+		before := d.bytes
+		d.bytes += int(store.Weight(to.Name, &v.element.Value))
+		s.Transaction().grown(before)
+	}
 	return nil
 }
 

@@ -127,7 +127,8 @@ func (c *Collection) KeepingLifetimes(v cache.Value) cache.Value {
 	e := Replace(Hash)
 	for _, m := range d.written {
 		old, found := c.find(m.Name)
-		if found && old.stamp == m.stamp && old.Deadline() != 0 {
+		unchanged := old.stamp == m.stamp || (c.plain && !m.stamp.IsZero() && old.Value == m.Value)
+		if found && unchanged && old.Deadline() != 0 {
 			e.AddUntil(m.Name, m.Value, old.Deadline())
 		} else {
 			e.Add(m.Name, m.Value)

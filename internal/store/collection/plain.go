@@ -163,7 +163,10 @@ func (c *Collection) replayWrite(op byte, r *valuecodec.Reader) {
 	if !c.kind.allows(m.Value) || m.life.deadline >= never || (op != opSet && c.kind != Hash) {
 		r.Fail("an invalid member")
 	}
-	if r.Bad == "" && found {
+	if !found {
+		r.Fail("a lifetime for a field that is missing")
+	}
+	if r.Bad == "" {
 		c.put(m)
 		c.stateWritten = c.stateWritten || m.Name == ""
 	}
