@@ -49,3 +49,15 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	server.Start() // empty, as after a failover that has lost writes
 	server.Until("it has what memory holds", func() bool { return strings.Contains(server.CLI("HVALS", "lateral:O:k"), "last") })
 }
+
+func TestBackingTierNamesItsLimit(t *testing.T) {
+	t.Parallel()
+	follower := backedSite(t, redistest.Start(t)).client(1, "0")
+	item := strings.Repeat("x", 33<<20)
+	for _, request := range [][]string{{"SETRANGE", "k", "70000000", "x"}, {"RPUSH", "k", item, item}} {
+		if reply := follower.Do(request...); !strings.Contains(reply, "64 MiB in a region with a disk or remote tier") {
+			t.Errorf("%s: %s", request[0], reply)
+		}
+	}
+	follower.Expect("#0", "EXISTS", "k")
+}

@@ -141,6 +141,7 @@ func TestBeyondMemory(t *testing.T) {
 		h.Write(".config/lateral/tier.ccf", fmt.Sprintf("jcs.auxiliary.VC.attributes.FailoverServers=%s:%d\n", machine.Addr, servers[0].Port))
 	}
 	launchAll(c)
+	a.Client().Run("CONFIG SET maxmemory-policy noeviction") // leaving memory is no eviction here
 	eachKey(a, b, 1, func(one, _ *respconn.Conn, key int) { d.add(one, key) })
 	eachKey(a, b, 7, d.change)
 	eachKey(a, b, 31, func(one, other *respconn.Conn, key int) {
@@ -150,6 +151,7 @@ func TestBeyondMemory(t *testing.T) {
 	})
 	d.checkScan(a.Client(), b.Client())
 	checkTierLimits(t, c)
+	checkPeaks(t, c, 2*tierMemory>>20)
 
 	t.Log("the primary fails")
 	primary := c.AwaitPrimary()
@@ -189,7 +191,7 @@ func launchAll(c *process.Cluster) {
 func checkTierLimits(t *testing.T, c *process.Cluster) {
 	for _, h := range c.Hosts {
 		conn := h.Client()
-		for _, request := range []string{"DBSIZE", "SAVE", "SETRANGE long 70000000 x"} {
+		for _, request := range []string{"DBSIZE", "SAVE"} {
 			expectTierRefusal(t, request, conn.Words(request))
 		}
 		output, _ := h.Try("backup", h.Path("dump.rdb"))
