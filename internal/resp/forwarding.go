@@ -99,7 +99,7 @@ func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(c
 func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
 
-func (f forwardClient) Published() { f.c.peers.forwarded = true }
+func (f forwardClient) NotePublished() { f.c.peers.forwarded = true }
 
 func (f forwardClient) Failed(name []byte) {
 	s := f.c.server

@@ -125,6 +125,32 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	})
 }
 
+func TestMessagesOutlastAResetOfTheLink(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		subscriber := subscriberAt(c, 2)
+		c.Delay(2, 1, 10*time.Millisecond)
+		one.Send("PUBLISH", "c", "unacknowledged")
+		expectMessage(subscriber, "unacknowledged")
+		c.Net.Cut(cluster.Addr(1), cluster.Addr(2))
+		one.Receive()
+		one.Run("PUBLISH c next")
+		expectMessage(subscriber, "next")
+		time.Sleep(5 * time.Second)
+		one.Expect("#1", "PUBLISH", "c", "last")
+		expectMessage(subscriber, "last")
+	})
+}
+
+func TestGoProgramsShareTheChannels(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		program, subscriber := c.Nodes[2].Channels(), subscriberAt(c, 1)
+		defer program.Hear(func(channel, text string) { program.Publish("c", channel+text) })()
+		time.Sleep(time.Second)
+		one.Expect("#0", "PUBLISH", "a", "b")
+		expectMessage(subscriber, "ab")
+	})
+}
+
 func TestOutputBufferLimit(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
 		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 6mb 1k 5")
@@ -139,6 +165,10 @@ func TestOutputBufferLimit(t *testing.T) {
 		subscriber := subscriberAt(c, 1)
 		one.Expect("#1", "PUBLISH", "c", strings.Repeat("x", 1000))
 		expectDisconnected(subscriber)
+
+		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "slave 1 2 3")
+		c.Restart(2)
+		c.Client(2).Expect("[client-output-buffer-limit normal 0 0 0 slave 1 2 3 pubsub 1000 0 0]", "CONFIG", "GET", "client-output-buffer-limit")
 	})
 }
 

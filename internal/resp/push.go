@@ -172,3 +172,12 @@ func outputLimitSetter(s *Server, value string) (func(), error) {
 	next, err := s.outputLimits.Load().With(value)
 	return func() { s.outputLimits.Store(next) }, err
 }
+
+// completeOutputLimits adds the classes that a value leaves out, since it replaces the stored one.
+func (s *Server) completeOutputLimits(value string) (string, error) {
+	all, err := s.outputLimits.Load().With(value)
+	if err != nil {
+		return "", err
+	}
+	return all.String(), nil
+}

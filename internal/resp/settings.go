@@ -7,14 +7,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"time"
+
 	"lateral/cache"
 	"lateral/internal/eviction"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
 	"lateral/internal/shared"
-	"slices"
-	"strings"
-	"time"
 )
 
 // A setting has the value that the cluster has stored, else that of this host's flags, else its default.
@@ -94,6 +95,8 @@ func (s *Server) checkSetting(name, value string) (_ string, err error) {
 		err = errors.New("DB index is out of range")
 	case eviction.IsSetting(name):
 		value, err = eviction.Canonical(name, value)
+	case name == "client-output-buffer-limit":
+		value, err = s.completeOutputLimits(value)
 	case setters[name] != nil:
 		_, err = setters[name](s, value)
 	case known:

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	tierMemory = 64 << 20
+	tierMemory = 128 << 20
 	tierValue  = 64<<10 - 256
 	tierKeys   = 10 * tierMemory / tierValue
 )
@@ -151,7 +151,6 @@ func TestBeyondMemory(t *testing.T) {
 	})
 	d.checkScan(a.Client(), b.Client())
 	checkTierLimits(t, c)
-	checkPeaks(t, c, 2*tierMemory>>20)
 
 	t.Log("the primary fails")
 	primary := c.AwaitPrimary()
@@ -174,6 +173,7 @@ func TestBeyondMemory(t *testing.T) {
 	eachKey(a, b, 1, func(one, _ *respconn.Conn, key int) { d.check(one, key) })
 	d.checkScan(a.Client(), b.Client())
 
+	defer checkPeaks(t, c, tierMemory>>20)
 	c.After(c.AwaitPrimary()).Client().Run("FLUSHALL")
 	d = tierData{}
 	eachKey(a, b, 97, d.change)

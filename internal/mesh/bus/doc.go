@@ -17,13 +17,13 @@
 //
 // A record is a byte for its kind, three uvarints (a number, and the lengths of name and body), the name and the body.
 //
-//	kind          number               name   body
-//	1 open        messages before it   name of their numbering
-//	2 subscribers their count          topic
-//	3 complete                                       all subscribers have been reported
-//	4 serving                                        the node has a Server
-//	5 message                          topic  text
-//	6 request     id; 0 for no reply   verb   text
-//	7 reply       id                          text
-//	8 holding                                        see Bus.Holding
+//	kind         byte  number              name                 body
+//	open         1     messages before it  of their numbering
+//	subscribers  2     their count         topic
+//	complete     3                                                    all subscribers have been reported
+//	serving      4                                                    the node has a Server
+//	message      5                         topic                text
+//	request      6     id; 0 for no reply  verb                 text
+//	reply        7     id                                       text
+//	holding      8                                                    see Bus.Holding
 package bus

@@ -75,7 +75,7 @@ func (o *origin) String() string                         { return "test" }
 func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
 
 func (o *origin) Track(*command.Command, [][]byte) {}
-func (o *origin) Published()                       {}
+func (o *origin) NotePublished()                   {}
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }
 func (o *origin) CloseInDoubt(error)               { o.closing = true }

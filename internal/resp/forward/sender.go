@@ -31,8 +31,8 @@ type Client interface {
 	Failed(name []byte)
 	// Returned answers a unit that the other member cannot run without more of this one.
 	Returned(u Unit)
-	// Published is called for a unit whose messages the other member is still delivering.
-	Published()
+	// NotePublished is called for a unit whose messages the other member is still delivering.
+	NotePublished()
 	// SendReplies sends what has been written so far.
 	SendReplies()
 
@@ -289,7 +289,7 @@ func (s *Sender) conclude(target Target, o *outcome) {
 	for _, args := range o.publish {
 		s.reportDenial(args)
 		if isPublished(args) {
-			s.client.Published()
+			s.client.NotePublished()
 		}
 		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
 			s.runner.Run(cmd, s.out, args)
