@@ -51,7 +51,7 @@ func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	inspect := ks.Glance
+	inspect := func(k keyspace.Key) keyspace.Value { return keyspace.Glance(ks, k) }
 	if isWord(args[0], "touch") {
 		inspect = ks.Inspect
 	}
@@ -66,7 +66,7 @@ func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	v := ks.Glance(ks.Key(args[1]))
+	v := keyspace.Glance(ks, ks.Key(args[1]))
 	if !v.Found() {
 		w.Simple("none")
 		return nil
@@ -92,8 +92,8 @@ func runObject(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return ErrSubcommand
 	}
 	key := ks.Key(args[2])
-	usage := ks.Usage(key)
-	v := ks.Glance(key)
+	usage := keyspace.UsageOf(ks, key)
+	v := keyspace.Glance(ks, key)
 	switch {
 	case !v.Found():
 		w.Null()

@@ -181,7 +181,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if len(rest) == 0 {
 		return ErrArity
 	}
-	wanted, err := parseWantedID(text(rest[0]), ks.Now()-ks.CommonAhead())
+	wanted, err := parseWantedID(text(rest[0]), ks.Now()-keyspace.CommonAhead(ks))
 	switch {
 	case err != nil:
 		return err

@@ -23,7 +23,7 @@ func (s *Session) AheadIn(r *Region) int64 {
 	switch {
 	case r.Forwarded || s.tx != nil:
 	case s.script != nil && s.script.readTime:
-		return s.CommonAhead()
+		return CommonAhead(s)
 	case s.OriginHost != nil:
 		return s.OriginHost.Ahead
 	}
@@ -32,7 +32,7 @@ func (s *Session) AheadIn(r *Region) int64 {
 
 // CommonAhead is AheadIn for times that the clients of all hosts compare, such as the ids of streams. It is 0 for
 // an exact database.
-func (s *Session) CommonAhead() int64 {
+func CommonAhead(s *Session) int64 {
 	base := s.selected.db.Base
 	switch {
 	case base.Forwarded:

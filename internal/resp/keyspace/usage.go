@@ -5,7 +5,7 @@ package keyspace
 import "lateral/internal/eviction"
 
 // Glance is Inspect for a command that Redis does not count as a use of the key.
-func (s *Session) Glance(k Key) Value {
+func Glance(s *Session, k Key) Value {
 	if m := s.inPlace().memory(k.Region); m != nil {
 		if head, ok := m.Table().Glance(s.now, k.Name); ok && exists(&head) {
 			s.Hits++
@@ -23,7 +23,7 @@ type Usage struct {
 }
 
 // Usage is no use of the key.
-func (s *Session) Usage(k Key) (u Usage) {
+func UsageOf(s *Session, k Key) (u Usage) {
 	if m := k.Region.memory; m != nil {
 		u.Last, u.Frequency = m.Table().Usage(s.now, k.Name)
 		u.Counted = m.Table().Rule().Order == eviction.LFU

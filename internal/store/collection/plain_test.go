@@ -44,6 +44,9 @@ func randomEdit(e *Edit, seed uint64, grows bool) {
 				e.SetPending("g", Pending{ID: id, Consumer: strconv.Itoa(rnd.IntN(2))})
 			}
 		}
+	case seed%6 == 0:
+		e.RemoveRange(0, from/2)
+		e.RemoveRange(from, to)
 	case seed%2 == 0 || from == to:
 		e.RemoveRange(from, to)
 	case kind == List:
