@@ -60,6 +60,10 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	if m.observed == e.name {
 		return e.verifyObserved(m)
 	}
+	if m.Backing() != nil {
+		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
+		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Why: why}
+	}
 	v := e.inspector.Verify(ctx, m.Name())
 	if repair && v.Verdict == cache.Different {
 		err := e.repairer.Repair(ctx, m.Name())

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"lateral/cache"
 	"lateral/internal/testutil/redistest"
 )
 
@@ -16,7 +17,8 @@ func backedSite(t *testing.T, server *redistest.Server) *site {
 
 func TestBackingTierHasAllKeys(t *testing.T) {
 	t.Parallel()
-	follower := backedSite(t, redistest.Start(t)).client(1, "0")
+	s := backedSite(t, redistest.Start(t))
+	follower := s.client(1, "0")
 	follower.Run("SET long more-than-MaxValueBytes", "SET timed v EX 100", "PERSIST timed", "SADD set a b", "SREM set a b")
 	writeLists(follower, 10, "a")
 	follower.Expect("more-than-MaxValueBytes", "GET", "long")
@@ -24,6 +26,9 @@ func TestBackingTierHasAllKeys(t *testing.T) {
 	follower.Expect("[]", "KEYS", "s*")
 	follower.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
 	expectLast(follower, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
+	if v, err := s.nodes[0].Verify(t.Context(), "O", false); err != nil || v.Verdict != cache.Unknown {
+		t.Errorf("the caches are compared: %+v, %v", v, err)
+	}
 }
 
 func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
