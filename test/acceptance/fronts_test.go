@@ -218,7 +218,7 @@ func (d *door) tooLarge(evil *lab.Host) {
 		}
 	}
 	c := d.dial(evil, d.resp, true)
-	io.WriteString(c, "AUTH "+respWord+"\r\n*1\r\n$67108865\r\n")
+	io.WriteString(c, "AUTH "+respWord+"\r\n*1\r\n$536870913\r\n")
 	if got, err := io.ReadAll(c); string(got) != "+OK\r\n-ERR Protocol error: invalid bulk length\r\n" {
 		t.Errorf("a length of who may: %q, %v", got, err)
 	}
