@@ -34,3 +34,11 @@ type Setting struct {
 	Value string `json:"value"`
 	Where string `json:"where,omitempty"` // file:line, a flag or "default"; "" if a peer does not say
 }
+
+// A HostDifference is a setting of Redis's that has another value on a linked host.
+type HostDifference struct {
+	Name  string  `json:"name"`
+	Peer  Party   `json:"peer"`
+	Here  Setting `json:"here"`
+	There Setting `json:"there"`
+}

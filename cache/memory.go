@@ -23,7 +23,7 @@ type MemoryStatus struct {
 	Log        int64          `json:"log"`                // changes that are kept for peers
 	Regions    []RegionMemory `json:"regions"`            // the largest first
 
-	// Policy is Redis's maxmemory-policy that comes closest: volatile-lru, or allkeys-lru while
+	// Policy is Redis's maxmemory-policy. Unless one is chosen it is volatile-lru, or allkeys-lru while
 	// a region of Redis clients has more keys without a lifetime than MaxObjects or MaxBytes allow.
 	Policy string `json:"policy"`
 	// Full says that the data has reached its share, here or at a peer, so that writes evict or

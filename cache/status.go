@@ -26,6 +26,7 @@ type Status struct {
 	Order     *OrderStatus     `json:"order,omitempty"` // nil without ordered regions
 
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
+	Differences []HostDifference   `json:"differences,omitempty"`
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the

@@ -4,16 +4,17 @@ package hitrate
 
 import (
 	"fmt"
-	"lateral/internal/store"
-	"lateral/internal/testutil/cluster/process"
-	"lateral/internal/testutil/redistest"
-	"lateral/internal/testutil/respconn"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"lateral/internal/store"
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 )
 
 const (

@@ -49,6 +49,7 @@ var untimed = map[string]string{
 	"LATERAL.BACKUP":  "the same",
 	"LATERAL.LAYOUT":  "test/transfer times imports",
 	"LATERAL.IMPORT":  "the same",
+	"LATERAL.CONFIG":  "it uses no key",
 	"LATERAL.CHANGED": "the same",
 	"RESTORE":         "the same",
 	"REPLCONF":        "it only precedes SYNC",

@@ -31,6 +31,14 @@ groups:
           summary: "The clock of {{ $labels.peer }} differs by {{ $value }} s from that of {{ $labels.instance }}"
           description: "Beyond MaxClockSkew (0.5 s) it gets no link. Look at NTP on both."
 
+      - alert: LateralConfigDiffers
+        expr: lateral_health_problems{code="config-differs"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Hosts differ"
+          description: "lateral doctor has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: choose one value for all with lateral config set, or give all hosts the same flags and redis.conf."
+
       - alert: LateralDataMissing
         expr: lateral_persist_missing_nodes > 0
         for: 5m

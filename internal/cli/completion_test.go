@@ -21,8 +21,8 @@ func TestOffers(t *testing.T) {
 	for line, want := range map[string]string{
 		"me":                                "mesh",
 		"co":                                "config completion",
-		"config ":                           "check show reference",
-		"config s":                          "show",
+		"config ":                           "check show set unset reference",
+		"config s":                          "show set",
 		"nothing ":                          "",
 		"mesh --w":                          "--wait=",
 		"mesh --nodes=4 --n":                "",

@@ -14,13 +14,14 @@ import (
 	"lateral/internal/ccffiles"
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
-	"lateral/internal/redisconf"
 	"lateral/secret"
 )
 
 type configCmd struct {
 	Check     checkCmd     `cmd:"" help:"Check the files of all services of a host, together."`
 	Show      showCmd      `cmd:"" help:"Print the effective value of every setting, and its source."`
+	Set       setCmd       `cmd:"" help:"Change a setting on all hosts, for good."`
+	Unset     unsetCmd     `cmd:"" help:"Let the flags of each host count again."`
 	Reference referenceCmd `cmd:"" help:"Print every key with its default and meaning."`
 }
 
@@ -28,7 +29,8 @@ func (*configCmd) Help() string {
 	return `Examples:
 
   lateral config check /etc/lateral/groupware
-  lateral config show cache.ccf
+  lateral config show
+  lateral config set maxmemory-policy allkeys-lru
   lateral config reference`
 }
 
@@ -180,7 +182,8 @@ func printLint(s *console.Screen, l lint) {
 }
 
 type showCmd struct {
-	Paths []string `arg:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory."`
+	Paths []string `arg:"" optional:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory. Default: the service of this host."`
+	runningService
 	ccffiles.Properties
 	Written bool `help:"Only what is written in a file, not the defaults."`
 	JSON    bool `name:"json" help:"Print JSON."`
@@ -188,29 +191,24 @@ type showCmd struct {
 
 func (*showCmd) Help() string {
 	return `Prints each effective value as KEY=VALUE, followed by its source: file and line,
-or "default". Secrets are not shown. Exit status 2 if there is an error in a
-file; what could be read is printed even then.
+a flag, "cluster" or "default". Secrets are not shown. Exit status 2 if there is an
+error in a file; what could be read is printed even then.
 
 Examples:
 
+  lateral config show
   lateral config show /opt/open-xchange/etc/groupware
   lateral config show cache.ccf sessioncache.ccf --written
   lateral config show cache.ccf --json | jq '.[] | select(.source == "default").key'`
 }
 
-func (c *showCmd) Run(_ context.Context, s *console.Streams) error {
-	files, err := ccffiles.Expand(c.Paths)
-	if err != nil {
+func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
+	cfg, err := c.configuration(ctx, s)
+	if cfg == nil {
 		return err
 	}
-	for _, path := range files {
-		if ofRedis, _ := redisconf.Recognize(path); ofRedis {
-			return &console.Problem{Saw: path + " is a redis.conf, which has no keys to show", Do: "lateral config check " + path + " says which lines count"}
-		}
-	}
-	cfg, err := c.Load(files...)
 	list := []ccf.Setting{}
-	for _, e := range cfg.Effective() {
+	for _, e := range settingsOf(cfg) {
 		if !c.Written || e.Source != "default" {
 			list = append(list, e)
 		}

@@ -25,7 +25,7 @@ func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
 		c.Service, c.Config = imageService, []string{dir}
 		return
 	}
-	namesListener := len(c.Resp)+len(c.Bind) > 0 || c.UnixSocket != ""
+	namesListener := len(c.Resp)+len(c.Bind) > 0 || c.UnixSocket != "" || c.Origins["requirepass"] == "--requirepass" || c.Origins["protected-mode"] != ""
 	if !namesListener && c.Log != "json" {
 		stderr.Printf("%s", unreachableNote)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"lateral/ccf"
 	"lateral/internal/redisconf"
 	"lateral/internal/service"
 )
@@ -86,7 +87,7 @@ func flagNamed(command *kong.Node, name string) *kong.Flag {
 // those that have become a --redis-line.
 func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 	for len(args) > 0 && args[0] != "--" {
-		word := args[0]
+		word := splitFlag(args[0])
 		args = args[1:]
 		name, value, assigned := strings.Cut(strings.TrimPrefix(word, "--"), "=")
 		name = strings.ToLower(name)
@@ -115,6 +116,19 @@ func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 		}
 	}
 	return append(out, args...), directives
+}
+
+// splitFlag rewrites an argument that has both a flag of redis-server and its values, with blanks between them.
+func splitFlag(argument string) string {
+	text, isFlag := strings.CutPrefix(argument, "--")
+	name, _, joined := strings.Cut(text, " ")
+	if !isFlag || !joined || strings.Contains(name, "=") || !redisconf.Known(strings.ToLower(name)) {
+		return argument
+	}
+	if l, err := redisconf.ParseLine(ccf.Pos{}, text); err == nil && len(l.Args) == 1 {
+		return "--" + name + "=" + l.Args[0]
+	}
+	return "--redis-line=" + text
 }
 
 // countValues returns how many of the words after a flag of redis-server are its values.

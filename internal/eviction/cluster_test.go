@@ -4,6 +4,11 @@ package eviction_test
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/eviction"
@@ -11,10 +16,6 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
-	"strconv"
-	"strings"
-	"testing"
-	"time"
 )
 
 var value = strings.Repeat("v", 10_000)

@@ -62,6 +62,8 @@ var examples = map[string]struct {
 	"java-disagree":   {ofEndpoint(cache.EndpointStatus{Observed: &cache.Observed{Crossed: 2}}), "the Java nodes that a/s observes disagree on 2 keys"},
 	"settings":        {differing("K", "x"), "region R: K is 1 on a/s, but 2 on b/s: x"},
 	"remark":          {differing("K", ""), "region R: K is 1 on a/s, but 2 on b/s"},
+	"config-differs":  {differingConfig("timeout"), "timeout is 1 on a/s (--flag), but 2 on b/s"},
+	"config-remark":   {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
 	"persist-differs": {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},
 	"disk":            {cache.Status{Persistence: &cache.PersistenceStatus{Problems: []string{"x", "y"}}}, "a/s: x; y"},
 	"unrestored":      {warned("of a newer service"), "a/s: x"},
@@ -195,4 +197,9 @@ func TestPeerWithoutOrderedMode(t *testing.T) {
 	if got := Of(st).Problems(); len(got) != 1 || !strings.HasPrefix(got[0].Remedy, "upgrade") {
 		t.Errorf("%+v", got)
 	}
+}
+
+func differingConfig(name string) cache.Status {
+	return cache.Status{Differences: []cache.HostDifference{{Name: name, Peer: cache.Party{Host: "b", Service: "s"},
+		Here: cache.Setting{Value: "1", Where: "--flag"}, There: cache.Setting{Value: "2"}}}}
 }

@@ -26,7 +26,7 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "keys with a lifetime are evicted",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !refuses(m) }),
+		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !refuses(m) && !isCache(m) }),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", "lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0",
 			"{{ $labels.instance }} is at its memory limit",
 			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
@@ -87,6 +87,8 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
 	case refuses(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
+	case m.Full && isCache(m):
+		return "memory is full, and keys are evicted by " + m.Policy
 	case m.Full && m.SessionEvictions > 0:
 		return "memory is full, and keys with a lifetime are evicted, among them " + textfmt.Count(int(m.SessionEvictions), "session")
 	case m.Full:
@@ -94,3 +96,6 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 	}
 	return ""
 }
+
+// isCache reports whether a full memory is the normal state.
+func isCache(m *cache.MemoryStatus) bool { return strings.HasPrefix(m.Policy, "allkeys-") }

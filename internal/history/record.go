@@ -146,7 +146,8 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	if is.fragile && was.fragile {
 		found(health.Fragile, "", "")
 	}
-	if r.rate(key{lost, name}, is.evicted, was.evicted) > 0 {
+	evicts := r.rate(key{lost, name}, is.evicted, was.evicted) > 0
+	if evicts && !strings.HasPrefix(st.Policy, "allkeys-") { // else it is meant to
 		holds := fmt.Sprintf("it holds %d elements", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)

@@ -71,6 +71,7 @@
 //	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
 //	71 confirm   uvarint number of a request to store the settings
 //	72 stored    that number; what has failed, up to the end
+//	73 in-force  JSON: value and source of the settings that should be equal on all hosts
 //	69 uses      text region; (text key, byte counter of LFU) …: reads, for the choice of victims
 //
 // Limits (Frame.Limit) are checked before anything is allocated. A host,

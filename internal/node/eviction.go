@@ -5,17 +5,18 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"lateral/cache"
-	"lateral/ccf"
-	"lateral/internal/eviction"
-	"lateral/internal/shared"
-	"lateral/internal/sleep"
 	"maps"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/eviction"
+	"lateral/internal/shared"
+	"lateral/internal/sleep"
 )
 
 // The copies of a database must evict alike, so the flags about eviction are published among the shared settings. The

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"lateral/internal/converge"
 	"lateral/internal/health"
 	"lateral/internal/persist"
+	"lateral/internal/sleep"
 )
 
 // persistence keeps the node's local, replicated and ordered regions with Persist in files.
@@ -214,4 +216,15 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	}
 	n.describeExactDisks(st)
 	return st
+}
+
+// SyncFiles returns when the earlier changes of the regions with Persist are on the disk.
+func (n *Node) SyncFiles(ctx context.Context) error {
+	for began := time.Now(); n.persistence.store != nil && ctx.Err() == nil; {
+		sleep.For(ctx, 20*time.Millisecond)
+		if waited := time.Since(began); n.persistence.store.Status().Behind < waited {
+			break
+		}
+	}
+	return ctx.Err()
 }

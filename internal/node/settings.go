@@ -24,7 +24,7 @@ func (e *endpoint) settings() *mesh.Settings {
 	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}}
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
-		if mode != "" {
+		if mode != "" && !isFurtherDatabase(r.Name) {
 			s.Regions[r.Name] = regionSettings(c, &r, mode)
 		}
 	}
@@ -44,7 +44,9 @@ func (e *endpoint) settings() *mesh.Settings {
 		return s // it only votes, and has no clients
 	}
 	for _, d := range c.Databases {
-		s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
+		if d.Where != "" || !isFurtherDatabase(d.Region) {
+			s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
+		}
 	}
 	return s
 }
@@ -147,4 +149,11 @@ func (m *memoryEngine) unwritable() string {
 		}
 	}
 	return ""
+}
+
+// isFurtherDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
+func isFurtherDatabase(region string) bool {
+	digits, ok := strings.CutPrefix(region, ccf.DatabasePrefix)
+	number, _ := strconv.Atoi(digits)
+	return ok && number >= 16
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/shared"
 	"lateral/internal/vfs"
 )
@@ -95,4 +96,14 @@ func (n *Node) sharedChanges() (_ <-chan struct{}, stop func()) {
 		default:
 		}
 	})
+}
+
+// Directives returns those of the node's ccf.Config.
+func (n *Node) Directives() map[string]cache.Setting { return n.ccf.Directives }
+
+// ReportSettings has the other hosts compare their settings with these.
+func (n *Node) ReportSettings(settings map[string]cache.Setting) {
+	if e := n.orderedEndpoint(); e != nil {
+		e.gossip.Report(settings)
+	}
 }

@@ -30,6 +30,9 @@ func (n *Node) Status() cache.Status {
 	}
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	st.Persistence = n.persistenceStatus()
+	if e := n.orderedEndpoint(); e != nil {
+		st.Differences = e.gossip.Differences()
+	}
 	return st
 }
 

@@ -14,6 +14,9 @@ import (
 
 // A Reader reads a file, key by key. It may read ahead, but never waits for more than the file has.
 type Reader struct {
+	// TakesBase admits the base of an append-only file, for a caller that reads the rest too.
+	TakesBase bool
+
 	in       input
 	database int
 	streamed int // see StreamDatabase
@@ -171,7 +174,7 @@ func (r *Reader) aux(name, value string) {
 		r.streamed, _ = strconv.Atoi(value)
 	case name == "lua":
 		r.in.note("skipped cached scripts, which clients send again")
-	case name == "aof-base" && value == "1":
+	case name == "aof-base" && value == "1" && !r.TakesBase:
 		r.in.fail(fmt.Errorf("this is the base of %w, and lacks the writes in its incremental files", ErrAppendOnly))
 	}
 }

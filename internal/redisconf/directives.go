@@ -25,14 +25,14 @@ import (
 var (
 	// Applied are the directives with an equivalent and one value.
 	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
-		lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
+		databases hide-user-data-from-log lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
 		unixsocket unixsocketgroup unixsocketperm`)
 
 	// examined have one value, which decides whether they are refused or reported.
-	examined = strings.Fields(`appendfsync cluster-enabled daemonize databases enable-debug-command
-		enable-module-command enable-protected-configs hide-user-data-from-log include sanitize-dump-payload
+	examined = strings.Fields(`appenddirname appendfilename appendfsync cluster-enabled dbfilename daemonize enable-debug-command
+		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
 		tls-session-cache-size tls-session-cache-timeout tls-session-caching`)
@@ -46,8 +46,8 @@ var (
 
 	// tuning and the families concern parts of Redis that a service does not have.
 	tuning = strings.Fields(`active-expire-effort activedefrag activerehashing always-show-logo aof_rewrite_cpulist
-		appenddirname appendfilename availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
-		client-query-buffer-limit dbfilename disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
+		availability-zone bgsave-cpulist bgsave_cpulist bind-source-addr bio-cpulist bio_cpulist
+		client-query-buffer-limit disable-thp dual-channel-replication-enabled dynamic-hz extended-redis-compatibility
 		gopher-enabled hash-seed hll-sparse-max-bytes hz ignore-warnings import-mode io-threads io-threads-do-reads jemalloc-bg-thread
 		key-load-delay key-memory-histograms latency-tracking locale-collate log-timestamp-format lookahead lua-replicate-commands
 		masterauth masteruser max-new-connections-per-cycle max-new-tls-connections-per-cycle maxmemory-clients
@@ -188,7 +188,7 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 		}
 		r.Options[l.Name] = value
 	case "databases":
-		_, err = number(value, 1, maxInt)
+		r.Databases, err = number(value, 1, maxInt)
 	case "min-replicas-to-write", "min-replicas-max-lag":
 		return r.setOption(l, 0, maxInt)
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":

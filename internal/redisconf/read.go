@@ -114,6 +114,7 @@ func (r *reader) file(path string, use func(Line)) error {
 		return err
 	}
 	r.open = append(r.open, filepath.Clean(path))
+	r.Files = append(r.Files, path)
 	for i, text := range textLines(data) {
 		if isComment(text) {
 			continue

@@ -187,7 +187,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "without effect here: tcp-backlog, daemonize, logfile, dbfilename, repl-*, lazyfree-*, hz"
+	const want = "without effect here: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz"
 	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
 		t.Errorf("%v", s.Findings)
 	}
@@ -195,7 +195,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 
 func TestDifferencesAreWarnings(t *testing.T) {
 	for _, text := range []string{"appendonly yes\nappendfsync always",
-		"databases 17", "tls-cert-file c", "maxmemory 1mb"} {
+		"databases 5000", "tls-cert-file c", "maxmemory 1mb"} {
 		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
 			t.Errorf("%q: %v", text, found)
 		}

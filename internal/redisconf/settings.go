@@ -5,6 +5,7 @@ package redisconf
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/console"
+	"lateral/internal/eviction"
 	"lateral/internal/resp/acl"
 )
 
@@ -32,12 +34,13 @@ type Settings struct {
 	UsersFile string
 	Renames   acl.Renames
 
-	Dir       string
-	Snapshot  string   // the path of Redis's RDB file
-	AOF       []string // the paths at which Redis has its append-only file
-	Persist   bool     // a line asks for snapshots or an append-only file
-	Volatile  bool     // the lines turn both off
-	MaxMemory int64
+	Dir        string
+	Snapshot   string   // the path of Redis's RDB file
+	AOF        []string // the paths of its manifest, and of the one append-only file of Redis 6
+	AppendOnly bool
+	Persist    bool // a line asks for snapshots or an append-only file
+	Volatile   bool // the lines turn both off
+	MaxMemory  int64
 
 	MaxClients  int
 	IdleTimeout time.Duration
@@ -46,6 +49,11 @@ type Settings struct {
 	LogFormat   string            // text or json
 	Options     map[string]string // as for CONFIG SET
 
+	Unprotected   bool // protected-mode no
+	HidesUserData bool
+	Databases     int
+
+	Files    []string      // that were read
 	Findings []ccf.Finding // warnings and notes
 
 	last map[string]Line // by directive
@@ -70,11 +78,26 @@ func (s *Settings) HasFlag(name string) bool { return s.Has(name) && s.last[name
 // Where returns the place of the line that counts for a directive.
 func (s *Settings) Where(name string) ccf.Pos { return s.last[name].Pos }
 
-// Directives returns the Options with their places.
+// Redacted stands for a secret.
+const Redacted = "(redacted)"
+
+// Directives returns the values that apply, with their places.
 func (s *Settings) Directives() map[string]cache.Setting {
 	all := map[string]cache.Setting{}
-	for name, value := range s.Options {
-		all[name] = cache.Setting{Value: value, Where: s.Where(name).String()}
+	for name, l := range s.last {
+		value, isOption := s.Options[name]
+		switch {
+		case isOption:
+		case name == "requirepass" && l.Args[0] != "":
+			value = Redacted
+		case !slices.Contains(Applied, name) && name != "bind":
+			continue
+		case choices[name] != "":
+			value = strings.ToLower(l.Args[0])
+		default:
+			value = strings.Join(l.Args, " ")
+		}
+		all[name] = cache.Setting{Value: value, Where: l.Pos.String()}
 	}
 	return all
 }
@@ -182,11 +205,10 @@ func (r *reader) pathOf(name string) string { return r.path(r.last[name], r.word
 func (r *reader) finish() {
 	r.UnixSocket = r.pathOf("unixsocket")
 	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.word("dbfilename"), "dump.rdb"))
-	r.AOF = []string{
-		filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir")),
-		filepath.Join(r.Dir, cmp.Or(r.word("appendfilename"), "appendonly.aof")),
-	}
-	r.Persist = r.snapshots || r.is("appendonly", "yes")
+	name := cmp.Or(r.word("appendfilename"), "appendonly.aof")
+	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}
+	r.AppendOnly, r.Unprotected, r.HidesUserData = r.is("appendonly", "yes"), r.is("protected-mode", "no"), r.is("hide-user-data-from-log", "yes")
+	r.Persist = r.snapshots || r.AppendOnly
 	r.Volatile = !r.Persist && r.Has("save")
 	r.finishUsers()
 	r.finishTLS()
@@ -209,10 +231,10 @@ func (r *reader) refuseRoles() {
 		r.fail(r.last["daemonize"], advise("lateral run stays in the foreground",
 			"start it with systemctl start lateral, or end the command with &; lateral stop stops it"))
 	}
-	if r.is("hide-user-data-from-log", "yes") {
-		r.fail(r.last["hide-user-data-from-log"], advise("the log may name keys", "remove it, and restrict who reads the log"))
-	}
 }
+
+// maxDatabases leaves some of the regions that a node can have.
+const maxDatabases = 4000
 
 // reportDifferences names the lines that promise something about data which does not hold here.
 func (r *reader) reportDifferences() {
@@ -220,8 +242,14 @@ func (r *reader) reportDifferences() {
 	if r.is("appendfsync", "always") && r.is("appendonly", "yes") {
 		warn("appendfsync", "the disk is synced every second", "add a host with lateral invite: a write is then answered once both have it")
 	}
-	if n, _ := number(r.word("databases"), 1, maxInt); n > 16 {
-		warn("databases", "there are 16 databases", "map further ones to regions, with --resp-map or RespMap in a cache.ccf")
+	if r.Databases > maxDatabases {
+		r.Databases = maxDatabases
+		warn("databases", fmt.Sprint("there are ", maxDatabases, " databases"), "map higher numbers to regions, with --resp-map or RespMap in a cache.ccf")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Options)) {
+		if number, _ := eviction.DatabaseOf(name); number >= max(r.Databases, 16) {
+			warn(name, "there is no such database, unless it is mapped", "raise databases")
+		}
 	}
 	if 0 < r.MaxMemory && r.MaxMemory < ccf.MinMemory {
 		r.MaxMemory = ccf.MinMemory

@@ -25,6 +25,8 @@ var notCompared = []struct{ name, why string }{
 	{"REPLCONF", "test/transfer has it with real servers"},
 	{"MIGRATE", "test/transfer has it with real servers"},
 	{"LATERAL.BACKUP", "it is not Redis's"},
+	{"LATERAL.CONFIG", "it is not Redis's"},
+	{"CONFIG REWRITE", "there is no file to write"},
 	{"LATERAL.IMPORT", "it is not Redis's"},
 	{"LATERAL.LAYOUT", "it is not Redis's"},
 	{"CLIENT SETINFO", "came with Redis 7.2, and Debian's is 7.0"},

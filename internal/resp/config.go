@@ -89,6 +89,9 @@ type Config struct {
 
 	// Shared has the settings of the cluster; nil keeps them to this server.
 	Shared *shared.Store
+	// Directives are the flags of this host with their places, and Report has the hosts compare settings. Both may be nil.
+	Directives map[string]cache.Setting
+	Report     func(map[string]cache.Setting)
 	// Eviction returns the settings of package eviction that the node applies. It may be nil.
 	Eviction func() map[string]cache.Setting
 	// Options are set at the start, by the names of CONFIG SET.

@@ -143,11 +143,8 @@ var errUnchangeable = errors.New("lateral does not let clients change it")
 var equivalents = []struct{ options, instead string }{
 	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; SAVE writes an RDB file"},
 	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
-	{"requirepass", "start the service with --resp-password-file, which is read again when it changes"},
-	{"port bind unixsocket unixsocketperm tls-port", "start the service with the flag of this name"},
-	{"protected-mode", "a password is always required beyond loopback"},
+	{"port bind unixsocket unixsocketperm tls-port protected-mode databases", "start the service with the flag of this name"},
 	{"loglevel", "run lateral loglevel"},
-	{"databases", "RespMap in the cache.ccf maps further databases to regions"},
 	{"maxmemory-clients", "the limits of clients follow maxmemory"},
 }
 
@@ -235,6 +232,12 @@ func (s *Server) reportedOptions() map[string]string {
 		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
 		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),
 	}
+	all["requirepass"] = s.requirePass()
+	for name, setting := range s.config.Directives {
+		if _, reported := all[name]; !reported {
+			all[name] = setting.Value
+		}
+	}
 	maps.Copy(all, eviction.Defaults)
 	for name, setting := range s.evictionSettings() {
 		all[name] = setting.Value
@@ -252,6 +255,9 @@ func runConfig(c *client, args [][]byte) error {
 			return err
 		}
 		c.out.OK()
+	case wire.IsWord(sub, "rewrite") && len(rest) == 0:
+		c.out.OK()
+		return c.server.checkKept()
 	case wire.IsWord(sub, "resetstat") && len(rest) == 0:
 		c.server.resetStats()
 		c.out.OK()

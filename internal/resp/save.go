@@ -36,6 +36,8 @@ func backupCommands() []command.Command {
 			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
 		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup),
 			Usage: "options", Summary: "serves lateral backup"},
+		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runOwnConfig),
+			Usage: "action [argument …]", Summary: "serves lateral config"},
 		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport),
 			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
 		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),

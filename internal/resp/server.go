@@ -70,6 +70,8 @@ type Server struct {
 	unread      atomic.Int64                     // bytes pending for all clients together
 	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
 
+	changedSettings chan struct{} // has room for one
+
 	imports imports
 	saver   saver
 	sending chan struct{} // full while a snapshot is sent to a client
@@ -91,6 +93,8 @@ func New(c Config) (*Server, error) {
 		loops:   eventloop.NewGroup(c.Logger),
 		started: time.Now(),
 		clients: map[uint64]*client{},
+
+		changedSettings: make(chan struct{}, 1),
 	}
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
@@ -188,6 +192,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer cancel()
 	var background, accepting sync.WaitGroup
 	background.Go(func() { s.space.Run(serving) })
+	background.Go(func() { s.reportSettings(serving) })
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	for _, ln := range listeners {

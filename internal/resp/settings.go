@@ -4,12 +4,10 @@ package resp
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/eviction"
@@ -26,9 +24,6 @@ var aliases = map[string]string{"lua-time-limit": "busy-reply-threshold",
 
 // hostSettings depend on the machine, so CONFIG SET changes them here alone, until the next start.
 var hostSettings = []string{"maxmemory", "maxclients"}
-
-// settingTimeout bounds the wait for a primary and for the other hosts.
-const settingTimeout = 10 * time.Second
 
 // openSettings applies this host's values, and from then on those of the cluster.
 func (s *Server) openSettings() error {
@@ -48,6 +43,9 @@ func (s *Server) followSettings(change shared.Change) {
 		if !ok {
 			continue
 		}
+		if own, hasFlag := s.config.Directives[name]; hasFlag && !e.Unset && own.Value != e.Value {
+			s.log.Warn("the cluster's value takes the place of this host's, until lateral config unset", "setting", name, "value", e.Value, "own", own.Where)
+		}
 		if e.Unset {
 			e.Value = s.options.own[name]
 		}
@@ -58,6 +56,7 @@ func (s *Server) followSettings(change shared.Change) {
 }
 
 func (s *Server) applySetting(name, value string) error {
+	defer s.settingsChanged()
 	if eviction.IsSetting(name) { // the node applies it
 		return nil
 	}
@@ -93,6 +92,7 @@ func (s *Server) checkSetting(name, value string) (_ string, err error) {
 	switch _, known := s.options.own[name]; {
 	case ofDatabase && number >= s.countDatabases():
 		err = errors.New("DB index is out of range")
+	case name == "requirepass":
 	case eviction.IsSetting(name):
 		value, err = eviction.Canonical(name, value)
 	case name == "client-output-buffer-limit":
@@ -127,7 +127,9 @@ func (c *client) setOptions(pairs [][]byte) error {
 			return err
 		}
 		values[name] = value
-		if !slices.Contains(hostSettings, name) {
+		if name == "requirepass" {
+			entries = append(entries, c.server.passwordEntries(value)...)
+		} else if !slices.Contains(hostSettings, name) {
 			entries = append(entries, shared.Entry{Name: shared.ConfigPrefix + name, Value: value})
 		}
 	}
@@ -146,19 +148,12 @@ func (c *client) setOptions(pairs [][]byte) error {
 	return nil
 }
 
-// storeSettings waits for the other hosts, except in a transaction, which holds the gate.
+// storeSettings takes the precautions of a change of users, because this host may not know the cluster's password yet.
 func (c *client) storeSettings(entries ...shared.Entry) error {
-	store := c.server.config.Shared
-	switch {
-	case len(entries) == 0:
+	if len(entries) == 0 {
 		return nil
-	case c.session.Transaction().Active():
-		return store.Put(entries...)
 	}
-	c.session.MayWait()
-	ctx, cancel := context.WithTimeoutCause(c.server.stopped, settingTimeout, errors.New("the cluster has not answered in time"))
-	defer cancel()
-	return store.Set(ctx, entries...)
+	return c.editUsers(func(*userTable) ([]shared.Entry, error) { return entries, nil })
 }
 
 // evictionSettings returns those that have no default.

@@ -193,6 +193,7 @@ func (t *userTable) rebuild() {
 		}
 	}
 	t.digest.Store(new(digestOf(users, t.own.Renames)))
+	t.server.settingsChanged()
 }
 
 // combineLocked returns the cluster's users, and the host's own of other names.

@@ -28,6 +28,7 @@ type address struct {
 	target   string // HOST:PORT, or a path with a slash
 	network  string // tcp; tcp4 or tcp6 for all addresses of one family; unix
 	tls      tlsUse
+	ofBind   bool                // protected mode applies, in place of a refusal to start
 	password *redisconf.Password // of a URL
 }
 

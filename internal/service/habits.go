@@ -24,7 +24,7 @@ import (
 // habitOptions are the flags of redis-server. They are read as the lines of a redis.conf are.
 type habitOptions struct {
 	Port            string   `placeholder:"N" help:"Port for Redis clients; default 6379, and 0 is no TCP."`
-	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Beyond loopback a password is required."`
+	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1, or all with --requirepass or --protected-mode no. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Other hosts need a password."`
 	RequirePass     string   `name:"requirepass" placeholder:"PASSWORD" help:"Password of Redis clients. Other users can see arguments, so prefer --resp-password-file or the variable."`
 	DataDir         string   `name:"dir" placeholder:"DIR" help:"The same as --state-dir."`
 	UnixSocket      string   `name:"unixsocket" placeholder:"FILE" help:"Serve Redis clients at a unix socket; with --port at both."`
@@ -35,12 +35,15 @@ type habitOptions struct {
 
 // habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
 type habits struct {
-	redis         *redisconf.Settings
-	findings      []ccf.Finding
-	password      *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
-	respAddresses []address           // those of Resp, unless that has the default
-	httpAddresses []address           // those of HTTP
-	activated     []net.Addr          // the sockets of systemd
+	redis          *redisconf.Settings
+	findings       []ccf.Finding
+	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
+	respAddresses  []address           // those of Resp, unless that has the default
+	httpAddresses  []address           // those of HTTP
+	searched       []string            // the configuration directories
+	foundRedisFile bool                // in one of them
+	redisData      string              // the file that this start loads, or ""
+	activated      []net.Addr          // the sockets of systemd
 }
 
 // origin returns the flag or the variable that has set an option.
@@ -54,6 +57,7 @@ func (o *Options) applyHabits() error {
 	if err := o.takeRedisFiles(); err != nil {
 		return err
 	}
+	o.findRedisFile()
 	lines, err := o.redisLines()
 	if err != nil {
 		return err
@@ -154,13 +158,15 @@ func (o *Options) applyStorage() error {
 		if s.HasFlag("dir") && filepath.Clean(s.Dir) != filepath.Clean(o.StateDir) {
 			return &console.Problem{Saw: "--dir and --state-dir name different directories", Why: "they are one setting", Do: "give one of them"}
 		}
+	case o.keepsStateDir():
+		o.note(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
 	default: // the directory of a packaged Redis belongs to its user
 		o.note(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
 	}
 	if s.Has("dir") || len(o.RedisFiles) > 0 {
-		o.pointOutRedisData()
+		o.findRedisData()
 	}
 	return nil
 }
@@ -180,24 +186,6 @@ func mayCreateIn(dir string) bool {
 		dir = filepath.Dir(dir)
 	}
 	return writable(dir)
-}
-
-// pointOutRedisData names files that Redis would load. An append-only file is the newer of the two.
-func (o *Options) pointOutRedisData() {
-	severity := ccf.Warning
-	if o.StateDir != "" && o.hasDataIn(o.StateDir) { // an earlier start has warned
-		severity = ccf.Note
-	}
-	f := ccf.Finding{File: o.redis.Snapshot, Severity: severity, Saw: "this data of Redis is not loaded"}
-	if i := slices.IndexFunc(o.redis.AOF, exists); i >= 0 {
-		f.File = o.redis.AOF[i]
-		f.Do = "copy it from the running Redis with lateral import redis://HOST:PORT, or SAVE there and run lateral import " + o.redis.Snapshot
-	} else if exists(f.File) {
-		f.Do = "once the service runs: lateral import " + f.File
-	} else {
-		return
-	}
-	o.findings = append(o.findings, f)
 }
 
 // note adds a finding about a directive.
@@ -226,6 +214,9 @@ func (v *service) logHabits() error {
 	}
 	o := v.options
 	v.log = newLog(o.Log, v.logQueue, &v.level)
+	if o.redis.HidesUserData {
+		v.log = slog.New(redactor{v.log.Handler()})
+	}
 	v.logStart()
 	v.config.Findings = newFindings(o.findings, v.config.Findings)
 	for _, f := range o.findings {
@@ -240,7 +231,7 @@ func (v *service) logHabits() error {
 
 // finishHabits adds the findings about flags and redis.conf to those of the ccf files.
 func (o *Options) finishHabits(p *Plan) error {
-	p.Config.Directives = o.redis.Directives()
+	o.noteIgnoredFiles(p)
 	err := o.checkBesideCCF(p)
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)

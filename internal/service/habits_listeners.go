@@ -31,7 +31,8 @@ func (o *Options) applyListeners() error {
 		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
 	}
 	o.NoDefaultPort = o.NoDefaultPort || len(o.RedisFiles) > 0 || o.redis.Has("port") || o.redis.Has("bind")
-	o.respAddresses = o.settle(append(named, others...), o.HasPassword())
+	o.respAddresses = o.settle(append(named, others...), o.HasPassword() || o.redis.Unprotected)
+	o.noteExposure()
 	o.Resp = targets(o.respAddresses)
 
 	o.httpAddresses, err = parseAddresses("--http", o.HTTP)
@@ -98,7 +99,7 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 		return nil, o.refuse("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
 	case hasTCP && !portFlag:
 		return list, nil
-	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind"):
+	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind") && !(o.bindsAll() && o.hasDefaultPort(named)):
 		return list, nil
 	}
 	if s.TLS.Port != 0 && s.TLS.Port == s.Port {
@@ -107,10 +108,9 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	hosts := s.Bind
 	if !s.Has("bind") {
 		hosts = []redisconf.Address{{Host: loopback}}
-		if len(o.RedisFiles) > 0 && o.HasPassword() && s.Port+s.TLS.Port != 0 {
-			o.findings = append(o.findings, ccf.Finding{File: o.RedisFiles[0], Severity: ccf.Note,
-				Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
-		}
+	}
+	if o.bindsAll() {
+		hosts = []redisconf.Address{{Host: "0.0.0.0"}, {Host: "::", Optional: true}}
 	}
 	plain := tlsIfCertificate
 	if s.TLS.Port != 0 {
@@ -137,7 +137,41 @@ func (o *Options) bound(hosts []redisconf.Address, port int, use tlsUse) (list [
 			continue
 		}
 		target := net.JoinHostPort(h.Host, strconv.Itoa(port))
-		list = append(list, address{origin: origin, target: target, network: networkOf(h.Host), tls: use})
+		list = append(list, address{origin: origin, target: target, network: networkOf(h.Host), tls: use, ofBind: true})
 	}
 	return list
+}
+
+// bindsAll reports whether Redis would serve other hosts with these lines, which have no bind. A password from Lateral's own
+// flags and variables opens nothing, and neither does one in a file that was only found.
+func (o *Options) bindsAll() bool {
+	s := o.redis
+	if s.Has("bind") || len(o.activated) > 0 {
+		return false
+	}
+	ofRedis := func(directive string) bool {
+		return s.Has(directive) && (s.Where(directive).File == "--"+directive || (!s.HasFlag(directive) && !o.foundRedisFile))
+	}
+	return s.Unprotected || (o.HasPassword() && slices.ContainsFunc([]string{"requirepass", "user", "aclfile"}, ofRedis))
+}
+
+func (o *Options) hasDefaultPort(named []address) bool {
+	isServer := o.Service == "" || len(o.Config) == 0
+	return isServer && len(named) == 0 && o.redis.UnixSocket == "" && !o.NoDefaultPort
+}
+
+// noteExposure says what other hosts get at a port without a password.
+func (o *Options) noteExposure() {
+	exposed := slices.ContainsFunc(o.respAddresses, func(a address) bool { return !localOnly(a.target) })
+	const do = "set a password with requirepass, or for all hosts with lateral config set requirepass"
+	switch {
+	case !exposed && o.foundRedisFile && o.HasPassword() && !o.redis.Has("bind"):
+		o.findings = append(o.findings, ccf.Finding{File: o.RedisFiles[0], Severity: ccf.Note,
+			Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
+	case !exposed, o.HasPassword():
+	case o.redis.Unprotected:
+		o.note(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
+	case o.redis.Has("bind"):
+		o.note(ccf.Warning, "bind", "unless the cluster has a password, clients on other hosts are refused, as in Redis's protected mode", do)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"slices"
@@ -68,6 +69,12 @@ const tlsLines = "tls-port 2\ntls-cert-file c\ntls-key-file k\ntls-auth-clients 
 
 func TestListenersOfFlagsAndFiles(t *testing.T) {
 	inScratch(t, "socket.conf", "unixsocket s\nrequirepass a", "tls.conf", "port 1\n"+tlsLines, "none.conf", "port 0")
+	all := func(port string) string {
+		if probe("::") != nil {
+			return "0.0.0.0:" + port + "/tcp4"
+		}
+		return "0.0.0.0:" + port + "/tcp4 [::]:" + port + "/tcp6"
+	}
 	for words, want := range map[string]string{
 		"port=7":                         "127.0.0.1:7",
 		"port=0":                         "",
@@ -76,7 +83,11 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 		"port=7 resp=7 resp=8":           "127.0.0.1:7 127.0.0.1:8",
 		"bind=127.0.0.1 bind=-192.0.2.1": "127.0.0.1:6379",
 		"bind=* bind=::* requirepass=a":  "0.0.0.0:6379/tcp4 [::]:6379/tcp6",
-		"requirepass=a":                  "127.0.0.1:6379",
+		"requirepass=a":                  all("6379"),
+		"protected-mode=no":              all("6379"),
+		"protected-mode=no resp=:7":      ":7",
+		"requirepass=a unixsocket=s":     "./s",
+		"resp-password-file=f":           "127.0.0.1:6379",
 		"resp=:7":                        "127.0.0.1:7",
 		"resp=:7 requirepass=a":          ":7",
 		"resp=:7 resp-password-file=f":   ":7",
@@ -84,14 +95,14 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 		"resp=unix://./s":                "./s",
 		"resp=7 resp-cert=c resp-key=k":  "127.0.0.1:7+tls",
 		"resp=redis://:1 resp=rediss://:2 resp-cert=c resp-key=k": "127.0.0.1:1 127.0.0.1:2+tls",
-		"config=socket.conf":                            "127.0.0.1:6379 ./s",
-		"config=socket.conf port=7":                     "127.0.0.1:7 ./s",
+		"config=socket.conf":                            all("6379") + " ./s",
+		"config=socket.conf port=7":                     all("7") + " ./s",
 		"config=socket.conf resp=7":                     "127.0.0.1:7 ./s",
 		"config=none.conf":                              "",
 		"config=tls.conf":                               "127.0.0.1:1 127.0.0.1:2+tls",
 		"config=tls.conf resp=7":                        "127.0.0.1:7+tls",
 		"service=a config=cache.ccf":                    "",
-		"service=a config=cache.ccf config=socket.conf": "127.0.0.1:6379 ./s",
+		"service=a config=cache.ccf config=socket.conf": all("6379") + " ./s",
 	} {
 		o, _ := resolved(t, words)
 		var got []string
@@ -115,7 +126,7 @@ func TestListenersOfFlagsAndFiles(t *testing.T) {
 }
 
 func TestWrongHabitsFailInResolve(t *testing.T) {
-	inScratch(t, "open.conf", "bind 0.0.0.0\nprotected-mode no", "mixed.ccf", "jcs.default=\nrequirepass hunter2",
+	inScratch(t, "mixed.ccf", "jcs.default=\nrequirepass hunter2",
 		"linked.ccf", "jcs.default.cacheattributes.Mode=ordered\n")
 	for words, want := range map[string]string{
 		"port=x":                                   "not a number",
@@ -128,8 +139,7 @@ func TestWrongHabitsFailInResolve(t *testing.T) {
 		"resp=rediss://localhost":                  "without a certificate",
 		"resp=redis://:1 resp-cert=c resp-key=k":   "only URLs without TLS",
 		"http=./s":                                 "no TCP address",
-		"bind=*":                                   "--bind 0.0.0.0:6379 without a password",
-		"config=open.conf":                         "open.conf:1: bind 0.0.0.0:6379 without a password",
+		"resp=0.0.0.0:7":                           "--resp 0.0.0.0:7 without a password",
 		"bind=192.0.2.1 requirepass=hunter2":       "not an address of this host",
 		"port=0 resp=7":                            "turns TCP off",
 		"bind=127.0.0.1 resp=7":                    "addresses of --port",
@@ -179,16 +189,32 @@ func TestPersistenceOfRedisFlags(t *testing.T) {
 	}
 }
 
-func TestDataOfRedisIsPointedOut(t *testing.T) {
-	inScratch(t, "r", "dir .\ndbfilename old.rdb", "old.rdb", "")
-	if _, p := resolved(t, "config=r"); !strings.Contains(fmt.Sprint(p.Config.Findings), "lateral import old.rdb") {
-		t.Errorf("with a snapshot: %v", p.Config.Findings)
+func TestChoiceOfRedisData(t *testing.T) {
+	inScratch(t, "r", "dir .\ndbfilename old.rdb", "old.rdb", "", "appendonly.aof", "", "used.data", "")
+	for words, want := range map[string]string{"": "", "config=r": "old.rdb", "config=r appendonly=yes": "appendonly.aof",
+		"dir=. appendonly=no": "", "config=r service=used": ""} {
+		if o, _ := resolved(t, words); o.redisData != want {
+			t.Errorf("%s: loads %q, want %q", words, o.redisData, want)
+		}
 	}
-	if err := os.Mkdir("appendonlydir", 0o700); err != nil {
-		t.Fatal(err)
+}
+
+func TestOnlyAnExplicitLineEndsProtectedMode(t *testing.T) {
+	inScratch(t)
+	for words, warning := range map[string]string{"bind=*": "are refused", "bind=* protected-mode=no": "whoever reaches"} {
+		o, p := resolved(t, words)
+		protected := (&service{options: o, clients: &listeners{}}).logins().Protected
+		if protected != (words == "bind=*") || !strings.Contains(fmt.Sprint(p.Config.Findings), warning) {
+			t.Errorf("%s: protected is %v; %v", words, protected, p.Config.Findings)
+		}
 	}
-	if _, p := resolved(t, "config=r"); !strings.Contains(fmt.Sprint(p.Config.Findings), "lateral import redis://") {
-		t.Errorf("with an append-only file: %v", p.Config.Findings)
+}
+
+func TestHiddenUserData(t *testing.T) {
+	var out strings.Builder
+	slog.New(redactor{slog.NewTextHandler(&out, nil)}).With("n", 1).Warn("failed", "error", fmt.Errorf("the host's key %q, near 'anna'", `a"nna`))
+	if got := out.String(); !strings.Contains(got, "the host's key (redacted), near (redacted)") {
+		t.Error(got)
 	}
 }
 

@@ -35,6 +35,7 @@ type listenerOptions struct {
 	addresses  []address
 	password   *redisconf.Password // takes the place of the file all
 	byRule     bool                // an ACL rule asks for a login
+	unguarded  bool                // protected-mode no
 	all, reads string              // files
 	cert, key  string
 }
@@ -45,7 +46,7 @@ func (o *Options) respListeners() listenerOptions {
 		list = []address{{origin: "--port", target: o.Resp[0], network: "tcp"}}
 	}
 	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, byRule: o.closesDefault(),
-		all: o.RespPasswordFile, reads: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
+		unguarded: o.redis != nil && o.redis.Unprotected, all: o.RespPasswordFile, reads: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
 }
 
 func (o *Options) httpListeners() listenerOptions {
@@ -98,7 +99,7 @@ func (l listenerOptions) check() error {
 		if a.tls == tlsAlways && l.cert == "" {
 			return listenerProblem("TLS at "+a.target+" without a certificate", "", "name one with "+l.flag+"-cert and "+l.flag+"-key")
 		}
-		if !l.authenticates() && !localOnly(a.target) {
+		if !l.authenticates() && !localOnly(a.target) && !a.ofBind && !l.unguarded {
 			return l.unprotected(a)
 		}
 	}

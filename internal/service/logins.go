@@ -21,7 +21,7 @@ import (
 // logins returns the users of this host's flags and files.
 func (v *service) logins() resp.Logins {
 	s := v.options.redis
-	return resp.Logins{Users: s.Users, File: s.UsersFile, Renames: s.Renames, Passwords: v.clients.passwords, Protected: true}
+	return resp.Logins{Users: s.Users, File: s.UsersFile, Renames: s.Renames, Passwords: v.clients.passwords, Protected: !s.Unprotected}
 }
 
 // closesDefault reports whether a line of the user default keeps out clients without a password.

@@ -85,12 +85,14 @@ func (o *Options) Resolve() (*Plan, error) {
 		p.Config.PersistByDefault()
 	}
 	p.MaxMemory, p.MemorySource, err = memoryBounds(host.MemoryBounds()).choose(o.MaxMemory, p.Config)
+	p.Config.Directives = o.directives(p)
 	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err
 	}
 	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
 	if p.Server {
 		p.Config.PersistDatabases()
+		p.Config.Directives = o.directives(p)
 	}
 	return p, err
 }

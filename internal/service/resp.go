@@ -73,6 +73,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)
 		return nil
 	})
+	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
 	g.Go(func() error { return api.Run(ctx, lns...) })
 	go func() {
 		defer close(c.done)
@@ -137,7 +138,10 @@ func (v *service) openRESP() (*resp.Server, error) {
 	c.Open, c.Memory = v.openRegion, directMemory
 	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
 	c.Logins = v.logins()
-	c.Notify, c.Notified = notify, v.saveNotifications
+	c.Notify = notify
+	if !c.Shared.IsKept() {
+		c.Notified = v.saveNotifications
+	}
 	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
 	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace
 	return resp.New(c)

@@ -197,6 +197,9 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err := v.checkJoin(context.Background(), dir); err != nil {
 		return nil, err
 	}
+	if err := v.prepareRedisData(); err != nil {
+		return nil, err
+	}
 	// Background: after SIGTERM the node still hands over its changes.
 	n, err := lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
@@ -233,6 +236,9 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 			http <- nil // run receives once more
 			return fmt.Errorf("the HTTP API of service %s failed: %w", v.options.Service, err)
 		case err := <-resp:
+			if _, explained := errors.AsType[*console.Problem](err); explained {
+				return err
+			}
 			return fmt.Errorf("the RESP listener of service %s failed: %w", v.options.Service, err)
 		case <-hup:
 			notify(reloadBegins)

@@ -79,7 +79,7 @@ type httpOptions struct {
 type respOptions struct {
 	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT is all addresses with a password, else loopback. May be repeated."`
 	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
-	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf, else what CONFIG SET chose before the last restart."`
+	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf. CONFIG SET overrides both."`
 	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Required beyond loopback."`
 	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
 	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
@@ -90,26 +90,27 @@ type respOptions struct {
 
 // A service is a running node and all that serves it to others.
 type service struct {
-	given       Options  // before Resolve
-	options     *Options // after it
-	plan        *Plan
-	config      *ccf.Config // of plan
-	level       slog.LevelVar
-	log         *slog.Logger
-	logQueue    *logQueue
-	inherited   inherited
-	bounds      memoryBounds
-	node        *lateral.Node
-	opened      time.Time // when the node had read its files
-	calls       *metrics.Calls
-	http        *listeners
-	clients     *listeners  // of RESP
-	clientTLS   *tls.Config // nil without a certificate
-	databases   databases.Plan
-	resp        atomic.Pointer[resp.Server]
-	restarts    bool        // it stops in order to start again with other files
-	stopping    atomic.Bool // it has been told to stop, and may still serve clients
-	wasComplete atomic.Bool // the mesh was complete once; see reasons
+	given          Options  // before Resolve
+	options        *Options // after it
+	plan           *Plan
+	config         *ccf.Config // of plan
+	level          slog.LevelVar
+	log            *slog.Logger
+	logQueue       *logQueue
+	inherited      inherited
+	bounds         memoryBounds
+	node           *lateral.Node
+	opened         time.Time // when the node had read its files
+	calls          *metrics.Calls
+	http           *listeners
+	clients        *listeners  // of RESP
+	clientTLS      *tls.Config // nil without a certificate
+	databases      databases.Plan
+	resp           atomic.Pointer[resp.Server]
+	restarts       bool        // it stops in order to start again with other files
+	stopping       atomic.Bool // it has been told to stop, and may still serve clients
+	loadsRedisData atomic.Bool
+	wasComplete    atomic.Bool // the mesh was complete once; see reasons
 }
 
 // sockets are the unix sockets of a service. One gives all rights, the other

@@ -21,6 +21,9 @@ import (
 func (v *service) reasons(st *cache.Status) []cache.Reason {
 	st.Stopping = st.Stopping || v.stopping.Load()
 	why := health.Reasons(st)
+	if v.loadsRedisData.Load() {
+		why = append(why, cache.Reason{Name: cache.ReasonRegion, Why: "loading " + v.options.redisData})
+	}
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}

@@ -4,11 +4,12 @@ package shared_test
 
 import (
 	"context"
+	"testing"
+	"time"
+
 	"lateral/internal/node"
 	"lateral/internal/shared"
 	"lateral/internal/testutil/cluster"
-	"testing"
-	"time"
 )
 
 func storeOf(c *cluster.Cluster, host int) *shared.Store {

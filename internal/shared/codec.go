@@ -7,8 +7,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
-	"lateral/internal/valuecodec"
 	"strings"
+
+	"lateral/internal/valuecodec"
 )
 
 // An Entry is the last change of a setting.

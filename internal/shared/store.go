@@ -209,3 +209,6 @@ func (s *Store) Save() error {
 	s.saved = latest
 	return nil
 }
+
+// IsKept reports whether the store has a file.
+func (s *Store) IsKept() bool { return s.config.Save != nil }

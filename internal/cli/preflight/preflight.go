@@ -89,9 +89,12 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	for _, path := range paths {
 		u, ok := unitIn(path)
 		standalone := ok && u.instance == "" && !hasFiles(path)
-		if standalone {
+		switch {
+		case standalone:
 			list = append(list, f.unit(u))
-		} else {
+		case !ok && HasRedisFile(path) && !hasRedisLines(path):
+			list = append(list, f.resolve(start{origin: path, env: variables(os.Environ()), args: []string{"--config=" + path}}))
+		default:
 			others = append(others, path)
 		}
 	}
@@ -157,6 +160,11 @@ func (f Finder) Stopped(running []Service) []Service {
 	return slices.DeleteFunc(f.units(enabledUnits()), func(s Service) bool {
 		return slices.ContainsFunc(running, func(r Service) bool { return r.Name == s.Name })
 	})
+}
+
+// HasRedisFile reports whether a path is a redis.conf, or a directory with one.
+func HasRedisFile(path string) bool {
+	return slices.ContainsFunc([]string{path, filepath.Join(path, "redis.conf"), filepath.Join(path, "valkey.conf")}, hasRedisLines)
 }
 
 func hasRedisLines(path string) bool {

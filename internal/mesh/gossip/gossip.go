@@ -10,9 +10,11 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"sync"
+
+	"lateral/cache"
 	"lateral/internal/mesh"
 	"lateral/internal/shared"
-	"sync"
 )
 
 // The frames. These are wire numbers.
@@ -30,11 +32,16 @@ type Gossip struct {
 	mesh     *mesh.Mesh
 	requests *mesh.Requests[string]
 	stateOf  func(*mesh.Link) *linkState
+
+	reporting sync.Mutex // guards own, and up and reported of each link
+	own       map[string]cache.Setting
 }
 
 type linkState struct {
-	unwatch func()
-	asked   chan struct{} // has room for one
+	up       bool
+	reported map[string]cache.Setting
+	unwatch  func()
+	asked    chan struct{} // has room for one
 
 	mu      sync.Mutex // guards pending
 	pending []uint64   // requests of the peer
@@ -49,6 +56,7 @@ func New(m *mesh.Mesh, store *shared.Store) *Gossip {
 		mesh.Frame{Type: frameSettings, Name: "settings", Since: sinceVersion, Limit: 8 * shared.MaxBytes, Receive: g.receiveSettings},
 		mesh.Frame{Type: frameConfirm, Name: "confirm", Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
 		mesh.Frame{Type: frameStored, Name: "stored", Since: sinceVersion, Receive: g.receiveStored},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Since: sinceVersion, Limit: shared.MaxBytes, Receive: g.receiveReport},
 	)
 	m.On.LinkUp.Add(g.linkUp)
 	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
@@ -65,6 +73,7 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	if !shares(l) {
 		return
 	}
+	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answer(ctx, l) })
 	g.stateOf(l).unwatch = g.store.Watch(func(c shared.Change) {
 		missed := []byte{0}

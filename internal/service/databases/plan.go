@@ -30,7 +30,7 @@ type Plan struct {
 	OnDemand map[int]string
 }
 
-// NewPlan gives each of the first sixteen databases that neither the flag nor the ccf
+// NewPlan gives each database that neither the flag nor the ccf
 // maps a region of its own, and adds the settings of those regions to c. It must run before
 // the node opens, as a peer may name such a region at once.
 func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
@@ -48,7 +48,8 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	}
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
-	for index := range defaultDatabases {
+	count, _ := strconv.Atoi(c.Directives["databases"].Value)
+	for index := range max(count, defaultDatabases) { // fewer would hide keys that another host has written
 		if slices.ContainsFunc(d.Mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
 			continue
 		}
@@ -125,6 +126,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(), Eviction: inner.Eviction,
+		Directives: inner.Directives(), Report: inner.ReportSettings,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
