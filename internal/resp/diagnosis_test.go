@@ -68,7 +68,7 @@ func TestMonitorAndSlowLogHaveNoPasswords(t *testing.T) {
 	monitor.Words("CONFIG SET slowlog-log-slower-than 0")
 	monitor.Expect("OK", "MONITOR")
 	for _, line := range []string{"AUTH secret", "AUTH default secret", "HELLO 2 AUTH default secret", "AUHT secret",
-		"CONFIG SET requirepass secret", "ACL SETUSER u >secret", "MULTI", "AUTH secret", "EXEC"} {
+		"LATERAL.CONFIG SET requirepass secret", "CONFIG SET requirepass secret", "ACL SETUSER u >secret", "MULTI", "AUTH secret", "EXEC"} {
 		c.Words(line)
 	}
 	expectShown(monitor, `0 unix "AUTH" "(redacted)"`, `0 unix "AUTH" "(redacted)" "(redacted)"`,

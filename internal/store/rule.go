@@ -37,7 +37,7 @@ func (t *Table) Counted() int64 { return t.bytes.Load() + t.elements.Load()*KeyO
 
 func (t *Table) exceedsRule() bool {
 	r := t.rule.Load()
-	if r.Limit > 0 && t.Counted() > r.Limit {
+	if r.Limit > 0 && max(t.Counted(), KeyOverhead) > r.Limit { // a lower limit has no room for the first key either
 		return true
 	}
 	return r.bounds && t.full()

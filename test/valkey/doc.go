@@ -22,10 +22,11 @@
 //	   13  Other behaviour, such as one BCAST message per key
 //	   67  Left out: fuzz, corruption, crash and sandbox escape tests
 //
-// The suite's tags exclude another 196 tests or blocks, which need DEBUG, replicas, snapshots, maxmemory,
+// The suite's tags exclude another 196 tests or blocks, which need DEBUG, replicas, snapshots,
 // gigabytes of memory or a server of their own. Encodings are not checked, so a test of only an encoding
 // passes trivially. In the suite's client, testdata/shim.tcl answers FUNCTION FLUSH, and CONFIG for save
-// and Valkey's encoding thresholds. Every other command reaches the service.
+// and Valkey's encoding thresholds. It gives maxmemory to the suite's database, since no process fits into its limits.
+// Every other command reaches the service. The unit maxmemory runs too, without its tests of Valkey's internals, and is not counted above.
 //
 // The units acl and acl-v2 are counted apart: 131 of their 137 tests pass. Five need DEBUG, FUNCTION or Valkey's own
 // program, and one counts a refused blocked read otherwise. testdata/acl.tcl starts a service for each redis.conf.

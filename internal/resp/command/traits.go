@@ -129,6 +129,8 @@ var redactions = map[string]func(args [][]byte) (from int){
 	"hello":   func(args [][]byte) int { return afterWord(args, 1, "auth") },
 	"migrate": redactMigrate,
 	"config":  redactConfig,
+
+	"lateral.config": redactConfig,
 }
 
 // afterWord returns the position behind the first of some words, or the end.
