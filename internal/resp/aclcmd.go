@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -107,9 +108,14 @@ func writeSelector(w *wire.Writer, s *acl.Selector) {
 	w.Bulk(strings.Join(s.Channels(), " "))
 }
 
+// editTimeout bounds the wait for a primary, and for a host whose disk hangs.
+const editTimeout = 10 * time.Second
+
 // editUsers makes the change that edit returns, and waits until all hosts have it. A transaction cannot wait.
 func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error {
-	store, ctx := c.server.config.Shared, c.session.Context()
+	store := c.server.config.Shared
+	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
+	defer cancel()
 	if c.session.Transaction().Active() {
 		if c.server.mayLackUsers() {
 			return keyspace.ErrLoading
@@ -120,7 +126,7 @@ func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error 
 	c.beginWait()
 	defer c.endWait()
 	if err := store.Admit(ctx); err != nil {
-		return err
+		return wire.Error("ERR " + err.Error())
 	}
 	if c.killed.Load() || c.access.rights().Permissions() != before.Permissions() {
 		return wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
@@ -170,19 +176,19 @@ func runSetUser(c *client, name string, rules []string) error {
 			return nil, wire.Error("ERR " + err.Error())
 		}
 		c.server.log.Info("a client changes a user", "user", name, "client", c.String())
-		return touchedBy(rules, u), nil
+		return t.touchedBy(rules, u), nil
 	})
 }
 
 // touchedBy returns those of entriesOf that some rules concern.
-func touchedBy(rules []string, u *acl.User) []shared.Entry {
+func (t *userTable) touchedBy(rules []string, u *acl.User) []shared.Entry {
 	var passwords, others bool
 	for _, rule := range rules {
 		ofPassword := strings.IndexAny(rule, "><#!") == 0 || isOneOf([]byte(rule), "nopass resetpass")
 		passwords = passwords || ofPassword || strings.EqualFold(rule, "reset")
 		others = others || !ofPassword
 	}
-	switch entries := entriesOf(u); {
+	switch entries := t.entriesOf(u); {
 	case u.Name != acl.Default, passwords && others:
 		return entries
 	case passwords:
@@ -198,13 +204,17 @@ func runDeleteUsers(c *client, names []string) error {
 	}
 	slices.Sort(names)
 	return c.editUsers(func(t *userTable) (entries []shared.Entry, _ error) {
+		var known int64
 		for _, name := range slices.Compact(names) {
 			if t.named(name) != nil {
-				entries = append(entries, shared.Entry{Name: userPrefix + name})
+				known++
 				c.server.log.Info("a client deletes a user", "user", name, "client", c.String())
 			}
+			if name != "" { // the files of another host may have it
+				entries = append(entries, shared.Entry{Name: userPrefix + name})
+			}
 		}
-		c.out.Int(int64(len(entries)))
+		c.out.Int(known)
 		return entries, nil
 	})
 }
@@ -337,7 +347,9 @@ func runLoadUsers(c *client) error {
 
 // replacedBy returns the change to the users of a file. As at a start, that does not take away the password of a flag.
 func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
-	flags := t.server.config.Logins.Passwords
+	flags := t.ownPasswords()
+	_, passwordIsShared := t.server.config.Shared.Get(passwordSetting)
+	entries = append(entries, shared.Entry{Name: loadedSetting})
 	for name := range t.all() {
 		builtIn := name == acl.Default || (name == acl.Reader && flags.Reader != nil)
 		if loaded[name] == nil && !builtIn {
@@ -345,10 +357,11 @@ func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
 		}
 	}
 	for _, u := range loaded {
-		if u.Name == acl.Default && u.NoPassword && flags != (Passwords{}) {
-			entries = append(entries, entriesOf(u)[1:]...)
+		keepsFlag := (u.NoPassword && flags != (Passwords{})) || (!passwordIsShared && flags.OfFile && hasOnly(u, flags.Default))
+		if u.Name == acl.Default && keepsFlag {
+			entries = append(entries, t.entriesOf(u)[1:]...)
 		} else {
-			entries = append(entries, entriesOf(u)...)
+			entries = append(entries, t.entriesOf(u)...)
 		}
 	}
 	return entries

@@ -85,6 +85,10 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 		return err
 	}
 	c.login.Store(l)
+	if !c.rights().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
+		c.closing = true
+		return errPassword
+	}
 	if c.monitoring.Load() && !c.mayMonitor() {
 		c.server.monitors.leave(c.client)
 	}

@@ -28,7 +28,10 @@ type Logins struct {
 }
 
 // Passwords are those of the users default and reader; nil is none.
-type Passwords struct{ Default, Reader *acl.Password }
+type Passwords struct {
+	Default, Reader *acl.Password
+	OfFile          bool // Default is that of a file, which may change
+}
 
 // users returns the host's own.
 func (a *Logins) users() acl.Users {
@@ -75,7 +78,11 @@ const (
 	accessPrefix    = "acl/"
 	userPrefix      = accessPrefix + "user/"
 	passwordSetting = accessPrefix + "requirepass"
+	loadedSetting   = userPrefix // after ACL LOAD: of the users in the hosts' files only default counts
 )
+
+// ofReaderFile begins the value of the user reader while its password is that of each host's file.
+const ofReaderFile = "file\t"
 
 // A principal is a user through all changes of its rules, which so reach its clients at once.
 type principal struct {
@@ -198,7 +205,12 @@ func (t *userTable) rebuild() {
 
 // combineLocked returns the cluster's users, and the host's own of other names.
 func (t *userTable) combineLocked() acl.Users {
-	users, settings := t.own.users(), t.server.config.Shared.All("")
+	own, settings := t.own, t.server.config.Shared.All("")
+	if _, loaded := settings[loadedSetting]; loaded {
+		own.Users = maps.Clone(own.Users)
+		maps.DeleteFunc(own.Users, func(name string, _ *acl.User) bool { return name != acl.Default })
+	}
+	users := own.users()
 	credentials := users[acl.Default]
 	known := t.decoded
 	t.decoded = map[[2]string]*acl.User{}
@@ -217,6 +229,8 @@ func (t *userTable) combineLocked() acl.Users {
 		case !isUser:
 		case value == "" && name != acl.Default:
 			delete(users, name)
+		case strings.HasPrefix(value, ofReaderFile) && own.Reader != nil:
+			users[name] = decode(name, value).WithPasswords(*own.Reader)
 		default:
 			users[name] = decode(name, value)
 		}
@@ -227,7 +241,7 @@ func (t *userTable) combineLocked() acl.Users {
 }
 
 func (t *userTable) decode(name, value string) *acl.User {
-	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(value)...)
+	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(strings.TrimPrefix(value, ofReaderFile))...)
 	if err != nil {
 		t.server.log.Error("a user is disabled on this host, which does not know one of its rules; upgrade the host", "user", name, "error", err)
 		return Catalog().Disabled(name)
@@ -247,8 +261,21 @@ func (t *userTable) logOverridden() {
 	}
 }
 
+func (t *userTable) ownPasswords() Passwords {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.own.Passwords
+}
+
+func hasOnly(u *acl.User, password *acl.Password) bool {
+	return password != nil && len(u.Passwords) == 1 && u.Passwords[0] == *password
+}
+
 // entriesOf returns the shared settings of a user. Of default they are its passwords, and then all else.
-func entriesOf(u *acl.User) []shared.Entry {
+func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
+	if u.Name == acl.Reader && hasOnly(u, t.ownPasswords().Reader) {
+		return []shared.Entry{{Name: userPrefix + u.Name, Value: ofReaderFile + acl.Encode(u.Rules())}}
+	}
 	if u.Name != acl.Default {
 		return []shared.Entry{{Name: userPrefix + u.Name, Value: acl.Encode(u.Rules())}}
 	}
@@ -265,7 +292,7 @@ func (s *Server) passwordEntries(password string) []shared.Entry {
 	if password != "" {
 		u = u.WithPasswords(sha256.Sum256([]byte(password)))
 	}
-	return entriesOf(u)[:1]
+	return s.users.entriesOf(u)[:1]
 }
 
 // requirePass is the reply of CONFIG GET. Only the hash of a password is known.

@@ -238,3 +238,41 @@ func TestDeletedUserDoesNotReturnByAnAbsentHost(t *testing.T) {
 		c.Client(1).Expect("[default]", "ACL", "USERS")
 	})
 }
+
+func TestPasswordFilesOutlastChangesOfRules(t *testing.T) {
+	files := func(suffix string) resp.Passwords {
+		return resp.Passwords{Default: new(sha256.Sum256([]byte("all" + suffix))), Reader: new(sha256.Sum256([]byte("read" + suffix))), OfFile: true}
+	}
+	cluster.Run(t, withLogins(resp.Logins{File: filepath.Join(t.TempDir(), "users.acl"), Passwords: files("1")}), func(c *cluster.Cluster) {
+		admin := loggedIn(c, 2, "all1")
+		admin.Run("ACL SETUSER reader -keys", "ACL SAVE", "ACL LOAD")
+		c.Nodes[1].Server.SetPasswords(files("2"))
+		dialogue(c.Client(1), "AUTH all1 -> -WRONGPASS", "AUTH all2 -> OK", "AUTH reader read1 -> -WRONGPASS", "AUTH reader read2 -> OK", "KEYS * -> -NOPERM")
+		admin.Run("ACL SETUSER reader resetpass")
+		dialogue(c.Client(1), "AUTH reader read2 -> -WRONGPASS")
+	})
+}
+
+func TestUsersOfAnotherHostsFileAreRemoved(t *testing.T) {
+	users, err := acl.Parser{Catalog: resp.Catalog()}.ReadFile(strings.NewReader("user a on nopass\nuser b on nopass"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	logins := map[int]resp.Logins{1: {Users: users}, 2: {File: os.DevNull}}
+	cluster.Run(t, cluster.Options{ConfigureServer: func(host int, c *resp.Config) { c.Logins = logins[host] }}, func(c *cluster.Cluster) {
+		c.Client(2).Run("ACL DELUSER a")
+		c.Client(1).Expect("[b default]", "ACL", "USERS")
+		c.Client(2).Run("ACL LOAD")
+		c.Client(1).Expect("[default]", "ACL", "USERS")
+	})
+}
+
+func TestChangeOfUsersDoesNotWaitForAHungDisk(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Disks[1].SetDelay(time.Minute)
+		dialogue(c.Client(2), "ACL SETUSER app -> -ERR the change is in force on this host")
+		c.Disks[1].SetDelay(0)
+		time.Sleep(2 * time.Minute)
+		c.Client(1).Expect("[app default]", "ACL", "USERS")
+	})
+}

@@ -35,6 +35,7 @@ func (l listenerOptions) readPasswords() (p resp.Passwords, err error) {
 	if err != nil {
 		return p, err
 	}
+	p.OfFile = p.Default != nil
 	p.Default = cmp.Or(l.password, p.Default)
 	p.Reader, err = hashOfFile(l.reads)
 	if p.Default != nil && p.Reader != nil && *p.Default == *p.Reader {

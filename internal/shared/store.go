@@ -48,7 +48,7 @@ type Store struct {
 	mu       sync.Mutex // held while entries are replaced and watchers are called
 	watchers []*func(Change)
 
-	saving sync.Mutex // guards saved, and is held during a write
+	saving chan struct{} // guards saved, and is full during a write; a wait for a mutex would stop simulated time
 	saved  *map[string]Entry
 }
 
@@ -61,7 +61,7 @@ type Change struct {
 
 // New returns a store with the entries of c.
 func New(c Config) *Store {
-	s := &Store{config: c}
+	s := &Store{config: c, saving: make(chan struct{}, 1)}
 	s.entries.Store(&map[string]Entry{})
 	s.Merge(Change{Entries: c.Entries})
 	s.saved = s.entries.Load()
@@ -197,8 +197,8 @@ func (s *Store) publish(next map[string]Entry, c Change) {
 
 // Save writes the file, unless it has all entries.
 func (s *Store) Save() error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
+	s.saving <- struct{}{}
+	defer func() { <-s.saving }()
 	latest := s.entries.Load()
 	if latest == s.saved || s.config.Save == nil {
 		return nil
