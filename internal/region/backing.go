@@ -29,6 +29,28 @@ func (r *Region) Rewrite(key string) {
 	}
 }
 
+// Outdate has the primary evict a version on all copies, without writing it back.
+func (r *Region) Outdate(key string, version cache.Stamp) {
+	entered := r.settings.Order.Enter()
+	if !entered {
+		return
+	}
+	defer r.settings.Order.Leave()
+	hash := r.mem.Hash(key)
+	r.mem.Lock(hash)
+	defer r.mem.Unlock(hash)
+	rec, found := r.mem.Peek(key, hash)
+	if !found || rec.State != cache.Live || rec.Stamp != version {
+		return
+	}
+	r.aux.sendNotice(key, version, max(rec.Accessed, rec.LifeBegan()))
+	r.merge.RemoveFromDigest(&rec)
+	r.journal.dropped(key)
+	r.mem.Drop(key, hash)
+	r.invalid.add(hash, rec.Accessed)
+	r.watchers.notifyGone(cache.Evicted, &rec)
+}
+
 // backing returns nil if the region has no such tier.
 func (x *auxiliaries) backing() *Binding {
 	for i := range x.bindings {

@@ -23,6 +23,8 @@ type Owner interface {
 	Entries(yield func(cache.Element) bool)
 	// Rewrite calls Note with what memory holds under a key, if anything, while no write of it runs.
 	Rewrite(key string)
+	// Outdate makes all hosts drop a version from memory, of which the server has a successor.
+	Outdate(key string, version cache.Stamp)
 }
 
 // backing is the state that only a backing tier has. Tier.mu guards it.
@@ -151,24 +153,21 @@ func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error 
 	if err != nil {
 		return err
 	}
-	// A primary that was paused would otherwise take its successor's versions for stray ones.
-	if err := errors.Join(t.c.Owner.AwaitCommit(ctx), term.Err()); err != nil {
+	if err := term.Err(); err != nil {
 		return err
 	}
 	for i, key := range keys {
 		here, held := t.c.Hear.Look(key)
-		field, there, _ := newest(stored[i])
-		if !held || sameVersion(&here, &there) {
-			continue
+		_, there, _ := newest(stored[i])
+		switch {
+		case !held || sameVersion(&here, &there):
+		case here.Stamp.Before(there.Stamp): // the log has lost an answered write, as in a power failure
+			t.c.Owner.Outdate(key, here.Stamp)
+		default:
+			t.c.Owner.Rewrite(key)
 		}
-		if here.Stamp.Before(there.Stamp) { // of a history that has given way
-			if err := cl.Do(ctx, cl.B().Hdel().Key(t.key(key)).Field(field).Build()).Error(); err != nil {
-				return t.s.failed(err)
-			}
-		}
-		t.c.Owner.Rewrite(key)
 	}
-	return t.Flush(ctx)
+	return errors.Join(t.c.Owner.AwaitCommit(ctx), t.Flush(ctx))
 }
 
 func sameVersion(here, there *cache.Element) bool {

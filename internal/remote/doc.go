@@ -64,7 +64,7 @@
 //
 // With an Owner the server has the only copy of most keys, and one log decides on them (backing.go). The queue then
 // drops nothing, and is written only when the log has committed it. Nothing is merged, and no invalidation changes
-// memory. The primary compares its memory with the server at the start of its term and after a gap, and memory wins.
+// memory. The primary compares its memory with the server at the start of its term and after a gap, and the later version wins.
 //
 // # Not protected against
 //

@@ -5,6 +5,7 @@ package resp_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/testutil/redistest"
@@ -65,4 +66,16 @@ func TestBackingTierNamesItsLimit(t *testing.T) {
 		}
 	}
 	follower.Expect("#0", "EXISTS", "k")
+}
+
+func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	s := backedSite(t, server)
+	s.client(1, "0").Run("SET k old")
+	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
+	server.CLI("CLIENT", "KILL", "TYPE", "normal") // the primary compares after a gap
+	for host := range 2 {
+		s.client(host, "0").Until("new", "GET", "k")
+	}
 }

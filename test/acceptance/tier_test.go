@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"lateral/cache"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -173,9 +174,13 @@ func TestBeyondMemory(t *testing.T) {
 	eachKey(a, b, 1, func(one, _ *respconn.Conn, key int) { d.check(one, key) })
 	d.checkScan(a.Client(), b.Client())
 
+	machine.Do(func() { // of a database that no host has used
+		servers[1].CLI("-c", "HSET", "lateral:RespDB5:k", cache.StampAt(1, 1).String(), "v")
+	})
 	defer checkPeaks(t, c, tierMemory>>20)
 	c.After(c.AwaitPrimary()).Client().Run("FLUSHALL")
 	d = tierData{}
+	a.Client().Expect("#0", "EVAL", "redis.call('select', 5) return redis.call('exists', 'k')", "0")
 	eachKey(a, b, 97, d.change)
 	d.checkScan(a.Client(), b.Client())
 }
