@@ -21,10 +21,10 @@ import (
 type broker struct {
 	server *Server
 
-	mu      sync.Mutex    // guards what follows, and is held during a delivery
-	open    *heldMessages // that takes further messages, or nil
-	last    *heldMessages // nil if all have been released
-	receipt bus.Receipt   // of the last message that a peer was sent
+	mu   sync.Mutex    // guards what follows, and is held during a delivery
+	open *heldMessages // that takes further messages, or nil
+	last *heldMessages // nil if all have been released
+
 }
 
 // heldMessages wait for one commit.
@@ -32,6 +32,7 @@ type heldMessages struct {
 	term     *order.Term // nil if they only wait for earlier ones
 	list     []message
 	released chan struct{}
+	receipt  bus.Receipt // valid after that
 }
 
 type message struct {
@@ -39,9 +40,9 @@ type message struct {
 	text  string
 }
 
-// publish carries out PUBLISH or SPUBLISH. sent is called, at the commit of a transaction, if the reply has to wait
-// for the broker.
-func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error) {
+// publish carries out PUBLISH or SPUBLISH. sent is called, at the commit of a transaction, with what the reply has to
+// wait for, if anything.
+func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent func(bus.Receipt, *heldMessages)) (receivers int, err error) {
 	s := b.server
 	topic := bus.Topic{Kind: bus.Channel, Name: string(args[1])}
 	if shard {
@@ -56,9 +57,9 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 	s.beforeBuffer(len(args[2]))
 	m := message{topic, string(args[2])}
 	send := func() {
-		pending := b.add(m, ks.Turn.UncommittedTerm())
-		if pending {
-			sent()
+		receipt, held := b.add(m, ks.Turn.UncommittedTerm())
+		if held != nil || receipt != (bus.Receipt{}) {
+			sent(receipt, held)
 		}
 	}
 	receivers = s.config.Bus.Receivers(topic, command.MatchGlob)
@@ -69,11 +70,16 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 	return receivers, nil
 }
 
-func (b *broker) add(m message, term *order.Term) (pending bool) {
+// publishForwarded is publish for a client of another node, which waits by a request to drain.
+func (b *broker) publishForwarded(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (int, error) {
+	return b.publish(ks, args, shard, func(bus.Receipt, *heldMessages) { sent() })
+}
+
+func (b *broker) add(m message, term *order.Term) (bus.Receipt, *heldMessages) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if term == nil && b.last == nil {
-		return b.sendLocked(m)
+		return b.sendLocked(m), nil
 	}
 	if b.open == nil || (term != nil && term != b.open.term) {
 		b.server.config.Bus.Holding()
@@ -82,15 +88,13 @@ func (b *broker) add(m message, term *order.Term) (pending bool) {
 		b.last = b.open
 	}
 	b.open.list = append(b.open.list, m)
-	return true
+	return bus.Receipt{}, b.open
 }
 
-func (b *broker) sendLocked(m message) (toPeers bool) {
+func (b *broker) sendLocked(m message) bus.Receipt {
 	s := b.server
 	s.subscribers.deliver(subscriptionKind(m.topic.Kind), m.topic.Name, m.text)
-	receipt := s.config.Bus.Publish(m.topic, m.text, command.MatchGlob)
-	b.receipt = max(b.receipt, receipt)
-	return receipt != 0
+	return s.config.Bus.Publish(m.topic, m.text, command.MatchGlob)
 }
 
 func (b *broker) release(h, earlier *heldMessages) {
@@ -110,13 +114,13 @@ func (b *broker) release(h, earlier *heldMessages) {
 		if err := h.term.Await(context.Background()); err != nil { // the writes may count or not
 			h.list = nil
 			s.disconnectSubscribers("this host")
-			s.config.Bus.Request(verbMissed, "")
+			s.config.Bus.ReportLoss()
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range h.list {
-		b.sendLocked(m)
+		h.receipt.Add(b.sendLocked(m))
 	}
 	h.list = nil
 	if b.last == h {
@@ -130,15 +134,19 @@ func (b *broker) await(ctx context.Context) {
 	held := b.last
 	b.mu.Unlock()
 	if held != nil {
-		select {
-		case <-held.released:
-		case <-ctx.Done():
-		}
+		held.await(ctx)
 	}
-	b.mu.Lock()
-	receipt := b.receipt
-	b.mu.Unlock()
-	b.server.config.Bus.Await(ctx, receipt)
+	peers := b.server.config.Bus
+	peers.Await(ctx, peers.Unacknowledged())
+}
+
+func (h *heldMessages) await(ctx context.Context) bus.Receipt {
+	select {
+	case <-h.released:
+		return h.receipt
+	case <-ctx.Done():
+		return bus.Receipt{}
+	}
 }
 
 // drain is await at the stop.

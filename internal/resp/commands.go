@@ -84,7 +84,7 @@ func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }
 
 func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
 	c := h.c
-	return c.server.broker.publish(c.session, args, shard, func() { c.peers.messages = true })
+	return c.server.broker.publish(c.session, args, shard, c.peers.noteMessage)
 }
 
 func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {

@@ -19,7 +19,7 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Publish: s.broker.publish, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
+	config := redis.Config{Keyspace: s.space, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
 	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 
@@ -54,7 +54,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
-	if c.peers.forwarded || c.peers.messages {
+	if c.peers.forwarded || c.peers.published() {
 		awaitMessagesBefore(c, cmd)
 	}
 	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
@@ -172,7 +172,7 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 
 // awaitMessagesBefore keeps the order of a client's messages if the next may leave from another node than the last.
 func awaitMessagesBefore(c *client, cmd *command.Command) {
-	elsewhere := c.peers.messages
+	elsewhere := c.peers.published()
 	if c.server.config.Order.Acts() {
 		elsewhere = c.peers.forwarded
 	}

@@ -7,9 +7,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/mesh/bus"
 	"lateral/internal/resp/command"
 )
@@ -17,7 +19,6 @@ import (
 // The requests between the servers of a mesh. These are wire names.
 const (
 	verbDrain  = "drain"   // reply when the messages so far have reached all nodes
-	verbMissed = "missed"  // messages were given up
 	verbClient = "client"  // the arguments of CLIENT, as JSON
 	verbScript = "script " // followed by a command.ScriptChange; the source
 )
@@ -37,6 +38,13 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 func (s peerServer) Missed(peer string) { s.disconnectSubscribers(peer) }
 
 func (s peerServer) Greet(send func(verb, text string)) {
+	if p := s.paused.Load(); p != nil && time.Now().Before(p.until) {
+		args := [][]byte{fmt.Append(nil, time.Until(p.until).Milliseconds())}
+		if p.onlyWrites {
+			args = append(args, []byte("write"))
+		}
+		send(verbClient, clientRequest("pause", args))
+	}
 	s.scripts.Export(func(change command.ScriptChange, source string) { send(verbScript+string(change), source) })
 }
 
@@ -44,8 +52,6 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	switch change, ofScript := strings.CutPrefix(verb, verbScript); {
 	case ofScript:
 		s.scripts.Apply(command.ScriptChange(change), text)
-	case verb == verbMissed:
-		s.disconnectSubscribers("the last primary")
 	case verb == verbDrain:
 		go func() {
 			s.broker.await(context.Background())
@@ -56,6 +62,11 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	default:
 		reply("")
 	}
+}
+
+func clientRequest(name string, args [][]byte) string {
+	request, _ := json.Marshal(append([][]byte{nil, []byte(name)}, args...)) // bytes cannot fail
+	return string(request)
 }
 
 // answerClientRequest carries out a subcommand of CLIENT that another node has checked.
@@ -76,16 +87,16 @@ const peerTime = 10 * time.Second
 // askPeers has the other nodes carry out a subcommand of CLIENT. A transaction cannot wait, and gets no replies.
 func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 	peers := c.server.config.Bus
-	request, _ := json.Marshal(append([][]byte{nil, []byte(name)}, args...)) // bytes cannot fail
+	request := clientRequest(name, args)
 	if c.session.Transaction().Active() || !peers.Linked() {
-		c.peers.note(peers.Request(verbClient, string(request)))
+		c.peers.note(peers.Request(verbClient, request))
 		return nil, nil
 	}
 	c.session.MayWait()
 	c.session.Turn.Leave()
 	ctx, cancel := context.WithTimeout(c.session.Context(), peerTime)
 	defer cancel()
-	replies, err := peers.Ask(ctx, verbClient, string(request))
+	replies, err := peers.Ask(ctx, 0, verbClient, request)
 	if err != nil {
 		return nil, fmt.Errorf("a linked host has not answered: %w", err)
 	}
@@ -96,12 +107,21 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 // a publisher from outrunning a link.
 type peerWait struct {
 	receipt   bus.Receipt // of subscriptions, scripts and requests
-	messages  bool        // of this node's broker
-	forwarded bool        // messages of the primary's
+	messages  bus.Receipt
+	held      []*heldMessages // by this node's broker
+	forwarded bool            // messages of the primary's
 }
 
-func (w *peerWait) note(r bus.Receipt) { w.receipt = max(w.receipt, r) }
-func (w *peerWait) pending() bool      { return *w != peerWait{} }
+func (w *peerWait) note(r bus.Receipt) { w.receipt.Add(r) }
+func (w *peerWait) pending() bool      { return w.forwarded || w.published() || w.receipt != bus.Receipt{} }
+func (w *peerWait) published() bool    { return len(w.held) > 0 || w.messages != bus.Receipt{} }
+
+func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
+	w.messages.Add(receipt)
+	if held != nil && !slices.Contains(w.held, held) {
+		w.held = append(w.held, held)
+	}
+}
 
 // receiptTime is how long a silent peer holds up a subscription or a new script, which it still gets afterwards.
 const receiptTime = time.Second
@@ -111,17 +131,30 @@ func (w *peerWait) await(c *client) {
 	c.session.MayWait()
 	c.session.Turn.Leave()
 	if w.forwarded {
-		s.config.Bus.Ask(ctx, verbDrain, "")
+		s.config.Bus.Ask(ctx, s.primaryProcess(), verbDrain, "")
 	}
-	if w.messages {
-		s.broker.await(ctx)
+	for _, held := range w.held {
+		w.messages.Add(held.await(ctx))
 	}
-	if w.receipt != 0 {
+	if w.receipt != (bus.Receipt{}) && s.config.Bus.Crowded() {
+		w.messages.Add(w.receipt)
+	}
+	s.config.Bus.Await(ctx, w.messages)
+	if w.receipt != (bus.Receipt{}) {
 		ctx, cancel := context.WithTimeout(ctx, receiptTime)
 		defer cancel()
 		s.config.Bus.Await(ctx, w.receipt)
 	}
 	*w = peerWait{}
+}
+
+// primaryProcess is 0 if that is not known, or is this one.
+func (s *Server) primaryProcess() cache.NodeID {
+	o := s.config.Order
+	if o == nil || !o.Follows() {
+		return 0
+	}
+	return o.View().Epoch().Process
 }
 
 // firstClientID gives the clients of each node a range of their own, within the 53 bits of a double.

@@ -107,6 +107,8 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 		expectMessage(subscriber, "nothing was missed")
 
 		before := subscriberAt(c, 2)
+		one.Run("PUBLISH c first")
+		expectMessage(before, "first")
 		c.Partition(1, 2)
 		time.Sleep(10 * time.Second)
 		expectDisconnected(before)
@@ -122,6 +124,24 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 		c.Kill(1)
 		time.Sleep(5 * time.Second)
 		expectDisconnected(last)
+	})
+}
+
+func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		subscriber := subscriberAt(c, 2)
+		c.Client(3).Run("SUBSCRIBE other")
+		c.Isolate(3)
+		c.Client(1).Send("PUBLISH", "other", "waits")
+		time.Sleep(10 * time.Millisecond)
+		began := time.Now()
+		c.Client(1).Expect("#1", "PUBLISH", "c", "passes")
+		if waited := time.Since(began); waited > 100*time.Millisecond {
+			c.T.Errorf("the publisher has waited for %v", waited)
+		}
+		expectMessage(subscriber, "passes")
+		time.Sleep(10 * time.Second)
+		subscriber.Run("PING")
 	})
 }
 
@@ -257,10 +277,17 @@ func TestClientReachesAllHosts(t *testing.T) {
 		two.Until("#1", "CLIENT", "UNBLOCK", id, "ERROR")
 		expectPrefix(t, one.Receive(), "-UNBLOCKED")
 
-		began := time.Now()
+		paused := time.Now()
 		two.Run("CLIENT PAUSE 3000")
 		one.Run("GET k")
-		if waited := time.Since(began); waited < 3*time.Second {
+		if waited := time.Since(paused); waited < 3*time.Second {
+			c.T.Errorf("the pause took %v", waited)
+		}
+		began := time.Now()
+		two.Run("CLIENT PAUSE 30000")
+		c.Boot(3)
+		c.Client(3).Run("GET k")
+		if waited := time.Since(began); waited < 29*time.Second {
 			c.T.Errorf("the pause took %v", waited)
 		}
 		two.Expect("#1", "CLIENT", "KILL", "ID", id)

@@ -3,6 +3,7 @@
 package bus
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -40,13 +41,23 @@ type Bus struct {
 	holding   bool
 	peers     []*peer
 	older     []*mesh.Link // see compat.go
-	last      Receipt
+	last      uint64       // numbers records, questions and streams
+	met       int          // peers so far
 	questions map[uint64]*question
 	changed   chan struct{} // closed when a wait may be over; nil if there is none
 }
 
-// A Receipt stands for all that was queued up to some call. It is 0 if that call has queued nothing.
-type Receipt uint64
+// A Receipt stands for what was queued for some peers up to a call. It is zero if that call has queued nothing.
+type Receipt struct {
+	serial uint64
+	peers  uint64 // the bits of these
+}
+
+// Add makes it stand for another too.
+func (r *Receipt) Add(other Receipt) {
+	r.serial = max(r.serial, other.serial)
+	r.peers |= other.peers
+}
 
 // New returns a Bus without peers.
 func New(c Config) *Bus { return &Bus{config: c, questions: map[uint64]*question{}} }
@@ -82,7 +93,7 @@ func (b *Bus) Linked() bool {
 
 func (b *Bus) broadcast(r record) (receipt Receipt) {
 	for _, p := range b.peers {
-		receipt = max(receipt, b.send(p, r))
+		receipt.Add(b.send(p, r))
 	}
 	return receipt
 }
@@ -90,42 +101,97 @@ func (b *Bus) broadcast(r record) (receipt Receipt) {
 // send queues a record if the peer is linked.
 func (b *Bus) send(p *peer, r record) Receipt {
 	if !p.linked() {
-		return 0
+		return Receipt{}
 	}
 	b.last++
-	r.receipt = b.last
+	r.serial = b.last
 	p.queue = append(p.queue, r)
 	p.links[0].Out.Wake()
-	return b.last
+	return Receipt{b.last, p.bit}
 }
 
 // Publish sends a message to the peers that may have a subscriber for it.
 func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	b.compatPublish(t, text)
+	type candidate struct {
+		*peer
+		audience
+	}
+	wanted := make([]candidate, 0, 8)
+	b.mu.Lock()
+	for _, p := range b.peers {
+		a := p.subscribers.audience(t)
+		if !p.complete || a.direct > 0 || len(p.subscribers.names[Everything]) > 0 {
+			a = audience{direct: 1}
+		}
+		wanted = append(wanted, candidate{p, a})
+	}
+	b.mu.Unlock()
+	wanted = slices.DeleteFunc(wanted, func(c candidate) bool { return c.size(t.Name, matches) == 0 })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, c := range wanted {
+		receipt.Add(b.sendMessage(c.peer, t, text))
+	}
+	return receipt
+}
+
+// ReportLoss has the peers call Server.Missed. As a message it outlasts a break of the link.
+func (b *Bus) ReportLoss() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
-		if p.complete && len(p.subscribers[Everything]) == 0 && p.subscribers.receivers(t, matches) == 0 {
-			continue
-		}
-		r := record{kind: messageRecord, name: t.encode(), body: text}
-		p.published++
-		if p.linked() {
-			p.links[0].CountMessages(0, 1, 0)
-			receipt = b.send(p, r)
-		} else {
-			p.keep(r)
+		b.sendMessage(p, Topic{Kind: Everything}, "")
+	}
+}
+
+func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
+	r := record{kind: messageRecord, name: t.encode(), body: text}
+	p.published++
+	if !p.linked() {
+		p.keep(r)
+		return receipt
+	}
+	p.links[0].CountMessages(0, 1, 0)
+	receipt = b.send(p, r)
+	p.lastMessage = receipt.serial
+	return receipt
+}
+
+// Unacknowledged returns a receipt for all messages that are on their way.
+func (b *Bus) Unacknowledged() (receipt Receipt) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.peers {
+		if r := (Receipt{p.lastMessage, p.bit}); p.lacks(r) {
+			receipt.Add(r)
 		}
 	}
 	return receipt
 }
 
-// Await returns when each peer has handled what a receipt stands for, or has lost its link.
-func (b *Bus) Await(ctx context.Context, r Receipt) error {
-	behind := func(p *peer) bool { return p.linked() && len(p.queue) > 0 && p.queue[0].receipt <= r }
+// Crowded reports whether so much is queued for a peer that no caller may give up its wait.
+func (b *Bus) Crowded() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.awaitLocked(ctx, func() bool { return r == 0 || !slices.ContainsFunc(b.peers, behind) })
+	for _, p := range b.peers {
+		size := 0
+		for i := range p.queue {
+			size += recordWeight + p.queue[i].size()
+			if size > maxBacklog {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Await returns when each peer has handled what a receipt stands for, or has lost its link.
+func (b *Bus) Await(ctx context.Context, r Receipt) error {
+	behind := func(p *peer) bool { return p.lacks(r) }
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.awaitLocked(ctx, func() bool { return !slices.ContainsFunc(b.peers, behind) })
 }
 
 func (b *Bus) awaitLocked(ctx context.Context, done func() bool) error {
@@ -167,22 +233,23 @@ type Reply struct{ Host, Text string }
 type question struct {
 	awaited map[cache.NodeID]bool
 	replies []Reply
+	err     error
 }
 
-// Ask is Request, and returns the replies. There is none of a peer that loses its link meanwhile.
-func (b *Bus) Ask(ctx context.Context, verb, text string) ([]Reply, error) {
+// Ask is Request, and returns the replies. It asks one node, or all if that is 0, and fails if one loses its link meanwhile.
+func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.last++
-	id, q := uint64(b.last), &question{awaited: map[cache.NodeID]bool{}}
+	id, q := b.last, &question{awaited: map[cache.NodeID]bool{}}
 	b.questions[id] = q
 	defer delete(b.questions, id)
 	for _, p := range b.peers {
-		if p.linked() && p.serves {
+		if p.linked() && p.serves && (node == 0 || node == p.node) {
 			q.awaited[p.node] = true
 			b.send(p, record{kind: requestRecord, number: id, name: verb, body: text})
 		}
 	}
 	err := b.awaitLocked(ctx, func() bool { return len(q.awaited) == 0 })
-	return q.replies, err
+	return q.replies, cmp.Or(err, q.err)
 }

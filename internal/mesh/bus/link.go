@@ -108,6 +108,9 @@ func (l *link) handle(r *record) error {
 		return mesh.ProtocolErrorf("an unknown record of the bus")
 	}
 	server, news := l.note(r, topic)
+	if r.kind == messageRecord && topic.Kind == Everything {
+		r.kind = openRecord // both mean a gap
+	}
 	if news && r.kind == messageRecord {
 		l.CountMessages(1, 0, 0)
 		l.bus.config.Deliver(topic, r.body)

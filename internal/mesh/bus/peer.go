@@ -25,12 +25,14 @@ const (
 type peer struct {
 	node  cache.NodeID
 	host  string
+	bit   uint64  // in a Receipt; sharing it only makes a wait longer
 	links []*link // this node sends on the first
 
-	stream    string   // names the numbering of its messages
-	queue     []record // not acknowledged
-	encoder   encoder
-	published uint64 // messages for it, also those that were dropped
+	stream      string   // names the numbering of its messages
+	queue       []record // not acknowledged
+	encoder     encoder
+	lastMessage uint64 // its serial
+	published   uint64 // messages for it, also those that were dropped
 
 	from        *link // on which it sends
 	theirStream string
@@ -52,6 +54,10 @@ type absence struct {
 }
 
 func (p *peer) linked() bool { return len(p.links) > 0 }
+
+func (p *peer) lacks(r Receipt) bool {
+	return r.peers&p.bit != 0 && p.linked() && len(p.queue) > 0 && p.queue[0].serial <= r.serial
+}
 
 func isControl(r record) bool { return r.kind != messageRecord }
 
@@ -94,7 +100,8 @@ func (b *Bus) linkUp(l *link) {
 	if p == nil {
 		b.forgetAbsent()
 		b.last++
-		p = &peer{node: process.Node, stream: fmt.Sprint(b.last), host: process.Host}
+		b.met++
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host}
 		b.peers = append(b.peers, p)
 	}
 	l.peer, p.links, p.absence = p, append(p.links, l), nil
@@ -113,7 +120,7 @@ func (b *Bus) forgetAbsent() {
 // open begins the stream on a peer's first link. Its queue has only messages.
 func (b *Bus) open(p *peer) {
 	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue))}}
-	for kind, names := range b.own {
+	for kind, names := range b.own.names {
 		for name, n := range names {
 			head = append(head, record{kind: subscribersRecord, number: uint64(n), name: Topic{Kind(kind), name}.encode()})
 		}
@@ -139,6 +146,9 @@ func (b *Bus) linkEnding(l *link) {
 		return
 	}
 	for _, q := range b.questions {
+		if q.awaited[p.node] {
+			q.err = fmt.Errorf("the link with %s has ended", p.host)
+		}
 		delete(q.awaited, p.node)
 	}
 	if p.from == l {
@@ -186,7 +196,8 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	}
 	p.dropQueue()
 	p.absence = nil
-	harmless := !p.serves || a.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
+	harmless := !publishes || a.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
 	server := b.server
 	b.mu.Unlock()
 	if !harmless && server != nil {

@@ -34,7 +34,7 @@ type record struct {
 	kind       byte
 	number     uint64
 	name, body string
-	receipt    Receipt // is not sent
+	serial     uint64 // for a Receipt; it is not sent
 }
 
 func (r *record) size() int { return len(r.name) + len(r.body) }

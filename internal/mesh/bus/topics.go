@@ -16,7 +16,7 @@ const (
 	Channel Kind = iota
 	Pattern
 	ShardChannel // patterns do not match it
-	Everything   // of a Go program, which counts as no subscriber
+	Everything   // of a Go program, which counts as no subscriber; a message of this kind stands for lost ones
 	kinds
 )
 
@@ -36,33 +36,61 @@ func decodeTopic(text string) (t Topic, ok bool) {
 }
 
 // counts has the subscribers of one node.
-type counts [kinds]map[string]int
+type counts struct {
+	names    [kinds]map[string]int
+	patterns []pattern // immutable; nil after a change
+}
 
 func (c *counts) set(t Topic, n int) {
-	if n > 0 && c[t.Kind] == nil {
-		c[t.Kind] = map[string]int{}
+	if t.Kind == Pattern {
+		c.patterns = nil
+	}
+	if n > 0 && c.names[t.Kind] == nil {
+		c.names[t.Kind] = map[string]int{}
 	}
 	if n > 0 {
-		c[t.Kind][strings.Clone(t.Name)] = n
+		c.names[t.Kind][strings.Clone(t.Name)] = n
 		return
 	}
-	delete(c[t.Kind], t.Name)
-	if len(c[t.Kind]) == 0 { // a large map does not shrink otherwise
-		c[t.Kind] = nil
+	delete(c.names[t.Kind], t.Name)
+	if len(c.names[t.Kind]) == 0 { // a large map does not shrink otherwise
+		c.names[t.Kind] = nil
 	}
 }
 
 // A Matcher reports whether a pattern matches a channel.
 type Matcher func(pattern, channel string) bool
 
-func (c *counts) receivers(t Topic, matches Matcher) int {
-	n := c[t.Kind][t.Name]
+// An audience is a copy of what decides whether a node gets a message. Matching may take long, and so needs no lock.
+type audience struct {
+	direct   int
+	patterns []pattern
+}
+
+type pattern struct {
+	text        string
+	subscribers int
+}
+
+func (c *counts) audience(t Topic) audience {
+	a := audience{direct: c.names[t.Kind][t.Name]}
 	if t.Kind != Channel {
-		return n
+		return a
 	}
-	for pattern, subscribers := range c[Pattern] {
-		if matches(pattern, t.Name) {
-			n += subscribers
+	if c.patterns == nil {
+		for text, n := range c.names[Pattern] {
+			c.patterns = append(c.patterns, pattern{text, n})
+		}
+	}
+	a.patterns = c.patterns
+	return a
+}
+
+func (a audience) size(channel string, matches Matcher) int {
+	n := a.direct
+	for _, p := range a.patterns {
+		if matches(p.text, channel) {
+			n += p.subscribers
 		}
 	}
 	return n
@@ -78,19 +106,23 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 
 // Receivers counts the clients of all linked nodes, this one included, that a message would reach.
 func (b *Bus) Receivers(t Topic, matches Matcher) (n int) {
-	b.eachNode(func(c *counts) { n += c.receivers(t, matches) })
+	all := make([]audience, 0, 8)
+	b.eachNode(func(c *counts) { all = append(all, c.audience(t)) })
+	for _, a := range all {
+		n += a.size(t.Name, matches)
+	}
 	return n
 }
 
 // Subscribers counts those that have subscribed to the topic itself.
 func (b *Bus) Subscribers(t Topic) (n int) {
-	b.eachNode(func(c *counts) { n += c[t.Kind][t.Name] })
+	b.eachNode(func(c *counts) { n += c.names[t.Kind][t.Name] })
 	return n
 }
 
 // Names returns the sorted names of the topics of a kind that have any.
 func (b *Bus) Names(kind Kind) (names []string) {
-	b.eachNode(func(c *counts) { names = slices.AppendSeq(names, maps.Keys(c[kind])) })
+	b.eachNode(func(c *counts) { names = slices.AppendSeq(names, maps.Keys(c.names[kind])) })
 	slices.Sort(names)
 	return slices.Compact(names)
 }
