@@ -143,6 +143,15 @@ func (d *Digest) lock() {
 	d.mu.Lock()
 }
 
+// Reset makes it the digest of an empty replica.
+func (d *Digest) Reset() {
+	d.lock()
+	defer d.mu.Unlock()
+	d.root = Sum{}
+	clear(d.buckets[:])
+	clear(d.cells[:])
+}
+
 // Root returns the sum of all buckets.
 func (d *Digest) Root() Sum {
 	d.lock()

@@ -65,7 +65,7 @@ func (n *Node) forkImages(now int64) (regions []fork.Region, release func(), err
 		if m.order == nil {
 			continue
 		}
-		image := &memoryImage{engine: m, memory: m.Region.NewImage()}
+		image := m.newImage()
 		image.Take()
 		images, err = append(images, image), errors.Join(err, image.Detach())
 		regions = append(regions, fork.Region{Name: m.Name(), Database: n.databaseOf(m.Name()), Partial: len(m.tiers) > 0,

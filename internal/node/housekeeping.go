@@ -74,7 +74,7 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
 	}
-	if m.nextShrink.Load() <= now.UnixMilli() {
+	if m.nextShrink.Load() <= now.UnixMilli() || m.Table().ManyExpired(now.UnixMilli()) {
 		m.Shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
 	}

@@ -5,6 +5,7 @@ package node
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/disk"
@@ -22,6 +23,7 @@ type Image interface {
 type memoryImage struct {
 	engine *memoryEngine
 	memory *store.Image
+	spool  *spool
 	disks  []*disk.Image
 }
 
@@ -39,7 +41,12 @@ func (m *memoryEngine) NewImage(ctx context.Context) (_ Image, caveat string, er
 	case m.Mode().Invalidated():
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
-	return &memoryImage{engine: m, memory: m.Region.NewImage()}, caveat, nil
+	return m.newImage(), caveat, nil
+}
+
+func (m *memoryEngine) newImage() *memoryImage {
+	to := newSpool(m.n.stateDir, m.n.MaxMemory(), m.n.limiter.budget)
+	return &memoryImage{engine: m, memory: m.Region.NewImage(to), spool: to}
 }
 
 // Take has the disks at the same moment as memory: an element that moved in between could be in neither.
@@ -55,7 +62,7 @@ func (i *memoryImage) Detach() (err error) {
 	for _, d := range i.disks {
 		err = errors.Join(err, d.Detach())
 	}
-	return err
+	return errors.Join(err, i.memory.Copy())
 }
 
 func (i *memoryImage) Each(now int64, yield func(*cache.Element) bool) error {
@@ -67,13 +74,15 @@ func (i *memoryImage) Each(now int64, yield func(*cache.Element) bool) error {
 				return true
 			}
 			if hides {
-				earlier[e.Key] = true
+				earlier[strings.Clone(e.Key)] = true
 			}
 			more = !livesAt(e, now) || yield(e)
 			return more
 		}
 	}
-	i.memory.Each(visit(len(i.disks) > 0))
+	if err := i.spool.each(visit(len(i.disks) > 0)); err != nil {
+		return err
+	}
 	for n := 0; n < len(i.disks) && more; n++ {
 		if err := i.disks[n].Each(now, visit(n+1 < len(i.disks))); err != nil {
 			return err
@@ -87,6 +96,8 @@ func livesAt(e *cache.Element, now int64) bool {
 }
 
 func (i *memoryImage) Close() {
+	i.memory.Close()
+	i.spool.close()
 	for _, d := range i.disks {
 		d.Close()
 	}

@@ -23,6 +23,7 @@ type quiet struct{ recorder }
 
 func (*quiet) Add(string, cache.Stamp)                  {}
 func (*quiet) Remove(string, cache.Stamp)               {}
+func (*quiet) Reset()                                   {}
 func (*quiet) Replace(string, cache.Stamp, cache.Stamp) {}
 func (*quiet) Append(*cache.Change)                     {}
 func (*quiet) Note(cache.Change)                        {}

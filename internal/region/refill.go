@@ -89,7 +89,7 @@ func (r *Region) EndImport() {
 
 // Reset leaves no trace of any key or removal in memory. Peers and the journal get nothing.
 func (r *Region) Reset() {
-	r.mem.Clear(r.merge.RemoveFromDigest)
+	r.dropRange(cache.RemoveAll, "")
 	r.merge.Rewind(0)
 	r.parts.drop()
 	r.partials.dropped.Store(false)

@@ -6,10 +6,12 @@ import (
 	"lateral/cache"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
+	"math"
 )
 
 // removeMany removes everything, a group, a prefix or a tag. In a replicated region it leaves a
-// range tombstone. It locks one shard at a time, so it is not atomic for readers.
+// range tombstone. A removal of everything takes constant time, unless a newer write has overtaken it.
+// Any other locks one shard at a time, so it is not atomic for readers.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
 	stamp := c.Stamp
 	if foreign(c) {
@@ -78,6 +80,9 @@ func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name strin
 
 // dropRange drops the elements of a range, whatever their stamps, leaves no tombstones, and counts the values.
 func (r *Region) dropRange(op cache.Op, name string) (n int) {
+	if op == cache.RemoveAll {
+		n, _ = r.mem.Reset(math.MaxUint64, r.merge.ResetDigest)
+	}
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
 		if !merge.InRange(op, name, rec.Key, rec.Attr) {
 			return store.Keep

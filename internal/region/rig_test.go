@@ -32,6 +32,7 @@ type sum struct{ atomic.Uint64 }
 
 func (d *sum) Add(key string, s cache.Stamp)            { d.Uint64.Add(mix(key, s)) }
 func (d *sum) Remove(key string, s cache.Stamp)         { d.Uint64.Add(-mix(key, s)) }
+func (d *sum) Reset()                                   { d.Store(0) }
 func (d *sum) Replace(key string, old, now cache.Stamp) { d.Remove(key, old); d.Add(key, now) }
 
 func mix(key string, s cache.Stamp) uint64 {

@@ -19,7 +19,10 @@ func (r *Region) Shrink(now int64) int {
 	expiry := r.mem.Horizon(now)
 	r.noteExpiry(expiry)
 	var again, over, purgeable []string
-	n := r.mem.Sweep(func(rec *store.Record) store.Verdict {
+	needsVerdict := func(e *store.Entry) bool {
+		return idle || !e.HasValue() || e.Hidden() != nil || e.Expired(expiry) || e.HasRemovedMembers() || pass.MayRenew(e.Stamp())
+	}
+	n := r.mem.SweepSome(needsVerdict, func(rec *store.Record) store.Verdict {
 		pass.DropHidden(rec)
 		switch {
 		case rec.State != cache.Live:

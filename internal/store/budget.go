@@ -21,15 +21,16 @@ import (
 //	ceilings           peers' writes are refused (OverCeiling)
 type Budget struct {
 	// Every write reads these, and few change them.
-	limit      atomic.Int64 // 0 is none
-	grain      atomic.Int64 // by how much a shard's weight may change before it is added to used
-	sendsReads atomic.Bool  // see SendReads
-	over       atomic.Bool  // used exceeds the limit; only a hint
-	stuck      atomic.Bool  // the last attempt to evict found no victim
-	copyStuck  atomic.Bool  // nor did that for copyRoom
-	lowered    atomic.Int64 // what remained above a limit when that was set; the ceilings count from it
-	copyRoom   atomic.Int64 // see SetCopyRoom
-	tolerance  atomic.Int64 // what is allowed above the limit; see reviewTolerance
+	limit      atomic.Int64          // 0 is none
+	grain      atomic.Int64          // by how much a shard's weight may change before it is added to used
+	sendsReads atomic.Bool           // see SendReads
+	over       atomic.Bool           // used exceeds the limit; only a hint
+	stuck      atomic.Bool           // the last attempt to evict found no victim
+	copyStuck  atomic.Bool           // nor did that for copyRoom
+	lowered    atomic.Int64          // what remained above a limit when that was set; the ceilings count from it
+	copyRoom   atomic.Int64          // see SetCopyRoom
+	backlog    atomic.Pointer[Image] // see relieveImage
+	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64
 	ordered    atomic.Int64 // the part of used that is in tables with an Order

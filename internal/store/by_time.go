@@ -135,3 +135,12 @@ func (x *timeIndex) remove(e *Entry) {
 		x.mu.Unlock()
 	}
 }
+
+// clear removes all entries.
+func (x *timeIndex) clear() {
+	if x != nil {
+		x.mu.Lock()
+		x.keys.Clear()
+		x.mu.Unlock()
+	}
+}

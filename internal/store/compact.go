@@ -14,9 +14,9 @@ const minSparse = 2 * chunkSize
 func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) > int(s.used)/4 }
 
 // compact moves the entries into new chunks without free slots, in the same order. It needs the write
-// lock, and does nothing during a pass that has paused, which would miss entries.
+// lock, and does nothing during an image, or a pass that has paused, which would miss entries.
 func (s *shard) compact() {
-	if s.passes.Load() > 0 {
+	if s.passes.Load() > 0 || len(s.images) > 0 {
 		return
 	}
 	count := s.count()

@@ -29,6 +29,9 @@ type Cursor struct {
 func (c *Cursor) Seek(t *Table, key string, hash uint64) {
 	c.table, c.shard = t, t.shard(hash)
 	c.Entry, c.slot = c.shard.find(key, uint32(hash))
+	if c.Entry != nil {
+		c.shard.beforeChange(c.slot)
+	}
 }
 
 // Absent reports whether the key has no version. An eviction marker is none.
@@ -108,6 +111,7 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 		c.shard.checkLocked()
 	}
 	e.time = stamp.Time
+	c.shard.newest = max(c.shard.newest, stamp.Time)
 	t.recordWrite(c.shard, e, accessed, now)
 	if stamp.Node != e.writer { // the writer decides ties in the heap
 		next := *e.traits

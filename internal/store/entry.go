@@ -59,6 +59,12 @@ func (e *Entry) Hidden() *HiddenVersion {
 	return e.extra.hidden
 }
 
+// HasRemovedMembers reports whether the entry is a collection with tombstones.
+func (e *Entry) HasRemovedMembers() bool {
+	c := e.members()
+	return c != nil && c.RemovedBytes() > 0
+}
+
 // OrderStamp is that of record.
 func (e *Entry) OrderStamp() cache.Stamp {
 	if hidden := e.Hidden(); hidden != nil {

@@ -17,6 +17,7 @@ func (t *Table) Evict() {
 		t.evictToBounds()
 	}
 	t.budget.afterWrite()
+	t.budget.relieveImage()
 }
 
 func (t *Table) evictToBounds() {

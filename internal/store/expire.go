@@ -3,7 +3,9 @@
 package store
 
 import (
+	"lateral/cache"
 	"math"
+	"math/rand/v2"
 	"sync/atomic"
 )
 
@@ -55,34 +57,51 @@ func (t *Table) expire(now int64, key string, hash uint64) {
 
 // ExpireDue is Expire for all elements that are due. It skips shards that can have none. One caller at a time.
 func (t *Table) ExpireDue(now int64) {
-	var keys []string
 	horizon := t.Horizon(now)
 	for i := range t.shards {
-		t.shards[i].due(horizon, func(key string) { keys = append(keys, key) })
+		t.Expire(now, t.shards[i].due(horizon)...)
 	}
-	t.Expire(now, keys...)
 }
 
-func (s *shard) due(now int64, over func(key string)) {
+func (s *shard) due(now int64) (keys []string) {
 	s.mu.RLock() // readers do not use ends, and one pass runs at a time
 	defer s.mu.RUnlock()
 	if now < s.ends {
-		return
+		return nil
 	}
 	next := int64(math.MaxInt64)
+	var attr cache.Attributes
 	for slot := range s.used {
+		s.prefetchAhead(slot)
 		e := s.at(slot)
 		if e.free() || e.attr.Eternal || !isLive(e.state) {
 			continue
 		}
-		el := e.Record()
+		el := cache.Element{Attr: e.AttrIn(&attr), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 		if at, ok := el.Ends(); ok && at <= now {
-			over(el.Key)
+			keys = append(keys, e.Key())
 		} else if ok {
 			next = min(next, at)
 		}
 	}
 	s.ends = next
+	return keys
+}
+
+// ManyExpired reports whether a tenth of a large table may be removed, by a sample. That pays for a pass over it.
+func (t *Table) ManyExpired(now int64) bool {
+	const draws, fewElements, fewBytes = 100, 4096, 4 << 20
+	if !t.hadVolatile.Load() || (t.Len() < fewElements && t.bytes.Load() < fewBytes) {
+		return false
+	}
+	horizon, expired := t.Horizon(now), 0
+	t.sample(draws, rand.NewPCG(uint64(now), t.seed).Uint64, func(e *Entry) (more bool) {
+		if e.Expired(horizon) {
+			expired++
+		}
+		return true
+	})
+	return expired >= draws/10
 }
 
 // A HighWater is a time that concurrent writers raise.

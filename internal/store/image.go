@@ -3,104 +3,186 @@
 package store
 
 import (
-	"unsafe"
+	"slices"
+	"sync"
 
 	"lateral/cache"
-	"lateral/internal/store/collection"
 )
 
-// An Image is the memory of a table at one moment. It shares the keys and values with the table, which
-// copies one when it is next written, so it takes 48 bytes for each key.
+// An Image copies what a table held at one moment to a Sink, while the table is written. A write of an
+// entry that has not been copied yet first queues its old version. So an image takes one bit for each
+// key, and keeps no value alive for long.
 type Image struct {
 	table      *Table
 	tombstones bool
-	entries    []imageEntry
+	parts      []*imagePart // by shard
+
+	copying sync.Mutex // guards sink and err; taken before a shard's lock
+	sink    Sink       // nil after the end
+	err     error
+
+	mu     sync.Mutex // guards the queue; taken under a shard's lock
+	queue  []cache.Element
+	queued int64 // bytes
 }
 
-type imageEntry struct {
-	data     *byte // see Entry.data
-	attr     *cache.Attributes
-	members  *collection.Collection
-	time     uint64
-	accessed int64
-	length   uint32
-	keyLen   uint32 // with the form in its highest byte
+// A Sink gets each element of an Image once, also those that have expired. One goroutine at a time calls it.
+type Sink interface {
+	// Add must copy an element of up to MaxPrivate bytes, and must not wait.
+	Add(*cache.Element)
+	// Flush is called often, under no lock of the table.
+	Flush() error
 }
 
-const imageFormShift = 24 // cache.MaxKey is far below that
-
-// NewImage returns an empty image with room for the table, so that Take need not allocate.
-func (t *Table) NewImage(tombstones bool) *Image {
-	n := t.elements.Load()
-	if tombstones {
-		n += t.dead.Load()
-	}
-	entries := make([]imageEntry, n+n/32+64)
-	const perPage = 4096 / int(unsafe.Sizeof(imageEntry{}))
-	for i := 0; i < len(entries); i += perPage { // page faults would take longer than the copying
-		entries[i].time = 1
-	}
-	return &Image{table: t, tombstones: tombstones, entries: entries[:0]}
+// An imagePart is the slots of a shard at the moment of an image. The shard's lock guards it.
+type imagePart struct {
+	image  *Image
+	chunks []*chunk // they outlast shard.clear
+	copied []uint64 // a bit for each slot
 }
 
-// Take fills the image, and calls also, while no writer changes the table.
+const (
+	// imageStep is for how many slots at a time an image locks a shard. It divides chunkSize.
+	imageStep = chunkSize / 5
+	// backlogPart is the part of the limit beyond which writers empty the queue of an image themselves.
+	backlogPart = 128
+	// queuedWeight is that of an element in the queue, without key and value.
+	queuedWeight = 256
+)
+
+// NewImage returns an image, which may include the tombstones. Close must follow.
+func (t *Table) NewImage(to Sink, tombstones bool) *Image {
+	return &Image{table: t, sink: to, tombstones: tombstones}
+}
+
+// Take chooses the moment, and calls also, while no writer changes the table.
 func (m *Image) Take(also func()) {
 	t := m.table
-	t.evicting.Lock()
-	defer t.evicting.Unlock()
-	for i := range t.shards {
-		t.shards[i].rlock()
-	}
-	defer func() {
-		for i := range t.shards {
-			t.shards[i].mu.RUnlock()
-		}
-	}()
+	t.lockAll()
+	defer t.unlockAll()
 	for i := range t.shards {
 		s := &t.shards[i]
-		for slot := range s.used {
-			m.add(s.at(slot))
-		}
+		p := &imagePart{image: m, chunks: slices.Clone(s.chunks), copied: make([]uint64, len(s.chunks)*chunkSize/64+1)}
+		m.parts, s.images = append(m.parts, p), append(s.images, p)
 	}
 	also()
 }
 
-func (m *Image) add(e *Entry) {
-	if !e.hasVersion() {
-		return
+// claim returns the entry of a slot if the image still needs it, and marks it as copied.
+func (p *imagePart) claim(slot uint32) *Entry {
+	bit := uint64(1) << (slot % 64)
+	if int(slot/chunkSize) >= len(p.chunks) || p.copied[slot/64]&bit != 0 {
+		return nil
 	}
-	data, keyLen := e.data()
-	if e.state != cache.Live {
-		if m.tombstones {
-			m.entries = append(m.entries, imageEntry{data: unsafe.StringData(data), length: keyLen, keyLen: keyLen})
-		}
-		return
+	p.copied[slot/64] |= bit
+	e := &p.chunks[slot/chunkSize].entries[slot%chunkSize]
+	if !e.hasVersion() || (!e.HasValue() && !p.image.tombstones) {
+		return nil
 	}
-	members, _ := e.share().(*collection.Collection)
-	m.entries = append(m.entries, imageEntry{data: unsafe.StringData(data), attr: e.Attr(), members: members, time: e.time, accessed: e.LastAccess(),
-		length: uint32(e.dataLen()), keyLen: keyLen | uint32(e.form)<<imageFormShift})
+	return e
 }
 
-// Each yields the elements, also those that have expired, until yield returns false. Their stamps have no
-// writer. It also yields the keys of tombstones, if NewImage was asked for them.
-func (m *Image) Each(yield func(*cache.Element) bool) {
-	var e cache.Element
-	for i := range m.entries {
-		from := &m.entries[i]
-		whole, keyLen := unsafe.String(from.data, from.length), from.keyLen&(1<<imageFormShift-1)
-		e = cache.Element{Key: whole[:keyLen], Attr: from.attr, Stamp: cache.Stamp{Time: from.time}, Accessed: from.accessed}
-		e.Value = cache.Value{Bytes: whole[keyLen:], Form: cache.Form(from.keyLen >> imageFormShift)}
-		if from.members != nil {
-			e.Value.Held = from.members
-		} else if e.Value.Form == cache.FormCollection {
-			e.Value = unpacked(e.Value.Bytes, e.Stamp)
-		}
-		e.State = cache.Live
-		if from.attr == nil {
-			e.State = cache.Tombstone
-		}
-		if !yield(&e) {
-			return
+// beforeChange precedes every change of what a slot holds.
+func (s *shard) beforeChange(slot uint32) {
+	for _, p := range s.images {
+		p.preserve(slot)
+	}
+}
+
+func (p *imagePart) preserve(slot uint32) {
+	e := p.claim(slot)
+	if e == nil {
+		return
+	}
+	queued, b := p.image.enqueue(e), p.image.table.budget
+	if b.Limited() && queued > b.limit.Load()/backlogPart+b.Unused()/8 {
+		b.backlog.Store(p.image)
+	}
+}
+
+func (m *Image) enqueue(e *Entry) (queued int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.queue = append(m.queue, e.Record().Element)
+	m.queued += queuedWeight + e.Size()
+	return m.queued
+}
+
+// relieveImage keeps writers that are faster than an image from filling the memory with old versions.
+func (b *Budget) relieveImage() {
+	if m := b.backlog.Load(); m != nil {
+		b.backlog.Store(nil)
+		m.copying.Lock()
+		defer m.copying.Unlock()
+		m.flushQueue()
+	}
+}
+
+// flushQueue needs copying.
+func (m *Image) flushQueue() {
+	m.mu.Lock()
+	queue := m.queue
+	m.queue, m.queued = nil, 0
+	m.mu.Unlock()
+	if m.sink == nil || m.err != nil {
+		return
+	}
+	m.err = m.sink.Flush()
+	for i := 0; i < len(queue) && m.err == nil; i++ {
+		m.sink.Add(&queue[i])
+		queue[i] = cache.Element{}
+		m.err = m.sink.Flush()
+	}
+}
+
+// Copy gives the sink all that it lacks, and closes the image.
+func (m *Image) Copy() error {
+	defer m.Close()
+	for i, p := range m.parts {
+		for from := uint32(0); int(from/chunkSize) < len(p.chunks); from += imageStep {
+			if err := m.copyStep(&m.table.shards[i], p, from); err != nil {
+				return err
+			}
 		}
 	}
+	return nil
+}
+
+func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
+	m.copying.Lock()
+	defer m.copying.Unlock()
+	var lent cache.Element
+	var attr cache.Attributes
+	s.rlock()
+	for slot := from; slot < from+imageStep; slot++ {
+		switch e := p.claim(slot); {
+		case e == nil:
+		case e.extra != nil || e.form == cache.FormCollection:
+			m.enqueue(e)
+		default: // it stays private, so that its next write leaves no garbage
+			lent = cache.Element{Key: e.Key(), Value: cache.Value{Bytes: e.Bytes(), Form: e.form}, Attr: e.AttrIn(&attr),
+				Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
+			m.sink.Add(&lent)
+		}
+	}
+	if (from+imageStep)%chunkSize == 0 {
+		p.chunks[from/chunkSize] = nil // the table may have been cleared
+	}
+	s.mu.RUnlock()
+	m.flushQueue()
+	return m.err
+}
+
+// Close ends the calls of the sink. It must not run during Copy.
+func (m *Image) Close() {
+	for i, p := range m.parts {
+		s := &m.table.shards[i]
+		s.lock()
+		s.images = slices.DeleteFunc(s.images, func(other *imagePart) bool { return other == p })
+		s.unlock()
+	}
+	m.copying.Lock()
+	defer m.copying.Unlock()
+	m.parts, m.sink = nil, nil
+	m.flushQueue()
 }

@@ -51,6 +51,7 @@ func (t *Table) checkShard(s *shard) {
 		if t.inHeap(s, slot) {
 			ranked++
 		}
+		invariant.Check(e.time <= s.newest, "an entry is newer than the newest")
 		weighed.add(e, e.weight())
 		if isLive(e.state) {
 			elements++

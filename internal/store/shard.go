@@ -50,6 +50,9 @@ type shard struct {
 
 	deadlines *btree.BTreeG[fieldDeadline] // the live hashes with a field that expires; nil before the first
 
+	images []*imagePart // of the images that are being copied
+	newest uint64       // no entry has a stamp of a later time
+
 	passes          atomic.Int32 // over the slots, that let go of the lock on their way
 	reports         useReports
 	tally           tally
@@ -216,7 +219,8 @@ func (s *shard) remove(slot uint32) {
 // clear empties the shard and gives its memory back.
 func (s *shard) clear() {
 	s.index, s.slotMask = nil, 0
-	s.chunks = nil
+	s.chunks, s.images = nil, nil
+	s.newest = 0
 	s.free, s.used = nil, 0
 	s.ranked, s.pos = false, nil
 	s.purgeQueue = purgeQueue{}

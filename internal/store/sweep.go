@@ -5,6 +5,7 @@ package store
 import (
 	"iter"
 	"sync"
+	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/invariant"
@@ -51,27 +52,43 @@ func (t *Table) eachIn(s *shard, yield func(rec Record) bool) bool {
 
 // Sweep applies the verdict of judge to every element, under its lock, and counts the dropped
 // ones. judge may clear rec.hidden of an element that it keeps.
-func (t *Table) Sweep(judge func(rec *Record) Verdict) int {
-	n := 0
+func (t *Table) Sweep(judge func(rec *Record) Verdict) int { return t.SweepSome(nil, judge) }
+
+// SweepSome is Sweep of the entries that a filter chooses; the others stay private. It lets writers in
+// often, so a key that is removed and put again meanwhile may come twice.
+func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	for i := range t.shards {
-		n += t.sweepShard(&t.shards[i], judge)
+		n += t.sweepShard(&t.shards[i], filter, judge)
 	}
 	return n
 }
 
-func (t *Table) sweepShard(s *shard, judge func(rec *Record) Verdict) (n int) {
+// yield lets those who wait for the write lock of a pass have it.
+func (s *shard) yield() {
+	s.mu.Unlock()
+	s.gate.Lock() // they hold it until they have had their turn
+	s.mu.Lock()
+	s.gate.Unlock()
+}
+
+func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.passes.Add(1)
 	defer s.passes.Add(-1)
 	var rec Record // here, since judge makes it escape
 	for slot := range s.used {
-		t.pause(&s.mu, slot)
+		if filter == nil {
+			t.pause(&s.mu, slot)
+		} else if slot%walkSlots == walkSlots-1 {
+			s.yield()
+		}
+		s.prefetchAhead(slot)
 		if slot >= s.used { // the shard was cleared meanwhile
 			break
 		}
 		e := s.at(slot)
-		if !e.hasVersion() {
+		if !e.hasVersion() || (filter != nil && !filter(e)) {
 			continue
 		}
 		rec = e.Record()
@@ -107,6 +124,7 @@ func (t *Table) sweepShard(s *shard, judge func(rec *Record) Verdict) (n int) {
 // strip leaves of an entry what peers know, without a value: the tombstone of
 // that, or, if the entry hides it, its place in the digest.
 func (t *Table) strip(s *shard, e *Entry, slot uint32, state cache.State) {
+	s.beforeChange(slot)
 	was := e.state
 	s.byTime.remove(e)
 	t.recount(e, false, state, int64(len(e.Key())))
@@ -129,6 +147,33 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 		dropped(rec)
 		return Drop
 	})
+}
+
+// Reset drops all entries without visiting them, and counts the elements. It calls also, while the table
+// is empty and locked. It does nothing if an entry may have a stamp of a time or later.
+func (t *Table) Reset(before uint64, also func()) (elements int, done bool) {
+	t.lockAll()
+	defer t.unlockAll()
+	for i := range t.shards {
+		if t.shards[i].newest >= before {
+			return 0, false
+		}
+	}
+	elements = t.Len()
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.clear()
+		s.byTime.clear()
+		s.valueless, s.deadlines = 0, nil
+		s.tally = tally{unreported: s.tally.unreported - s.tally.live - s.tally.dead - s.tally.spare}
+		t.report(s)
+	}
+	for _, count := range []*atomic.Int64{&t.elements, &t.dead, &t.markers, &t.bytes, &t.deadBytes, &t.timedHashes} {
+		count.Store(0)
+	}
+	t.marked.Store(false)
+	also()
+	return elements, true
 }
 
 // EachShard calls visit with all records of each shard in turn, while no writer changes that.

@@ -135,6 +135,21 @@ func (t *Table) LockEach(f func(shard int)) {
 	}
 }
 
+// lockAll keeps all readers, writers and evictions out until unlockAll.
+func (t *Table) lockAll() {
+	t.evicting.Lock()
+	for i := range t.shards {
+		t.shards[i].lock()
+	}
+}
+
+func (t *Table) unlockAll() {
+	for i := range t.shards {
+		t.shards[i].unlock()
+	}
+	t.evicting.Unlock()
+}
+
 // rlock locks a shard for hit. With ByMRU a read changes the heap.
 func (t *Table) rlock(s *shard) {
 	if t.policy == ByMRU {
@@ -270,6 +285,8 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 		}
 		e, slot = s.insert(uint32(hash))
 	}
+	s.beforeChange(slot)
+	s.newest = max(s.newest, rec.Stamp.Time, rec.OrderStamp().Time)
 	was, writer := cache.Live, cache.NodeID(0)
 	if !fresh {
 		was, writer = e.state, e.OrderStamp().Node
@@ -350,6 +367,7 @@ func (t *Table) Drop(key string, hash uint64) {
 }
 
 func (t *Table) remove(s *shard, e *Entry, slot uint32) {
+	s.beforeChange(slot)
 	t.uncount(e)
 	t.weigh(s, e, -1)
 	s.remove(slot)

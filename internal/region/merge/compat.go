@@ -58,3 +58,8 @@ func (l *Layer) flattenForLegacyPeer(incoming *cache.Element, w *store.Write) bo
 func (p *Pass) Renews(rec *store.Record) bool {
 	return p.layer != nil && p.layer.NeedsRenewal(p.now, rec) && p.renews(rec.Stamp.Node)
 }
+
+// MayRenew is false for most versions for which Renews is, and needs no record.
+func (p *Pass) MayRenew(s cache.Stamp) bool {
+	return p.layer != nil && p.now-s.UnixMilli() > p.layer.retention.Milliseconds()/2 && p.renews(s.Node)
+}

@@ -15,6 +15,8 @@ type Digest interface {
 	Remove(key string, s cache.Stamp)
 	// Replace is Remove of one version of a key and Add of another.
 	Replace(key string, old, now cache.Stamp)
+	// Reset removes everything.
+	Reset()
 }
 
 // UpdateDigest keeps the digest in step with memory when rec takes the place of prev.
@@ -42,6 +44,20 @@ func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
 // RemoveFromDigest keeps the digest in step when a record leaves memory.
 func (l *Layer) RemoveFromDigest(rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, digestVersion(rec), cache.Stamp{})
+}
+
+// ResetDigest keeps the digest in step with store.Table.Reset: only the range tombstones stay. l may be nil.
+func (l *Layer) ResetDigest() {
+	if l == nil {
+		return
+	}
+	l.ranges.mu.RLock()
+	defer l.ranges.mu.RUnlock()
+	l.digest.Reset()
+	clear(l.sums[:])
+	for _, e := range l.ranges.elementsLocked() {
+		l.digest.Add(e.Key, e.Stamp)
+	}
 }
 
 // DigestAsTombstone keeps the digest in step when a sweep turns a record into a tombstone.

@@ -23,6 +23,7 @@ type mapDigest map[string]cache.Stamp
 
 func (d mapDigest) Add(key string, s cache.Stamp)        { d[key] = s }
 func (d mapDigest) Remove(key string, _ cache.Stamp)     { delete(d, key) }
+func (d mapDigest) Reset()                               { clear(d) }
 func (d mapDigest) Replace(key string, _, s cache.Stamp) { d[key] = s }
 
 // newLayer returns that of node 1, with room for one element.

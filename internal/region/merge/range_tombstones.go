@@ -196,6 +196,10 @@ func (t *rangeTombstones) covering(key, tags string, s cache.Stamp) (els []cache
 func (t *rangeTombstones) elements() []cache.Element {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	return t.elementsLocked()
+}
+
+func (t *rangeTombstones) elementsLocked() []cache.Element {
 	els := make([]cache.Element, 0, t.count.Load())
 	add := func(op cache.Op, name string, s cache.Stamp) {
 		els = append(els, cache.Element{Key: cache.FloorKey(op, name), Stamp: s, State: cache.Floor})

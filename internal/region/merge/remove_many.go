@@ -70,6 +70,12 @@ func (l *Layer) AddRange(op cache.Op, name string, stamp cache.Stamp) bool {
 // SweepRange removes what a new range tombstone covers, and counts the values. It returns the keys of the
 // collections that stay, and may have older members.
 func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed int, newer []string) {
+	if op == cache.RemoveAll {
+		removed, done := l.table.Reset(stamp.Time, l.ResetDigest)
+		if done {
+			return removed, nil
+		}
+	}
 	l.table.Sweep(func(rec *store.Record) store.Verdict {
 		v := judgeByRange(rec, op, name, stamp)
 		if v != store.Keep && rec.State == cache.Live {

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"os"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/borrow"
+	"lateral/internal/changelog"
+	"lateral/internal/store"
+)
+
+// A spool is the store.Sink of an image. It keeps the elements in a temporary file, so a slow reader
+// costs no memory, however much is overwritten meanwhile.
+type spool struct {
+	dir     string
+	budget  *store.Budget
+	longest int // of the values that are copied
+
+	records []byte // of package changelog; they follow the blocks
+	blocks  []spooledBlock
+	large   []cache.Element // shared with the region: reading a copy back would take as much memory
+
+	file     *os.File // nil until the first block
+	failure  error    // of the file; later blocks stay in memory
+	inMemory int64    // their bytes, which the budget counts
+}
+
+// A spooledBlock is either records, or their length in the file.
+type spooledBlock struct {
+	records string
+	length  int
+}
+
+const spoolBlock = 64 << 10
+
+func newSpool(dir string, limit int64, budget *store.Budget) *spool {
+	return &spool{dir: dir, budget: budget, longest: int(min(max(limit/128, 256<<10), 16<<20))}
+}
+
+func (s *spool) Add(e *cache.Element) {
+	c := cache.Change{Op: cache.Put, Element: *e}
+	switch {
+	case e.State != cache.Live:
+		c.Op, c.Element.Value = cache.Remove, cache.Value{}
+	case e.Value.Size() > s.longest:
+		s.large = append(s.large, *e)
+		return
+	default:
+		c.Element.Value = e.Value.Encoded()
+	}
+	s.records = changelog.Append(s.records, &c, 0, e.Stamp.Node)
+}
+
+func (s *spool) Flush() error {
+	if len(s.records) < spoolBlock {
+		return nil
+	}
+	records := s.records
+	s.records = records[:0]
+	if s.failure == nil {
+		s.failure = s.write(records)
+	}
+	if s.failure == nil {
+		s.blocks = append(s.blocks, spooledBlock{length: len(records)})
+		return nil
+	}
+	// A backup is needed most when the disk fails. It may take half of the room that data has left.
+	if s.budget.Limited() && s.inMemory >= s.budget.Unused() {
+		return fmt.Errorf("neither memory nor a temporary file has room for a copy of the keys: %w", s.failure)
+	}
+	s.blocks = append(s.blocks, spooledBlock{records: string(records)})
+	s.inMemory += int64(len(records))
+	s.budget.Add(int64(len(records)))
+	return nil
+}
+
+func (s *spool) write(records []byte) (err error) {
+	if s.file == nil {
+		s.file, err = os.CreateTemp(s.dir, "lateral-image")
+		if err != nil {
+			s.file, err = os.CreateTemp("", "lateral-image")
+		}
+		if err != nil {
+			return err
+		}
+		os.Remove(s.file.Name()) // so that a crash leaves nothing; close tries again where an open file cannot be removed
+	}
+	_, err = s.file.Write(records)
+	return err
+}
+
+// each yields the elements, in the same order each time. Their stamps have no writer.
+func (s *spool) each(yield func(*cache.Element) bool) error {
+	var offset int64
+	for _, b := range append(slices.Clip(s.blocks), spooledBlock{records: borrow.String(s.records)}) {
+		if b.length > 0 {
+			read := make([]byte, b.length)
+			if _, err := s.file.ReadAt(read, offset); err != nil {
+				return err
+			}
+			b.records, offset = borrow.String(read), offset+int64(b.length)
+		}
+		more, err := eachRecord(b.records, yield)
+		if !more {
+			return err
+		}
+	}
+	for _, e := range s.large {
+		e.Stamp.Node = 0
+		if !yield(&e) {
+			break
+		}
+	}
+	return nil
+}
+
+func eachRecord(records string, yield func(*cache.Element) bool) (more bool, err error) {
+	var c cache.Change
+	for records != "" {
+		c, _, records, err = changelog.Decode(records, 0, c.Element.Attr)
+		if err != nil || !yield(&c.Element) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (s *spool) close() {
+	if s.file != nil {
+		s.file.Close()
+		os.Remove(s.file.Name())
+	}
+	s.budget.Add(-s.inMemory)
+	*s = spool{budget: s.budget}
+}
