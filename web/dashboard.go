@@ -131,7 +131,8 @@ func page(name, kind string) http.HandlerFunc {
 			return
 		}
 		h.Set("Content-Type", kind)
-		w.Write(body) // this fails only if the client has disconnected
+		body, _ := pageFiles.ReadFile(name) // again, so that the heap keeps no copy
+		w.Write(body)                       // this fails only if the client has disconnected
 	}
 }
 

@@ -17,7 +17,6 @@ import (
 
 const (
 	chunkSize = 64 << 10
-	maxSpare  = 64
 	// recordRoom is more than a record takes beside its key, value and tags.
 	recordRoom = 160
 	// earlyWrite is the size from which a block is written before its time.
@@ -103,6 +102,9 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
 	q.end.events++
 }
 
+// blockSize is earlyWrite under a small limit. A busy queue holds two such blocks.
+func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }
+
 func (q *queue) wakeWriter() {
 	select {
 	case q.wake <- struct{}{}:
@@ -112,7 +114,7 @@ func (q *queue) wakeWriter() {
 
 // grow adds a chunk, or drops the queue if the disk is too far behind.
 func (q *queue) grow(need int) bool {
-	if q.bytes >= min(earlyWrite, q.limit/2) {
+	if q.bytes >= q.blockSize() {
 		q.wakeWriter()
 	}
 	if q.overflows() {
@@ -275,15 +277,16 @@ func (q *queue) cut(at point) batch {
 	return taken
 }
 
-// recycle takes back the chunks of a batch that has been synced, and frees those that it did not need.
+// recycle takes back the chunks of a batch that has been synced. A short one frees the spare chunks.
 func (q *queue) recycle(b batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.synced, q.held = b.end, nil
-	clear(q.spare)
-	q.spare = q.spare[:0]
+	if b.bytes < chunkSize {
+		q.spare = nil
+	}
 	for _, chunk := range b.chunks {
-		if cap(chunk) == chunkSize && len(q.spare) < maxSpare {
+		if cap(chunk) == chunkSize && len(q.spare)*chunkSize < 2*q.blockSize() {
 			q.spare = append(q.spare, chunk[:0])
 		}
 	}

@@ -64,7 +64,7 @@ func (x *auxiliaries) backing() *Binding {
 // writeBack precedes an eviction.
 func (x *auxiliaries) writeBack(rec *store.Record) {
 	b := x.backing()
-	if b != nil && rec.State == cache.Live && rec.Shared && b.Backing.NeedsEvicted(&rec.Element) {
+	if b != nil && rec.State == cache.Live && rec.Shared && b.Backing.NeedsEvicted(new(rec.Element)) { // a copy, so that rec does not escape
 		x.sendValue(b, &cache.Command{}, rec, cache.Stamp{}, nil)
 	}
 }

@@ -183,6 +183,11 @@ func appendVersioned(to Journal, e cache.Element, flush func() error) error {
 		to.Append(recordStored, changeOf(e))
 		return flush()
 	}
+	return appendVersionedParts(to, e, flush)
+}
+
+// appendVersionedParts is apart because its loop moves the arguments to the heap.
+func appendVersionedParts(to Journal, e cache.Element, flush func() error) error {
 	kind := byte(recordStored)
 	for part := range collection.PartsOf(e.Value, journalPart) {
 		e.Value = part.Encoded()

@@ -65,7 +65,11 @@ type shard struct {
 	_       [64]byte
 }
 
-func (s *shard) at(slot uint32) *Entry { return &s.chunks[slot/chunkSize].entries[slot%chunkSize] }
+// at computes the address itself, because the compiler's test for nil would load another cache line of the chunk.
+func (s *shard) at(slot uint32) *Entry {
+	offset := unsafe.Offsetof(chunk{}.entries) + uintptr(slot%chunkSize)*unsafe.Sizeof(Entry{})
+	return (*Entry)(unsafe.Add(unsafe.Pointer(s.chunks[slot/chunkSize]), offset))
+}
 
 // hashOf returns the lower half of the hash of an entry's key. Lookups do not need it, so it is not stored.
 func (s *shard) hashOf(e *Entry) uint32 { return uint32(xxh3.HashStringSeed(e.Key(), s.seed)) }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
+	"unsafe"
 
 	"lateral/cache"
 	"lateral/internal/eviction"
@@ -278,6 +279,7 @@ func (t *Table) walkEvictable(s *shard, n int, visit func(e *Entry, slot uint32)
 	const prime = 2654435761 // larger than any number of slots, so the walk visits each once
 	used := uint64(s.used)
 	slot, stride := rand.Uint64N(used), prime%used
+	s.prefetchSample(slot, stride, n)
 	for ; n > 0 && steps < int(used); steps++ {
 		if e := s.at(uint32(slot)); t.evictable(e) {
 			visit(e, uint32(slot))
@@ -289,6 +291,20 @@ func (t *Table) walkEvictable(s *shard, n int, visit func(e *Entry, slot uint32)
 		}
 	}
 	return steps
+}
+
+// prefetchSample overlaps the cache misses of the first steps of such a walk: the entries, then their lives.
+func (s *shard) prefetchSample(slot, stride uint64, n int) {
+	var entries [2 * samplePerShard]*Entry
+	n = min(n, len(entries))
+	for i := range n {
+		slot := uint32((slot + uint64(i)*stride) % uint64(s.used))
+		entries[i] = s.at(slot)
+		prefetch(uintptr(unsafe.Pointer(entries[i])))
+	}
+	for _, e := range entries[:n] {
+		prefetch(uintptr(unsafe.Pointer(e.head)))
+	}
 }
 
 // evictCandidate evicts an element, unless it has been used since the sample.

@@ -57,6 +57,7 @@ func setFields(ks *keyspace.Session, key []byte, pairs [][]byte) (added int, err
 		return 0, ErrArity
 	}
 	err = ks.Edit(key, collection.Hash, "hset", func(e *collection.Edit) error {
+		e.Expect(len(pairs) / 2)
 		before := e.Len()
 		for i := 0; i < len(pairs); i += 2 {
 			e.Set(text(pairs[i]), text(pairs[i+1]))

@@ -38,6 +38,7 @@ var setCommands = []Command{
 func addToSet(ks *keyspace.Session, key []byte, names [][]byte) (added int, err error) {
 	adder := ks.Adder(key)
 	err = ks.Edit(key, collection.Set, "sadd", func(e *collection.Edit) error {
+		e.Expect(len(names))
 		before := e.Len()
 		for _, name := range names {
 			adder.Add(e, text(name), "")

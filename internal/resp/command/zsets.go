@@ -119,6 +119,7 @@ func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	var score float64 // of the last pair
 	var applied bool  // to the last pair
 	err = ks.Edit(args[1], collection.SortedSet, event, func(e *collection.Edit) (err error) {
+		e.Expect(len(pairs) / 2)
 		counted = 0
 		for i := 0; i < len(pairs); i += 2 {
 			given, _ := parseScore(text(pairs[i]))

@@ -33,19 +33,21 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	if len(reply) >= wire.FlushSize {
 		return false
 	}
-	outcomes := make([]outcome, 0, 2)
+	count := 0
 	for r := (valuecodec.Reader{Rest: borrow.String(reply)}); r.Rest != ""; {
 		o := readOutcome(&r)
 		if o.blocks() || o.returned() || len(o.publish) > 0 {
 			return false
 		}
-		outcomes = append(outcomes, o)
+		count++
 	}
-	if len(outcomes) != len(s.units) {
+	if count != len(s.units) {
 		return false
 	}
-	for i := range outcomes {
-		s.deliver(s.target, &s.units[i], &outcomes[i])
+	outcomes := valuecodec.Reader{Rest: borrow.String(reply)} // reading them again costs less than keeping them
+	for i := range s.units {
+		o := readOutcome(&outcomes)
+		s.deliver(s.target, &s.units[i], &o)
 	}
 	s.reset()
 	return true

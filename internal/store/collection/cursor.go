@@ -46,7 +46,7 @@ type cursor struct {
 // descend goes to a leaf, through the children that choose names.
 func (c *cursor) descend(t *tree, o owner, choose func(*node) int) {
 	if t.root == nil {
-		t.root = &node{owner: o}
+		t.root = &node{owner: o, data: allocate(int(t.expected))}
 	}
 	t.root = o.own(t.root)
 	n := t.root

@@ -107,6 +107,9 @@ func (c *Collection) Copy() *Edit {
 	return e
 }
 
+// Expect makes room for so many changes.
+func (e *Edit) Expect(changes int) { e.changes = slices.Grow(e.changes, changes) }
+
 // Value returns the edit as the value of a Put.
 func (e *Edit) Value() cache.Value { return cache.Value{Held: e, Form: cache.FormCollection} }
 
@@ -148,7 +151,7 @@ func (e *Edit) Check() error {
 }
 
 // fewChanges is the number up to which a linear search beats a map.
-const fewChanges = 8
+const fewChanges = 24
 
 // pending returns the index of a member's change, or -1.
 func (e *Edit) pending(name string) int {

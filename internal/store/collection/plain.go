@@ -131,6 +131,7 @@ func (c *Collection) Replay(operations string) error {
 		r.Fail("operations of another type")
 	}
 	c.stateWritten = false
+	c.expect(len(operations))
 	for r.Rest != "" {
 		switch op := r.Byte(); op {
 		case opSet, opSetUntil, opRetime:
@@ -189,6 +190,14 @@ func (c *Collection) Perform(e *Edit) {
 	}
 }
 
+// expect gives the first leaf of a new collection room for about so many bytes. Else it would be copied for each
+// member. The packed form leaves the excess behind.
+func (c *Collection) expect(bytes int) {
+	if c.Len() == 0 && c.kind != Stream {
+		c.members.expected = uint16(min(bytes, maxPackedData))
+	}
+}
+
 // PlanPlain does the work of Result in advance, under no lock.
 func (e *Edit) PlanPlain() { e.result = e.Result(e.baseCollection()) }
 
@@ -198,6 +207,7 @@ func (e *Edit) Result(onto *Collection) *Collection {
 	e.result = nil
 	if result == nil || !onto.SameMembers(e.base) {
 		result = onto.ForkPlain()
+		result.expect(e.bytes)
 		result.Perform(e)
 	}
 	return result

@@ -9,6 +9,8 @@ type tree struct {
 	root    *node // nil if it is empty; no node is
 	order   order
 	isIndex bool // its long texts are those of another tree, and weigh nothing here
+
+	expected uint16 // see Collection.expect
 }
 
 // A node has children, or is a leaf.
