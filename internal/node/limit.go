@@ -21,7 +21,7 @@ import (
 )
 
 // The shares of the memory limit, in percent. The rest is for the runtime, syncs in
-// progress, and garbage between two collections.
+// progress, and garbage between two collections. A Heap raises that of data.
 const (
 	dataShare   = 57
 	logShare    = 4
@@ -41,6 +41,7 @@ func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
 // member. The regions evict by themselves (store.Budget); this adds what peers report.
 type limiter struct {
 	budget *store.Budget
+	heap   *Heap         // may be nil
 	poke   chan struct{} // has room for one: a report has changed
 
 	limit     atomic.Int64                 // 0 is none
@@ -146,14 +147,14 @@ func (n *Node) SetMaxMemory(limit int64) {
 			e.orderLog.SetLimit(int(size))
 		}
 	}
-	n.setDataLimit(share(limit, dataShare))
+	n.setDataLimit(l.heap.DataPart(limit))
 	l.wake()
 }
 
 // SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	l := &n.limiter
-	bytes = min(max(bytes, 0), share(l.limit.Load(), dataShare)/2)
+	bytes = min(max(bytes, 0), l.heap.DataPart(l.limit.Load())/2)
 	l.budget.Add(bytes - l.overhead.Swap(bytes))
 }
 
@@ -260,7 +261,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	limit, pressure := l.limit.Load(), l.budget.Pressure()
 	highest := max(pressure, store.Pressure(l.peers.Load()))
 	st := cache.MemoryStatus{
-		Limit: limit, DataLimit: share(limit, dataShare), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
+		Limit: limit, DataLimit: l.heap.DataPart(limit), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing,
 	}

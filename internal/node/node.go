@@ -108,6 +108,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.wall = n.time.now
 	n.limiter.open(n.now)
 	n.copies.Region = n.copySource
+	n.limiter.adoptHeap(ctx)
 	n.openHolds()
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)

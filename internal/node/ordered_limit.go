@@ -106,10 +106,10 @@ func (c orderedCopy) Fits(size int64) error {
 	if room == 0 || size <= room {
 		return nil
 	}
-	limit := c.n.MaxMemory()
+	limit, heap := c.n.MaxMemory(), c.n.limiter.heap
 	const mib = 1 << 20
 	return fmt.Errorf("%w: the data needs a maxmemory of at least %d MiB, and this host has %d MiB", cache.ErrMemory,
-		(limit+(size+size/32-room)*100/dataShare)/mib+1, limit/mib)
+		heap.mibFor(heap.DataPart(limit)+size+size/32-room), limit/mib)
 }
 
 func (c orderedCopy) Limit(bytes int64, host string) {

@@ -3,22 +3,16 @@
 package service
 
 import (
-	"runtime"
 	"runtime/metrics"
-
-	"lateral"
 )
 
 // Go's heap is never compacted, and a page serves objects of one size. So the eviction of small
-// values makes no room for large ones until whole pages are free. A fragmentation makes the node
-// evict for these gaps too, while they leave the collector no room.
+// values makes no room for large ones until whole pages are free. The node closes these gaps by
+// moving values (heap.go). It evicts for those that remain, while they leave the collector no room.
 //
 // A resource limit also counts the free pages between those that small values keep in use. Large
 // values need runs of pages, so the heap grows beside them, and the process ends when it cannot.
 type fragmentation struct {
-	node     *lateral.Node
-	overhead int64 // as last set
-
 	// As of the last collection.
 	mapped           int64
 	allocated, small uint64 // bytes so far, and those in objects up to smallObject
@@ -26,7 +20,7 @@ type fragmentation struct {
 
 // Parts of the memory limit.
 const (
-	tightPart     = 16 // with less room for garbage than this, the gaps are no garbage of the last cycle
+	tightPart     = 32 // with less room for garbage than this, the gaps are no garbage of the last cycle
 	toleratedPart = 32 // gaps that the share for garbage covers
 )
 
@@ -43,10 +37,11 @@ const (
 
 // A heapState is the heap after a collection.
 type heapState struct {
-	live int64
-	room int64 // how far the heap may grow until the next collection
-	gaps int64 // in pages that are in use
-	free int64 // pages that are not, also those that were given back
+	live  int64
+	room  int64 // how far the heap may grow until the next collection
+	cycle int64 // what was allocated since the last one
+	gaps  int64 // in pages that are in use
+	free  int64 // pages that are not, also those that were given back
 
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
 	grown            bool  // the heap was extended in the last cycle
@@ -61,7 +56,7 @@ func nextOverhead(overhead, limit int64, h heapState) int64 {
 		return overheadNearBound(overhead, limit, excess, h)
 	}
 	if h.room < limit/tightPart && h.live >= limit/4 { // a small heap has little room by choice
-		return excess
+		return max(excess-h.cycle, 0)
 	}
 	return min(overhead-overhead/8, excess)
 }
@@ -95,6 +90,7 @@ func (f *fragmentation) readHeap() heapState {
 		live: bytes(1), room: bytes(0) - bytes(1), gaps: bytes(2), free: bytes(3) + bytes(4),
 		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/4*3,
 	}
+	h.cycle = int64(allocated - f.allocated)
 	h.grown = h.mapped >= f.mapped+growthStep
 	f.mapped = h.mapped
 	f.allocated, f.small = allocated, small
@@ -111,18 +107,4 @@ func smallBytes(sizes *metrics.Float64Histogram) (sum uint64) {
 		sum += n * uint64(size)
 	}
 	return sum
-}
-
-// watchFragmentation runs again after each collection, until the node ends.
-func watchFragmentation(f *fragmentation) {
-	select {
-	case <-f.node.Done():
-		return
-	default:
-	}
-	h := f.readHeap()
-	f.overhead = nextOverhead(f.overhead, f.node.MaxMemory(), h)
-	f.node.SetMemoryOverhead(f.overhead)
-	unusable.Store(f.overhead)
-	runtime.AddCleanup(new(*byte), watchFragmentation, f)
 }

@@ -20,6 +20,7 @@ func TestNextOverhead(t *testing.T) {
 		"gaps that are garbage":       {0, heapState{live: live, room: 800, gaps: 700}, 0},
 		"no room, for other reasons":  {0, heapState{live: live, room: 10, gaps: 50}, 0},
 		"no room because of the gaps": {0, heapState{live: live, room: 10, gaps: 700}, 600},
+		"the garbage among them":      {0, heapState{live: live, room: 10, gaps: 700, cycle: 200}, 400},
 		"a small heap":                {0, heapState{live: 100, room: 10, gaps: 700}, 0},
 		"room again":                  {800, heapState{live: live, room: 800, gaps: 900}, 700},
 		"the pages are free":          {800, heapState{live: live, room: 800, gaps: 50}, 0},
@@ -37,6 +38,21 @@ func TestNextOverhead(t *testing.T) {
 	} {
 		if got := nextOverhead(c.overhead, limit, c.heap); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestNextRelief(t *testing.T) {
+	var relief int64
+	for _, phase := range []struct {
+		cores float64
+		want  int64
+	}{{0.05, 0}, {0.5, 100}, {0.1, 100}, {0, 0}} {
+		for range 20 {
+			relief = nextRelief(relief, 1000, phase.cores)
+		}
+		if relief != phase.want {
+			t.Errorf("at %v cores: %d, want %d", phase.cores, relief, phase.want)
 		}
 	}
 }

@@ -15,11 +15,24 @@ import (
 	"lateral/ccf"
 	"lateral/internal/console"
 	"lateral/internal/host"
+	"lateral/internal/node"
 )
 
-// softPercent of the memory limit is the soft limit of Go's runtime. The rest is for the program's
-// file, for socket buffers, and for what is allocated while a collection runs.
-const softPercent = 85
+// The parts of the memory limit. Beside data it has to hold the program, the runtime's tables (3 %), the
+// buffers of logs and clients, and the garbage between two collections.
+const (
+	dataPercent  = 84
+	dataReserve  = 10 << 20 // is taken from that
+	smallReserve = 30 << 20 // what a small limit needs beside data
+
+	// The soft limit of Go's runtime leaves the larger of these to the program's file, to socket buffers, and to
+	// what is allocated during a collection.
+	softPercent = 96
+	softReserve = 8 << 20
+
+	// cappedPercent is the soft limit near a resource limit, which ends a process that reaches it for a moment.
+	cappedPercent = 85
+)
 
 // memoryBounds are those that the system sets for this process.
 type memoryBounds []host.MemoryBound
@@ -109,15 +122,29 @@ func (all memoryBounds) mappable() (least int64) {
 	return least
 }
 
+// capped reports whether a resource limit is near a memory limit.
+func (all memoryBounds) capped(limit int64) bool {
+	room := all.mappable()
+	return room > 0 && room/2 < limit
+}
+
+// dataLimit is that of node.Heap.
+func (all memoryBounds) dataLimit(limit int64) int64 {
+	if all.capped(limit) || os.Getenv("GOMEMLIMIT") != "" {
+		return 0
+	}
+	return min(limit/100*dataPercent-dataReserve, limit-smallReserve)
+}
+
 // softLimit returns the soft limit of Go's runtime for a memory limit.
 func (all memoryBounds) softLimit(limit int64) int64 {
-	if limit == 0 {
+	switch {
+	case limit == 0:
 		return math.MaxInt64
+	case all.capped(limit):
+		return min(limit, max(all.mappable(), ccf.MinMemory)) / 100 * cappedPercent
 	}
-	if room := all.mappable(); room > 0 {
-		limit = min(limit, max(room, ccf.MinMemory))
-	}
-	return limit / 100 * softPercent
+	return max(min(limit/100*softPercent, limit-softReserve), min(limit, ccf.MinMemory)/100*cappedPercent)
 }
 
 // adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
@@ -135,7 +162,8 @@ func (v *service) adoptLimit(limit int64, from string) {
 		v.log.Info("no memory limit", "from", from)
 		return
 	}
-	attrs := []any{"maxmemory", console.Bytes(limit), "from", from}
+	heap := node.Heap{DataLimit: v.bounds.dataLimit}
+	attrs := []any{"maxmemory", console.Bytes(limit), "from", from, "for_data", console.Bytes(heap.DataPart(limit))}
 	if own != "" {
 		attrs = append(attrs, "GOMEMLIMIT", own)
 	}

@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/host"
+	"lateral/internal/node"
 )
 
 const mib = 1 << 20
@@ -85,9 +86,19 @@ func FuzzMemorySizes(f *testing.F) {
 
 func TestSoftLimit(t *testing.T) {
 	capped := memoryBounds{ram, {Bytes: 1000 * mib, Reserved: 100 * mib}}
-	for limit, want := range map[int64]int64{0: math.MaxInt64, 100 * mib: 85 * mib, 1000 * mib: 765 * mib} {
+	for limit, want := range map[int64]int64{0: math.MaxInt64, 100 * mib: 92 * mib, 400 * mib: 384 * mib, 1000 * mib: 765 * mib} {
 		if got := capped.softLimit(limit); got != want {
 			t.Errorf("of %d: %d, want %d", limit, got, want)
+		}
+	}
+}
+
+func TestDataLimit(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	heap := node.Heap{DataLimit: memoryBounds{ram, {Bytes: 3000 * mib, Reserved: 100 * mib}}.dataLimit}
+	for limit, want := range map[int64]int64{0: 0, 32: 18, 128: 97, 1024: 850, 2000: 1140} {
+		if got := heap.DataPart(limit*mib) / mib; got != want {
+			t.Errorf("of %d MiB: %d, want %d", limit, got, want)
 		}
 	}
 }

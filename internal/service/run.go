@@ -172,7 +172,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		lns.view.Close()
 		return nil, lns, err
 	}
-	watchFragmentation(&fragmentation{node: v.node})
+	go watchHeap(v.node, &v.heap)
 	v.recordHistory()
 	return v, lns, nil
 }
@@ -200,8 +200,9 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err := v.prepareRedisData(); err != nil {
 		return nil, err
 	}
+	v.heap.DataLimit = v.bounds.dataLimit
 	// Background: after SIGTERM the node still hands over its changes.
-	n, err := lateral.Open(context.Background(), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+	n, err := lateral.Open(node.WithHeap(context.Background(), &v.heap), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	if errors.Is(err, node.ErrStateDir) {
 		return nil, stateDirProblem(err)

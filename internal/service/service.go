@@ -12,6 +12,7 @@ import (
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
+	"lateral/internal/node"
 	"lateral/internal/resp"
 	"lateral/internal/service/databases"
 	"lateral/metrics"
@@ -99,6 +100,7 @@ type service struct {
 	logQueue       *logQueue
 	inherited      inherited
 	bounds         memoryBounds
+	heap           node.Heap
 	node           *lateral.Node
 	opened         time.Time // when the node had read its files
 	calls          *metrics.Calls

@@ -65,7 +65,7 @@ func describeListeners(addresses []string) string {
 func describeData(st *cache.Status) string {
 	limit := "no memory limit"
 	if st.Memory.Limit > 0 {
-		limit = "at most " + console.Bytes(st.Memory.Limit) + " of memory"
+		limit = "at most " + console.Bytes(st.Memory.Limit) + " of memory, " + console.Bytes(st.Memory.DataLimit) + " of it for keys"
 	}
 	if st.Persistence == nil {
 		return "not kept on disk; " + limit

@@ -299,6 +299,17 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 	return b.Admit() || b.used.Load() <= max(limit, b.lowered.Load())+syncHeadroom(limit)
 }
 
+// Evictable returns the part of the sum that may be evicted, here or by a Primary.
+func (b *Budget) Evictable() (bytes int64) {
+	for _, t := range *b.tables.Load() {
+		bytes += t.Evictable()
+	}
+	return bytes
+}
+
+// Used returns the sum.
+func (b *Budget) Used() int64 { return b.used.Load() }
+
 // Limited reports whether there is a limit.
 func (b *Budget) Limited() bool { return b.limit.Load() > 0 }
 

@@ -11,7 +11,7 @@ import "slices"
 const minSparse = 2 * chunkSize
 
 // sparse reports whether so many slots are free that their removals have paid for a compaction.
-func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) > int(s.used)/4 }
+func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) > int(s.used)/8 }
 
 // compact moves the entries into new chunks without free slots, in the same order. It needs the write
 // lock, and does nothing during an image, or a pass that has paused, which would miss entries.

@@ -28,9 +28,9 @@
 //
 // # Lock order
 //
-//  1. The freeze, and then Budget.mu, Table.evicting, or timeIndex.use.
+//  1. The freeze, and then Budget.mu, Table.evicting, Image.copying, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
-//  3. timeIndex.mu, Attributes.mu, and whatever the hooks lock.
+//  3. timeIndex.mu, Image.mu, Attributes.mu, and whatever the hooks lock.
 //
 // A checking build tests each write, and each shard after a sweep (invariants.go).
 package store

@@ -5,6 +5,7 @@ package fork
 import (
 	"hash/maphash"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/store"
@@ -85,7 +86,7 @@ func (l *Loss) Compare(winner Region, collided func(key string)) (deleted []stri
 		case changed, unchanged, keys.partial:
 		case store.LifeEnd(e) < l.at: // it had expired by the loser's clock, which may be wrong
 		case revocable(e, l.Since):
-			deleted = append(deleted, e.Key)
+			deleted = append(deleted, strings.Clone(e.Key))
 		}
 		return true
 	})

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// The start touches nearly all of the program's file, and serving needs a quarter. The kernel can take these
+// pages back, but they count as resident, so a node with a small limit unmaps them. Those in use return from
+// the page cache. A failure of any call here costs only memory.
+
+const (
+	programBytes = 8 << 20 // more than a busy node uses
+	stripeBytes  = 16 << 10
+)
+
+// trimProgram unmaps the pages of files if more than programBytes are resident.
+func trimProgram() {
+	statm, _ := os.ReadFile("/proc/self/statm")
+	var all, resident, ofFiles int
+	fmt.Sscan(string(statm), &all, &resident, &ofFiles)
+	if ofFiles*os.Getpagesize() <= programBytes {
+		return
+	}
+	for _, m := range programMappings() {
+		m.advise(unix.MADV_DONTNEED)
+	}
+}
+
+// programMappings also cuts them into stripes, by giving every second one other advice. A fault maps from 64 KiB
+// to 2 MiB around its page, but nothing beyond its stripe.
+var programMappings = sync.OnceValue(func() []mapping {
+	smaps, _ := os.ReadFile("/proc/self/smaps")
+	all := cleanMappings(string(smaps))
+	stripe := uintptr(max(stripeBytes, os.Getpagesize()))
+	for _, m := range all {
+		for from := m.from; from+stripe <= m.to; from += 2 * stripe {
+			mapping{from, from + stripe}.advise(unix.MADV_RANDOM)
+		}
+	}
+	return all
+})
+
+type mapping struct{ from, to uintptr }
+
+func (m mapping) advise(advice uintptr) { unix.Syscall(unix.SYS_MADVISE, m.from, m.to-m.from, advice) }
+
+// cleanMappings returns the private, read-only mappings of files in which neither the loader nor a debugger has changed a page.
+func cleanMappings(smaps string) (clean []mapping) {
+	var m mapping
+	readOnly := false
+	for line := range strings.Lines(smaps) {
+		switch words := strings.Fields(line); {
+		case len(words) < 2:
+		case !strings.HasSuffix(words[0], ":"):
+			_, err := fmt.Sscanf(words[0], "%x-%x", &m.from, &m.to)
+			ofFile := len(words) > 5 && strings.HasPrefix(words[5], "/")
+			readOnly = err == nil && ofFile && (words[1] == "r-xp" || words[1] == "r--p")
+		case words[0] == "Anonymous:":
+			readOnly = readOnly && words[1] == "0"
+		case words[0] == "Swap:" && words[1] == "0" && readOnly:
+			clean = append(clean, m)
+		}
+	}
+	return clean
+}
