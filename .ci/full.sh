@@ -1,7 +1,7 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes valkey tier transfer packages systemd fuzz)
+full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes capacity valkey tier transfer packages systemd fuzz)
 full_background=(modules workflow gosec advisories cross mutants)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -9,7 +9,7 @@ step_processes() {
   local packages
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes)|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
+  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestCapacity|TestFullCache|TestPeaks|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -43,6 +43,9 @@ step_large() {
 
 # What each write costs on the link and on disk, beside Valkey.
 step_bytes() { real_processes; gotest ./benchmarks/bytes; }
+
+# Keys per resident byte beside Valkey, and the peaks of a full host.
+step_capacity() { real_processes; gotest ./benchmarks/capacity; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 

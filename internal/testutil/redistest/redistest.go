@@ -35,6 +35,9 @@ type Server struct {
 	program  string // "": redis-server in PATH
 }
 
+// PID is that of the process.
+func (s *Server) PID() int { return s.cmd.Process.Pid }
+
 // Addr is where it listens.
 func (s *Server) Addr() string { return "127.0.0.1:" + strconv.Itoa(s.Port) }
 
