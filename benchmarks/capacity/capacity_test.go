@@ -108,6 +108,7 @@ func TestCapacity(t *testing.T) {
 			for i, own := range sh.measure(lateral) {
 				ratio := own.density() / theirs[i].density()
 				rows += fmt.Sprintf(" | %d in %.0f | %d in %.0f | %.2f", own.writes, own.mib, theirs[i].writes, theirs[i].mib, ratio)
+				t.Logf("%+v beside %+v", own, theirs[i])
 				if ratio < 0.8 || own.mib > float64(*mib) {
 					t.Errorf("size %d: %.2f of Valkey's writes per byte, in %.0f MiB", sh.sizes[i], ratio, own.mib)
 				}
@@ -171,7 +172,16 @@ func TestPeaks(t *testing.T) {
 	if info := s.Do("INFO", "persistence"); !strings.Contains(info, "rdb_last_bgsave_status:ok") {
 		t.Error(info)
 	}
-	during("a snapshot", func() bool { return written > 2*n }) // the log is then twice the data
+	primary := c.AwaitPrimary()
+	snapshots := func() uint64 {
+		st, err := primary.HTTP.Status(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return uint64(st.Persistence.Snapshots)
+	}
+	before := snapshots()
+	during("a snapshot", func() bool { return snapshots() > before })
 	third := c.AddHost()
 	third.Boot()
 	s.pids = append(s.pids, third.Proc.PID)

@@ -56,6 +56,7 @@ func (s *spool) Add(e *cache.Element) {
 }
 
 func (s *spool) Flush() error {
+	s.budget.Pace()
 	if len(s.records) < spoolBlock {
 		return nil
 	}
@@ -93,18 +94,22 @@ func (s *spool) write(records []byte) (err error) {
 	return err
 }
 
-// each yields the elements, in the same order each time. Their stamps have no writer.
+// each yields the elements, in the same order each time. They are only lent, and their stamps have no writer.
 func (s *spool) each(yield func(*cache.Element) bool) error {
 	var offset int64
+	var read []byte
 	for _, b := range append(slices.Clip(s.blocks), spooledBlock{records: borrow.String(s.records)}) {
 		if b.length > 0 {
-			read := make([]byte, b.length)
+			read = slices.Grow(read[:0], b.length)[:b.length]
 			if _, err := s.file.ReadAt(read, offset); err != nil {
 				return err
 			}
 			b.records, offset = borrow.String(read), offset+int64(b.length)
 		}
 		more, err := eachRecord(b.records, yield)
+		borrow.Release(read)
+		s.budget.Allocated(4 * len(b.records)) // by the reader of a collection
+		s.budget.Pace()
 		if !more {
 			return err
 		}

@@ -73,6 +73,7 @@ func (r *Region) Import(now int64, kind byte, c *cache.Change) error {
 	if r.tiered && (kind == recordStored || (kind == recordEffect && c.Replaced.IsZero())) { // not between the parts of a collection
 		r.mem.Evict()
 	}
+	r.mem.Budget().Pace()
 	if r.mem.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}

@@ -30,9 +30,11 @@ type Budget struct {
 	lowered    atomic.Int64          // what remained above a limit when that was set; the ceilings count from it
 	copyRoom   atomic.Int64          // see SetCopyRoom
 	backlog    atomic.Pointer[Image] // see relieveImage
+	pacer      func()                // see SetPacer; may be nil
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64
+	unpaced    atomic.Int64 // bytes since the last call of pacer
 	ordered    atomic.Int64 // the part of used that is in tables with an Order
 	_          [64]byte
 

@@ -67,6 +67,7 @@ func (c *Cursor) Insert(rec *Record, key, value string, hash uint64) {
 func (c *Cursor) SetBytes(value, whole string, object any) {
 	e := c.Entry
 	size, weight := e.dataLen(), e.payloadWeight()
+	c.table.budget.Allocated(len(value))
 	e.setValue(value, whole, object, &c.table.traits)
 	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }

@@ -18,6 +18,7 @@ func (t *Table) Evict() {
 	}
 	t.budget.afterWrite()
 	t.budget.relieveImage()
+	t.budget.Pace()
 }
 
 func (t *Table) evictToBounds() {

@@ -201,8 +201,13 @@ const walkSlots = 256
 // Walk calls visit with every entry, under a read lock, and shares no value. It calls pause often, while
 // it holds no lock, and ends at its first error.
 func (t *Table) Walk(visit func(*Entry), pause func() error) error {
+	paced := func() error {
+		t.budget.Allocated(paceEvery)
+		t.budget.Pace()
+		return pause()
+	}
 	for i := range t.shards {
-		if err := t.shards[i].walk(visit, pause); err != nil {
+		if err := t.shards[i].walk(visit, paced); err != nil {
 			return err
 		}
 	}

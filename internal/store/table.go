@@ -295,6 +295,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	}
 	t.recount(e, fresh, rec.State, size)
 	rec.pack()
+	t.budget.Allocated(len(rec.Value.Bytes))
 	e.fill(rec, &t.traits)
 	t.weigh(s, e, 1)
 	s.byTime.add(e)

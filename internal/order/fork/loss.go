@@ -16,7 +16,7 @@ type Region struct {
 	Name     string
 	Database int  // in which Redis clients see it, or NoDatabase
 	Partial  bool // it may lack keys that were never deleted
-	// Each yields the elements until yield returns false. It may be called again.
+	// Each lends the elements until yield returns false. It may be called again.
 	Each func(yield func(*cache.Element) bool) error
 }
 

@@ -2,8 +2,8 @@
 
 // Package backup writes the databases of a node as an RDB file, as they were at one moment.
 //
-// Take holds the gate of the keyspace while each region makes an Image, which shares the values with
-// the region. So a transaction or script is wholly in the file or not at all, wherever it ran, unless
+// Take holds the gate of the keyspace while each region chooses the moment of its
+// Image. So a transaction or script is wholly in the file or not at all, wherever it ran, unless
 // it ran on a peer in a replicated region, whose writes arrive one by one. Clients wait for that step
 // only. Plan then reads the images once, because the first bytes of a file have its version, and Write
 // reads them again.
@@ -30,6 +30,7 @@ type Image interface {
 	// Detach does the rest of the work that must not wait for a slow reader.
 	Detach() error
 	// Each yields the elements that live at a time, each once, until yield returns false. It may be called again.
+	// An element is valid until yield returns.
 	Each(now int64, yield func(*cache.Element) bool) error
 	Close()
 }
@@ -137,7 +138,11 @@ func (s *Snapshot) Close() {
 }
 
 // A tally counts the keys that a note is about.
-type tally struct{ unreachable, prefixed, java, timed, streams int }
+type tally struct {
+	unreachable, prefixed, java, timed, streams int
+
+	entry rdb.Entry // of the current key, so that none is allocated
+}
 
 // each calls f with the keys of the file.
 func (s *Snapshot) each(ctx context.Context, o *Options, t *tally, f func(*rdb.Entry) error) (err error) {
@@ -177,13 +182,14 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	if o.DropFieldLifetimes {
 		value.DropFieldLifetimes()
 	}
-	entry := rdb.Entry{Key: key, Value: value}
+	entry := &t.entry
+	*entry = rdb.Entry{Key: key, Value: value}
 	if at, expires := v.Deadline(); expires {
 		entry.Expires = at - p.clock.Ahead
 	}
 	for _, index := range databases {
 		entry.Database = index
-		if err := f(&entry); err != nil {
+		if err := f(entry); err != nil {
 			return err
 		}
 	}
