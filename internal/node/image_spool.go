@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/borrow"
@@ -18,7 +19,7 @@ import (
 type spool struct {
 	dir     string
 	budget  *store.Budget
-	longest int // of the values that are copied
+	longest int // of the collections that are copied; a string needs no encoding, and may have stringFactor times that
 
 	records []byte // of package changelog; they follow the blocks
 	blocks  []spooledBlock
@@ -35,10 +36,15 @@ type spooledBlock struct {
 	length  int
 }
 
-const spoolBlock = 64 << 10
+const (
+	spoolBlock   = 64 << 10
+	stringFactor = 4
+	// spoolPatience is how long one write may take. Writers of a full node may be waiting for it.
+	spoolPatience = 2 * time.Second
+)
 
 func newSpool(dir string, limit int64, budget *store.Budget) *spool {
-	return &spool{dir: dir, budget: budget, longest: int(min(max(limit/128, 256<<10), 16<<20))}
+	return &spool{dir: dir, budget: budget, longest: int(min(max(limit/128, 256<<10), 8<<20))}
 }
 
 func (s *spool) Add(e *cache.Element) {
@@ -46,7 +52,7 @@ func (s *spool) Add(e *cache.Element) {
 	switch {
 	case e.State != cache.Live:
 		c.Op, c.Element.Value = cache.Remove, cache.Value{}
-	case e.Value.Size() > s.longest:
+	case e.Value.Size() > stringFactor*s.longest, e.Value.Size() > s.longest && store.IsCollection(&e.Value):
 		s.large = append(s.large, *e)
 		return
 	default:
@@ -64,6 +70,9 @@ func (s *spool) Flush() error {
 	s.records = records[:0]
 	if s.failure == nil {
 		s.failure = s.write(records)
+	}
+	if s.failure != nil {
+		s.records = nil // a stalled write may still read it
 	}
 	if s.failure == nil {
 		s.blocks = append(s.blocks, spooledBlock{length: len(records)})
@@ -90,12 +99,22 @@ func (s *spool) write(records []byte) (err error) {
 		}
 		os.Remove(s.file.Name()) // so that a crash leaves nothing; close tries again where an open file cannot be removed
 	}
-	_, err = s.file.Write(records)
-	return err
+	file, done := s.file, make(chan error, 1)
+	go func() { // nothing interrupts a write to a stalled disk
+		_, err := file.Write(records)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(spoolPatience):
+		return fmt.Errorf("the disk has taken nothing for %v", spoolPatience)
+	}
 }
 
 // each yields the elements, in the same order each time. They are only lent, and their stamps have no writer.
 func (s *spool) each(yield func(*cache.Element) bool) error {
+	s.records = slices.Clone(s.records) // without the room of the longest value
 	var offset int64
 	var read []byte
 	for _, b := range append(slices.Clip(s.blocks), spooledBlock{records: borrow.String(s.records)}) {

@@ -77,8 +77,8 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
 	changed = write(e.mutableBytes(length))
+	c.resized(e.dataLen()-before, e.payloadWeight()-weight)
 	if e.dataLen() != before {
-		c.resized(e.dataLen()-before, e.payloadWeight()-weight)
 		changed = true
 	}
 	if changed && e.extra != nil {

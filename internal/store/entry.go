@@ -133,11 +133,12 @@ func (e *Entry) fill(rec *Record, common *traitCache) {
 		e.pack(rec.Key, rec.Value.Bytes, common.get(t), lifeOf(rec.Attr))
 		return
 	}
-	whole := rec.Whole
-	if whole == "" && !e.free() && e.extra != nil {
-		whole = e.extra.data // a new lifetime copies no value
+	whole, roomy := rec.Whole, uint32(0)
+	if !e.free() && e.extra != nil && isJoined(e.extra.data, rec.Key, rec.Value.Bytes) { // a new lifetime copies no value
+		whole, roomy = e.extra.data, e.head.Load()&roomyBit
 	}
 	e.box(joined(rec.Key, rec.Value.Bytes, whole), len(rec.Key), t)
+	e.head.Or(roomy)
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }
 

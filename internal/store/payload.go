@@ -28,7 +28,8 @@ const (
 	lengthMask = 1<<lengthBits - 1
 	lifeShift  = 2 * lengthBits
 
-	boxedBit = 1 << 30 // the lengths are zero
+	boxedBit = 1 << 30 // it has no lengths
+	roomyBit = 1       // with boxedBit: the allocation has the patchRoom of the data
 
 	// privateBit says that the value, bytes or a collection, has not left the shard's lock. A write
 	// may then change it in place, and leaves no garbage. Code that takes a value out of the lock must
@@ -147,7 +148,7 @@ func (e *Entry) setValue(value, whole string, object any, common *traitCache) {
 		e.box(joined(key, value, whole), len(key), e.plainTraits())
 		e.extra.object = object
 	default:
-		e.share()
+		e.head.Store(boxedBit)
 		e.extra.data, e.extra.object = joined(key, value, whole), object
 	}
 }
@@ -196,7 +197,7 @@ func (e *Entry) mutableBytes(length int) []byte {
 	} else {
 		b = make([]byte, whole, patchRoom(whole))
 		copy(b, data)
-		e.head.Or(privateBit)
+		e.head.Or(privateBit | roomyBit)
 	}
 	e.extra.data = borrow.String(b)
 	return b[keyLen:]

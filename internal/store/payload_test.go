@@ -66,3 +66,15 @@ func TestLayoutsHoldWhatWasWritten(t *testing.T) {
 		}
 	}
 }
+
+func TestPatchedStringWeighsItsRoom(t *testing.T) {
+	g := open(t, Config{Policy: ByStamp, MaxObjects: -1})
+	g.putMany("k", 1, 1<<20, nil)
+	var c Cursor
+	c.Seek(g.Table, "k0", g.Hash("k0"))
+	c.PatchBytes(1<<20, func([]byte) bool { return true })
+	g.storeLocked(c.Entry.Record(), g.Hash("k0"), base)
+	if weight, _ := g.Memory(); weight < 9<<17 {
+		t.Errorf("the weight is %d", weight)
+	}
+}

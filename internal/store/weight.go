@@ -35,7 +35,11 @@ func Weight(key string, v *cache.Value) int64 {
 // payloadWeight is that of key, bytes and attributes.
 func (e *Entry) payloadWeight() int64 {
 	if e.extra != nil {
-		return boxedWeight(len(e.extra.data), IsVolatile(e.attr))
+		size := len(e.extra.data)
+		if e.head.Load()&roomyBit != 0 {
+			size = patchRoom(size)
+		}
+		return boxedWeight(size, IsVolatile(e.attr))
 	}
 	weight := allocated(packedSize(e.head.Load()))
 	if e.attr.LifeFrom > cache.OwnLife || isIndividual(e.attr) {
