@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Go's limit is soft. Once the collector has had half of the CPU for a second, the runtime no longer makes those
-// who allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
+// Go's limit is soft. Once the collector has had half of the CPU for a second, the runtime no longer makes goroutines
+// that allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
 // happens early, because the runtime measures wall time. A brake has them wait for the cycle instead.
 type brake struct {
 	mu      sync.Mutex // guards the fields below

@@ -22,13 +22,13 @@ import (
 // buffers of logs and clients, and the garbage between two collections.
 const (
 	dataPercent  = 84
-	dataReserve  = 10 << 20 // is taken from that
-	smallReserve = 30 << 20 // what a small limit needs beside data
+	dataReserve  = 12 << 20 // is taken from that
+	smallReserve = 32 << 20 // what a small limit needs beside data
 
 	// The soft limit of Go's runtime leaves the larger of these to the program's file, to socket buffers, and to
 	// what is allocated during a collection.
 	softPercent = 96
-	softReserve = 8 << 20
+	softReserve = 10 << 20
 
 	// cappedPercent is the soft limit near a resource limit, which ends a process that reaches it for a moment.
 	cappedPercent = 85

@@ -2,7 +2,7 @@
 
 package store
 
-// A program that bounds its heap has to slow down whoever makes garbage faster than it is collected.
+// A program that bounds its heap has to slow down any work that makes garbage faster than it is collected.
 
 const (
 	paceEvery   = 256 << 10 // bytes

@@ -63,7 +63,7 @@ func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verd
 	return n
 }
 
-// yield lets those who wait for the write lock of a pass have it.
+// yield hands the write lock of a pass to waiting goroutines.
 func (s *shard) yield() {
 	s.mu.Unlock()
 	s.gate.Lock() // they hold it until they have had their turn
