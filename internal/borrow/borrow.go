@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package borrow checks the use of borrowed memory.
+// Package borrow checks the use of borrowed memory, and copies what is to be kept (copy.go).
 //
 // The fast paths lend strings that alias a buffer: the arguments of a request, or a value that the
 // next write overwrites. The type string does not show that. Under the race detector, memory is

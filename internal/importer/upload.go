@@ -11,8 +11,8 @@ import (
 	"lateral/internal/resp/restore"
 )
 
-// partSize is less than a request may have under the lowest memory limit.
-const partSize = 64 << 10
+// minPart is less than a request may have under the lowest memory limit.
+const minPart, maxPart = 64 << 10, 1 << 20
 
 // upload sends a file to the service, and has it loaded there.
 func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
@@ -30,6 +30,7 @@ func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Polic
 }
 
 func (j *job) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
+	partSize := int64(min(max(j.target.layout.MaxRequest/64, minPart), maxPart))
 	part := make([]byte, partSize)
 	for sent := int64(0); sent < file.Size(); {
 		if ctx.Err() != nil {

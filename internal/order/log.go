@@ -3,6 +3,9 @@
 package order
 
 import (
+	"sync"
+	"time"
+
 	"lateral/cache"
 	"lateral/internal/gate"
 )
@@ -80,4 +83,34 @@ func (o *Order) writeOut() {
 		o.gate.Unlock()
 	}
 	o.host.Files.WriteOut()
+}
+
+// A flusher calls flushLog for the goroutine that sends heartbeats, which must not wait until the files have a
+// long write.
+type flusher struct {
+	order *Order
+	tasks *sync.WaitGroup
+	done  chan struct{} // of a call that has taken too long, or nil; has room for one
+}
+
+func (f *flusher) flush() {
+	o := f.order
+	if o.host.Files == nil || !o.leading.Load() { // only this goroutine makes it lead
+		o.flushLog()
+		return
+	}
+	if f.done != nil && len(f.done) == 0 {
+		return
+	}
+	done := make(chan struct{}, 1)
+	f.tasks.Go(func() {
+		o.flushLog()
+		done <- struct{}{}
+	})
+	select {
+	case <-done:
+		f.done = nil
+	case <-time.After(o.config.Silence / 4):
+		f.done = done
+	}
 }

@@ -119,6 +119,7 @@ func (o *Order) Run(ctx context.Context) error {
 	defer serving.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	flusher := flusher{order: o, tasks: &serving}
 	var long <-chan struct{}
 	if o.host.Records != nil {
 		long = o.host.Records.Long()
@@ -135,7 +136,7 @@ func (o *Order) Run(ctx context.Context) error {
 		}
 		timer.Reset(o.review())
 		if o.HasViews() {
-			o.flushLog() // evictions have no commit
+			flusher.flush() // evictions have no commit
 			o.views.recorder.store(o.views.recorder.latest, o.config.Silence/8)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"io"
 	"math"
 	"strconv"
+
+	"lateral/internal/borrow"
 )
 
 // An output encodes values in one version.
@@ -65,7 +67,7 @@ func (o *output) bytes(s string) {
 		s = s[bufferSize:]
 		o.flush()
 	}
-	o.b = append(o.b, s...)
+	o.b = borrow.Append(o.b, s)
 	o.spill()
 }
 

@@ -68,7 +68,7 @@ func (u *update) scratch() *scratch {
 func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, more bool) bool {
 	var whole string
 	if len(value) > store.MaxPrivate && r.InPlace() { // too long to copy under the lock
-		whole = key + value
+		whole = borrow.Join(key, value)
 		value = whole[len(key):]
 	}
 	var u update

@@ -241,7 +241,7 @@ func patched(c *cache.Command, old string) (cache.Value, error) {
 	}
 	whole := make([]byte, len(c.Key)+length)
 	value := whole[copy(whole, c.Key):]
-	copy(value, old)
+	borrow.Copy(value, old)
 	changelog.ApplyPatch(value, c.Value.Bytes)
 	c.Whole = borrow.String(whole)
 	return cache.Value{Bytes: c.Whole[len(c.Key):]}, nil

@@ -69,6 +69,7 @@ func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 		primary, follower := c.AwaitPrimary(), c.Followers()[0]
 		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(follower), 20<<20)
 		c.Net.SetRate(cluster.Addr(follower), cluster.Addr(primary), 20<<20)
+		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // for each part
 		client, value := c.Client(follower), strings.Repeat("v", 60<<20)
 		client.Expect("OK", "SET", "k", value)
 		if got := client.Do("GETDEL", "k"); got != value {

@@ -3,10 +3,10 @@
 package resp
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
+	"lateral/internal/borrow"
 	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
@@ -89,7 +89,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	c.tx.bytes = size
 	kept := make([][]byte, len(args))
 	for i, arg := range args {
-		kept[i] = bytes.Clone(arg)
+		kept[i] = borrow.Append([]byte{}, borrow.String(arg))
 	}
 	c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: kept})
 	c.out.Simple("QUEUED")

@@ -164,7 +164,7 @@ func joined(key, value, whole string) string {
 	case key == "": // + would return the value itself
 		return strings.Clone(value)
 	}
-	return key + value
+	return borrow.Join(key, value)
 }
 
 // isJoined reports whether whole is the key and then the very memory of the value.
@@ -196,7 +196,7 @@ func (e *Entry) mutableBytes(length int) []byte {
 		b = unsafe.Slice(unsafe.StringData(data), whole)
 	} else {
 		b = make([]byte, whole, patchRoom(whole))
-		copy(b, data)
+		borrow.Copy(b, data)
 		e.head.Or(privateBit | roomyBit)
 	}
 	e.extra.data = borrow.String(b)

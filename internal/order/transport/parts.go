@@ -28,7 +28,7 @@ const (
 	// partsSince is the first protocol that has parts. An earlier one is sent no message that exceeds a frame.
 	partsSince = 9
 	// trustedPart is how much of a message must have arrived before all of it is allocated.
-	trustedPart = 16
+	trustedPart = 64
 )
 
 // A longMessage is a head and a body.
@@ -119,7 +119,7 @@ func (p *parts) add(part string) (message string, err error) {
 		return "", mesh.ProtocolErrorf("order: a part that fits no message")
 	}
 	if uint64(len(sofar)) >= size/trustedPart && uint64(cap(sofar)) < size {
-		sofar = append(make([]byte, 0, size), sofar...)
+		sofar = borrow.Append(make([]byte, 0, size), borrow.String(sofar))
 	}
 	sofar = append(sofar, in.Rest...)
 	if uint64(len(sofar)) == size {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
 )
@@ -138,7 +139,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return nil
 		}
 	}
-	return setValue(ks, w, key, cache.Value{Bytes: string(value)}, &o)
+	return setValue(ks, w, key, cache.Value{Bytes: borrow.Keep(value)}, &o)
 }
 
 // setExpiring returns SETEX or PSETEX.
@@ -149,12 +150,12 @@ func setExpiring(unit int64) Func {
 			w.OK()
 			return ks.PutFor(args[1], args[3], ms)
 		}
-		return setValue(ks, w, args[1], cache.Value{Bytes: string(args[3])}, &o)
+		return setValue(ks, w, args[1], cache.Value{Bytes: borrow.Keep(args[3])}, &o)
 	}
 }
 
 func runGetSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	return setValue(ks, w, args[1], cache.Value{Bytes: string(args[2])}, &setOptions{get: true})
+	return setValue(ks, w, args[1], cache.Value{Bytes: borrow.Keep(args[2])}, &setOptions{get: true})
 }
 
 // setValue is SET with any options.
@@ -194,7 +195,7 @@ func runSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if !stored {
 			return keyspace.Change{}, nil
 		}
-		return old.Replace(cache.Value{Bytes: string(args[2])}).Depending(cache.Locks), nil
+		return old.Replace(cache.Value{Bytes: borrow.Keep(args[2])}).Depending(cache.Locks), nil
 	})
 	w.IntOf(stored)
 	return err
@@ -288,7 +289,7 @@ func runAppend(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return present + len(value), nil
 		},
 		Write: func(b []byte) bool {
-			copy(b[len(b)-len(value):], value)
+			borrow.Copy(b[len(b)-len(value):], text(value))
 			return true
 		},
 	})
@@ -317,7 +318,7 @@ func runSetRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return max(present, int(offset)+len(value)), nil
 		},
 		Write: func(b []byte) bool {
-			copy(b[offset:], value)
+			borrow.Copy(b[offset:], text(value))
 			return true
 		},
 	})

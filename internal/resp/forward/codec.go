@@ -61,10 +61,15 @@ func readFlag(r *valuecodec.Reader) bool { return r.Byte() != 0 }
 // maxPrealloc bounds what the length of a list allocates before its items have been read.
 const maxPrealloc = 16
 
+// appendValue is valuecodec.AppendText for a text of any size.
+func appendValue(b []byte, s string) []byte {
+	return borrow.Append(binary.AppendUvarint(b, uint64(len(s))), s)
+}
+
 func appendArgs(b []byte, args [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(args)))
 	for _, arg := range args {
-		b = valuecodec.AppendText(b, borrow.String(arg))
+		b = appendValue(b, borrow.String(arg))
 	}
 	return b
 }
@@ -118,7 +123,7 @@ func readUnit(r *valuecodec.Reader) (u Unit) {
 }
 
 func (o *outcome) append(b []byte) []byte {
-	b = valuecodec.AppendText(b, o.reply)
+	b = appendValue(b, o.reply)
 	b = binary.AppendUvarint(b, o.hits)
 	b = binary.AppendUvarint(b, o.misses)
 	b = appendCommands(b, o.publish)

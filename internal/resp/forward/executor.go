@@ -138,7 +138,7 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 	ks := c.Runner.Session
 	c.outcome.reply = borrow.String(c.Out.B)
 	c.outcome.hits, c.outcome.misses = uint64(ks.Hits), uint64(ks.Misses)
-	return c.outcome.append(slices.Grow(reply, len(c.Out.B)+16))
+	return c.outcome.append(slices.Grow(reply, min(len(c.Out.B), wire.MaxKeptBuffer)+16))
 }
 
 // PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.

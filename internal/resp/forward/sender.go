@@ -193,7 +193,7 @@ func (s *Sender) encode(target Target, units []Unit) (request []byte, slow bool)
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 
 	const framing = 16 // a guess at the bytes of a unit's lengths
-	request = make([]byte, 0, s.bytes+framing*(len(units)+2))
+	request = make([]byte, 0, s.bytes+len(s.settings)+framing*(len(units)+2))
 	request = valuecodec.AppendText(request, borrow.String(s.settings))
 	user, renames := s.client.Restrictions()
 	for i, u := range units {
@@ -305,7 +305,7 @@ func (s *Sender) conclude(target Target, o *outcome) {
 func (s *Sender) WriteReply(u *Unit, reply string) {
 	text, failed := strings.CutPrefix(reply, "-")
 	if !failed {
-		s.out.B = append(s.out.B, reply...)
+		s.out.B = borrow.Append(s.out.B, reply)
 		return
 	}
 	s.out.Error(strings.TrimSuffix(text, "\r\n"))

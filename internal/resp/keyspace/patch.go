@@ -53,7 +53,7 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 			return Change{}, wire.OverLimit("the string would have %d MiB, for which maxmemory leaves no room", length>>20)
 		}
 		b := make([]byte, length)
-		copy(b, present)
+		borrow.Copy(b, present)
 		changed := p.Write(b)
 		change, err := old.Rewrite(borrow.String(b), event) // b is not changed again
 		if !changed && length == len(present) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"strconv"
-	"strings"
 
 	"lateral/cache"
 	"lateral/internal/borrow"
@@ -78,14 +77,11 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		event = s.space.events.bits(setAndExpire)
 	}
 	if s.draft != nil || (attr != nil && s.frozen > 0) || !s.Turn.writesPlainly(k.Region) { // Store.Put has its own time
-		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: string(value)}, Attr: attr, Caller: event})
+		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: borrow.Keep(value)}, Attr: attr, Caller: event})
 		return err
 	}
 	s.NoteWrite(k.Region)
-	whole := k.Name + borrow.String(value) // unlike make, this does not clear the memory first
-	if len(value) == 0 {                   // then + has returned the borrowed name itself
-		whole = strings.Clone(whole)
-	}
+	whole := borrow.Join(k.Name, borrow.String(value))
 	return k.Region.Put(s.ctx, whole, len(k.Name), attr, s.caller|event, s.deferFlush(k.Region))
 }
 

@@ -132,7 +132,7 @@ func (p *Reader) makeRoom() error {
 		}
 	}
 	grown := make([]byte, size)
-	copy(grown, p.buf[p.r:p.w])
+	borrow.Copy(grown, borrow.String(p.buf[p.r:p.w]))
 	p.buf, p.r, p.w = grown, 0, have
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
+
+	"lateral/internal/borrow"
 )
 
 // A Writer appends replies to a buffer in the protocol version that the client has chosen. The
@@ -129,7 +131,7 @@ func (w *Writer) grow(n int) (ok bool) {
 		w.dropped += n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
 		return false
 	}
-	w.B = append(make([]byte, 0, size), w.B...)
+	w.B = borrow.Append(make([]byte, 0, size), borrow.String(w.B))
 	return true
 }
 
@@ -184,7 +186,7 @@ func (w *Writer) Bulk(s string) {
 		}
 	}
 	w.head('$', int64(len(s)))
-	w.B = append(append(w.B, s...), '\r', '\n')
+	w.B = append(borrow.Append(w.B, s), '\r', '\n')
 }
 
 // BulkOrNull writes a string if it was found, and null otherwise.
@@ -213,7 +215,7 @@ func (w *Writer) Bytes(b []byte) {
 		}
 	}
 	w.head('$', int64(len(b)))
-	w.B = append(append(w.B, b...), '\r', '\n')
+	w.B = append(borrow.Append(w.B, borrow.String(b)), '\r', '\n')
 }
 
 // BulkOf writes a string of n bytes, which fill appends unless the string is refused.

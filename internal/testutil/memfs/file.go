@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"syscall"
+	"time"
 )
 
 type inode struct {
@@ -89,6 +90,7 @@ func (f file) ReadAt(p []byte, offset int64) (n int, err error) {
 }
 
 func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
+	time.Sleep(time.Duration(f.m.writeDelay.Load()))
 	err = f.m.do("write", f.path, func() error {
 		if f.m.failure != nil {
 			return f.m.failure

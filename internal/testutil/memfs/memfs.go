@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -31,6 +32,8 @@ type Disk struct {
 	delay    time.Duration
 	failure  error
 	syncs    int
+
+	writeDelay atomic.Int64
 }
 
 // A rename moves an inode. Without from it is a creation, and without to a removal.
@@ -81,6 +84,9 @@ func (d *Disk) SetCapacity(bytes int64) {
 	defer d.mu.Unlock()
 	d.capacity = bytes
 }
+
+// SetWriteDelay makes each write take that long.
+func (d *Disk) SetWriteDelay(delay time.Duration) { d.writeDelay.Store(int64(delay)) }
 
 // SetDelay makes each sync take that long.
 func (d *Disk) SetDelay(delay time.Duration) {
