@@ -54,6 +54,8 @@ func TestLargeValuesBorrowUnusedMemory(t *testing.T) {
 		}
 		expectError(client, "that maxmemory allows", "SET", "other", value)
 		expectError(client, "ask for less", "MGET", "k")
+		expectError(client, "free memory", "GETDEL", "k")
+		expectError(client, "free memory", "GETEX", "k", "EX", "1")
 		client.Send("GET", "k")
 		client.Send("GET", "n")
 		if got := client.Receive() + client.Receive(); !strings.HasPrefix(got, value) || !strings.HasSuffix(got, "\x00v1") {

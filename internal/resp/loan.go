@@ -56,7 +56,7 @@ type splice struct {
 // while there was room can be read when memory is full.
 func replyWithoutRoom(c *client, cmd *command.Command, args [][]byte, size int) {
 	if !cmd.RepliesWithString || c.replyMode != replyOn {
-		c.fail(wire.OverLimit("the answer would have %d MiB, for which maxmemory leaves no room: ask for less at once", size>>20))
+		c.fail(wire.NoRoomForValue(size))
 		return
 	}
 	v := c.session.Lookup(c.session.Key(args[1]))

@@ -171,6 +171,9 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Valu
 		if o.get || o.compares {
 			previous, err = old.Text()
 		}
+		if o.get && err == nil {
+			err = w.AllowsValue(len(previous))
+		}
 		stored = o.allows(existed) && (!o.compares || previous == text(o.expected))
 		if err != nil || !stored {
 			return change, err
@@ -178,6 +181,7 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Valu
 		return o.change(&old, value, deadline), nil
 	})
 	switch {
+	case err != nil:
 	case o.get:
 		w.BulkOrNull(previous, existed)
 	case stored:
@@ -208,12 +212,17 @@ func getAndChange(ks *keyspace.Session, w *wire.Writer, key []byte, decide func(
 	err := ks.Update(key, func(old keyspace.Value) (change keyspace.Change, err error) {
 		existed = old.Found()
 		previous, err = old.Text()
+		if err == nil {
+			err = w.AllowsValue(len(previous))
+		}
 		if err != nil || !existed {
 			return change, err
 		}
 		return decide(old)
 	})
-	w.BulkOrNull(previous, existed)
+	if err == nil {
+		w.BulkOrNull(previous, existed)
+	}
 	return err
 }
 

@@ -79,6 +79,19 @@ func (w *Writer) Allows(size int) error {
 	return w.tooLong()
 }
 
+// AllowsValue is Allows for one value, which may take the room of two replies. A write asks before its change.
+func (w *Writer) AllowsValue(size int) error {
+	if w.Loan == nil || w.Allows(size-w.Limit) == nil {
+		return nil
+	}
+	return NoRoomForValue(size)
+}
+
+// NoRoomForValue refuses a reply that cannot be asked for in smaller pieces.
+func NoRoomForValue(size int) error {
+	return OverLimit("the answer would have %d MiB, for which there is no room: free memory, or raise maxmemory", size>>20)
+}
+
 // LimitFor returns Limit, with the loan if a size needs it.
 func (w *Writer) LimitFor(size int) int {
 	if size <= w.Limit || w.Loan == nil {
