@@ -81,7 +81,7 @@ func traffic(c *cluster.Cluster) int {
 
 // syncedLog waits for the newest log of a host.
 func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
-	time.Sleep(437 * time.Millisecond) // no multiple of a heartbeat
+	time.Sleep(637 * time.Millisecond) // for a block and the one that seals it, and out of step with heartbeats
 	for path, bytes := range c.Disks[host].Files() {
 		if strings.HasSuffix(path, ".log") && path > name {
 			name, size = path, int(bytes)
