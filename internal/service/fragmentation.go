@@ -56,7 +56,7 @@ func nextOverhead(overhead, limit int64, h heapState) int64 {
 		return overheadNearBound(overhead, limit, excess, h)
 	}
 	if h.room < limit/tightPart && h.live >= limit/4 { // a small heap has little room by choice
-		return max(excess-h.cycle, 0)
+		return max(excess-min(h.cycle, h.room), 0) // the room may be gaps that garbage has left
 	}
 	return min(overhead-overhead/8, excess)
 }

@@ -20,7 +20,7 @@ func TestNextOverhead(t *testing.T) {
 		"gaps that are garbage":       {0, heapState{live: live, room: 800, gaps: 700}, 0},
 		"no room, for other reasons":  {0, heapState{live: live, room: 10, gaps: 50}, 0},
 		"no room because of the gaps": {0, heapState{live: live, room: 10, gaps: 700}, 600},
-		"the garbage among them":      {0, heapState{live: live, room: 10, gaps: 700, cycle: 200}, 400},
+		"the garbage among them":      {0, heapState{live: live, room: 90, gaps: 700, cycle: 200}, 510},
 		"a small heap":                {0, heapState{live: 100, room: 10, gaps: 700}, 0},
 		"room again":                  {800, heapState{live: live, room: 800, gaps: 900}, 700},
 		"the pages are free":          {800, heapState{live: live, room: 800, gaps: 50}, 0},

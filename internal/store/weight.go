@@ -19,7 +19,6 @@ const (
 	ownAttrWeight   = 80     // attributes that no other entry shares
 	ownTraitsWeight = 48
 	boxWeight       = 96 // traits and extra
-
 )
 
 // Weight estimates the heap that a key and a value take, without the structure that indexes them.
@@ -151,11 +150,21 @@ func (t *Table) reweigh() {
 			spare += int64(s.count()) * rankWeight
 		}
 		spare += min(int64(len(s.free))*perSlot, mostUnused)
+		spare += s.spareIndex()
 		s.tally.unreported += spare - s.tally.spare
 		s.tally.spare = spare
 		t.report(s)
 		s.mu.Unlock()
 	}
+}
+
+// spareIndex returns what a long index takes beyond slotWeight, as it does after it has doubled.
+func (s *shard) spareIndex() int64 {
+	const long = 1 << 15
+	if len(s.index) < long {
+		return 0
+	}
+	return max(4*int64(len(s.index))-8*int64(s.used), 0)
 }
 
 // Memory returns the heap that the elements and the tombstones take.
