@@ -176,13 +176,18 @@ func TestGapIsHealed(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		c.Net.HealAll()
 		c.within(5*time.Second, 2)
-		c.until(2*time.Second, "equal", func() bool { return c.region("1", "Rep").Digest == c.region("2", "Rep").Digest })
+		time.Sleep(time.Second)
 		c.expect("2", "Rep", "gone", "")
 		c.expect("2", "Rep", "g:1", "")
 		c.expect("2", "Rep", "k499", strings.Repeat("v", 1000))
 		c.expect("1", "Rep", "other", "side")
 		time.Sleep(2 * time.Second) // after StaleMax memory is bypassed until what was missed is there
 		c.expect("2", "Inv", "kept?", "")
+		// A digest also counts tombstones, which each node purges at a moment of its own.
+		c.until(10*time.Second, "purged", func() bool { return c.region("1", "Rep").Tombstones+c.region("2", "Rep").Tombstones == 0 })
+		if one, two := c.region("1", "Rep"), c.region("2", "Rep"); one.Digest != two.Digest {
+			t.Errorf("the replicas differ, with %d and %d elements", one.Elements, two.Elements)
+		}
 		c.expect("1", "Inv", "kept", "x")
 		if a, b := c.region("1", "Rep"), c.region("2", "Rep"); a.Elements != b.Elements || a.Elements != 501 {
 			c.T.Errorf("%+v and %+v", a, b)
