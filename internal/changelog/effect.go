@@ -55,6 +55,11 @@ func Split(c *cache.Change, yield func(*cache.Change) bool) {
 	}
 }
 
+// FirstPart reports whether a Hash is that of a first part, and returns the length of all.
+func FirstPart(hash uint64) (size int, first bool) {
+	return int(hash >> 32), hash != 0 && uint32(hash) == 0
+}
+
 // A Joiner undoes Split, for one put at a time.
 type Joiner struct {
 	stamp  cache.Stamp

@@ -14,8 +14,9 @@ import (
 type Heap struct {
 	// DataLimit returns the part of a limit that data may take, if that is more than dataShare.
 	DataLimit func(limit int64) int64
-	// Pace is the pacer of store.Budget.
-	Pace func()
+	// Pace and Prepare are those of store.Budget.
+	Pace    func()
+	Prepare func(size int)
 
 	budget *store.Budget // set by Open
 }
@@ -42,7 +43,7 @@ func (h *Heap) FullCache(limit int64) bool {
 func (l *limiter) adoptHeap(ctx context.Context) {
 	if h, ok := ctx.Value(heapKey{}).(*Heap); ok {
 		l.heap, h.budget = h, l.budget
-		l.budget.SetPacer(h.Pace)
+		l.budget.SetPacer(h.Pace, h.Prepare)
 	}
 }
 

@@ -45,7 +45,19 @@ func (w importWriter) CheckWritable(name string) error {
 	return r.check(cache.Command{Op: cache.RemoveAll})
 }
 
+// pace follows the decoding of a put, which leaves garbage beside the old data.
+func (w importWriter) pace(p *bulk.Put) {
+	const copies = 4
+	size := len(p.Value.Bytes)
+	if edit, ok := p.Value.Held.(*collection.Edit); ok {
+		size = edit.Weight()
+	}
+	w.n.limiter.budget.Allocated(copies * size)
+	w.n.limiter.budget.Pace()
+}
+
 func (w importWriter) Measure(p *bulk.Put) (size, replaced bulk.Size, err error) {
+	w.pace(p)
 	r, now := w.n.regions.lookup(p.Region), w.n.now()
 	if err := r.check(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
 		return size, replaced, err
@@ -160,6 +172,7 @@ const importPace, importSettle = time.Second, time.Minute
 func (w importWriter) Write(ctx context.Context, puts []bulk.Put) <-chan error {
 	b := make(commands.Batch, len(puts))
 	for i, p := range puts {
+		w.pace(&p)
 		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires, Part: p.Part}
 	}
 	outcome := w.start(ctx, b)

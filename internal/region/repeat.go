@@ -33,6 +33,9 @@ const (
 
 // repeat applies an effect or a part. It keeps no string of the command, but for its key if that is of the log.
 func (r *Region) repeat(now int64, c *cache.Command, from replay) error {
+	if size, first := changelog.FirstPart(c.Hash); first {
+		r.mem.Budget().Prepare(size)
+	}
 	complete, err := r.parts.join(c)
 	if from >= ofFiles && err != nil {
 		return nil // the journal has begun amid the parts, so the snapshot has the value

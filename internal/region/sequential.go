@@ -167,6 +167,8 @@ type parts struct {
 
 // record passes an effect or a long value to the journal and the log.
 func (r *Region) record(ch *cache.Change, toJournal, toLog bool) {
+	const copies = 4 // in the request or frame, the edit, the log and the journal
+	r.mem.Budget().Allocated(copies * len(ch.Element.Value.Bytes))
 	if len(ch.Element.Value.Bytes) > changelog.PartSize {
 		r.parts.sending.Lock()
 		defer r.parts.sending.Unlock()

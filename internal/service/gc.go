@@ -40,16 +40,14 @@ func mappedPercent(live uint64, mappable int64) int {
 	return int(min(max(100*free/part/max(int64(live), 1), least), math.MaxInt32))
 }
 
-// collectBefore lets a large buffer take the place of earlier ones, if the heap is near a resource
-// limit. The runtime would map more for it while it collects, and end the process if that fails.
+// collectBefore lets a large buffer take the place of earlier ones, if the heap is near its limit. The
+// runtime would map more for it while it collects, and under a resource limit end the process if that fails.
 func collectBefore(size int) {
-	most := mappable.Load()
-	if most == 0 {
-		return
-	}
-	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(heap)
-	if int64(heap[0].Value.Uint64())+int64(size) > most/3*2 {
+	needed, limit, most := int64(heap[0].Value.Uint64())+int64(size), int64(heap[1].Value.Uint64()), mappable.Load()
+	passesLimit := int64(size) > limit/32 && needed > limit-limit/8 // the rest is stacks, tables and gaps
+	if passesLimit || (most > 0 && needed > most/3*2) {
 		runtime.GC()
 	}
 }

@@ -31,6 +31,7 @@ type Budget struct {
 	copyRoom   atomic.Int64          // see SetCopyRoom
 	backlog    atomic.Pointer[Image] // see relieveImage
 	pacer      func()                // see SetPacer; may be nil
+	prepare    func(size int)        // likewise
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64

@@ -76,6 +76,9 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
+	if whole := len(e.Key()) + length; whole > MaxPrivate && (!e.Private() || whole > patchRoom(before)) {
+		c.table.budget.Prepare(patchRoom(whole))
+	}
 	changed = write(e.mutableBytes(length))
 	c.resized(e.dataLen()-before, e.payloadWeight()-weight)
 	if e.dataLen() != before {

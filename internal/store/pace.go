@@ -9,8 +9,16 @@ const (
 	writeWeight = 4 << 10   // more garbage than most writes leave beside their value
 )
 
-// SetPacer sets a function that may wait for the collector. It precedes all other use of the Budget.
-func (b *Budget) SetPacer(wait func()) { b.pacer = wait }
+// SetPacer sets the functions of Pace and Prepare, which may wait for the collector. It precedes all other use of the Budget.
+func (b *Budget) SetPacer(wait func(), prepare func(size int)) { b.pacer, b.prepare = wait, prepare }
+
+// Prepare precedes the allocation of a long string, which the collector cannot pace.
+func (b *Budget) Prepare(size int) {
+	const long = 1 << 20
+	if size > long && b.prepare != nil {
+		b.prepare(size)
+	}
+}
 
 // Pace follows a write, or a step of a pass, and calls the pacer now and then. The caller has locked no shard.
 func (b *Budget) Pace() {
