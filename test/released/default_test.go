@@ -191,6 +191,7 @@ func expireAndReuse(t *testing.T, n *node, all []*node) {
 }
 
 // TestDefaultFiles ends both hosts before the other build starts, so that the data comes from the files alone.
+// Under views the way back is a backup: the old build refuses the files, and leaves them whole.
 func TestDefaultFiles(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		for name, end := range map[string]func(*node){"stop": (*node).Stop, "crash": func(n *node) { n.Proc.Kill() }} {
@@ -198,16 +199,19 @@ func TestDefaultFiles(t *testing.T) {
 				t.Parallel()
 				c := newDefaultCluster(t, p.old, p.old)
 				ledgers := databaseLedgers(t, p)
-				for _, next := range []build{p.current, p.old} {
+				for round := range 2 {
 					c.fillFiles(ledgers)
 					for _, n := range c.nodes {
 						end(n)
 					}
-					c.startAll(next)
-					c.awaitMesh()
-					if next == p.current {
-						c.awaitView()
+					for _, n := range c.nodes {
+						if round == 1 {
+							n.checkRefusesFiles(p.old)
+						}
 					}
+					c.startAll(p.current)
+					c.awaitMesh()
+					c.awaitView()
 					for _, n := range c.nodes {
 						n.checkFiles(ledgers)
 					}
@@ -215,6 +219,16 @@ func TestDefaultFiles(t *testing.T) {
 			})
 		}
 	})
+}
+
+func (n *node) checkRefusesFiles(old build) {
+	n.T.Helper()
+	n.build, n.Program = old, old.path
+	n.Launch()
+	n.Proc.WaitLine("has version 2, and this release reads version 1", lab.Patience)
+	if err := n.Proc.Wait(lab.Patience); err == nil {
+		n.T.Errorf("%s has ended without a failure", n)
+	}
 }
 
 // fillFiles leaves every sample in a snapshot, and changes of it in the log that follows.
