@@ -5,6 +5,7 @@ package service
 import (
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +23,9 @@ type collectorState struct {
 	room              int64 // for allocations until the end of the next cycle
 	inUse, limit      int64
 }
+
+// defragmenting is set while the heapKeeper closes gaps.
+var defragmenting atomic.Bool
 
 // longestBrake is short beside the timeouts of links and leases.
 const longestBrake = 50 * time.Millisecond
@@ -52,6 +56,9 @@ func (b *brake) overruns(now collectorState) bool {
 	const leastPart = 64
 	if now.cycles != b.began.cycles {
 		b.began = now
+	}
+	if defragmenting.Load() && now.inUse-now.limit > now.limit/leastPart { // no collection frees the gaps
+		return true
 	}
 	tight := now.inUse > now.limit-now.limit/8
 	return tight && now.allocated-b.began.allocated > max(now.room, now.limit/leastPart)

@@ -102,10 +102,13 @@ func (k *heapKeeper) atMost(part time.Duration, work func()) {
 func (k *heapKeeper) defragment(h heapState) {
 	k.immovable = min(k.immovable, h.gaps)
 	gaps := h.gaps - h.cycle // the others may be garbage, which the next writes replace
-	if gaps-k.immovable < max(h.live/gapsPart, minGaps) || time.Now().Before(k.restUntil) {
+	urgent := h.room < k.node.MaxMemory()/tightPart
+	if gaps-k.immovable < max(h.live/gapsPart, minGaps) || (time.Now().Before(k.restUntil) && !urgent) {
 		return
 	}
 	k.atMost(2, func() {
+		defragmenting.Store(true)
+		defer defragmenting.Store(false)
 		freed := k.heap.Defragment()
 		if freed < minGaps/2 {
 			k.immovable = gaps
