@@ -34,7 +34,7 @@ type heapKeeper struct {
 
 const (
 	// gapsPart of the live heap, and minGaps, are the gaps that are worth a pass over all keys.
-	gapsPart = 24
+	gapsPart = 48
 	minGaps  = 2 << 20
 	// minReturned is the least loss of data that is worth a collection.
 	minReturned = 16 << 20

@@ -128,11 +128,21 @@ func (all memoryBounds) capped(limit int64) bool {
 	return room > 0 && room/2 < limit
 }
 
+// guarded keeps a limit a tenth below a bound at which the system ends the process. Clients' buffers and
+// an import can take a full node past its limit for a moment.
+func (all memoryBounds) guarded(limit int64) int64 {
+	if bound := usable(all.tightest()); bound > 0 && limit <= bound {
+		return min(limit, bound-bound/10)
+	}
+	return limit
+}
+
 // dataLimit is that of node.Heap.
 func (all memoryBounds) dataLimit(limit int64) int64 {
 	if all.capped(limit) || os.Getenv("GOMEMLIMIT") != "" {
 		return 0
 	}
+	limit = all.guarded(limit)
 	return min(limit/100*dataPercent-dataReserve, limit-smallReserve)
 }
 
@@ -144,6 +154,7 @@ func (all memoryBounds) softLimit(limit int64) int64 {
 	case all.capped(limit):
 		return min(limit, max(all.mappable(), ccf.MinMemory)) / 100 * cappedPercent
 	}
+	limit = all.guarded(limit)
 	return max(min(limit/100*softPercent, limit-softReserve), min(limit, ccf.MinMemory)/100*cappedPercent)
 }
 

@@ -149,3 +149,12 @@ func TestCollectorNearResourceLimit(t *testing.T) {
 		t.Errorf("without a limit: %d %%", got)
 	}
 }
+
+func TestHeapStaysATenthBelowACgroup(t *testing.T) {
+	container, machine := memoryBounds{ram, {Bytes: 1000 * mib}}, memoryBounds{ram}
+	for limit, like := range map[int64]int64{1000 * mib: 900 * mib, 500 * mib: 500 * mib} {
+		if container.dataLimit(limit) != machine.dataLimit(like) || container.softLimit(limit) != machine.softLimit(like) {
+			t.Errorf("of %d: %d for data, and a soft limit of %d", limit, container.dataLimit(limit), container.softLimit(limit))
+		}
+	}
+}
