@@ -22,13 +22,14 @@ import (
 // buffers of logs and clients, and the garbage between two collections.
 const (
 	dataPercent  = 84
-	dataReserve  = 12 << 20 // is taken from that
+	dataReserve  = 18 << 20 // is taken from that
 	smallReserve = 32 << 20 // what a small limit needs beside data
 
 	// The soft limit of Go's runtime leaves the larger of these to the program's file, to socket buffers, and to
 	// what is allocated during a collection.
-	softPercent = 96
-	softReserve = 10 << 20
+	softPercent  = 96
+	softReserve  = 16 << 20
+	leastReserve = 10 << 20 // takes its place under a small limit
 
 	// cappedPercent is the soft limit near a resource limit, which ends a process that reaches it for a moment.
 	cappedPercent = 85
@@ -155,7 +156,8 @@ func (all memoryBounds) softLimit(limit int64) int64 {
 		return min(limit, max(all.mappable(), ccf.MinMemory)) / 100 * cappedPercent
 	}
 	limit = all.guarded(limit)
-	return max(min(limit/100*softPercent, limit-softReserve), min(limit, ccf.MinMemory)/100*cappedPercent)
+	reserve := min(max(limit/8, leastReserve), softReserve)
+	return max(min(limit/100*softPercent, limit-reserve), min(limit, ccf.MinMemory)/100*cappedPercent)
 }
 
 // adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.

@@ -86,7 +86,7 @@ func FuzzMemorySizes(f *testing.F) {
 
 func TestSoftLimit(t *testing.T) {
 	capped := memoryBounds{ram, {Bytes: 1000 * mib, Reserved: 100 * mib}}
-	for limit, want := range map[int64]int64{0: math.MaxInt64, 100 * mib: 90 * mib, 400 * mib: 384 * mib, 1000 * mib: 765 * mib} {
+	for limit, want := range map[int64]int64{0: math.MaxInt64, 80 * mib: 70 * mib, 128 * mib: 112 * mib, 400 * mib: 384 * mib, 1000 * mib: 765 * mib} {
 		if got := capped.softLimit(limit); got != want {
 			t.Errorf("of %d: %d, want %d", limit, got, want)
 		}
@@ -96,7 +96,7 @@ func TestSoftLimit(t *testing.T) {
 func TestDataLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	heap := node.Heap{DataLimit: memoryBounds{ram, {Bytes: 3000 * mib, Reserved: 100 * mib}}.dataLimit}
-	for limit, want := range map[int64]int64{0: 0, 32: 18, 128: 95, 1024: 848, 2000: 1140} {
+	for limit, want := range map[int64]int64{0: 0, 32: 18, 128: 89, 1024: 842, 2000: 1140} {
 		if got := heap.DataPart(limit*mib) / mib; got != want {
 			t.Errorf("of %d MiB: %d, want %d", limit, got, want)
 		}
