@@ -42,12 +42,20 @@ step_smoke() {
   return $status
 }
 
-# Without the packages that have one goroutine, or whose tests need real processes. Step processes has those.
+# Without the packages that have one goroutine, or whose tests need real processes, and without the tests of sizes,
+# ages and texts that take longest. Step test runs these without the detector, and step processes with it.
 step_race() {
-  local packages
+  local packages long=(
+    WriteCostsTheLogTheSameAtAnySize ImportMeasuresAsTheRegionDoes ImportOutlastsItsCommand ImportThatDoesNotFitChangesNothing
+    RunningHostReturnsAfterMonths AgeRemovesNoKey OutdatedHostIsRefilled OldFilesThatAreKept EveryLongReplyIsRefused
+    SnapshotHasTheKeysOnDisk PrimaryEvictsForTheSmallestCopy LoweredLimitHarmsOnlyItsFollower JoinerTooSmallForPermanentKeys
+    HostIsMissingUntilRemoved PlainAsVersioned TreeAgainstASlice PlanAsSingly EffectsGiveEqualCopies WeightFollowsHeap
+    Links Examples 'Scripts$/^(hosts|errors|help|doctor|preflight|config|habits|bench)'
+  )
   seeded
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/((test|benchmarks|packaging)(/.*)?|ccf|javaser|internal/(jcs|plot))$')
-  with_race lateral/internal/resp "${packages[@]}" # the longest first, so that it does not run alone at the end
+  # The longest package comes first, so that it does not run alone at the end.
+  with_race -skip "$(printf '^Test%s$|' "${long[@]}")^\$" lateral/internal/resp "${packages[@]}"
 }
 
 step_lint() {

@@ -83,7 +83,8 @@ func TestSnippetsRun(t *testing.T) {
 				cmd := exec.CommandContext(ctx, "sh", "-c", script)
 				cmd.Dir = t.TempDir()
 				cmd.Env = append(os.Environ(), "HOME="+cmd.Dir, "LATERAL_RUNTIME_DIR="+filepath.Join(cmd.Dir, "run"), "GORACE=atexit_sleep_ms=0",
-					"XDG_STATE_HOME=", "STATE_DIRECTORY=")
+					"XDG_STATE_HOME=", "STATE_DIRECTORY=",
+					"GO_TELEMETRY_CHILD=2") // else the go command leaves a process behind that writes to HOME
 				out, err := cmd.CombinedOutput()
 				if err != nil {
 					t.Fatalf("%v\n%s", err, out)

@@ -100,7 +100,7 @@ func runSession(t *testing.T, session []block) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--mount-proc", "--uts", "--fork", "--kill-child", "--propagation", "private", "bash", "-c", script.String())
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8",
+	cmd.Env = append(os.Environ(), "HOME="+dir, "PATH="+bin+":"+os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0", "LC_ALL=C.UTF-8", "GO_TELEMETRY_CHILD=2",
 		"LATERAL_RUNTIME_DIR=", "XDG_RUNTIME_DIR=", "XDG_STATE_HOME=", "STATE_DIRECTORY=", "CHECKOUT="+root,
 		"XDG_CONFIG_HOME=", "CONFIGURATION_DIRECTORY="+filepath.Join(dir, "etc")) // not the files of an installed node
 	cmd.WaitDelay = 10 * time.Second

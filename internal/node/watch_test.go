@@ -87,6 +87,7 @@ func TestHashFieldsOfBothSides(t *testing.T) {
 		c.own(1)
 		c.own(2)
 		c.wait(2)
+		c.until(time.Second, "loaded", func() bool { return c.nodes["1"].Ready() == nil && c.nodes["2"].Ready() == nil })
 		c.Net.Partition(hostAddr(1), hostAddr(2))
 		for _, name := range []string{"1", "2"} {
 			var h fields.Hash
