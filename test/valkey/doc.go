@@ -5,30 +5,34 @@
 //	.ci/run checkouts
 //	LATERAL_FULL=1 go test -v ./test/valkey
 //
-// Twenty-five units of the suite (commit 55bbbe09) run unmodified, each against one service: string,
+// Twenty-eight units of the suite (commit 55bbbe09) run unmodified, each against one service: string,
 // incr, hash, set, zset, list, list-2, list-3, stream, stream-cgroups, expire, keyspace, scan, multi,
-// scripting, pubsub, tracking, protocol, introspection, bitops, bitfield, hyperloglog, geo, dump and
-// sort. They run again against an ordered node that is not the primary, where two more tests differ: WAIT
+// scripting, pubsub, tracking, protocol, introspection, bitops, bitfield, hyperloglog, geo, dump, sort,
+// maxmemory, acl and acl-v2.
+//
+// They run again against an ordered node that is not the primary, where two more tests differ: WAIT
 // counts the other node, and MONITOR does not show the commands of a script that runs there. The run
 // needs Tcl, and fails on any failure that testdata/differences.txt does not list.
 //
-//	1,599  Pass
+//	1,759  Pass
 //	  188  Need FUNCTION
-//	   23  Need other missing commands: SWAPDB, WAITAOF …
-//	   28  Need settings that CONFIG lacks or cannot change
-//	   11  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
+//	   21  Need other missing commands: SWAPDB, WAITAOF …
+//	   11  Need settings that CONFIG lacks or cannot change
+//	   13  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
 //	    8  Read missing fields of INFO or CLIENT LIST
 //	    6  Expect ~ to trim a stream inexactly
-//	   13  Other behaviour, such as one BCAST message per key
+//	   12  Expect SCRIPT KILL to spare a script that has written, or need SHUTDOWN
+//	   20  Need Valkey's internals or its own program
+//	   16  Other behaviour, such as one BCAST message per key
 //	   67  Left out: fuzz, corruption, crash and sandbox escape tests
 //
-// The suite's tags exclude another 196 tests or blocks, which need DEBUG, replicas, snapshots,
+// The suite's tags exclude another 179 tests or blocks, which need DEBUG, replicas, snapshots,
 // gigabytes of memory or a server of their own. Encodings are not checked, so a test of only an encoding
 // passes trivially. In the suite's client, testdata/shim.tcl answers FUNCTION FLUSH, and CONFIG for save
 // and Valkey's encoding thresholds. It gives maxmemory to the suite's database, since no process fits into its limits.
-// Every other command reaches the service. The unit maxmemory runs too, without its tests of Valkey's internals, and is not counted above.
+// Every other command reaches the service.
 //
-// The units acl and acl-v2 are counted apart: 131 of their 137 tests pass. Five need DEBUG, FUNCTION or Valkey's own
+// Of the 137 tests of acl and acl-v2, 131 pass. Five need DEBUG, FUNCTION or Valkey's own
 // program, and one counts a refused blocked read otherwise. testdata/acl.tcl starts a service for each redis.conf.
 //
 // The unit hashexpire comes from Valkey 9.0.4, and is counted apart. Of its 350 tests for one server, 316

@@ -20,9 +20,14 @@ proc start_server {options code} {
         return [run_external_server_test $code {}]
     }
     set common $::port
-    set ::port [find_available_port $::baseport $::portcount]
+    # The suite's own search gives two units that run at once the same port.
+    set probe [socket -server {} -myaddr $::host 0]
+    set ::port [lindex [fconfigure $probe -sockname] 2]
+    close $probe
     set pid [shim_start_service [dict get $options overrides]]
-    run_external_server_test $code {}
+    if {[catch {run_external_server_test $code {}} failure]} {
+        error "$failure\n[exec cat $::env(SHIM_DIR)/$::shim_services.log]"
+    }
     exec kill $pid
     wait_for_condition 600 100 {![is_alive $pid]} else {error "the service does not stop"}
     set ::port $common
