@@ -95,7 +95,7 @@ func (c *cluster) poorService(o *call) string {
 			from, sick = e.to, true
 		}
 	}
-	took, limit := o.ended-from-o.waits, max(pause, usualWrite)
+	took, limit := o.ended-from-o.waits-o.retries, max(pause, usualWrite)
 	switch {
 	case !o.answered() && !sick:
 		return "no answer on a healthy host"

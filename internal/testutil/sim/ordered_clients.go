@@ -60,6 +60,7 @@ type call struct {
 	request      string
 	began, ended time.Duration
 	waits        time.Duration // that it asks for
+	retries      time.Duration // of all attempts but the longest
 	ready        bool          // its node had been ready before
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
@@ -246,9 +247,20 @@ func (a *application) write() {
 	}
 }
 
+// modify reads and writes again after each conflict. The limits are those of a request, so they apply to its longest attempt.
 func (a *application) modify() {
-	a.embedded(&call{object: "go", kind: increment, request: "Modify go"}, func(r *lateral.Region[string]) (string, error) {
+	o := &call{object: "go", kind: increment, request: "Modify go"}
+	a.embedded(o, func(r *lateral.Region[string]) (string, error) {
+		began := a.c.now()
+		last, longest := began, time.Duration(0)
+		lap := func() {
+			now := a.c.now()
+			last, longest = now, max(longest, now-last)
+			o.retries = now - began - longest
+		}
+		defer lap()
 		return r.Modify(a.c.ctx(), "go", func(old string, _ bool) (string, error) {
+			lap()
 			return strconv.Itoa(countOf(old) + 1), nil
 		})
 	})
