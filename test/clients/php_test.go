@@ -22,8 +22,7 @@ import (
 // phpLeft are the tests of phpredis' class Redis that do not pass, by what they
 // use.
 var phpLeft = []struct{ why, tests string }{
-	{"SWAPDB, ACL", "SwapDB Acl"},
-	{"needs a value of 256 MiB", "Bitsets"},
+	{"SWAPDB", "SwapDB"},
 	{"OBJECT ENCODING has one answer for each type", "Object"},
 	{"INFO lacks rdb_changes_since_last_save", "Info"},
 }
