@@ -50,6 +50,7 @@ step_race() {
     RunningHostReturnsAfterMonths AgeRemovesNoKey OutdatedHostIsRefilled OldFilesThatAreKept EveryLongReplyIsRefused
     SnapshotHasTheKeysOnDisk PrimaryEvictsForTheSmallestCopy LoweredLimitHarmsOnlyItsFollower JoinerTooSmallForPermanentKeys
     HostIsMissingUntilRemoved PlainAsVersioned TreeAgainstASlice PlanAsSingly EffectsGiveEqualCopies WeightFollowsHeap
+    ParseAgreesWithKong PoliciesAtEachLimit OldestGoFirst PackAtEnd WritesFromAThirdHostDenyNoProlongedKey StaleHostUndoesNoRemoval
     Links Examples 'Scripts$/^(hosts|errors|help|doctor|preflight|config|habits|bench)'
   )
   seeded
