@@ -305,10 +305,11 @@ func TestHostKeepsARegionThatOnlyOthersUse(t *testing.T) {
 }
 
 func TestUnansweredWriteDoesNotReturn(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
-		c.Client(1).Run("RPUSH jobs a b", "SET owner first")
+	inBothModes(t, 2, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
+		on(1).Run("RPUSH jobs a b", "SET owner first")
+		time.Sleep(2 * time.Second)
 		c.Isolate(1)
-		lost := c.Client(1)
+		lost := on(1)
 		lost.Send("EVAL", "redis.call('LPOP','jobs') redis.call('SET','owner','second') redis.call('SET','lock','1')", "0")
 		time.Sleep(time.Second)
 		c.Kill(1)
@@ -317,7 +318,7 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		c.AwaitPrimary()
 		c.Boot(1)
 		for host := range c.Nodes {
-			expectContents(c.Client(host), "jobs=[a b]; owner=first")
+			expectContents(on(host), "jobs=[a b]; owner=first")
 		}
 	})
 }
