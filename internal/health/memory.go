@@ -24,7 +24,7 @@ var memoryConditions = []*Condition{
 	{
 		Code: MemoryFull, Level: Warning, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
-		Why:      "keys with a lifetime are evicted",
+		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,
 		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !refuses(m) && !isCache(m) }),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", "lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0",
@@ -87,15 +87,24 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
 	case refuses(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
-	case m.Full && isCache(m):
-		return "memory is full, and keys are evicted by " + m.Policy
-	case m.Full && m.SessionEvictions > 0:
-		return "memory is full, and keys with a lifetime are evicted, among them " + textfmt.Count(int(m.SessionEvictions), "session")
+	case m.Full && m.SessionEvictions > 0 && !isCache(m):
+		return "memory is full, and " + WhenFull(m) + ", among them " + textfmt.Count(int(m.SessionEvictions), "session")
 	case m.Full:
-		return "memory is full, and keys with a lifetime are evicted"
+		return "memory is full, and " + WhenFull(m)
 	}
 	return ""
 }
 
 // isCache reports whether a full memory is the normal state.
 func isCache(m *cache.MemoryStatus) bool { return strings.HasPrefix(m.Policy, "allkeys-") }
+
+// WhenFull says what the policy does at the limit.
+func WhenFull(m *cache.MemoryStatus) string {
+	switch {
+	case isCache(m):
+		return "keys are evicted by " + m.Policy
+	case m.Policy == "noeviction":
+		return "writes will be refused unless a database has a policy that evicts"
+	}
+	return "keys with a lifetime are evicted"
+}

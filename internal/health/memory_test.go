@@ -3,6 +3,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"lateral/cache"
@@ -24,4 +25,12 @@ func TestMemoryTexts(t *testing.T) {
 	expect(MemoryTrouble(m), "memory is full, and keys with a lifetime are evicted, among them 2 sessions")
 	m.Refusing, m.Peer = true, "b/web"
 	expect(MemoryTrouble(m), "memory is full at b/web, so writes are refused")
+}
+
+func TestFullMemoryIsDescribedByItsPolicy(t *testing.T) {
+	for policy, want := range map[string]string{"volatile-ttl": "with a lifetime", "allkeys-lfu": "by allkeys-lfu", "noeviction": "refused"} {
+		if got := MemoryTrouble(&cache.MemoryStatus{Full: true, Policy: policy}); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", policy, got)
+		}
+	}
 }

@@ -63,7 +63,7 @@ func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatu
 	case hasRoom:
 		log.Info("memory has room again", attrs...)
 	case evicts:
-		log.Warn("memory is full: keys with a lifetime are evicted", attrs...)
+		log.Warn("memory is full: "+health.WhenFull(m), attrs...)
 	case evictsSessions:
 		log.Warn("memory is full: sessions are evicted", attrs...)
 	case refuses:
