@@ -15,7 +15,7 @@ import (
 	"lateral/internal/respclient"
 )
 
-// A runningService selects the service whose settings are meant.
+// A runningService selects the service that a config command reads or changes.
 type runningService struct {
 	inspect.Locator
 	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`

@@ -164,7 +164,7 @@ func (l *Log) Trim(index uint64) {
 // wait meanwhile, which bounds them.
 func (l *Log) Pin(index uint64) { l.records.Pin(l.numberAfter(index)) }
 
-// Retain is Pin for records whose writers go on. They may take so many bytes beyond the limit.
+// Retain is Pin for records that do not block writers. They may take so many bytes beyond the limit.
 func (l *Log) Retain(index uint64, bytes int) { l.records.Retain(l.numberAfter(index), bytes) }
 
 // BytesAfter returns about the size of the records after an index.
