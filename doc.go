@@ -21,8 +21,8 @@
 // In a region with Mode=ordered one node, the primary, runs every write, and a
 // write returns when every ready node has it. Reads use this node's copy. So
 // Lock, Modify and Take are right for all nodes. In a partition one side goes
-// on; docs/hosts.md says which, and what two hosts need a witness for.
-// docs/coherence.md compares
+// on; docs/guide/hosts.md says which, and what two hosts need a witness for.
+// docs/jcs/modes.md compares
 // the modes.
 //
 // # Exact regions
@@ -39,7 +39,7 @@
 //
 // In a session region, which is a replicated region with Acks,
 // a miss asks every linked peer, whatever AllowGet says, and takes the newest
-// answer. docs/coherence.md says what sessions are promised.
+// answer. docs/jcs/modes.md says what sessions are promised.
 //
 // # Invalidated regions
 //
@@ -54,5 +54,5 @@
 // Not promised: that a Get on another node sees a removal when Remove has
 // returned here. It does so when the removal has arrived (Barrier waits for
 // that), or, if the link has gone, after LinkTimeout and StaleMax at most. A
-// region with Strict=true promises it: see docs/coherence.md.
+// region with Strict=true promises it: see docs/jcs/modes.md.
 package lateral

@@ -11,7 +11,7 @@ import (
 
 // A token names a write, for reads elsewhere that are to see it: a session
 // whose next request goes to another node reads what it wrote (Terry et al.,
-// PDIS 1994). docs/coherence.md, "Read your writes", says what that promises.
+// PDIS 1994). docs/jcs/modes.md, "Read your writes", says what that promises.
 
 // WithToken returns a context for reads that are to see a write, named by the
 // token that PutToken or RemoveToken returned, of the same key. A node whose

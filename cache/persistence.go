@@ -31,6 +31,6 @@ type PersistenceStatus struct {
 
 // A Cause is what a message means, for programs.
 type Cause struct {
-	Code    string `json:"code"`              // see docs/metrics.md
+	Code    string `json:"code"`              // see docs/reference/metrics.md
 	Subject string `json:"subject,omitempty"` // the node or directory that it is about
 }

@@ -171,9 +171,9 @@ func (r *reader) auxiliary(name string, e entry) {
 	case m == &valkeyMaker:
 		a.Remote = r.remote(b)
 	default:
-		reason, do := otherDiskReason, "use the indexed disk cache (docs/disk.md), or remove it"
+		reason, do := otherDiskReason, "use the indexed disk cache (docs/jcs/disk.md), or remove it"
 		if m.kind == cache.RemoteTier {
-			reason, do = remoteReason, "use a Valkey or Redis server (docs/disk.md), or remove it"
+			reason, do = remoteReason, "use a Valkey or Redis server (docs/jcs/disk.md), or remove it"
 		}
 		r.say(Warning, e, "a "+strings.SplitN(below, ".", 3)[1]+" auxiliary", reason, do)
 		a.Other = map[string]string{}

@@ -57,7 +57,7 @@ func TestNamesExist(t *testing.T) {
 			names[f.Name+"_bucket"], names[f.Name+"_sum"], names[f.Name+"_count"] = true, true, true
 		}
 	}
-	for _, path := range []string{alarms, alarmsTest, dashboard, "../docs/metrics.md"} {
+	for _, path := range []string{alarms, alarmsTest, dashboard, "../docs/reference/metrics.md"} {
 		text := read(t, path)
 		for _, name := range regexp.MustCompile(`\blateral_[a-z_]+\b`).FindAllString(text, -1) {
 			if !names[name] {

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-const manual = "../docs/metrics.md"
+const manual = "../docs/reference/metrics.md"
 
-// TestManual: docs/metrics.md explains every alert, and states the limits on labels.
+// TestManual: docs/reference/metrics.md explains every alert, and states the limits on labels.
 func TestManual(t *testing.T) {
 	text := read(t, manual)
 	for _, name := range alarmNames(t) {

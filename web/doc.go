@@ -8,7 +8,7 @@
 // Paths, with their parameters and answers. A region's name and a key are escaped as in URLs (a
 // slash in a key as %2F); every answer except a value is JSON.
 //
-//	GET    /metrics                                metrics for Prometheus; docs/metrics.md
+//	GET    /metrics                                metrics for Prometheus; docs/reference/metrics.md
 //	GET    /healthz                                Alive, also while regions load; 503 if the node hangs
 //	GET    /readyz                                 Ready; 503 with named reasons while regions lack what peers hold,
 //	                                               the node stops, or (run --ready-nodes) the mesh was not complete yet

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Alerts for Lateral. What each means and what to do: docs/metrics.md.
+# Alerts for Lateral. What each means and what to do: docs/reference/metrics.md.
 # Generated from internal/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for
@@ -228,7 +228,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers"
-          description: "There is no cluster secret; lateral keygen makes one (docs/security.md)."
+          description: "There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."
 
       - alert: LateralPartition
         expr: lateral_health_problems{code="partition"} > 0

@@ -15,7 +15,7 @@ import (
 
 type referenceCmd struct {
 	JSON     bool `name:"json" xor:"form" help:"Print JSON."`
-	Markdown bool `xor:"form" help:"Print tables: docs/configuration.md."`
+	Markdown bool `xor:"form" help:"Print tables: docs/jcs/configuration.md."`
 }
 
 func (*referenceCmd) Help() string {
@@ -25,7 +25,7 @@ Examples:
 
   lateral config reference
   lateral config reference > cache.ccf
-  lateral config reference --markdown > docs/configuration.md
+  lateral config reference --markdown > docs/jcs/configuration.md
   lateral config reference --json | jq '.[] | select(.own).key'`
 }
 
@@ -43,7 +43,7 @@ func (c *referenceCmd) Run(_ context.Context, s *console.Streams) error {
 //go:embed config_reference.txt
 var configurationHead string
 
-// configuration is the reference as docs/configuration.md.
+// configuration is the reference as docs/jcs/configuration.md.
 func configuration(list []ccf.KeyDoc) string {
 	var scopes []string
 	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}

@@ -10,11 +10,11 @@ import (
 	"lateral/ccf"
 )
 
-// TestConfiguration: docs/configuration.md is what the program prints. With
+// TestConfiguration: docs/jcs/configuration.md is what the program prints. With
 // -update it is written.
 func TestConfiguration(t *testing.T) {
 	t.Parallel()
-	path := filepath.Join(root, "docs", "configuration.md")
+	path := filepath.Join(root, "docs", "jcs", "configuration.md")
 	want := configuration(ccf.Reference())
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -26,6 +26,6 @@ func TestConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("docs/configuration.md is another: go test ./internal/cli -run TestConfiguration -update")
+		t.Error("docs/jcs/configuration.md is another: go test ./internal/cli -run TestConfiguration -update")
 	}
 }

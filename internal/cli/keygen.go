@@ -38,7 +38,7 @@ To add a secret to a running cluster without losing its data, restart host by
 host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
 
 Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
-nodes after each (docs/security.md). The last step reconnects the links.
+nodes after each (docs/jcs/security.md). The last step reconnects the links.
 
 Examples:
 
@@ -50,7 +50,7 @@ Examples:
 
 const addingSteps = `Copy it to every host and name it in cache.ccf:
   jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s
-If the cluster is running, keep its data this way (docs/security.md):
+If the cluster is running, keep its data this way (docs/jcs/security.md):
   1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
   2. remove that line, and restart host by host again.
 `

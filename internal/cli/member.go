@@ -152,7 +152,7 @@ func (m *member) parse() error {
 	switch {
 	case len(endpoints) != 1:
 		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, and an invitation is for one", m.path, console.Count(len(endpoints), "endpoint")),
-			Do: "copy the files to each host, and secure them with lateral keygen (docs/security.md); or name a new file with --config"}
+			Do: "copy the files to each host, and secure them with lateral keygen (docs/jcs/security.md); or name a new file with --config"}
 	case endpoints[0].Lateral.CertFile != "":
 		return &console.Problem{Saw: m.path + " authenticates hosts by certificates of your own", Why: "an invitation carries only a secret",
 			Do: "give the other host the file, and a certificate of the same authority"}
@@ -216,7 +216,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	l := m.endpoint.Lateral
 	if hosts := peersOf(&m.status); !l.Secured() && len(hosts) > 0 {
 		return false, &console.Problem{Saw: "the node is linked with " + strings.Join(hosts, ", ") + ", without a secret",
-			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/security.md`}
+			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
 	}
 	if m.meshPort != 0 && m.meshPort != l.TcpListenerPort {
 		peers = append(peers, invitation.Setting{Key: "TcpListenerPort", Value: strconv.Itoa(m.meshPort)})

@@ -42,7 +42,7 @@ func logged(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // logs FILE COUNTS checks a log in JSON: each change of state is one line, with
-// the keys that docs/operations.md lists, as often as the file COUNTS has it.
+// the keys that docs/reference/operations.md lists, as often as the file COUNTS has it.
 // Every row of the table in the documentation must occur in some log.
 func logs(ts *testscript.TestScript, neg bool, args []string) {
 	rows := logTable(ts)
@@ -63,7 +63,7 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 		}
 		if want, ok := rows[msg]; ok {
 			if got := slices.Sorted(maps.Keys(l)); !slices.Equal(got, want) {
-				ts.Fatalf("%s: keys %v, docs/operations.md says %v: %s", args[0], got, want, line)
+				ts.Fatalf("%s: keys %v, docs/reference/operations.md says %v: %s", args[0], got, want, line)
 			}
 		}
 		counts[msg]++
@@ -77,7 +77,7 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	for msg := range rows {
 		if counts[msg] == 0 {
-			ts.Fatalf("%s: no line %q, which docs/operations.md has", args[0], msg)
+			ts.Fatalf("%s: no line %q, which docs/reference/operations.md has", args[0], msg)
 		}
 	}
 	for line := range strings.Lines(ts.ReadFile(args[1])) {
@@ -88,9 +88,9 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// logTable is the table of docs/operations.md: keys by message.
+// logTable is the table of docs/reference/operations.md: keys by message.
 func logTable(ts *testscript.TestScript) map[string][]string {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "operations.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "operations.md"))
 	ts.Check(err)
 	_, section, _ := strings.Cut(string(page), "\n| message | keys | when |\n|---|---|---|\n")
 	section, _, _ = strings.Cut(section, "\n\n")
@@ -105,7 +105,7 @@ func logTable(ts *testscript.TestScript) map[string][]string {
 		rows[strings.Trim(cells[1], " `")] = keys
 	}
 	if len(rows) < 12 {
-		ts.Fatalf("docs/operations.md has no table of log lines: %v", rows)
+		ts.Fatalf("docs/reference/operations.md has no table of log lines: %v", rows)
 	}
 	return rows
 }

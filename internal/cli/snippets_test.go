@@ -3,7 +3,7 @@
 package cli
 
 // What the documentation prints is tried. A page is README.md, SECURITY.md or
-// one of docs/*.md; a block is fenced by ``` and names its language:
+// one below docs/; a block is fenced by ``` and names its language:
 //
 //	go          compiled and vetted, in a module of its own that replaces
 //	            lateral. A block is a file (package …), declarations, or
@@ -56,7 +56,7 @@ import (
 
 // A block is one fenced block of a page.
 type block struct {
-	page string // README.md, docs/resp.md
+	page string // README.md, docs/reference/redis.md
 	line int    // of the first line within
 	lang string
 	text string
@@ -71,7 +71,7 @@ var root, _ = filepath.Abs("../..")
 
 // pages lists the files of the documentation, by their path from the top.
 func pages() (list []string) {
-	for _, pattern := range []string{"README.md", "SECURITY.md", "docs/*.md"} {
+	for _, pattern := range []string{"README.md", "SECURITY.md", "docs/*.md", "docs/*/*.md"} {
 		found, _ := filepath.Glob(filepath.Join(root, pattern))
 		for _, path := range found {
 			name, _ := filepath.Rel(root, path)
@@ -169,7 +169,7 @@ func TestSnippets(t *testing.T) {
 	}
 }
 
-// scripted lists the blocks that scripts use, as "docs/resp.md ask".
+// scripted lists the blocks that scripts use, as "docs/reference/redis.md ask".
 func scripted(t *testing.T) map[string]bool {
 	used := map[string]bool{}
 	scripts, err := filepath.Glob("testdata/*.txtar")

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// TestWire: docs/wire.md lists every frame once that the sources of the mesh and its protocols describe.
+// TestWire: docs/contributing/wire.md lists every frame once that the sources of the mesh and its protocols describe.
 func TestWire(t *testing.T) {
 	t.Parallel()
 	read := func(path string) string {
@@ -34,14 +34,14 @@ func TestWire(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)^//\t *(\d+) ([a-z-]+)  `).FindAllStringSubmatch(sources, -1) {
 		spec = append(spec, m[1]+" "+m[2])
 	}
-	_, table, _ := strings.Cut(read("docs/wire.md"), "| for | frames |")
+	_, table, _ := strings.Cut(read("docs/contributing/wire.md"), "| for | frames |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	told = append(told, regexp.MustCompile(`\d+ [a-z-]+`).FindAllString(table, -1)...)
 	number := func(a string) int { n, _ := strconv.Atoi(strings.Fields(a)[0]); return n }
 	slices.SortFunc(spec, func(a, b string) int { return number(a) - number(b) })
 	slices.SortFunc(told, func(a, b string) int { return number(a) - number(b) })
 	if len(spec) < 40 || !slices.Equal(spec, told) {
-		t.Errorf("the sources: %q\ndocs/wire.md: %q", spec, told)
+		t.Errorf("the sources: %q\ndocs/contributing/wire.md: %q", spec, told)
 	}
 }
 

@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "write the alerts and the manual's table
 
 const rulesHead = `# SPDX-License-Identifier: Apache-2.0
 #
-# Alerts for Lateral. What each means and what to do: docs/metrics.md.
+# Alerts for Lateral. What each means and what to do: docs/reference/metrics.md.
 # Generated from internal/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for
@@ -84,7 +84,7 @@ func TestCodesInManual(t *testing.T) {
 		}
 	}
 	slices.Sort(rows)
-	generated(t, "../../docs/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | meaning |\n|---|---|---|\n"+strings.Join(rows, ""))
+	generated(t, "../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | meaning |\n|---|---|---|\n"+strings.Join(rows, ""))
 }
 
 // TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.

@@ -21,7 +21,7 @@ var securityConditions = []*Condition{
 		Find:     findOpen,
 		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
-			"There is no cluster secret; lateral keygen makes one (docs/security.md)."},
+			"There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."},
 	},
 	{
 		Code: "certificate", Level: Warning, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,

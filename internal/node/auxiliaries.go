@@ -14,7 +14,7 @@ import (
 // auxiliary is the endpoint as a region writes to it and asks it.
 //
 // A region with Acks whose values are replicated is one of sessions: what is put there
-// must be found wherever the next request goes (docs/coherence.md, "Sessions").
+// must be found wherever the next request goes (docs/jcs/modes.md, "Sessions").
 func (e *endpoint) auxiliary(session bool) cache.Auxiliary {
 	switch {
 	case e.c.ListenOnly:

@@ -116,7 +116,7 @@ func (c *services) fillR(name string, plain int) (check func(name string)) {
 	}
 }
 
-// The steps are those of docs/changes.md.
+// The steps are those of docs/jcs/changes.md.
 func TestModeIsChangedHostByHost(t *testing.T) {
 	for name, files := range map[string][2]string{"to exact": {replicatedR, exactR}, "to replicate": {exactR, replicatedR}} {
 		for _, hosts := range []int{2, 3} {

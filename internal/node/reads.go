@@ -195,7 +195,7 @@ func (m *memoryEngine) settle(e cache.Element) (cache.Element, bool) {
 
 // A token names a write, for reads elsewhere that are to see it: a session
 // whose next request goes to another node reads what it wrote (Terry et al.,
-// PDIS 1994). docs/coherence.md, "Read your writes", says what that promises.
+// PDIS 1994). docs/jcs/modes.md, "Read your writes", says what that promises.
 
 type tokenKey struct{}
 

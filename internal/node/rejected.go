@@ -90,4 +90,4 @@ func (e *endpoint) rejected() (why string, served bool) {
 // addingAdvice follows every advice to set a secret, as a restart with nothing but the secret
 // cuts a node off from the others.
 const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
-	`and remove that when all nodes have the secret (docs/security.md, "Adding a secret to a running cluster")`
+	`and remove that when all nodes have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`

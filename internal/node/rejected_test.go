@@ -108,7 +108,7 @@ func TestOtherClusterHoldsNoNodeBack(t *testing.T) {
 	})
 }
 
-// The steps are those of docs/security.md.
+// The steps are those of docs/jcs/security.md.
 func TestSecretIsAddedHostByHost(t *testing.T) {
 	for way, discovery := range discoveries {
 		t.Run(way, func(t *testing.T) {

@@ -383,7 +383,7 @@ func (s *silence) pass(from, to net.Conn) {
 }
 
 // TestRemoteStaleBound: the worst case. The connection falls silent, which is not noticed at
-// once, and the value changes on the server at that moment. What docs/disk.md says holds:
+// once, and the value changes on the server at that moment. What docs/jcs/disk.md says holds:
 // after LinkTimeout plus StaleMax the old value is not served, and until then the region may
 // serve it.
 func TestRemoteStaleBound(t *testing.T) {

@@ -90,7 +90,7 @@ func TestSentinel(t *testing.T) {
 func TestSentinelWithDocumentedACL(t *testing.T) {
 	t.Parallel()
 	master, _, watch := redistest.Sentinel(t, 1, "", "")
-	manual, err := os.ReadFile("../../docs/disk.md")
+	manual, err := os.ReadFile("../../docs/jcs/disk.md")
 	if err != nil {
 		t.Fatal(err)
 	}

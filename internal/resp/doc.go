@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package resp serves clients of the Redis protocol: connections, login, dispatch, transactions,
-// pub/sub, client-side caching and INFO. docs/resp.md describes it for users.
+// pub/sub, client-side caching and INFO. docs/reference/redis.md describes it for users.
 //
 // The rest is in the packages below it, each of which knows nothing of those before it in this list:
 //

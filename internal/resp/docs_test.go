@@ -12,10 +12,10 @@ import (
 	"lateral/internal/resp/command"
 )
 
-var update = flag.Bool("update", false, "write the table of commands into docs/resp.md")
+var update = flag.Bool("update", false, "write the table of commands into docs/reference/redis.md")
 
 // DocsPath is the page with the generated tables.
-const DocsPath = "../../docs/resp.md"
+const DocsPath = "../../docs/reference/redis.md"
 
 // InDocs expects a text after a mark in the documentation, up to "<!-- end -->"; with -update
 // it writes it there.

@@ -22,7 +22,7 @@ func alike(args []string, theirs, ours string) bool {
 	return false
 }
 
-// intended are the differences that docs/resp.md lists; each says when an
+// intended are the differences that docs/reference/redis.md lists; each says when an
 // answer of Redis and ours may differ.
 var intended = []struct {
 	what string

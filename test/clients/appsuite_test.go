@@ -122,11 +122,11 @@ func (m middleware) play(steps string) {
 	}
 }
 
-// newAppSuiteSite is newSite with the file of docs/migration.md.
+// newAppSuiteSite is newSite with the file of docs/jcs/migration.md.
 func newAppSuiteSite(t *testing.T) *site {
 	s := newHosts(t)
 	for _, h := range []*lab.Host{s.a, s.b} {
-		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippetOf(t, "migration.md", "appsuite.ccf"))
+		write(t, filepath.Join(h.Dir, "sessions.ccf"), snippetOf(t, "jcs/migration.md", "appsuite.ccf"))
 		s.start(h)
 	}
 	s.complete()

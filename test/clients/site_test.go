@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// A site is two hosts with a service each, as docs/frameworks.md has them, and a
+// A site is two hosts with a service each, as docs/guide/frameworks.md has them, and a
 // third without one, from which browsers come.
 type site struct {
 	*lab.Lab
@@ -90,7 +90,7 @@ func (s *site) start(h *lab.Host) {
 	s.t.Helper()
 	words := strings.Fields(strings.TrimSuffix(strings.TrimSpace(snippet(s.t, "run")), "&"))
 	if words[0] != "lateral" {
-		s.t.Fatalf("docs/frameworks.md runs %q", words)
+		s.t.Fatalf("docs/guide/frameworks.md runs %q", words)
 	}
 	words = append(words, "--service", "web", "--config", "sessions.ccf", "--resp", "127.0.0.1:6379")
 	s.services[h] = h.Start(binary, append(words[1:], "--runtime-dir", filepath.Join(h.Dir, "run"), "--resp", socket(h))...)
@@ -123,10 +123,10 @@ func (s *site) output(cmd *exec.Cmd) string {
 // of a host: network namespaces do not part files.
 func socket(h *lab.Host) string { return filepath.Join(h.Dir, "resp.sock") }
 
-// snippet is the block of docs/frameworks.md behind a mark.
+// snippet is the block of docs/guide/frameworks.md behind a mark.
 func snippet(t *testing.T, mark string) string {
 	t.Helper()
-	return snippetOf(t, "frameworks.md", mark)
+	return snippetOf(t, "guide/frameworks.md", mark)
 }
 
 func snippetOf(t *testing.T, page, mark string) string {

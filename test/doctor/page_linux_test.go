@@ -16,7 +16,7 @@ import (
 	"lateral/internal/doctor"
 )
 
-var rewrite = flag.Bool("update", false, "write what the doctor prints into testdata/findings.txt and docs/troubleshooting.md")
+var rewrite = flag.Bool("update", false, "write what the doctor prints into testdata/findings.txt and docs/reference/doctor.md")
 
 // A trapPage collects the doctor's output by trap, to compare it with the blocks
 // behind marks <!-- doctor: NAME -->. With -update the blocks are written.
@@ -70,7 +70,7 @@ func (p *trapPage) compare(t *testing.T) {
 			t.Errorf("%s has no block <!-- doctor: %s -->", golden, name)
 		}
 	}
-	p.compareFile(t, filepath.Join("..", "..", "docs", "troubleshooting.md"))
+	p.compareFile(t, filepath.Join("..", "..", "docs", "reference", "doctor.md"))
 }
 
 // compareFile checks the blocks of a file and returns their names.

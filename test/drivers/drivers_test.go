@@ -104,7 +104,7 @@ func observations(output string) map[string]string {
 	return byDriver
 }
 
-// databases gives a mode to the two databases that docs/frameworks.md uses.
+// databases gives a mode to the two databases that docs/guide/frameworks.md uses.
 const databases = `jcs.region.Sessions.cacheattributes.Mode=%[1]s
 jcs.region.Sessions.cacheattributes.MaxObjects=1000000
 jcs.region.Sessions.cacheattributes.RespMap=0

@@ -79,7 +79,7 @@ func answers(c *process.Cluster, i int, exchanges ...string) {
 }
 
 func TestChangeOfModeByTheManual(t *testing.T) {
-	exactX := strings.ReplaceAll(manualLines(t, "changes.md", "Changing the mode of a region"), "Locks", "X")
+	exactX := strings.ReplaceAll(manualLines(t, "jcs/changes.md", "Changing the mode of a region"), "Locks", "X")
 	for _, hosts := range []int{2, 3} {
 		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
 			c := replicatedCluster(t, hosts)
@@ -114,7 +114,7 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 func TestAddingASecretByTheManual(t *testing.T) {
 	c := replicatedCluster(t, 2)
 	answers(c, 0, "SET session anna -> OK")
-	lines, key := manualLines(t, "security.md", "Adding a secret to a running cluster"), secret.New().Text()
+	lines, key := manualLines(t, "jcs/security.md", "Adding a secret to a running cluster"), secret.New().Text()
 	optional := func(i int) string {
 		return replicatedX + strings.ReplaceAll(lines, "/etc/lateral/cluster.secret", c.Hosts[i].Path("secret"))
 	}

@@ -30,12 +30,12 @@ func anchors(text string) map[string]bool {
 // figure, for one.
 func TestLinks(t *testing.T) {
 	inRoot(t)
-	pages, err := filepath.Glob("docs/*.md")
+	pages, err := filepath.Glob("docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	seen := 0
-	for _, page := range append(pages, "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md",
+	for _, page := range append(pages, "docs/benchmarks.md", "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md",
 		"benchmarks/resp/README.md", "benchmarks/exact/README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {

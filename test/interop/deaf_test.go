@@ -19,7 +19,7 @@ import (
 var slowLoader = flag.Int("slow", 100, "milliseconds that TestDeaf adds to the loading of a class")
 
 // TestDeaf measures how often a JCS 1.3 node is deaf because Lateral dialled it
-// while it opened its port (docs/migration.md). It is asked for by -rounds,
+// while it opened its port (docs/jcs/migration.md). It is asked for by -rounds,
 // the number of starts of each kind; -parallel says how many at once. That moment
 // takes some milliseconds, in which the JVM loads a class; here that one takes
 // -slow of them more, as on a crowded machine or by a container's

@@ -192,7 +192,7 @@ func start(t *testing.T, n node, wrap ...string) *jvm {
 		if !j.deaf() {
 			return j
 		}
-		t.Logf("JCS %s was dialled while it opened its port, and is deaf (docs/migration.md): started anew", n.g.name)
+		t.Logf("JCS %s was dialled while it opened its port, and is deaf (docs/jcs/migration.md): started anew", n.g.name)
 		j.kill()
 	}
 	t.Fatalf("JCS %s came up deaf three times", n.g.name)

@@ -128,5 +128,5 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
 		Do: "run lateral keygen, copy the file to all nodes, and name it in their cache.ccf:\n" +
 			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
-			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/security.md)"}
+			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/jcs/security.md)"}
 }

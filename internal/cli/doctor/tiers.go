@@ -113,7 +113,7 @@ func remedyOf(answer string, a ccf.Auxiliary) string {
 	case strings.Contains(answer, "NOAUTH"), strings.Contains(answer, "WRONGPASS"):
 		return "set UserName and PasswordFile to match the server's ACL: redis-cli ACL LIST"
 	case strings.Contains(answer, "NOPERM"):
-		return "grant the permissions listed in docs/disk.md: redis-cli ACL SETUSER " + c.UserName + " …"
+		return "grant the permissions listed in docs/jcs/disk.md: redis-cli ACL SETUSER " + c.UserName + " …"
 	case strings.Contains(answer, "tls:"), strings.Contains(answer, "x509:"), strings.Contains(answer, "first record does not look like"):
 		return "compare UseTLS, CAFile and CertFile with the server's tls-port and tls-ca-cert-file"
 	case strings.Contains(answer, "unknown command"), strings.Contains(answer, "ClientOption.DisableCache"):

@@ -19,7 +19,7 @@
 //
 // The same function serves a client, a transaction, a script, and a member that another one has
 // forwarded the command to. All that their dispatchers must know of a command stands in its row; no
-// code tests a command's name. COMMAND and the table in docs/resp.md are made from the rows, too.
+// code tests a command's name. COMMAND and the table in docs/reference/redis.md are made from the rows, too.
 //
 // The arguments are views of the request's buffer, and are overwritten after the command.
 package command

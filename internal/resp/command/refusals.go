@@ -58,7 +58,7 @@ var hints = func() map[string]string {
 	byName := map[string]string{}
 	for _, r := range Refusals {
 		for name := range strings.FieldsSeq(r.Names) {
-			byName[name] = "(lateral: " + strings.ReplaceAll(r.Instead, "`", "") + "; see docs/resp.md)"
+			byName[name] = "(lateral: " + strings.ReplaceAll(r.Instead, "`", "") + "; see docs/reference/redis.md)"
 		}
 	}
 	return byName

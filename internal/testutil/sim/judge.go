@@ -279,7 +279,7 @@ func (c *cluster) judgeHeld(l *life, region string) {
 // strangers reports whether a removal was made by a node that had not met the
 // writer of the value at the time, nor expected it. That removal is forgotten
 // when all have it that the remover knew of: not promised, see
-// docs/coherence.md. What capacity may have pushed out is removed, too, and
+// docs/jcs/modes.md. What capacity may have pushed out is removed, too, and
 // what was over its lifetime.
 func (c *cluster) strangers(region, key string, value cache.Stamp, removal *Op) bool {
 	if removal.puts() && !(region == "Top" && c.excused(region, key, removal)) && !c.mayHaveEnded(region, key) {

@@ -164,7 +164,7 @@ func (c *cluster) mayHaveEnded(region, key string) bool {
 
 // outlives reports whether an older value may take the place of a newer one whose lifetime
 // is over: neither writer knew of the other, and the older one did not hear of the newer in
-// time. See "lifetimes" in docs/coherence.md.
+// time. See "lifetimes" in docs/jcs/modes.md.
 func (c *cluster) outlives(region, key string, older cache.Stamp, newer *Op) bool {
 	first, last, ends := newer.endsBy(c.now())
 	if !ends || first > c.now() {
