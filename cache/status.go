@@ -27,6 +27,7 @@ type Status struct {
 
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 	Differences []HostDifference   `json:"differences,omitempty"`
+	Backup      *BackupStatus      `json:"backup,omitempty"` // nil without Redis databases, and on a witness
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the
