@@ -140,7 +140,7 @@ func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 				e.Increment(name, collection.Score(score))
 				continue
 			}
-			adder.Add(e, name, collection.Score(score))
+			adder.Replace(e, name, value, exists, collection.Score(score))
 		}
 		return nil
 	})

@@ -114,10 +114,16 @@ func (s *Session) Adder(key []byte) Adder {
 // Add sets a member. In a replicated region it is written even if it is there, so that this write
 // beats an earlier removal that has not arrived yet.
 func (a Adder) Add(e *collection.Edit, name, value string) {
-	if !a.replicated {
-		if old, found := e.Get(name); found && old == value {
-			return
-		}
+	old, found := e.Get(name)
+	a.Replace(e, name, old, found, value)
+}
+
+// Replace is Add for a caller that has the results of Get.
+func (a Adder) Replace(e *collection.Edit, name, old string, found bool, value string) {
+	switch {
+	case !found:
+		e.Put(name, value)
+	case a.replicated || old != value:
+		e.Overwrite(name, old, value)
 	}
-	e.Set(name, value)
 }

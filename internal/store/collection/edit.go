@@ -199,10 +199,21 @@ func (e *Edit) get(name string) (value string, ok bool) {
 // lifetime.
 func (e *Edit) Set(name, value string) (added bool) {
 	added = !e.uncount(name)
+	e.Put(name, value)
+	return added
+}
+
+// Overwrite is Set for a member whose value Get has just returned. It does not search the base again.
+func (e *Edit) Overwrite(name, old, value string) {
+	e.uncountFound(name, old)
+	e.Put(name, value)
+}
+
+// Put is Set for a member that Get has just missed.
+func (e *Edit) Put(name, value string) {
 	m := e.arena.member(name, value)
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.record(change{Member: m})
-	return added
 }
 
 // Add is Set for a name that neither the base nor the edit has. It searches for nothing.

@@ -5,7 +5,6 @@ package collection
 import (
 	"runtime"
 	"slices"
-	"sort"
 )
 
 // The bounds of a leaf. One that is searched at random is read from its beginning, and so has half of
@@ -44,17 +43,24 @@ func (n *node) spotOf(index int) spot {
 	return spot{at, index}
 }
 
+// findLast renews n.last, so that the next pop walks the leaf once and not for each step.
+func (n *node) findLast() {
+	n.last = unknownOffset
+	if n.size > 0 {
+		n.last = int32(n.spotOf(n.size - 1).offset)
+	}
+}
+
 // seek returns where a member is, or belongs.
 func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
-	var r record
 	if o != byHash && n.size > 0 { // queues and time series are used at their ends
-		n.parse(o, 0, &r)
-		if c := r.compare(o, key, name); c >= 0 {
+		if c := n.compareAt(o, 0, key, name); c >= 0 {
 			return spot{}, c == 0
 		}
+	}
+	if o != byHash && n.size > 0 && n.last != unknownOffset {
 		last := n.spotOf(n.size - 1)
-		n.parse(o, last.offset, &r)
-		switch c := r.compare(o, key, name); {
+		switch c := n.compareAt(o, last.offset, key, name); {
 		case c < 0:
 			return spot{len(n.data), n.size}, false
 		case c == 0:
@@ -63,11 +69,19 @@ func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
 	}
 	var all offsets
 	n.list(&all)
-	index, found := sort.Find(n.size, func(i int) int {
-		n.parse(o, int(all[i]), &r)
-		return -r.compare(o, key, name)
-	})
-	return spot{int(all[index]), index}, found
+	low, high := 0, n.size
+	for low < high {
+		i := (low + high) / 2
+		switch c := n.compareAt(o, int(all[i]), key, name); {
+		case c < 0:
+			low = i + 1
+		case c > 0:
+			high = i
+		default:
+			return spot{int(all[i]), i}, true
+		}
+	}
+	return spot{int(all[low]), low}, false
 }
 
 // scan finds a name that is not numbered without the help of the order.
@@ -123,7 +137,7 @@ func (n *node) cut(o order, at spot, count int) {
 	n.resize(at.offset, end, 0)
 	n.size -= count
 	if at.index == n.size {
-		n.last = unknownOffset
+		n.findLast()
 	}
 	if o.numbered() { // the leaf of a queue is soon gone
 		n.fit(cap(n.data) / 2)
@@ -200,7 +214,8 @@ func (n *node) appendLeaf(o order, other *node, from, to int) {
 		n.base, n.fields = other.base, other.fields
 	}
 	if other.long == nil && (!o.numbered() || (n.base == other.base && n.fields == other.fields)) {
-		n.data, n.size, n.last = append(n.data, other.data[at:end]...), n.size+to-from, unknownOffset
+		n.data, n.size = append(n.data, other.data[at:end]...), n.size+to-from
+		n.findLast()
 		return
 	}
 	var r record

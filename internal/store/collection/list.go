@@ -27,11 +27,8 @@ const middle = 1 << 63
 
 // Push adds an item at an end of a list.
 func (e *Edit) Push(end End, value string) {
-	if e.ends == [2]uint64{} {
-		e.ends = [2]uint64{middle, middle}
-		if n := e.base.Len(); n > 0 {
-			e.ends = [2]uint64{e.base.members.keyAt(0), e.base.members.keyAt(n - 1)}
-		}
+	if e.ends[end] == 0 {
+		e.ends[end] = e.base.positionAt(end)
 	}
 	if end == Head {
 		e.ends[Head]--
@@ -39,6 +36,17 @@ func (e *Edit) Push(end End, value string) {
 		e.ends[Tail]++
 	}
 	e.addItem(binary.BigEndian.AppendUint64(make([]byte, 0, 16), e.ends[end]), value)
+}
+
+// positionAt returns the first eight bytes of the position of the outermost item.
+func (c *Collection) positionAt(end End) uint64 {
+	switch {
+	case c.Len() == 0:
+		return middle
+	case end == Head:
+		return c.members.keyAt(0)
+	}
+	return c.members.keyAt(c.Len() - 1)
 }
 
 // Insert adds an item before the one that had a rank when the edit began.

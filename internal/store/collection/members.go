@@ -51,14 +51,11 @@ func (c *Collection) put(m Member) {
 	if len(m.Value) > MaxMutable {
 		m.Value = strings.Clone(m.Value)
 	}
+	if c.kind == SortedSet {
+		c.putScored(&m)
+		return
+	}
 	var at cursor
-	if c.kind == SortedSet { // its place changes, and that in the index does not
-		c.seek(&at, m.Name)
-	}
-	if at.found {
-		c.count(at.member(&c.members, m.Name), -1)
-		at.cut(&c.members, 1)
-	}
 	at.seek(&c.members, c.owner, &m)
 	if at.found {
 		c.unindex(at.member(&c.members, m.Name))
@@ -68,6 +65,31 @@ func (c *Collection) put(m Member) {
 	c.newest = max(c.newest, m.changed())
 	if entry, indexed := c.indexEntry(m); indexed {
 		c.index.put(c.owner, &entry)
+	}
+}
+
+// putScored is put for a sorted set, in which the place of a member changes, and that in the index does not.
+func (c *Collection) putScored(m *Member) {
+	var at, named cursor
+	indexed := c.index.root != nil
+	if indexed {
+		named.seek(&c.index, c.owner, m)
+	} else {
+		c.seek(&at, m.Name)
+	}
+	if named.found {
+		old := named.member(&c.index, m.Name)
+		at.seek(&c.members, c.owner, &old)
+	}
+	if at.found {
+		c.count(at.member(&c.members, m.Name), -1)
+		at.cut(&c.members, 1)
+	}
+	c.members.put(c.owner, m)
+	c.count(*m, 1)
+	c.newest = max(c.newest, m.changed())
+	if indexed {
+		named.put(&c.index, &Member{Name: m.Name, Value: m.Value})
 	}
 	c.reviewIndex()
 }

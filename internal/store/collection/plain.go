@@ -132,6 +132,9 @@ func (c *Collection) Replay(operations string) error {
 	}
 	c.stateWritten = false
 	c.expect(len(operations))
+	if c.Cold() {
+		c.warmWrites(r)
+	}
 	for r.Rest != "" {
 		switch op := r.Byte(); op {
 		case opSet, opSetUntil, opRetime:

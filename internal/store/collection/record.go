@@ -62,8 +62,12 @@ func uvarint(s string, at int) (n uint64, next int) {
 
 // after returns the offset of the record that follows the one at an offset.
 func (n *node) after(at int) int {
-	size, body := uvarint(view(n.data), at)
-	return body + int(size)
+	size := int(n.data[at])
+	if size < 0x80 {
+		return at + 1 + size
+	}
+	long, body := uvarint(view(n.data), at)
+	return body + int(long)
 }
 
 // parse reads the record at an offset, and returns the next offset.
@@ -108,8 +112,13 @@ func (r *record) lifetime() (l lifetime) {
 }
 
 func (r *record) key(o order) uint64 {
-	if o.numbered() {
+	switch {
+	case o.numbered():
 		return r.high
+	case o == byHash:
+		return hashKey(r.name)
+	case o == byScore:
+		return prefix(r.value)
 	}
 	return o.key(&Member{Name: r.name, Value: r.value, life: r.lifetime()})
 }
@@ -126,6 +135,13 @@ func (r *record) compare(o order, key uint64, name string) int {
 		return cmp.Compare(r.low, low)
 	}
 	return cmp.Or(compareTexts(r.name, skip(name, numbersSize)), r.nameLen-len(name))
+}
+
+// compareAt is record.compare for the record at an offset.
+func (n *node) compareAt(o order, at int, key uint64, name string) int {
+	var r record
+	n.parse(o, at, &r)
+	return r.compare(o, key, name)
 }
 
 // compareTexts is strings.Compare, for which its arguments would escape to the heap.

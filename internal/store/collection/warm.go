@@ -2,6 +2,8 @@
 
 package collection
 
+import "lateral/internal/valuecodec"
+
 // WarmAtOnce is the most names that Warm takes.
 const WarmAtOnce = 32
 
@@ -27,5 +29,17 @@ func (c *Collection) Warm(names []string) {
 	}
 	for _, leaf := range nodes[:len(names)] {
 		leaf.load()
+	}
+}
+
+// warmWrites is Warm for the members that the first operations set.
+func (c *Collection) warmWrites(operations valuecodec.Reader) {
+	names := make([]string, 0, WarmAtOnce)
+	for op := operations.Byte(); op == opSet && len(names) < WarmAtOnce; op = operations.Byte() {
+		names = append(names, operations.Text())
+		operations.Text()
+	}
+	if len(names) > 1 {
+		c.Warm(names)
 	}
 }
