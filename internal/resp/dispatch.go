@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -278,7 +277,7 @@ func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 	}
 	requests := c.batch.pending
 	n := 1
-	for n < len(requests) && c.batch.command(n) == cmd && repeats(requests[n], cmd, args[1]) {
+	for n < len(requests) && c.batch.command(n) == cmd && cmd.JoinsSeries(requests[n], args[1]) {
 		n++
 	}
 	if n == 1 {
@@ -298,11 +297,4 @@ func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
 	c.batch.pending = requests[done-1:]
 	c.tally.repeated += int64(done - 1)
 	return true
-}
-
-func repeats(args [][]byte, cmd *command.Command, key []byte) bool {
-	if !cmd.Takes(len(args)) || len(args) > maxBatch { // a long request would hold the shard's lock for long
-		return false
-	}
-	return bytes.Equal(args[1], key)
 }

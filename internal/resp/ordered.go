@@ -19,7 +19,7 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
+	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
 	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
 }
 

@@ -22,6 +22,8 @@ type batch struct {
 	commands []*command.Command // of all; nil for an unknown one
 	keys     []string           // to prefetch
 	last     *command.Command   // the last of them that ran under the shared gate
+
+	forwardsWrites bool // so their keys are not needed here
 }
 
 const maxBatch = keyspace.MaxSeries
@@ -176,6 +178,7 @@ func (c *client) readBatch() (more bool, err error) {
 	b.all, b.keys = b.all[:0], b.keys[:0]
 	b.commands = b.commands[:0]
 	b.last = nil
+	b.forwardsWrites = c.session.Database().Base.Ordered && c.server.config.Order.Follows()
 	c.session.BeginBatch()
 	for len(b.all) < maxBatch {
 		var args [][]byte
@@ -199,10 +202,13 @@ func (c *client) readBatch() (more bool, err error) {
 
 // noteKey adds the first key of a request to those that are prefetched.
 func (c *client) noteKey(cmd *command.Command, args [][]byte) {
-	if len(args) < 2 || cmd == nil || cmd.Keys.First != 1 {
+	if cmd == nil || cmd.FirstKey(args) == nil {
 		return
 	}
-	key := c.session.Key(args[1])
+	if cmd.Has(command.Write) && c.batch.forwardsWrites {
+		return
+	}
+	key := c.session.Key(cmd.FirstKey(args))
 	if key.Region != c.session.Database().Base {
 		return
 	}

@@ -32,6 +32,7 @@ type mapStore struct {
 func (s *mapStore) Name() string                      { return s.mode }
 func (s *mapStore) Mode() string                      { return s.mode }
 func (s *mapStore) Attributes() *cache.Attributes     { return &cache.Attributes{Eternal: true} }
+func (s *mapStore) Warm([]string)                     {}
 func (s *mapStore) Acks() bool                        { return false }
 func (s *mapStore) Asks() bool                        { return false }
 func (s *mapStore) Waits() bool                       { return false }

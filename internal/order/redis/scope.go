@@ -23,6 +23,7 @@ import (
 // Config configures a handler. All fields are required.
 type Config struct {
 	Keyspace *keyspace.Keyspace
+	Scripts  *command.Scripts // of the node
 	// Publish carries out PUBLISH in a session. It calls sent if the reply has to wait for the message.
 	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
 	// Barrier waits until the peers have what this member has written to replicated regions.
@@ -42,7 +43,8 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
 		s.request, s.Out.Loan = r, nil
-		if r.TakesLongReply() && !r.Relayed() {
+		s.relayed = r.Relayed()
+		if r.TakesLongReply() && !s.relayed {
 			s.Out.Loan = c.ReplyLoan
 		}
 		defer s.release()
@@ -57,9 +59,12 @@ type scope struct {
 	session *keyspace.Session
 	guests  map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
 
+	pipeline
+
 	// Of the current request.
 	request  *order.Request
 	database int64
+	relayed  bool
 	origin   keyspace.OriginHost
 	bound    *boundRun    // nil unless it is a BoundRequest
 	await    func() error // what its last unit waits for after the commit, or nil
@@ -76,6 +81,7 @@ func (s *scope) release() {
 var (
 	errOtherMap = errors.New("the origin has another map of databases")
 	errParked   = errors.New("the command waits for an item")
+	errNoScript = errors.New("the primary lacks the script")
 	errUnloaded = errors.New("a region is being loaded")
 	errBound    = errors.New("the script uses a key of a region that is not ordered, and has not named it in KEYS")
 )
@@ -154,15 +160,15 @@ func (s *scope) Configure(settings string) error {
 	return nil
 }
 
-func (s *scope) Run(u forward.Unit, wellFormed bool) error {
+func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 	if s.bound != nil {
-		return s.runBound(&u, wellFormed)
+		return s.runBound(u, wellFormed)
 	}
 	selected := s.session.TrySelect(s.database)
 	if !wellFormed || !selected {
 		return forward.ErrBadUnit
 	}
-	err := s.runUnit(&u)
+	err := s.runUnit(u)
 	if waiter := s.session.TakeWaiter(); waiter != nil {
 		s.park(waiter)
 		return errParked
@@ -199,7 +205,7 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	ks := s.session
 	requests := make([]command.Request, 0, 1)
 	for _, args := range u.Commands {
-		cmd := s.Runner.Table.LookupValid(args)
+		cmd := s.lookup(args)
 		if cmd == nil || cmd.Has(command.Connection) {
 			return forward.ErrBadUnit
 		}
@@ -208,16 +214,19 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	if err := command.Preview(ks, requests, s.admit); err != nil {
 		return err
 	}
+	if err := s.findScript(u, requests); err != nil {
+		return err
+	}
 	changed, err := s.watchedChanged(u.Watched)
 	if err != nil {
 		return err
 	}
-	if s.request.Relayed() && !slices.ContainsFunc(requests, mayWrite) {
+	if s.relayed && !slices.ContainsFunc(requests, mayWrite) {
 		defer s.limitReply(s.Out.Limit, nil)
 		s.limitReply(s.Out.Limit/relayedPart, errRelayedTooLong)
 	}
 	ks.Hits, ks.Misses = 0, 0
-	ks.ReadClock()
+	s.readClock(requests)
 	refusal := CheckReplicasOfAll(ks, requests)
 	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
 		refusal = ks.CheckMemory()
@@ -240,6 +249,19 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	}
 	ks.EndRequest()
 	return s.cancellation()
+}
+
+// findScript precedes each unit. That of a transaction has the texts of its scripts.
+func (s *scope) findScript(u *forward.Unit, requests []command.Request) error {
+	var sum []byte
+	if !u.Multi && len(requests) == 1 && !s.session.Turn.MovesRole() {
+		sum = requests[0].Command.ScriptHash(requests[0].Args)
+	}
+	found := s.Runner.Scripts.Borrow(sum, s.config.Scripts)
+	if sum != nil && !found {
+		return errNoScript
+	}
+	return nil
 }
 
 // relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
@@ -295,7 +317,7 @@ func (s *scope) admit(q command.Request) error {
 	if !q.Command.TouchesData() {
 		return nil
 	}
-	loaded := ks.CheckLoaded() && !q.Command.Has(command.OtherDatabases)
+	loaded := (ks.KnownLoaded() || ks.CheckLoaded()) && !q.Command.Has(command.OtherDatabases)
 	if !loaded && !q.Command.Regions(nil, ks, q.Args).Loaded() {
 		return errUnloaded
 	}

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"bytes"
 	"iter"
 	"strings"
 
@@ -69,6 +70,7 @@ const (
 	MayReplicate                    // has an effect on other nodes, though it writes no data
 	Atomic                          // over several keys: it holds the gate exclusively
 	Script                          // runs a script, which takes the gate itself
+	ByHash                          // names that script by its hash
 	Slow                            // may inspect a whole region, so it does not run in an event loop
 	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
 	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
@@ -218,4 +220,23 @@ func eachInRange(args [][]byte, first, last, step int, yield func([]byte) bool) 
 		}
 	}
 	return true
+}
+
+// JoinsSeries reports whether a request of a command with the flag Series may share the editor of a key.
+func (c *Command) JoinsSeries(args [][]byte, key []byte) bool {
+	if !c.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard's lock for long
+		return false
+	}
+	return bytes.Equal(args[1], key)
+}
+
+// FirstKey returns the word of a request that is most likely a key, for a prefetch, or nil.
+func (c *Command) FirstKey(args [][]byte) []byte {
+	switch {
+	case c.Has(Script) && len(args) > 3:
+		return args[3]
+	case c.Keys.First == 1 && len(args) > 1:
+		return args[1]
+	}
+	return nil
 }

@@ -22,11 +22,13 @@ const (
 // Scripts are those that the clients of any node have sent, by the hash of their text. The zero value is empty. Its
 // methods may be called concurrently.
 type Scripts struct {
-	// Private keeps EVALSHA from finding any. It is for the executor of forwarded commands, which is sent the text
-	// of each script that the origin knows.
+	// Private keeps EVALSHA from finding any script but that of the last Borrow. It is for the executor of
+	// forwarded commands, whose clients know the scripts of their origin.
 	Private bool
 	// Limit returns the bytes beyond which SCRIPT LOAD is refused. It may be nil.
 	Limit func() int
+
+	borrowed *storedScript // see Borrow
 
 	mu             sync.Mutex // guards the fields below; no other lock is taken under it
 	loaded, cached scriptSet
@@ -58,10 +60,37 @@ const sumLength = 40
 
 // find returns the script that a client names by its hash, or nil.
 func (s *Scripts) find(sum []byte) *storedScript {
-	if s.Private || len(sum) != sumLength {
+	if len(sum) != sumLength {
 		return nil
 	}
+	if s.Private {
+		return s.borrowed
+	}
+	if sc := s.get(text(sum)); sc != nil {
+		return sc
+	}
 	return s.get(strings.ToLower(text(sum)))
+}
+
+// Has reports whether a hash names a script.
+func (s *Scripts) Has(sum []byte) bool { return s.find(sum) != nil }
+
+// Borrow gives private scripts one for the next command, from the node's or their own. After false they have none.
+// One goroutine at a time may use them.
+func (s *Scripts) Borrow(sum []byte, node *Scripts) (found bool) {
+	s.borrowed = node.find(sum)
+	if s.borrowed == nil && sum != nil {
+		s.borrowed = s.get(strings.ToLower(text(sum)))
+	}
+	return s.borrowed != nil
+}
+
+// ScriptHash returns the hash by which a request names a script, or nil.
+func (c *Command) ScriptHash(args [][]byte) []byte {
+	if !c.Has(ByHash) || len(args[1]) != sumLength {
+		return nil
+	}
+	return args[1]
 }
 
 func (s *Scripts) get(sum string) *storedScript {

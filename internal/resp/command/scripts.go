@@ -21,10 +21,10 @@ var scriptCommands = []Command{
 	{Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{readOnly: true}.runText, ForForwarding: rememberScript,
 		Usage: "script numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
-	{Name: "EVALSHA", Arity: -3, Flags: Write | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+	{Name: "EVALSHA", Arity: -3, Flags: Write | ByHash | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{}.runStored, ForForwarding: withScriptText("EVAL"),
 		Usage: "sha1 numkeys [key …] [arg …]", Summary: "runs a script that was sent before"},
-	{Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
+	{Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | ByHash | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{readOnly: true}.runStored, ForForwarding: withScriptText("EVAL_RO"),
 		Usage: "sha1 numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
 	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript,
@@ -51,8 +51,8 @@ func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
 	word := []byte(name)
 	return func(r *Runner, args [][]byte) [][]byte {
 		sc := r.Scripts.find(args[1])
-		if sc == nil {
-			return args
+		if sc == nil { // the other member may still have one that was flushed
+			return append([][]byte{args[0], nil}, args[2:]...)
 		}
 		return append([][]byte{word, sc.source}, args[2:]...)
 	}

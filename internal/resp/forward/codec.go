@@ -4,6 +4,8 @@ package forward
 
 import (
 	"encoding/binary"
+	"slices"
+	"strings"
 	"unsafe"
 
 	"lateral/cache"
@@ -27,6 +29,8 @@ type Unit struct {
 
 	// Watchlist is the source of Watched, or nil. It stays at the origin.
 	Watchlist *keyspace.Watchlist
+	// byHash says that the command names a script that the other member is expected to have.
+	byHash bool
 }
 
 // A WatchedKey must still have its version when a transaction runs.
@@ -58,9 +62,6 @@ func appendFlag(b []byte, set bool) []byte {
 
 func readFlag(r *valuecodec.Reader) bool { return r.Byte() != 0 }
 
-// maxPrealloc bounds what the length of a list allocates before its items have been read.
-const maxPrealloc = 16
-
 // appendValue is valuecodec.AppendText for a text of any size.
 func appendValue(b []byte, s string) []byte {
 	return borrow.Append(binary.AppendUvarint(b, uint64(len(s))), s)
@@ -74,15 +75,13 @@ func appendArgs(b []byte, args [][]byte) []byte {
 	return b
 }
 
-// readArgs returns views of the reader's text. Commands do not change the bytes of their arguments.
-func readArgs(r *valuecodec.Reader) [][]byte {
-	n := r.Uvarint()
-	args := make([][]byte, 0, min(n, maxPrealloc))
-	for ; n > 0 && r.Bad == ""; n-- {
-		arg := r.Text()
-		args = append(args, unsafe.Slice(unsafe.StringData(arg), len(arg)))
+// appendWords reads a command. The words are views of the reader's text: commands do not change their bytes.
+func appendWords(words [][]byte, r *valuecodec.Reader) [][]byte {
+	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+		word := r.Text()
+		words = append(words, unsafe.Slice(unsafe.StringData(word), len(word)))
 	}
-	return args
+	return words
 }
 
 func appendCommands(b []byte, commands [][][]byte) []byte {
@@ -91,15 +90,6 @@ func appendCommands(b []byte, commands [][][]byte) []byte {
 		b = appendArgs(b, args)
 	}
 	return b
-}
-
-func readCommands(r *valuecodec.Reader) [][][]byte {
-	n := r.Uvarint()
-	commands := make([][][]byte, 0, min(n, maxPrealloc))
-	for ; n > 0 && r.Bad == ""; n-- {
-		commands = append(commands, readArgs(r))
-	}
-	return commands
 }
 
 func (u *Unit) append(b []byte) []byte {
@@ -112,14 +102,51 @@ func (u *Unit) append(b []byte) []byte {
 	return appendCommands(b, u.Commands)
 }
 
-func readUnit(r *valuecodec.Reader) (u Unit) {
-	u.Multi = readFlag(r)
+// A unitReader reads several units at a time into the same memory.
+type unitReader struct {
+	units    []Unit
+	commands [][][]byte
+	words    [][]byte
+}
+
+// read returns at least one unit. They are valid until the next call. If r fails, the last is malformed.
+func (b *unitReader) read(r *valuecodec.Reader) []Unit {
+	b.reset()
+	b.readUnit(r)
+	for r.Rest != "" && len(b.units) < keyspace.MaxSeries {
+		b.readUnit(r)
+	}
+	return b.units
+}
+
+func (b *unitReader) readUnit(r *valuecodec.Reader) {
+	u := Unit{Multi: readFlag(r)}
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
 		name := r.Text()
 		u.Watched = append(u.Watched, WatchedKey{name, r.Stamp()})
 	}
-	u.Commands = readCommands(r)
-	return u
+	first := len(b.commands)
+	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+		from := len(b.words)
+		b.words = appendWords(b.words, r)
+		b.commands = append(b.commands, slices.Clip(b.words[from:]))
+	}
+	u.Commands = slices.Clip(b.commands[first:])
+	b.units = append(b.units, u)
+}
+
+// maxKeptWords bounds the memory that stays after a long command.
+const maxKeptWords = 4096
+
+// reset drops what refers to the request.
+func (b *unitReader) reset() {
+	if len(b.words)+len(b.commands) > maxKeptWords {
+		*b = unitReader{}
+	}
+	clear(b.units)
+	clear(b.commands)
+	clear(b.words)
+	b.units, b.commands, b.words = b.units[:0], b.commands[:0], b.words[:0]
 }
 
 func (o *outcome) append(b []byte) []byte {
@@ -131,12 +158,21 @@ func (o *outcome) append(b []byte) []byte {
 	return binary.AppendUvarint(b, o.timeout)
 }
 
+// bareOutcome follows the reply in the outcome of most writes.
+const bareOutcome = "\x00\x00\x00\x00\x00"
+
 func readOutcome(r *valuecodec.Reader) (o outcome) {
 	o.reply = r.Text()
+	if rest, bare := strings.CutPrefix(r.Rest, bareOutcome); bare {
+		r.Rest = rest
+		return o
+	}
 	o.hits = r.Uvarint()
 	o.misses = r.Uvarint()
-	o.publish = readCommands(r)
-	o.retry = readArgs(r)
+	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+		o.publish = append(o.publish, appendWords(nil, r))
+	}
+	o.retry = appendWords(nil, r)
 	o.timeout = r.Uvarint()
 	return o
 }

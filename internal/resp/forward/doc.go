@@ -35,5 +35,6 @@
 //	outcome   reply (a text), hits, misses, list of commands to publish, command to repeat, its timeout in ns
 //
 // An outcome with neither a reply nor a command to repeat returns its unit to the origin. Only a primary with views
-// sends one.
+// sends one. Only such a primary is sent the hash of a script in place of its text, and it returns the unit if it lacks
+// the script.
 package forward

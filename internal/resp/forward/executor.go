@@ -28,10 +28,19 @@ type Scope interface {
 	Configure(settings string) error
 	// Run carries out a unit, and writes its reply to Caller.Out. After an error the unit has had no
 	// effect and has no outcome, and the request ends.
-	Run(u Unit, wellFormed bool) error
+	Run(u *Unit, wellFormed bool) error
 	// EndUnit is called when the outcome of a unit has been recorded. It returns how many bytes of writes
 	// wait for the end of the request.
 	EndUnit() (written int)
+}
+
+// A PipelineScope runs several units faster than one by one.
+type PipelineScope interface {
+	// Prepare is given the units that will run next.
+	Prepare(units []Unit)
+	// RunSeries carries out the first units in place of Run, and returns how many; that may be none. It calls
+	// answered when Caller.Out has the reply of one, and ends if that returns false. One EndUnit follows them all.
+	RunSeries(units []Unit, answered func() (more bool)) (done int)
 }
 
 // ErrBadUnit is the error for a unit that is malformed, or has an unknown command.
@@ -51,17 +60,25 @@ type Executor struct {
 	caller      *Caller
 	answerLimit func() int
 	guard       guard
+	pipeline    PipelineScope // the scope, or nil
+	answered    func() bool   // x.record, bound once
+
+	// Of the current request.
+	reader unitReader
+	reply  []byte
 }
 
 // NewExecutor returns an Executor that runs commands in the session of a Scope.
 func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Executor {
 	x := &Executor{scope: scope, caller: scope.caller(), answerLimit: c.AnswerLimit}
+	x.pipeline, _ = scope.(PipelineScope)
+	x.answered = x.record
 	x.guard = guard{caller: x.caller, catalog: c.Catalog}
 	x.caller.Runner = command.Runner{
 		Session: session,
 		Table:   c.Table,
 		Host:    scope,
-		Scripts: &command.Scripts{Private: true}, // the origin has replaced the hashes that it knows
+		Scripts: &command.Scripts{Private: true},
 		Logger:  c.Logger,
 	}
 	return x
@@ -78,24 +95,69 @@ func (x *Executor) Handle(request string) (reply []byte, err error) {
 	if err := x.configure(in.Text()); err != nil {
 		return nil, err
 	}
-	c := x.caller
-	defer c.release()
-	for {
-		c.reset()
-		u := readUnit(&in)
-		x.guard.strip(&u)
-		if err := x.scope.Run(u, in.Bad == ""); err != nil {
-			return reply, err
+	defer x.release()
+	for more := true; more; {
+		units := x.reader.read(&in)
+		more, err = x.runUnits(units, in.Bad == "", began)
+		more = more && in.Rest != ""
+	}
+	if err != nil {
+		x.reader = unitReader{} // a command that waits for an item keeps its words
+	}
+	return x.reply, err
+}
+
+func (x *Executor) release() {
+	x.caller.release()
+	x.reader.reset()
+	x.reply = nil
+}
+
+// runUnits reports whether the request may go on.
+func (x *Executor) runUnits(units []Unit, wellFormed bool, began time.Time) (more bool, err error) {
+	const usualOutcome = 16
+	x.reply = slices.Grow(x.reply, usualOutcome*len(units))
+	if x.pipeline != nil {
+		x.pipeline.Prepare(units)
+	}
+	for len(units) > 0 {
+		done, err := x.runFirst(units, wellFormed)
+		if err != nil {
+			return false, err
 		}
-		reply = c.appendOutcome(reply)
+		units = units[done:]
 		written := x.scope.EndUnit()
-		if in.Rest == "" || c.outcome.blocks() { // later commands must not overtake a blocked one
-			return reply, nil
+		if x.caller.outcome.blocks() { // later commands must not overtake a blocked one
+			return false, nil
 		}
-		if len(reply)+written >= maxBatchBytes || time.Since(began) >= timeSlice {
-			return reply, nil
+		if len(x.reply)+written >= maxBatchBytes || time.Since(began) >= timeSlice {
+			return false, nil
 		}
 	}
+	return true, nil
+}
+
+// runFirst carries out the first unit, or a series.
+func (x *Executor) runFirst(units []Unit, lastWellFormed bool) (done int, err error) {
+	x.caller.reset()
+	x.guard.strip(&units[0])
+	if x.pipeline != nil && lastWellFormed {
+		done = x.pipeline.RunSeries(units, x.answered)
+	}
+	if done > 0 {
+		return done, nil
+	}
+	if err := x.scope.Run(&units[0], lastWellFormed || len(units) > 1); err != nil {
+		return 0, err
+	}
+	x.record()
+	return 1, nil
+}
+
+// record adds the outcome of the current unit to the reply, and reports whether that has room for more.
+func (x *Executor) record() (more bool) {
+	x.reply = x.caller.appendOutcome(x.reply)
+	return len(x.reply) < maxBatchBytes
 }
 
 // configure is the inverse of the settings in Sender.encode.
@@ -138,7 +200,7 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 	ks := c.Runner.Session
 	c.outcome.reply = borrow.String(c.Out.B)
 	c.outcome.hits, c.outcome.misses = uint64(ks.Hits), uint64(ks.Misses)
-	return c.outcome.append(slices.Grow(reply, min(len(c.Out.B), wire.MaxKeptBuffer)+16))
+	return c.outcome.append(slices.Grow(reply, min(len(c.Out.B), wire.MaxKeptBuffer)+8))
 }
 
 // PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.

@@ -142,3 +142,5 @@ func (s *Sender) accumulates(u Unit) bool {
 	}
 	return s.runner.Table.LookupValid(u.Commands[0]).Has(command.Accumulates)
 }
+
+func (*leader) SharesScripts() bool { return false }

@@ -63,9 +63,10 @@ type Sender struct {
 	out    *wire.Writer
 
 	// The commands that are sent together next.
-	target Target // nil if there are no units
-	units  []Unit
-	bytes  int // of their arguments
+	target  Target // nil if there are no units
+	units   []Unit
+	singles [][][]byte // backs Unit.Commands of those that are no transactions
+	bytes   int        // of their arguments
 
 	refused  Target // see RefuseRest
 	settings []byte // a buffer for encode
@@ -95,6 +96,8 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) reset() {
+	clear(s.singles)
+	s.singles = s.singles[:0]
 	clear(s.units)
 	s.units = s.units[:0]
 	s.target = nil
@@ -112,7 +115,17 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 	}
 	size := wire.Size(args)
 	s.makeRoom(target, size)
-	s.addUnit(target, Unit{Commands: [][][]byte{s.prepare(cmd, args)}}, size)
+	byHash := target.SharesScripts() && s.runner.Scripts.Has(cmd.ScriptHash(args))
+	if byHash {
+		s.client.Track(cmd, args)
+	} else {
+		args = s.prepare(cmd, args)
+	}
+	admitted := s.admit(target)
+	if admitted {
+		s.singles = append(s.singles, args)
+		s.addUnit(target, Unit{Commands: slices.Clip(s.singles[len(s.singles)-1:]), byHash: byHash}, size)
+	}
 }
 
 // AddTransaction adds a transaction to the pending commands. It keeps the arguments of the queued ones.
@@ -127,7 +140,11 @@ func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queu
 		size += wire.Size(q.Args)
 		selects = selects || q.Command.Has(command.Selects)
 	}
-	s.addUnit(target, u, size)
+	s.makeRoom(target, size)
+	admitted := s.admit(target)
+	if admitted {
+		s.addUnit(target, u, size)
+	}
 	if selects {
 		s.flushAndSelect(queued)
 	}
@@ -162,19 +179,30 @@ func (s *Sender) makeRoom(target Target, size int) {
 	}
 }
 
-func (s *Sender) addUnit(target Target, u Unit, size int) {
-	s.makeRoom(target, size)
+// admit reports whether a unit may be sent, and otherwise answers it.
+func (s *Sender) admit(target Target) bool {
 	if s.client.Closing() {
-		return
+		return false
 	}
 	if s.Refuses(target) {
 		s.executed = false
 		s.Refuse(keyspace.ErrLoading)
-		return
+		return false
 	}
+	return true
+}
+
+func (s *Sender) addUnit(target Target, u Unit, size int) {
 	s.units = append(s.units, u)
 	s.target = target
 	s.bytes += size
+}
+
+// includeScript gives a unit the text of its script.
+func (s *Sender) includeScript(u *Unit) {
+	args := u.Commands[0]
+	u.Commands[0] = s.runner.Table.Lookup(args[0]).ForForwarding(s.runner, args)
+	u.byHash = false
 }
 
 // prepare returns a request as the other member needs it.
@@ -248,6 +276,9 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		switch {
 		case o.blocks():
 			s.answerBlocked(target, &o)
+		case o.returned() && units[0].byHash: // its outcome is the last
+			s.includeScript(&units[0])
+			return units
 		case o.returned():
 			s.client.Returned(units[0])
 			s.executed = false // the client has repeated its SELECTs

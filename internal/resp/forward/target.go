@@ -39,6 +39,8 @@ type Target interface {
 	AppendSettings(b []byte, ks *keyspace.Session) []byte
 	// WatchedName returns the name by which the Scope finds a watched key.
 	WatchedName(key keyspace.Key) string
+	// SharesScripts reports whether the Scope finds a script by its hash, and returns the unit if it lacks that.
+	SharesScripts() bool
 	// IsSlow reports whether a command makes a call slow.
 	IsSlow(table *command.Table, args [][]byte) bool
 	// NoteWrite records in a session which regions a request may change.

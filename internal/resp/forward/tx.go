@@ -93,8 +93,8 @@ func (s *txScope) Configure(settings string) error {
 	return nil
 }
 
-func (s *txScope) Run(u Unit, wellFormed bool) error {
-	s.unit = u
+func (s *txScope) Run(u *Unit, wellFormed bool) error {
+	s.unit = *u
 	s.session.Begin(s.tx, u.Multi)
 	err := ErrBadUnit
 	if wellFormed {
