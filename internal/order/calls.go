@@ -51,8 +51,9 @@ type calls struct {
 	lastID   uint64
 	waiting  []*Call
 	sent     map[uint64]*Call
-	answered []*Call // some of sent, which wait for their position
-	orphans  []*Call // some of sent: their link has ended, and no barrier is under way for them
+	answered []*Call      // some of sent, which wait for their position
+	logged   []loggedCall // by their index
+	orphans  []*Call      // some of sent: their link has ended, and no barrier is under way for them
 	buffer   []byte
 }
 

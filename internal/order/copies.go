@@ -305,7 +305,9 @@ func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
 	feed, upTo := f.feed, o.flushed
 	committed := min(q.without(f.member), upTo)
 	f.notified = committed
+	awaited := o.appendAwaited(make([]cache.NodeID, 0, 8), f)
 	o.mu.Unlock()
+	feed.Await(upTo, awaited, emit)
 	_, err := feed.Next(upTo, committed, emit)
 	if err == nil {
 		return

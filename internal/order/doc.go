@@ -12,7 +12,8 @@
 //	done ◀──reply─────      when all but the origin have it ─▶   reads may show it
 //
 // The origin delivers a reply when it has applied the log up to the reply's position. So with two
-// members a write takes one round trip on either.
+// members a write takes one round trip on either. With more, the other copies acknowledge to the origin too, which
+// then takes the reply from the log: three hops in place of four (peer_acks.go).
 //
 // The packages below this one are its parts:
 //
@@ -68,6 +69,7 @@
 //	6 subscribe JSON, see type subscribe
 //	7 offer     subscription, size of the data: the log does not continue the receiver's copy
 //	8 ack       subscription, index, byte 1 if the copy is whole
+//	9 peer ack  first view and process of the epoch, index: from one follower to another
 //
 // A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
 // 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go).

@@ -26,6 +26,10 @@ type following struct {
 	whole   bool // the copy is the primary's log up to applied
 	applied uint64
 
+	epoch   view.EpochID   // of the subscription
+	awaited []cache.NodeID // see replica.Subscription.Awaited
+	origins []cache.NodeID // of the requests that have been applied since the last acknowledgement
+
 	cleared    bool               // the copy is empty, for a refill
 	unfinished bool               // Copy.Filled is due or under way, so the copy does not count yet
 	endFilled  context.CancelFunc // nil unless it is under way
@@ -43,6 +47,7 @@ func (o *Order) reviewSubscription() {
 		return
 	}
 	f.id++
+	f.epoch, f.awaited = v.Epoch(), nil
 	f.link, f.subscription = o.primary.link, o.log.Subscribe(f.id, v.Epoch(), target{o})
 	position, _ := o.log.Position()
 	o.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared})
@@ -60,6 +65,7 @@ func (o *Order) unsubscribe() {
 		o.sendSubscribe(subscribe{})
 	}
 	f.subscription, f.link, f.whole = nil, nil, false
+	o.calls.logged = nil
 	for _, m := range o.members {
 		m.tick = Tick{}
 	}
@@ -127,8 +133,9 @@ func (o *Order) noteApplied(then *callbacks) {
 	if first {
 		o.becomeWhole()
 	}
-	o.advanceLocked(then)
-	o.deliverAnswered(then)
+	f.awaited = f.subscription.Awaited()
+	o.commitByPeers(then)
+	o.ackToOrigins(then)
 	if first || advanced {
 		link, ack := f.link, o.ack()
 		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait

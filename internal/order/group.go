@@ -198,12 +198,14 @@ func (o *Order) recordOutcomes(outcomes string) {
 		c := o.calls.sent[r.Uvarint64()]
 		included := r.Byte() == 1
 		reply := r.Text()
+		o.noteOrigin(node)
 		if r.Bad != "" || node != o.config.Node || c == nil {
 			continue
 		}
 		c.ran = !mutant.Off(mutant.RequestRunsOnce)
 		if included && !c.hasReply {
 			c.reply, c.hasReply = reply, true
+			o.noteLogged(c)
 		}
 	}
 }

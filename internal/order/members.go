@@ -27,6 +27,7 @@ type member struct {
 	unanswered     bool           // it is to get a heartbeat at once
 	clock          int64          // of its last heartbeat, until that has been passed on
 	clockAt        time.Time
+	acked          peerAck // the last that it has sent to this follower
 
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something

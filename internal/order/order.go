@@ -250,6 +250,7 @@ const (
 	subscribeMessage
 	offerMessage
 	ackMessage
+	peerAckMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -280,6 +281,8 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.receiveOffer(m, &r, &then)
 	case ackMessage:
 		o.receiveAck(m, &r, &then)
+	case peerAckMessage:
+		o.receivePeerAck(m, &r, &then)
 	case requestMessage:
 		o.takeRequest(m, &r)
 	case replyMessage:

@@ -20,4 +20,5 @@
 //	3 changes  index up to which the other copies have the log; records
 //	4 keys     text region; records of a snapshot, each after a byte for its kind
 //	5 filled
+//	6 awaited  uint64 each: the processes of the other followers that writes wait for
 package replica

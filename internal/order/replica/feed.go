@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -22,6 +23,7 @@ const (
 	changesFrame
 	keysFrame
 	filledFrame
+	awaitedFrame
 )
 
 // A start is the first frame of a feed.
@@ -43,6 +45,7 @@ type Feed struct {
 	sent      atomic.Uint64 // the index of the last record
 	committed uint64        // as the follower knows it
 	names     int
+	awaited   []cache.NodeID // as the follower knows them
 	head      []byte
 }
 
@@ -67,11 +70,7 @@ func (f *Feed) begin(kind byte) []byte {
 
 // Next emits the next records up to an index, and reports whether more are left. The other copies have the log up to committed.
 func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
-	if f.start != nil {
-		text, _ := json.Marshal(f.start) // numbers cannot fail
-		emit(f.begin(startFrame), text)
-		f.start = nil
-	}
+	f.emitStart(emit)
 	if f.Sent() >= upTo && committed > f.committed {
 		f.emitChanges(committed, nil, emit)
 	}
@@ -89,6 +88,28 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	f.sent.Add(count)
 	f.emitChanges(committed, records, emit)
 	return f.Sent() < upTo, nil
+}
+
+// Await names the other copies that the records up to an index have to reach. It precedes each Next.
+func (f *Feed) Await(upTo uint64, copies []cache.NodeID, emit Emit) {
+	if slices.Equal(copies, f.awaited) || f.Sent() > upTo { // a refill sends records that are not in the files yet
+		return
+	}
+	f.emitStart(emit)
+	f.awaited = slices.Clone(copies)
+	frame := f.begin(awaitedFrame)
+	for _, process := range copies {
+		frame = binary.BigEndian.AppendUint64(frame, uint64(process))
+	}
+	emit(frame, nil)
+}
+
+func (f *Feed) emitStart(emit Emit) {
+	if f.start != nil {
+		text, _ := json.Marshal(f.start) // numbers cannot fail
+		emit(f.begin(startFrame), text)
+		f.start = nil
+	}
 }
 
 func (f *Feed) emitChanges(committed uint64, records []byte, emit Emit) {

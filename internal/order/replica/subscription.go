@@ -42,6 +42,7 @@ type Subscription struct {
 	filling bool
 	owner   cache.NodeID
 	names   []string
+	awaited []cache.NodeID
 	attr    *cache.Attributes // of the last put, which most records repeat
 	open    bool              // a group has begun
 	staged  []Change          // with the marks
@@ -55,6 +56,9 @@ func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
 
 // Whole reports whether the copy is the epoch's log up to its index.
 func (s *Subscription) Whole() bool { return s.started && !s.filling }
+
+// Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
+func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 
 // ErrFrame is wrapped by the errors of Receive that the sender has caused. After any other the copy is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
@@ -77,6 +81,11 @@ func (s *Subscription) Receive(frame string) (err error) {
 	case kind == keysFrame && s.filling:
 		region := in.TextUpTo(cache.MaxRegion)
 		err = s.receiveKeys(strings.Clone(region), in.Rest)
+	case kind == awaitedFrame:
+		s.awaited = nil
+		for in.Rest != "" {
+			s.awaited = append(s.awaited, cache.NodeID(in.Uint64()))
+		}
 	case kind == filledFrame && s.filling:
 		s.filling = false
 		s.log.complete()
