@@ -8,7 +8,7 @@
 // 20 µs, as a write to a peer on the same host does.
 //
 //   - Raw reads and writes a connection that Go's poller watches, also under TLS.
-//   - A Socket is a connection that it does not watch, for an event loop.
+//   - A Socket is a connection that it does not watch, for an event loop. Listener accepts them.
 //   - BusyPoll keeps a thread awake while an answer is about to arrive.
 //
 // All this is for Linux. Elsewhere the functions fall back to package net.

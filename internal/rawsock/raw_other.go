@@ -25,6 +25,9 @@ func WriteNow(net.Conn) func([]byte) (int, error) { return nil }
 // A Socket cannot be made on this system.
 type Socket struct{ net.Conn }
 
+// Listener returns ln.
+func Listener(ln net.Listener) net.Listener { return ln }
+
 // Take returns nil.
 func Take(net.Conn) *Socket { return nil }
 

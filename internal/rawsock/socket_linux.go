@@ -114,7 +114,7 @@ func (s *Socket) Close() error {
 	if s.released {
 		return net.ErrClosed
 	}
-	return unix.Shutdown(s.fd, unix.SHUT_RDWR)
+	return shutDown(s.fd)
 }
 
 // CloseWrite ends the sending side.
@@ -128,7 +128,7 @@ func (s *Socket) Release() {
 		return
 	}
 	s.released = true
-	unix.Close(s.fd)
+	closeSocket(s.fd)
 	if s.polled != nil {
 		s.polled.Close()
 	}

@@ -96,3 +96,37 @@ func duplicate(fd uintptr) (int, error) {
 	copied, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
 	return copied, os.NewSyscallError("fcntl", err)
 }
+
+// acceptNow fails with ErrWouldBlock if no connection waits.
+func acceptNow(listening uintptr, peer *unix.RawSockaddrAny) (int, error) {
+	for {
+		fd, errno := withAddress(unix.SYS_ACCEPT4, listening, peer, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
+		switch errno {
+		case 0:
+			return fd, nil
+		case unix.EAGAIN:
+			return 0, ErrWouldBlock
+		case unix.EINTR, unix.ECONNABORTED:
+		default:
+			return 0, os.NewSyscallError("accept4", errno)
+		}
+	}
+}
+
+// withAddress makes a call that fills in an address.
+func withAddress(call, fd uintptr, addr *unix.RawSockaddrAny, flags uintptr) (int, unix.Errno) {
+	size := uint32(unix.SizeofSockaddrAny)
+	n, _, errno := unix.RawSyscall6(call, fd, uintptr(unsafe.Pointer(addr)), uintptr(unsafe.Pointer(&size)), flags, 0, 0)
+	return int(n), errno
+}
+
+func shutDown(fd int) error {
+	_, _, errno := unix.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_RDWR, 0)
+	if errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// closeSocket does not block, because no Socket has SO_LINGER.
+func closeSocket(fd int) { unix.RawSyscall(unix.SYS_CLOSE, uintptr(fd), 0, 0) }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"lateral/internal/rawsock"
 	"lateral/internal/sleep"
 )
 
@@ -18,6 +19,20 @@ const (
 	firstPause = 5 * time.Millisecond
 	lastPause  = time.Second
 )
+
+// usesLoops is false if a client would leave its event loop at once.
+func (s *Server) usesLoops() bool { return !s.space.Database(0).Base.OftenWaits() }
+
+// forLoops returns listeners whose connections an event loop can take as they are.
+func (s *Server) forLoops(listeners []net.Listener) (all []net.Listener) {
+	if !s.usesLoops() {
+		return listeners
+	}
+	for _, ln := range listeners {
+		all = append(all, rawsock.Listener(ln))
+	}
+	return all
+}
 
 // accept accepts connections until ctx ends. serving is the context of their commands.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
@@ -98,6 +113,9 @@ func refuseConnection(conn net.Conn) {
 		io.WriteString(conn, "-ERR max number of clients reached\r\n") // the client may have disconnected
 	}
 	closeAtOnce(conn)
+	if socket, ok := conn.(*rawsock.Socket); ok {
+		socket.Release()
+	}
 }
 
 // closeAtOnce closes a connection without the close notification of TLS, which would block if the

@@ -92,7 +92,8 @@ type client struct {
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
 	c := &client{server: s, id: id, conn: conn, ip: netconn.RemoteIP(conn), born: s.second.Load()}
-	if !s.space.Database(0).Base.OftenWaits() { // else the client would leave a loop at once
+	c.socket, _ = conn.(*rawsock.Socket)
+	if c.socket == nil && s.usesLoops() {
 		c.socket = rawsock.Take(conn)
 	}
 	if c.socket != nil {

@@ -195,6 +195,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { s.reportSettings(serving) })
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
+	listeners = s.forLoops(listeners)
 	for _, ln := range listeners {
 		if addr, ok := ln.Addr().(*net.TCPAddr); ok {
 			s.port.CompareAndSwap(0, int64(addr.Port))

@@ -119,7 +119,9 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 		}
 		return resp.ListenUnix(a.target, access)
 	}
-	ln, err := net.Listen(a.network, a.target)
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // it makes each accept slower, also of clients that do not use it
+	ln, err := plain.Listen(context.Background(), a.network, a.target)
 	if err != nil {
 		return nil, listenProblem(a, err, "Redis clients could not reach this service", "--port")
 	}

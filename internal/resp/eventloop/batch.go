@@ -8,7 +8,7 @@ import (
 )
 
 // Waking the goroutines that send to peers costs as much as two SETs, and each frame costs a peer as
-// much as ten (benchmarks/resp). So writes are sent together: those of one poll and, if writes are so
+// much as ten. So writes are sent together: those of one poll and, if writes are so
 // frequent that the delay does not matter, all within batchTime.
 const (
 	// batchTime is how long a write may wait for others.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"lateral/internal/borrow"
 )
@@ -79,7 +80,21 @@ func (p *Reader) Fill(in io.Reader) error {
 	if p.Arrived += int64(n); n > 0 {
 		return nil
 	}
+	if err == io.EOF && p.w == 0 && len(p.buf) == firstRoom {
+		firstBuffers.Put((*[firstRoom]byte)(p.buf))
+		p.buf = nil
+	}
 	return err
+}
+
+// firstBuffers has those of streams that have ended. They would be most of the garbage of a short connection.
+var firstBuffers = sync.Pool{New: func() any { return new([firstRoom]byte) }}
+
+func newBuffer(size int) []byte {
+	if size == firstRoom {
+		return firstBuffers.Get().(*[firstRoom]byte)[:]
+	}
+	return make([]byte, size)
 }
 
 // Buffered is the number of bytes that have arrived and are not consumed.
@@ -131,7 +146,7 @@ func (p *Reader) makeRoom() error {
 			return ErrNoRoom
 		}
 	}
-	grown := make([]byte, size)
+	grown := newBuffer(size)
 	borrow.Copy(grown, borrow.String(p.buf[p.r:p.w]))
 	p.buf, p.r, p.w = grown, 0, have
 	return nil
