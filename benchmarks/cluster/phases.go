@@ -7,7 +7,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"log"
 	"maps"
 	"os"
 	"slices"
@@ -156,30 +155,40 @@ func (d *dataSet) writeHugeSet() error {
 func (d *dataSet) unlink() error { return d.remove("huge", "UNLINK", "huge") }
 func (d *dataSet) flush() error  { return d.remove(key(0), "FLUSHALL", "ASYNC") }
 
-// remove also gives the hosts half a second for each million keys, in which they free the memory.
-func (d *dataSet) remove(witness string, command ...string) error {
+// remove sends a command, and checks that it has removed a key.
+func (d *dataSet) remove(name string, command ...string) error {
 	c := dial(d.lastEntry())
 	defer c.close()
-	c.send("EXISTS", witness).expect(":1")
+	c.send("EXISTS", name).expect(":1")
 	c.send(command...).reply()
-	c.send("EXISTS", witness).expect(":0")
-	time.Sleep(time.Duration(d.keys) * time.Second / 2e6)
+	c.send("EXISTS", name).expect(":0")
+	d.linger()
 	return c.err
 }
 
+// linger gives the hosts half a second for each million keys, in which they free memory.
+func (d *dataSet) linger() { time.Sleep(time.Duration(d.keys) * time.Second / 2e6) }
+
 // writeExpiring uses another database, because Redis is slow to find a few due keys among many that are not.
 func (d *dataSet) writeExpiring() error {
-	due := time.Now().Add(time.Second + d.outcomes[growth].took/6)
-	at := strconv.FormatInt(due.UnixMilli(), 10)
-	err := d.load("1", d.tenth(), "+OK", func(c *client, i int) { c.send("SET", key(i), value(i), "PXAT", at) })
-	if late := time.Since(due); late > 0 {
-		log.Printf("%s: the keys began to expire %v before all were written", d.name, late)
+	const margin = 100 * time.Millisecond
+	for lead := time.Second + d.outcomes[growth].took/5; lead < patience; lead *= 2 {
+		due := time.Now().Add(lead)
+		at := strconv.FormatInt(due.UnixMilli(), 10)
+		err := d.load("1", d.tenth(), "+OK", func(c *client, i int) { c.send("SET", key(i), value(i), "PXAT", at) })
+		if err != nil {
+			return err
+		}
+		if time.Until(due) > margin {
+			time.Sleep(time.Until(due) - margin)
+			return nil
+		}
 	}
-	time.Sleep(time.Until(due) - 100*time.Millisecond)
-	return err
+	return errors.New("the keys expire before all are written")
 }
 
 func (d *dataSet) expire() error {
+	defer d.linger()
 	return d.await("expiry", func() bool {
 		return !slices.ContainsFunc(d.hosts, func(h *host) bool {
 			reply, err := h.do("SELECT 1", "DBSIZE")

@@ -85,7 +85,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	// Where Lateral is behind it is in bold, and notes cannot break a table.
-	for _, want := range []string{"| **50** | 100 |", "| never | 2 |", `a \| b`, "](benchmarks/join.svg)"} {
+	for _, want := range []string{"| **50** | 100 |", "| never | 2 |", `a \| b`, "](../benchmarks/join.svg)"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("no %q in\n%s", want, page)
 		}
@@ -135,12 +135,12 @@ func TestMerge(t *testing.T) {
 
 func TestWriteFiles(t *testing.T) {
 	dir := t.TempDir()
-	for _, d := range []string{"docs", "benchmarks/results"} {
+	for _, d := range []string{"docs/jcs", "benchmarks/results"} {
 		if err := os.MkdirAll(filepath.Join(dir, d), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	page := filepath.Join(dir, "docs/benchmarks.md")
+	page := filepath.Join(dir, "docs/jcs/benchmarks.md")
 	r := &report{Settings: full, Engines: []string{"lateral"}, Loads: []string{"1"}, Figures: map[string]map[string][]cell{"join": {"lateral": {2}}}}
 	if err := os.WriteFile(page, []byte("before\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -67,7 +67,7 @@ func (r *report) merge(newer *report) error {
 		}
 		maps.Copy(r.Figures[id], byEngine)
 	}
-	note := fmt.Sprintf("the figures of `%s` are from a separate run", newer.Command)
+	note := fmt.Sprintf("the figures of `%s` %s", newer.Command, separateRun)
 	// The run has replaced the figures of an earlier one with the same command, on whichever machine.
 	r.Notes = slices.DeleteFunc(r.Notes, func(n string) bool { return strings.HasPrefix(n, note) })
 	if newer.Machine != r.Machine {
@@ -89,10 +89,15 @@ func (r *report) markdown() string {
 	}
 	b.WriteString("\n")
 	for _, line := range append([]string{r.head()[0]}, r.Notes...) {
+		if strings.Contains(line, separateRun) { // compare.txt has it
+			continue
+		}
 		fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(line, "|", "\\|"))
 	}
 	return b.String() + "\n"
 }
+
+const separateRun = "are from a separate run"
 
 // summary is one table of the rows that -brief measures.
 func (r *report) summary() string {
@@ -132,7 +137,7 @@ func (r *report) markdownTable(es []*engine) string {
 			if w.plot == "" || len(r.Figures[w.id]) == 0 {
 				continue
 			}
-			fmt.Fprintf(&b, "| [%s](benchmarks/%s.svg) | %s ", titles[w.plot], w.plot, w.unit)
+			fmt.Fprintf(&b, "| [%s](../benchmarks/%s.svg) | %s ", titles[w.plot], w.plot, w.unit)
 			for _, e := range es {
 				text := plot.Number(meter.Median(r.Figures[w.id][e.short]))
 				if q := r.ratio(w, e); w.ratio && finite(q) && q < 1 {

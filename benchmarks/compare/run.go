@@ -236,11 +236,11 @@ func (r *report) writeFiles(dir string) error {
 	for name, svg := range r.plots() {
 		files["docs/benchmarks/"+name+".svg"] = svg
 	}
-	page, err := os.ReadFile(filepath.Join(dir, "docs/benchmarks.md"))
+	page, err := os.ReadFile(filepath.Join(dir, "docs/jcs/benchmarks.md"))
 	if err != nil {
 		return err
 	}
-	if files["docs/benchmarks.md"], err = between(string(page), r.markdown()); err != nil {
+	if files["docs/jcs/benchmarks.md"], err = between(string(page), r.markdown()); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Join(dir, "docs/benchmarks"), 0o755); err != nil {
@@ -265,7 +265,7 @@ func between(page, tables string) (string, error) {
 	before, rest, ok := strings.Cut(page, beginMark)
 	_, after, ok2 := strings.Cut(rest, endMark)
 	if !ok || !ok2 {
-		return "", fmt.Errorf("docs/benchmarks.md has not the two lines between which the tables stand: %s and %s", strings.TrimSpace(beginMark), strings.TrimSpace(endMark))
+		return "", fmt.Errorf("docs/jcs/benchmarks.md has not the two lines between which the tables stand: %s and %s", strings.TrimSpace(beginMark), strings.TrimSpace(endMark))
 	}
 	return before + beginMark + tables + endMark + after, nil
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-//go:embed growth.txt
+//go:embed cases.txt
 var growthCases string
 
 // A dataSet is the cases that run on one kind of data.
@@ -20,7 +20,7 @@ type dataSet struct {
 	cases []growthCase
 }
 
-// A growthCase is a line of growth.txt.
+// A growthCase is a line of cases.txt.
 type growthCase struct{ timed, undo string }
 
 func dataSets() (sets []dataSet) {

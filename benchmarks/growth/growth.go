@@ -5,17 +5,10 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-)
-
-var (
-	growth   = flag.Bool("growth", false, "time every command at two sizes instead, and list those that grow faster than in Redis")
-	sizes    = flag.String("sizes", "10000,1000000", "with -growth: the two numbers of keys or members")
-	dataOnly = flag.String("data", "keys,string,hash,set,zset,list,stream,groups", "with -growth: the data sets")
 )
 
 const (
@@ -38,46 +31,14 @@ type growthRow struct {
 	ours, rivals [2]timing // rivals is zero for a command that Redis lacks
 }
 
-// runGrowth compares each build and setup of Lateral with the first rival that has as many nodes.
-func runGrowth(ctx context.Context, dir string, specs []spec) error {
-	both, err := numbers("sizes", *sizes)
-	if err != nil || len(both) != 2 || both[0] < 1000 {
-		return errors.Join(err, errors.New("-sizes takes two numbers from 1000 on"))
-	}
-	names, err := subset("data", *dataOnly, "keys", "string", "hash", "set", "zset", "list", "stream", "groups")
-	if err != nil {
-		return err
-	}
-	sets := slices.DeleteFunc(dataSets(), func(set dataSet) bool { return !slices.Contains(names, set.name) })
-	*keys = both[1] // the regions get room for that
-	for _, ours := range specs {
-		if ours.role == rival {
-			continue
-		}
-		i := slices.IndexFunc(specs, func(s spec) bool { return s.role == rival && s.nodes() == ours.nodes() })
-		if i < 0 {
-			return errors.New("-growth needs redis-server or valkey-server")
-		}
-		rows, err := compareGrowth(ctx, dir, ours, specs[i], sets, [2]int(both))
-		if err != nil {
-			return err
-		}
-		fmt.Printf("%s / %s, at %d and %d\n\n%s\n", ours, specs[i], both[0], both[1], growthReport(rows, *verbose))
-	}
-	return nil
-}
-
-func compareGrowth(ctx context.Context, dir string, ours, theirs spec, sets []dataSet, both [2]int) (rows []growthRow, err error) {
+func compareGrowth(ctx context.Context, sets []dataSet, both [2]int) (rows []growthRow, err error) {
 	for _, set := range sets {
-		if set.name == "groups" && !ours.hasGroups() {
-			continue
-		}
 		var results [2][2][]timing // by server and size
 		for i, size := range both {
-			for j, sp := range []spec{ours, theirs} {
-				results[j][i], err = timeDataSet(ctx, dir, sp, set, size)
+			for j, program := range []string{*lateral, *rival} {
+				results[j][i], err = timeDataSet(ctx, program, j == 1, set, size)
 				if err != nil {
-					return nil, fmt.Errorf("%s, %s of %d: %w", sp, set.name, size, err)
+					return nil, fmt.Errorf("%s, %s of %d: %w", program, set.name, size, err)
 				}
 			}
 		}
@@ -121,21 +82,21 @@ type growthRun struct {
 }
 
 // timeDataSet returns a timing for each of the rowNames.
-func timeDataSet(ctx context.Context, dir string, sp spec, set dataSet, size int) (timings []timing, err error) {
+func timeDataSet(ctx context.Context, program string, isRival bool, set dataSet, size int) (timings []timing, err error) {
 	r := growthRun{set: set, size: size}
-	r.server, err = start(ctx, dir, sp)
+	r.server, err = start(ctx, program, isRival)
 	if err != nil {
 		return nil, err
 	}
 	defer r.server.stop()
 	for _, c := range []**thinClient{&r.client, &r.other} {
-		*c, err = dialThin(r.server.socket(0))
+		*c, err = dialThin(r.server.socket())
 		if err != nil {
 			return nil, err
 		}
 		defer (*c).Close()
 	}
-	if err := errors.Join(r.checkCommands(ctx), r.load(ctx)); err != nil {
+	if err := errors.Join(r.checkCommands(), r.load(ctx)); err != nil {
 		return nil, err
 	}
 	for _, count := range set.scanCounts() {
@@ -157,13 +118,13 @@ func timeDataSet(ctx context.Context, dir string, sp spec, set dataSet, size int
 }
 
 // checkCommands fails if Lateral's table has a command without a case.
-func (r *growthRun) checkCommands(ctx context.Context) error {
-	if r.server.role == rival {
+func (r *growthRun) checkCommands() error {
+	if r.server.isRival {
 		return nil
 	}
-	all, err := r.server.conns[0].CommandList(ctx, nil).Result()
-	if missing := withoutCase(all); len(missing) > 0 {
-		return fmt.Errorf("growth.txt has no case for %v", missing)
+	all, err := r.server.do("COMMAND", "LIST")
+	if missing := withoutCase(all.Texts()); len(missing) > 0 {
+		return fmt.Errorf("cases.txt has no case for %v", missing)
 	}
 	return err
 }
@@ -175,11 +136,12 @@ func (r *growthRun) load(ctx context.Context) error {
 	for from := 0; from < r.size && err == nil; from += atOnce {
 		err = r.client.do(r.set.additions("k", from, min(from+atOnce, r.size))...)
 	}
-	return errors.Join(err, r.server.settle(ctx))
+	r.server.settle()
+	return errors.Join(err, ctx.Err())
 }
 
 func (r *growthRun) timeCase(ctx context.Context, c growthCase) (t timing, err error) {
-	if r.server.role == rival && strings.HasPrefix(c.timed, "LATERAL.") {
+	if r.server.isRival && strings.HasPrefix(c.timed, "LATERAL.") {
 		return t, nil
 	}
 	var times []time.Duration
