@@ -43,6 +43,9 @@ func dataSets() (sets []dataSet) {
 var untimed = map[string]string{
 	"AUTH":            "the servers have no password",
 	"QUIT":            "it ends the connection",
+	"MONITOR":         "its reply has no end",
+	"READONLY":        "Redis has it only in a Cluster",
+	"READWRITE":       "the same",
 	"SAVE":            "test/transfer times snapshots",
 	"BGSAVE":          "the same",
 	"SYNC":            "the same",

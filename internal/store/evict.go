@@ -90,31 +90,36 @@ func (t *Table) Reap(upTo uint64, dropped func(rec *Record)) (n int) {
 		return 0
 	}
 	for i := range t.shards {
-		s := &t.shards[i]
-		s.mu.Lock()
-		g := &s.purgeQueue
-		for ; g.next < len(g.list) && g.list[g.next].until <= upTo; g.next++ {
-			x := g.list[g.next]
-			if !s.holdsTombstone(x) {
-				continue
-			}
+		n += t.reapShard(&t.shards[i], upTo, dropped)
+	}
+	return n
+}
+
+func (t *Table) reapShard(s *shard, upTo uint64, dropped func(rec *Record)) (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := &s.purgeQueue
+	for step := 1; g.next < len(g.list) && g.list[g.next].until <= upTo; step++ {
+		x := g.list[g.next]
+		g.next++
+		if s.holdsTombstone(x) {
 			e := s.at(x.slot)
-			if e.state == evictedMarker {
-				t.remove(s, e, x.slot)
-				continue
+			if e.state != evictedMarker {
+				rec := e.Record()
+				dropped(&rec)
+				n++
 			}
-			rec := e.Record()
-			dropped(&rec)
 			t.remove(s, e, x.slot)
-			n++
 		}
-		if g.next == len(g.list) {
-			*g = purgeQueue{list: g.list[:0]}
-			if cap(g.list) > 4*minPurgeQueue {
-				g.list = nil
-			}
+		if step%walkSlots == 0 {
+			s.yield()
 		}
-		s.mu.Unlock()
+	}
+	if g.next == len(g.list) {
+		*g = purgeQueue{list: g.list[:0]}
+		if cap(g.list) > 4*minPurgeQueue {
+			g.list = nil
+		}
 	}
 	return n
 }

@@ -3,10 +3,11 @@
 package store
 
 import (
-	"lateral/cache"
 	"math"
 	"math/rand/v2"
 	"sync/atomic"
+
+	"lateral/cache"
 )
 
 // An element that is due is hidden from each reader by that reader's time. It is removed only by the
@@ -64,27 +65,27 @@ func (t *Table) ExpireDue(now int64) {
 }
 
 func (s *shard) due(now int64) (keys []string) {
-	s.mu.RLock() // readers do not use ends, and one pass runs at a time
-	defer s.mu.RUnlock()
-	if now < s.ends {
+	s.rlock() // readers do not use ends, and one pass runs at a time
+	none := now < s.ends
+	if !none {
+		s.ends = math.MaxInt64 // the pass lowers it, as do the writers between its steps
+	}
+	s.mu.RUnlock()
+	if none {
 		return nil
 	}
-	next := int64(math.MaxInt64)
 	var attr cache.Attributes
-	for slot := range s.used {
-		s.prefetchAhead(slot)
-		e := s.at(slot)
-		if e.free() || e.attr.Eternal || !isLive(e.state) {
-			continue
+	s.walk(func(e *Entry) {
+		if e.attr.Eternal || !isLive(e.state) {
+			return
 		}
 		el := cache.Element{Attr: e.AttrIn(&attr), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 		if at, ok := el.Ends(); ok && at <= now {
 			keys = append(keys, e.Key())
 		} else if ok {
-			next = min(next, at)
+			s.ends = min(s.ends, at)
 		}
-	}
-	s.ends = next
+	}, func() error { return nil })
 	return keys
 }
 

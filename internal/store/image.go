@@ -155,6 +155,7 @@ func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
 	var attr cache.Attributes
 	s.rlock()
 	for slot := from; slot < from+imageStep; slot++ {
+		s.prefetchAhead(slot)
 		switch e := p.claim(slot); {
 		case e == nil:
 		case e.extra != nil || e.form == cache.FormCollection:

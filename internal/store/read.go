@@ -3,6 +3,8 @@
 package store
 
 import (
+	"io"
+
 	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/store/collection"
@@ -192,7 +194,17 @@ func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collec
 }
 
 // Sizes yields the key of each element in memory with the bytes of key and value. It notes
-// no access. Writers of a part of the region wait meanwhile: yield must not call back.
+// no access. yield must not call back. A key that is removed and put again meanwhile may come twice.
 func (t *Table) Sizes(yield func(key string, bytes int) bool) {
-	t.Each(func(rec Record) bool { return !isLive(rec.State) || yield(rec.Key, len(rec.Key)+rec.Value.Size()) })
+	var ended error
+	visit := func(e *Entry) {
+		if ended != nil || !isLive(e.state) {
+			return
+		}
+		more := yield(e.Key(), int(e.Size()))
+		if !more {
+			ended = io.EOF
+		}
+	}
+	t.Walk(visit, func() error { return ended })
 }

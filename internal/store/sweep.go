@@ -220,6 +220,7 @@ func (s *shard) walk(visit func(*Entry), pause func() error) error {
 	for from, more := uint32(0), true; more; from += walkSlots {
 		s.rlock()
 		for slot := from; slot < min(from+walkSlots, s.used); slot++ {
+			s.prefetchAhead(slot)
 			if e := s.at(slot); e.hasVersion() {
 				visit(e)
 			}
