@@ -4,7 +4,6 @@ package command
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 
 	"lateral/internal/resp/keyspace"
@@ -109,6 +108,9 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 	return rest[:n], rest[n:], nil
 }
 
+// keptScriptReply is small, since each client that has run a script keeps such a buffer.
+const keptScriptReply = 2 << 10
+
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
 	ks, from := r.Session, len(w.B)
 	if err := e.checkFlags(ks, sc.Flags); err != nil {
@@ -116,7 +118,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	}
 	prepare := func() *scriptHost {
 		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, declared: sc.Declared, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
-		host.run = sc.Prepare(context.WithoutCancel(ks.Context()), host, keys, argv)
+		host.run = sc.Prepare(host, keys, argv)
 		return host
 	}
 	host, tx := prepare(), ks.Transaction() // outside the gate
@@ -125,8 +127,12 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 			w.Truncate(from)
 			host = prepare()
 		}
+		host.reply.B = r.scriptReply
 		killed := host.Run(ks, host.run, func() { host.run.Do(w, r.ScriptTime) })
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
+		if cap(host.reply.B) <= keptScriptReply {
+			r.scriptReply = host.reply.B[:0]
+		}
 		host = nil
 	})
 }

@@ -3,73 +3,86 @@
 package script
 
 import (
+	"cmp"
 	"math"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // Arguments and results of library functions. Lua converts between strings and numbers in every
-// argument; gopher-lua's Check methods refuse that, or convert by Go's rules.
+// argument.
 
 // maxResults limits the arguments and results of unpack and string.byte together, as in Redis.
 const maxResults = 8000
 
-func argError(l *lua.LState, i int, text string) {
-	frame, _ := l.GetStack(0)
-	if _, err := l.GetInfo("n", frame, lua.LNil); err != nil || frame.Name == "(anonymous)" {
-		frame.Name = "?"
+// argCount is the number of arguments, and of the values pushed since.
+func (l *state) argCount() int { return l.top - l.base }
+
+// arg returns an argument, counted from 1, or nil.
+func (l *state) arg(i int) value {
+	if i > l.argCount() {
+		return value{}
 	}
-	l.RaiseError("bad argument #%d to '%s' (%s)", i, frame.Name, text)
+	return l.stack[l.base+i-1]
 }
 
-func typeError(l *lua.LState, i int, want string) {
+func argError(l *state, i int, text string) {
+	callee := l.caller(1).label(0)
+	if callee.kind == "method" { // the receiver is not counted
+		i--
+	}
+	if i == 0 {
+		l.fail("calling '%s' on bad self (%s)", callee.name, text)
+	}
+	l.fail("bad argument #%d to '%s' (%s)", i, cmp.Or(callee.name, "?"), text)
+}
+
+func typeError(l *state, i int, want string) {
 	got := "no value"
-	if i <= l.GetTop() {
-		got = l.Get(i).Type().String()
+	if i <= l.argCount() {
+		got = l.arg(i).kind().String()
 	}
 	argError(l, i, want+" expected, got "+got)
 }
 
-func checkAny(l *lua.LState, i int) lua.LValue {
-	if i > l.GetTop() {
+func checkAny(l *state, i int) value {
+	if i > l.argCount() {
 		argError(l, i, "value expected")
 	}
-	return l.Get(i)
+	return l.arg(i)
 }
 
-func checkTable(l *lua.LState, i int) *lua.LTable {
-	t, ok := l.Get(i).(*lua.LTable)
-	if !ok {
+func checkTable(l *state, i int) *table {
+	t := l.arg(i).table()
+	if t == nil {
 		typeError(l, i, "table")
 	}
 	return t
 }
 
-func checkFunction(l *lua.LState, i int) *lua.LFunction {
-	f, ok := l.Get(i).(*lua.LFunction)
-	if !ok {
+func checkFunction(l *state, i int) value {
+	f := l.arg(i)
+	if f.function() == nil {
 		typeError(l, i, "function")
 	}
 	return f
 }
 
-func checkString(l *lua.LState, i int) string {
-	s, ok := textOf(l.Get(i))
+func checkString(l *state, i int) string {
+	s, ok := textOf(l.arg(i))
 	if !ok {
 		typeError(l, i, "string")
 	}
 	return s
 }
 
-func optString(l *lua.LState, i int, otherwise string) string {
-	if l.Get(i) == lua.LNil {
+func optString(l *state, i int, otherwise string) string {
+	if l.arg(i).isNil() {
 		return otherwise
 	}
 	return checkString(l, i)
 }
 
-func checkNumber(l *lua.LState, i int) lua.LNumber {
-	n, ok := asNumber(l.Get(i))
+func checkNumber(l *state, i int) float64 {
+	n, ok := asNumber(l.arg(i))
 	if !ok {
 		typeError(l, i, "number")
 	}
@@ -77,10 +90,10 @@ func checkNumber(l *lua.LState, i int) lua.LNumber {
 }
 
 // checkInt returns an argument that is an int in C.
-func checkInt(l *lua.LState, i int) int { return int(int32(integer(checkNumber(l, i)))) }
+func checkInt(l *state, i int) int { return int(int32(integer(checkNumber(l, i)))) }
 
-func optInt(l *lua.LState, i, otherwise int) int {
-	if l.Get(i) == lua.LNil {
+func optInt(l *state, i, otherwise int) int {
+	if l.arg(i).isNil() {
 		return otherwise
 	}
 	return checkInt(l, i)
@@ -88,9 +101,9 @@ func optInt(l *lua.LState, i, otherwise int) int {
 
 // optPosition returns an argument that is a position in a string of a size, counted from its end
 // if it is negative. The result is between 0 and size+1.
-func optPosition(l *lua.LState, i, otherwise, size int) int {
+func optPosition(l *state, i, otherwise, size int) int {
 	position := int64(otherwise)
-	if l.Get(i) != lua.LNil {
+	if !l.arg(i).isNil() {
 		position = integer(checkNumber(l, i))
 	}
 	if position < 0 {
@@ -100,32 +113,17 @@ func optPosition(l *lua.LState, i, otherwise, size int) int {
 }
 
 // integer truncates a number. Out of range it gives what amd64 does, on every processor.
-func integer(n lua.LNumber) int64 {
+func integer(n float64) int64 {
 	if n >= -1<<63 && n < 1<<63 {
 		return int64(n)
 	}
 	return math.MinInt64
 }
 
-// smallNumbers are converted to an interface once, since each conversion allocates.
-var smallNumbers = func() (all [1024]lua.LValue) {
-	for i := range all {
-		all[i] = lua.LNumber(i)
-	}
-	return all
-}()
-
-func boxed(n lua.LNumber) lua.LValue {
-	if n >= 1 && n < lua.LNumber(len(smallNumbers)) && n == lua.LNumber(int(n)) {
-		return smallNumbers[int(n)]
-	}
-	return n
-}
-
 // result returns one value from a library function.
-func result(l *lua.LState, v lua.LValue) int {
-	l.Push(v)
+func result(l *state, v value) int {
+	l.push(v)
 	return 1
 }
 
-func intResult(l *lua.LState, n int) int { return result(l, boxed(lua.LNumber(n))) }
+func intResult(l *state, n int) int { return result(l, number(n)) }

@@ -3,29 +3,32 @@
 package script
 
 import (
+	"fmt"
+	"strconv"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // baseFuncs are the functions of the base library that scripts have. The others read files, load
 // packages, access other functions' variables, or print.
-var baseFuncs = map[string]lua.LGFunction{
+var baseFuncs = map[string]nativeFunc{
 	"assert":         assert,
-	"collectgarbage": func(l *lua.LState) int { return intResult(l, 0) },
+	"collectgarbage": func(l *state) int { return intResult(l, 0) },
 	"getmetatable":   getMetatable,
-	"ipairs":         func(l *lua.LState) int { return iterate(l, nextItemFunc, smallNumbers[0]) },
-	"pairs":          func(l *lua.LState) int { return iterate(l, nextFunc, lua.LNil) },
+	"ipairs":         func(l *state) int { return iterate(l, nextItemFunc, number(0)) },
+	"pairs":          func(l *state) int { return iterate(l, nextFunc, value{}) },
+	"error":          raiseValue,
+	"load":           load,
+	"loadstring":     load,
 	"pcall":          pcall,
 	"xpcall":         xpcall,
-	"rawequal":       func(l *lua.LState) int { return result(l, lua.LBool(checkAny(l, 1) == checkAny(l, 2))) },
-	"rawget":         func(l *lua.LState) int { return result(l, checkTable(l, 1).RawGet(checkAny(l, 2))) },
+	"rawequal":       func(l *state) int { return result(l, boolean(checkAny(l, 1) == checkAny(l, 2))) },
+	"rawget":         func(l *state) int { return result(l, checkTable(l, 1).get(checkAny(l, 2))) },
 	"rawset":         rawSet,
 	"select":         selectFrom,
 	"setmetatable":   setMetatable,
 	"tonumber":       toNumber,
 	"tostring":       toString,
-	"type":           func(l *lua.LState) int { return result(l, lua.LString(checkAny(l, 1).Type().String())) },
+	"type":           func(l *state) int { return result(l, str(checkAny(l, 1).kind().String())) },
 	"unpack":         unpackTable,
 }
 
@@ -34,72 +37,85 @@ var (
 	nextItemFunc = native(nextItem)
 )
 
-func assert(l *lua.LState) int {
-	if lua.LVIsFalse(checkAny(l, 1)) {
-		l.RaiseError("%s", optString(l, 2, "assertion failed!"))
+func assert(l *state) int {
+	if !checkAny(l, 1).isTrue() {
+		l.fail("%s", optString(l, 2, "assertion failed!"))
 	}
-	return l.GetTop()
+	return l.argCount()
 }
 
-func getMetatable(l *lua.LState) int {
-	v := checkAny(l, 1)
-	if v.Type() == lua.LTString || metatableOf(v) != nil {
-		return result(l, l.GetMetatable(v))
+func getMetatable(l *state) int {
+	meta := l.metatable(checkAny(l, 1))
+	if meta == nil {
+		return result(l, value{})
 	}
-	return result(l, lua.LNil)
+	if shown := meta.field("__metatable"); !shown.isNil() {
+		return result(l, shown)
+	}
+	return result(l, meta.value())
 }
 
-func setMetatable(l *lua.LState) int {
-	t, meta := checkTable(l, 1), l.Get(2)
-	if l.GetTop() < 2 || (meta != lua.LNil && meta.Type() != lua.LTTable) {
+func setMetatable(l *state) int {
+	t, meta := checkTable(l, 1), l.arg(2)
+	if l.argCount() < 2 || (!meta.isNil() && meta.kind() != tableKind) {
 		argError(l, 2, "nil or table expected")
 	}
-	if metamethod(t, lua.LNil, "__metatable") != lua.LNil {
-		l.RaiseError("cannot change a protected metatable")
+	if !l.metamethod(t.value(), "__metatable").isNil() {
+		l.fail("cannot change a protected metatable")
 	}
-	t.Metatable = meta
-	return result(l, t)
+	t.meta, t.changed = meta.table(), true
+	return result(l, t.value())
 }
 
 // iterate returns what a for loop over the first argument needs.
-func iterate(l *lua.LState, iterator *lua.LFunction, start lua.LValue) int {
+func iterate(l *state, iterator, start value) int {
 	t := checkTable(l, 1)
-	l.Push(iterator)
-	l.Push(t)
-	l.Push(start)
+	l.push(iterator)
+	l.push(t.value())
+	l.push(start)
 	return 3
 }
 
-func next(l *lua.LState) int {
-	k, v := nextEntry(checkTable(l, 1), l.Get(2))
-	l.Push(k)
-	if k == lua.LNil {
+func next(l *state) int {
+	k, v := nextEntry(l, checkTable(l, 1), l.arg(2))
+	l.push(k)
+	if k.isNil() {
 		return 1
 	}
-	l.Push(v)
+	l.push(v)
 	return 2
 }
 
-func nextItem(l *lua.LState) int {
+func nextEntry(l *state, t *table, after value) (key, v value) {
+	e, valid := t.next(after)
+	if !valid {
+		l.failAt(nil, "invalid key to 'next'")
+	}
+	return e.key, e.value
+}
+
+func nextItem(l *state) int {
 	t, i := checkTable(l, 1), checkInt(l, 2)+1
-	v := item(t, i)
-	if v == lua.LNil {
+	v := t.item(i)
+	if v.isNil() {
 		return 0
 	}
-	l.Push(boxed(lua.LNumber(i)))
-	l.Push(v)
+	l.push(number(i))
+	l.push(v)
 	return 2
 }
 
-func rawSet(l *lua.LState) int {
+func rawSet(l *state) int {
 	t := checkTable(l, 1)
-	l.RawSet(t, checkAny(l, 2), checkAny(l, 3))
-	return result(l, t)
+	key, v := checkAny(l, 2), checkAny(l, 3)
+	l.checkKey(nil, key)
+	t.set(key, v)
+	return result(l, t.value())
 }
 
-func selectFrom(l *lua.LState) int {
-	values := l.GetTop() - 1
-	if s, ok := l.Get(1).(lua.LString); ok && strings.HasPrefix(string(s), "#") {
+func selectFrom(l *state) int {
+	values := l.argCount() - 1
+	if strings.HasPrefix(l.arg(1).s, "#") {
 		return intResult(l, values)
 	}
 	first := checkInt(l, 1)
@@ -112,44 +128,50 @@ func selectFrom(l *lua.LState) int {
 	return max(values-first+1, 0)
 }
 
-func unpackTable(l *lua.LState) int {
+func unpackTable(l *state) int {
 	t := checkTable(l, 1)
-	from, to := optInt(l, 2, 1), optInt(l, 3, length(t))
+	from, to := optInt(l, 2, 1), optInt(l, 3, t.length())
 	n := max(int64(to)-int64(from)+1, 0)
-	if n > 0 && n+int64(l.GetTop()) > maxResults {
-		l.RaiseError("too many results to unpack")
+	if n > 0 && n+int64(l.argCount()) > maxResults {
+		l.fail("too many results to unpack")
 	}
 	for i := range int(n) {
-		l.Push(item(t, from+i))
+		l.push(t.item(from + i))
 	}
 	return int(n)
 }
 
-func toString(l *lua.LState) int {
+func toString(l *state) int {
 	v := checkAny(l, 1)
-	if f := metamethod(v, lua.LNil, "__tostring"); f != lua.LNil {
-		return result(l, apply(l, f, v))
+	if f := l.metamethod(v, "__tostring"); !f.isNil() {
+		return result(l, l.apply(nil, f, v))
 	}
-	return result(l, lua.LString(describe(v)))
+	return result(l, str(describe(v)))
 }
 
 // describe is tostring without metamethods.
-func describe(v lua.LValue) string {
+func describe(v value) string {
 	if s, ok := textOf(v); ok {
 		return s
 	}
 	if v == jsonNull {
 		return "userdata: (nil)"
 	}
-	return v.String()
+	switch v.kind() {
+	case nilKind:
+		return "nil"
+	case booleanKind:
+		return strconv.FormatBool(v.isTrue())
+	}
+	return fmt.Sprintf("%s: %p", v.kind(), v.ref)
 }
 
 // load compiles a text within a script, with the same limits. A function gives the text in pieces.
-func load(l *lua.LState) int {
+func load(l *state) int {
 	var text []byte
-	if read, ok := l.Get(1).(*lua.LFunction); ok {
+	if read := l.arg(1); read.function() != nil {
 		for len(text) <= MaxText {
-			piece, _ := textOf(apply(l, read))
+			piece, _ := textOf(l.apply(nil, read))
 			if piece == "" {
 				break
 			}
@@ -159,11 +181,11 @@ func load(l *lua.LState) int {
 		text = []byte(checkString(l, 1))
 	}
 	s, err := Compile(text)
-	made(l, madeBetween) // compiling is worth a check of the limits
+	l.made(madeBetween) // compiling is worth a check of the limits
 	if err != nil {
-		l.Push(lua.LNil)
-		l.Push(lua.LString(strings.TrimPrefix(err.Error(), "ERR ")))
+		l.push(value{})
+		l.push(str(strings.TrimPrefix(err.Error(), "ERR ")))
 		return 2
 	}
-	return result(l, l.NewFunctionFromProto(s.proto))
+	return result(l, l.newClosure(s.proto))
 }

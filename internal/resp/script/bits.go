@@ -6,38 +6,39 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-func word(l *lua.LState, i int) uint32 {
-	f := math.Mod(math.RoundToEven(float64(checkNumber(l, i))), 1<<32)
+func word(l *state, i int) uint32 {
+	f := math.RoundToEven(checkNumber(l, i))
+	if math.Abs(f) >= 1<<63 { // below that, the conversion takes the remainder
+		f = math.Mod(f, 1<<32)
+	}
 	return uint32(int64(f))
 }
 
-func answer(l *lua.LState, n uint32) int {
-	l.Push(lua.LNumber(int32(n)))
+func answer(l *state, n uint32) int {
+	l.push(number(int32(n)))
 	return 1
 }
 
-func folded(f func(a, b uint32) uint32) lua.LGFunction {
-	return func(l *lua.LState) int {
+func folded(f func(a, b uint32) uint32) nativeFunc {
+	return func(l *state) int {
 		n := word(l, 1)
-		for i := 2; i <= l.GetTop(); i++ {
+		for i := 2; i <= l.argCount(); i++ {
 			n = f(n, word(l, i))
 		}
 		return answer(l, n)
 	}
 }
 
-func shifted(f func(a uint32, by int) uint32) lua.LGFunction {
-	return func(l *lua.LState) int { return answer(l, f(word(l, 1), int(word(l, 2)&31))) }
+func shifted(f func(a uint32, by int) uint32) nativeFunc {
+	return func(l *state) int { return answer(l, f(word(l, 1), int(word(l, 2)&31))) }
 }
 
 // bitFuncs are those of LuaJIT's BitOp: numbers are taken modulo 2^32, results are signed.
-var bitFuncs = map[string]lua.LGFunction{
-	"tobit":   func(l *lua.LState) int { return answer(l, word(l, 1)) },
-	"bnot":    func(l *lua.LState) int { return answer(l, ^word(l, 1)) },
+var bitFuncs = map[string]nativeFunc{
+	"tobit":   func(l *state) int { return answer(l, word(l, 1)) },
+	"bnot":    func(l *state) int { return answer(l, ^word(l, 1)) },
 	"band":    folded(func(a, b uint32) uint32 { return a & b }),
 	"bor":     folded(func(a, b uint32) uint32 { return a | b }),
 	"bxor":    folded(func(a, b uint32) uint32 { return a ^ b }),
@@ -46,15 +47,15 @@ var bitFuncs = map[string]lua.LGFunction{
 	"arshift": shifted(func(a uint32, by int) uint32 { return uint32(int32(a) >> by) }),
 	"rol":     shifted(func(a uint32, by int) uint32 { return bits.RotateLeft32(a, by) }),
 	"ror":     shifted(func(a uint32, by int) uint32 { return bits.RotateLeft32(a, -by) }),
-	"bswap":   func(l *lua.LState) int { return answer(l, bits.ReverseBytes32(word(l, 1))) },
-	"tohex": func(l *lua.LState) int {
+	"bswap":   func(l *state) int { return answer(l, bits.ReverseBytes32(word(l, 1))) },
+	"tohex": func(l *state) int {
 		n := optInt(l, 2, 8)
 		form := "%0*x"
 		if n < 0 {
 			n, form = -n, "%0*X"
 		}
 		n = min(n, 8)
-		l.Push(lua.LString(fmt.Sprintf(form, n, uint64(word(l, 1))&(1<<(4*n)-1))))
+		l.push(str(fmt.Sprintf(form, n, uint64(word(l, 1))&(1<<(4*n)-1))))
 		return 1
 	},
 }

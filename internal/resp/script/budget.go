@@ -10,23 +10,27 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// Limits of the source text. gopher-lua's parser and compiler cannot be interrupted, so what they
-// would spend is counted before they run.
+// Limits of the source text. Parsing and compiling cannot be interrupted, and these bound their cost.
 const (
 	maxTokens    = 250_000
-	maxLevels    = 1000       // nested blocks and expressions; each elseif is a level
-	maxFunctions = 2000       // the compiler allocates 20 KiB for each
-	maxUpvalues  = 255        // their number is stored in a byte
-	maxLoopNodes = 30_000     // a jump spans 2^17 instructions, and a node has at most four
-	maxWork      = 60_000_000 // comparisons in the compiler's linear searches for names and constants
+	maxLevels    = 1000 // nested blocks and expressions; each elseif is a level
+	maxFunctions = 2000
+	maxUpvalues  = 255 // of one function
+	maxLocals    = 200 // in scope in one function, as in Redis
 
 	// uncheckedText is the size in bytes up to which a text is too short to be costly to parse.
 	uncheckedText = 4096
 )
 
-// refuse ends the compilation with an error, in the form that gopher-lua's compiler uses.
+// Estimates of the memory of compiled code.
+const (
+	nodeBytes    = 64
+	upvalueBytes = 32
+)
+
+// refuse ends the compilation with an error.
 func refuse(line int, format string, args ...any) {
-	panic(fmt.Sprintf("compile error near line(%d) %s: %s", line, chunkName, fmt.Sprintf(format, args...)))
+	panic(failure(fmt.Sprintf("%s:%d: %s", chunkName, line, fmt.Sprintf(format, args...))))
 }
 
 // checkTokens refuses a text that has too many tokens, or is nested too deeply: the parser's
@@ -81,19 +85,20 @@ func (n *nesting) add(token int) {
 	}
 }
 
-// enter accounts for a node of the tree. The caller lowers w.level when it leaves the node.
-func (w *rewriter) enter(node ast.PositionHolder) {
-	w.level++
-	w.nodes++
-	if w.level > maxLevels {
+// enter accounts for a node of the tree, until leave is called.
+func (c *compiler) enter(node ast.PositionHolder) {
+	c.level++
+	c.bytes += nodeBytes
+	if c.level > maxLevels {
 		refuse(node.Line(), "chunk has too many syntax levels")
 	}
-	w.spend(node, 4*w.level) // the compiler searches the enclosing blocks, and folds each operand again at each level
 }
 
-func (w *rewriter) spend(node ast.PositionHolder, comparisons int) {
-	w.work += comparisons
-	if w.work > maxWork {
-		refuse(node.Line(), "script is too complex to compile; split it")
+func (c *compiler) leave() { c.level-- }
+
+func (c *compiler) countFunction(node ast.PositionHolder) {
+	c.functions++
+	if c.functions > maxFunctions {
+		refuse(node.Line(), "script has more than %d functions", maxFunctions)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// costlyScripts are within MaxText. Each has the beginning of its reply, or a part of its refusal.
+// costlyScripts are within MaxText. Each has the beginning of its reply, or a part of its error.
 func costlyScripts() map[string]struct{ text, want string } {
-	const levels, complex = "too many syntax levels", "too complex"
+	const levels, unknown = "too many syntax levels", "nonexistent global"
 	locals := "local " + series(150, "v#", ",") + " "
 	return map[string]struct{ text, want string }{
 		"strings":      {"local t = {" + series(100_000, "'k#'", ",") + "} return #t", ":100000\r\n"},
@@ -31,18 +31,18 @@ func costlyScripts() map[string]struct{ text, want string } {
 		"powers":         {"return " + strings.Repeat("(a)^", 200_000) + "1", levels},
 		"blocks":         {strings.Repeat("if a then ", 100_000), levels},
 		"sum":            {"return " + strings.Repeat("a+", 100_000) + "1", levels},
-		"sums":           {"local a " + strings.Repeat("a = "+strings.Repeat("a+", 900)+"1 ", 130), complex},
+		"sums":           {"local a = 0 " + strings.Repeat("a = "+strings.Repeat("a+", 900)+"1 ", 130) + "return a > 0", ":1\r\n"},
 		"closures":       {"return {" + strings.Repeat("function() end,", 40_000) + "}", "more than 2000 functions"},
-		"prologues":      {strings.Repeat("repeat break until a ", 40_000), "more than 2000 functions"},
-		"globals":        {series(60_000, "g#()", " "), complex},
-		"methods":        {"local a " + series(45_000, "a:m#()", " "), complex},
-		"late constants": {"return {" + series(255, "#", ",") + strings.Repeat(",255", 120_000) + "}", complex},
+		"loops":          {strings.Repeat("repeat break until a ", 40_000) + "return 1", ":1\r\n"},
+		"globals":        {series(60_000, "g#()", " "), unknown},
+		"methods":        {"local a " + series(45_000, "a:m#()", " "), "attempt to index local"},
+		"late constants": {"return {" + series(255, "#", ",") + strings.Repeat(",255", 120_000) + "}", "*120255\r\n"},
 		"scopes": {strings.Repeat(locals+"return function() ", 200) + strings.Repeat("g() ", 40_000) +
-			strings.Repeat("end ", 200), complex},
-		"deep names": {strings.Repeat("do ", 900) + strings.Repeat("g() ", 70_000) + strings.Repeat("end ", 900), complex},
+			strings.Repeat("end ", 200), "$-1\r\n"},
+		"deep names": {strings.Repeat("do ", 900) + strings.Repeat("g() ", 70_000) + strings.Repeat("end ", 900), unknown},
 		"upvalues": {locals + "return function() local " + series(150, "w#", ",") + " return function() " +
 			series(150, "v# = w#", " ") + " end end", "upvalues"},
-		"long loop": {"for i = 1, 2 do " + strings.Repeat("g() ", 70_000) + " end", "control structure too long"},
+		"long loop": {"for i = 1, 2 do " + strings.Repeat("g() ", 70_000) + " end", unknown},
 		"targets":   {"local a a" + strings.Repeat(",a", 100_000) + " = 1", "too many local variables"},
 	}
 }

@@ -5,25 +5,27 @@
 //
 // Lua is 5.1, as in Redis. Scripts have the functions of the base, string, table and math
 // libraries that do not reach outside the script, and redis, cjson, cmsgpack, struct and bit.
-// A script leaves nothing behind but what it has written: each run has its own globals, and a
-// copy of each library table that its text could change (globals.go).
+// A script leaves nothing behind but what it has written: globals and libraries that a run has
+// changed are not used again (globals.go).
 //
 // # The interpreter
 //
-// The parser, the compiler and the virtual machine are those of github.com/yuin/gopher-lua.
-// Where they depart from Lua 5.1, this package goes around them:
+//	text ─ checkTokens ─ parse ─ compiler ─ Script ─ Prepare ─ Do
 //
-//		text ─ checkTokens ─ parse ─ rewriter ─ compile ─ finish ─ Script ─ Prepare ─ Do
+// The parser is that of github.com/yuin/gopher-lua. Its virtual machine is not used: it allocates for
+// every string, keeps a table in up to three maps, and departs from Lua 5.1 in many corners.
 //
-//	  - Assignments, loops and constructors that would be compiled wrongly are rewritten to
-//	    equivalent ones (rewrite.go, rewrite_expr.go).
-//	  - The operators .. # % and ^ are compiled to calls, and strings have metamethods for the
-//	    other arithmetic (operators.go).
-//	  - Each protected call runs in a Lua state of its own (protect.go).
-//	  - The library functions are this package's, and convert arguments as C does (args.go).
+//   - The compiler turns each node of the syntax tree into a Go closure, with locals resolved to slots
+//     of a stack (compile_*.go). A call in Lua is a call in Go (call.go), and an error is a panic
+//     (protect.go).
+//   - A value holds a string or number in place (value.go). A table has an array part and an ordered
+//     hash part (table.go).
+//   - A run takes a state from a pool, with its stack, its libraries, and the tables and closures of
+//     earlier runs (state.go). A typical script allocates little more than the bytes of its strings.
+//   - The library functions convert arguments as C does (args.go).
 //
 // TestProgramsAsRedis compares random programs with redis-server; TestLua51 has a case for each
-// rule. These differences remain: the wording of errors, the order of pairs outside a list, the
+// rule. These differences remain: the wording of some errors, the order of pairs outside a list, the
 // length of some tables with holes, the sign of NaN, and the last digit of functions such as
 // math.exp. Lua 5.1 specifies none of them.
 //
@@ -33,18 +35,20 @@
 // # Limits
 //
 // A script comes from a client, so its memory is limited, and it can be ended. Compiling cannot be
-// interrupted, and its cost is counted beforehand (budget.go, constants.go). A run has a meter
+// interrupted, and its cost is bounded by limits on the source (budget.go). A run has a meter
 // (meter.go):
 //
-//   - Every 16 instructions the clock is read. A run ends when a time that it was given is over, when
+//   - Every 16 steps the clock is read. A run ends when a time that it was given is over, when
 //     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB,
-//     or by a sixteenth of the runtime's soft memory limit.
+//     or by a sixteenth of the runtime's soft memory limit. Growth counts from the end of the run's
+//     first millisecond or 256 KiB.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long
 //     strings check that.
-//   - Pattern matching and sorting count their steps.
-//   - The size of arrays, the nesting of calls and the results of unpack are limited.
+//   - A call, an iteration and an operation on a long string are steps. Pattern matching, sorting
+//     and the codecs count their own.
+//   - The stack, the nesting of calls and the results of unpack are limited.
 //
 // Calls nest 20,000 deep and pcalls 200 deep, and unpack returns at most 7,999 values, as in Redis. A
-// source has at most 1 MiB, 250,000 tokens, 2,000 functions, 1,000 levels of nesting, about 30,000
-// operations in one loop, and about 200 locals in one function.
+// source has at most 1 MiB, 250,000 tokens, 2,000 functions, 1,000 levels of nesting, and 200 locals
+// in one function. A nested call takes about a kilobyte of Go's stack, which counts as memory.
 package script

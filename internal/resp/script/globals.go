@@ -7,144 +7,93 @@ import (
 	"math"
 	"slices"
 	"sync"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// Functions and library tables are made once and shared by all runs, which only read them. A run
-// gets a copy of each table that its script could change or traverse.
-var (
-	globalsOnce     sync.Once
-	predefined      map[string]lua.LValue // the globals, without KEYS and ARGV
-	stringMetatable *lua.LTable
-	sealMetatable   *lua.LTable // of the globals: as in Redis, a script that forgets local gets an error
-)
+// An environment has the globals and libraries of one state. A script may change them, and the state is
+// then not used again.
+type environment struct {
+	globals    *table
+	stringMeta *table
+	builtin    []*table // these two, and all tables that they lead to but KEYS and ARGV
+}
 
-// reflective are the globals through which a script can reach tables that it does not name.
-var reflective = []string{"_G", "load", "loadstring", "getmetatable"}
-
-// defineGlobals fills the shared tables, before the first script is compiled.
-func defineGlobals() {
-	predefined = map[string]lua.LValue{
-		"_G":         lua.LNil, // each run has its own
-		"_VERSION":   lua.LString("Lua 5.1"),
-		"error":      errorFunc,
-		"next":       nextFunc,
-		"load":       native(load),
-		"loadstring": native(load),
-
+// libraries has the tables that each environment copies. That of the name _G has the base functions.
+var libraries = sync.OnceValue(func() *table {
+	return library(nil, map[string]value{
+		"_G":       library(baseFuncs, map[string]value{"_VERSION": str("Lua 5.1"), "next": nextFunc}),
 		"string":   library(stringFuncs, nil),
 		"table":    library(tableFuncs, nil),
-		"math":     library(mathFuncs, map[string]lua.LValue{"pi": lua.LNumber(math.Pi), "huge": lua.LNumber(math.Inf(1))}),
-		"os":       library(map[string]lua.LGFunction{"clock": clock}, nil),
+		"math":     library(mathFuncs, map[string]value{"pi": number(math.Pi), "huge": number(math.Inf(1))}),
+		"os":       library(map[string]nativeFunc{"clock": clock}, nil),
 		"bit":      library(bitFuncs, nil),
-		"cjson":    library(jsonFuncs, map[string]lua.LValue{"null": jsonNull}),
+		"cjson":    library(jsonFuncs, map[string]value{"null": jsonNull}),
 		"cmsgpack": library(packFuncs, nil),
 		"struct":   library(structFuncs, nil),
 		"redis":    library(redisFuncs, redisConstants),
-	}
-	predefined["server"] = predefined["redis"] // as Valkey names it
-	for _, funcs := range []map[string]lua.LGFunction{baseFuncs, operatorFuncs} {
-		for name, f := range funcs {
-			predefined[name] = native(f)
-		}
-	}
-	stringMetatable = library(stringArithmetic, map[string]lua.LValue{"__index": predefined["string"]})
-	sealMetatable = library(map[string]lua.LGFunction{"__index": readUnknownGlobal, "__newindex": writeUnknownGlobal}, nil)
-}
+	}).table()
+})
 
-// native makes a function that belongs to no Lua state.
-func native(f lua.LGFunction) *lua.LFunction { return &lua.LFunction{IsG: true, GFunction: f} }
-
-// library makes a table that belongs to no Lua state. Its order is the same on every node.
-func library(funcs map[string]lua.LGFunction, values map[string]lua.LValue) *lua.LTable {
-	t := &lua.LTable{Metatable: lua.LNil}
+// library makes a table whose order is the same on every node.
+func library(funcs map[string]nativeFunc, values map[string]value) value {
+	t := new(table).init(0, len(funcs)+len(values))
 	for _, name := range slices.Sorted(maps.Keys(funcs)) {
-		t.RawSetString(name, native(funcs[name]))
+		t.setField(name, native(funcs[name]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		t.RawSetString(name, values[name])
+		t.setField(name, values[name])
 	}
+	return t.value()
+}
+
+func newEnvironment() (e environment) {
+	for name, original := range libraries().all {
+		t, from := e.addTable(), original.table()
+		t.entries, t.index, t.hashSize = slices.Clone(from.entries), slices.Clone(from.index), from.hashSize
+		if name.s == "_G" { // it sorts first
+			e.globals = t
+		}
+		e.globals.set(name, t.value())
+	}
+	e.globals.setField("server", e.globals.field("redis")) // as Valkey names it
+
+	e.globals.meta = e.addTable() // as in Redis, a script that forgets local gets an error
+	e.globals.meta.setField("__index", native(readUnknownGlobal))
+	e.globals.meta.setField("__newindex", native(writeUnknownGlobal))
+
+	e.stringMeta = e.addTable()
+	e.stringMeta.setField("__index", e.globals.field("string"))
+	for _, t := range e.builtin {
+		t.changed = false
+	}
+	return e
+}
+
+func (e *environment) addTable() *table {
+	t := new(table).init(0, 0)
+	e.builtin = append(e.builtin, t)
 	return t
 }
 
-func readUnknownGlobal(l *lua.LState) int {
-	l.RaiseError("Script attempted to access nonexistent global variable '%s'", describe(l.Get(2)))
+func (e *environment) changed() bool {
+	return slices.ContainsFunc(e.builtin, func(t *table) bool { return t.changed })
+}
+
+func readUnknownGlobal(l *state) int {
+	l.fail("Script attempted to access nonexistent global variable '%s'", describe(l.arg(2)))
 	return 0
 }
 
-func writeUnknownGlobal(l *lua.LState) int {
-	l.RaiseError("Attempt to modify a readonly table")
+func writeUnknownGlobal(l *state) int {
+	l.fail("Attempt to modify a readonly table")
 	return 0
 }
 
-// A global is a predefined global that a script needs.
-type global struct {
-	name    string
-	value   lua.LValue
-	private bool // it is a table, of which each run gets a copy
-}
-
-// neededGlobals lists the globals for a script that names some (see rewriter.globals).
-func neededGlobals(named map[string]bool) (needed []global) {
-	all := slices.ContainsFunc(reflective, func(name string) bool {
-		_, ok := named[name]
-		return ok
-	})
-	if all {
-		for name := range predefined {
-			named[name] = true
-		}
-	}
-	if named["redis"] || named["server"] { // one table has both names
-		named["redis"], named["server"] = true, true
-	}
-	for _, name := range slices.Sorted(maps.Keys(named)) {
-		v := predefined[name]
-		needed = append(needed, global{name, v, named[name] && v.Type() == lua.LTTable})
-	}
-	return needed
-}
-
-// setGlobals gives a state the globals of one run.
-func setGlobals(l *lua.LState, needed []global, keys, argv [][]byte) {
-	globals := l.CreateTable(0, len(needed)+2)
-	globals.Metatable = sealMetatable
-	globals.RawSetString("KEYS", stringsOf(l, keys))
-	globals.RawSetString("ARGV", stringsOf(l, argv))
-	ofStrings := stringMetatable
-	for _, g := range needed {
-		v := g.value
-		switch {
-		case g.name == "_G":
-			v = globals
-			globals.Metatable = copyOf(l, sealMetatable)
-		case !g.private:
-		case g.name == "server":
-			v = globals.RawGetString("redis") // it is earlier in the list
-		case g.name == "string":
-			v = copyOf(l, v.(*lua.LTable))
-			ofStrings = copyOf(l, stringMetatable)
-			ofStrings.RawSetString("__index", v)
-		default:
-			v = copyOf(l, v.(*lua.LTable))
-		}
-		globals.RawSetString(g.name, v)
-	}
-	l.G.Global, l.Env = globals, globals
-	l.SetMetatable(lua.LString(""), ofStrings)
-}
-
-func copyOf(l *lua.LState, t *lua.LTable) *lua.LTable {
-	c := l.CreateTable(0, 8)
-	inOrder(t, c.RawSet)
-	return c
-}
-
-func stringsOf(l *lua.LState, all [][]byte) *lua.LTable {
-	t := l.CreateTable(len(all), 0)
+// setArguments sets KEYS or ARGV before a run.
+func (l *state) setArguments(name string, all [][]byte) {
+	t := l.newTable(len(all), 0)
 	for _, b := range all {
-		t.Append(lua.LString(b))
+		t.array = append(t.array, l.newString(b))
 	}
-	return t
+	l.globals.setField(name, t.value())
+	l.globals.changed = false
 }

@@ -4,164 +4,150 @@ package script
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // cjson. The standard library's package would replace bytes that are not UTF-8, which occur in
 // values that scripts pack.
 
 // jsonNull represents null: a nil would remove the entry from its table.
-var jsonNull = &lua.LUserData{}
+var jsonNull = value{ref: &object{kind: userdataKind}}
 
 // maxJSON is how deep arrays and objects may be nested, as in cjson.
 const maxJSON = 1000
 
-// decodedCap is the initial capacity of decoded tables. Most are small, and gopher-lua's default
-// takes more than 2 KiB for each.
-const decodedCap = 4
-
-var jsonFuncs = map[string]lua.LGFunction{
-	"encode": func(l *lua.LState) int {
-		var b strings.Builder
-		if err := encode(l, &b, checkAny(l, 1), 0); err != nil {
+var jsonFuncs = map[string]nativeFunc{
+	"encode": func(l *state) int {
+		b, err := encode(l, l.scratch, checkAny(l, 1), 0)
+		if err != nil {
 			raiseError(l, err)
 		}
-		l.Push(lua.LString(b.String()))
-		return 1
+		return result(l, l.scratchString(b))
 	},
-	"decode": func(l *lua.LState) int {
+	"decode": func(l *state) int {
 		v, err := decode(l, checkString(l, 1))
 		if err != nil {
-			l.RaiseError("%v", err)
+			l.fail("%v", err)
 		}
-		l.Push(v)
+		l.push(v)
 		return 1
 	},
 }
 
 // sequence reports whether all keys of a table are numbers from 1 on, with the largest one and
 // how many there are.
-func sequence(t *lua.LTable) (most, n int, ok bool) {
+func sequence(t *table) (most, n int, ok bool) {
 	ok = true
-	t.ForEach(func(k, _ lua.LValue) {
-		i, isNumber := k.(lua.LNumber)
-		if n++; !isNumber || i != lua.LNumber(int(i)) || i < 1 {
+	for k := range t.all {
+		n++
+		if k.n < 1 || k.n != float64(int(k.n)) {
 			ok = false
-			return
+		} else {
+			most = max(most, int(k.n))
 		}
-		most = max(most, int(i))
-	})
+	}
 	return most, n, ok
 }
 
-func encode(l *lua.LState, b *strings.Builder, v lua.LValue, depth int) error {
-	step(l)
-	if b.Len() > MaxString {
-		return errTooLarge
+func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
+	l.step()
+	if len(b) > MaxString {
+		return nil, errTooLarge
 	}
-	switch v := v.(type) {
-	case lua.LBool:
-		b.WriteString(strconv.FormatBool(bool(v)))
-	case lua.LNumber:
-		if v != v || v-v != 0 {
-			return failure("Cannot serialise number: must not be NaN or Inf")
+	switch v.kind() {
+	case booleanKind:
+		return strconv.AppendBool(b, v.isTrue()), nil
+	case numberKind:
+		if math.IsNaN(v.n) || math.IsInf(v.n, 0) {
+			return nil, failure("Cannot serialise number: must not be NaN or Inf")
 		}
-		b.WriteString(number(v))
-	case lua.LString:
-		quote(b, string(v))
-	case *lua.LNilType:
-		b.WriteString("null")
-	case *lua.LUserData:
-		if v != jsonNull {
-			return failure("Cannot serialise userdata: type not supported")
-		}
-		b.WriteString("null")
-	case *lua.LTable:
-		return encodeTable(l, b, v, depth)
-	default:
-		return failure(fmt.Sprintf("Cannot serialise %s: type not supported", v.Type()))
+		return appendNumber(b, v.n, luaDigits), nil
+	case stringKind:
+		l.account(len(v.s))
+		return quote(b, v.s), nil
+	case nilKind, userdataKind: // jsonNull is the only userdata
+		return append(b, "null"...), nil
+	case tableKind:
+		return encodeTable(l, b, v.table(), depth)
 	}
-	return nil
+	return nil, failure(fmt.Sprintf("Cannot serialise %s: type not supported", v.kind()))
 }
 
-func encodeTable(l *lua.LState, b *strings.Builder, t *lua.LTable, depth int) (err error) {
+func encodeTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) {
 	if depth >= maxJSON {
-		return failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
+		return nil, failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
 	}
-	if most, n, ok := sequence(t); ok && n > 0 {
-		if most > 10 && most > 2*n {
-			return failure("Cannot serialise table: excessively sparse array")
-		}
-		for i := range most {
-			b.WriteByte("[,"[min(i, 1)])
-			if err := encode(l, b, t.RawGetInt(i+1), depth+1); err != nil {
-				return err
-			}
-		}
-		b.WriteByte(']')
-		return nil
+	most, n, ok := sequence(t)
+	if !ok || n == 0 {
+		return encodeObject(l, b, t, depth)
 	}
-	b.WriteByte('{')
-	first := true
-	inOrder(t, func(k, v lua.LValue) {
+	if most > 10 && most > 2*n {
+		return nil, failure("Cannot serialise table: excessively sparse array")
+	}
+	for i := range most {
+		b, err = encode(l, append(b, "[,"[min(i, 1)]), t.item(i+1), depth+1)
 		if err != nil {
-			return
+			return nil, err
 		}
+	}
+	return append(b, ']'), nil
+}
+
+func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error) {
+	b = append(b, '{')
+	empty := len(b)
+	for k, v := range t.all {
 		name, ok := textOf(k)
 		if !ok {
-			err = failure("Cannot serialise table: table key must be a number or string")
-			return
+			return nil, failure("Cannot serialise table: table key must be a number or string")
 		}
-		if !first {
-			b.WriteByte(',')
+		if len(b) > empty {
+			b = append(b, ',')
 		}
-		first = false
-		quote(b, name)
-		b.WriteByte(':')
-		err = encode(l, b, v, depth+1)
-	})
-	b.WriteByte('}')
-	return err
+		b, err = encode(l, append(quote(b, name), ':'), v, depth+1)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return append(b, '}'), nil
 }
 
-func quote(b *strings.Builder, s string) {
-	b.WriteByte('"')
+func quote(b []byte, s string) []byte {
+	b = append(slices.Grow(b, len(s)+2), '"')
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c == '"', c == '\\', c == '/':
-			b.WriteByte('\\')
-			b.WriteByte(c)
+			b = append(b, '\\', c)
 		case c >= ' ' && c != 0x7f:
-			b.WriteByte(c)
+			b = append(b, c)
 		default:
 			if j := strings.IndexByte("\b\t\n\f\r", c); j >= 0 {
-				b.WriteByte('\\')
-				b.WriteByte("btnfr"[j])
-				continue
+				b = append(b, '\\', "btnfr"[j])
+			} else {
+				b = fmt.Appendf(b, `\u%04x`, c)
 			}
-			fmt.Fprintf(b, `\u%04x`, c)
 		}
 	}
-	b.WriteByte('"')
+	return append(b, '"')
 }
 
-func decode(l *lua.LState, s string) (lua.LValue, error) {
+func decode(l *state, s string) (value, error) {
 	d := decoder{l: l, s: s}
 	v, err := d.value(0)
 	if d.space(); err == nil && d.at < len(d.s) {
-		return nil, d.bad("the end")
+		return value{}, d.bad("the end")
 	}
 	return v, err
 }
 
 // A decoder reads JSON.
 type decoder struct {
-	l  *lua.LState
+	l  *state
 	s  string
 	at int
 }
@@ -175,7 +161,7 @@ func (d *decoder) bad(want string) error {
 }
 
 func (d *decoder) space() {
-	for d.at < len(d.s) && strings.IndexByte(" \t\r\n", d.s[d.at]) >= 0 {
+	for d.at < len(d.s) && d.s[d.at] <= ' ' && strings.IndexByte(" \t\r\n", d.s[d.at]) >= 0 {
 		d.at++
 	}
 }
@@ -183,98 +169,98 @@ func (d *decoder) space() {
 // take consumes a text if it comes next.
 func (d *decoder) take(s string) bool {
 	d.space()
-	if !strings.HasPrefix(d.s[d.at:], s) {
+	if d.at == len(d.s) || d.s[d.at] != s[0] || !strings.HasPrefix(d.s[d.at:], s) {
 		return false
 	}
 	d.at += len(s)
 	return true
 }
 
-func (d *decoder) value(depth int) (lua.LValue, error) {
-	step(d.l)
+func (d *decoder) value(depth int) (value, error) {
+	d.l.step()
 	switch {
+	case d.take(`"`):
+		s, err := d.text()
+		return str(s), err
 	case depth >= maxJSON && (d.take("[") || d.take("{")):
-		return nil, failure(fmt.Sprintf("Found too many nested data structures (%d) at character %d", depth+1, d.at))
+		return value{}, failure(fmt.Sprintf("Found too many nested data structures (%d) at character %d", depth+1, d.at))
 	case d.take("null"):
 		return jsonNull, nil
 	case d.take("true"):
-		return lua.LTrue, nil
+		return boolean(true), nil
 	case d.take("false"):
-		return lua.LFalse, nil
+		return boolean(false), nil
 	case d.take("["):
 		return d.array(depth)
 	case d.take("{"):
 		return d.object(depth)
-	case d.take(`"`):
-		s, err := d.text()
-		return lua.LString(s), err
 	}
 	return d.number()
 }
 
 // number accepts more than JSON has, as cjson does: hexadecimal numbers, and Infinity and NaN,
 // which Python's json module writes.
-func (d *decoder) number() (lua.LValue, error) {
+func (d *decoder) number() (value, error) {
 	token := d.s[d.at:]
 	if end := strings.IndexFunc(token, endsNumber); end >= 0 {
 		token = token[:end]
 	}
 	n, ok := numberOf(token)
 	if !ok || token[0] == '.' {
-		return nil, d.bad("value")
+		return value{}, d.bad("value")
 	}
 	d.at += len(token)
-	return n, nil
+	return number(n), nil
 }
 
 func endsNumber(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' }
 
-func (d *decoder) array(depth int) (lua.LValue, error) {
-	t := d.l.CreateTable(decodedCap, 0)
+func (d *decoder) array(depth int) (value, error) {
+	t := d.l.newTable(0, 0)
 	if d.take("]") {
-		return t, nil
+		return t.value(), nil
 	}
-	for {
+	for i := 1; ; i++ {
 		v, err := d.value(depth + 1)
 		if err != nil {
-			return nil, err
+			return value{}, err
 		}
-		t.Append(v)
+		t.setItem(i, v)
 		switch {
 		case d.take("]"):
-			return t, nil
+			return t.value(), nil
 		case !d.take(","):
-			return nil, d.bad("comma or array end")
+			return value{}, d.bad("comma or array end")
 		}
 	}
 }
 
-func (d *decoder) object(depth int) (lua.LValue, error) {
-	t := d.l.CreateTable(0, decodedCap)
+func (d *decoder) object(depth int) (value, error) {
+	t := d.l.newTable(0, 0)
 	if d.take("}") {
-		return t, nil
+		return t.value(), nil
 	}
 	for {
 		if !d.take(`"`) {
-			return nil, d.bad("object key string")
+			return value{}, d.bad("object key string")
 		}
 		name, err := d.text()
 		if err != nil {
-			return nil, err
+			return value{}, err
 		}
 		if !d.take(":") {
-			return nil, d.bad("colon")
+			return value{}, d.bad("colon")
 		}
 		v, err := d.value(depth + 1)
 		if err != nil {
-			return nil, err
+			return value{}, err
 		}
-		t.RawSetString(name, v)
+		t.setField(name, v)
 		switch {
 		case d.take("}"):
-			return t, nil
+			return t.value(), nil
 		case !d.take(","):
-			return nil, d.bad("comma or object end")
+			return value{}, d.bad("comma or object end")
 		}
 	}
 }

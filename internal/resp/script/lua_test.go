@@ -32,7 +32,7 @@ func (c luaCase) script() string {
 
 func (c luaCase) reply() string { return fmt.Sprintf("$%d\r\n%s\r\n", len(c.want), c.want) }
 
-// luaCases has the cases in which gopher-lua departs from Lua 5.1, and those that a remedy must keep right.
+// luaCases has the cases that an implementation of Lua 5.1 easily gets wrong.
 var luaCases = map[string][]luaCase{
 	"assignment": {
 		{`local a, b = 1, 2 a, b = b, a return a, b`, "2 1"},
@@ -48,6 +48,36 @@ var luaCases = map[string][]luaCase{
 		{`local function f(...) local a, b = 1, 2 a = (...) return a, b end return f(3, 4)`, "3 2"},
 		{`local t = {} return pcall(function() local own = t; ('x').y = 1 end) or t.y`, "nil"},
 	},
+	"order": {
+		{`local n = 1 local function f() n = 10 return 2 end return n + f()`, "12"},
+		{`local s = 'a' local function f() s = 'b' return 'c' end return s .. f()`, "ac"},
+		{`local t, i = {}, 1 local function f() i = 2 return 'x' end t[i] = f() return t[1], t[2]`, "nil x"},
+		{`return ({'item', [1] = 'entry'})[1], ({[2] = 'entry', unpack({1, 2})})[2]`, "item 2"},
+		{`local x local function deep(n) return n > 0 and deep(n - 1) + 1 or 0 end
+			local function set() x = deep(3000) end set() local y = deep(6000) return x, y`, "3000 6000"},
+	},
+	"metamethod": {
+		{`local base = {x = 1} local t = setmetatable({}, {__index = setmetatable({}, {__index = base}), __newindex = base})
+			t.y = 2 return t.x, rawget(t, 'y'), base.y`, "1 nil 2"},
+		{`local t = {} setmetatable(t, {__index = t}) return pcall(function() return t.x end)`, "false user_script:1: loop in gettable"},
+		{`local t = {} setmetatable(t, {__newindex = t}) return pcall(function() t.x = 1 end)`, "false user_script:1: loop in settable"},
+		{`local t = setmetatable({}, {__call = function(t, n) if n == 0 then return 'end' end return t(n - 1) end}) return t(30000)`, "end"},
+		{`local m = {__le = function() return 1 end} return setmetatable({}, m) >= setmetatable({}, m)`, "true"},
+		{`local function new() return setmetatable({}, {__eq = function() return true end}) end return new() == new()`, "false"},
+		{`local t = setmetatable({}, {__metatable = 'own'}) return getmetatable(t), (pcall(setmetatable, t, {}))`, "own false"},
+	},
+	"wording": {
+		{`return pcall(function() local job return job.id end)`, "false user_script:1: attempt to index local 'job' (a nil value)"},
+		{`local id return pcall(function() return 'a' .. id .. 'b' end)`, "false user_script:1: attempt to concatenate upvalue 'id' (a nil value)"},
+		{`return pcall(function() return 1 + ARGV[9] end)`, "false user_script:1: attempt to perform arithmetic on field '?' (a nil value)"},
+		{`return pcall(function() KEYS:x() end)`, "false user_script:1: attempt to call method 'x' (a nil value)"},
+		{`return pcall(function() return #type end)`, "false user_script:1: attempt to get length of global 'type' (a function value)"},
+		{`return pcall(function() return 1 > nil end)`, "false user_script:1: attempt to compare nil with number"},
+		{`return pcall(function() for i = 1, {} do end end)`, "false user_script:1: 'for' limit must be a number"},
+		{`return pcall(function() return ('x'):rep() end)`, "false user_script:1: bad argument #1 to 'rep' (number expected, got no value)"},
+		{`return pcall(next, {}, 'x')`, "false invalid key to 'next'"},
+		{`return pcall(rawset, {}, 0/0, 1)`, "false table index is NaN"},
+	},
 	"scope": {
 		{`local f = 1 local f = function() return f end return f()`, "1"},
 		{`local function f(n) return n == 0 and 'end' or f(n - 1) end return f(2)`, "end"},
@@ -58,7 +88,6 @@ var luaCases = map[string][]luaCase{
 			return t.goto, goto, t['\103oto'], t:goto2()`, "1 goto 1 2"},
 	},
 	"loop": {
-		// A jump that goes astray lands after the first if.
 		{`local n = 0 if n then end n = n + 1 if n > 1 then return 'again' end for _ in pairs({1}) do break end return n`, "1"},
 		{`local n, m = 0, 0 if n then end m = m + 1 while true do if false then n = 9 end n = n + 1 if n > 2 then break end end
 			return n, m`, "3 1"},
@@ -154,11 +183,14 @@ func TestErrorReplies(t *testing.T) {
 		{"\nerror('x', 0)", "-ERR x script: SUM, on @user_script:2."},
 		{"pcall(error)\n\nerror({err = 'MY x'})", "-MY x script: SUM, on @user_script:3."},
 		{"\nredis.call('x')", "-WRONG answer script: SUM, on @user_script:2."},
-		{"local a0 " + manyConstants + "\nreturn 'deferred' + 1",
+		{"local a0 " + manyConstants + "\nreturn 'text' + 1",
 			"-ERR user_script:3: attempt to perform arithmetic on a string value script: SUM, on @user_script:3."},
 		{"return goto",
 			"-ERR user_script:1: Script attempted to access nonexistent global variable 'goto' script: SUM, on @user_script:1."},
 		{"\nreturn 1e+x", compiling + "user_script:2: malformed number near '1e+x'"},
+		{"while true do local function f() break end end", compiling + "user_script:1: no loop to break"},
+		{"return function() return ... end", compiling + "user_script:1: cannot use '...' outside a vararg function near '...'"},
+		{"local " + series(maxLocals+1, "v#", ","), compiling + "user_script:1: too many local variables"},
 		{"::x::", compiling + "user_script:1: unexpected symbol near ':'"},
 	} {
 		script, want := c.script, c.want
@@ -173,7 +205,7 @@ func TestErrorReplies(t *testing.T) {
 // the same states and library tables at the same time.
 func TestRunsShareNothing(t *testing.T) {
 	const probe = `return ('a'):upper() .. string.upper('b') .. ('1' + 1) ..
-		type(redis.call) .. type(table.x) .. #KEYS .. type(pcall(type, 1))`
+		type(redis.call) .. type(table.x or KEYS.x or table[1]) .. #KEYS .. type(pcall(type, 1))`
 	const want = "$22\r\nAB2functionnil0boolean\r\n"
 	var group sync.WaitGroup
 	for _, script := range []string{
@@ -189,6 +221,10 @@ func TestRunsShareNothing(t *testing.T) {
 		`getmetatable('').__add = type return 1`,
 		`_G.table.x = 1 getmetatable(_G).__index = nil return 1`,
 		`loadstring('table.x = 1')() return 1`,
+		`setmetatable(_G, nil) return 1`,
+		`KEYS = {1} return 1`,
+		`setmetatable(KEYS, {__index = type}) KEYS.x = 1 return 1`,
+		`setmetatable(getmetatable(''), {}) rawset(_G, 'unknown', 1) return 1`,
 		`pcall(function() type = nil KEYS[1] = 1 error() end) return 1`,
 	} {
 		group.Go(func() {
@@ -211,12 +247,14 @@ func TestRunsShareNothing(t *testing.T) {
 // TestDeepCalls: recursion by any route ends in an error, and leaves usable states behind.
 func TestDeepCalls(t *testing.T) {
 	for script, want := range map[string]string{
+		`local function f() return f() + 1 end return f()`:                                  "stack overflow",
 		`local function f() error(select(2, pcall(f)), 0) end f()`:                          "C stack overflow",
 		`local t = setmetatable({}, {__index = function(t, k) return t[k] end}) return t.x`: "stack overflow",
 		`local function f() return (('x'):gsub('x', f)) end f()`:                            "stack overflow",
 		`local function f(n) if n > 0 then return f(n - 1) end error('x') end f(1e5)`:       "user_script:1: x",
 		`local t, n = {}, 0 setmetatable(t, {__index = function(_, k) n = n + 1
-			if n % 15000 == 0 then return pcall(function() return t[k] end) end return t[k] end}) return t.x`: "not enough memory",
+			if n % 15000 == 0 then return select(2, pcall(function() return t[k] end)) end return t[k] end}) return t.x`: "stack overflow",
+		`local function f() return ` + strings.Repeat("not ", 900) + `f() end f()`: "stack overflow",
 	} {
 		if got := run(t, script, ""); !strings.Contains(got, want) {
 			t.Errorf("%s: %.200q, want %s", script, got, want)
@@ -248,7 +286,7 @@ func BenchmarkLibraries(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				w.B = w.B[:0]
-				s.Prepare(b.Context(), host("$2\r\n60\r\n"), keys, args).Do(&w, time.Minute)
+				s.Prepare(host("$2\r\n60\r\n"), keys, args).Do(&w, time.Minute)
 			}
 			if w.B[0] == '-' {
 				b.Errorf("%s", w.B)

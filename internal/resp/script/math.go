@@ -4,13 +4,11 @@ package script
 
 import (
 	"math"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 const radiansPerDegree = math.Pi / 180
 
-var mathFuncs = map[string]lua.LGFunction{
+var mathFuncs = map[string]nativeFunc{
 	"abs":   unary(math.Abs),
 	"acos":  unary(math.Acos),
 	"asin":  unary(math.Asin),
@@ -27,8 +25,8 @@ var mathFuncs = map[string]lua.LGFunction{
 	"ldexp": ldexp,
 	"log":   unary(math.Log),
 	"log10": unary(log10),
-	"max":   extreme(func(a, b lua.LNumber) bool { return a > b }),
-	"min":   extreme(func(a, b lua.LNumber) bool { return a < b }),
+	"max":   extreme(func(a, b float64) bool { return a > b }),
+	"min":   extreme(func(a, b float64) bool { return a < b }),
 	"mod":   binaryFunc(math.Mod),
 	"modf":  modf,
 	"pow":   binaryFunc(power),
@@ -39,32 +37,32 @@ var mathFuncs = map[string]lua.LGFunction{
 	"tan":   unary(math.Tan),
 	"tanh":  unary(math.Tanh),
 
-	"random":     func(l *lua.LState) int { return runOf(l).random.draw(l) },
-	"randomseed": func(l *lua.LState) int { return runOf(l).random.seed(l) },
+	"random":     func(l *state) int { return l.run.random.draw(l) },
+	"randomseed": func(l *state) int { return l.run.random.seed(l) },
 }
 
-func unary(f func(float64) float64) lua.LGFunction {
-	return func(l *lua.LState) int {
-		return result(l, boxed(lua.LNumber(f(float64(checkNumber(l, 1))))))
+func unary(f func(float64) float64) nativeFunc {
+	return func(l *state) int {
+		return result(l, number(f(checkNumber(l, 1))))
 	}
 }
 
-func binaryFunc(f func(x, y float64) float64) lua.LGFunction {
-	return func(l *lua.LState) int {
+func binaryFunc(f func(x, y float64) float64) nativeFunc {
+	return func(l *state) int {
 		x, y := checkNumber(l, 1), checkNumber(l, 2)
-		return result(l, boxed(lua.LNumber(f(float64(x), float64(y)))))
+		return result(l, number(f(x, y)))
 	}
 }
 
-func extreme(beats func(a, b lua.LNumber) bool) lua.LGFunction {
-	return func(l *lua.LState) int {
+func extreme(beats func(a, b float64) bool) nativeFunc {
+	return func(l *state) int {
 		best := checkNumber(l, 1)
-		for i := 2; i <= l.GetTop(); i++ {
+		for i := 2; i <= l.argCount(); i++ {
 			if n := checkNumber(l, i); beats(n, best) {
 				best = n
 			}
 		}
-		return result(l, boxed(best))
+		return result(l, number(best))
 	}
 }
 
@@ -111,51 +109,51 @@ func log10(x float64) float64 {
 	return y
 }
 
-func modf(l *lua.LState) int {
-	x := float64(checkNumber(l, 1))
+func modf(l *state) int {
+	x := checkNumber(l, 1)
 	whole, fraction := math.Modf(x)
 	if math.IsInf(x, 0) {
 		fraction = math.Copysign(0, x)
 	}
-	l.Push(lua.LNumber(whole))
-	l.Push(lua.LNumber(fraction))
+	l.push(number(whole))
+	l.push(number(fraction))
 	return 2
 }
 
-func frexp(l *lua.LState) int {
-	fraction, exponent := math.Frexp(float64(checkNumber(l, 1)))
-	l.Push(lua.LNumber(fraction))
-	l.Push(lua.LNumber(exponent))
+func frexp(l *state) int {
+	fraction, exponent := math.Frexp(checkNumber(l, 1))
+	l.push(number(fraction))
+	l.push(number(exponent))
 	return 2
 }
 
-func ldexp(l *lua.LState) int {
-	return result(l, lua.LNumber(math.Ldexp(float64(checkNumber(l, 1)), checkInt(l, 2))))
+func ldexp(l *state) int {
+	return result(l, number(math.Ldexp(checkNumber(l, 1), checkInt(l, 2))))
 }
 
 // A generator is the state of POSIX's lrand48, which Redis uses: a seed gives the same numbers
 // as there.
 type generator uint64
 
-func (g *generator) seed(l *lua.LState) int {
+func (g *generator) seed(l *state) int {
 	*g = generator(checkInt(l, 1))<<16 | 0x330e
 	return 0
 }
 
-func (g *generator) draw(l *lua.LState) int {
+func (g *generator) draw(l *state) int {
 	*g = (*g*0x5deece66d + 0xb) % (1 << 48)
 	r := float64(*g>>17%math.MaxInt32) / math.MaxInt32
-	if n := l.GetTop(); n > 2 {
-		l.RaiseError("wrong number of arguments")
+	if n := l.argCount(); n > 2 {
+		l.fail("wrong number of arguments")
 	} else if n > 0 {
-		low, high := 1.0, math.Trunc(float64(checkNumber(l, n)))
+		low, high := 1.0, math.Trunc(checkNumber(l, n))
 		if n == 2 {
-			low = math.Trunc(float64(checkNumber(l, 1)))
+			low = math.Trunc(checkNumber(l, 1))
 		}
 		if low > high {
 			argError(l, n, "interval is empty")
 		}
 		r = math.Floor(r*(high-low+1)) + low
 	}
-	return result(l, lua.LNumber(r))
+	return result(l, number(r))
 }

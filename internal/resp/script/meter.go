@@ -3,13 +3,9 @@
 package script
 
 import (
-	"context"
 	"errors"
 	"runtime/metrics"
-	"sync/atomic"
 	"time"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // A failure is an error with the text that Redis and its libraries use.
@@ -27,9 +23,11 @@ var (
 )
 
 const (
-	stepsBetween = 16      // instructions, or comparisons of a pattern, between two readings of the clock
-	madeBetween  = 4 << 20 // bytes of strings
-	lightBytes   = 1 << 20 // see wasLight
+	stepsBetween = 16               // steps between two readings of the clock
+	longText     = 256              // bytes of a string from which comparing or hashing it is a step
+	madeBetween  = 4 << 20          // bytes made between two measurements of the heap
+	lightBytes   = 256 << 10        // bytes made, after which a run is heavy
+	lightTime    = time.Millisecond // or time taken
 	slowAfter    = 10 * time.Millisecond
 	heapEvery    = 5 * time.Millisecond
 )
@@ -41,149 +39,130 @@ var maxMemory uint64 = 128 << 20
 
 const memoryShare = 16
 
-// A meter ends a run that takes too much time or memory. It is the context of the Lua state,
-// which calls Done before each instruction, in the goroutine of the script, so no other
-// goroutine is needed. Library functions that may take long within one instruction call step
-// and made themselves.
+// A meter ends a run that takes too much time or memory. Calls, iterations and all operations whose cost
+// the source does not bound count steps, in the goroutine of the script.
 type meter struct {
-	context.Context
-	run  *Run
-	done chan struct{} // nil until the run is ended, then closed
-	why  error         // after done
+	why error // the run has been ended
 
-	wanted atomic.Pointer[error] // why Cancel was called
-	begun  time.Time
-	most   time.Duration                       // 0: no limit
-	poll   func(took time.Duration) (held int) // see Host
-	held   uint64                              // its last result
-	steps  int
-	bytes  int // made since the last check
-	total  int // bytes of arguments, replies and strings made
+	begun time.Time
+	most  time.Duration // 0: no limit
+	held  uint64        // the last result of Host.Poll
+	steps int           // since the clock was read
+	bytes int           // made since the heap was measured
 
-	allowance uint64 // maxMemory, or less; set by start
+	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
+	heavy     bool
+	allowance uint64 // maxMemory, or less
 	heapMost  uint64
 	heapDue   time.Duration // the time into the run after which the heap is measured again
 }
 
-func (m *meter) count(args [][]byte) {
-	for _, b := range args {
-		m.total += slotSize + len(b)
+func (m *meter) start(most time.Duration) { m.begun, m.most, m.heapDue = time.Now(), most, lightTime }
+
+// end raises an error that the script cannot catch.
+func (l *state) end(why error) {
+	l.meter.why = why
+	l.throw(value{})
+}
+
+// step counts a part of the work.
+func (l *state) step() {
+	l.meter.steps++
+	if l.meter.steps >= stepsBetween {
+		l.checkLimits()
 	}
 }
 
-// wasLight reports whether a run that has ended has used little memory, by what it has made and
-// by the time that it had to make tables.
-func (m *meter) wasLight() bool { return m.total < lightBytes && time.Since(m.begun) < slowAfter }
-
-func (m *meter) start(most time.Duration, poll func(time.Duration) int) {
-	m.begun, m.most, m.poll = time.Now(), most, poll
-	m.heapDue = heapEvery
-	m.heap() // the heap is measured from here on
-}
-
-// Done is called before each instruction.
-func (m *meter) Done() <-chan struct{} {
-	if m.steps++; m.steps >= stepsBetween {
-		m.look()
-	}
-	return m.done
-}
-
-func (m *meter) Err() error { return m.why }
-
-func (m *meter) end(why error) {
-	if m.why == nil {
-		m.why = why
-		m.done = make(chan struct{})
-		close(m.done)
+func (l *state) stepIfLong(v value) {
+	if len(v.s) >= longText {
+		l.step()
 	}
 }
 
-// look checks the limits and ends the run if one is exceeded.
-func (m *meter) look() {
-	m.steps, m.bytes = 0, 0
-	if m.why != nil || m.begun.IsZero() {
-		return
+func (l *state) checkCancelled() {
+	if why := l.run.cancelled.Load(); why != nil {
+		l.end(*why)
 	}
-	if why := m.wanted.Load(); why != nil {
-		m.end(*why)
-		return
-	}
+}
+
+// checkLimits ends the run if one is exceeded.
+func (l *state) checkLimits() {
+	m := &l.meter
+	m.steps = 0
+	l.checkCancelled()
 	took := time.Since(m.begun) // reads one clock, where time.Now reads two
 	if m.most > 0 && took > m.most {
-		m.end(ErrTime)
-		return
+		l.end(ErrTime)
 	}
 	if took < m.heapDue {
 		return
 	}
-	m.heapDue = took + heapEvery
+	m.heapDue, m.bytes = took+heapEvery, 0
 	if took >= slowAfter {
-		m.held = uint64(m.poll(took))
+		m.held = uint64(l.run.host.Poll(took))
 	}
-	m.heap()
+	l.checkHeap()
 }
 
-// heap ends the run when the heap has grown beyond what a collection would leave. Other
+// checkHeap ends the run when the heap has grown beyond what a collection would leave. Other
 // goroutines use the heap too, so the limit is generous.
-func (m *meter) heap() {
+func (l *state) checkHeap() {
+	m := &l.meter
 	const objects, goal = "/memory/classes/heap/objects:bytes", "/gc/heap/goal:bytes"
 	const stacks = "/memory/classes/heap/stacks:bytes" // metamethods and callbacks recurse in Go
 	heap := []metrics.Sample{{Name: objects}, {Name: goal}, {Name: stacks}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(heap)
 	used, stack := heap[0].Value.Uint64(), heap[2].Value.Uint64()
-	if m.heapMost == 0 {
+	if !m.heavy {
+		m.heavy = true
+		l.tables.stop()
+		l.functions.stop()
+		l.captured.stop()
 		m.allowance = min(maxMemory, heap[3].Value.Uint64()/memoryShare)
 		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + m.allowance
 	}
 	const heldFactor = 4 // the host's figure is an estimate, and garbage grows with the heap
 	if used+stack > m.heapMost+heldFactor*m.held {
-		m.end(ErrMemory)
+		l.end(ErrMemory)
 	}
 }
 
-// step is called by functions for each part of their work.
-func step(l *lua.LState) {
-	if m, ok := l.Context().(*meter); ok {
-		if m.steps++; m.steps >= stepsBetween {
-			if m.look(); m.why != nil {
-				l.RaiseError("%v", m.why)
-			}
-		}
+// account counts a step that allocates n bytes.
+func (l *state) account(n int) {
+	m := &l.meter
+	m.bytes += n
+	if m.bytes >= madeBetween || (!m.heavy && m.bytes >= lightBytes) {
+		m.heapDue, m.steps = 0, stepsBetween
 	}
+	l.step()
+}
+
+// made is called by functions that have made a string, or are about to, of n bytes.
+func (l *state) made(n int) {
+	if n > MaxString || n < 0 {
+		l.failTooLarge(l.caller(1))
+	}
+	l.account(n)
+	if m := &l.meter; m.allowance < maxMemory && m.allowance > 0 && uint64(n) > m.allowance {
+		l.end(ErrMemory)
+	}
+}
+
+func (l *state) failTooLarge(at *site) {
+	l.run.refusal = errTooLarge
+	l.failAt(at, "%v", errTooLarge)
 }
 
 // raiseError raises an error, and records it if it is that of a limit.
-func raiseError(l *lua.LState, err error) {
-	if m, ok := l.Context().(*meter); ok && err == errTooLarge {
-		m.run.refusal = err
+func raiseError(l *state, err error) {
+	if err == errTooLarge {
+		l.failTooLarge(l.caller(1))
 	}
-	l.RaiseError("%v", err)
-}
-
-// made is called by functions that have made a string or array, or are about to, of n bytes.
-func made(l *lua.LState, n int) {
-	if n > MaxString || n < 0 {
-		raiseError(l, errTooLarge)
-	}
-	if m, ok := l.Context().(*meter); ok {
-		if m.allowance < maxMemory && m.allowance > 0 && uint64(n) > m.allowance {
-			m.end(ErrMemory)
-			l.RaiseError("%v", m.why)
-		}
-		m.total += n
-		m.bytes += n
-		if m.bytes >= madeBetween {
-			m.heapDue = 0
-			if m.look(); m.why != nil {
-				l.RaiseError("%v", m.why)
-			}
-		}
-	}
+	l.fail("%v", err)
 }
 
 // clock is os.clock: the seconds since the run began.
-func clock(l *lua.LState) int {
-	l.Push(lua.LNumber(time.Since(l.Context().(*meter).begun).Seconds()))
+func clock(l *state) int {
+	l.push(number(time.Since(l.meter.begun).Seconds()))
 	return 1
 }

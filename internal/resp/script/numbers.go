@@ -9,56 +9,76 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// Numbers and strings are converted to each other as C does, whose rules Lua follows;
-// gopher-lua follows those of Go.
+// Numbers and strings are converted to each other as C does, whose rules Lua follows.
 
-// number formats a number as C's %.14g does.
-func number(n lua.LNumber) string { return format(float64(n), 14) }
+// The significant digits of a number as a string.
+const (
+	luaDigits     = 14
+	commandDigits = 17 // in an argument of a command
+)
 
-func format(f float64, digits int) string {
+// appendNumber formats a number as C's %g does.
+func appendNumber(b []byte, f float64, digits int) []byte {
 	switch {
 	case math.IsNaN(f):
-		return "-nan"
-	case math.IsInf(f, 0):
-		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'g', -1, 64), "+"))
+		return append(b, "-nan"...)
+	case math.IsInf(f, 1):
+		return append(b, "inf"...)
+	case math.IsInf(f, -1):
+		return append(b, "-inf"...)
 	case f == 0 && math.Signbit(f):
-		return "-0"
+		return append(b, "-0"...)
 	case f == math.Trunc(f) && math.Abs(f) < 1e14:
-		return strconv.FormatInt(int64(f), 10)
+		return strconv.AppendInt(b, int64(f), 10)
 	}
-	return strconv.FormatFloat(f, 'g', digits, 64)
+	return strconv.AppendFloat(b, f, 'g', digits, 64)
+}
+
+func numberText(n float64) string { return string(appendNumber(make([]byte, 0, 32), n, luaDigits)) }
+
+func (l *state) numberString(n float64, digits int) value {
+	return l.newString(appendNumber(make([]byte, 0, 32), n, digits))
 }
 
 // textOf converts a string or a number to text.
-func textOf(v lua.LValue) (string, bool) {
-	switch v := v.(type) {
-	case lua.LString:
-		return string(v), true
-	case lua.LNumber:
-		return number(v), true
+func textOf(v value) (string, bool) {
+	if v.isNumber() {
+		return numberText(v.n), true
 	}
-	return "", false
+	return v.s, v.isString()
 }
 
 // asNumber converts a number, or a string that is one.
-func asNumber(v lua.LValue) (lua.LNumber, bool) {
-	switch v := v.(type) {
-	case lua.LNumber:
-		return v, true
-	case lua.LString:
-		return numberOf(string(v))
+func asNumber(v value) (float64, bool) {
+	if v.isString() {
+		return numberOf(v.s)
 	}
-	return 0, false
+	return v.n, v.isNumber()
+}
+
+// naturalOf reads a text of nothing but digits, few enough to be exact.
+func naturalOf(s string) (n int64, ok bool) {
+	if s == "" || len(s) > 15 {
+		return 0, false
+	}
+	for _, c := range []byte(s) {
+		if c < '0' || c > '9' {
+			return 0, false
+		}
+		n = 10*n + int64(c-'0')
+	}
+	return n, true
 }
 
 const spaces = " \t\n\v\f\r"
 
 // numberOf reads a number as C's strtod does.
-func numberOf(s string) (lua.LNumber, bool) {
+func numberOf(s string) (float64, bool) {
+	if n, ok := naturalOf(s); ok {
+		return float64(n), true
+	}
 	s = strings.Trim(s, spaces)
 	if digits := strings.TrimLeft(s, "+-"); len(digits) > 2 && len(s)-len(digits) <= 1 {
 		switch {
@@ -69,11 +89,11 @@ func numberOf(s string) (lua.LNumber, bool) {
 		}
 	}
 	f, err := strconv.ParseFloat(s, 64)
-	return lua.LNumber(f), (err == nil || math.IsInf(f, 0)) && !strings.Contains(s, "_")
+	return f, (err == nil || math.IsInf(f, 0)) && !strings.Contains(s, "_")
 }
 
-func toNumber(l *lua.LState) int {
-	var n lua.LNumber
+func toNumber(l *state) int {
+	var n float64
 	var ok bool
 	if base := optInt(l, 2, 10); base == 10 {
 		n, ok = asNumber(checkAny(l, 1))
@@ -85,14 +105,14 @@ func toNumber(l *lua.LState) int {
 		n, ok = unsignedOf(s, base)
 	}
 	if !ok {
-		return result(l, lua.LNil)
+		return result(l, value{})
 	}
-	return result(l, boxed(n))
+	return result(l, number(n))
 }
 
 // unsignedOf reads a number as C's strtoul does: a negative one wraps around, and a large one
 // is the largest.
-func unsignedOf(s string, base int) (lua.LNumber, bool) {
+func unsignedOf(s string, base int) (float64, bool) {
 	s, negative := strings.CutPrefix(strings.Trim(s, spaces), "-")
 	if !negative {
 		s = strings.TrimPrefix(s, "+")
@@ -104,14 +124,14 @@ func unsignedOf(s string, base int) (lua.LNumber, bool) {
 	if negative && err == nil {
 		n = -n
 	}
-	return lua.LNumber(n), err == nil || errors.Is(err, strconv.ErrRange)
+	return float64(n), err == nil || errors.Is(err, strconv.ErrRange)
 }
 
 // conversion matches the beginning of a conversion in a format, up to its letter.
 var conversion = regexp.MustCompile(`^%([-+ #0]*)([0-9]{0,2})(?:\.([0-9]{0,2}))?`)
 
 // formatted is string.format.
-func formatted(l *lua.LState) int {
+func formatted(l *state) int {
 	f, arg := checkString(l, 1), 1
 	var b strings.Builder
 	for i := 0; i < len(f); i++ {
@@ -123,19 +143,19 @@ func formatted(l *lua.LState) int {
 		}
 		m := conversion.FindStringSubmatch(f[i:])
 		if i += len(m[0]); i == len(f) {
-			l.RaiseError("invalid option '%%' to 'format'")
+			l.fail("invalid option '%%' to 'format'")
 		}
 		arg++
 		b.WriteString(converted(l, arg, f[i], m))
-		made(l, b.Len())
+		l.made(b.Len())
 	}
-	l.Push(lua.LString(b.String()))
+	l.push(str(b.String()))
 	return 1
 }
 
 // converted formats an argument; m has the flags, the width and the precision of the
 // conversion.
-func converted(l *lua.LState, arg int, letter byte, m []string) string {
+func converted(l *state, arg int, letter byte, m []string) string {
 	precise := strings.Contains(m[0], ".")
 	var s string
 	switch letter {
@@ -146,14 +166,14 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 	case 'o', 'x', 'X':
 		return unsigned(m[0]+string(letter), checkNumber(l, arg))
 	case 'e', 'E', 'f', 'g', 'G':
-		n := float64(checkNumber(l, arg))
+		n := checkNumber(l, arg)
 		if !math.IsInf(n, 0) && n == n {
 			if letter|0x20 == 'g' && !precise {
 				m[0] += ".6"
 			}
 			return fmt.Sprintf(m[0]+string(letter), n)
 		}
-		s = format(n, 0)
+		s = numberText(n)
 		if n > 0 && strings.Contains(m[1], "+") {
 			s = "+" + s
 		}
@@ -170,7 +190,7 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 			s = s[:most]
 		}
 	default:
-		l.RaiseError("invalid option '%%%c' to 'format'", letter)
+		l.fail("invalid option '%%%c' to 'format'", letter)
 	}
 	width, _ := strconv.Atoi(m[2])
 	room := strings.Repeat(" ", max(width-len(s), 0))
@@ -182,7 +202,7 @@ func converted(l *lua.LState, arg int, letter byte, m []string) string {
 
 // unsigned formats a number by a conversion of Go, without the signs and the prefix of zero that C
 // leaves out.
-func unsigned(conversion string, n lua.LNumber) string {
+func unsigned(conversion string, n float64) string {
 	u := uint64(integer(n))
 	if n >= 1<<63 && n < 1<<64 {
 		u = uint64(n)

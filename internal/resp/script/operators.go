@@ -4,50 +4,115 @@ package script
 
 import (
 	"math"
-	"math/bits"
-	"strings"
-
-	lua "github.com/yuin/gopher-lua"
+	"slices"
 )
 
-// The global functions to which operators are compiled. Scripts cannot name them.
-const (
-	concatName     = "\x00concat"
-	concatListName = "\x00concatList"
-	lengthName     = "\x00length"
-	moduloName     = "\x00modulo"
-	powerName      = "\x00power"
-	boundName      = "\x00bound"
-	listName       = "\x00list"
-)
+// The operators, with their conversions and metamethods. Each that can take long counts a step.
 
-var operatorFuncs = map[string]lua.LGFunction{
-	concatName:     concat,
-	concatListName: concatList,
-	lengthName:     lengthOperator,
-	moduloName:     arithmeticFunc('%', "__mod"),
-	powerName:      arithmeticFunc('^', "__pow"),
-	boundName:      loopBound,
-	listName:       list,
+// maxHandlers limits a chain of tables in __index or __newindex, as in Lua.
+const maxHandlers = 100
+
+// metatable returns that of a value, or nil.
+func (l *state) metatable(v value) *table {
+	if t := v.table(); t != nil {
+		return t.meta
+	}
+	if v.isString() {
+		return l.stringMeta
+	}
+	return nil
 }
 
-// stringArithmetic has the metamethods of strings. The virtual machine calls them before it
-// would convert a string itself, by Go's rules, in which "010" is 8.
-var stringArithmetic = map[string]lua.LGFunction{
-	"__add": arithmeticFunc('+', "__add"),
-	"__sub": arithmeticFunc('-', "__sub"),
-	"__mul": arithmeticFunc('*', "__mul"),
-	"__div": arithmeticFunc('/', "__div"),
-	"__unm": func(l *lua.LState) int {
-		n, ok := asNumber(l.Get(1))
-		if !ok {
-			l.RaiseError("attempt to perform arithmetic on a string value")
+func (l *state) metamethod(v value, event string) value {
+	if meta := l.metatable(v); meta != nil {
+		return meta.field(event)
+	}
+	return value{}
+}
+
+// eitherMetamethod returns that of the first operand that has it, or nil.
+func (l *state) eitherMetamethod(a, b value, event string) value {
+	if f := l.metamethod(a, event); !f.isNil() {
+		return f
+	}
+	return l.metamethod(b, event)
+}
+
+// commonMetamethod returns the one that both operands have, or nil.
+func (l *state) commonMetamethod(a, b value, event string) value {
+	if f := l.metamethod(a, event); a.kind() == b.kind() && f == l.metamethod(b, event) {
+		return f
+	}
+	return value{}
+}
+
+// index is container[key].
+func (l *state) index(at *site, container, key value) value {
+	for depth := range maxHandlers {
+		l.stepIfLong(key)
+		t := container.table()
+		if t != nil {
+			if v := t.get(key); !v.isNil() || t.meta == nil {
+				return v
+			}
 		}
-		return result(l, -n)
-	},
+		handler := l.metamethod(container, "__index")
+		switch {
+		case handler.function() != nil:
+			return l.apply(at, handler, container, key)
+		case !handler.isNil():
+			container = handler
+			l.step()
+		case t == nil:
+			l.failOperand(at, depth, "index", container) // only the first has a label
+		default:
+			return value{}
+		}
+	}
+	l.failAt(at, "loop in gettable")
+	return value{}
 }
 
-func calculate(operator byte, a, b lua.LNumber) lua.LNumber {
+// store is container[key] = v.
+func (l *state) store(at *site, container, key, v value) {
+	for depth := range maxHandlers {
+		l.step()
+		t, handler := container.table(), l.metamethod(container, "__newindex")
+		if t != nil {
+			l.checkKey(at, key)
+		}
+		switch {
+		case t != nil && (handler.isNil() || !t.get(key).isNil()):
+			t.set(key, v)
+			return
+		case handler.isNil():
+			l.failOperand(at, depth, "index", container)
+		case handler.function() != nil:
+			l.apply(at, handler, container, key, v)
+			return
+		}
+		container = handler
+	}
+	l.failAt(at, "loop in settable")
+}
+
+func (l *state) checkKey(at *site, key value) {
+	if key.isNil() {
+		l.failAt(at, "table index is nil")
+	}
+	if math.IsNaN(key.n) {
+		l.failAt(at, "table index is NaN")
+	}
+}
+
+// negation stands for the unary minus among the characters of the binary operators.
+const negation = '~'
+
+var arithmeticEvents = map[byte]string{
+	'+': "__add", '-': "__sub", '*': "__mul", '/': "__div", '%': "__mod", '^': "__pow", negation: "__unm",
+}
+
+func calculate(operator byte, a, b float64) float64 {
 	switch operator {
 	case '+':
 		return a + b
@@ -59,164 +124,136 @@ func calculate(operator byte, a, b lua.LNumber) lua.LNumber {
 		return a / b
 	case '%':
 		// The conversion keeps the compiler from fusing the two operations, which rounds differently.
-		return a - lua.LNumber(math.Floor(float64(a/b))*float64(b))
+		return a - float64(math.Floor(a/b)*b)
+	case negation:
+		return -a
 	}
-	return lua.LNumber(power(float64(a), float64(b)))
+	return power(a, b)
 }
 
-func arithmeticFunc(operator byte, event string) lua.LGFunction {
-	return func(l *lua.LState) int {
-		left, right := l.Get(1), l.Get(2)
-		a, leftIsNumber := asNumber(left)
-		b, rightIsNumber := asNumber(right)
-		if leftIsNumber && rightIsNumber {
-			return result(l, boxed(calculate(operator, a, b)))
-		}
-		f := metamethod(left, right, event)
-		if f == lua.LNil {
-			wrong := left
-			if leftIsNumber {
-				wrong = right
-			}
-			l.RaiseError("attempt to perform arithmetic on a %s value", wrong.Type())
-		}
-		return result(l, apply(l, f, left, right))
+// arithmetic is calculate for operands of any kind.
+func (l *state) arithmetic(at *site, operator byte, left, right value) value {
+	l.step()
+	a, leftIsNumber := asNumber(left)
+	b, rightIsNumber := asNumber(right)
+	if leftIsNumber && rightIsNumber {
+		return number(calculate(operator, a, b))
 	}
+	f := l.eitherMetamethod(left, right, arithmeticEvents[operator])
+	if f.isNil() && leftIsNumber {
+		l.failOperand(at, 1, "perform arithmetic on", right)
+	}
+	if f.isNil() {
+		l.failOperand(at, 0, "perform arithmetic on", left)
+	}
+	return l.apply(at, f, left, right)
 }
 
-// metamethod returns that of the first operand that is a table and has it, or nil.
-func metamethod(left, right lua.LValue, event string) lua.LValue {
-	for _, v := range [...]lua.LValue{left, right} {
-		if meta := metatableOf(v); meta != nil && meta.RawGetString(event) != lua.LNil {
-			return meta.RawGetString(event)
-		}
+func (l *state) equal(at *site, a, b value) bool {
+	l.stepIfLong(a)
+	if a == b {
+		return true
 	}
-	return lua.LNil
-}
-
-// metatableOf returns the metatable of a table, or nil.
-func metatableOf(v lua.LValue) *lua.LTable {
-	t, ok := v.(*lua.LTable)
-	if !ok {
-		return nil
-	}
-	meta, _ := t.Metatable.(*lua.LTable)
-	return meta
-}
-
-// apply calls a function and returns its first result.
-func apply(l *lua.LState, f lua.LValue, args ...lua.LValue) lua.LValue {
-	l.Push(f)
-	for _, v := range args {
-		l.Push(v)
-	}
-	l.Call(len(args), 1)
-	v := l.Get(-1)
-	l.Pop(1)
-	return v
-}
-
-// concat is the operator .. with its operands from left to right. As an instruction it could
-// double a string 40 times between two checks of the heap.
-func concat(l *lua.LState) int {
-	for l.GetTop() > 1 {
-		if !joinLast(l) {
-			concatMeta(l)
-		}
-	}
-	return 1
-}
-
-// concatList is concat for more operands than there are registers: a table and their number.
-func concatList(l *lua.LState) int {
-	t, n := checkTable(l, 1), checkInt(l, 2)
-	l.SetTop(0)
-	for i := range n {
-		l.Push(t.RawGetInt(i + 1))
-	}
-	return concat(l)
-}
-
-// joinLast joins the strings and numbers at the top of the stack, if there are at least two.
-func joinLast(l *lua.LState) bool {
-	var room [8]string
-	parts := room[:0] // from right to left
-	size := 0
-	for i := l.GetTop(); i > 0; i-- {
-		s, ok := textOf(l.Get(i))
-		if !ok {
-			break
-		}
-		parts = append(parts, s)
-		size += len(s)
-	}
-	if len(parts) < 2 {
+	if a.table() == nil {
 		return false
 	}
-	made(l, size)
-	var b strings.Builder
-	b.Grow(size)
-	for i := len(parts) - 1; i >= 0; i-- {
-		b.WriteString(parts[i])
-	}
-	l.Pop(len(parts))
-	l.Push(lua.LString(b.String()))
-	return true
+	f := l.commonMetamethod(a, b, "__eq")
+	return !f.isNil() && l.apply(at, f, a, b).isTrue()
 }
 
-// concatMeta replaces the two values at the top of the stack by the result of their metamethod.
-func concatMeta(l *lua.LState) {
-	left, right := l.Get(-2), l.Get(-1)
-	f := metamethod(left, right, "__concat")
-	if f == lua.LNil {
-		wrong := left
-		if lua.LVCanConvToString(left) {
-			wrong = right
+func (l *state) less(at *site, a, b value) bool {
+	if a.isNumber() && b.isNumber() {
+		return a.n < b.n
+	}
+	if a.isString() && b.isString() {
+		l.stepIfLong(a)
+		return a.s < b.s
+	}
+	return l.apply(at, l.lessHandler(at, a, b), a, b).isTrue()
+}
+
+func (l *state) lessOrEqual(at *site, a, b value) bool {
+	if a.isNumber() && b.isNumber() {
+		return a.n <= b.n
+	}
+	if a.isString() && b.isString() {
+		l.stepIfLong(a)
+		return a.s <= b.s
+	}
+	if f := l.commonMetamethod(a, b, "__le"); !f.isNil() {
+		return l.apply(at, f, a, b).isTrue()
+	}
+	return !l.apply(at, l.lessHandler(at, a, b), b, a).isTrue()
+}
+
+func (l *state) lessHandler(at *site, a, b value) value {
+	if a.kind() != b.kind() {
+		l.failAt(at, "attempt to compare %s with %s", a.kind(), b.kind())
+	}
+	f := l.commonMetamethod(a, b, "__lt")
+	if f.isNil() {
+		l.failAt(at, "attempt to compare two %s values", a.kind())
+	}
+	return f
+}
+
+// length is the operator #. Lua 5.1 has no __len for tables.
+func (l *state) length(at *site, v value) int {
+	if t := v.table(); t != nil {
+		return t.length()
+	}
+	if !v.isString() {
+		l.failOperand(at, 0, "get length of", v)
+	}
+	return len(v.s)
+}
+
+// concat pops the values from a slot on, and joins them from right to left.
+func (l *state) concat(at *site, from int) value {
+	for l.top > from+1 {
+		first := l.top
+		for first > from && l.stack[first-1].isText() {
+			first--
 		}
-		l.RaiseError("attempt to concatenate a %s value", wrong.Type())
+		var joined value
+		if l.top-first >= 2 {
+			joined = l.join(at, l.stack[first:l.top])
+		} else {
+			first = l.top - 2
+			joined = l.concatByHandler(at, first-from, l.stack[first], l.stack[first+1])
+		}
+		l.stack[first], l.top = joined, first+1
 	}
-	l.Pop(2)
-	l.Push(apply(l, f, left, right))
+	return l.popFirst(from)
 }
 
-// lengthOperator is the operator #. Lua 5.1 has no __len for tables.
-func lengthOperator(l *lua.LState) int {
-	switch v := l.Get(1).(type) {
-	case lua.LString:
-		return intResult(l, len(v))
-	case *lua.LTable:
-		return intResult(l, length(v))
-	default:
-		l.RaiseError("attempt to get length of a %s value", v.Type())
-		return 0
-	}
-}
-
-// loopBound converts a bound of a numeric loop. The loop refuses what is no number.
-func loopBound(l *lua.LState) int {
-	if s, ok := l.Get(1).(lua.LString); ok {
-		if n, ok := numberOf(string(s)); ok {
-			l.Push(n)
+// join concatenates strings and numbers.
+func (l *state) join(at *site, parts []value) value {
+	size := 0
+	for i := range parts {
+		if parts[i].isNumber() {
+			parts[i] = l.numberString(parts[i].n, luaDigits)
+		}
+		size += len(parts[i].s)
+		if size > MaxString {
+			l.failTooLarge(at)
 		}
 	}
-	return 1
-}
-
-// list completes a constructor. Its arguments are the table, the number of its items, and more
-// items.
-func list(l *lua.LState) int {
-	t, items := checkTable(l, 1), checkInt(l, 2)
-	more := l.GetTop() - 2
-	for i := range more {
-		t.RawSetInt(items+i+1, l.Get(i+3))
+	l.made(size)
+	b := slices.Grow(l.scratch, size)
+	for i := range parts {
+		b = append(b, parts[i].s...)
 	}
-	t.Metatable = constructed(max(reservedSlots(items), items+more))
-	return result(l, t)
+	return l.scratchString(b)
 }
 
-// reservedSlots is the size of the array part that Lua makes for the items of a constructor:
-// their number, rounded up to four significant bits.
-func reservedSlots(items int) int {
-	unit := 1 << max(bits.Len(uint(items))-4, 0)
-	return (items + unit - 1) / unit * unit
+func (l *state) concatByHandler(at *site, operand int, left, right value) value {
+	f := l.eitherMetamethod(left, right, "__concat")
+	if f.isNil() && left.isText() {
+		l.failOperand(at, operand+1, "concatenate", right)
+	}
+	if f.isNil() {
+		l.failOperand(at, operand, "concatenate", left)
+	}
+	return l.apply(at, f, left, right)
 }

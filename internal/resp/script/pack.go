@@ -7,40 +7,39 @@ import (
 	"math"
 	"strconv"
 
-	lua "github.com/yuin/gopher-lua"
+	"lateral/internal/borrow"
 )
 
 // packFuncs are those of cmsgpack: MessagePack, as far as Lua has values for its types.
-var packFuncs = map[string]lua.LGFunction{
-	"pack": func(l *lua.LState) int {
-		var b []byte
-		for i := range l.GetTop() {
+var packFuncs = map[string]nativeFunc{
+	"pack": func(l *state) int {
+		b := l.scratch
+		for i := range l.argCount() {
 			var err error
-			if b, err = pack(l, b, l.Get(i+1), 0); err != nil {
+			if b, err = pack(l, b, l.arg(i+1), 0); err != nil {
 				raiseError(l, err)
 			}
 		}
-		l.Push(lua.LString(b))
-		return 1
+		return result(l, l.scratchString(b))
 	},
-	"unpack":       func(l *lua.LState) int { return unpack(l, math.MaxInt, 0, false) },
-	"unpack_one":   func(l *lua.LState) int { return unpack(l, 1, optInt(l, 2, 0), true) },
-	"unpack_limit": func(l *lua.LState) int { return unpack(l, checkInt(l, 2), optInt(l, 3, 0), true) },
+	"unpack":       func(l *state) int { return unpack(l, math.MaxInt, 0, false) },
+	"unpack_one":   func(l *state) int { return unpack(l, 1, optInt(l, 2, 0), true) },
+	"unpack_limit": func(l *state) int { return unpack(l, checkInt(l, 2), optInt(l, 3, 0), true) },
 }
 
 // unpack pushes up to a number of values that are unpacked from an offset on; with place they
 // are preceded by the offset after them, or -1 at the end.
-func unpack(l *lua.LState, most, from int, place bool) int {
+func unpack(l *state, most, from int, place bool) int {
 	s := checkString(l, 1)
 	if most < 0 || from < 0 || from > len(s) {
-		l.RaiseError("Start offset %d greater than input length %d.", from, len(s))
+		l.fail("Start offset %d greater than input length %d.", from, len(s))
 	}
-	u := unpacker{l: l, b: []byte(s[from:])}
-	var values []lua.LValue
+	u := unpacker{l: l, b: s[from:]}
+	values := make([]value, 0, 4)
 	for len(u.b) > 0 && len(values) < most {
 		v, err := u.value(0)
 		if err != nil {
-			l.RaiseError("%v", err)
+			l.fail("%v", err)
 		}
 		values = append(values, v)
 	}
@@ -49,10 +48,10 @@ func unpack(l *lua.LState, most, from int, place bool) int {
 		if len(u.b) > 0 {
 			next = len(s) - len(u.b)
 		}
-		l.Push(lua.LNumber(next))
+		l.push(number(next))
 	}
 	for _, v := range values {
-		l.Push(v)
+		l.push(v)
 	}
 	if place {
 		return len(values) + 1
@@ -76,47 +75,50 @@ func head(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, wide[2]), uint32(n))
 }
 
-func pack(l *lua.LState, b []byte, v lua.LValue, depth int) (_ []byte, err error) {
-	step(l)
+func pack(l *state, b []byte, v value, depth int) (_ []byte, err error) {
+	l.step()
 	if len(b) > MaxString {
 		return nil, errTooLarge
 	}
-	switch v := v.(type) {
-	case lua.LBool:
-		if v {
+	switch v.kind() {
+	case booleanKind:
+		if v.isTrue() {
 			return append(b, 0xc3), nil
 		}
 		return append(b, 0xc2), nil
-	case lua.LString:
-		return append(head(b, 0xa0, 31, [3]byte{0xd9, 0xda, 0xdb}, len(v)), v...), nil
-	case lua.LNumber:
-		return packNumber(b, float64(v)), nil
-	case *lua.LTable:
-		if depth >= maxPack {
-			return append(b, 0xc0), nil
+	case stringKind:
+		l.account(len(v.s))
+		return append(head(b, 0xa0, 31, [3]byte{0xd9, 0xda, 0xdb}, len(v.s)), v.s...), nil
+	case numberKind:
+		return packNumber(b, v.n), nil
+	case tableKind:
+		if depth < maxPack {
+			return packTable(l, b, v.table(), depth)
 		}
-		most, n, ok := sequence(v)
-		if ok && n == most {
-			b = head(b, 0x90, 15, [3]byte{0, 0xdc, 0xdd}, n)
-			for i := range n {
-				if b, err = pack(l, b, v.RawGetInt(i+1), depth+1); err != nil {
-					return nil, err
-				}
-			}
-			return b, nil
-		}
-		b = head(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
-		inOrder(v, func(k, one lua.LValue) {
-			if err == nil {
-				b, err = pack(l, b, k, depth+1)
-			}
-			if err == nil {
-				b, err = pack(l, b, one, depth+1)
-			}
-		})
-		return b, err
 	}
 	return append(b, 0xc0), nil
+}
+
+func packTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) {
+	most, n, ok := sequence(t)
+	if ok && n == most {
+		b = head(b, 0x90, 15, [3]byte{0, 0xdc, 0xdd}, n)
+		for i := 1; i <= n && err == nil; i++ {
+			b, err = pack(l, b, t.item(i), depth+1)
+		}
+		return b, err
+	}
+	b = head(b, 0x80, 15, [3]byte{0, 0xde, 0xdf}, n)
+	for k, v := range t.all {
+		b, err = pack(l, b, k, depth+1)
+		if err == nil {
+			b, err = pack(l, b, v, depth+1)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
 }
 
 func packNumber(b []byte, f float64) []byte {
@@ -149,8 +151,8 @@ func packNumber(b []byte, f float64) []byte {
 
 // An unpacker reads MessagePack.
 type unpacker struct {
-	l *lua.LState
-	b []byte
+	l *state
+	b string
 }
 
 // packWidths has, by first byte, the size of the number or length that follows.
@@ -163,26 +165,26 @@ func (u *unpacker) number(n int) (v uint64, ok bool) {
 	if len(u.b) < n {
 		return 0, false
 	}
-	for _, c := range u.b[:n] {
+	for _, c := range []byte(u.b[:n]) {
 		v = v<<8 | uint64(c)
 	}
 	u.b = u.b[n:]
 	return v, true
 }
 
-func (u *unpacker) value(depth int) (lua.LValue, error) {
-	step(u.l)
+func (u *unpacker) value(depth int) (value, error) {
+	u.l.step()
 	if len(u.b) == 0 {
-		return nil, errPack
+		return value{}, errPack
 	}
 	if depth > maxJSON {
-		return nil, failure("Found too many nested data structures")
+		return value{}, failure("Found too many nested data structures")
 	}
 	c := u.b[0]
 	u.b = u.b[1:]
 	switch {
 	case c < 0x80:
-		return lua.LNumber(c), nil
+		return number(c), nil
 	case c < 0x90:
 		return u.table(uint64(c&15), true, depth)
 	case c < 0xa0:
@@ -190,80 +192,71 @@ func (u *unpacker) value(depth int) (lua.LValue, error) {
 	case c < 0xc0:
 		return u.text(uint64(c & 31))
 	case c >= 0xe0:
-		return lua.LNumber(int8(c)), nil
+		return number(int8(c)), nil
 	case c == 0xc0:
-		return lua.LNil, nil
+		return value{}, nil
 	case c == 0xc2, c == 0xc3:
-		return lua.LBool(c == 0xc3), nil
+		return boolean(c == 0xc3), nil
 	}
 	width := packWidths[c]
 	if width == 0 {
-		return nil, failure("Bad data format in input.")
+		return value{}, failure("Bad data format in input.")
 	}
 	n, ok := u.number(width)
 	switch {
 	case !ok:
-		return nil, errPack
+		return value{}, errPack
 	case c <= 0xc6, c >= 0xd9 && c <= 0xdb:
 		return u.text(n)
 	case c == 0xca:
-		return lua.LNumber(math.Float32frombits(uint32(n))), nil
+		return number(math.Float32frombits(uint32(n))), nil
 	case c == 0xcb:
-		return lua.LNumber(math.Float64frombits(n)), nil
+		return number(math.Float64frombits(n)), nil
 	case c <= 0xcf:
-		return lua.LNumber(n), nil
+		return number(n), nil
 	case c <= 0xd3:
 		shift := 64 - 8*width
-		return lua.LNumber(int64(n<<shift) >> shift), nil
+		return number(int64(n<<shift) >> shift), nil
 	}
 	return u.table(n, c >= 0xde, depth)
 }
 
-func (u *unpacker) text(n uint64) (lua.LValue, error) {
+func (u *unpacker) text(n uint64) (value, error) {
 	if n > uint64(len(u.b)) {
-		return nil, errPack
+		return value{}, errPack
 	}
-	s := lua.LString(u.b[:n])
+	s := u.l.newString(borrow.Bytes(u.b[:n])) // a substring would retain all of the input
 	u.b = u.b[n:]
 	return s, nil
 }
 
-func (u *unpacker) table(n uint64, pairs bool, depth int) (lua.LValue, error) {
-	var t *lua.LTable
-	if pairs {
-		t = u.l.CreateTable(0, decodedCap)
-	} else {
-		t = u.l.CreateTable(decodedCap, 0)
-	}
+func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
+	t := u.l.newTable(0, 0)
 	for i := range n {
 		v, err := u.value(depth + 1)
 		if err != nil {
-			return nil, err
+			return value{}, err
 		}
 		if !pairs {
-			t.RawSetInt(int(i)+1, v) // a nil keeps its place
+			t.setItem(int(i)+1, v) // a nil keeps its place
 			continue
 		}
 		one, err := u.value(depth + 1)
 		if err != nil {
-			return nil, err
+			return value{}, err
 		}
-		f, isNumber := v.(lua.LNumber)
-		if v == lua.LNil || isNumber && f != f {
-			return nil, failure("Bad data format in input.")
+		if v.isNil() || math.IsNaN(v.n) {
+			return value{}, failure("Bad data format in input.")
 		}
-		t.RawSet(v, one)
-		if f > 0 && f < lua.LNumber(lua.MaxArrayIndex) {
-			made(u.l, int(f)*slotSize)
-		}
+		t.set(v, one)
 	}
-	return t, nil
+	return t.value(), nil
 }
 
 // structFuncs are those of struct (Roberto Ierusalimschy): b h i l T and their unsigned forms,
 // f d s x and c, sizes after i I c, and < > = for the byte order. Nothing is aligned.
-var structFuncs = map[string]lua.LGFunction{"pack": structPack, "unpack": structUnpack,
-	"size": func(l *lua.LState) int {
+var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpack,
+	"size": func(l *state) int {
 		n := 0
 		fields(l, checkString(l, 1), func(f field) {
 			if f.kind == 's' || f.kind == 'c' && f.size == 0 {
@@ -271,7 +264,7 @@ var structFuncs = map[string]lua.LGFunction{"pack": structPack, "unpack": struct
 			}
 			n += f.size
 		})
-		l.Push(lua.LNumber(n))
+		l.push(number(n))
 		return 1
 	}}
 
@@ -282,10 +275,10 @@ type field struct {
 	order binary.ByteOrder
 }
 
-func fields(l *lua.LState, format string, do func(f field)) {
+func fields(l *state, format string, do func(f field)) {
 	f := field{order: binary.LittleEndian}
 	for i := 0; i < len(format); {
-		step(l)
+		l.step()
 		f.kind = format[i]
 		i++
 		from := i
@@ -301,7 +294,7 @@ func fields(l *lua.LState, format string, do func(f field)) {
 			f.order = binary.LittleEndian
 			continue
 		case '!':
-			l.RaiseError("alignment is not supported")
+			l.fail("alignment is not supported")
 		case ' ':
 			continue
 		case 'b', 'B', 'x':
@@ -319,7 +312,7 @@ func fields(l *lua.LState, format string, do func(f field)) {
 				f.size = given
 			}
 			if f.size < 1 || f.size > 8 {
-				l.RaiseError("integral size %d is larger than limit of 8", f.size)
+				l.fail("integral size %d is larger than limit of 8", f.size)
 			}
 		case 'c':
 			if f.size = 1; err == nil {
@@ -329,7 +322,7 @@ func fields(l *lua.LState, format string, do func(f field)) {
 				raiseError(l, errTooLarge)
 			}
 		default:
-			l.RaiseError("invalid format option '%c'", f.kind)
+			l.fail("invalid format option '%c'", f.kind)
 		}
 		do(f)
 	}
@@ -356,12 +349,12 @@ func (f *field) get(b string) (n uint64) {
 	return n
 }
 
-func structPack(l *lua.LState) int {
+func structPack(l *state) int {
 	var b []byte
 	arg := 1
 	fields(l, checkString(l, 1), func(f field) {
 		if len(b) > MaxString {
-			made(l, len(b))
+			l.made(len(b))
 		}
 		if f.kind == 'x' {
 			b = append(b, 0)
@@ -383,29 +376,28 @@ func structPack(l *lua.LState) int {
 		case 'f':
 			b = f.put(b, uint64(math.Float32bits(float32(checkNumber(l, arg)))))
 		case 'd':
-			b = f.put(b, math.Float64bits(float64(checkNumber(l, arg))))
+			b = f.put(b, math.Float64bits(checkNumber(l, arg)))
 		default:
 			b = f.put(b, uint64(int64(checkNumber(l, arg))))
 		}
 	})
-	l.Push(lua.LString(b))
-	return 1
+	return result(l, l.newString(b))
 }
 
-func structUnpack(l *lua.LState) int {
+func structUnpack(l *state) int {
 	s := checkString(l, 2)
 	at := max(optInt(l, 3, 1)-1, 0)
-	var out []lua.LValue
+	var out []value
 	fields(l, checkString(l, 1), func(f field) {
 		if f.kind == 'c' && f.size == 0 {
-			n, ok := lua.LNumber(0), false
+			var size value
 			if len(out) > 0 {
-				n, ok = out[len(out)-1].(lua.LNumber)
+				size = out[len(out)-1]
 			}
-			if !ok || n < 0 || n > MaxString {
-				l.RaiseError("format 'c0' needs a previous size")
+			if !size.isNumber() || size.n < 0 || size.n > MaxString {
+				l.fail("format 'c0' needs a previous size")
 			}
-			f.size, out = int(n), out[:len(out)-1]
+			f.size, out = int(size.n), out[:len(out)-1]
 		}
 		if f.kind == 's' {
 			for f.size = 0; at+f.size < len(s) && s[at+f.size] != 0; {
@@ -421,25 +413,25 @@ func structUnpack(l *lua.LState) int {
 		switch f.kind {
 		case 'x':
 		case 's':
-			out = append(out, lua.LString(b[:len(b)-1]))
+			out = append(out, str(b[:len(b)-1]))
 		case 'c':
-			out = append(out, lua.LString(b))
+			out = append(out, str(b))
 		case 'f':
-			out = append(out, lua.LNumber(math.Float32frombits(uint32(f.get(b)))))
+			out = append(out, number(math.Float32frombits(uint32(f.get(b)))))
 		case 'd':
-			out = append(out, lua.LNumber(math.Float64frombits(f.get(b))))
+			out = append(out, number(math.Float64frombits(f.get(b))))
 		default:
 			n := f.get(b)
 			if shift := 64 - 8*f.size; f.kind >= 'a' {
-				out = append(out, lua.LNumber(int64(n<<shift)>>shift))
+				out = append(out, number(int64(n<<shift)>>shift))
 			} else {
-				out = append(out, lua.LNumber(n))
+				out = append(out, number(n))
 			}
 		}
 	})
 	for _, v := range out {
-		l.Push(v)
+		l.push(v)
 	}
-	l.Push(lua.LNumber(at + 1))
+	l.push(number(at + 1))
 	return len(out) + 1
 }

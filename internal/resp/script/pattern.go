@@ -5,13 +5,10 @@ package script
 import (
 	"math"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // The functions of the string library that take patterns. A pattern such as a*a*a*b can take
-// hours on a text of some kilobytes, and the functions of gopher-lua cannot be interrupted;
-// these count their steps.
+// hours on a text of some kilobytes, so they count their steps.
 
 // Captures that are not substrings.
 const (
@@ -23,7 +20,7 @@ const maxCaptures = 32
 
 // A matcher compares a text with a pattern of Lua 5.1.
 type matcher struct {
-	l        *lua.LState
+	l        *state
 	s, p     string
 	captures []capture
 	depth    int
@@ -34,7 +31,7 @@ type capture struct{ from, size int }
 // match returns the end of the match of the pattern from p on with the text from s on, or -1.
 func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxLevels {
-		m.l.RaiseError("pattern too complex")
+		m.l.fail("pattern too complex")
 	}
 	end := m.items(s, p)
 	m.depth--
@@ -43,7 +40,7 @@ func (m *matcher) match(s, p int) int {
 
 func (m *matcher) items(s, p int) int {
 	for p < len(m.p) {
-		step(m.l)
+		m.l.step()
 		switch next := m.at(p + 1); {
 		case m.p[p] == '(' && next == ')':
 			return m.begin(s, p+2, position)
@@ -101,7 +98,7 @@ func (m *matcher) at(p int) byte {
 
 func (m *matcher) begin(s, p, size int) int {
 	if len(m.captures) == maxCaptures {
-		m.l.RaiseError("too many captures")
+		m.l.fail("too many captures")
 	}
 	m.captures = append(m.captures, capture{s, size})
 	n := len(m.captures)
@@ -123,7 +120,7 @@ func (m *matcher) finish(s, p int) int {
 			return end
 		}
 	}
-	m.l.RaiseError("invalid pattern capture")
+	m.l.fail("invalid pattern capture")
 	return -1
 }
 
@@ -132,13 +129,13 @@ func (m *matcher) special(s, p int, kind byte) (int, int) {
 	switch kind {
 	case 'b':
 		if p+3 >= len(m.p) {
-			m.l.RaiseError("unbalanced pattern")
+			m.l.fail("unbalanced pattern")
 		}
 		return m.balanced(s, m.p[p+2], m.p[p+3]), p + 4
 	case 'f':
 		p += 2
 		if m.at(p) != '[' {
-			m.l.RaiseError("%s", "missing '[' after '%f' in pattern")
+			m.l.fail("%s", "missing '[' after '%f' in pattern")
 		}
 		end := m.itemEnd(p)
 		var before, after byte
@@ -155,7 +152,7 @@ func (m *matcher) special(s, p int, kind byte) (int, int) {
 	}
 	i := int(kind) - '1'
 	if i < 0 || i >= len(m.captures) || m.captures[i].size == unfinished {
-		m.l.RaiseError("invalid capture index")
+		m.l.fail("invalid capture index")
 	}
 	c := m.captures[i]
 	if c.size < 0 || !strings.HasPrefix(m.s[s:], m.s[c.from:c.from+c.size]) {
@@ -169,7 +166,7 @@ func (m *matcher) balanced(s int, open, shut byte) int {
 		return -1
 	}
 	for level := 1; s+1 < len(m.s); {
-		step(m.l)
+		m.l.step()
 		s++
 		switch m.s[s] {
 		case shut:
@@ -186,7 +183,7 @@ func (m *matcher) balanced(s int, open, shut byte) int {
 func (m *matcher) longest(s, p, end int) int {
 	n := 0
 	for s+n < len(m.s) && m.fits(m.s[s+n], p, end) {
-		step(m.l)
+		m.l.step()
 		n++
 	}
 	least := 0
@@ -220,7 +217,7 @@ func (m *matcher) itemEnd(p int) int {
 	switch c {
 	case '%':
 		if p >= len(m.p) {
-			m.l.RaiseError("%s", "malformed pattern (ends with '%')")
+			m.l.fail("%s", "malformed pattern (ends with '%')")
 		}
 		return p + 1
 	case '[':
@@ -229,7 +226,7 @@ func (m *matcher) itemEnd(p int) int {
 		}
 		for first := true; first || m.at(p) != ']'; first = false {
 			if p >= len(m.p) {
-				m.l.RaiseError("malformed pattern (missing ']')")
+				m.l.fail("malformed pattern (missing ']')")
 			}
 			if p++; m.p[p-1] == '%' && p < len(m.p) {
 				p++
@@ -313,20 +310,20 @@ func inClass(c, class byte) bool {
 
 // capture returns a capture of the pattern, or the whole match from s to e if the pattern has
 // none.
-func (m *matcher) capture(i, s, e int) lua.LValue {
+func (m *matcher) capture(i, s, e int) value {
 	if i >= len(m.captures) {
 		if i > 0 {
-			m.l.RaiseError("invalid capture index")
+			m.l.fail("invalid capture index")
 		}
-		return lua.LString(m.s[s:e])
+		return str(m.s[s:e])
 	}
 	switch c := m.captures[i]; c.size {
 	case unfinished:
-		m.l.RaiseError("unfinished capture")
+		m.l.fail("unfinished capture")
 	case position:
-		return lua.LNumber(c.from + 1)
+		return number(c.from + 1)
 	}
-	return lua.LString(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
+	return str(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
 }
 
 // push pushes the captures, or the whole match if there are none and whole is set.
@@ -336,7 +333,7 @@ func (m *matcher) push(s, e int, whole bool) int {
 		n = 1
 	}
 	for i := range n {
-		m.l.Push(m.capture(i, s, e))
+		m.l.push(m.capture(i, s, e))
 	}
 	return n
 }
@@ -359,35 +356,35 @@ func (m *matcher) next(s int) (from, to int) {
 	return -1, -1
 }
 
-func find(l *lua.LState, places bool) int {
+func find(l *state, places bool) int {
 	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
 	from := min(max(optPosition(l, 3, 1, len(m.s))-1, 0), len(m.s))
-	if places && (lua.LVAsBool(l.Get(4)) || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
+	if places && (l.arg(4).isTrue() || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
 		i := strings.Index(m.s[from:], m.p)
 		if i < 0 {
-			l.Push(lua.LNil)
+			l.push(value{})
 			return 1
 		}
-		l.Push(lua.LNumber(from + i + 1))
-		l.Push(lua.LNumber(from + i + len(m.p)))
+		l.push(number(from + i + 1))
+		l.push(number(from + i + len(m.p)))
 		return 2
 	}
 	s, e := m.next(from)
 	if s < 0 {
-		l.Push(lua.LNil)
+		l.push(value{})
 		return 1
 	}
 	if !places {
 		return m.push(s, e, true)
 	}
-	l.Push(lua.LNumber(s + 1))
-	l.Push(lua.LNumber(e))
+	l.push(number(s + 1))
+	l.push(number(e))
 	return 2 + m.push(s, e, false)
 }
 
-func gmatch(l *lua.LState) int {
+func gmatch(l *state) int {
 	text, pattern, at := checkString(l, 1), checkString(l, 2), 0
-	l.Push(l.NewFunction(func(l *lua.LState) int {
+	l.push(native(func(l *state) int {
 		m := matcher{l: l, s: text, p: pattern}
 		for ; at <= len(text); at++ {
 			m.captures = m.captures[:0]
@@ -399,20 +396,20 @@ func gmatch(l *lua.LState) int {
 				return m.push(s, e, true)
 			}
 		}
-		l.Push(lua.LNil)
+		l.push(value{})
 		return 1
 	}))
 	return 1
 }
 
-func gsub(l *lua.LState) int {
+func gsub(l *state) int {
 	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
-	with := l.Get(3)
-	if n, ok := with.(lua.LNumber); ok {
-		with = lua.LString(number(n))
+	with := l.arg(3)
+	if with.isNumber() {
+		with = str(numberText(with.n))
 	}
-	switch with.(type) {
-	case lua.LString, *lua.LTable, *lua.LFunction:
+	switch with.kind() {
+	case stringKind, tableKind, functionKind:
 	default:
 		argError(l, 3, "string/function/table expected")
 	}
@@ -428,7 +425,12 @@ func gsub(l *lua.LState) int {
 		e := m.match(s, p)
 		if e >= 0 {
 			n++
+			from := b.Len()
 			m.replace(&b, with, s, e)
+			l.made(b.Len() - from)
+			if b.Len() > MaxString {
+				raiseError(l, errTooLarge)
+			}
 		}
 		if e > s {
 			s = e
@@ -445,23 +447,18 @@ func gsub(l *lua.LState) int {
 		}
 	}
 	b.WriteString(m.s)
-	made(l, b.Len())
-	l.Push(lua.LString(b.String()))
-	l.Push(lua.LNumber(n))
+	l.made(b.Len())
+	l.push(str(b.String()))
+	l.push(number(n))
 	return 2
 }
 
 // replace writes the replacement of a match.
-func (m *matcher) replace(b *strings.Builder, with lua.LValue, s, e int) {
-	from := b.Len()
-	defer func() {
-		if made(m.l, b.Len()-from); b.Len() > MaxString {
-			made(m.l, b.Len())
-		}
-	}()
-	var v lua.LValue
-	switch with := with.(type) {
-	case lua.LString:
+func (m *matcher) replace(b *strings.Builder, with value, s, e int) {
+	var v value
+	switch with.kind() {
+	case stringKind:
+		with := with.s
 		for i := 0; i < len(with); i++ {
 			if with[i] != '%' {
 				b.WriteByte(with[i])
@@ -483,21 +480,21 @@ func (m *matcher) replace(b *strings.Builder, with lua.LValue, s, e int) {
 			}
 		}
 		return
-	case *lua.LTable:
-		v = m.l.GetTable(with, m.capture(0, s, e))
-	case *lua.LFunction:
-		m.l.Push(with)
-		m.l.Call(m.push(s, e, true), 1)
-		v = m.l.Get(-1)
-		m.l.Pop(1)
+	case tableKind:
+		v = m.l.index(nil, with, m.capture(0, s, e))
+	case functionKind:
+		first := m.l.top
+		m.push(s, e, true)
+		m.l.call(nil, with, first)
+		v = m.l.popFirst(first)
 	}
-	if lua.LVIsFalse(v) {
+	if !v.isTrue() {
 		b.WriteString(m.s[s:e])
 		return
 	}
 	text, ok := textOf(v)
 	if !ok {
-		m.l.RaiseError("invalid replacement value (a %s)", v.Type().String())
+		m.l.fail("invalid replacement value (a %s)", v.kind().String())
 	}
 	b.WriteString(text)
 }

@@ -212,10 +212,10 @@ func randomProgram(seed uint64) string {
 	return start + a.statements(8) + state + "return table.concat(out, ' ')"
 }
 
-// manyConstants leaves a function no room for more direct constants.
+// manyConstants are more than an instruction of Redis's Lua can address.
 var manyConstants = func() string {
 	var b strings.Builder
-	for i := range directConstants {
+	for i := range 256 {
 		fmt.Fprintf(&b, "a0 = 'c%d' ", i)
 	}
 	return b.String() + "\n"

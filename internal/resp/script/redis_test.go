@@ -80,8 +80,22 @@ func TestProgramsAsRedis(t *testing.T) {
 	}
 }
 
-// TestCasesAsRedis: the results that TestLua51 expects are those of redis-server.
+// holes lists the lengths of tables that have grown with holes, in and out of order.
+const holes = `local lengths = {}
+for set = 0, 1023 do
+  local ascending, shuffled = {}, {}
+  for i = 1, 10 do
+    if bit.band(set, 2 ^ (i - 1)) > 0 then ascending[i], shuffled[i * 7 % 11] = i, i end
+  end
+  lengths[set + 1] = table.concat({set, #ascending, #shuffled}, ' ')
+end
+return lengths`
+
+// TestCasesAsRedis: the results that TestLua51 expects are those of redis-server, as are those of holes.
 func TestCasesAsRedis(t *testing.T) {
 	ask := startReference(t)
 	checkCases(t, func(script string) string { return ask("EVAL", script, "0", argument) })
+	if got, want := run(t, holes, ""), ask("EVAL", holes, "0"); got != want {
+		t.Errorf("holes: %s", firstDifference(got, want))
+	}
 }

@@ -4,16 +4,13 @@ package script
 
 import (
 	"cmp"
-	"context"
 	"crypto/sha1" // the Redis protocol identifies scripts by it; it protects nothing
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
-
-	lua "github.com/yuin/gopher-lua"
 
 	"lateral/internal/resp/wire"
 )
@@ -27,20 +24,15 @@ const (
 // chunkName is how Redis names a script in errors.
 const chunkName = "user_script"
 
-// setLimits limits the memory that t[n] = v takes: gopher-lua allocates an array of n values.
-// Entries above the limit are in a map.
-var setLimits = sync.OnceFunc(func() { lua.MaxArrayIndex = 1 << 22 })
-
 // slotSize is the size in bytes of one slot in a table's array part.
-const slotSize = 16
+const slotSize = 32
 
 // A Script is a compiled script.
 type Script struct {
 	Sum   string // its name for EVALSHA
 	Bytes int    // estimated memory
 	Flags
-	proto   *lua.FunctionProto
-	globals []global
+	proto *prototype
 }
 
 // Sum is the name of a script for EVALSHA.
@@ -52,7 +44,7 @@ func Sum(text []byte) string {
 // A Host carries out the commands of a script, in the goroutine that runs it.
 type Host interface {
 	// Call carries out a command and returns its answer (see Run.RESP3), which is valid
-	// until the next call.
+	// until the next call. It must neither keep the slice args, nor change the bytes.
 	Call(args [][]byte) []byte
 	// Allows reports whether the ACL rules of the client allow a command, if that is valid.
 	Allows(args [][]byte) (allowed, valid bool)
@@ -67,73 +59,66 @@ type Host interface {
 type Run struct {
 	s      *Script
 	host   Host
-	meter  meter
-	three  bool // see RESP3
+	state  *state // nil after Do
+	three  bool   // see RESP3
 	random generator
 
-	refusal error // a limit that has raised an error, which the script may have caught
-
-	states    []*lua.LState // by depth of protected calls; nil after Do
-	depth     int           // protected calls in progress
-	errorLine int           // where the error was raised that no protected call caught; 0 if unknown
+	refusal   error                 // a limit that has raised an error, which the script may have caught
+	cancelled atomic.Pointer[error] // why Cancel was called
 }
 
 // Prepare makes a state for one run of a script.
-func (s *Script) Prepare(ctx context.Context, host Host, keys, argv [][]byte) *Run {
-	r := &Run{s: s, host: host, random: generator(rand.Uint64())}
-	r.meter.Context, r.meter.run = ctx, r
-	r.meter.count(keys)
-	r.meter.count(argv)
-	setGlobals(r.state(0), s.globals, keys, argv)
-	return r
+func (s *Script) Prepare(host Host, keys, argv [][]byte) *Run {
+	l := states.Get().(*state)
+	l.run = &Run{s: s, host: host, state: l, random: generator(rand.Uint64())}
+	l.setArguments("KEYS", keys)
+	l.setArguments("ARGV", argv)
+	return l.run
 }
 
-// runOf returns the run that uses a state.
-func runOf(l *lua.LState) *Run { return l.Context().(*meter).run }
-
 // Cancel ends the script soon. It may be called concurrently.
-func (r *Run) Cancel(why error) { r.meter.wanted.Store(&why) }
+func (r *Run) Cancel(why error) { r.cancelled.Store(&why) }
 
 // Do runs the script for most time at most, or with 0 to its end, and writes what it returns. It is called once.
 func (r *Run) Do(w *wire.Writer, most time.Duration) {
-	r.meter.start(most, r.host.Poll)
-	l := r.state(0)
-	l.Push(baseFrame)
-	l.Push(l.NewFunctionFromProto(r.s.proto))
-	thrown := protect(l)
+	l := r.state
+	l.meter.start(most)
+	thrown := l.protect(l.newClosure(r.s.proto), 0)
 	switch {
-	case r.meter.why != nil:
-		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(r.meter.why.Error(), "ERR ")))
+	case l.meter.why != nil:
+		r.refusal = l.meter.why
+		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(l.meter.why.Error(), "ERR ")))
 	case thrown != nil:
 		w.Error(r.failed(thrown))
 	default:
 		from := len(w.B)
-		left := min(MaxString, cmp.Or(w.Limit, MaxString))
-		written := r.write(w, l.Get(1), 0, &left)
+		end := from + min(MaxString, cmp.Or(w.Limit, MaxString))
+		written := r.write(w, l.popFirst(0), 0, end)
 		if !written {
 			w.B = w.B[:from]
 			r.refusal = errResult
 			w.Error("ERR " + errResult.Error())
 		}
 	}
-	r.release()
+	r.state = nil
+	l.release()
 }
 
 // Refusal returns what has ended the run or failed a part of it, and would not have in Redis; or nil.
-func (r *Run) Refusal() error { return cmp.Or(r.meter.why, r.refusal) }
+func (r *Run) Refusal() error { return r.refusal }
 
 // failed returns the reply for a script that ended with an error.
-func (r *Run) failed(thrown lua.LValue) string {
-	text := "ERR " + describe(thrown)
-	if t, ok := thrown.(*lua.LTable); ok { // of redis.call, or error{err=…}
-		text, _ = textOf(t.RawGetString("err"))
+func (r *Run) failed(thrown *luaError) string {
+	text := "ERR " + describe(thrown.value)
+	if t := thrown.value.table(); t != nil { // of redis.call, or error{err=…}
+		text, _ = textOf(t.field("err"))
 	}
 	if text == "" {
 		text = "ERR unknown error"
 	}
 	text += " script: " + r.s.Sum
-	if r.errorLine > 0 {
-		text += fmt.Sprintf(", on @%s:%d.", chunkName, r.errorLine)
+	if thrown.line > 0 {
+		text += fmt.Sprintf(", on @%s:%d.", chunkName, thrown.line)
 	}
 	return text
 }

@@ -3,6 +3,7 @@
 package script
 
 import (
+	"math"
 	"runtime"
 	"strings"
 	"testing"
@@ -29,7 +30,7 @@ func run(t testing.TB, text string, h host, argv ...string) string {
 	for _, a := range argv {
 		args = append(args, []byte(a))
 	}
-	r := s.Prepare(t.Context(), h, nil, args)
+	r := s.Prepare(h, nil, args)
 	var w wire.Writer
 	r.Do(&w, time.Hour)
 	return string(w.B)
@@ -47,18 +48,17 @@ func TestLimits(t *testing.T) {
 		`local t = {} for i = 1, 1000 do t[i] = ("x"):rep(1e6) end return table.concat(t)`: "too large|not enough memory",
 		`local t = {} while true do t[#t + 1] = {} end`:                                    "not enough memory",
 		`local t = {} while true do t[#t + 1] = tostring(#t) end`:                          "not enough memory",
-		`local function f() return f() + 1 end return f()`:                                 "stack overflow",
 		`return {unpack({}, 1, 1e8)}`:                                                      "overflow|too many",
 		`local t = {} t[1] = t return t`:                                                   "within itself",
 		`return ` + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000):            ":1|too many syntax levels|Error compiling",
 		`return ` + strings.Repeat("{", 5000) + strings.Repeat("}", 5000):                  "too many syntax levels|Error compiling",
 		strings.Repeat("do ", 5000) + strings.Repeat("end ", 5000):                         "too many syntax levels",
 		`return cmsgpack.unpack(("\145"):rep(5000) .. "\1")`:                               "too many nested",
-		`print("x")`:                              "nonexistent global variable 'print'",
-		`return os.time()`:                        "attempt to call",
-		`return dofile("/etc/passwd")`:            "nonexistent global variable 'dofile'",
-		`return _G["\000concat"]("a", {})`:        "attempt to concatenate a table value",
-		`return #string.format("%999999999d", 1)`: "",
+		`print("x")`:                   "nonexistent global variable 'print'",
+		`return os.time()`:             "attempt to call",
+		`return dofile("/etc/passwd")`: "nonexistent global variable 'dofile'",
+		`local function f(...) return f(unpack({}, 1, 9), ...) .. 1 end f()`: "stack overflow|not enough memory",
+		`return #string.format("%999999999d", 1)`:                            "",
 	} {
 		runtime.GC() // the limit is above the goal of the next collection
 		got := run(t, text, "")
@@ -72,6 +72,59 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+// TestGarbageIsNotCounted: tables, closures and strings that a script has dropped retain nothing.
+func TestGarbageIsNotCounted(t *testing.T) {
+	s, err := Compile([]byte(`redis.call('x') local kept = {}
+		for i = 1, 32 do local t = {('x'):rep(2^19)} local function f() return t end end
+		for i = 1, 2000 do kept[i] = 'k' .. i for j = 1, 20 do local dropped = ARGV[1] .. j end end
+		redis.call('x')`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var h heapHost
+	s.Prepare(&h, nil, [][]byte{make([]byte, 200)}).Do(new(wire.Writer), 0)
+	if len(h.live) != 2 || h.live[1] > h.live[0]+4<<20 {
+		t.Errorf("live heap at each command: %d", h.live)
+	}
+}
+
+// A heapHost records the live heap at each command.
+type heapHost struct {
+	host
+	live []uint64
+}
+
+func (h *heapHost) Call([][]byte) []byte {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	h.live = append(h.live, stats.HeapAlloc)
+	return []byte(":1\r\n")
+}
+
+// TestRunsReuseMemory: closures, tables, short strings and conversions allocate nothing in a used state.
+func TestRunsReuseMemory(t *testing.T) {
+	s, err := Compile([]byte(`local job = cjson.decode(ARGV[1])
+		local function key(id) return KEYS[1] .. job.name .. id end
+		return redis.call('hset', key(7), 1.5, cjson.encode(cmsgpack.unpack(cmsgpack.pack(job))))`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const answer = "*2\r\n$4\r\nname\r\n+OK\r\n"
+	args := [][]byte{[]byte(`{"name":"mail","tries":[1,2]}`)}
+	var w wire.Writer
+	least := math.Inf(1)
+	for range 50 { // the pool may drop a state, and a run that is descheduled gives up its own
+		least = min(least, testing.AllocsPerRun(1, func() {
+			w.B = w.B[:0]
+			s.Prepare(host(answer), args, args).Do(&w, 0)
+		}))
+	}
+	if string(w.B) != answer || least > 2 { // the Run, and the host's answer
+		t.Errorf("%q after %v allocations", w.B, least)
+	}
+}
+
 // TestDecodersAreMetered: a text that decodes to many times its size is refused within the call.
 func TestDecodersAreMetered(t *testing.T) {
 	defer func(n uint64) { maxMemory = n }(maxMemory)
@@ -80,7 +133,7 @@ func TestDecodersAreMetered(t *testing.T) {
 		{"arrays", "cjson.decode", "[" + strings.Repeat("[1],", 1<<20) + "?"},
 		{"objects", "cjson.decode", "[" + strings.Repeat(`{"a":1},`, 1<<19) + "?"},
 		{"packed arrays", "cmsgpack.unpack", strings.Repeat("\x91\x01", 1<<20) + "\xc1"},
-		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x3f\x00\x00\x01", 2) + "\xc1"}, // too few values for a periodic check
+		{"large integer keys", "cmsgpack.unpack", strings.Repeat("\x81\xce\x00\x3f\x00\x00\x01", 1<<19) + "\xc1"},
 	} {
 		runtime.GC() // the limit is above the goal of the next collection
 		// Each text ends in a syntax error, which only a decoder without a meter reaches.
@@ -102,13 +155,20 @@ func TestEnds(t *testing.T) {
 		`return struct.size(("b"):rep(1e6) .. "?")`,
 		`while true do pcall(function() end) end`,
 		`while true do end`,
+		`repeat until false`,
+		`for i = 1, math.huge do end`,
+		`for _ in type, 1 do end`,
+		`local function f() return f() end f()`,
+		`while true do pcall(function() while true do end end) end`,
+		`local function f() while true do end end xpcall(f, f) return 1`,
+		`table.insert({}, -2^31, 1)`,
 	} {
 		s, err := Compile([]byte(text))
 		if err != nil {
 			t.Fatal(err)
 		}
 		var w wire.Writer
-		s.Prepare(t.Context(), host(""), nil, nil).Do(&w, time.Millisecond)
+		s.Prepare(host(""), nil, nil).Do(&w, time.Millisecond)
 		if !strings.Contains(string(w.B), "it ran for too long") {
 			t.Errorf("%s: %q", text, w.B)
 		}
@@ -126,7 +186,7 @@ func FuzzScript(f *testing.F) {
 		if err != nil {
 			return
 		}
-		r := s.Prepare(t.Context(), host("*2\r\n$1\r\nx\r\n:1\r\n"), nil, [][]byte{[]byte(arg)})
+		r := s.Prepare(host("*2\r\n$1\r\nx\r\n:1\r\n"), nil, [][]byte{[]byte(arg)})
 		var w wire.Writer
 		r.Do(&w, 100*time.Millisecond)
 		if len(w.B) == 0 {
@@ -153,7 +213,7 @@ func BenchmarkRun(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				w.B = w.B[:0]
-				r := s.Prepare(b.Context(), host(":1\r\n"), keys, args)
+				r := s.Prepare(host(":1\r\n"), keys, args)
 				r.Do(&w, time.Minute)
 			}
 			if string(w.B) != c.want {

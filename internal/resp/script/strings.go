@@ -5,19 +5,17 @@ package script
 import (
 	"slices"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // stringFuncs work on bytes, as in the C locale.
-var stringFuncs = map[string]lua.LGFunction{
-	"find":    func(l *lua.LState) int { return find(l, true) },
-	"match":   func(l *lua.LState) int { return find(l, false) },
+var stringFuncs = map[string]nativeFunc{
+	"find":    func(l *state) int { return find(l, true) },
+	"match":   func(l *state) int { return find(l, false) },
 	"gmatch":  gmatch,
 	"gfind":   gmatch,
 	"gsub":    gsub,
 	"format":  formatted,
-	"len":     func(l *lua.LState) int { return intResult(l, len(checkString(l, 1))) },
+	"len":     func(l *state) int { return intResult(l, len(checkString(l, 1))) },
 	"sub":     stringSub,
 	"byte":    stringByte,
 	"char":    stringChar,
@@ -36,28 +34,28 @@ func substring(s string, from, to int) string {
 	return s[from-1 : to]
 }
 
-func stringSub(l *lua.LState) int {
+func stringSub(l *state) int {
 	s := checkString(l, 1)
 	checkNumber(l, 2)
 	from, to := optPosition(l, 2, 1, len(s)), optPosition(l, 3, -1, len(s))
-	return result(l, lua.LString(substring(s, from, to)))
+	return result(l, str(substring(s, from, to)))
 }
 
-func stringByte(l *lua.LState) int {
+func stringByte(l *state) int {
 	s := checkString(l, 1)
 	from := optPosition(l, 2, 1, len(s))
 	s = substring(s, from, optPosition(l, 3, from, len(s)))
-	if len(s)+l.GetTop() > maxResults {
-		l.RaiseError("stack overflow (string slice too long)")
+	if len(s)+l.argCount() > maxResults {
+		l.fail("stack overflow (string slice too long)")
 	}
 	for i := range len(s) {
-		l.Push(smallNumbers[s[i]])
+		l.push(number(s[i]))
 	}
 	return len(s)
 }
 
-func stringChar(l *lua.LState) int {
-	b := make([]byte, l.GetTop())
+func stringChar(l *state) int {
+	b := make([]byte, l.argCount())
 	for i := range b {
 		c := checkInt(l, i+1)
 		if c < 0 || c > 255 {
@@ -65,27 +63,27 @@ func stringChar(l *lua.LState) int {
 		}
 		b[i] = byte(c)
 	}
-	return result(l, lua.LString(b))
+	return result(l, l.newString(b))
 }
 
-func stringRep(l *lua.LState) int {
+func stringRep(l *state) int {
 	s, n := checkString(l, 1), checkInt(l, 2)
 	if len(s) == 0 || n <= 0 {
-		return result(l, lua.LString(""))
+		return result(l, str(""))
 	}
 	n = min(n, MaxString/len(s)+1) // the product does not overflow
-	made(l, n*len(s))
-	return result(l, lua.LString(strings.Repeat(s, n)))
+	l.made(n * len(s))
+	return result(l, str(strings.Repeat(s, n)))
 }
 
 // transformed makes a function that changes a copy of its argument.
-func transformed(change func([]byte)) lua.LGFunction {
-	return func(l *lua.LState) int {
+func transformed(change func([]byte)) nativeFunc {
+	return func(l *state) int {
 		s := checkString(l, 1)
-		made(l, len(s))
+		l.made(len(s))
 		b := []byte(s)
 		change(b)
-		return result(l, lua.LString(b))
+		return result(l, l.newString(b))
 	}
 }
 

@@ -9,15 +9,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	lua "github.com/yuin/gopher-lua"
 )
+
+// startedState returns a state as library functions find it.
+func startedState() *state {
+	l := new(Script).Prepare(host(""), nil, nil).state
+	l.meter.start(0)
+	return l
+}
 
 // TestDecodeAsCJSON: where cjson departs from JSON, values are those of Redis 7.0.
 func TestDecodeAsCJSON(t *testing.T) {
 	const refused = "refused"
-	l := lua.NewState()
-	defer l.Close()
+	l := startedState()
 	for in, want := range map[string]string{
 		`"\ud83d\ude00"`: "😀", `"\ufffd"`: "\ufffd",
 		`"\ud800"`: refused, `"\udc00"`: refused, `"\ud800\u0041"`: refused, `"\udc00\udc00"`: refused,
@@ -39,24 +43,22 @@ func TestDecodeAsCJSON(t *testing.T) {
 
 // TestJSONNesting: the limit counts arrays and objects, even empty ones, and no scalars.
 func TestJSONNesting(t *testing.T) {
-	l := lua.NewState()
-	defer l.Close()
+	l := startedState()
 	within := func(n int, inner string) string { return strings.Repeat("[", n) + inner + strings.Repeat("]", n) }
 	for _, in := range []string{within(1000, "1"), within(999, "{}")} {
 		v, err := decode(l, in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		var b strings.Builder
-		if err := encode(l, &b, v, 0); err != nil || b.String() != in {
+		if b, err := encode(l, nil, v, 0); err != nil || string(b) != in {
 			t.Errorf("1,000 levels are not encoded as they were decoded: %v", err)
 		}
 		if _, err := decode(l, within(1, in)); err == nil || !strings.Contains(err.Error(), "(1001) at character 1001") {
 			t.Errorf("decoding 1,001 levels: %v", err)
 		}
-		outer := l.NewTable()
-		outer.Append(v)
-		if err := encode(l, &b, outer, 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
+		outer := l.newTable(1, 0)
+		outer.setItem(1, v)
+		if _, err := encode(l, nil, outer.value(), 0); err == nil || !strings.Contains(err.Error(), "excessive nesting (1001)") {
 			t.Errorf("encoding 1,001 levels: %v", err)
 		}
 	}
@@ -73,12 +75,14 @@ func beyondCJSON(in []byte) bool {
 }
 
 // levels returns how deep tables are nested in a value.
-func levels(v lua.LValue) (n int) {
-	t, ok := v.(*lua.LTable)
-	if !ok {
+func levels(v value) (n int) {
+	t := v.table()
+	if t == nil {
 		return 0
 	}
-	t.ForEach(func(k, v lua.LValue) { n = max(n, levels(k), levels(v)) })
+	for k, v := range t.all {
+		n = max(n, levels(k), levels(v))
+	}
 	return n + 1
 }
 
@@ -93,24 +97,22 @@ func FuzzValues(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	setLimits()
-	l := lua.NewState()
 	f.Fuzz(func(t *testing.T, in []byte) {
+		l := startedState()
 		if v, err := decode(l, string(in)); err == nil {
-			var b strings.Builder
-			if encode(l, &b, v, 0) == nil {
-				if _, err := decode(l, b.String()); err != nil {
-					t.Errorf("%q is encoded as %q, which is not decoded: %v", in, b.String(), err)
+			if b, err := encode(l, nil, v, 0); err == nil {
+				if _, err := decode(l, string(b)); err != nil {
+					t.Errorf("%q is encoded as %q, which is not decoded: %v", in, string(b), err)
 				}
 			}
 		} else if json.Valid(in) && !beyondCJSON(in) {
 			t.Errorf("%q is JSON: %v", in, err)
 		}
-		u := unpacker{l: l, b: in}
+		u := unpacker{l: l, b: string(in)}
 		if v, err := u.value(0); err == nil {
 			if b, err := pack(l, nil, v, 0); err != nil {
 				t.Errorf("%x is not packed again: %v", in, err)
-			} else if _, err := (&unpacker{l: l, b: b}).value(0); err != nil && levels(v) <= maxPack { // a deeper key is packed as nil
+			} else if _, err := (&unpacker{l: l, b: string(b)}).value(0); err != nil && levels(v) <= maxPack { // a deeper key is packed as nil
 				t.Errorf("%x is packed as %x, which is not unpacked: %v", in, b, err)
 			}
 		}

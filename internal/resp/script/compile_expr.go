@@ -1,0 +1,418 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"fmt"
+	"math/bits"
+
+	"github.com/yuin/gopher-lua/ast"
+)
+
+// An expression is compiled code with one value. It leaves the top of the stack where it was.
+type expression func(l *state) value
+
+func constant(v value) expression { return func(*state) value { return v } }
+
+func (c *compiler) expression(e ast.Expr) expression {
+	c.enter(e)
+	defer c.leave()
+	switch e := e.(type) {
+	case *ast.NilExpr:
+		return constant(value{})
+	case *ast.TrueExpr:
+		return constant(boolean(true))
+	case *ast.FalseExpr:
+		return constant(boolean(false))
+	case *ast.StringExpr:
+		c.bytes += len(e.Value)
+		return constant(str(c.unmask(e.Value)))
+	case *ast.NumberExpr:
+		n, ok := numberOf(e.Value)
+		if !ok {
+			refuse(e.Line(), "malformed number near '%s'", e.Value)
+		}
+		return constant(number(n))
+	case *ast.Comma3Expr:
+		c.useVarargs(e)
+		return firstVararg
+	case *ast.IdentExpr:
+		return c.variable(e)
+	case *ast.AttrGetExpr:
+		return c.index(e)
+	case *ast.TableExpr:
+		return c.constructor(e)
+	case *ast.FuncCallExpr:
+		return c.call(e).first
+	case *ast.FunctionExpr:
+		c.countFunction(e)
+		p := c.prototype(e.Line(), e.ParList, e.Stmts)
+		return func(l *state) value { return l.newClosure(p) }
+	case *ast.LogicalOpExpr:
+		return c.logical(e)
+	case *ast.RelationalOpExpr:
+		return c.comparison(e)
+	case *ast.StringConcatOpExpr:
+		return c.concatenation(e)
+	case *ast.ArithmeticOpExpr:
+		return c.arithmetic(e)
+	case *ast.UnaryMinusOpExpr:
+		return c.negation(e)
+	case *ast.UnaryNotOpExpr:
+		inner := c.expression(e.Expr)
+		return func(l *state) value { return boolean(!inner(l).isTrue()) }
+	case *ast.UnaryLenOpExpr:
+		at, inner := c.site(e, e.Expr), c.expression(e.Expr)
+		return func(l *state) value { return number(l.length(at, inner(l))) }
+	}
+	panic(fmt.Sprintf("an expression of an unknown kind: %T", e))
+}
+
+// An operand is an expression after which others are evaluated for the same operation. Lua reads a local
+// only at the operation, so that in n + f() it has the value that f has given it.
+type operand struct {
+	other expression // nil for a local
+	slot  int
+}
+
+func (c *compiler) operand(e ast.Expr) operand {
+	compiled := c.expression(e)
+	if slot := c.slotOf(e); slot >= 0 {
+		return operand{slot: slot}
+	}
+	return operand{other: compiled}
+}
+
+// evaluate returns the argument for current.
+func (o operand) evaluate(l *state) value {
+	if o.other == nil {
+		return value{}
+	}
+	return o.other(l)
+}
+
+func (o operand) current(l *state, evaluated value) value {
+	if o.other == nil {
+		return l.stack[l.base+o.slot]
+	}
+	return evaluated
+}
+
+func (c *compiler) variable(e *ast.IdentExpr) expression {
+	v := c.visible[e.Value]
+	if v == nil {
+		name := c.fieldName(c.site(e), e.Value)
+		return func(l *state) value { return name.of(l, l.globals.value()) }
+	}
+	where := c.locate(e.Line(), c.function, v)
+	if where.local {
+		return func(l *state) value { return l.stack[l.base+where.index] }
+	}
+	return func(l *state) value { return *l.variable(where.index) }
+}
+
+// A fieldName is a constant key, which is hashed once.
+type fieldName struct {
+	at   *site
+	name string
+	hash uint64
+}
+
+func (c *compiler) fieldName(at *site, masked string) *fieldName {
+	name := c.unmask(masked)
+	c.bytes += nodeBytes + len(name)
+	return &fieldName{at, name, hashOf(str(name))}
+}
+
+func (f *fieldName) of(l *state, container value) value {
+	if t := container.table(); t != nil {
+		if v := t.hashedField(f.name, f.hash); !v.isNil() || t.meta == nil {
+			return v
+		}
+	}
+	return l.index(f.at, container, str(f.name))
+}
+
+func (c *compiler) index(e *ast.AttrGetExpr) expression {
+	at := c.site(e, e.Object)
+	if key, ok := e.Key.(*ast.StringExpr); ok {
+		container, name := c.expression(e.Object), c.fieldName(at, key.Value)
+		return func(l *state) value { return name.of(l, container(l)) }
+	}
+	container, key := c.operand(e.Object), c.expression(e.Key)
+	return func(l *state) value {
+		t, k := container.evaluate(l), key(l)
+		return l.index(at, container.current(l, t), k)
+	}
+}
+
+func (c *compiler) logical(e *ast.LogicalOpExpr) expression {
+	left, right, decisive := c.expression(e.Lhs), c.expression(e.Rhs), e.Operator == "or"
+	return func(l *state) value {
+		if v := left(l); v.isTrue() == decisive {
+			return v
+		}
+		return right(l)
+	}
+}
+
+func (c *compiler) comparison(e *ast.RelationalOpExpr) expression {
+	at, left, right, operator := c.site(e), c.operand(e.Lhs), c.expression(e.Rhs), e.Operator
+	return func(l *state) value {
+		a, b := left.evaluate(l), right(l)
+		a = left.current(l, a)
+		switch operator {
+		case "==":
+			return boolean(l.equal(at, a, b))
+		case "~=":
+			return boolean(!l.equal(at, a, b))
+		case "<":
+			return boolean(l.less(at, a, b))
+		case ">":
+			return boolean(l.less(at, b, a))
+		case "<=":
+			return boolean(l.lessOrEqual(at, a, b))
+		}
+		return boolean(l.lessOrEqual(at, b, a))
+	}
+}
+
+func (c *compiler) arithmetic(e *ast.ArithmeticOpExpr) expression {
+	at, left, right, operator := c.site(e, e.Lhs, e.Rhs), c.operand(e.Lhs), c.expression(e.Rhs), e.Operator[0]
+	return func(l *state) value {
+		a, b := left.evaluate(l), right(l)
+		a = left.current(l, a)
+		if a.isNumber() && b.isNumber() {
+			return number(calculate(operator, a.n, b.n))
+		}
+		return l.arithmetic(at, operator, a, b)
+	}
+}
+
+func (c *compiler) negation(e *ast.UnaryMinusOpExpr) expression {
+	at, inner := c.site(e, e.Expr), c.expression(e.Expr)
+	return func(l *state) value {
+		v := inner(l)
+		if v.isNumber() {
+			return number(-v.n)
+		}
+		return l.arithmetic(at, negation, v, v)
+	}
+}
+
+// concatenation makes one operation of a .. b .. c, which is parsed as a .. (b .. c).
+func (c *compiler) concatenation(e *ast.StringConcatOpExpr) expression {
+	operands := []ast.Expr{e.Lhs, e.Rhs}
+	for {
+		last := len(operands) - 1
+		more, ok := operands[last].(*ast.StringConcatOpExpr)
+		if !ok {
+			break
+		}
+		operands = append(operands[:last], more.Lhs, more.Rhs)
+	}
+	at, parts := c.site(e, operands...), &list{single: c.expressions(operands)}
+	return func(l *state) value {
+		from := l.top
+		parts.push(l)
+		return l.concat(at, from)
+	}
+}
+
+func (c *compiler) expressions(all []ast.Expr) []expression {
+	compiled := make([]expression, len(all))
+	for i, e := range all {
+		compiled[i] = c.expression(e)
+	}
+	return compiled
+}
+
+// A list is a sequence of expressions, of which the last may have any number of values.
+type list struct {
+	single []expression
+	rest   func(l *state) // pushes those; may be nil
+}
+
+func (c *compiler) list(all []ast.Expr) *list {
+	if last := len(all) - 1; last >= 0 && isMultiple(all[last]) {
+		return &list{c.expressions(all[:last]), c.multiple(all[last])}
+	}
+	return &list{single: c.expressions(all)}
+}
+
+func (s *list) push(l *state) {
+	for _, e := range s.single {
+		l.push(e(l))
+	}
+	if s.rest != nil {
+		s.rest(l)
+	}
+}
+
+// isMultiple reports whether an expression can have several values.
+func isMultiple(e ast.Expr) bool {
+	switch e := e.(type) {
+	case *ast.FuncCallExpr:
+		return !e.AdjustRet
+	case *ast.Comma3Expr:
+		return !e.AdjustRet
+	}
+	return false
+}
+
+// multiple compiles such an expression to code that pushes its values.
+func (c *compiler) multiple(e ast.Expr) func(l *state) {
+	c.enter(e)
+	defer c.leave()
+	if call, ok := e.(*ast.FuncCallExpr); ok {
+		return c.call(call).push
+	}
+	c.useVarargs(e)
+	return pushVarargs
+}
+
+func (c *compiler) useVarargs(e ast.Expr) {
+	if !c.function.proto.variadic {
+		refuse(e.Line(), "cannot use '...' outside a vararg function near '...'")
+	}
+	c.function.usesVarargs = true
+}
+
+func firstVararg(l *state) value {
+	if l.varargs == 0 {
+		return value{}
+	}
+	return l.stack[l.base-l.varargs]
+}
+
+func pushVarargs(l *state) {
+	l.step()
+	for slot := l.base - l.varargs; slot < l.base; slot++ {
+		l.push(l.stack[slot])
+	}
+}
+
+// A call is a compiled function call.
+type call struct {
+	at     *site
+	callee expression // or the receiver of the method
+	method *fieldName // may be nil
+	args   list
+}
+
+func (c *compiler) call(e *ast.FuncCallExpr) *call {
+	c.bytes += nodeBytes
+	if e.Func != nil {
+		return &call{at: c.site(e, e.Func), callee: c.expression(e.Func), args: *c.list(e.Args)}
+	}
+	at, method := c.site(e), c.fieldName(c.site(e, e.Receiver), e.Method)
+	at.operands = []label{{"method", method.name}}
+	return &call{at: at, callee: c.expression(e.Receiver), method: method, args: *c.list(e.Args)}
+}
+
+// prepare pushes the arguments, and returns what is to be called.
+func (c *call) prepare(l *state) value {
+	callee := c.callee(l)
+	if c.method != nil {
+		l.push(callee)
+		callee = c.method.of(l, callee)
+	}
+	c.args.push(l)
+	return callee
+}
+
+// push pushes all results.
+func (c *call) push(l *state) {
+	from := l.top
+	l.call(c.at, c.prepare(l), from)
+}
+
+// first returns the first result.
+func (c *call) first(l *state) value {
+	from := l.top
+	l.call(c.at, c.prepare(l), from)
+	return l.popFirst(from)
+}
+
+// tail is the statement that returns the results. A library function does not replace its caller, whose
+// line its errors have.
+func (c *call) tail(l *state) flow {
+	from := l.top
+	callee := c.prepare(l)
+	f := callee.function()
+	if f == nil {
+		f = l.callHandler(c.at, callee, from)
+	}
+	if f.native != nil {
+		l.call(c.at, f.value(), from)
+		return returns
+	}
+	l.push(f.value())
+	return tailCalls
+}
+
+// A constructor is a compiled {…}.
+type constructor struct {
+	fields         []constructorField
+	rest           func(l *state) // as in a list
+	items, entries int            // the sizes of the new table
+}
+
+type constructorField struct {
+	at    *site // nil for an item, which has no key
+	key   operand
+	value expression
+}
+
+// itemsPerStore is how many items Lua collects before it stores them, over any entries with their keys.
+const itemsPerStore = 50
+
+func (c *compiler) constructor(e *ast.TableExpr) expression {
+	k := &constructor{fields: make([]constructorField, 0, len(e.Fields))}
+	for i, f := range e.Fields {
+		switch {
+		case f.Key != nil:
+			k.fields = append(k.fields, constructorField{c.site(f.Value), c.operand(f.Key), c.expression(f.Value)})
+			k.entries++
+		case i == len(e.Fields)-1 && isMultiple(f.Value):
+			k.rest = c.multiple(f.Value)
+		default:
+			k.fields = append(k.fields, constructorField{value: c.expression(f.Value)})
+			k.items++
+		}
+	}
+	k.items = reservedSlots(k.items)
+	return k.build
+}
+
+// reservedSlots is the size of the array part that Lua makes for the items of a constructor:
+// their number, rounded up to four significant bits.
+func reservedSlots(items int) int {
+	unit := 1 << max(bits.Len(uint(items))-4, 0)
+	return (items + unit - 1) / unit * unit
+}
+
+func (k *constructor) build(l *state) value {
+	l.account(slotSize * (k.items + 2*k.entries))
+	t, from, stored := l.newTable(k.items, k.entries), l.top, 0
+	for _, f := range k.fields {
+		if f.at != nil {
+			key, v := f.key.evaluate(l), f.value(l)
+			l.store(f.at, t.value(), f.key.current(l, key), v)
+			continue
+		}
+		l.push(f.value(l))
+		if l.top-from == itemsPerStore {
+			t.setItems(stored, l.stack[from:l.top])
+			stored += itemsPerStore
+			l.top = from
+		}
+	}
+	if k.rest != nil {
+		k.rest(l)
+		l.account(slotSize * (l.top - from))
+	}
+	t.setItems(stored, l.stack[from:l.top])
+	l.top = from
+	return t.value()
+}

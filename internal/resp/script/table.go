@@ -1,0 +1,343 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"hash/maphash"
+	"math/bits"
+	"slices"
+)
+
+// A table has an array part for the keys from 1 to arraySize, and a hash part in the order of insertion,
+// so that pairs and the encoders give the same order on every host.
+//
+// The parts are sized by the rules of Lua 5.1, since the length of a table with holes depends on them.
+type table struct {
+	object
+	meta *table
+
+	array     []value // at most arraySize; the slots after it are nil
+	arraySize int
+
+	entries  []entry // at most hashSize; a removed one keeps its key, from which a traversal may continue
+	hashSize int     // 0 or a power of two
+	index    []int32 // positions in entries plus 1, by hash with linear probing; empty up to linearEntries
+
+	changed bool // set by every write but those to existing slots of array; see environment
+}
+
+type entry struct{ key, value value }
+
+// linearEntries is the size of a hash part up to which comparing all keys is faster than hashing one.
+const linearEntries = 8
+
+// arrayBits bounds the keys of an array part, as in Lua.
+const arrayBits = 26
+
+var hashSeed = maphash.MakeSeed()
+
+func hashOf(key value) uint64 {
+	switch {
+	case key.isString():
+		return maphash.String(hashSeed, key.s)
+	case key.isNumber():
+		return maphash.Comparable(hashSeed, key.n)
+	}
+	return maphash.Comparable(hashSeed, key.ref)
+}
+
+// arrayKey returns a key that an array part could hold, or else 0.
+func arrayKey(key value) int {
+	if key.n >= 1 && key.n <= 1<<arrayBits && key.n == float64(int(key.n)) {
+		return int(key.n)
+	}
+	return 0
+}
+
+// init prepares an empty table for so many items and other entries.
+func (t *table) init(items, entries int) *table {
+	t.object = object{kind: tableKind, table: t}
+	t.arraySize = items
+	t.array = slices.Grow(t.array, items)
+	if entries > 0 {
+		t.sizeHash(entries)
+	}
+	return t
+}
+
+// find returns the position of a key in entries, or -1.
+func (t *table) find(key value) int {
+	if len(t.index) > 0 {
+		return t.probe(key, hashOf(key))
+	}
+	for i := range t.entries {
+		if t.entries[i].key == key {
+			return i
+		}
+	}
+	return -1
+}
+
+// probe is find for a table with an index.
+func (t *table) probe(key value, hash uint64) int {
+	for mask := uint64(len(t.index) - 1); ; hash++ {
+		i := int(t.index[hash&mask]) - 1
+		if i < 0 || t.entries[i].key == key {
+			return i
+		}
+	}
+}
+
+func (t *table) valueAt(position int) value {
+	if position < 0 {
+		return value{}
+	}
+	return t.entries[position].value
+}
+
+// get is t[key] without metamethods, as are item, field and hashedField.
+func (t *table) get(key value) value {
+	if i := arrayKey(key); i > 0 {
+		return t.item(i)
+	}
+	return t.valueAt(t.find(key))
+}
+
+func (t *table) item(i int) value {
+	if uint(i-1) < uint(len(t.array)) {
+		return t.array[i-1]
+	}
+	return t.valueAt(t.find(number(i)))
+}
+
+func (t *table) field(name string) value { return t.valueAt(t.find(str(name))) }
+
+func (t *table) hashedField(name string, hash uint64) value {
+	if len(t.index) == 0 {
+		return t.field(name)
+	}
+	return t.valueAt(t.probe(str(name), hash))
+}
+
+func (t *table) setField(name string, v value) { t.set(str(name), v) }
+
+func (t *table) setItem(i int, v value) {
+	switch {
+	case i < 1 || i > t.arraySize:
+		t.setEntry(number(i), v)
+	case i <= len(t.array):
+		t.array[i-1] = v
+	default:
+		for len(t.array) < i-1 {
+			t.array = append(t.array, value{})
+		}
+		t.array = append(t.array, v)
+		t.changed = true
+	}
+}
+
+// set is t[key] = v without metamethods. The key is neither nil nor NaN.
+func (t *table) set(key, v value) {
+	if i := arrayKey(key); i > 0 {
+		t.setItem(i, v)
+	} else {
+		t.setEntry(key, v)
+	}
+}
+
+func (t *table) setEntry(key, v value) {
+	t.changed = true
+	switch i := t.find(key); {
+	case i >= 0:
+		t.entries[i].value = v
+	case v.isNil():
+	case len(t.entries) == t.hashSize:
+		t.makeRoom(key)
+		t.set(key, v)
+	default:
+		t.entries = append(t.entries, entry{key, v})
+		t.addToIndex(len(t.entries) - 1)
+	}
+}
+
+func (t *table) addToIndex(position int) {
+	if len(t.index) == 0 {
+		return
+	}
+	hash, mask := hashOf(t.entries[position].key), uint64(len(t.index)-1)
+	for t.index[hash&mask] != 0 {
+		hash++
+	}
+	t.index[hash&mask] = int32(position + 1)
+}
+
+// makeRoom resizes a table whose hash part is full, for one more key.
+func (t *table) makeRoom(key value) {
+	t.dropRemoved()
+	spare := 0
+	if len(t.entries) < t.hashSize { // keys come and go: the spare entries spread the cost of the next resizing
+		spare = len(t.entries)/2 + len(t.array)/64
+	}
+	t.sizeArray(t.bestArraySize(key))
+	if i := arrayKey(key); i == 0 || i > t.arraySize {
+		spare++
+	}
+	t.sizeHash(len(t.entries) + spare)
+}
+
+func (t *table) dropRemoved() {
+	t.entries = slices.DeleteFunc(t.entries, func(e entry) bool { return e.value.isNil() })
+}
+
+// bestArraySize returns the largest power of two of which the keys, with a new one, use more than half; or 0.
+func (t *table) bestArraySize(added value) (size int) {
+	var byPower [arrayBits + 1]int32 // keys, by the smallest array that holds them
+	total := 0
+	count := func(key int) {
+		if key > 0 {
+			byPower[bits.Len(uint(key-1))]++
+			total++
+		}
+	}
+	count(arrayKey(added))
+	for i := range t.array {
+		if !t.array[i].isNil() {
+			count(i + 1)
+		}
+	}
+	for i := range t.entries {
+		count(arrayKey(t.entries[i].key))
+	}
+	used := 0
+	for power := 0; 1<<power < 2*total; power++ {
+		used += int(byPower[power])
+		if 2*used > 1<<power {
+			size = 1 << power
+		}
+	}
+	return size
+}
+
+// sizeArray moves values between the parts. The index is invalid until sizeHash is called.
+func (t *table) sizeArray(size int) {
+	if size == t.arraySize {
+		return
+	}
+	t.arraySize = size
+	for i, e := range t.entries {
+		if key := arrayKey(e.key); key > 0 && key <= size {
+			t.setItem(key, e.value)
+			t.entries[i].value = value{}
+		}
+	}
+	t.dropRemoved()
+	if size >= len(t.array) {
+		return
+	}
+	for i, v := range t.array[size:] {
+		if !v.isNil() {
+			t.entries = append(t.entries, entry{number(size + i + 1), v})
+		}
+	}
+	t.array = slices.Clone(t.array[:size])
+}
+
+func (t *table) sizeHash(entries int) {
+	t.hashSize, t.index = 0, t.index[:0]
+	if entries > 0 {
+		t.hashSize = 1 << bits.Len(uint(entries-1))
+	}
+	if t.hashSize <= linearEntries {
+		t.entries = slices.Grow(t.entries, entries-len(t.entries))
+		return
+	}
+	t.index = slices.Grow(t.index, 2*t.hashSize)[:2*t.hashSize]
+	clear(t.index)
+	for i := range t.entries {
+		t.addToIndex(i)
+	}
+}
+
+// setItems stores the values that follow so many items of a constructor. All go into the array part.
+func (t *table) setItems(before int, items []value) {
+	if last := before + len(items); last > t.arraySize {
+		t.array = slices.Grow(t.array, last-len(t.array))
+		t.sizeArray(last)
+		t.sizeHash(t.hashSize)
+	}
+	for i, v := range items {
+		t.setItem(before+i+1, v)
+	}
+}
+
+// length is #t: an index before a nil.
+func (t *table) length() int {
+	present, absent := 0, t.arraySize
+	if t.arraySize == 0 || t.hasSlot(t.arraySize) {
+		return t.lengthInHash()
+	}
+	for absent-present > 1 {
+		if middle := (present + absent) / 2; t.hasSlot(middle) {
+			present = middle
+		} else {
+			absent = middle
+		}
+	}
+	return present
+}
+
+func (t *table) hasSlot(i int) bool { return i <= len(t.array) && !t.array[i-1].isNil() }
+
+// lengthInHash searches after the array part, in steps that double.
+func (t *table) lengthInHash() int {
+	const farthest = 1 << 30
+	present, absent := t.arraySize, t.arraySize+1
+	for len(t.entries) > 0 && absent < farthest && !t.item(absent).isNil() {
+		present = absent
+		absent *= 2
+	}
+	for absent-present > 1 {
+		if middle := present + (absent-present)/2; t.item(middle).isNil() {
+			absent = middle
+		} else {
+			present = middle
+		}
+	}
+	return present
+}
+
+// next returns the entry after a key, or the first after nil. At the end its key is nil.
+func (t *table) next(key value) (_ entry, validKey bool) {
+	slot, position := arrayKey(key), 0
+	if !key.isNil() && (slot == 0 || slot > t.arraySize) {
+		slot, position = len(t.array), t.find(key)+1
+		if position == 0 {
+			return entry{}, false
+		}
+	}
+	for ; slot < len(t.array); slot++ {
+		if !t.array[slot].isNil() {
+			return entry{number(slot + 1), t.array[slot]}, true
+		}
+	}
+	for ; position < len(t.entries); position++ {
+		if !t.entries[position].value.isNil() {
+			return t.entries[position], true
+		}
+	}
+	return entry{}, true
+}
+
+// all iterates in the order of next, over a table that does not change meanwhile.
+func (t *table) all(yield func(key, v value) bool) {
+	for i, v := range t.array {
+		if !v.isNil() && !yield(number(i+1), v) {
+			return
+		}
+	}
+	for _, e := range t.entries {
+		if !e.value.isNil() && !yield(e.key, e.value) {
+			return
+		}
+	}
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"maps"
+	"math/rand/v2"
+	"strconv"
+	"testing"
+)
+
+// TestTableAsMap: after random writes, a table has the entries of a map, and its length is a border.
+func TestTableAsMap(t *testing.T) {
+	for seed := range uint64(100) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		subject, model := new(table).init(random.IntN(5), random.IntN(12)), map[value]value{}
+		for step := range 600 {
+			n := random.IntN(2 + int(seed))
+			keys := []value{number(n), number(subject.length() + 1), number(subject.length()), str(strconv.Itoa(n)), number(-float64(n) / 2), boolean(n > 3)}
+			key, v := keys[random.IntN(len(keys))], number(step)
+			model[key] = v
+			if random.IntN(4) < step/100%4 { // it grows and shrinks in turns
+				v = value{}
+				delete(model, key)
+			}
+			subject.set(key, v)
+			for _, k := range keys {
+				if subject.get(k) != model[k] {
+					t.Fatalf("seed %d, step %d: wrong value for %s", seed, step, describe(k))
+				}
+			}
+			if last := subject.length(); (last > 0 && model[number(last)].isNil()) || !model[number(last+1)].isNil() {
+				t.Fatalf("seed %d, step %d: %d is no border", seed, step, last)
+			}
+		}
+		if !maps.Equal(maps.Collect(subject.all), model) {
+			t.Fatalf("seed %d: all yields other entries", seed)
+		}
+		drained := map[value]value{}
+		for e, _ := subject.next(value{}); !e.key.isNil(); e, _ = subject.next(e.key) {
+			drained[e.key] = e.value
+			subject.set(e.key, value{})
+		}
+		if !maps.Equal(drained, model) {
+			t.Fatalf("seed %d: next yields other entries while they are removed", seed)
+		}
+	}
+}
+
+// TestQueueStaysSmall: a table whose keys come and go does not keep the removed ones.
+func TestQueueStaysSmall(t *testing.T) {
+	const waiting = 63
+	queue := new(table).init(0, 0)
+	for i := 1; i < 10_000; i++ {
+		queue.setItem(i, number(i))
+		queue.setItem(i-waiting, value{})
+	}
+	if slots := cap(queue.array) + cap(queue.entries); slots > 4*waiting {
+		t.Errorf("%d slots for %d items", slots, waiting)
+	}
+}
