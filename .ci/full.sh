@@ -1,7 +1,7 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes capacity valkey tier transfer packages systemd fuzz)
+full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes capacity valkey tier transfer packages chart systemd fuzz)
 full_background=(modules workflow gosec advisories cross mutants)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -55,14 +55,27 @@ step_tier() { real_processes; gotest ./test/acceptance -run '^TestBeyondMemory$'
 # Data goes from Redis and Valkey to Lateral and back.
 step_transfer() { real_processes; with_race ./test/transfer; }
 
-step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit)$'; }
+step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit|TestChart|TestRelease)$'; }
+
+# What needs Helm: the chart's lint, the schemas of Kubernetes and compose, the pods as processes, and the files of a release.
+step_chart() {
+  local values
+  export PATH=$tools/helm/bin:$PATH
+  for values in packaging/testdata/values/*.yaml; do
+    helm lint --strict --kube-version 1.30.0 --values "$values" contrib/helm/lateral
+  done
+  (unoptimized k8s.io/... sigs.k8s.io/...
+    go -C packaging/schema test -count=1 ./...) # the test cache does not see files above a module
+  real_processes
+  runner=with_race named packaging TestChart TestRelease
+}
 
 step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }
 
-# Clients, an example, the comparison of disk libraries, and the schemas of compose and Kubernetes.
+# The other modules: clients, an example, the comparison of disk libraries, and the test of the schemas.
 step_modules() {
   local file
   unoptimized modernc.org/... k8s.io/... sigs.k8s.io/... github.com/cockroachdb/...
@@ -71,13 +84,13 @@ step_modules() {
     go -C "${file%/*}" mod tidy -diff
   done
   go -C examples/readcache test ./...
-  go -C packaging/schema test -count=1 ./... # the test cache does not see files above a module
 }
 
 # actionlint also has shellcheck read the scripts in it.
 step_workflow() {
   go_tool actionlint
   "$tools/bin/actionlint" .github/workflows/*.yml
+  shellcheck packaging/release.sh
 }
 
 # The packages that read untrusted input.

@@ -56,6 +56,7 @@ step_install() {
     unpack_network_tools
     npm_install npm "$axe"
     install_queues
+    install_helm
     if command -v micromamba >/dev/null; then step_servers; fi
   fi
 }
@@ -92,6 +93,18 @@ install_queues() {
   pip_install queues/arq "$arq" "$arq_redis_py" # it needs an older redis-py than the others have
   npm_install queues/node "${node[@]}"
   echo "$packages" >"$dir/installed"
+}
+
+install_helm() {
+  local dir=$tools/helm
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "$helm" ] || return 0
+  rm -rf "$dir"
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$dir" --override-channels -c conda-forge "kubernetes-helm=${helm#*@v}" >/dev/null
+  else
+    tools=$dir go_tool helm
+  fi
+  echo "$helm" >"$dir/installed"
 }
 
 # Needs micromamba. Without these servers, the tests that compare with them are skipped.

@@ -83,16 +83,26 @@ func imageOf(t *testing.T) (im image) {
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
+	Data     map[string]string // of a Secret
 	Spec     struct {
 		ClusterIP                string `yaml:"clusterIP"`
 		PublishNotReadyAddresses bool   `yaml:"publishNotReadyAddresses"`
+		Selector                 map[string]any
+		ServiceName              string `yaml:"serviceName"`
+		Replicas                 int
 		Template                 struct {
-			Spec struct {
+			Metadata struct{ Labels map[string]string }
+			Spec     struct {
 				InitContainers []container `yaml:"initContainers"`
 				Containers     []container
 			}
 		}
 	}
+}
+
+// listsAllPods reports whether DNS answers the name of a Service with its pods, ready or not.
+func (m manifest) listsAllPods() bool {
+	return m.Spec.ClusterIP == "None" && m.Spec.PublishNotReadyAddresses
 }
 
 // A container is one of a pod.
@@ -108,7 +118,28 @@ type container struct {
 		Group    uint32 `yaml:"runAsGroup"`
 		ReadOnly bool   `yaml:"readOnlyRootFilesystem"`
 	} `yaml:"securityContext"`
-	Env []struct{ Name, Value string }
+	Env []struct {
+		Name, Value string
+		From        struct {
+			Secret struct{ Name, Key string } `yaml:"secretKeyRef"`
+		} `yaml:"valueFrom"`
+	}
+	Resources struct{ Limits struct{ Memory string } }
+	Mounts    []struct {
+		Name string
+		Path string `yaml:"mountPath"`
+	} `yaml:"volumeMounts"`
+}
+
+// checkFits wants the image's user, and the invitation from a Secret.
+func (c container) checkFits(t *testing.T, im image) {
+	t.Helper()
+	if s := c.SecurityContext; s.User != im.uid || s.Group != im.gid || !s.ReadOnly {
+		t.Errorf("securityContext %+v, image %+v", s, im)
+	}
+	if join := c.Env[0]; join.Name != "LATERAL_JOIN" || join.Value != "" {
+		t.Errorf("the invitation is not from a Secret: %+v", join)
+	}
 }
 
 type probe struct {
@@ -130,14 +161,22 @@ func sidecar(t *testing.T, k map[string]manifest) container {
 func manifests(t *testing.T, name string) map[string]manifest {
 	t.Helper()
 	out := map[string]manifest{}
-	for d := yaml.NewDecoder(strings.NewReader(example(t, name))); ; {
+	for _, m := range documents(t, example(t, name)) {
+		out[m.Kind] = m
+	}
+	return out
+}
+
+func documents(t *testing.T, text string) (out []manifest) {
+	t.Helper()
+	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var m manifest
 		if err := d.Decode(&m); errors.Is(err, io.EOF) {
 			return out
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		out[m.Kind] = m
+		out = append(out, m)
 	}
 }
 
@@ -193,20 +232,12 @@ func inviteCommand(t *testing.T, name string) []string {
 
 // TestContainerFiles: the examples fit the image, and their invitations name all of their nodes.
 func TestContainerFiles(t *testing.T) {
-	im, k, set := imageOf(t), manifests(t, "kubernetes.yaml"), manifests(t, "statefulset.yaml")
-	beside := sidecar(t, k)
-	for file, c := range map[string]container{"kubernetes.yaml": beside, "statefulset.yaml": set["StatefulSet"].Spec.Template.Spec.Containers[0]} {
-		peers := manifests(t, file)["Service"] // the last one
-		if name := inviteCommand(t, file)[3]; name != peers.Metadata.Name || peers.Spec.ClusterIP != "None" || !peers.Spec.PublishNotReadyAddresses {
-			t.Errorf("%s: peers are found by %s, and the service is %+v", file, name, peers)
-		}
-		if s := c.SecurityContext; s.User != im.uid || s.Group != im.gid || !s.ReadOnly {
-			t.Errorf("%s: securityContext %+v, image %+v", file, s, im)
-		}
-		if join := c.Env[0]; join.Name != "LATERAL_JOIN" || join.Value != "" {
-			t.Errorf("%s: the invitation is not from a Secret: %+v", file, join)
-		}
+	im, k := imageOf(t), manifests(t, "kubernetes.yaml")
+	beside, peers := sidecar(t, k), k["Service"]
+	if name := inviteCommand(t, "kubernetes.yaml")[3]; name != peers.Metadata.Name || !peers.listsAllPods() {
+		t.Errorf("peers are found by %s, and the service is %+v", name, peers)
 	}
+	beside.checkFits(t, im)
 	if k["NetworkPolicy"].Kind == "" {
 		t.Error("kubernetes.yaml has no NetworkPolicy")
 	}

@@ -7,6 +7,7 @@ package main
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -55,6 +56,12 @@ func (n *names) add(a netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.addrs = append(n.addrs, a)
+}
+
+func (n *names) remove(a netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.addrs = slices.DeleteFunc(n.addrs, func(other netip.Addr) bool { return other == a })
 }
 
 func (n *names) asked() int {

@@ -64,18 +64,25 @@ func (p *pod) mountVolume() {
 	}
 }
 
-// mountSecret adds a ccf that names a secret's file, and that file as the kubelet makes it with
-// fsGroup: root's, readable by the group, behind a symbolic link.
+// mountSecret adds a ccf that names a secret's file, and that file.
 func (p *pod) mountSecret(ccf string, s secret.Secret) {
 	p.t.Helper()
 	_, name, _ := strings.Cut(strings.TrimSpace(ccf), "ClusterSecretFile=")
+	if err := os.WriteFile(filepath.Join(p.root, "etc/lateral/secret.ccf"), []byte(ccf), 0o644); err != nil {
+		p.t.Fatal(err)
+	}
+	p.mountFile(name, secret.Text([]secret.Secret{s}, time.Now()))
+}
+
+// mountFile adds a key of a Secret as the kubelet does with fsGroup: root's, readable by the group, behind a symbolic link.
+func (p *pod) mountFile(name, text string) {
+	p.t.Helper()
 	link := filepath.Join(p.root, name)
 	target := filepath.Join("..data", filepath.Base(link))
 	file := filepath.Join(filepath.Dir(link), target)
 	err := errors.Join(
-		os.WriteFile(filepath.Join(p.root, "etc/lateral/secret.ccf"), []byte(ccf), 0o644),
 		os.MkdirAll(filepath.Dir(file), 0o755),
-		os.WriteFile(file, []byte(secret.Text([]secret.Secret{s}, time.Now())), 0o400),
+		os.WriteFile(file, []byte(text), 0o400),
 		os.Chown(file, 0, int(p.im.gid)),
 		os.Chmod(file, 0o440),
 		os.Symlink(target, link))
@@ -256,7 +263,7 @@ func TestDefaultContainer(t *testing.T) {
 
 const password = "0123456789abcdef"
 
-// TestCompose runs the nodes of compose.yaml, which have the variables of statefulset.yaml too. They share
+// TestCompose runs the nodes of compose.yaml. They share
 // their data, and have it again after both were stopped.
 func TestCompose(t *testing.T) {
 	t.Parallel()
@@ -267,11 +274,6 @@ func TestCompose(t *testing.T) {
 	pods := []*pod{newPod(t, l.Hosts[0], im, dist, client.Addr.String()), newPod(t, l.Hosts[1], im, dist, client.Addr.String())}
 	dotenv := map[string]string{"LATERAL_JOIN": pods[0].exec(invite...), "REDIS_PASSWORD": password}
 	variables := composeServices(t)["lateral1"].Environment
-	for _, v := range manifests(t, "statefulset.yaml")["StatefulSet"].Spec.Template.Spec.Containers[0].Env {
-		if got, ok := variables[v.Name]; !ok || (v.Value != "" && got != v.Value) {
-			t.Errorf("statefulset.yaml has %+v, and compose.yaml %q", v, got)
-		}
-	}
 	for _, p := range pods {
 		p.mountVolume()
 		dns.add(p.host.Addr)

@@ -2,10 +2,12 @@ name: CI
 
 on:
   push:
+    branches: ["**"] # release.yml calls this workflow for a tag
   pull_request:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Lateral as a sidecar: each pod of the application has a Redis server at 127.0.0.1:6379, and all have
-# the same data, in memory. statefulset.yaml keeps it on disk.
+# the same data, in memory. The chart in contrib/helm keeps it on disk, in pods of its own.
 #
 #   kubectl create secret generic lateral --from-literal=invitation="$(lateral invite --print --address lateral-peers)"
 #   kubectl apply -f kubernetes.yaml

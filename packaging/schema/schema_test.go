@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -24,15 +25,50 @@ import (
 // TestKubernetes wants each document to be of the kind it says, with no field
 // twice and none that this kind has not.
 func TestKubernetes(t *testing.T) {
-	checkKinds(t, "kubernetes.yaml", 4)
-	checkKinds(t, "statefulset.yaml", 3)
-}
-
-func checkKinds(t *testing.T, name string, kinds int) {
-	text, err := os.ReadFile("../../contrib/container/" + name)
+	text, err := os.ReadFile("../../contrib/container/kubernetes.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+	checkKinds(t, text, 4)
+}
+
+func render(values string, flags ...string) ([]byte, error) {
+	args := []string{"template", "shop", "../../contrib/helm/lateral", "--kube-version", "1.30.0", "--values", "../testdata/values/" + values + ".yaml"}
+	return exec.Command("helm", append(args, flags...)...).CombinedOutput()
+}
+
+// TestChart does the same with what Helm renders.
+func TestChart(t *testing.T) {
+	for values, kinds := range map[string]int{"three": 4, "witness": 5, "placed": 3} {
+		t.Run(values, func(t *testing.T) {
+			text, err := render(values)
+			if err != nil {
+				t.Fatalf("%v\n%s", err, text)
+			}
+			checkKinds(t, text, kinds)
+		})
+	}
+}
+
+func TestChartRefuses(t *testing.T) {
+	for set, want := range map[string]string{
+		"replicas=2":                   "set witness.enabled=true",
+		"witness.enabled=true":         "set replicas=2",
+		"replicas=0":                   "replicas",
+		"replicaCount=5":               "replicaCount",
+		"image.repository=":            "set image.repository",
+		"resources.limits.memory=null": "memory",
+		"persistence.size=2GB":         "size",
+		"password=a,existingSecret=b":  "put it into that Secret",
+	} {
+		text, err := render("three", "--set", set)
+		if err == nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s: %v, want an error with %q\n%.300s", set, err, want, text)
+		}
+	}
+}
+
+func checkKinds(t *testing.T, text []byte, kinds int) {
 	seen := map[string]bool{}
 	for i, doc := range strings.Split(string(text), "\n---\n") {
 		var head struct{ APIVersion, Kind string }
@@ -40,7 +76,7 @@ func checkKinds(t *testing.T, name string, kinds int) {
 			t.Fatalf("document %d: %v", i, err)
 		}
 		into, known := map[string]any{
-			"v1 Service": &corev1.Service{}, "apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{},
+			"v1 Secret": &corev1.Secret{}, "v1 Service": &corev1.Service{}, "apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{},
 			"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
 		}[head.APIVersion+" "+head.Kind]
 		if !known {

@@ -1,0 +1,26 @@
+{{- /* SPDX-License-Identifier: Apache-2.0 */}}
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "lateral.name" . }}
+  {{- include "lateral.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "lateral.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports:
+        - {port: 7462}
+      from:
+        - podSelector:
+            matchLabels: {{- include "lateral.selector" . | nindent 14 }}
+    - ports:
+        - {port: 6379}
+        {{- if .Values.metrics.enabled }}
+        - {port: {{ .Values.metrics.port }}}
+        {{- end }}
+      {{- with .Values.networkPolicy.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+{{- end }}

@@ -1,0 +1,139 @@
+{{- /* SPDX-License-Identifier: Apache-2.0 */}}
+{{- $values := .Values }}
+{{- $two := eq (int $values.replicas) 2 }}
+{{- if and $two (not $values.witness.enabled) }}
+{{- fail "two pods would both take writes while the network between them is cut: set witness.enabled=true, or replicas=3" }}
+{{- end }}
+{{- if and $values.witness.enabled (not $two) }}
+{{- fail "the witness is the third voter beside two pods: set replicas=2" }}
+{{- end }}
+{{- $repository := required "set image.repository to where you have pushed the image of contrib/container/Containerfile" $values.image.repository }}
+{{- $name := include "lateral.name" . }}
+{{- $secret := include "lateral.secret" . | quote }}
+{{- $annotations := deepCopy $values.podAnnotations }}
+{{- with $values.password }}
+{{- /* A new password replaces the pods. */}}
+{{- $_ := set $annotations "checksum/password" (sha256sum . | trunc 6) }}
+{{- end }}
+{{- $sets := list (dict "name" $name "component" "data" "replicas" $values.replicas "resources" $values.resources "storage" $values.persistence.size) }}
+{{- if $values.witness.enabled }}
+{{- $sets = append $sets (merge (dict "name" (print $name "-witness") "component" "witness" "replicas" 1) $values.witness) }}
+{{- end }}
+{{- range $sets }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .name }}
+  {{- include "lateral.metadata" $ | nindent 2 }}
+spec:
+  serviceName: {{ $name }}-peers
+  replicas: {{ .replicas }}
+  podManagementPolicy: Parallel # after a stop of all, the pods wait for each other
+  minReadySeconds: 5
+  selector:
+    matchLabels:
+      {{- include "lateral.selector" $ | nindent 6 }}
+      app.kubernetes.io/component: {{ .component }}
+  template:
+    metadata:
+      labels:
+        {{- include "lateral.selector" $ | nindent 8 }}
+        app.kubernetes.io/component: {{ .component }}
+        {{- with $values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with $annotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false # their variables could be those of flags
+      terminationGracePeriodSeconds: {{ $values.terminationGracePeriodSeconds }}
+      securityContext: {{- toYaml $values.podSecurityContext | nindent 8 }}
+      {{- range $key, $value := pick $values "affinity" "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
+      {{- if $value }}
+      {{- dict $key $value | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ $values.topologyKey | quote }}
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "lateral.selector" $ | nindent 14 }}
+      containers:
+        - name: lateral
+          image: {{ printf "%s:%s" $repository ($values.image.tag | default $.Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ $values.image.pullPolicy }}
+          args: [run]
+          env:
+            - {name: LATERAL_JOIN, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: invitation}}}
+            - {name: LATERAL_REQUIREPASS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
+            - {name: LATERAL_BIND, value: "* -::*"}
+            {{- if eq .component "witness" }}
+            - {name: LATERAL_WITNESS, value: "true"}
+            {{- end }}
+            {{- with $values.config }}
+            - {name: LATERAL_REDIS_LINE, value: {{ join "\n" . | quote }}}
+            {{- end }}
+            {{- if $values.metrics.enabled }}
+            - {name: LATERAL_HTTP, value: ":{{ $values.metrics.port }}"}
+            - {name: LATERAL_HTTP_READ_TOKEN_FILE, value: /run/secrets/lateral/token}
+            {{- end }}
+            {{- with $values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - {name: redis, containerPort: 6379}
+            - {name: peers, containerPort: 7462}
+            {{- if $values.metrics.enabled }}
+            - {name: http, containerPort: {{ $values.metrics.port }}}
+            {{- end }}
+          {{- if eq .component "data" }}
+          # The Service drops the pod meanwhile. In an upgrade the witness stops first, so two votes never go at once.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
+          {{- end }}
+          startupProbe: # there is no answer while the files are read
+            exec: {command: [/usr/bin/lateral, ready, --live]}
+            periodSeconds: 2
+            timeoutSeconds: 6
+            failureThreshold: 300
+          livenessProbe:
+            exec: {command: [/usr/bin/lateral, ready, --live]}
+            timeoutSeconds: 6
+            failureThreshold: 6
+          readinessProbe:
+            exec: {command: [/usr/bin/lateral, ready]}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          securityContext: {{- toYaml $values.securityContext | nindent 12 }}
+          resources: {{- toYaml .resources | nindent 12 }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: data, mountPath: /var/lib/lateral}
+            {{- if $values.metrics.enabled }}
+            - {name: token, mountPath: /run/secrets/lateral, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: tmp # the socket of the command line
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        {{- if $values.metrics.enabled }}
+        - name: token
+          secret:
+            secretName: {{ $secret }}
+            defaultMode: 288 # 0440
+            items: [{key: token, path: token}]
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .storage }}}
+{{- end }}
