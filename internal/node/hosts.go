@@ -51,7 +51,7 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 // departureMemory is how long the link of a host may last after it has left the list.
 const departureMemory = time.Minute
 
-// forgetDeparted ends the mesh's wait for hosts that have left the list, until ctx ends.
+// forgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends.
 func (e *endpoint) forgetDeparted(ctx context.Context) {
 	lastListed := map[string]time.Time{}
 	for e.order != nil && !e.c.Standalone && ctx.Err() == nil {
@@ -62,16 +62,20 @@ func (e *endpoint) forgetDeparted(ctx context.Context) {
 		maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureMemory })
 		for _, name := range slices.Sorted(maps.Keys(lastListed)) {
 			if lastListed[name].Before(now) {
-				e.forgetHost(name)
+				e.repairer.ForgetStored(name)
+				e.forgetUnlisted(name)
 			}
+		}
+		// The mesh notices a restart by itself only at the same address, which a container does not keep.
+		for _, id := range e.order.Succeeded() {
+			e.forgetUnlisted(id.String())
 		}
 		sleep.For(ctx, membershipInterval)
 	}
 }
 
-// forgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
-func (e *endpoint) forgetHost(name string) {
-	e.repairer.ForgetStored(name)
+// forgetUnlisted leaves the member to an operator if there are regions of other modes, because its process may still serve them.
+func (e *endpoint) forgetUnlisted(name string) {
 	unordered := func(m *memoryEngine) bool { return m.order == nil }
 	if e.order.Acts() && len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
 		e.mesh.Forget(name)

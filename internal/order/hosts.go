@@ -240,3 +240,18 @@ func (o *Order) Self() view.HostID {
 	defer o.mu.Unlock()
 	return o.views.self
 }
+
+// Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
+func (o *Order) Succeeded() (list []cache.NodeID) {
+	hosts := slices.DeleteFunc(o.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for id, m := range o.members {
+		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
+		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
+			list = append(list, id)
+		}
+	}
+	slices.Sort(list)
+	return list
+}

@@ -79,6 +79,24 @@ func TestHostIsMissingUntilRemoved(t *testing.T) {
 	})
 }
 
+// A pod that has crashed returns with its volume, at another address.
+func TestCrashedHostReturnsElsewhere(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Isolate(3)
+		c.Kill(3)
+		c.Disks[4] = c.Disks[3]
+		c.Boot(4)
+		time.Sleep(10 * time.Second)
+		for _, host := range c.Running() {
+			if m := c.Nodes[host].Mesh(); !m.Complete || m.Nodes != 3 {
+				t.Errorf("h%d: %+v", host, m)
+			}
+		}
+		c.Client(4).Expect("v", "GET", "k")
+	})
+}
+
 func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
 	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
 		c.Isolate(3)
