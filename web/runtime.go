@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 )
 
@@ -17,7 +18,7 @@ const SystemDir = "/run/lateral"
 
 // RuntimeDir returns the directory for the sockets of this user's services. It is asked, if
 // that is not "", else $LATERAL_RUNTIME_DIR, for root SystemDir, lateral in $XDG_RUNTIME_DIR,
-// or a private directory among the temporary files.
+// or a private directory among the temporary files; of these two, the one that has sockets.
 //
 // For root $XDG_RUNTIME_DIR is ignored. systemd's PAM module sets it when root logs in by ssh,
 // and not when a unit is started or sudo is used: the same user would look for services in two
@@ -32,10 +33,30 @@ func RuntimeDir(asked string) string {
 	if os.Getuid() == 0 {
 		return SystemDir
 	}
-	if d := os.Getenv("XDG_RUNTIME_DIR"); d != "" {
-		return filepath.Join(d, "lateral")
+	user := strconv.Itoa(os.Getuid())
+	return userDir(os.Getenv("XDG_RUNTIME_DIR"), "/run/user/"+user, filepath.Join(os.TempDir(), "lateral-"+user))
+}
+
+// userDir lets cron, which does not set $XDG_RUNTIME_DIR, and a login find each other's services. usual is the
+// value that a login has.
+func userDir(xdg, usual, temporary string) string {
+	own, other := temporary, filepath.Join(usual, "lateral")
+	switch xdg {
+	case "":
+	case usual:
+		own, other = other, own
+	default:
+		return filepath.Join(xdg, "lateral")
 	}
-	return filepath.Join(os.TempDir(), "lateral-"+strconv.Itoa(os.Getuid()))
+	if !hasSockets(own) && hasSockets(other) && trusted(other) == nil {
+		return other
+	}
+	return own
+}
+
+func hasSockets(dir string) bool {
+	entries, _ := os.ReadDir(dir)
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".sock" })
 }
 
 func makeDir(dir string) error {

@@ -213,6 +213,26 @@ func TestDiscover(t *testing.T) {
 	}
 }
 
+func TestCronAndLoginFindTheSameServices(t *testing.T) {
+	usual, temporary := t.TempDir(), filepath.Join(t.TempDir(), "lateral-1")
+	ofLogin := filepath.Join(usual, "lateral")
+	expect := func(cron, login string) {
+		t.Helper()
+		if a, b := userDir("", usual, temporary), userDir(usual, usual, temporary); a != cron || b != login {
+			t.Errorf("cron has %s, and a login %s", a, b)
+		}
+	}
+	for _, dir := range []string{ofLogin, temporary} {
+		os.Mkdir(dir, 0o700)
+		expect(temporary, ofLogin)
+		os.WriteFile(filepath.Join(dir, "a.sock"), nil, 0o600)
+		expect(dir, dir)
+		os.Chmod(dir, 0o777)
+		expect(temporary, ofLogin)
+		os.RemoveAll(dir)
+	}
+}
+
 func TestRuntimeDir(t *testing.T) {
 	t.Setenv("LATERAL_RUNTIME_DIR", "/l")
 	t.Setenv("XDG_RUNTIME_DIR", "/x")

@@ -49,6 +49,7 @@ var untimed = map[string]string{
 	"SAVE":            "test/transfer times snapshots",
 	"BGSAVE":          "the same",
 	"SYNC":            "the same",
+	"LATERAL.ARCHIVE": "the same",
 	"LATERAL.BACKUP":  "the same",
 	"LATERAL.LAYOUT":  "test/transfer times imports",
 	"LATERAL.IMPORT":  "the same",

@@ -8,6 +8,22 @@
 groups:
   - name: lateral
     rules:
+      - alert: LateralBackupFailed
+        expr: lateral_health_problems{code="backup-failed"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Backup failed"
+          description: "lateral doctor has the details. Why it matters: its backups lack the latest writes. What to do: make room on its disk, or repair it. The host tries again by itself; to try at once, there: lateral backup."
+
+      - alert: LateralBackupOverdue
+        expr: lateral_health_problems{code="backup-overdue"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Backup overdue"
+          description: "lateral doctor has the details. Why it matters: it waits for the disk, for a client that reads another backup, or for the host to have its data. What to do: on that host: lateral doctor."
+
       - alert: LateralBypassed
         expr: rate(lateral_region_bypassed_gets_total[5m]) > 0
         for: 2m
@@ -235,7 +251,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Writes given up"
-          description: "lateral doctor has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral import reads the file, best into a spare service. To end this alert, on any host: lateral acknowledge."
+          description: "lateral doctor has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and brings them back. To end this alert, on any host: lateral acknowledge."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10

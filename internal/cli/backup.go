@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/archive"
+	"lateral/internal/archive/recall"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
 	"lateral/internal/rdb"
@@ -22,7 +24,7 @@ import (
 )
 
 type backupCmd struct {
-	File               string `arg:"" help:"File to write or replace; - is standard output."`
+	File               string `arg:"" optional:"" help:"File to write or replace; - is standard output. Default: a new one beside the regular backups."`
 	For                string `placeholder:"SERVER" enum:",redis6,redis7,redis7.4,redis8,valkey8,valkey9" default:"" help:"The server that is to load it: redis6, redis7, redis7.4, redis8, valkey8 or valkey9. Default: the lowest version of the format that holds the data."`
 	DropFieldLifetimes bool   `help:"Write hashes without the lifetimes of their fields."`
 	PrefixDB           int    `name:"prefix-db" placeholder:"N" help:"Database for the keys with a mapped prefix; default 0."`
@@ -31,14 +33,16 @@ type backupCmd struct {
 
 func (*backupCmd) Help() string {
 	return `Writes all databases as they were at one moment, while clients go on. Redis,
-Valkey and lateral import load the file. Only its owner can read it, and it
-replaces an older one only when it is complete.
+Valkey and lateral restore load the file. Only its owner can read it, and it
+replaces an older one only when it is complete. For regular backups on all hosts:
+lateral config set backup-every 1d
 
 Redis and Valkey store the lifetimes of hash fields differently. If there are
 any, the file is for Redis 7.4 or later, unless --for says otherwise.
 
 Examples:
 
+  lateral backup
   lateral backup dump.rdb
   lateral backup dump.rdb --for valkey9
   lateral backup dump.rdb --for redis7 --drop-field-lifetimes`
@@ -67,6 +71,9 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	conn := respclient.New(raw, 0)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
+	if c.File == "" {
+		return c.archive(conn, s)
+	}
 	result, err := c.receive(conn, s)
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -74,6 +81,7 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	case err != nil:
 		return err
 	}
+	c.announce(ctx, result)
 	out := s.Out
 	if c.File == "-" {
 		out = s.Err
@@ -87,6 +95,41 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	out.Printf("wrote %s to %s (%s, RDB version %d); it loads in %s\n",
 		console.Count(result.Keys, "key"), c.File, console.Bytes(result.Bytes), result.Version, result.Version.Servers())
 	return nil
+}
+
+// archive has the service write the file, where lateral restore finds it.
+func (c *backupCmd) archive(conn *respclient.Conn, s *console.Streams) error {
+	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
+		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
+	}
+	answer, err := recall.Ask(conn, archive.Request{Action: archive.BackUp})
+	if err != nil {
+		return fmt.Errorf("no backup: %w", err)
+	}
+	var made archive.Record
+	if err := json.Unmarshal([]byte(answer), &made); err != nil {
+		return err
+	}
+	if c.JSON {
+		return s.Out.JSON(made)
+	}
+	s.Out.Printf("wrote %s to %s (%s)\nto bring it back: lateral restore %s\n", console.Count(made.Keys, "key"), made.File, console.Bytes(made.Bytes), made.Name)
+	return nil
+}
+
+// announce makes a file the last backup in the service's status. The file is good even if that fails.
+func (c *backupCmd) announce(ctx context.Context, r backupResult) {
+	raw, err := c.DialRESP(ctx)
+	if err != nil {
+		return
+	}
+	conn := respclient.New(raw, inspect.Timeout)
+	defer conn.Close()
+	made := archive.Record{Keys: r.Keys, Bytes: r.Bytes}
+	if r.File != "-" {
+		made.File, _ = filepath.Abs(r.File)
+	}
+	recall.Ask(conn, archive.Request{Action: archive.Note, Record: made})
 }
 
 func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {

@@ -47,15 +47,16 @@ type commands struct {
 	Verify    verifyCmd    `cmd:"" group:"watch" help:"Compare the replicas of regions on all nodes."`
 	Why       whyCmd       `cmd:"" group:"watch" help:"Explain the state of a key on every node."`
 
-	Backup backupCmd `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
-	Import importCmd `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
-	Get    getCmd    `cmd:"" group:"data" help:"Print the value of a key."`
-	Put    putCmd    `cmd:"" group:"data" help:"Store a value."`
-	Rm     rmCmd     `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
-	Keys   keysCmd   `cmd:"" group:"data" help:"List the keys of a region."`
-	Take   takeCmd   `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
-	Touch  touchCmd  `cmd:"" group:"data" help:"Reset the idle time of a key."`
-	Clear  clearCmd  `cmd:"" group:"data" help:"Remove everything from a region."`
+	Backup  backupCmd  `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
+	Restore restoreCmd `cmd:"" group:"data" help:"List backups and flushed data, or bring one back."`
+	Import  importCmd  `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
+	Get     getCmd     `cmd:"" group:"data" help:"Print the value of a key."`
+	Put     putCmd     `cmd:"" group:"data" help:"Store a value."`
+	Rm      rmCmd      `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
+	Keys    keysCmd    `cmd:"" group:"data" help:"List the keys of a region."`
+	Take    takeCmd    `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
+	Touch   touchCmd   `cmd:"" group:"data" help:"Reset the idle time of a key."`
+	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a region."`
 
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
 	Config   configCmd   `cmd:"" group:"operate" help:"Check, show and explain cache.ccf files."`

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -27,7 +28,7 @@ import (
 )
 
 type importCmd struct {
-	Source       string `arg:"" help:"An RDB file, - for standard input, a data directory that was set aside, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
+	Source       string `arg:"" help:"An RDB file, - for standard input, a data directory that was set aside, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
 	Once         bool   `help:"Copy a snapshot of the server, and do not follow it."`
 	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
@@ -85,17 +86,20 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
-	config := importer.Config{Evict: c.Evict, TempDir: c.TempDir, Progress: view.show, Note: func(text string) { view.announce("note: " + text) }}
+	config := importer.Config{Evict: c.Evict, TempDir: c.TempDir, Progress: view.show, Note: view.note}
 	if c.Merge {
 		config.Existing = importer.Merge
 	} else if c.Flush {
 		config.Existing = importer.Flush
 	}
+	if isAddress(c.Source) {
+		c.Source = "redis://" + c.Source
+	}
 	var file *os.File
 	var server *importer.Source
 	switch {
 	case strings.Contains(c.Source, "://"):
-		server, err = c.server()
+		server, err = c.server(view.note)
 	case len(service.DataFiles(c.Source)) > 0:
 		file, err = c.export(ctx, config.Note)
 	default:
@@ -151,41 +155,57 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 
 // export returns the databases of a data directory as an RDB file.
 func (c *importCmd) export(ctx context.Context, note func(string)) (*os.File, error) {
-	running, err := c.Services(c.Service)
+	f, err := os.CreateTemp(c.TempDir, "lateral-import")
 	if err != nil {
 		return nil, err
 	}
-	x := service.Export{Dir: c.Source, TempDir: c.TempDir}
+	os.Remove(f.Name())
+	return f, exportDirectory(ctx, &c.Selector, service.Export{Dir: c.Source, TempDir: c.TempDir}, f, note)
+}
+
+// exportDirectory takes the mapping of databases from the running services.
+func exportDirectory(ctx context.Context, services *inspect.Selector, x service.Export, to io.Writer, note func(string)) error {
+	running, err := services.Services(services.Service)
+	if err != nil {
+		return err
+	}
 	for _, a := range inspect.Ask(ctx, running) {
 		a.Client.Close()
-		if p := a.Status.Persistence; p != nil && sameFile(p.Dir, c.Source) {
-			return nil, &console.Problem{Saw: c.Source + " is in use by service " + a.Status.Service, Do: "import a file of lateral backup"}
+		if p := a.Status.Persistence; p != nil && sameFile(p.Dir, x.Dir) {
+			return &console.Problem{Saw: x.Dir + " is in use by service " + a.Status.Service, Do: "import a file of lateral backup"}
 		}
 		files, _ := filesOf(a)
 		if config, _ := ccf.Load(files...); config != nil {
 			x.Regions = append(x.Regions, config.Regions...)
 		}
 	}
-	f, err := os.CreateTemp(c.TempDir, "lateral-import")
-	if err != nil {
-		return nil, err
-	}
-	os.Remove(f.Name())
-	summary, err := x.WriteRDB(ctx, f)
+	summary, err := x.WriteRDB(ctx, to)
 	for _, text := range summary.Notes {
 		note(text)
 	}
-	return f, err
+	return err
 }
 
-func (c *importCmd) server() (*importer.Source, error) {
+// isAddress reports whether a source is HOST:PORT, and no file.
+func isAddress(source string) bool {
+	_, port, _ := net.SplitHostPort(source)
+	_, malformed := strconv.ParseUint(port, 10, 16)
+	_, err := os.Stat(source)
+	return malformed == nil && !strings.Contains(source, "/") && err != nil
+}
+
+func (c *importCmd) server(note func(string)) (*importer.Source, error) {
 	const form = "write redis://[USER@]HOST[:PORT], or rediss:// for TLS"
 	u, err := url.Parse(c.Source)
 	if err != nil || u.Hostname() == "" { // the error would show a password
 		return nil, &console.Problem{Saw: "the source is not a valid URL", Do: form}
 	}
-	if path := strings.Trim(u.Path, "/"); path != "" || u.RawQuery != "" {
+	database := strings.Trim(u.Path, "/")
+	if strings.Trim(database, "0123456789") != "" || u.RawQuery != "" {
 		return nil, &console.Problem{Saw: "the URL has more than a server", Why: "all databases are copied", Do: form}
+	}
+	if database != "" {
+		note("all databases are copied, not only database " + database)
 	}
 	from := &importer.Source{Address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), User: u.User.Username()}
 	inURL, _ := u.User.Password()
@@ -262,6 +282,8 @@ var phaseAnnouncements = map[importer.Phase]string{
 	importer.Disconnected: "the connection with the source is lost; trying again",
 	importer.Draining:     "applying the last writes of the source",
 }
+
+func (v *importView) note(text string) { v.announce("note: " + text) }
 
 func (v *importView) show(p importer.Progress) {
 	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {

@@ -38,7 +38,7 @@ the cluster's data, and sets aside what it has held. The hosts connect by the
 invitation's address or by multicast, whichever works, and encrypt their links.
 
 On a host of that cluster it updates the address, and brings a removed host back.
-lateral import loads a directory that was set aside.
+lateral restore brings back what was set aside.
 
 The exit status is 1 if the files are written but the running node reaches no peer.
 Other users of a host can see arguments, but not a file or standard input.
@@ -123,7 +123,7 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keys(); keys > 0 {
-		s.Err.Printf("The node sets aside what it has held (%s), beside its data directory; lateral import loads it from there.\n", console.Count(keys, "key"))
+		s.Err.Printf("The node sets aside what it has held (%s); lateral restore brings it back.\n", console.Count(keys, "key"))
 	}
 	return nil
 }

@@ -67,6 +67,8 @@ var examples = map[string]struct {
 	"persist-differs": {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},
 	"disk":            {cache.Status{Persistence: &cache.PersistenceStatus{Problems: []string{"x", "y"}}}, "a/s: x; y"},
 	"unrestored":      {warned("of a newer service"), "a/s: x"},
+	"backup-failed":   {cache.Status{Backup: &cache.BackupStatus{Error: "x"}}, "the regular backup of a/s has failed: x"},
+	"backup-overdue":  {cache.Status{Backup: &cache.BackupStatus{Overdue: true}}, "the regular backup of a/s is overdue"},
 	"volatile":        {warned(Volatile), "a/s: x"},
 	"data-missing":    {warned(DataMissing), "a/s: x"},
 	"host-missing":    {ofHost(cache.HostMissing), "host b/s is missing"},

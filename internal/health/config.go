@@ -28,7 +28,7 @@ var configConditions = []*Condition{
 	},
 }
 
-var harmlessSettings = []string{"maxmemory", "maxclients", "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold",
+var harmlessSettings = []string{"backup-every", "keep-flushed", "maxmemory", "maxclients", "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold",
 	"acllog-max-len", "tracking-table-max-keys"}
 
 func findConfig(harmless bool) Finder {

@@ -105,7 +105,7 @@ var regionConditions = []*Condition{
 		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes given up",
 		Sentence: "{value}",
 		Why:      "each side of a partition had its own primary, so answered writes are missing, and a job may have run twice",
-		Remedy:   "lateral import reads the file, best into a spare service. To end this alert, on any host:\n    lateral acknowledge",
+		Remedy:   "lateral restore lists these writes, and brings them back. To end this alert, on any host:\n    lateral acknowledge",
 		Find:     findPartitions,
 	},
 	{

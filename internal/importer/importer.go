@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"lateral/internal/resp/restore"
 )
 
 // A Policy says what happens to the keys that the target has.
@@ -26,8 +28,9 @@ const (
 type Config struct {
 	Target   net.Conn // to the service; the import closes it
 	Existing Policy
-	Evict    bool   // keys with a lifetime may be evicted for lack of memory
-	TempDir  string // "": the system's
+	Evict    bool           // keys with a lifetime may be evicted for lack of memory
+	Scope    *restore.Scope // nil unless it is a restore
+	TempDir  string         // "": the system's
 
 	// Progress is called some times a second, and Note once with each thing that an operator should know. They
 	// are never called concurrently.
@@ -70,7 +73,8 @@ type Result struct {
 	Recopied  int       `json:"recopied"` // stale keys
 	LastWrite time.Time `json:"last_write,omitzero"`
 	Notes     []string  `json:"notes,omitempty"`
-	Changed   bool      `json:"changed"` // the target has been written to
+	Undo      string    `json:"undo,omitempty"` // the restore point that has the keys from before
+	Changed   bool      `json:"changed"`        // the target has been written to
 }
 
 // An Error has a remedy.

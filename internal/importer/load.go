@@ -35,7 +35,7 @@ func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
 	if err == nil {
 		err = j.target.readLayout()
 	}
-	if err == nil && existing == Refuse {
+	if err == nil && existing == Refuse && j.config.Scope == nil { // the service knows the regions of a scope
 		err = c.checkEmpty()
 	}
 	if err != nil {

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,6 +22,7 @@ func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Polic
 		return err
 	}
 	j.result.Keys, j.result.Expired = status.Keys, status.Expired
+	j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
 	j.versions = newVersions(status.Versions)
 	if j.deadlines == nil {
 		return nil
@@ -46,7 +48,7 @@ func (j *job) sendFile(ctx context.Context, file *io.SectionReader, existing Pol
 		}
 		sent += int64(n)
 	}
-	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict})
+	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope})
 	status, err = j.awaitLoad(ctx, string(options), keys)
 	if err != nil {
 		j.target.changed = true

@@ -21,6 +21,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/ccf"
+	"lateral/internal/archive"
 	"lateral/internal/mesh"
 	"lateral/internal/mesh/repair"
 	"lateral/internal/sleep"
@@ -137,11 +138,12 @@ func (n *Node) claimDataDir() error {
 func (n *Node) setDataDirAside() error {
 	n.unlockDataDir()
 	n.dataLock = nil
-	aside := n.dataDir() + ".before-join-" + n.wall().UTC().Format("20060102T150405.000Z")
+	aside := n.dataDir() + archive.JoinSuffix + n.wall().UTC().Format(archive.JoinTimeLayout)
 	if err := n.fs.Rename(n.dataDir(), aside); err != nil {
 		return fmt.Errorf("%w: %w", ErrStateDir, err)
 	}
-	n.log.Warn("this node starts as a new host; what it has held before is set aside, and can be removed or loaded with lateral import", "kept_in", aside)
+	n.dropFlushes(aside)
+	n.log.Warn("this node starts as a new host; what it has held before is set aside, and lateral restore lists it", "kept_in", aside)
 	return n.lockDataDir()
 }
 

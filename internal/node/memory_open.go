@@ -90,6 +90,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	case m.persists:
 		s.Journal = n.persistence.store.Journal(c.Name)
 	}
+	s.Flushing = m.beginFlush
 	m.askMembers(&s, cache.Acks(c.Acks))
 	m.bind(c, &s, mode)
 	m.Region, err = region.New(s, &n.clock, digest)

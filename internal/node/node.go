@@ -18,6 +18,8 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/archive"
+	"lateral/internal/archive/flushed"
 	"lateral/internal/bulk"
 	"lateral/internal/mutant"
 	"lateral/internal/region"
@@ -80,6 +82,8 @@ type Node struct {
 	stateDir    string
 	fs          vfs.FS
 	persistence persistence
+	flushes     *flushed.Keeper // nil without Redis databases on disk
+	archive     atomic.Pointer[archive.Archive]
 	dataLock    io.Closer  // nil unless a region has Persist
 	membership  membership // as it was at the start
 	recorder    membershipRecorder

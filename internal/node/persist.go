@@ -47,7 +47,7 @@ func (n *Node) openPersistence(maxMemory int64) {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
 	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Owner: n.clock.Node, MaxQueue: int(queue), Now: n.wall, Log: n.log,
-		Spare: n.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot})
+		Spare: n.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/archive/flushed"
 	"lateral/internal/converge"
 	"lateral/internal/health"
 	"lateral/internal/host"
@@ -34,6 +35,9 @@ type restoring struct {
 func (r restoring) Restore(kind byte, c *cache.Change) error {
 	if r.m.order != nil {
 		r.m.n.noteOrdered(&c.Element)
+	}
+	if c.Op == cache.RemoveAll {
+		r.m.replayFlush(c.Element.Stamp)
 	}
 	return r.m.Restore(r.now, kind, c)
 }
@@ -65,6 +69,9 @@ func (n *Node) loadFiles() error {
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
+	if n.flushes != nil && (loaded.Clean || p.damaged) { // only a crash leaves a flush that can still be kept
+		n.flushes.DropReplayed()
+	}
 	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
 	if !loaded.Holes {
 		p.mark = loaded.Mark
@@ -97,7 +104,7 @@ func (n *Node) loadFiles() error {
 }
 
 // loggedPrefix begins the stored name of a region that this host holds only because the log of its primary names it.
-const loggedPrefix = "\x00"
+const loggedPrefix = flushed.LoggedPrefix
 
 func (n *Node) storedName(region string, ordered bool) string {
 	if settings, _ := n.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
@@ -189,6 +196,7 @@ func (n *Node) setFilesAside() {
 		return
 	}
 	defer lock.Close()
+	n.dropFlushes(n.dataDir())
 	dir, err := store.SetAside()
 	if err != nil {
 		n.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.dataDir(), "error", err)

@@ -30,6 +30,7 @@ func (n *Node) Status() cache.Status {
 	}
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	st.Persistence = n.persistenceStatus()
+	st.Backup = n.archive.Load().Status()
 	if e := n.orderedEndpoint(); e != nil {
 		st.Differences = e.gossip.Differences()
 	}

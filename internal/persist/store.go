@@ -29,6 +29,7 @@ type Config struct {
 	Spare    func() int64 // further bytes for large writes; must not block, and may be nil
 	Now      func() time.Time
 	Log      *slog.Logger
+	Keeper   Keeper // may be nil
 
 	// Notes returns what is stored beside the records. It describes no more than has been appended.
 	Notes func() map[string]string

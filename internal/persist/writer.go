@@ -67,7 +67,7 @@ func (w *writer) run() {
 
 func (w *writer) step() {
 	w.noticeOverflow()
-	all := w.write(false)
+	all := w.writeAndKeep(false)
 	w.noticeRefill()
 	if all && w.complete != nil {
 		w.commit()
@@ -245,7 +245,7 @@ func (w *writer) finish() error {
 	if w.finished != nil {
 		w.endSnapshot(<-w.finished)
 	}
-	all := w.write(true)
+	all := w.writeAndKeep(true)
 	w.noticeRefill()
 	if all && w.complete != nil {
 		w.commit()

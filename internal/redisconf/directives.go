@@ -16,19 +16,20 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/archive/retention"
 	"lateral/internal/eviction"
 
 	"lateral/internal/resp/outputlimit"
 )
 
-// The directives are those of Redis 6 to 8 and of Valkey 9.
+// The directives are those of Redis 6 to 8 and of Valkey 9, and those of package retention.
 var (
 	// Applied are the directives with an equivalent and one value.
 	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
 		databases hide-user-data-from-log lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
-		unixsocket unixsocketgroup unixsocketperm`)
+		unixsocket unixsocketgroup unixsocketperm backup-every keep-flushed`)
 
 	// examined have one value, which decides whether they are refused or reported.
 	examined = strings.Fields(`appenddirname appendfilename appendfsync cluster-enabled dbfilename daemonize enable-debug-command
@@ -145,6 +146,8 @@ func (r *reader) set(l Line) (err error) {
 		r.LogFormat = logFormats[value]
 	case "acl-pubsub-default":
 		r.Options[l.Name] = value
+	case retention.BackupsName, retention.FlushedName:
+		r.Options[l.Name], err = value, retention.Check(l.Name, value)
 	case "user":
 		return r.user(l)
 	case "rename-command":

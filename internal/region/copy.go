@@ -52,6 +52,15 @@ func (s *Source) effect(to *Region) effect {
 	return effect{form: changelog.FormCopy, bytes: string(b), standalone: to.settings.Copies == nil || s.Region.journal == nil}
 }
 
+// SourceOf returns the element whose value a record copies, if it does.
+func SourceOf(c *cache.Change) (region, key string, copies bool) {
+	if c.Op != cache.Put || c.Element.Value.Form != changelog.FormCopy {
+		return "", "", false
+	}
+	in := valuecodec.Reader{Rest: c.Element.Value.Bytes}
+	return in.Text(), in.Text(), true
+}
+
 // Copies connects the regions of a node, for the puts that have a Source.
 //
 // A pass over the keys, for a snapshot or a refill, may see the destination before such a put and the source

@@ -38,6 +38,9 @@ const (
 // ChangesContent reports whether a kind of record is more than an access.
 func ChangesContent(kind byte) bool { return kind != recordTouched }
 
+// RemovesMany reports whether a kind of record concerns other keys than its own.
+func RemovesMany(kind byte) bool { return kind == recordRange }
+
 // A journal makes the records of a region. A nil one is that of a region without files.
 type journal struct {
 	to     Journal

@@ -59,6 +59,9 @@ type Settings struct {
 
 	Auxiliaries []Binding // in lookup order
 	Journal     Journal   // nil unless the region is kept in files; see journal.go
+	// Flushing precedes a removal of everything. Its result follows it, with the stamp of the journal's record, or
+	// zero if there is none. It may be nil.
+	Flushing func() (end func(recorded cache.Stamp))
 
 	// Join merges two versions of one key of which at least one has the form
 	// cache.FormHash; nil leaves it to the larger stamp alone.

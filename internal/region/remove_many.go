@@ -3,10 +3,11 @@
 package region
 
 import (
+	"math"
+
 	"lateral/cache"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
-	"math"
 )
 
 // removeMany removes everything, a group, a prefix or a tag. In a replicated region it leaves a
@@ -27,6 +28,11 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	}
 	r.invalidateAll(now)
 
+	var recorded cache.Stamp
+	if op == cache.RemoveAll && r.settings.Flushing != nil {
+		end := r.settings.Flushing()
+		defer func() { end(recorded) }()
+	}
 	var n int
 	switch {
 	case r.merge == nil:
@@ -50,6 +56,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	}
 	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
 		r.journal.rangeRemoved(op, name, stamp)
+		recorded = stamp
 	}
 	r.aux.sendRemoval(c, op, name, stamp)
 	r.watchers.notifyRemoved(c, op, name, stamp, n > 0)

@@ -24,6 +24,7 @@ var notCompared = []struct{ name, why string }{
 	{"SYNC", "test/transfer has it with real servers"},
 	{"REPLCONF", "test/transfer has it with real servers"},
 	{"MIGRATE", "test/transfer has it with real servers"},
+	{"LATERAL.ARCHIVE", "it is not Redis's"},
 	{"LATERAL.BACKUP", "it is not Redis's"},
 	{"LATERAL.CONFIG", "it is not Redis's"},
 	{"CONFIG REWRITE", "there is no file to write"},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/archive"
 	"lateral/internal/bulk"
 	"lateral/internal/exact"
 	"lateral/internal/mesh/bus"
@@ -64,6 +65,8 @@ type Config struct {
 	Image        backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
+	// Archive serves lateral restore and regular backups. It may be nil.
+	Archive *archive.Host
 	// Bulk loads the files of imports, which are refused if it is nil.
 	Bulk bulk.Node
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/archive/retention"
 	"lateral/internal/eviction"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
@@ -32,6 +33,8 @@ type options struct {
 	minReplicas atomic.Int64
 	maxLag      atomic.Int64           // in seconds
 	classes     atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
+	backupEvery atomic.Pointer[string] // set by New
+	keepFlushed atomic.Pointer[string] // set by New
 }
 
 func (o *options) init(c *Config) {
@@ -53,6 +56,8 @@ type setter func(s *Server, value string) (apply func(), err error)
 
 var setters = map[string]setter{
 	"client-output-buffer-limit": outputLimitSetter,
+	retention.BackupsName:        backupEverySetter,
+	retention.FlushedName:        keepFlushedSetter,
 
 	"maxclients": maxClientsSetter,
 	"maxmemory":  maxMemorySetter,
@@ -141,7 +146,7 @@ var errUnchangeable = errors.New("lateral does not let clients change it")
 
 // equivalents say how a service gets what an option of Redis sets.
 var equivalents = []struct{ options, instead string }{
-	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; SAVE writes an RDB file"},
+	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; backup-every writes RDB files regularly"},
 	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
 	{"port bind unixsocket unixsocketperm tls-port protected-mode databases", "start the service with the flag of this name"},
 	{"loglevel", "run lateral loglevel"},
@@ -228,6 +233,8 @@ func (s *Server) reportedOptions() map[string]string {
 		"aclfile":                    s.config.Logins.File,
 		"acllog-max-len":             strconv.FormatInt(s.users.denials.Limit.Load(), 10),
 		"acl-pubsub-default":         channelDefaults[s.users.allChannels.Load()],
+		retention.BackupsName:        *s.options.backupEvery.Load(),
+		retention.FlushedName:        *s.options.keepFlushed.Load(),
 		"tcp-keepalive":              "15",
 		"timeout":                    strconv.FormatInt(s.options.idleSeconds.Load(), 10),
 		"tracking-table-max-keys":    strconv.FormatInt(s.options.trackedKeys.Load(), 10),

@@ -79,6 +79,8 @@ func TestLosingHistoryIsSetAside(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			expectPartitionAlerts(c, 0)
 
+			restoreOn(c, winner, "partition")
+			dialogue(c.Client(1), "MGET busy lock:7f3a9c01d2e84b56 -> [200 loser]")
 			importSetAside(c, loser, p.Files[0])
 			expectContents(c.Client(1), "lock:7f3a9c01d2e84b56=loser; odd:=1")
 			expectContents(inDatabase(c, 1, "5"), apart)

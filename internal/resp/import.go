@@ -161,7 +161,7 @@ func startImport(c *client, o restore.Options, file io.ReaderAt, done func()) er
 		return err
 	}
 	job := restore.New(restore.Config{Space: s.space, Node: s.config.Bulk, Image: s.config.Image,
-		Forward: s.router.RunBatch, Dir: dir, Logger: s.log}, o)
+		Forward: s.router.RunBatch, Dir: dir, Archive: s.archive, Logger: s.log}, o)
 	ctx, cancel := context.WithCancelCause(context.Background())
 	detach := context.AfterFunc(c.session.Context(), func() { cancel(errors.New("the importer has disconnected")) })
 	ended := make(chan struct{})

@@ -39,6 +39,7 @@ type importRun struct {
 	host     int
 	existing importer.Policy
 	evict    bool
+	scope    *restore.Scope
 	waiting  func() // called while another import runs
 	midway   func() // called once, when some keys are stored and others are not
 
@@ -80,7 +81,7 @@ func (r *importRun) loadFile(c *cluster.Cluster, f *os.File) (_ importer.Result,
 			r.midway = nil
 		}
 	}
-	result, err := importer.File(ctx, importer.Config{Target: r.conn, Existing: r.existing, Evict: r.evict, Progress: progress, Note: func(string) {}}, f)
+	result, err := importer.File(ctx, importer.Config{Target: r.conn, Existing: r.existing, Evict: r.evict, Scope: r.scope, Progress: progress, Note: func(string) {}}, f)
 	if r.midway != nil {
 		c.T.Fatalf("the import has had no middle: %v", err)
 	}

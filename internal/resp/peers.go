@@ -18,9 +18,10 @@ import (
 
 // The requests between the servers of a mesh. These are wire names.
 const (
-	verbDrain  = "drain"   // reply when the messages so far have reached all nodes
-	verbClient = "client"  // the arguments of CLIENT, as JSON
-	verbScript = "script " // followed by a command.ScriptChange; the source
+	verbDrain   = "drain"   // reply when the messages so far have reached all nodes
+	verbClient  = "client"  // the arguments of CLIENT, as JSON
+	verbArchive = "archive" // see archive.go
+	verbScript  = "script " // followed by a command.ScriptChange; the source
 )
 
 // peerServer is the server as its peers use it.
@@ -57,6 +58,9 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 			s.broker.await(context.Background())
 			reply("")
 		}()
+	case verb == verbArchive:
+		request := strings.Clone(text)
+		go func() { reply(s.answerArchive(request)) }()
 	case verb == verbClient:
 		reply(s.answerClientRequest(text))
 	default:

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/archive"
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/wire"
@@ -34,6 +35,8 @@ func backupCommands() []command.Command {
 			Keys:    command.Keys{Find: migratedKeys, Usual: 3},
 			Usage:   "host port key database timeout [COPY] [REPLACE] [AUTH password] [AUTH2 user password] [KEYS key …]",
 			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
+		{Name: "LATERAL.ARCHIVE", Arity: 2, Flags: alone, Control: onClient(runArchive),
+			Usage: "request", Summary: "serves lateral restore"},
 		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup),
 			Usage: "options", Summary: "serves lateral backup"},
 		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runOwnConfig),
@@ -46,7 +49,7 @@ func backupCommands() []command.Command {
 }
 
 // dumpFile is Redis's dbfilename. No client can change it, or the directory.
-const dumpFile = "dump.rdb"
+const dumpFile = archive.SaveFile
 
 const (
 	errNoBackups = wire.Error("ERR this listener makes no backups")
@@ -133,6 +136,9 @@ func (v *saver) take() (*backup.Snapshot, error) {
 func (v *saver) write(snapshot *backup.Snapshot) error {
 	err := v.writeFile(v.server.stopped, snapshot)
 	snapshot.Close()
+	if v.server.archive != nil {
+		v.server.archive.Refresh()
+	}
 	v.end(err)
 	return err
 }

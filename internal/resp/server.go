@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/archive"
 	"lateral/internal/coherence"
 	"lateral/internal/netconn"
 	"lateral/internal/order/redis"
@@ -74,7 +75,8 @@ type Server struct {
 
 	imports imports
 	saver   saver
-	sending chan struct{} // full while a snapshot is sent to a client
+	archive *archive.Archive // nil without Config.Archive
+	sending chan struct{}    // full while a snapshot is sent to a client
 
 	foreignLog, loadingLog, memoryLog logLimiter
 }
@@ -130,6 +132,7 @@ func New(c Config) (*Server, error) {
 	s.users.init(s)
 	s.tracking.init(s)
 	s.options.init(&c)
+	s.openArchive()
 	s.space.SetBusyThreshold(defaultBusyThreshold)
 	s.slowLog.micros.Store(defaultSlowMicros)
 	s.slowLog.length.Store(defaultSlowLength)
@@ -196,6 +199,9 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
+	if s.archive != nil && !s.isWitness() {
+		background.Go(func() { s.archive.Run(ctx) })
+	}
 	for _, ln := range listeners {
 		if addr, ok := ln.Addr().(*net.TCPAddr); ok {
 			s.port.CompareAndSwap(0, int64(addr.Port))

@@ -11,7 +11,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"lateral/internal/health"
 	"lateral/internal/invitation"
 	"lateral/internal/node"
+	"lateral/internal/persist"
 	"lateral/internal/resp"
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
@@ -32,14 +32,12 @@ import (
 func DataFiles(dir string) (names []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if dataFile.MatchString(e.Name()) {
+		if persist.IsDataFile(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
 	return names
 }
-
-var dataFile = regexp.MustCompile(`^(\d{8,}\.(log|snapshot)|[01]\.tail)$`)
 
 // FilesDir returns where a service with these options keeps its data.
 func (o *Options) FilesDir() (string, error) {

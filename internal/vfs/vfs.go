@@ -18,12 +18,19 @@ import (
 // ErrLocked is returned by Lock while another process or node holds the lock.
 var ErrLocked = errors.New("it is in use")
 
+// Unlimited is the free space of a file system that does not report it.
+const Unlimited = 1 << 60
+
 // An FS may be used concurrently. A file's content is durable after Sync, and its name, like a
 // rename or a removal, after SyncDir of its directory.
 type FS interface {
 	// OpenFile takes the flags of os.OpenFile, except os.O_APPEND.
 	OpenFile(path string, flag int) (File, error)
 	Rename(from, to string) error
+	// Link gives a file a second name, which must be new.
+	Link(from, to string) error
+	// Free returns the bytes that can still be written in a directory.
+	Free(dir string) (int64, error)
 	// Remove removes a file or an empty directory.
 	Remove(path string) error
 	// ReadDir returns the sorted names in a directory.
@@ -67,6 +74,7 @@ func (OS) OpenFile(path string, flag int) (File, error) {
 }
 
 func (OS) Rename(from, to string) error { return os.Rename(from, to) }
+func (OS) Link(from, to string) error   { return os.Link(from, to) }
 func (OS) Remove(path string) error     { return os.Remove(path) }
 
 func (OS) ReadDir(dir string) ([]string, error) {
@@ -143,4 +151,30 @@ func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(path))
+}
+
+// Size returns that of a file.
+func Size(fsys FS, path string) (int64, error) {
+	f, err := fsys.OpenFile(path, os.O_RDONLY)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	return f.Size()
+}
+
+// RemoveAll removes a file, or a directory with all that is in it. A missing one is no error.
+func RemoveAll(fsys FS, path string) error {
+	err := fsys.Remove(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if !errors.Is(err, fs.ErrExist) { // which stands for a directory that is not empty
+		return err
+	}
+	names, err := fsys.ReadDir(path)
+	for _, name := range names {
+		err = errors.Join(err, RemoveAll(fsys, filepath.Join(path, name)))
+	}
+	return errors.Join(err, fsys.Remove(path))
 }

@@ -11,10 +11,8 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/jcs"
 	"lateral/internal/rdb"
 	"lateral/internal/rdb/export"
-	"lateral/internal/store/collection"
 	"lateral/internal/vfs"
 )
 
@@ -46,7 +44,7 @@ func (l *Loss) write(to io.Writer, regions []Region, ahead int64) (err error) {
 	for _, r := range regions {
 		unread := r.Each(func(e *cache.Element) bool {
 			if lastChange(e) > l.Since {
-				err = l.writeKey(w, r.Database, *e, ahead)
+				err = export.Write(w, r.Database, *e, l.at, ahead)
 			}
 			return err == nil
 		})
@@ -55,28 +53,4 @@ func (l *Loss) write(to io.Writer, regions []Region, ahead int64) (err error) {
 		}
 	}
 	return w.Close()
-}
-
-func (l *Loss) writeKey(w *rdb.Writer, database int, e cache.Element, ahead int64) error {
-	exists := collection.DropExpired(&e, l.at)
-	if !exists {
-		return nil
-	}
-	entry := rdb.Entry{Database: database, Key: e.Key}
-	if key, named := jcs.ClientKey(e.Key); named {
-		entry.Key = key
-	}
-	if over, expires := e.Ends(); expires {
-		entry.Expires = export.Shifted(over-1, -ahead)
-	}
-	if collection.KindOf(&e.Value) == collection.None {
-		entry.Value = rdb.Value{Kind: rdb.String, Text: jcs.ClientText(e.Value)}
-		return w.Write(&entry)
-	}
-	all, err := collection.Of(e.Value, e.Stamp)
-	if err != nil || all.Len() == 0 {
-		return err
-	}
-	entry.Value = export.Collection(all, (*collection.Collection).All, ahead)
-	return w.Write(&entry)
 }

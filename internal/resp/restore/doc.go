@@ -7,7 +7,7 @@
 //  2. Hold: the clients of the affected regions wait on all nodes (package bulk), and the room is checked again.
 //  3. Save: what those regions have goes to the file PreviousFile.
 //  4. Load: the regions are marked, cleared if that was asked for, and written.
-//  5. The markers are removed, the hold ends, and the saved file is deleted.
+//  5. The markers are removed, the hold ends, and the saved file remains only as a restore point (package archive).
 //
 // A Job can be cancelled until step 4. If that step fails, it is repeated with the saved file. If that fails
 // too, or the node crashes, the markers and the saved file stay until another import succeeds.

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/archive"
 	"lateral/internal/bulk"
 	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
@@ -28,7 +29,8 @@ type Config struct {
 	Image backup.Source
 	// Forward carries out commands in a forwarded region.
 	Forward func(ctx context.Context, r *keyspace.Region, commands [][][]byte) error
-	Dir     string // for PreviousFile
+	Dir     string           // for PreviousFile
+	Archive *archive.Archive // keeps that file afterwards; may be nil
 	Logger  *slog.Logger
 }
 
@@ -41,6 +43,8 @@ type Options struct {
 	Merge bool `json:"merge"`
 	Flush bool `json:"flush"`
 	Evict bool `json:"evict"` // keys with a lifetime may be evicted
+
+	Scope *Scope `json:"scope,omitempty"`
 }
 
 // A Phase is what a Job is doing.
@@ -65,6 +69,7 @@ type Status struct {
 
 	Changed  bool              `json:"changed"`            // the cluster no longer has the old data
 	Versions map[string]uint64 `json:"versions,omitempty"` // the result of bulk.Node.Settle
+	Undo     string            `json:"undo,omitempty"`     // the restore point that has the old data
 	Error    string            `json:"error,omitempty"`
 	Remedy   string            `json:"remedy,omitempty"`
 }
@@ -73,6 +78,7 @@ type Status struct {
 type Job struct {
 	config  Config
 	options Options
+	chosen  []*keyspace.Region // of Scope.Databases
 	plan    bulk.Plan
 	hold    *bulk.Hold
 
@@ -126,6 +132,9 @@ func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
 }
 
 func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
+	if err := j.resolveScope(); err != nil {
+		return err
+	}
 	err := j.prepare(ctx, file)
 	for errors.Is(err, bulk.ErrBusy) { // what a merge adds depends on the other import's keys
 		j.awaitOtherImport(ctx)
@@ -182,7 +191,11 @@ func NotEmpty(region string, keys int64) *bulk.RoomError {
 func (j *Job) check(reports []bulk.Report) error {
 	for _, region := range j.plan.Regions() {
 		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush {
-			return NotEmpty(region, keys)
+			refusal := NotEmpty(region, keys)
+			if j.options.Scope != nil {
+				refusal.Remedy = "add --merge to keep the present keys, or --replace to remove them; both can be undone"
+			}
+			return refusal
 		}
 	}
 	return j.plan.Check(reports)
@@ -200,7 +213,11 @@ func isMarked(u bulk.Usage) bool { return u.Marked }
 func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
 
 // saves is false after an import that was cut off: its file has the last data that was whole.
-func (j *Job) saves() bool { return j.had(hasKeys) && !j.had(isMarked) }
+// A restore also saves empty regions, so that it can be undone.
+func (j *Job) saves() bool {
+	restores := j.options.Scope != nil && len(j.plan.Growth) > 0
+	return (restores || j.had(hasKeys)) && !j.had(isMarked)
+}
 
 func (j *Job) save(ctx context.Context) error {
 	if !j.saves() {
@@ -229,6 +246,10 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+	discard, err := j.keepPrevious()
+	if err != nil {
+		return err
+	}
 	ctx = context.WithoutCancel(ctx)
 	j.config.Logger.Info("import begins; clients wait", "regions", j.plan.Regions(), "flush", j.options.Flush)
 	j.enter(Loading)
@@ -246,7 +267,8 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	if failure := j.undo(ctx); failure != nil {
 		return fmt.Errorf("%w; the previous keys, which are in %s, were not put back: %v", err, j.previousFile(), failure)
 	}
-	j.update(func(s *Status) { s.Changed = false })
+	discard()
+	j.update(func(s *Status) { s.Changed, s.Undo = false, "" })
 	return fmt.Errorf("%w; the import was undone", err)
 }
 

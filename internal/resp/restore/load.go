@@ -71,6 +71,12 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error)
 }
 
 func (j *Job) take(r *record, f func(*record) error) error {
+	if j.options.Scope != nil {
+		key, err := j.config.Space.Resolve(r.entry.Database, r.entry.Key)
+		if err == nil && !j.affects(key.Region) {
+			return nil
+		}
+	}
 	lives, err := r.resolve(j.config.Space)
 	if err != nil {
 		return r.failed(err)
@@ -166,6 +172,9 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 func (j *Job) completePlan(ctx context.Context) error {
 	j.config.Space.OpenUsed()
 	for _, r := range j.config.Space.Regions() {
+		if !j.affects(r) {
+			continue
+		}
 		growth, getsKeys := j.plan.Growth[r.Name()]
 		if !getsKeys && !j.plan.Clears && !j.config.Node.Marked(r.Name()) {
 			continue

@@ -5,6 +5,7 @@
 package memfs
 
 import (
+	"cmp"
 	"io"
 	"io/fs"
 	"maps"
@@ -152,8 +153,12 @@ func (d *Disk) Syncs() int {
 }
 
 func (d *Disk) used() (bytes int64) {
+	counted := map[*inode]bool{}
 	for _, n := range d.names {
-		bytes += int64(len(n.data))
+		if !counted[n] {
+			bytes += int64(len(n.data))
+		}
+		counted[n] = true
 	}
 	return bytes
 }
@@ -239,6 +244,27 @@ func (m mount) Rename(from, to string) error {
 		m.change(rename{from, to, n})
 		return nil
 	})
+}
+
+func (m mount) Link(from, to string) error {
+	return m.do("link", from, func() error {
+		switch {
+		case m.names[from] == nil, m.names[filepath.Dir(to)] == nil:
+			return fs.ErrNotExist
+		case m.names[to] != nil:
+			return fs.ErrExist
+		}
+		m.change(rename{to: to, inode: m.names[from]})
+		return nil
+	})
+}
+
+func (m mount) Free(dir string) (free int64, err error) {
+	err = m.do("statfs", dir, func() error {
+		free = max(cmp.Or(m.capacity, vfs.Unlimited)-m.used(), 0)
+		return nil
+	})
+	return free, err
 }
 
 func (m mount) Remove(path string) error {

@@ -1,0 +1,18 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package archive has the restore points of one host: the earlier states of its Redis databases that are on disk.
+//
+//	SERVICE.dump/backups/NAME.rdb       regular backups and those on request (backups.go)
+//	SERVICE.dump/undo/NAME.rdb          what a restore or an import has replaced (undo.go)
+//	SERVICE.dump/dump.rdb               the file of SAVE
+//	SERVICE.data/flushed/               the states before flushes (package flushed)
+//	SERVICE.data/partition-ID.rdb       the writes of a history that was given up
+//	SERVICE.data/REASON-TIME/           files that a start has set aside
+//	SERVICE.data.before-join-TIME/      the data from before a join
+//
+// The directories are the only catalogue, so a file may be removed by hand. NAME.json, beside NAME.rdb, has its details.
+//
+// A service only lists, reads and deletes these files, for its own command line and for the other hosts
+// (requests.go). Package recall makes an RDB file of them in the process of lateral restore, which takes none of the
+// service's memory, and that file is loaded as an import is.
+package archive

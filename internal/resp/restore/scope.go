@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	"lateral/internal/archive"
+	"lateral/internal/bulk"
+	"lateral/internal/resp/keyspace"
+)
+
+// A Scope makes an import the return to a restore point. It changes only the regions that both lists allow, and
+// an empty list allows all.
+type Scope struct {
+	Regions   []string `json:"regions,omitempty"`
+	Databases []int    `json:"databases,omitempty"`
+}
+
+// resolveScope opens the databases of the Scope.
+func (j *Job) resolveScope() error {
+	if j.options.Scope == nil {
+		return nil
+	}
+	for _, index := range j.options.Scope.Databases {
+		d := j.config.Space.Database(int64(index))
+		if d == nil {
+			return fmt.Errorf("there is no database %d", index)
+		}
+		j.chosen = append(j.chosen, d.Base)
+	}
+	return nil
+}
+
+func (j *Job) affects(r *keyspace.Region) bool {
+	scope := j.options.Scope
+	if scope == nil {
+		return true
+	}
+	named := len(scope.Regions) == 0 || slices.Contains(scope.Regions, r.Name())
+	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
+}
+
+// keepPrevious makes a restore point of the saved file, before the first change. A restore needs one.
+func (j *Job) keepPrevious() (discard func(), err error) {
+	if j.config.Archive == nil || !j.saves() {
+		return func() {}, nil
+	}
+	kind := archive.BeforeImport
+	if j.options.Scope != nil {
+		kind = archive.BeforeRestore
+	}
+	name, discard, err := j.config.Archive.KeepReplaced(kind, j.replaced())
+	switch {
+	case err != nil && kind == archive.BeforeRestore:
+		return nil, fmt.Errorf("the present keys cannot be saved: %w", err)
+	case err != nil:
+		j.note("the import cannot be undone: %v", err)
+		return func() {}, nil
+	}
+	j.update(func(s *Status) { s.Undo = name })
+	return discard, nil
+}
+
+func (j *Job) replaced() archive.Replaced {
+	r := archive.Replaced{File: j.previousFile(), Regions: j.plan.Regions(), Keys: new(int)}
+	for _, region := range r.Regions {
+		*r.Keys += int(j.hold.First.Reports[0].Regions[region].Keys)
+	}
+	if j.had(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
+		r.Keys = nil
+	}
+	for index, d := range j.config.Space.Databases() {
+		if slices.Contains(r.Regions, d.Base.Name()) {
+			r.Databases = append(r.Databases, index)
+		}
+	}
+	slices.Sort(r.Databases)
+	return r
+}

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux || darwin || freebsd
+
+package vfs
+
+import "golang.org/x/sys/unix"
+
+func (OS) Free(dir string) (int64, error) {
+	var s unix.Statfs_t
+	err := unix.Statfs(dir, &s)
+	if err == nil && s.Blocks == 0 {
+		return Unlimited, nil
+	}
+	return min(int64(s.Bavail)*int64(s.Bsize), Unlimited), err
+}
