@@ -14,7 +14,7 @@
 // counts the other node, and MONITOR does not show the commands of a script that runs there. The run
 // needs Tcl, and fails on any failure that testdata/differences.txt does not list.
 //
-//	1,760  Pass
+//	1,761  Pass
 //	  188  Need FUNCTION
 //	   21  Need other missing commands: SWAPDB, WAITAOF …
 //	   11  Need settings that CONFIG lacks or cannot change
@@ -23,7 +23,7 @@
 //	    6  Expect ~ to trim a stream inexactly
 //	   12  Expect SCRIPT KILL to spare a script that has written, or need SHUTDOWN
 //	   20  Need Valkey's internals or its own program
-//	   15  Other behaviour, such as one BCAST message per key
+//	   14  Other behaviour, such as one BCAST message per key
 //	   67  Left out: fuzz, corruption, crash and sandbox escape tests
 //
 // The suite's tags exclude another 179 tests or blocks, which need DEBUG, replicas, snapshots,
