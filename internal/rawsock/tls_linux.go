@@ -29,8 +29,8 @@ type corkable struct {
 	records []byte
 }
 
-// maxCorked bounds the bytes that are copied to spare system calls.
-const maxCorked = 64 << 10
+// maxCorked bounds the bytes that are copied to spare system calls. It has room for a fragment of the mesh.
+const maxCorked = 160 << 10
 
 func (c *corkable) NetConn() net.Conn          { return c.Conn }
 func (c *corkable) Read(b []byte) (int, error) { return c.in.Read(b) }

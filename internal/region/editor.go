@@ -162,6 +162,9 @@ func (r *Region) Edit(now int64, key string, kind collection.Kind, more bool, f 
 		ed := u.editor()
 		done = ed.Edit(kind, f)
 		changed = ed.Close()
+	case u.canCreate() && (r.merge == nil || r.attrs.Default.Lateral):
+		done, changed = u.create(key, kind, f)
+		u.end(false)
 	default:
 		u.end(false)
 	}

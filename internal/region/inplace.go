@@ -55,8 +55,10 @@ type shardState struct {
 
 func (r *Region) shard(hash uint64) *shardState { return &r.shards[r.mem.ShardOf(hash)] }
 
-func (u *update) scratch() *scratch {
-	s := u.region.shard(u.hash)
+func (u *update) scratch() *scratch { return u.region.scratchOf(u.hash) }
+
+func (r *Region) scratchOf(hash uint64) *scratch {
+	s := r.shard(hash)
 	if s.scratch == nil {
 		s.scratch = new(scratch)
 	}

@@ -59,6 +59,10 @@ func (r *Region) repeat(now int64, c *cache.Command, from replay) error {
 	if u.canRepeat(c) {
 		return u.repeat(c, from)
 	}
+	created := from == ofLog && u.repeatCreation(c)
+	if created {
+		return nil
+	}
 	return r.repeatLocked(c, &store.Write{Now: now, LogTime: now, Hash: u.hash}, source, from)
 }
 

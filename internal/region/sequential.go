@@ -141,12 +141,14 @@ func (r *Region) patchFor(v *cache.Value, w *store.Write) effect {
 // storeEffect is publish and commit for a write that has an effect.
 func (r *Region) storeEffect(c *cache.Command, w *store.Write, rec *store.Record, how effect) {
 	rec.Shared = r.mode.Replicated()
-	ch := cache.Change{Op: cache.Put, Region: r.settings.Name, Element: rec.Element, Replaced: how.base, More: c.More}
+	ch := &r.scratchOf(w.Hash).change
+	*ch = cache.Change{Op: cache.Put, Region: r.settings.Name, Element: rec.Element, Replaced: how.base, More: c.More}
 	ch.Element.Value = cache.Value{Bytes: how.bytes, Form: how.form}
 	if how.standalone && r.journal != nil {
 		r.journalWhole(rec.Element)
 	}
-	r.record(&ch, !how.standalone, !foreign(c))
+	r.record(ch, !how.standalone, !foreign(c))
+	*ch = cache.Change{}
 	if r.tiered { // of a follower whose primary has none
 		r.aux.sendPut(c, rec, how.base, nil)
 	}

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"math"
 	"sync"
 
 	"lateral/cache"
@@ -24,13 +25,74 @@ func unpacked(bytes string, s cache.Stamp) cache.Value {
 	return new(collection.Unpacker).Read(bytes, s).Value()
 }
 
-// pack gives a record that is about to be stored the packed form of its collection, if that has one.
-func (rec *Record) pack() {
-	c := rec.Collection()
-	if c == nil || !c.Packable() || rec.Hidden != nil {
+// fill is Entry.fill, with the packed form of a collection that has one.
+func (t *Table) fill(e *Entry, rec *Record) {
+	if c := rec.Collection(); c != nil && c.Packable() && rec.Hidden == nil {
+		u := unpackers.Get().(*collection.Unpacker)
+		defer unpackers.Put(u)
+		packed := *rec
+		packed.Value = cache.Value{Bytes: u.Pack(c), Form: cache.FormCollection}
+		rec = &packed
+	}
+	t.budget.Allocated(len(rec.Value.Bytes))
+	e.fill(rec, &t.traits)
+}
+
+// Build makes a plain collection in reused memory. Unless add fails or leaves it empty, it is passed to store, of whose
+// callees only the table may keep it.
+func Build(kind collection.Kind, add func(*collection.Collection) error, store func(*collection.Collection)) (stored bool) {
+	u := unpackers.Get().(*collection.Unpacker)
+	defer unpackers.Put(u)
+	c := u.Create(kind)
+	err := add(c)
+	if err != nil || c.Len() == 0 {
+		return false
+	}
+	if !c.Packable() {
+		c = u.Detach()
+	}
+	store(c)
+	return true
+}
+
+// Inspect is Probe for a transaction that keeps all other writers out, and has frozen the budget. A collection stays
+// free to be changed in place, so it is valid only until the transaction writes to the table or resets its workspace.
+// If done is false, the caller must use Probe or Get.
+func (t *Table) Inspect(now int64, key string, counts bool, w *collection.Workspace, el *cache.Element) (found, done bool) {
+	if t.sampler.active() {
+		return false, false
+	}
+	hash := t.Hash(key)
+	s := t.shard(hash)
+	t.rlock(s)
+	defer t.runlock(s)
+	e, _ := s.find(key, uint32(hash))
+	found = e != nil && e.state == cache.Live
+	if found && (!e.liveAt(now) || e.fieldsDue(math.MaxInt64-1)) { // fields expire in place
+		return false, false
+	}
+	if found {
+		t.touch(s, e, now)
+		e.inspect(w, el)
+	}
+	if counts && found {
+		s.hits.Add(1)
+	} else if counts {
+		s.misses.Add(1)
+	}
+	return found, true
+}
+
+func (e *Entry) inspect(w *collection.Workspace, el *cache.Element) {
+	members := e.members()
+	if e.inline() {
+		members = w.Unpack(w.Clone(e.Bytes()), e.Stamp())
+	}
+	if members == nil || !members.IsPlain() {
+		e.load(el)
 		return
 	}
-	rec.Value = cache.Value{Bytes: borrow.String(c.AppendPacked(make([]byte, 0, c.PackedLen()))), Form: cache.FormCollection}
+	*el = cache.Element{Key: w.Clone(e.Key()), Value: members.Value(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 }
 
 // Collection returns that of an entry of cache.FormCollection, for reading. It is valid until CollectionChanged.
@@ -73,7 +135,7 @@ func (c *Cursor) CollectionChanged() {
 	grown, deadline := own.Size()-c.size, own.NextDeadline()
 	switch packable := own.Packable() && e.Hidden() == nil; {
 	case packable && c.unpacker != nil:
-		e.setValue(c.unpacker.Pack(), "", nil, &t.traits)
+		e.setValue(c.unpacker.Pack(own), "", nil, &t.traits)
 	case packable && own.PackedLen() < collection.MaxPacked/2: // so one at the bound keeps its form
 		e.setValue(borrow.String(own.AppendPacked(nil)), "", nil, &t.traits)
 	case c.unpacker != nil:

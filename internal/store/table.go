@@ -294,9 +294,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 		t.weigh(s, e, -1)
 	}
 	t.recount(e, fresh, rec.State, size)
-	rec.pack()
-	t.budget.Allocated(len(rec.Value.Bytes))
-	e.fill(rec, &t.traits)
+	t.fill(e, rec)
 	t.weigh(s, e, 1)
 	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)

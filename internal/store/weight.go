@@ -6,6 +6,7 @@ import (
 	"cmp"
 
 	"lateral/cache"
+	"lateral/internal/borrow"
 	"lateral/internal/eviction"
 	"lateral/internal/invariant"
 	"lateral/internal/store/collection"
@@ -232,7 +233,9 @@ func Stored(v cache.Value, now int64) cache.Value {
 // its lifetime with no other.
 func EntryWeight(key string, v *cache.Value, ownLife bool) int64 {
 	rec := Record{Element: cache.Element{Value: *v}}
-	rec.pack()
+	if c := rec.Collection(); c != nil && c.Packable() {
+		rec.Value = cache.Value{Bytes: borrow.String(c.AppendPacked(nil)), Form: cache.FormCollection}
+	}
 	v = &rec.Value
 	size := len(key) + len(v.Bytes)
 	switch {

@@ -107,15 +107,17 @@ func (t *trimming) parseThreshold(byID bool, args [][]byte) (rest [][]byte, err 
 
 // trim removes the oldest entries, given that so many are about to be added, and counts them.
 func (t *trimming) trim(e *collection.Edit, added int) int {
-	if !t.given {
+	if !t.given || (t.minID == collection.ID{} && int64(e.Len()+added) <= t.maxLen) {
 		return 0
 	}
 	stream := e.Base()
 	entries := stream.Entries()
 	first := stream.Len() - entries // the members before them keep the last ID and the groups
 	overLength := int64(entries+added) - t.maxLen
-	belowMinID := int64(stream.Seek(t.minID, false) - first)
-	n := max(overLength, belowMinID)
+	n := max(overLength, 0)
+	if t.minID != (collection.ID{}) {
+		n = max(n, int64(stream.Seek(t.minID, false)-first))
+	}
 	return removeRanks(e, first, first+int(min(n, int64(entries), cmp.Or(t.limit, n))))
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"lateral/cache"
+	"lateral/internal/resp/wire"
 	"lateral/internal/store/collection"
 )
 
@@ -126,6 +127,10 @@ func (st *step) apply(s *Session) error {
 	if kind != collection.None {
 		return st.applyChanges(s, event)
 	}
+	counted := st.countInPlace(s)
+	if counted {
+		return nil
+	}
 	return s.update(k, func(old Value) (Change, error) {
 		switch {
 		case st.op == cache.Put:
@@ -135,6 +140,16 @@ func (st *step) apply(s *Session) error {
 		}
 		return Change{}, nil
 	})
+}
+
+// countInPlace stores the result of an increment.
+func (st *step) countInPlace(s *Session) (done bool) {
+	v := st.value
+	if st.op != cache.Put || v.depends != cache.Increments || v.value.Form != cache.FormBytes || len(v.value.Bytes) > len("-9223372036854775808") {
+		return false
+	}
+	n, isInteger := wire.ParseInt([]byte(v.value.Bytes))
+	return isInteger && s.inPlace().count(st.key, func(string) (int64, bool) { return n, true })
 }
 
 // lostBase reports whether the key has expired in a tier, which has a clock of its own. The write would bring
@@ -147,7 +162,11 @@ func (st *step) lostBase(s *Session) bool {
 func (st *step) applyChanges(s *Session, event Event) error {
 	changes := &st.value.changes
 	err := s.editUnderGate(st.key, changes.Kind(), event.Name, true, func(e *collection.Edit) error {
-		e.Repeat(changes)
+		if st.key.Region.isolates() {
+			e.Adopt(changes)
+		} else {
+			e.Repeat(changes)
+		}
 		return nil
 	})
 	if err == ErrWrongType { // a peer has replaced the key, which counts as the later write

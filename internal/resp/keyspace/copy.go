@@ -64,7 +64,7 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 // copy adds a step that copies what the source holds at that point of the commit. So no later write of either key
 // may join an earlier step.
 func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command, keeps bool) error {
-	from := Key{v.region, v.element.Key}
+	from := Key{v.region, v.element.Key}.Clone()
 	for _, key := range []*draftKey{d.keys[from], d.keys[to]} {
 		if key != nil {
 			key.last, key.fork = nil, nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/slab"
 	"lateral/internal/store/collection"
 )
 
@@ -24,6 +25,33 @@ type draft struct {
 
 	bytes   int    // an estimate of its heap
 	command uint64 // counts its commands
+
+	memory *draftMemory // nil before the first use
+}
+
+// draftMemory is reused by all transactions.
+type draftMemory struct {
+	collections *collection.Workspace
+	keys        slab.Slab[draftKey]
+	values      slab.Slab[stepValue]
+}
+
+// smallDraft is the number of steps for which memory is kept.
+const smallDraft = 64
+
+func (d *draft) reused() *draftMemory {
+	if d.memory == nil {
+		d.memory = &draftMemory{collection.NewWorkspace(), slab.Of[draftKey](smallDraft), slab.Of[stepValue](smallDraft)}
+	}
+	return d.memory
+}
+
+// workspace returns nil unless nothing else can write a region during the draft, which may be nil.
+func (d *draft) workspace(r *Region) *collection.Workspace {
+	if d == nil || !r.isolates() {
+		return nil
+	}
+	return d.reused().collections
 }
 
 // A draftKey is what a key will hold.
@@ -83,7 +111,7 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 	if !known {
 		d.bytes += keyBytes
 	}
-	if !slices.Contains(d.relieved, k.Region) && relieves(s.now, k, cmd) {
+	if !slices.Contains(d.relieved, k.Region) && relieves(s, k, cmd) {
 		d.relieved = append(d.relieved, k.Region)
 	}
 	switch cmd.Op {
@@ -94,7 +122,7 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 		d.keys[k] = nil
 	default:
 		if key == nil {
-			key = new(draftKey)
+			key = d.reused().keys.New()
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
@@ -117,6 +145,10 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 		key.last.value = cmd.Value
 		return named
 	}
+	if cmd.Op == cache.Expire && cmd.Attr != nil && !named && key.last != nil && key.last.isText && k.Region.isolates() {
+		key.last.attr = cmd.Attr // as a counter gets its first value and then its lifetime
+		return false
+	}
 	edit, isEdit := cmd.Value.Held.(*collection.Edit)
 	if isEdit && !named && key.last != nil && k.Region.OrdersWrites() {
 		extended := key.last.changes.Extend(edit)
@@ -125,7 +157,8 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 			return false
 		}
 	}
-	v := &stepValue{attr: cmd.Attr, depends: cmd.Depends}
+	v := d.reused().values.New()
+	v.attr, v.depends = cmd.Attr, cmd.Depends
 	v.ends, _ = old.Ends()
 	key.last = v
 	d.bytes += valueBytes
@@ -188,7 +221,7 @@ func (d *draft) edited(key *draftKey) cache.Value {
 	edit := key.pending
 	if edit.IsPlain() {
 		if base := edit.Base(); base != key.fork || key.lookups > 1 || !base.IsPlain() {
-			key.fork = base.ForkPlain()
+			key.fork = d.reused().collections.ForkPlain(base)
 		}
 		key.fork.Perform(edit)
 		key.fork.Restamp(key.element.Stamp)
@@ -269,9 +302,9 @@ func (d *draft) sample(r *Region, names []string) []string {
 }
 
 // relieves reports whether a write frees the room of a key, or lets that be evicted.
-func relieves(now int64, k Key, cmd *cache.Command) bool {
+func relieves(s *Session, k Key, cmd *cache.Command) bool {
 	if cmd.Op == cache.Remove {
-		return k.inMemory(now)
+		return k.find(s, new(cache.Element))
 	}
 	return cmd.Op == cache.RemoveAll || (cmd.Attr != nil && !cmd.Attr.Eternal)
 }
@@ -286,13 +319,17 @@ func (d *draft) hasEffect() bool { return len(d.steps) > 0 || len(d.effects) > 0
 
 // reset empties the draft, and keeps the memory of a small one.
 func (d *draft) reset() {
-	const small = 64
-	if d.keys == nil || len(d.steps) > small || len(d.read) > small {
-		*d = draft{keys: map[Key]*draftKey{}, read: map[Key]condition{}}
+	if m := d.memory; m != nil {
+		m.collections.Reset()
+		m.keys.Reset()
+		m.values.Reset()
+	}
+	if d.keys == nil || len(d.steps) > smallDraft || len(d.read) > smallDraft {
+		*d = draft{keys: map[Key]*draftKey{}, read: map[Key]condition{}, memory: d.memory}
 		return
 	}
 	clear(d.keys)
 	clear(d.read)
 	clear(d.steps)
-	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0]}
+	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], memory: d.memory}
 }

@@ -50,12 +50,12 @@ func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPla
 			return nil
 		}
 	}
-	return s.update(k, func(old Value) (Change, error) { return old.edited(kind, event, f) })
+	return s.update(k, func(old Value) (Change, error) { return old.edited(s.draft.workspace(k.Region), kind, event, f) })
 }
 
-// edited returns the change that f makes to the value.
-func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
-	edit, err := v.edit(kind)
+// edited returns the change that f makes to the value. w may be nil.
+func (v *Value) edited(w *collection.Workspace, kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
+	edit, err := v.edit(w, kind)
 	if err != nil {
 		return Change{}, err
 	}
@@ -77,12 +77,15 @@ func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Ed
 	return change, nil
 }
 
-func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
+func (v *Value) edit(w *collection.Workspace, kind collection.Kind) (*collection.Edit, error) {
 	if !v.found {
-		return collection.Empty(kind).Edit(), nil
+		return w.Edit(collection.Empty(kind)), nil
 	}
 	if v.Kind() != kind {
 		return nil, ErrWrongType
+	}
+	if members, decoded := v.element.Value.Held.(*collection.Collection); decoded {
+		return w.Edit(members), nil
 	}
 	return collection.EditOf(v.element.Value, v.element.Stamp)
 }

@@ -92,7 +92,7 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 		}
 		tried = true
 		s.outsideGate(func() {
-			change, err = old.edited(kind, event, f)
+			change, err = old.edited(nil, kind, event, f)
 			endPlan = plan(k, change.value)
 		})
 		return change, err

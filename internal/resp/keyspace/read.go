@@ -23,7 +23,7 @@ func (s *Session) Lookup(k Key) (v Value) {
 	if k.Region.tiers != nil {
 		return lookupTiered(s, k)
 	}
-	v.element, v.found = k.find(s)
+	v.found = k.find(s, &v.element)
 	s.draft.noteRead(k, condition{stamp: v.element.Stamp})
 	if !v.found && len(s.fetched) > 0 {
 		fetched := s.fetched[k]

@@ -76,11 +76,19 @@ func (k Key) inMemory(now int64) bool {
 }
 
 // find reads a key from memory. For a command that writes, that is no read.
-func (k Key) find(s *Session) (cache.Element, bool) {
-	if s.Writing {
-		return k.Region.probe(s.now, k.Name)
+func (k Key) find(s *Session, e *cache.Element) (found bool) {
+	var done bool
+	if w := s.draft.workspace(k.Region); w != nil {
+		found, done = k.Region.memory.Table().Inspect(s.now, k.Name, !s.Writing, w, e)
 	}
-	return k.Region.Get(s.now, k.Name)
+	switch {
+	case done:
+	case s.Writing:
+		*e, found = k.Region.probe(s.now, k.Name)
+	default:
+		*e, found = k.Region.Get(s.now, k.Name)
+	}
+	return found
 }
 
 // OftenWaits reports whether the region's settings make most commands wait for a peer or a tier.

@@ -33,3 +33,6 @@ func (r *Region) mayGrow(present, length int) bool {
 	}
 	return length <= r.memory.Table().Budget().RoomForCopies(2) // the last move has left garbage
 }
+
+// isolates reports whether the holder of the gate is the only writer of the region, and all keys are in its memory.
+func (r *Region) isolates() bool { return r.Ordered && r.Sequential() }

@@ -124,7 +124,7 @@ func lookupTiered(s *Session, k Key) Value {
 // from the tiers. It keeps the gate meanwhile.
 func readTiered(s *Session, k Key) (r reading) {
 	r.generation = k.Region.tiers.Generation(k.Name)
-	r.element, r.found = k.find(s)
+	r.found = k.find(s, &r.element)
 	if r.found {
 		return r
 	}

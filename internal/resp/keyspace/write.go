@@ -36,6 +36,9 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 	if len(s.fetched) > 0 {
 		forgetFetched(s, k, cmd.Op)
 	}
+	if s.committing && k.Region.isolates() && k.Region.memory.Writable() && cmd.Op != cache.RemoveAll {
+		return k.Region.memory.ApplyOwned(s.now, &cmd) // it has passed the checks of the Store
+	}
 	if s.guard == nil {
 		return k.Region.Do(s.ctx, cmd)
 	}

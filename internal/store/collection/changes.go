@@ -4,6 +4,7 @@ package collection
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -11,13 +12,17 @@ import (
 
 // Changes are those of an edit without its base and its stamps, to be made again on another collection.
 type Changes struct {
-	list    []change
-	spans   []span
-	counted uint32
-	kind    Kind
-	depends cache.Dependency
-	large   bool // the first edit exceeds mostBytes
+	list          []change
+	spans         []span
+	before, after extent // of the collection that they were made for
+	counted       uint32
+	kind          Kind
+	depends       cache.Dependency
+	large         bool // the first edit exceeds mostBytes
 }
+
+// An extent is the size of a collection.
+type extent struct{ members, bytes int }
 
 // The bounds of Extend: of all changes, and of each edit.
 const (
@@ -27,7 +32,14 @@ const (
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	return Changes{append([]change(nil), e.changes...), e.spans, e.counted, e.Kind(), e.depends, e.Size() > mostBytes}
+	c := Changes{list: e.changes, spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
+	if !e.temporary { // the list would keep all of the edit alive
+		c.list = slices.Clone(c.list)
+	}
+	if e.plain && e.base.plain {
+		c.before, c.after = extent{e.base.Len(), e.base.bytes}, extent{e.len, e.bytes}
+	}
+	return c
 }
 
 // Extend adds the changes of the next edit while they are few and small, and reports whether it has. The
@@ -43,6 +55,7 @@ func (c *Changes) Extend(next *Edit) (extended bool) {
 		return false
 	}
 	c.list = append(c.list, next.changes...)
+	c.after = extent{next.len, next.bytes}
 	return true
 }
 
@@ -53,6 +66,17 @@ func (c *Changes) Kind() Kind { return c.kind }
 func (e *Edit) Weight() int {
 	const perChange = 64 // beyond the overhead of the encoding
 	return e.Size() + perChange*len(e.changes)
+}
+
+// Adopt is Repeat for a base that nothing else can have changed. In place it searches for no member, and the edit
+// must get no further changes.
+func (e *Edit) Adopt(c *Changes) {
+	if !e.inPlace || !e.plain || e.len == 0 || c.before != (extent{e.len, e.bytes}) {
+		e.Repeat(c)
+		return
+	}
+	e.changes, e.spans = c.list, append(e.spans, c.spans...)
+	e.len, e.bytes = c.after.members, c.after.bytes
 }
 
 // Repeat makes some changes in an edit that has none yet.

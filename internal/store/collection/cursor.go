@@ -14,9 +14,14 @@ type owner uint64
 
 func newOwner() owner { return owner(rand.Uint64() | 1) }
 
-func (o owner) own(n *node) *node {
+func (t *tree) own(o owner, n *node) *node {
 	if n.owner == o {
 		return n
+	}
+	if t.workspace != nil {
+		own := t.workspace.copyOf(n)
+		own.owner = o
+		return own
 	}
 	own := *n
 	own.children, own.data, own.long = slices.Clone(n.children), slices.Clone(n.data), slices.Clone(n.long)
@@ -48,14 +53,14 @@ func (c *cursor) descend(t *tree, o owner, choose func(*node) int) {
 	if t.root == nil {
 		t.root = &node{owner: o, data: allocate(int(t.expected))}
 	}
-	t.root = o.own(t.root)
+	t.root = t.own(o, t.root)
 	n := t.root
 	for c.depth = 0; n.children != nil; c.depth++ {
 		i := choose(n)
 		c.parents[c.depth], c.indexes[c.depth] = n, uint8(i)
 		below := &n.children[i]
 		if below.node.owner != o {
-			below.node = o.own(below.node)
+			below.node = t.own(o, below.node)
 		}
 		n = below.node
 	}
@@ -261,7 +266,7 @@ func (c *cursor) fitTogether(t *tree, a, b *node) bool {
 }
 
 func (c *cursor) join(t *tree, left *child, right child) {
-	n := c.owner.own(left.node)
+	n := t.own(c.owner, left.node)
 	if first := len(n.children); first > 0 {
 		n.children = append(n.children, right.node.children...)
 		n.children[first].key, n.children[first].name = right.key, right.name

@@ -80,19 +80,33 @@ func (u *Unpacker) Read(packed string, s cache.Stamp) *Collection {
 
 // Open is Read for changes in place, which leave the bytes as they are. Pack or Detach follows.
 func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
-	if u.buffer == nil {
-		u.buffer = make([]byte, 2*MaxPacked)
-	}
 	c := u.Read(packed, s)
 	c.owner = newOwner()
 	u.leaf.owner, u.leaf.reused = c.owner, true
-	u.leaf.data = append(u.buffer[:0:MaxPacked], u.leaf.data...)
+	u.leaf.data = append(u.room()[:0:MaxPacked], u.leaf.data...)
 	return c
 }
 
-// Pack returns the packed form of the open collection, which is valid until the next call.
-func (u *Unpacker) Pack() string {
-	return view(u.collection.AppendPacked(u.buffer[MaxPacked:MaxPacked]))
+// Create is Open for a collection without members. Perform or Replay must give it one before it is read.
+func (u *Unpacker) Create(kind Kind) *Collection {
+	c := &u.collection
+	*c = empty[kind]
+	c.plain, c.owner = true, newOwner()
+	u.leaf = node{owner: c.owner, reused: true, data: u.room()[:0:MaxPacked]}
+	c.members.root = &u.leaf
+	return c
+}
+
+// Pack returns the packed form of a collection, which is valid until the next call.
+func (u *Unpacker) Pack(c *Collection) string {
+	return view(c.AppendPacked(u.room()[MaxPacked:MaxPacked]))
+}
+
+func (u *Unpacker) room() []byte {
+	if u.buffer == nil {
+		u.buffer = make([]byte, 2*MaxPacked)
+	}
+	return u.buffer
 }
 
 // Detach returns the open collection with objects of its own.
