@@ -29,10 +29,10 @@ func (u *update) create(key string, kind collection.Kind, f func(*collection.Edi
 	defer edit.End()
 	edit.SetPlain()
 	done = edit.Run(f)
-	if !done || edit.Len() == 0 {
+	if !done || !edit.Changed() {
 		return done, false
 	}
-	if edit.Size() > maxEncoded || !u.canPut(key, len(key)+edit.ResultSize(), nil) {
+	if edit.Len() == 0 || edit.Size() > maxEncoded || !u.canPut(key, len(key)+edit.ResultSize(), nil) {
 		return false, false
 	}
 	operations := edit.AppendOperations(ed.encoded)

@@ -88,6 +88,9 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 				c.Value = edit.Commit(set, c.Stamp, 0).Value()
 			}
 		}
+		if name == "Edit" && kind > 9 && !live {
+			c.Attr = nil // an edit creates a key with the region's
+		}
 		var rep cache.Reply
 		if kind <= 9 {
 			rep, _ = g.Apply(g.now, c)
@@ -103,6 +106,10 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 					edit = rec.Collection().Edit()
 					again(edit)
 					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: rec.Attr})
+				} else if rec.Attr == nil {
+					edit = collection.Empty(collection.Set).Edit()
+					again(edit)
+					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value()})
 				}
 			}
 		}

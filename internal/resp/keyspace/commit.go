@@ -117,7 +117,7 @@ func (st *step) apply(s *Session) error {
 	kind := v.changes.Kind()
 	keepsLifetime := v.attr != nil && v.attr.LifeFrom != 0
 	if st.op == cache.Put && kind == collection.None && !keepsLifetime {
-		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: v.attr, Depends: v.depends, Caller: caller})
+		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: st.attributes(s.now), Depends: v.depends, Caller: caller})
 		return err
 	}
 	if st.lostBase(s) {
@@ -140,6 +140,16 @@ func (st *step) apply(s *Session) error {
 		}
 		return Change{}, nil
 	})
+}
+
+// attributes returns those of a new value. The lifetime of a counter gets a version of its own, as by EXPIRE, which
+// lets the next increment stay in place.
+func (st *step) attributes(now int64) *cache.Attributes {
+	a := st.value.attr
+	if a == nil || st.value.depends != cache.Increments {
+		return a
+	}
+	return a.WithLife(&cache.Element{Attr: a, Stamp: cache.StampAt(now, 0)})
 }
 
 // countInPlace stores the result of an increment.

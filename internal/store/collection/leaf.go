@@ -3,6 +3,7 @@
 package collection
 
 import (
+	"math"
 	"runtime"
 	"slices"
 )
@@ -53,6 +54,9 @@ func (n *node) findLast() {
 
 // seek returns where a member is, or belongs.
 func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
+	if o == byScore {
+		return n.seekScore(key, name)
+	}
 	if o != byHash && n.size > 0 { // queues and time series are used at their ends
 		if c := n.compareAt(o, 0, key, name); c >= 0 {
 			return spot{}, c == 0
@@ -82,6 +86,27 @@ func (n *node) seek(o order, key uint64, name string) (at spot, found bool) {
 		}
 	}
 	return spot{int(all[low]), low}, false
+}
+
+// seekScore is seek in one pass, since a score is cheaper to read than the offsets that a binary search needs.
+func (n *node) seekScore(key uint64, name string) (at spot, found bool) {
+	for data := view(n.data); at.offset < len(data); at.index++ {
+		size, body := uvarint(data, at.offset)
+		head, text := uvarint(data, body)
+		next := body + int(size)
+		if head&1 != 0 || prefixAt(data, text+int(head>>1), next) >= key {
+			if c := n.compareAt(byScore, at.offset, key, name); c >= 0 {
+				return at, c == 0
+			}
+		}
+		at.offset = next
+	}
+	return at, false
+}
+
+// prefixAt is the prefix of data[from:to], in one load.
+func prefixAt(data string, from, to int) uint64 {
+	return prefix(data[from:]) &^ (math.MaxUint64 >> (8 * uint(to-from)))
 }
 
 // scan finds a name that is not numbered without the help of the order.

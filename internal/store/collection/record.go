@@ -50,6 +50,9 @@ type record struct {
 
 // uvarint reads a number that this package has written.
 func uvarint(s string, at int) (n uint64, next int) {
+	if b := s[at]; b < 0x80 {
+		return uint64(b), at + 1
+	}
 	for shift := 0; ; shift += 7 {
 		b := s[at]
 		at++
@@ -62,12 +65,8 @@ func uvarint(s string, at int) (n uint64, next int) {
 
 // after returns the offset of the record that follows the one at an offset.
 func (n *node) after(at int) int {
-	size := int(n.data[at])
-	if size < 0x80 {
-		return at + 1 + size
-	}
-	long, body := uvarint(view(n.data), at)
-	return body + int(long)
+	size, body := uvarint(view(n.data), at)
+	return body + int(size)
 }
 
 // parse reads the record at an offset, and returns the next offset.

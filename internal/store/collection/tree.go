@@ -52,18 +52,17 @@ func (t tree) weight() int {
 	return t.root.weight
 }
 
-// childFor returns the index of the child that a member belongs in.
+// childFor returns the index of the child that a member belongs in. A binary search would wait for a cache miss and
+// a mispredicted branch at each step.
 func (n *node) childFor(key uint64, name string) int {
-	low, high := 0, len(n.children)
-	for high-low > 1 {
-		middle := (low + high) / 2
-		if c := &n.children[middle]; c.key < key || (c.key == key && c.name <= name) {
-			low = middle
-		} else {
-			high = middle
-		}
+	children, i := n.children, 1
+	for i < len(children) && children[i].key < key {
+		i++
 	}
-	return low
+	for i < len(children) && children[i].key == key && children[i].name <= name {
+		i++
+	}
+	return i - 1
 }
 
 // childAt returns the index of the child that has a rank, and the rank in it.
