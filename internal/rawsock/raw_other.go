@@ -34,3 +34,4 @@ func Take(net.Conn) *Socket { return nil }
 func (s *Socket) FD() int                { return -1 }
 func (s *Socket) NonBlocking() io.Reader { return s }
 func (s *Socket) Release()               {}
+func (s *Socket) Unregister()            {}

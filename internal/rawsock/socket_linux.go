@@ -107,6 +107,16 @@ func (s *Socket) register() (net.Conn, error) {
 	return s.polled, err
 }
 
+// Unregister closes the second descriptor. No Read or Write may be under way.
+func (s *Socket) Unregister() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.polled != nil {
+		s.polled.Close()
+	}
+	s.polled, s.reader = nil, nil
+}
+
 // Close ends the connection, and wakes whatever waits for it.
 func (s *Socket) Close() error {
 	s.mu.Lock()

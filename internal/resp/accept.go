@@ -64,7 +64,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, trusted bool) {
 	inLoop := c.socket != nil && s.loops.Add(&c.polled.conn)
 	if !inLoop {
 		s.served.Go(func() {
-			c.serveAlone()
+			c.serveAlone(nil)
 			c.end()
 		})
 	}

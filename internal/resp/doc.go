@@ -28,7 +28,7 @@
 //  6. Acknowledgements that the region's settings demand are awaited, outside the gate. On the
 //     primary, the replies of a pipeline wait for one commit. So does a read that has seen a write under way.
 //
-// A client that has to wait leaves its event loop for good, and so does one with a slow command. Only
+// A client that has to wait leaves its event loop for a while, and so does one with a slow command. Only
 // at the gate the loop itself waits, unless a slow script holds that.
 //
 // # Messages and invalidations

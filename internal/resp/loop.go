@@ -70,8 +70,7 @@ func (p *polled) Turn() {
 	case err == rawsock.ErrWouldBlock:
 	case err == wire.ErrNoRoom: // it has to wait
 		p.conn.Detach()
-		c.serveAlone()
-		c.end()
+		p.serveDetached()
 	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side
 		p.conn.Detach()
 		c.output.drain()
@@ -84,7 +83,7 @@ func (p *polled) Turn() {
 func (p *polled) answerRequests() (open bool) { return p.c.turn() }
 
 // serve calls answer under the client's lock. If that takes the client out of the loop, this goroutine
-// serves it to its end.
+// goes on serving it.
 func (p *polled) serve(answer func(*polled) (open bool)) {
 	c := p.c
 	locked := c.mu.TryLock()
@@ -99,10 +98,9 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 	c.session.SetLoop(nil)
 	c.mu.Unlock()
 	switch {
+	case !inLoop && open:
+		p.serveDetached()
 	case !inLoop:
-		if open {
-			c.serveAlone()
-		}
 		c.end()
 	case !open:
 		p.leave()
@@ -111,6 +109,31 @@ func (p *polled) serve(answer func(*polled) (open bool)) {
 	case p.awaited.Pending():
 		p.commit()
 	}
+}
+
+// rejoinAfter is the number of turns after which a client that has had to wait returns to a loop, where its writes
+// travel with those of others. One that waits all the time pays for that once in so many turns.
+const rejoinAfter = 64
+
+func (p *polled) serveDetached() {
+	c, turns := p.c, 0
+	open := c.serveAlone(func() bool {
+		turns++
+		return turns >= rejoinAfter && p.atRest()
+	})
+	if !open {
+		c.end()
+		return
+	}
+	c.socket.Unregister()
+	p.conn.Rejoin()
+}
+
+// atRest reports whether nothing is read or written before the next request.
+func (p *polled) atRest() bool {
+	c := p.c
+	pushed := c.track.on || c.subscriptions.count > 0 || c.server.monitors.active.Load()
+	return !pushed && c.output.empty() && !c.morePipelined()
 }
 
 func (p *polled) leave() {

@@ -89,7 +89,7 @@ func runMigrate(c *client, args [][]byte) error {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		inner.serveAlone()
+		inner.serveAlone(nil)
 		inner.disconnect()
 	}()
 	status, err := m.Run(ctx, near, c.session.Database().Index)

@@ -37,7 +37,8 @@ func (b *batch) command(ahead int) *command.Command {
 }
 
 // serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
-func (c *client) serveAlone() {
+// It returns true if pause does after a turn; that may be nil.
+func (c *client) serveAlone(pause func() bool) (open bool) {
 	defer c.interruptAtStop()()
 	var deadline time.Time // of the wait for memory; zero if the last read did not lack it
 	for !c.server.stopping() {
@@ -58,15 +59,17 @@ func (c *client) serveAlone() {
 			c.output.drain()
 		}
 		if err != nil {
-			return
+			return false
 		}
 		c.mu.Lock()
-		open := c.turn()
+		open = c.turn()
+		paused := open && pause != nil && pause()
 		c.mu.Unlock()
-		if !open {
-			return
+		if !open || paused {
+			return open
 		}
 	}
+	return false
 }
 
 // refuseRest answers a request that cannot be read to its end.

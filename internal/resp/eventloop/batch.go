@@ -19,6 +19,8 @@ const (
 	// maxBatchWrites is how many writes are sent together, so that a peer can apply them while the
 	// next are carried out.
 	maxBatchWrites = 512
+	// maxBatchRequests is the same for the clients that wait for another member.
+	maxBatchRequests = 20
 )
 
 // A Flusher sends what it has held back.

@@ -13,7 +13,7 @@ type Handler interface {
 }
 
 // A Conn is a socket in a loop. Except for Pause, Resume and Wake, its methods may be called only
-// within a Turn, and none after Detach, Remove or Dismiss.
+// within a Turn, and none but Rejoin after Detach, Remove or Dismiss.
 type Conn struct {
 	// FD must stay open until the Conn has left its loop.
 	FD      int
@@ -21,6 +21,7 @@ type Conn struct {
 
 	loop     *loop // set by Group.Add
 	detached bool  // the goroutine of the current Turn is not the loop's any more
+	rejoins  bool  // see Rejoin
 }
 
 // Detach has another goroutine continue the loop. The caller's stays with the connection, until Turn
@@ -31,6 +32,20 @@ func (c *Conn) Detach() {
 	l.remove(c)
 	c.detached = true
 	l.group.running.Go(l.run)
+}
+
+// Rejoin follows Detach. When Turn returns, the connection goes to a loop again, or is dismissed if they have ended.
+func (c *Conn) Rejoin() { c.rejoins = true }
+
+func (c *Conn) endDetachedTurn() {
+	if !c.rejoins {
+		return
+	}
+	c.detached, c.rejoins = false, false
+	added := c.loop.group.Add(c)
+	if !added {
+		c.Handler.Dismiss()
+	}
 }
 
 // Remove takes the connection out of its loop.

@@ -8,7 +8,7 @@
 //
 // Anything that takes long (a peer's answer, a client that does not read, a large scan) would
 // delay the other connections of a loop. A Handler that begins such work therefore calls
-// Conn.Detach: its goroutine stays with that connection for good, and another goroutine continues
+// Conn.Detach: its goroutine stays with that connection until Conn.Rejoin, and another goroutine continues
 // the loop. This is the leader/followers pattern (Schmidt et al. 2000), except that no goroutine
 // returns.
 //

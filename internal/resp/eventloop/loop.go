@@ -63,7 +63,11 @@ func (l *loop) serveReady() (detached bool) {
 		}
 		c.Handler.Turn()
 		if c.detached {
+			c.endDetachedTurn()
 			return true
+		}
+		if l.requests.count >= maxBatchRequests {
+			l.requests.flush()
 		}
 	}
 }
