@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/pprof"
+	"runtime"
 	"strings"
+	"time"
 )
 
 // Admin returns Handler with what only those who run the service may use: profiles, which show
@@ -17,6 +19,7 @@ import (
 func (f *Front) Admin() http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET /debug/pprof/", pprof.Index)
+	m.HandleFunc("GET /debug/pprof/block", blockProfile)
 	m.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
 	m.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	m.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
@@ -82,4 +85,11 @@ func (c *Client) LogLevel(ctx context.Context) (l LogLevel, err error) {
 // SetLogLevel sets the log level of the service: debug, info, warn, error.
 func (c *Client) SetLogLevel(ctx context.Context, level string) (l LogLevel, err error) {
 	return l, c.ask(ctx, http.MethodPut, "/v1/loglevel", strings.NewReader(level), &l)
+}
+
+// blockProfile records waits only for the seconds that a request names, since that slows them down.
+func blockProfile(w http.ResponseWriter, r *http.Request) {
+	runtime.SetBlockProfileRate(int(10 * time.Microsecond))
+	defer runtime.SetBlockProfileRate(0)
+	pprof.Handler("block").ServeHTTP(w, r)
 }

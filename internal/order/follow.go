@@ -261,6 +261,9 @@ func (t target) Apply(changes []replica.Change, endMark string) error {
 	apply := func() error {
 		err := t.host.Copy.Apply(changes)
 		t.marker.mark(t.log, err == nil)
+		if err == nil {
+			t.log.NoteWhole()
+		}
 		return err
 	}
 	if endMark != "" {

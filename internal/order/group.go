@@ -63,6 +63,7 @@ func (o *Order) Resume() {
 	if invariant.Enabled {
 		o.checkGroup(false)
 	}
+	o.noteWhole()
 	o.group.open.Store(true)
 	o.atomic(true)
 }
@@ -101,6 +102,10 @@ func (o *Order) Changing() {
 // End ends a group, and sends it. The caller unlocks the gate next.
 func (o *Order) End() {
 	o.Suspend()
+	o.leaveGroup()
+}
+
+func (o *Order) leaveGroup() {
 	if o.group.term != nil {
 		o.group.term = nil
 		o.Leave()
@@ -109,6 +114,14 @@ func (o *Order) End() {
 
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
 func (o *Order) Suspend() {
+	due := o.closeGroup()
+	if due {
+		o.flushLog()
+	}
+}
+
+// closeGroup reports whether something waits for the next flush.
+func (o *Order) closeGroup() (due bool) {
 	if invariant.Enabled {
 		o.checkGroup(true)
 	}
@@ -122,6 +135,7 @@ func (o *Order) Suspend() {
 	g.open.Store(false)
 	g.partial.Store(false)
 	g.mu.Unlock()
+	o.noteWhole()
 	if marked && o.HasViews() {
 		o.marker.mark(o.log, true)
 	}
@@ -131,9 +145,7 @@ func (o *Order) Suspend() {
 	if answered {
 		o.commitAnswers()
 	}
-	if answered || (marked && !o.HasViews()) {
-		o.flushLog()
-	}
+	return answered || (marked && !o.HasViews())
 }
 
 func (g *group) endMark() string {

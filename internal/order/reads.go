@@ -117,3 +117,20 @@ func (o *Order) endRead(r read, then *callbacks) (ended bool) {
 func (o *Order) advanceReads(then *callbacks) {
 	o.reads = slices.DeleteFunc(o.reads, func(r read) bool { return o.endRead(r, then) })
 }
+
+// A read needs no gate if the changes under way concern other keys. It calls LastWhole first, and UnchangedSince last.
+
+// LastWhole returns a ticket of the last moment at which the regions had no part of a group. It needs views.
+func (o *Order) LastWhole() (ticket uint64) { return o.log.LastWhole() }
+
+// UnchangedSince reports whether no change of a key has begun since then.
+func (o *Order) UnchangedSince(ticket uint64, key string) bool {
+	return o.log.UnchangedSince(ticket, key)
+}
+
+// noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
+func (o *Order) noteWhole() {
+	if o.group.term != nil && o.HasViews() {
+		o.log.NoteWhole()
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 	"unsafe"
 
 	"lateral/cache"
@@ -245,8 +246,12 @@ func (o *Order) takeWithdrawal(from *member, in *valuecodec.Reader) {
 // bytesOf returns a view that must not be changed.
 func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// maxGroupJobs bounds for how many requests the local clients wait at the gate.
-const maxGroupJobs = 32
+// A group ends after so many requests, or so much time. That bounds the wait of local clients at the gate, and lets
+// the followers apply one group while the next runs.
+const (
+	maxGroupJobs = 20
+	maxGroupTime = 2 * time.Millisecond
+)
 
 func (o *Order) serve(ctx context.Context) {
 	for {
@@ -257,6 +262,7 @@ func (o *Order) serve(ctx context.Context) {
 		}
 		for more := o.queue.pending(); more; {
 			more = o.runGroup()
+			o.flushLog() // outside the gate, as it waits for the files
 		}
 	}
 }
@@ -265,8 +271,10 @@ func (o *Order) runGroup() (more bool) {
 	o.gate.Lock()
 	defer o.gate.Unlock()
 	o.Begin()
-	defer o.End()
-	for done := 0; done < maxGroupJobs && o.group.bytes < maxRecorded; done++ {
+	defer o.leaveGroup()
+	defer o.closeGroup()
+	began := time.Now()
+	for done := 0; done < maxGroupJobs && o.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
 		j, found := o.queue.pop()
 		if !found {
 			return false

@@ -133,6 +133,7 @@ type Region struct {
 
 	unsent   atomic.Int64          // versions that patches hold back, in all shards
 	flush    atomic.Pointer[Flush] // the last one, until TakeFlush
+	sweeps   atomic.Int32          // see Sweeping
 	partials partials
 	parts    parts
 }

@@ -14,6 +14,8 @@ import (
 // range tombstone. A removal of everything takes constant time, unless a newer write has overtaken it.
 // Any other locks one shard at a time, so it is not atomic for readers.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
+	r.sweeps.Add(1)
+	defer r.sweeps.Add(-1)
 	stamp := c.Stamp
 	if foreign(c) {
 		admitted := r.admitRange(now, c, op, name)
@@ -134,3 +136,6 @@ func (r *Region) applyRangeTombstone(now int64, op cache.Op, name string, stamp 
 	}
 	return n
 }
+
+// Sweeping reports whether many keys are being removed, which the log shows only afterwards.
+func (r *Region) Sweeping() bool { return r.sweeps.Load() > 0 }

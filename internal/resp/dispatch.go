@@ -222,6 +222,10 @@ func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
 	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
 		c.runExclusively(cmd, args)
 	case cmd.TouchesData():
+		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBesideGate(c, cmd, args)
+		if answered {
+			return from
+		}
 		if err := c.share(cmd); err != nil {
 			c.fail(err)
 			return from

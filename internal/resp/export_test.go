@@ -14,3 +14,6 @@ func Rows() []*command.Command { return newTable().All() }
 
 // Exclusive reports whether a client holds the gate exclusively, or waits for that.
 func (s *Server) Exclusive() bool { return s.space.Contended() }
+
+// ForgetScripts is SCRIPT FLUSH on this node alone.
+func (s *Server) ForgetScripts() { s.scripts.Apply("flush", "") }

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -75,6 +76,12 @@ func (b *Budget) Instant(now int64) int64 {
 		return min(at, now)
 	}
 	return now
+}
+
+// ReaderInstant is Instant for a caller beside the one that freezes. known is false while that reads the clock.
+func (b *Budget) ReaderInstant(now int64) (instant int64, known bool) {
+	at := b.freeze.at.Load()
+	return min(cmp.Or(at, now), now), at != freezing
 }
 
 // beginEviction reports whether the caller may evict, until endEviction. Otherwise Thaw will.

@@ -37,6 +37,7 @@ type Log struct {
 	// These are tickets. One has the number of refills above the index, so it is valid for one history.
 	last      atomic.Uint64
 	committed atomic.Uint64           // all other copies have the log up to here
+	lastWhole atomic.Uint64           // see NoteWhole
 	anyKey    atomic.Uint64           // the last change of many keys
 	byKey     [keySlots]atomic.Uint64 // the last change, by the hash of its key
 }
@@ -205,6 +206,17 @@ func (l *Log) ifUncommitted(ticket uint64) uint64 {
 		return 0
 	}
 	return ticket
+}
+
+// NoteWhole records that the copy has the effects of all records, and that they end no group halfway.
+func (l *Log) NoteWhole() { l.lastWhole.Store(l.last.Load()) }
+
+// LastWhole returns the ticket of the last NoteWhole.
+func (l *Log) LastWhole() uint64 { return l.lastWhole.Load() }
+
+// UnchangedSince reports whether no record after a ticket can concern a key.
+func (l *Log) UnchangedSince(ticket uint64, key string) bool {
+	return max(l.byKey[xxh3.HashString(key)%keySlots].Load(), l.anyKey.Load()) <= ticket
 }
 
 // IndexOf returns what a ticket waits for. It is invalid if the copy has been dropped since.

@@ -43,7 +43,8 @@
 // it holds that exclusively.
 //
 // With ordered regions the gate is that of package order. What is written under one exclusive hold is
-// then a group, which other members apply at once under their own gates.
+// then a group, which other members apply at once under their own gates. A quick read of other keys does not wait for
+// that (bypass.go).
 //
 // # Borrowed memory
 //
