@@ -28,7 +28,7 @@ type input struct {
 	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
 	opened  time.Time
 	waiting atomic.Int64 // ns after opened since when a read waits; 0 while none does. It stays after a failure
-	filled  bool         // the last reads filled the buffer
+	filled  bool         // the last reads would have filled the small buffer
 	calm    int          // frames in a row since then
 }
 
@@ -82,7 +82,7 @@ func (in *input) readConn(p []byte) (int, error) {
 	if err == nil {
 		in.waiting.Store(0)
 	}
-	in.filled = in.filled || n == len(p) && n >= smallInput/2
+	in.filled = in.filled || n >= min(max(len(p), smallInput/2), smallInput) // TLS never fills the large one
 	return n, err
 }
 
