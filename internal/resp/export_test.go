@@ -2,7 +2,12 @@
 
 package resp
 
-import "lateral/internal/resp/command"
+import (
+	"context"
+
+	"lateral/internal/resp/command"
+	"lateral/internal/resp/keyspace"
+)
 
 const MaxUnauthenticatedOfOne = maxUnauthenticatedOfOne
 
@@ -17,3 +22,11 @@ func (s *Server) Exclusive() bool { return s.space.Contended() }
 
 // ForgetScripts is SCRIPT FLUSH on this node alone.
 func (s *Server) ForgetScripts() { s.scripts.Apply("flush", "") }
+
+// Bypasses reports whether a read of a key would pass the gate, which another session holds.
+func (s *Server) Bypasses(key string) bool {
+	session := s.space.NewSession(context.Background(), 1, nil)
+	defer session.Release()
+	bypass, possible := keyspace.BeginBypass(session)
+	return possible && bypass.Allows([]byte(key))
+}

@@ -213,3 +213,18 @@ func TestLoopAfterBursts(t *testing.T) {
 		clients[0].Expect("PONG", "PING")
 	}
 }
+
+func TestClientReturnsToItsLoop(t *testing.T) {
+	s := newSite(t, 1)
+	c := s.client(0, "0")
+	for round := range 3 {
+		c.Do("BLPOP", "none", "0.001")
+		watched(s, 0)
+		for i := range 100 {
+			c.Expect(fmt.Sprint("#", 100*round+i+1), "INCR", "n")
+		}
+		watched(s, 1)
+	}
+	c.Close()
+	watched(s, 0)
+}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/node"
 	"lateral/internal/order"
 	"lateral/internal/resp"
 	"lateral/internal/testutil/cluster"
@@ -110,19 +111,21 @@ func TestReadPassesTheGate(t *testing.T) {
 }
 
 func TestReadBesideTheGateSeesNoPartOfATransaction(t *testing.T) {
-	const script = `redis.call(unpack(ARGV)) for i = 1, 300 do redis.call('SET', i, i) end redis.call('DEL', 'k') redis.call('SET', 'k', 'whole')`
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		writer := c.Client(2)
-		writer.Run("SET k whole")
-		for _, host := range c.Running() {
-			reader := c.Client(host)
-			for round := range 20 {
-				first := [][]string{{"SET", "k", "part"}, {"FLUSHDB"}}[round%2]
-				writer.Send(append([]string{"EVAL", script, "0"}, first...)...)
-				for range 100 {
-					reader.Expect("whole", "GET", "k")
+		writer, passing := c.Client(c.Followers()[0]), make(chan string, 2)
+		writer.Run("MSET k whole other v")
+		for _, n := range c.Nodes {
+			store, _ := n.Store("RespDB0")
+			node.OfStore(store).DirectMemory().Watchers().OnWrite(func(key string) {
+				if key == "halfway" {
+					passing <- fmt.Sprint(n.Server.Bypasses("k"), n.Server.Bypasses("other"))
 				}
-				writer.Receive()
+			})
+		}
+		for first, want := range map[string]string{"GET k": "true true", "SET k part": "false true", "DEL k": "false true", "FLUSHDB": "false false"} {
+			writer.Run("MULTI", first, "SET halfway 1", "EXEC")
+			if a, b := <-passing, <-passing; a != want || b != want {
+				t.Errorf("after %s, k and another key pass: %s on the primary, and %s on the follower", first, a, b)
 			}
 		}
 	})

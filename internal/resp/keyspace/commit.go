@@ -91,7 +91,7 @@ func (d *draft) applyFirst(s *Session) error {
 	if !wasRead {
 		return first.apply(s)
 	}
-	s.guard = &seen
+	s.guard = new(seen)
 	err := first.apply(s)
 	s.guard = nil
 	if err == errRestart && seen.holds(s.now, first.key) { // reads bypass this memory, so a restart would end alike

@@ -42,8 +42,13 @@ func NewWorkspace() *Workspace {
 // Reset makes all its memory available again.
 func (w *Workspace) Reset() {
 	for _, e := range w.edits {
+		changes := e.changes
 		e.End()
 		e.arena.reset()
+		if cap(changes) <= fewChanges {
+			clear(changes[:cap(changes)])
+			e.changes = changes[:0]
+		}
 	}
 	w.edits = w.edits[:0]
 	w.unpackers.Reset()
@@ -61,7 +66,7 @@ func (w *Workspace) Edit(c *Collection) *Edit {
 	w.edits = w.edits[:len(w.edits)+1]
 	e := w.edits[len(w.edits)-1]
 	e.base, e.len, e.bytes = c, c.Len(), c.bytes
-	e.changes, e.temporary = e.first[:0], true
+	e.temporary = true
 	return e
 }
 
