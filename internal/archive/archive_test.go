@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"lateral/internal/archive/retention"
+	"lateral/internal/persist"
+	"lateral/internal/testutil/memfs"
 	"lateral/internal/vfs"
 )
 
@@ -127,4 +129,18 @@ func FuzzSettings(f *testing.F) {
 			t.Error(k)
 		}
 	})
+}
+
+func TestOnlyDirectoriesWithDataAreListed(t *testing.T) {
+	fsys := memfs.New().Mount()
+	for _, name := range []string{"damaged", "unused"} {
+		dir := "/s.data/" + name + "-20000101-000000"
+		fsys.MkdirAll(dir)
+		persist.New(persist.Config{FS: fsys, Dir: dir}).Load(nil) // makes an empty log
+	}
+	vfs.ReplaceFile(fsys, "/s.data/damaged-20000101-000000/00000001.log", []byte("unreadable"))
+	a := New(Config{Host: Host{FS: fsys, DataDir: "/s.data"}})
+	if points := a.asidePoints(); len(points) != 1 || points[0].Kind != Damaged {
+		t.Errorf("%+v", points)
+	}
 }

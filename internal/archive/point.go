@@ -122,7 +122,7 @@ func (p *Point) addFlush(f *flushed.Flush) {
 
 func (a *Archive) delete(p *Point) error {
 	defer a.Refresh()
-	a.c.Log.Info("restore point deleted", "name", p.Name)
+	a.c.Log.Info("deleting a restore point", "name", p.Name)
 	switch {
 	case p.Kind == Flush:
 		return a.c.Flushes.Delete(p.Name)

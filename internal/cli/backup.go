@@ -72,7 +72,7 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, conn.Close)()
 	if c.File == "" {
-		return c.archive(conn, s)
+		return c.archive(ctx, conn, s)
 	}
 	result, err := c.receive(conn, s)
 	switch {
@@ -98,11 +98,14 @@ func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 // archive has the service write the file, where lateral restore finds it.
-func (c *backupCmd) archive(conn *respclient.Conn, s *console.Streams) error {
+func (c *backupCmd) archive(ctx context.Context, conn *respclient.Conn, s *console.Streams) error {
 	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
 		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
 	}
 	answer, err := recall.Ask(conn, archive.Request{Action: archive.BackUp})
+	if err != nil && ctx.Err() != nil {
+		return errors.New("interrupted; the service completes the backup")
+	}
 	if err != nil {
 		return fmt.Errorf("no backup: %w", err)
 	}

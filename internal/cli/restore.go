@@ -21,6 +21,7 @@ import (
 	"lateral/internal/archive"
 	"lateral/internal/archive/recall"
 	"lateral/internal/console"
+	"lateral/internal/host"
 	"lateral/internal/importer"
 	"lateral/internal/inspect"
 	"lateral/internal/resp/restore"
@@ -36,7 +37,7 @@ type restoreCmd struct {
 	Evict   bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
 	To      string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
 	Delete  bool   `xor:"action" help:"Delete it on all hosts."`
-	TempDir string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR."`
+	TempDir string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
 	inspect.Selector
 }
 
@@ -76,6 +77,9 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	if c.TempDir == "" && host.InMemory(os.TempDir()) { // as in most containers, where it counts against their limit
+		c.TempDir = c.stateDir(ctx)
+	}
 	view := &importView{meter: newMeter(s.Err)}
 	client := c.newClient(raw, view)
 	defer client.Conn.Close()
@@ -104,6 +108,18 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return c.delete(s, client, &matches[0])
 	}
 	return c.restorePoint(ctx, s, view, client, &matches[0])
+}
+
+// stateDir returns that of a running service, or "" if this process sees none.
+func (c *restoreCmd) stateDir(ctx context.Context) (dir string) {
+	running, _ := c.Services(c.Service)
+	for _, a := range inspect.Ask(ctx, running) {
+		a.Client.Close()
+		if p := a.Status.Persistence; p != nil && len(service.DataFiles(p.Dir)) > 0 {
+			dir = filepath.Dir(p.Dir)
+		}
+	}
+	return dir
 }
 
 func (c *restoreCmd) loads() bool { return !c.Delete && c.To == "" }

@@ -143,7 +143,7 @@ func (n *Node) setDataDirAside() error {
 		return fmt.Errorf("%w: %w", ErrStateDir, err)
 	}
 	n.dropFlushes(aside)
-	n.log.Warn("this node starts as a new host; what it has held before is set aside, and lateral restore lists it", "kept_in", aside)
+	n.log.Warn("this node starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
 	return n.lockDataDir()
 }
 

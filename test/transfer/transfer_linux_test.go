@@ -72,7 +72,7 @@ func TestBusyServerIsFollowed(t *testing.T) {
 				}
 				return nil
 			})
-			importing := nodes[i%2].run("import", "redis://"+network.addr)
+			importing := nodes[i%2].run("import", network.addr)
 			importing.await(caughtUp, 1)
 			watcher := dial(t, source.Addr())
 			for range 3 {
@@ -132,7 +132,7 @@ func startFollowing(t *testing.T, source *redistest.Server, config string, first
 	f.source, f.target = dial(t, f.server.Addr()), dial(t, node.addr)
 	f.network = newProxy(t, f.server.Addr(), first...)
 	f.source.script("SET first 1")
-	f.process = node.run("import", "redis://"+f.network.addr)
+	f.process = node.run("import", "redis://"+f.network.addr+"/0")
 	return f
 }
 

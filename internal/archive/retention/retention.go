@@ -37,7 +37,7 @@ type Flushed struct {
 
 const (
 	defaultKeep = 7
-	maxKeep     = 1000
+	maxKeep     = 1000 // each listing reads the details of all
 	day         = 24 * time.Hour
 	longest     = 366 * day
 )

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/inspect"
+	"lateral/internal/vfs"
 )
 
 // logRoom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
@@ -57,4 +58,10 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 			Do:  "see what fills the file system: df -h " + quoted(p.Dir) + "\nor choose another with --state-dir"})
 	}
 	return out
+}
+
+// freeBytes is the disk space that is free for users other than root.
+func freeBytes(dir string) (n uint64, known bool) {
+	free, err := vfs.OS{}.Free(dir)
+	return uint64(free), err == nil && free != vfs.Unlimited
 }
