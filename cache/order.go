@@ -18,6 +18,10 @@ type OrderStatus struct {
 	// View numbers the agreements on the hosts. It is 0 before the first, and beside a host of a build without them.
 	View  uint64       `json:"view,omitempty"`
 	Hosts []HostStatus `json:"hosts,omitempty"` // by name
+	// UnmetMinReplicas is min-replicas-to-write while writes are refused because of it, and else 0.
+	UnmetMinReplicas int `json:"unmet_min_replicas,omitempty"`
+	// TakeoverAfter is how long one of two hosts waits before it goes on without a vote. It is 0 if no host ever does.
+	TakeoverAfter time.Duration `json:"takeover_after_ns,omitempty"`
 	// Obstacle classifies why this node does not serve, such as ObstacleRemoved. It is "" if that passes by itself.
 	Obstacle  string `json:"obstacle,omitempty"`
 	Unsaved   string `json:"unsaved,omitempty"`   // why the list of hosts cannot be written to disk

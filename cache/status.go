@@ -10,20 +10,21 @@ import (
 // Status is the state of one node, and what it knows of its cluster. The command line, the
 // HTTP API and the dashboard show this same value; its JSON form is a stable interface.
 type Status struct {
-	Version   string           `json:"version"`
-	Host      string           `json:"host"`
-	Service   string           `json:"service"`
-	PID       int              `json:"pid"`
-	Node      string           `json:"node"` // id of this incarnation
-	Started   time.Time        `json:"started"`
-	Now       time.Time        `json:"now"`
-	Stopping  bool             `json:"stopping,omitempty"` // it hands its sessions over before it stops: use another node
-	Files     []string         `json:"files"`
-	Endpoints []EndpointStatus `json:"endpoints"`
-	Regions   []RegionStatus   `json:"regions"`
-	Warnings  []string         `json:"warnings,omitempty"`
-	Memory    MemoryStatus     `json:"memory,omitzero"`
-	Order     *OrderStatus     `json:"order,omitempty"` // nil without ordered regions
+	Version   string            `json:"version"`
+	Host      string            `json:"host"`
+	Service   string            `json:"service"`
+	PID       int               `json:"pid"`
+	Node      string            `json:"node"` // id of this incarnation
+	Started   time.Time         `json:"started"`
+	Now       time.Time         `json:"now"`
+	Stopping  bool              `json:"stopping,omitempty"` // it hands its sessions over before it stops: use another node
+	Files     []string          `json:"files"`
+	Endpoints []EndpointStatus  `json:"endpoints"`
+	Regions   []RegionStatus    `json:"regions"`
+	Warnings  []string          `json:"warnings,omitempty"`
+	Databases map[string]string `json:"databases,omitempty"` // number or key prefix → region, which may not exist yet
+	Memory    MemoryStatus      `json:"memory,omitzero"`
+	Order     *OrderStatus      `json:"order,omitempty"` // nil without ordered regions
 
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 	Differences []HostDifference   `json:"differences,omitempty"`
@@ -281,6 +282,8 @@ type RegionStatus struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
+	// Full names the region's own limit, if writes that need room are refused because of it.
+	Full string `json:"full,omitempty"`
 
 	// Collisions are the latest of a replicated region, the most recent first. If there are any,
 	// ModeAt is the file and line of the region's Mode, or "" if it has none.

@@ -21,6 +21,8 @@ type Config struct {
 	// Sampled returns the codes of the problems that show only over time, as lateral.History.Sampled
 	// does; nil: those conditions have no series.
 	Sampled func() []string
+	// Healthy returns the verdict on the cluster, as lateral.History.Status has it; nil: it follows from the Status of this node.
+	Healthy func() bool
 }
 
 var levels = struct {
@@ -112,6 +114,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	st := c.c.Status()
 	nodes := []view{{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}}
+	nodes[0].healthy = c.healthy(&st, nodes[0].reasons)
 	var links []link
 	for i := range st.Endpoints {
 		for _, l := range st.Endpoints[i].Links {

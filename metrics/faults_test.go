@@ -124,7 +124,11 @@ func (w *watch) alarms(names ...string) {
 	for _, n := range names {
 		samples = append(samples, map[string]any{"labels": fmt.Sprintf("{alertname=%q}", n), "value": 1})
 	}
-	w.expect = append(w.expect, map[string]any{"expr": `group by (alertname) (ALERTS{alertstate="firing"})`,
+	firing := `ALERTS{alertstate="firing"}`
+	if len(names) > 0 && !slices.Contains(names, "LateralUnhealthy") { // it accompanies most others, after a delay of its own
+		firing = `ALERTS{alertstate="firing",alertname!="LateralUnhealthy"}`
+	}
+	w.expect = append(w.expect, map[string]any{"expr": "group by (alertname) (" + firing + ")",
 		"eval_time": ((time.Duration(w.scrapes) - 1) * scrapeEvery).String(), "exp_samples": samples})
 }
 

@@ -39,3 +39,10 @@ func conditionsOf(st *cache.Status, sampled func() []string) (out []condition) {
 	}
 	return out
 }
+
+func (c *Collector) healthy(st *cache.Status, reasons []cache.Reason) bool {
+	if c.c.Healthy != nil {
+		return c.c.Healthy()
+	}
+	return health.Judge(st, health.ReportOf(st, reasons)).Healthy
+}

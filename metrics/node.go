@@ -13,6 +13,7 @@ type view struct {
 	cache.Status
 	mesh    cache.MeshStatus
 	reasons []cache.Reason // why it is not ready
+	healthy bool
 }
 
 var nodeInfos = []info[view]{
@@ -24,6 +25,7 @@ var nodeInfos = []info[view]{
 var nodeFamilies = []family[view]{
 	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *view) float64 { return unix(v.Started) }),
 	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *view) float64 { return float64(len(v.Warnings)) }),
+	yes("healthy", "1 if no host of the cluster has a problem: lateral status exits with 0.", func(v *view) bool { return v.healthy }),
 	yes("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *view) bool { return len(v.reasons) == 0 }),
 	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, every region takes writes, and the regions with Persist reach the disk.", func(v *view) bool { return v.mesh.Complete }),
 	gauge("mesh_settings_differing", "Settings that differ at a linked peer and change answers; lateral mesh names their lines.", sum, differingSettings),

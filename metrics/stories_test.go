@@ -216,7 +216,7 @@ var stories = map[string]func(w *watch, dir string){
 			}
 		}
 		w.pass(8 * time.Minute)
-		w.alarms("LateralMemoryFull", "LateralMemoryRefusing")
+		w.alarms("LateralMemoryFull", "LateralMemoryRefusing", "LateralUnhealthy")
 		w.each = nil
 		w.nodes[0].SetMaxMemory(1 << 30)
 		w.pass(12 * time.Minute)

@@ -13,6 +13,7 @@
 //	GET    /readyz                                 Ready; 503 with named reasons while regions lack what peers hold,
 //	                                               the node stops, or (run --ready-nodes) the mesh was not complete yet
 //	GET    /v1/status                              cache.Status
+//	GET    /v1/cluster                             ClusterStatus: what lateral status shows
 //	GET    /v1/regions                             []cache.RegionStatus
 //	GET    /v1/regions/{region}                    cache.RegionStatus
 //	GET    /v1/regions/{region}/keys               Keys; pattern=RE (over the whole key), local

@@ -62,6 +62,7 @@ func (f *Front) routes() http.Handler {
 	m := http.NewServeMux()
 	f.watched(m)
 	m.HandleFunc("GET /v1/status", f.status)
+	m.HandleFunc("GET /v1/cluster", f.cluster)
 	m.HandleFunc("GET /v1/regions", f.regions)
 	m.HandleFunc("GET /v1/regions/{region}", f.region)
 	m.HandleFunc("GET /v1/regions/{region}/keys", f.keys)

@@ -21,6 +21,7 @@ func (b *board) health(w http.ResponseWriter, r *http.Request) {
 	last := b.frame
 	b.mu.Unlock()
 	if last != nil && r.URL.Query().Has("view") {
+		h.Status.Require(last.summary.Complete)
 		for i, t := range h.Tiles {
 			h.Tiles[i] = t.With(last.summary)
 		}

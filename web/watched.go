@@ -94,13 +94,17 @@ type Ready struct {
 	Disk []string `json:"disk,omitempty"`
 }
 
+func (f *Front) reasons(st *cache.Status) []cache.Reason {
+	if f.Reasons != nil {
+		return f.Reasons(st)
+	}
+	return health.Reasons(st)
+}
+
 // ready is for load balancers.
 func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 	st := f.Status()
-	reasons := health.Reasons(&st)
-	if f.Reasons != nil {
-		reasons = f.Reasons(&st)
-	}
+	reasons := f.reasons(&st)
 	var disk []string
 	if p := st.Persistence; p != nil {
 		disk = slices.Concat(p.Problems, p.Warnings)

@@ -14,7 +14,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Backup failed"
-          description: "lateral doctor has the details. Why it matters: its backups lack the latest writes. What to do: make room on its disk, or repair it. The host tries again by itself; to try at once, there: lateral backup."
+          description: "lateral status has the details. Why it matters: its backups lack the latest writes. What to do: make room on its disk, or repair it. The host tries again by itself; to try at once, there: lateral backup."
 
       - alert: LateralBackupOverdue
         expr: lateral_health_problems{code="backup-overdue"} > 0
@@ -22,7 +22,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Backup overdue"
-          description: "lateral doctor has the details. Why it matters: it waits for the disk, for a client that reads another backup, or for the host to have its data. What to do: on that host: lateral doctor."
+          description: "lateral status has the details. Why it matters: it waits for the disk, for a client that reads another backup, or for the host to have its data. What to do: on that host: lateral doctor."
 
       - alert: LateralBypassed
         expr: rate(lateral_region_bypassed_gets_total[5m]) > 0
@@ -31,6 +31,14 @@ groups:
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
           description: "A link has been down for longer than StaleMax: every get goes to the source."
+
+      - alert: LateralClientsFull
+        expr: lateral_health_problems{code="clients-full"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Too many clients"
+          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a leak with CLIENT LIST, or on NAME: lateral config set maxclients N."
 
       - alert: LateralClockRefused
         expr: increase(lateral_links_refused_clock_total[10m]) > 0
@@ -53,7 +61,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Hosts differ"
-          description: "lateral doctor has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: choose one value for all with lateral config set, or give all hosts the same flags and redis.conf."
+          description: "lateral status has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: give all hosts the same flags and redis.conf, or choose one value for all: lateral config set NAME VALUE."
 
       - alert: LateralDataMissing
         expr: lateral_persist_missing_nodes > 0
@@ -117,7 +125,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Host behind"
-          description: "lateral doctor has the details. Why it matters: writes go on without it, so it cannot take over until it has caught up. What to do: wait; if it lasts, run lateral doctor on NAME, and check its CPU, memory and network."
+          description: "lateral status has the details. Why it matters: writes go on without it, so it cannot take over until it has caught up. What to do: wait; if it lasts, run lateral doctor on NAME, and check its CPU, memory and network."
 
       - alert: LateralHostMissing
         expr: lateral_health_problems{code="host-missing"} > 0
@@ -125,7 +133,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host missing"
-          description: "lateral doctor has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good: lateral remove NAME."
+          description: "lateral status has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good: lateral remove NAME."
 
       - alert: LateralHostOutdated
         expr: lateral_health_problems{code="host-outdated"} > 0
@@ -133,7 +141,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host outdated"
-          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
 
       - alert: LateralHostRefused
         expr: lateral_health_problems{code="host-refused"} > 0
@@ -141,7 +149,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host refused"
-          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it."
 
       - alert: LateralHostRemoved
         expr: lateral_health_problems{code="host-removed"} > 0
@@ -149,7 +157,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host removed"
-          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
 
       - alert: LateralHostUnadmitted
         expr: lateral_health_problems{code="host-unadmitted"} > 0
@@ -157,7 +165,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Not admitted"
-          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite."
 
       - alert: LateralHostsUnsaved
         expr: lateral_health_problems{code="hosts-unsaved"} > 0
@@ -165,7 +173,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Hosts not saved"
-          description: "lateral doctor has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: make room in its state directory, or repair the disk."
+          description: "lateral status has the details. Why it matters: a change of the primary or of the hosts depends on that file. What to do: make room in its state directory, or repair the disk."
 
       - alert: LateralJavaDisagree
         expr: lateral_jcs_observed_crossed_keys > 0
@@ -191,7 +199,7 @@ groups:
           description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
 
       - alert: LateralMemoryFull
-        expr: lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0
+        expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -220,7 +228,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: No majority"
-          description: "lateral doctor has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended for good: lateral takeover."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
@@ -251,7 +259,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Writes given up"
-          description: "lateral doctor has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and brings them back. To end this alert, on any host: lateral acknowledge."
+          description: "lateral status has the details. Why it matters: each side of a partition had its own primary, so answered writes are missing, and a job may have run twice. What to do: lateral restore lists these writes, and brings them back. To end this alert, on any host: lateral acknowledge."
 
       - alert: LateralPeerLags
         expr: lateral_link_lag_seconds > 10
@@ -283,12 +291,28 @@ groups:
           summary: "{{ $labels.instance }} closes connections because of invalid input"
           description: "Another program connects to its port, or a peer is faulty. The log has the address."
 
+      - alert: LateralRefusals
+        expr: lateral_health_problems{code="refusals"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Clients get errors"
+          description: "lateral status has the details. Why it matters: clients get errors for valid commands. What to do: the error that the application logs has the cause; this lists the limits: lateral config show."
+
       - alert: LateralRegionEmptied
         expr: increase(lateral_region_gaps_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} was emptied"
           description: "A link may have missed removals, so all cached copies were dropped."
+
+      - alert: LateralRegionFull
+        expr: lateral_health_problems{code="region-full"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Limit reached"
+          description: "lateral status has the details. Why it matters: writes that need room in it are refused. What to do: remove keys, or raise that limit on all nodes."
 
       - alert: LateralRegionUnwritable
         expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0
@@ -314,8 +338,16 @@ groups:
           summary: "{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts"
           description: "Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."
 
+      - alert: LateralRemoteRefusing
+        expr: lateral_health_problems{code="remote-refusing"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Remote tier refuses"
+          description: "lateral status has the details. Why it matters: writes are queued or refused, and other readers of the tier get older values. What to do: check the role, memory and ACL of NAME."
+
       - alert: LateralReplicaFull
-        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered"}
+        expr: rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -353,6 +385,22 @@ groups:
         annotations:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
           description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
+
+      - alert: LateralTooFewCopies
+        expr: lateral_health_problems{code="too-few-copies"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Too few copies"
+          description: "lateral status has the details. Why it matters: clients get NOREPLICAS. What to do: start or add a host, or accept fewer copies: lateral config set NAME 0."
+
+      - alert: LateralUnhealthy
+        expr: lateral_healthy == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sees a problem in its cluster"
+          description: "lateral status names it, with the command that mends it."
 
       - alert: LateralWritesCollide
         expr: increase(lateral_region_collisions_total[1h]) > 0

@@ -41,8 +41,13 @@ func Default() ([]string, error) {
 	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("looking for %s: %w", mainFile, err)
 	}
+	return Installed(), nil
+}
+
+// Installed returns the files that Default finds from a directory without a cache.ccf.
+func Installed() []string {
 	if files := In(UserDir()); len(files) > 0 {
-		return files, nil
+		return files
 	}
-	return In(SystemDir()), nil
+	return In(SystemDir())
 }

@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -31,14 +33,15 @@ type command interface {
 
 // commands is the command line. The order is that of the help.
 type commands struct {
-	Run    runCmd    `cmd:"" group:"start" help:"Run a Redis server, or the service of a cache.ccf, in the foreground."`
+	Run    runCmd    `cmd:"" group:"start" help:"Run the server of this host, in the foreground."`
 	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
 	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
-	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its node."`
-	Stop   stopCmd   `cmd:"" group:"start" help:"Stop a service of this host, and wait until it has ended."`
+	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its server."`
+	Stop   stopCmd   `cmd:"" group:"start" help:"Stop the server of this host, and wait until it has ended."`
 	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
 	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
 
+	Status    statusCmd    `cmd:"" group:"watch" help:"Show hosts, databases and problems; its exit status is the one to monitor."`
 	Dashboard dashboardCmd `cmd:"" group:"watch" help:"Serve the dashboard on a loopback port, and print its address."`
 	Top       topCmd       `cmd:"" group:"watch" help:"Show regions and links, refreshed continuously."`
 	Stats     statsCmd     `cmd:"" group:"watch" help:"Show regions and endpoints: sizes, hits, lag."`
@@ -53,13 +56,13 @@ type commands struct {
 	Get     getCmd     `cmd:"" group:"data" help:"Print the value of a key."`
 	Put     putCmd     `cmd:"" group:"data" help:"Store a value."`
 	Rm      rmCmd      `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
-	Keys    keysCmd    `cmd:"" group:"data" help:"List the keys of a region."`
+	Keys    keysCmd    `cmd:"" group:"data" help:"List the keys of a database or region."`
 	Take    takeCmd    `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
 	Touch   touchCmd   `cmd:"" group:"data" help:"Reset the idle time of a key."`
-	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a region."`
+	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a database or region."`
 
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
-	Config   configCmd   `cmd:"" group:"operate" help:"Check, show and explain cache.ccf files."`
+	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
 	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
@@ -93,7 +96,7 @@ cluster of a cache.ccf (JCS). To see one at work: lateral demo`
 )
 
 var commandGroups = kong.Groups{
-	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Check and repair:", "other": "Other:",
+	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Configure and repair:", "other": "Other:",
 }
 
 // printHelp begins the help of the program with what it is.
@@ -104,6 +107,22 @@ func printHelp(options kong.HelpOptions, c *kong.Context) error {
 	return kong.DefaultHelpPrinter(options, c)
 }
 
+// everydayCommands are all that a cluster of Redis databases needs. A problem names any other that mends it.
+var everydayCommands = []string{"run", "invite", "join", "leave", "stop", "status", "dashboard", "backup", "restore", "import", "config", "remove"}
+
+// printShortHelp lists the everydayCommands.
+func printShortHelp(s *console.Screen, parser *kong.Kong) {
+	s.Printf("%s\n\nUsage: lateral <command>\n\n%s\n\n", tagline, description)
+	t := &console.Table{}
+	for _, command := range parser.Model.Children {
+		if slices.Contains(everydayCommands, command.Name) {
+			t.Add(command.Name, command.Help)
+		}
+	}
+	s.Table("  ", t)
+	s.Printf("\n\"lateral <command> --help\" explains a command, and \"lateral help --all\" lists all of them.\n")
+}
+
 // Main carries out the command line of this process and returns its exit
 // status. now is the clock of lateral run; nil is that of the machine.
 func Main(now func() time.Time) int {
@@ -111,8 +130,15 @@ func Main(now func() time.Time) int {
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
 	parser, args := newParser(&cli), os.Args[1:]
-	if len(args) == 0 { // the help, with the status of a command that was not carried out
-		parser.Exit, args = func(int) { os.Exit(2) }, []string{"--help"}
+	switch strings.Join(normalize(args), " ") {
+	case "":
+		printShortHelp(s.Out, parser)
+		return 2
+	case "--help", "-h":
+		printShortHelp(s.Out, parser)
+		return 0
+	case "--all --help", "--help --all", "all --help":
+		args = []string{"--help"}
 	}
 	line, err := parseLine(parser, args, os.Getenv)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
@@ -136,8 +137,9 @@ func (c *completeCmd) here(ctx context.Context, words []string) (services, regio
 	for _, h := range inspect.Ask(ctx, cs) {
 		h.Client.Close()
 		services = append(services, h.Client.Service)
+		vocabulary := health.VocabularyOf(h.Status)
 		for _, r := range h.Status.Regions {
-			regions = append(regions, r.Region)
+			regions = append(regions, vocabulary.Text(r.Region))
 		}
 	}
 	slices.Sort(regions)
@@ -277,7 +279,7 @@ func (t *typed) values(v *kong.Value, before, start string) (out []string) {
 		return []string{":files"}
 	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run": // a new service needs a new name
 		list, _ = t.here()
-	case kind == "region":
+	case kind == "region", kind == "database":
 		_, list = t.here()
 	}
 	for _, w := range list {

@@ -14,6 +14,8 @@ import (
 	"lateral/internal/ccffiles"
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
+	"lateral/internal/service"
+	"lateral/internal/textfmt"
 	"lateral/secret"
 )
 
@@ -185,6 +187,7 @@ type showCmd struct {
 	Paths []string `arg:"" optional:"" name:"file" help:"The files of one service in the order in which it reads them, or its directory. Default: the service of this host."`
 	runningService
 	ccffiles.Properties
+	All     bool `help:"Also the keys of a cache.ccf, where there are only Redis databases."`
 	Written bool `help:"Only what is written in a file, not the defaults."`
 	JSON    bool `name:"json" help:"Print JSON."`
 }
@@ -218,6 +221,9 @@ func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
 			return e
 		}
 		return err
+	}
+	if len(c.Paths) == 0 && !c.All && service.VocabularyOf(cfg) == textfmt.Redis {
+		list = slices.DeleteFunc(list, func(e ccf.Setting) bool { return strings.HasPrefix(e.Key, "jcs.") })
 	}
 	t := &console.Table{}
 	for _, e := range list {

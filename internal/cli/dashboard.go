@@ -21,8 +21,8 @@ import (
 
 type dashboardCmd struct {
 	Port    *uint16 `placeholder:"N" help:"Port on 127.0.0.1; 0 is any free one. Default: 7480, or a free one if that is taken."`
-	Write   bool    `help:"Allow the actions: remove keys, clear and verify regions, run the doctor."`
-	Service string  `placeholder:"NAME" help:"The node to show, where this host has several."`
+	Write   bool    `help:"Allow the actions: remove keys, flush and verify databases, run the doctor."`
+	Service string  `placeholder:"NAME" help:"The service to show, where this host has several."`
 	inspect.Locator
 }
 

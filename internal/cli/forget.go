@@ -10,6 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/inspect"
+	"lateral/internal/textfmt"
 )
 
 type forgetCmd struct {
@@ -44,6 +45,7 @@ type silence struct {
 }
 
 func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
+	s.Use(c.Vocabulary(ctx, c.Service))
 	list, err := c.ask(ctx)
 	if err != nil {
 		return err
@@ -118,6 +120,10 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 			text += ", strict regions bypass memory"
 		}
 		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), console.OrDash(x.ID), text)
+	}
+	if out.Vocabulary == textfmt.Redis {
+		t.Head[0] = "service"
+		t.Drop(1)
 	}
 	out.Table("", t)
 	if c.Member == "" {

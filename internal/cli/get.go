@@ -16,7 +16,7 @@ import (
 )
 
 type getCmd struct {
-	Region string `arg:"" help:"Region."`
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
 	Local  bool   `help:"Look in this service only, do not ask peers." xor:"whom"`
@@ -136,7 +136,7 @@ func keyOf(text, group string) string {
 }
 
 type takeCmd struct {
-	Region string `arg:"" help:"Region."`
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
 	inspect.Selector
@@ -163,7 +163,7 @@ func (c *takeCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 type touchCmd struct {
-	Region string `arg:"" help:"Region."`
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
 	Local  bool   `help:"Look in this service only, do not ask peers."`

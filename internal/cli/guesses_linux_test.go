@@ -34,7 +34,7 @@ func firstLine(command, word string) string {
 
 var guesses = []guess{
 	{"", "lateral", `\A.*Redis`},
-	{"", "lateral --help", `(?s)\A[^\n]*Redis.*Start and stop:.*Watch a cluster:`},
+	{"", "lateral --help", `(?s)\A[^\n]*Redis.*invite.*status.*lateral help --all`},
 	{"", "lateral -v", `^lateral \d`},
 	{"lateral run", ping, "PONG"},
 	{"lateral run --resp :6379", ping + "; ss -ltnH", `PONG\n.* 127.0.0.1:6379 .*\n\z`},

@@ -6,11 +6,12 @@ import (
 	"context"
 
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
 type removeCmd struct {
-	Host string `arg:"" help:"HOST, HOST/SERVICE, an address or an id, as lateral mesh lists them."`
+	Host string `arg:"" help:"Its name or address, as in lateral status; or its id, as in lateral mesh."`
 	inspect.Selector
 }
 
@@ -35,6 +36,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer node.Client.Close()
+	s.Use(health.VocabularyOf(node.Status))
 	host, err := node.Client.RemoveHost(ctx, c.Host)
 	if err != nil {
 		return err
@@ -72,6 +74,7 @@ func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer node.Client.Close()
+	s.Use(health.VocabularyOf(node.Status))
 	t, err := node.Client.Takeover(ctx, c.Force)
 	switch {
 	case err != nil:

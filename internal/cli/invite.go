@@ -23,7 +23,7 @@ type inviteCmd struct {
 func (*inviteCmd) Help() string {
 	return `Prints a line that makes another host a part of this one's cluster. The first time,
 it makes the cluster: it writes a name to cache.ccf and a secret to cluster.secret,
-and restarts the local node, which keeps its data. Later, and on any host of the
+and restarts the local server, which keeps its data. Later, and on any host of the
 cluster, it only prints the line. The line has the secret, so keep it private.
 
 With the package, run it with sudo: the files are in /etc/lateral. Otherwise they

@@ -17,6 +17,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 	"lateral/internal/invitation"
 	"lateral/internal/service"
@@ -33,14 +34,14 @@ type joinCmd struct {
 
 func (*joinCmd) Help() string {
 	return `Makes this host a part of the cluster of an invitation, for good: it writes cache.ccf
-and cluster.secret, where lateral invite does, and restarts the local node. That takes
+and cluster.secret, where lateral invite does, and restarts the local server. That takes
 the cluster's data, and sets aside what it has held. The hosts connect by the
 invitation's address or by multicast, whichever works, and encrypt their links.
 
 On a host of that cluster it updates the address, and brings a removed host back.
 lateral restore brings back what was set aside.
 
-The exit status is 1 if the files are written but the running node reaches no peer.
+The exit status is 1 if the files are written but the running server reaches no peer.
 Other users of a host can see arguments, but not a file or standard input.
 
 Examples:
@@ -119,11 +120,11 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 	}
 	s.Err.Printf("Joined the cluster %s: wrote %s and %s.\n", v.Cluster, m.path, m.secretPath())
 	if unreached != nil {
-		s.Err.Printf("No node of it answers yet: %s\nThe hosts link as soon as that one runs, and a firewall allows TCP port %d.\n",
+		s.Err.Printf("No server of it answers yet: %s\nThe hosts link as soon as that one runs, and a firewall allows TCP port %d.\n",
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keys(); keys > 0 {
-		s.Err.Printf("The node sets aside what it has held (%s); lateral restore brings it back.\n", console.Count(keys, "key"))
+		s.Err.Printf("The server sets aside what it has held (%s); lateral restore brings it back.\n", console.Count(keys, "key"))
 	}
 	return nil
 }
@@ -217,10 +218,11 @@ const linkPatience = 10 * time.Second
 func awaitPeers(ctx context.Context, s *console.Streams, m *member) error {
 	st, linked := m.await(ctx, linkPatience, func(st *cache.Status) bool { return len(peersOf(st)) > 0 })
 	if !linked {
-		s.Err.Problem(&console.Problem{Saw: "the node has not reached its cluster", Why: "it keeps trying, and serves nothing meanwhile",
-			Do: "start the node on the other host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
+		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying, and serves nothing meanwhile",
+			Do: "start the server on the other host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
 		return console.No
 	}
+	s.Use(health.VocabularyOf(*st))
 	s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 )
 
 type keysCmd struct {
-	Region  string `arg:"" help:"Region."`
+	Region  string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
 	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
 	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
@@ -93,11 +93,13 @@ type heldEverywhere struct {
 
 // everywhere prints the keys of this service and of Java nodes.
 func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
-	client, err := c.Pick(ctx, c.Region)
+	node, region, err := c.Pick(ctx, c.Region)
 	if err != nil {
 		return err
 	}
+	client := node.Client
 	defer client.Close()
+	c.Region = region
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
 	java, err := client.AskJava(ctx, c.Region, c.Pattern, c.Values)

@@ -23,12 +23,12 @@ type leaveCmd struct {
 }
 
 func (*leaveCmd) Help() string {
-	return `The running node hands its role over, and is taken off the list of hosts. Then the
-cluster's lines go from its cache.ccf, cluster.secret is deleted, and the node is
+	return `The running server hands its role over, and is taken off the list of hosts. Then the
+cluster's lines go from its cache.ccf, cluster.secret is deleted, and the server is
 stopped. Its next start is that of an empty, standalone server, which can invite
 or join. Its copy of the data is set aside then; the last host keeps it.
 
-A node without such a file, as in a container, runs on and serves nothing.
+A server without such a file, as in a container, runs on and serves nothing.
 
 Examples:
 
@@ -40,7 +40,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	selector := inspect.Selector{Locator: c.Locator, Service: c.Service}
 	node, err := selector.PickHost(ctx)
 	if errors.Is(err, inspect.ErrNoService) {
-		return &console.Problem{Saw: "the node of this host does not run, or is another user's", Why: "it has to tell the other hosts", Err: err,
+		return &console.Problem{Saw: "the server of this host does not run, or is another user's", Why: "it has to tell the other hosts", Err: err,
 			Do: "start it, or use sudo; or run lateral remove on another host"}
 	}
 	if err != nil {
@@ -48,7 +48,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	defer node.Client.Close()
 	if inspect.AllStandalone([]cache.Status{node.Status}) {
-		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its node"}
+		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its server"}
 	}
 	last := len(node.Status.Order.Hosts) == 1 && node.Status.Order.IsPrimary
 	if !last && hasOnlyCopy(node.Status.Order) {
@@ -71,7 +71,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		}
 	}
 	if unfit != nil {
-		s.Err.Printf("The node runs on and serves nothing, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
+		s.Err.Printf("The server runs on and serves nothing, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
 		return nil
 	}
 	return release(ctx, s, files, last)
@@ -152,7 +152,7 @@ func release(ctx context.Context, s *console.Streams, m *member, last bool) erro
 	if err := os.Remove(m.secretPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	s.Err.Printf("Took the cluster out of %s. The node starts standalone from now on.\n", m.path)
+	s.Err.Printf("Took the cluster out of %s. The server starts standalone from now on.\n", m.path)
 	if m.underSystemd() {
 		s.Err.Printf("Stopping %s; it stays off after a reboot.\n", packagedUnit)
 		return systemctl(ctx, "disable", "stop")

@@ -72,8 +72,8 @@ func (f *memberFlags) openMember(ctx context.Context) (*member, error) {
 	}
 	m.findNode(ctx)
 	if packageInstalled() && !m.packaged && !m.named && m.node == nil {
-		return nil, &console.Problem{Saw: "the node of this host is lateral.service, and only root can change its files",
-			Do: "run the command with sudo; for a node of your own, add --config " + shellWord(m.path)}
+		return nil, &console.Problem{Saw: "the server of this host is lateral.service, and only root can change its files",
+			Do: "run the command with sudo; for a server of your own, add --config " + shellWord(m.path)}
 	}
 	return m, nil
 }
@@ -206,7 +206,7 @@ func (m *member) accepts(v invitation.Invitation) (already bool, err error) {
 	if (name != "" && name != v.Cluster) || (len(secrets) > 0 && !shared) {
 		return false, &console.Problem{Saw: fmt.Sprintf("this host has the name or secret of another cluster, %s", cmp.Or(name, "in "+m.secretPath())),
 			Why: "nothing was changed, since the hosts of that one would lose this one",
-			Do:  "to move it, run lateral leave while its node runs, and paste the line again"}
+			Do:  "to move it, run lateral leave while its server runs, and paste the line again"}
 	}
 	return shared && m.endpoint.Lateral.Secured(), nil
 }
@@ -215,7 +215,7 @@ func (m *member) accepts(v invitation.Invitation) (already bool, err error) {
 func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	l := m.endpoint.Lateral
 	if hosts := peersOf(&m.status); !l.Secured() && len(hosts) > 0 {
-		return false, &console.Problem{Saw: "the node is linked with " + strings.Join(hosts, ", ") + ", without a secret",
+		return false, &console.Problem{Saw: "the server is linked with " + strings.Join(hosts, ", ") + ", without a secret",
 			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
 	}
 	if m.meshPort != 0 && m.meshPort != l.TcpListenerPort {
@@ -240,7 +240,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 		}
 	}
 	if l := m.endpoint.Lateral; l.Standalone {
-		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the node would take no peer", Do: "remove that line"}
+		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the server would take no peer", Do: "remove that line"}
 	}
 	if len(secrets) == 0 { // first, so that no cache.ccf names a secret that is not there
 		err = m.writeSecret(v.Secret)

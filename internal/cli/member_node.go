@@ -110,14 +110,14 @@ func (m *member) activate(ctx context.Context, s *console.Streams, changed bool)
 	case m.underSystemd():
 		return true, m.restartUnit(ctx, s)
 	case m.node == nil:
-		s.Err.Printf("Start the node of this host with: %s\n", m.runCommand())
+		s.Err.Printf("Start the server of this host with: %s\n", m.runCommand())
 		return false, nil
 	}
 	restarted, err := m.restartInPlace(ctx)
 	if restarted {
-		s.Err.Printf("The node of this host has restarted with them.\n")
+		s.Err.Printf("The server of this host has restarted with them.\n")
 	} else if err == nil {
-		s.Err.Printf("The running node does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
+		s.Err.Printf("The running server does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
 	}
 	return restarted, err
 }
@@ -182,7 +182,7 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
 	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return runs(st) || ended() })
 	if !runs(st) {
-		return false, &console.Problem{Saw: "the node has stopped, and has not started with the new files", Why: "its output says why",
+		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why",
 			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
 	}
 	return true, nil

@@ -4,7 +4,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"lateral/internal/console"
@@ -22,12 +21,12 @@ type meshCmd struct {
 
 func (*meshCmd) Help() string {
 	return `Queries the nodes on this host, which know the links of all their peers.
-Exit status: 0 every expected link is up (and --nodes is met); 1 a link or a host
-is missing, a host is behind, nodes differ in a setting that changes answers, writes
-are refused, or a node cannot keep its data on disk; 2 no node answered.
+Exit status, as that of lateral status: 0 healthy (and --nodes is met); 1 a link is
+missing, or any host has a problem; 2 no node answered.
 
-So that a setting can be changed host by host, --wait prints different settings
-but does not fail for them in the first ten minutes of a node on this host.
+--wait is for restarts host by host. It passes once all hosts are linked, loaded and
+writable, and only prints other problems, such as a failed backup. It also allows
+different settings in the first ten minutes of a node on this host.
 
 Examples:
 
@@ -41,55 +40,42 @@ Examples:
 const meshPoll = 50 * time.Millisecond
 
 func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
-	r, err := c.look(ctx)
-	if c.Wait > 0 {
-		r, err = c.wait(ctx, s, r, err)
-	}
+	r, err := awaitReport(ctx, s, c.Wait, c.ask, func(r *inspect.Report) string { return r.Vocabulary.Text(r.Summary()) })
 	if err != nil {
 		return err
 	}
+	s.Use(r.Vocabulary)
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else {
 		inspect.Print(s.Out, r)
 	}
-	if err == nil && !r.Complete {
+	if err == nil && !c.passes(r) {
 		return console.No
 	}
 	return err
 }
 
-// wait asks again until the mesh is complete or the time is over.
-func (c *meshCmd) wait(ctx context.Context, s *console.Streams, r *inspect.Report, err error) (*inspect.Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Wait)
-	defer cancel()
-	p := &console.Progress{Screen: s.Err}
-	defer p.End()
-	tick := time.NewTicker(meshPoll)
-	defer tick.Stop()
-	for {
-		if err == nil {
-			r.AllowChange()
-		}
-		switch {
-		case errors.Is(err, inspect.ErrNoService):
-			p.Say("no service runs yet")
-		case err != nil:
-			return r, err
-		case r.Complete:
-			p.Say(r.Summary())
-			return r, nil
-		default:
-			p.Say(r.Summary())
-		}
-		select {
-		case <-ctx.Done():
-			return r, err
-		case <-tick.C:
-		}
-		// The end of the time must not interrupt the last request.
-		r, err = c.look(context.WithoutCancel(ctx))
+// ask leaves the other hosts alone while this one knows that the mesh is incomplete.
+func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err error) {
+	r, err = c.look(ctx)
+	if err != nil {
+		return nil, false, err
 	}
+	if c.Wait > 0 {
+		r.AllowChange()
+	}
+	if r.Complete {
+		r.Judge(ctx)
+	}
+	return r, c.passes(r), nil
+}
+
+func (c *meshCmd) passes(r *inspect.Report) bool {
+	if c.Wait > 0 {
+		return r.Settled()
+	}
+	return r.Healthy
 }
 
 // look asks the services of this host once.

@@ -11,6 +11,8 @@ import (
 	"lateral/internal/ccffiles"
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
+	"lateral/internal/service"
+	"lateral/internal/textfmt"
 )
 
 type portsCmd struct {
@@ -76,6 +78,14 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 	t := &console.Table{Head: []string{"service", "endpoint", "protocol", "address", "port", "use", "at"}, Right: map[int]bool{4: true}}
 	for _, u := range uses {
 		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
+	}
+	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.VocabularyOf(v.Config) == textfmt.JCS }) {
+		t.Head[1] = "listener" // scripts count the columns, so it stays
+		for i, u := range uses {
+			if clientUses[u.Endpoint] == "" {
+				t.Rows[i][1].Text = "cluster"
+			}
+		}
 	}
 	s.Out.Table("", t)
 	return nil

@@ -22,7 +22,7 @@ import (
 )
 
 type putCmd struct {
-	Region   string        `arg:"" help:"Region."`
+	Region   string        `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key      string        `arg:"" help:"Key."`
 	Value    *string       `arg:"" optional:"" help:"Value; standard input if it is left out."`
 	Group    string        `placeholder:"GROUP" help:"Group of the key."`

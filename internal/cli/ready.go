@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -63,6 +64,10 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(list)
 	} else {
+		explains := func(r readiness) bool { return len(r.Reasons)+len(r.Notes)+len(r.Disk) > 0 }
+		if slices.ContainsFunc(list, explains) {
+			s.Use(c.Vocabulary(ctx, c.Service))
+		}
 		c.print(s.Out, list)
 	}
 	if err == nil && !allReady(list, nil) {

@@ -31,11 +31,13 @@ Examples:
 func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
-	client, err := c.Pick(ctx, c.Region)
+	node, region, err := c.PickUsed(ctx, c.Region)
 	if err != nil {
 		return err
 	}
+	client := node.Client
 	defer client.Close()
+	c.Region = region
 	r, err := client.Recover(ctx, c.Region, c.Force)
 	switch {
 	case err != nil:

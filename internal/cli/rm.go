@@ -12,7 +12,7 @@ import (
 )
 
 type clearCmd struct {
-	Region string  `arg:"" help:"Region."`
+	Region string  `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Tag    *string `placeholder:"TAG" help:"Only the elements that have this tag (lateral put --tag)."`
 	Local  bool    `help:"Clear it in this service only."`
 	inspect.Selector
@@ -41,7 +41,7 @@ func (c *clearCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 type rmCmd struct {
-	Region string `arg:"" help:"Region."`
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" optional:"" help:"Key; one that ends in ':' removes every key that starts with it."`
 	Group  string `placeholder:"GROUP" help:"Group of the key; without a key the whole group."`
 	Local  bool   `help:"Remove it from this service only."`

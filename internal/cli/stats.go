@@ -13,10 +13,11 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/health"
 	"lateral/internal/inspect"
+	"lateral/internal/textfmt"
 )
 
 type statsCmd struct {
-	Region string `arg:"" optional:"" help:"This region only."`
+	Region string `arg:"" optional:"" name:"database" help:"Only the database with this number, or the region with this name."`
 	inspect.Selector
 }
 
@@ -40,14 +41,17 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	list := []cache.Status{}
 	found := c.Region == ""
-	for _, h := range inspect.Ask(ctx, cs) {
+	answers := inspect.Ask(ctx, cs)
+	s.Use(health.VocabularyOf(inspect.Statuses(answers)...))
+	for _, h := range answers {
 		h.Client.Close()
 		if h.Err != nil {
 			return h.Err
 		}
 		if c.Region != "" {
-			h.Status.Regions = slices.DeleteFunc(h.Status.Regions, func(r cache.RegionStatus) bool { return r.Region != c.Region })
-			if len(h.Status.Regions) == 0 {
+			region, known := inspect.RegionOf(&h.Status, c.Region)
+			h.Status.Regions = slices.DeleteFunc(h.Status.Regions, func(r cache.RegionStatus) bool { return r.Region != region })
+			if !known {
 				continue
 			}
 			found = true
@@ -140,7 +144,9 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if len(t.Rows) > 0 {
 		s.Table("    ", t)
 	}
-	s.Printf("    %s\n", inspect.StableText(e.Stable))
+	if s.Vocabulary == textfmt.JCS { // databases wait for no member
+		s.Printf("    %s\n", inspect.StableText(e.Stable))
+	}
 	s.Printf("    recent changes, kept for peers that reconnect: %s of %s\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)))
 	for _, l := range e.Leases {
 		if l.Why != "" {
@@ -172,7 +178,7 @@ func printPersistence(s *console.Screen, p *cache.PersistenceStatus, now time.Ti
 		return
 	}
 	s.Printf("  on disk: %s\n", inspect.PersistenceText(p, now))
-	if len(p.Regions) > 0 {
+	if len(p.Regions) > 0 && s.Vocabulary == textfmt.JCS {
 		s.Printf("    regions: %s\n", console.Printable(strings.Join(p.Regions, ", ")))
 	}
 	for _, problem := range p.Problems {

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/health"
 	"lateral/internal/inspect"
+	"lateral/internal/textfmt"
 )
 
 // maxDisputes bounds the disputed keys that are named for each endpoint.
@@ -57,11 +58,13 @@ type frame struct {
 	colours       bool
 	width, height int // of the window; 0 for no limit
 	keys          bool
+	vocabulary    textfmt.Vocabulary
 }
 
 // draw returns the lines of a look that fit into the window.
 func (f *frame) draw(now, before *look) []byte {
 	var b bytes.Buffer
+	f.vocabulary = health.VocabularyOf(now.nodes...)
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
 	f.persistence(s, now)
@@ -100,9 +103,13 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	}
 	r := inspect.Report{MeshStatus: now.mesh}
 	c := console.Green
-	text := fmt.Sprintf("%s  nodes here: %d, %s", at.Format("15:04:05"), len(now.nodes), r.Summary())
+	head := at.Format("15:04:05") + "  "
+	if f.vocabulary == textfmt.JCS {
+		head += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
+	}
+	text := head + r.Summary()
 	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
-		text = fmt.Sprintf("%s  nodes here: %d, standalone", at.Format("15:04:05"), len(now.nodes))
+		text = head + "standalone"
 	}
 	if len(now.silent) > 0 {
 		text += ", not answering: " + strings.Join(now.silent, ", ")
@@ -110,6 +117,9 @@ func (f *frame) summary(s *console.Screen, now *look) {
 	if len(unready) > 0 {
 		text += ", not ready: " + strings.Join(unready, ", ")
 		c = console.Yellow
+	}
+	if h := now.hour; h != nil && now.mesh.Complete && len(h.health.Status.Problems) > 0 {
+		text, c = text+", "+console.Escape(h.health.Status.Summary), console.Red
 	}
 	if !now.mesh.Complete || len(now.silent) > 0 {
 		c = console.Red
@@ -194,6 +204,10 @@ func skewText(l cache.LinkStatus) string {
 // fit removes columns until the table is no wider than the window. Then it
 // shortens texts.
 func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
+	if f.vocabulary == textfmt.Redis && t.Head[0] == "node" { // all are of this host
+		t.Head[0] = "service"
+	}
+	t.Translate(f.vocabulary)
 	if f.width <= 0 {
 		return t
 	}
@@ -213,6 +227,7 @@ func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
 }
 
 func (f *frame) cut(text string) string {
+	text = f.vocabulary.Text(text)
 	if f.width <= 0 {
 		return text
 	}

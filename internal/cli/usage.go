@@ -38,7 +38,7 @@ var foreignWords = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
 	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
 	"server": {"run"}, "shutdown": {"stop"},
-	"start": {"run"}, "serve": {"run"}, "status": {"mesh"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
+	"start": {"run"}, "serve": {"run"}, "hosts": {"status"}, "info": {"status"}, "health": {"status"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
 }
 
 var (
@@ -73,7 +73,7 @@ func usage(line *kong.Context, err error) error {
 		text, do = m[2]+" needs a command", "write lateral run before it"
 	}
 	if negative.MatchString(text) {
-		do = "write -- before an argument that begins with a dash, after all flags: lateral put REGION KEY -- -5"
+		do = "write -- before an argument that begins with a dash, after all flags: lateral put 0 KEY -- -5"
 	}
 	if m := unitless.FindStringSubmatch(text); m != nil {
 		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"

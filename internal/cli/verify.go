@@ -15,7 +15,7 @@ import (
 )
 
 type verifyCmd struct {
-	Region string `arg:"" optional:"" help:"This region only."`
+	Region string `arg:"" optional:"" name:"database" help:"Only the database with this number, or the region with this name."`
 	Repair bool   `help:"Repair differences by a sync with every peer, and verify again."`
 	inspect.Selector
 }
@@ -57,6 +57,7 @@ func (c *verifyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(all)
 	} else {
+		s.Use(c.Vocabulary(ctx, c.Service))
 		printVerification(s.Out, &all)
 	}
 	if err != nil {
@@ -77,11 +78,12 @@ func (c *verifyCmd) clients(ctx context.Context) ([]*web.Client, error) {
 	if c.Region == "" {
 		return c.Services(c.Service)
 	}
-	client, err := c.Pick(ctx, c.Region)
+	node, region, err := c.PickUsed(ctx, c.Region)
 	if err != nil {
 		return nil, err
 	}
-	return []*web.Client{client}, nil
+	c.Region = region
+	return []*web.Client{node.Client}, nil
 }
 
 func printVerification(s *console.Screen, v *cache.Verification) {
@@ -131,7 +133,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Differences) == 0 {
 		return
 	}
-	t := &console.Table{Head: []string{"key", "node", "holds", "version", "writer"}}
+	t := &console.Table{Head: []string{"key", "node", "holds", "version", "writer"}, Keys: map[int]bool{0: true}}
 	for _, d := range r.Differences {
 		key := d.String()
 		for _, h := range d.Held {

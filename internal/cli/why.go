@@ -8,11 +8,12 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 )
 
 type whyCmd struct {
-	Region string `arg:"" help:"Region."`
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
 	inspect.Selector
@@ -26,16 +27,20 @@ access. Exit status: 0 success, 2 error.
 
 Examples:
 
+  lateral why 0 session:4c1f
   lateral why SessionCache 4c1f
   lateral why User 424242:3 --service groupware --json`
 }
 
 func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
-	client, err := c.Pick(ctx, c.Region)
+	node, region, err := c.PickUsed(ctx, c.Region)
 	if err != nil {
 		return err
 	}
+	client := node.Client
 	defer client.Close()
+	c.Region = region
+	s.Out.Vocabulary = health.VocabularyOf(node.Status)
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
 	x, err := client.Explain(ctx, c.Region, keyOf(c.Key, c.Group))
@@ -50,7 +55,8 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {
-	s.Printf("%s in region %s (%s)\n", s.Paint(console.Bold, console.Escape(x.KeyName.String())), console.Escape(x.Region), x.Mode)
+	s.Verbatim().Printf("%s", s.Paint(console.Bold, console.Escape(x.KeyName.String())))
+	s.Printf(" in region %s (%s)\n", console.Escape(x.Region), x.Mode)
 	t := &console.Table{Head: []string{"node", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"lateral/internal/textfmt"
 )
 
 // Streams are the standard input and outputs of a command.
@@ -13,6 +15,9 @@ type Streams struct {
 	In       io.Reader
 	Out, Err *Screen
 }
+
+// Use sets the vocabulary of both outputs.
+func (s *Streams) Use(v textfmt.Vocabulary) { s.Out.Vocabulary, s.Err.Vocabulary = v, v }
 
 // Finish prints the error with which a command ended, if there is one, and
 // returns the exit status.

@@ -6,7 +6,10 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+
+	"lateral/internal/textfmt"
 )
 
 // The marks and their colours (ECMA-48 SGR).
@@ -14,6 +17,16 @@ var (
 	marks   = [...]string{Ok: "✓", Warning: "!", Failure: "✗"}
 	colours = [...]string{Ok: "32", Warning: "33", Failure: "31"}
 )
+
+// In returns the report with its texts in a vocabulary. Commands to run stay as they are.
+func (r Report) In(v textfmt.Vocabulary) Report {
+	r.Findings = slices.Clone(r.Findings)
+	for i := range r.Findings {
+		f := &r.Findings[i]
+		f.Check, f.Saw, f.Why, f.Do, f.Details = v.Text(f.Check), v.Text(f.Saw), v.Text(f.Why), v.Text(f.Do), v.Texts(f.Details)
+	}
+	return r
+}
 
 // Write prints the report for people: a line for each finding, under it the
 // reason, the remedy and the details, then the sum. Colours are used where

@@ -55,7 +55,8 @@ type Region struct {
 	handler      atomic.Pointer[Handler]
 	outdated     atomic.Pointer[string] // see Outdated
 	hits, misses atomic.Uint64
-	scratch      []byte // for the effects of the current batch
+	refused      atomic.Int64 // the bytes that the last write beyond MaxBytes needed
+	scratch      []byte       // for the effects of the current batch
 
 	mu      sync.Mutex // guards the fields below
 	state   *state
@@ -262,6 +263,13 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
 	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
+	needed := min(r.refused.Load(), r.c.MaxBytes/4) // a region with room is not full because of one outsized write
+	switch {
+	case r.c.MaxObjects >= 0 && st.Elements >= r.c.MaxObjects:
+		st.Full = fmt.Sprintf("it has %d keys (MaxObjects)", st.Elements)
+	case st.Bytes+max(needed, 1) > r.c.MaxBytes:
+		st.Full = fmt.Sprintf("it has %d of %d bytes (MaxBytes)", st.Bytes, r.c.MaxBytes)
+	}
 }
 
 // kinds are the errors that keep their identity on the way. Wire numbers: only append.

@@ -253,6 +253,7 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	case old == nil && c.MaxObjects >= 0 && int64(tx.Len()) >= int64(c.MaxObjects)+moreKeys:
 		return tx.Abort(fmt.Errorf("%w: it has %d keys (MaxObjects)", cache.ErrFull, c.MaxObjects))
 	case grows > 0 && tx.state.bytes+grows > c.MaxBytes+moreBytes:
+		tx.r.refused.Store(grows)
 		return tx.Abort(fmt.Errorf("%w: it may hold %d bytes (MaxBytes)", cache.ErrFull, c.MaxBytes))
 	case delta != nil:
 		tx.store(effectDelta, old, e, delta.Value())

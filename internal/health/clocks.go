@@ -27,14 +27,14 @@ const doClocks = "check that all hosts use the same NTP servers: timedatectl tim
 
 var clockConditions = []*Condition{
 	{
-		Code: "clock-wrong", Level: Warning, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview,
+		Code: "clock-wrong", Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview,
 		Sentence: "the clock of {subject} is {value}",
 		Why:      "TTLs are not affected, but programs on a host with a wrong clock send wrong absolute times",
 		Remedy:   doClocks,
 		Find:     findWrongClocks,
 	},
 	{
-		Code: "clock-refused", Level: Failure, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock", Only: InDoctor | InAlerts,
+		Code: "clock-refused", Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock", Only: InDoctor | InAlerts,
 		Sentence: "no link of {subject}: {value}",
 		Why:      whyClocks,
 		Remedy:   doClocks + "\nand restart services that wrote while their clock was ahead",
@@ -44,7 +44,7 @@ var clockConditions = []*Condition{
 			"It gets no link until its clock is corrected. lateral mesh names it."},
 	},
 	{
-		Code: "clock-skew", Level: Warning, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
+		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
 		Sentence: "the clock of {subject} is {value}",
 		Why:      whyClocks,
 		Remedy:   doClocks,

@@ -11,7 +11,7 @@ import (
 
 // Conditions is the table, in the order in which problems are listed. It must not change once a node runs.
 var Conditions = slices.Concat(securityConditions, javaConditions, settingConditions, configConditions, persistenceConditions, backupConditions,
-	hostConditions, regionConditions, exactConditions, memoryConditions, tierConditions, clockConditions, linkConditions, nodeConditions)
+	hostConditions, regionConditions, exactConditions, memoryConditions, clientConditions, tierConditions, clockConditions, linkConditions, nodeConditions)
 
 // A Condition is something that can be wrong with a cluster.
 type Condition struct {
@@ -25,6 +25,8 @@ type Condition struct {
 	// is the Subject of the problem, and {arg} the same as a word for a shell. Sentence may also
 	// have {value}, {region}, {service}, and {node}, which is host/service.
 	Sentence, Why, Remedy string
+	// RedisRemedy replaces a Remedy that needs a JCS file, where none is in use. {number} is that of the database.
+	RedisRemedy string
 
 	// Find reports the occurrences in the status of nodes. It is nil if the status does not show them.
 	Find Finder
@@ -34,6 +36,13 @@ type Condition struct {
 	Linger time.Duration
 	// Harmful says that one sampled event has given clients wrong answers, however short it was.
 	Harmful bool
+
+	// Advisory leaves the cluster healthy. Any other condition above OK fails lateral status.
+	Advisory bool
+	// Grace is for how long a sampled state is only advisory, because a busy host causes it for a moment.
+	Grace time.Duration
+	// Relative says that each host finds the condition from its own position, so peers do not report it.
+	Relative bool
 
 	// Unready is one of cache.ReasonNames if the condition makes its node unready.
 	Unready string
@@ -54,7 +63,8 @@ type Condition struct {
 	// condition needs neither.
 	Only, Lenient Outputs
 
-	brief bool // see BriefStatusSuffices
+	obstacle bool // it is the reason why all ordered regions of its node are unready
+	brief    bool // see BriefStatusSuffices
 }
 
 // A Level is a severity. As a number it is the exit status of lateral doctor.
@@ -70,7 +80,7 @@ const (
 // Severity returns the level as a label for Prometheus.
 func (l Level) Severity() string { return [...]string{"info", "warning", "critical"}[l] }
 
-// Outputs is a set of the places that show conditions. The metric and the JSON of lateral mesh have all.
+// Outputs is a set of the places that show conditions. A Status, the metric and the JSON of lateral mesh have all.
 type Outputs uint8
 
 // The outputs.
@@ -118,5 +128,5 @@ func (c *Condition) Rule() Alert {
 	}
 	p := c.Describe(Problem{Subject: "NAME"})
 	return Alert{name, fmt.Sprintf("lateral_health_problems{code=%q} > 0", c.Code), "{{ $labels.instance }}: " + c.Headline,
-		"lateral doctor has the details. Why it matters: " + p.Why + ". What to do: " + p.RemedyLine() + "."}
+		"lateral status has the details. Why it matters: " + p.Why + ". What to do: " + p.RemedyLine() + "."}
 }

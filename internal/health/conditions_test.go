@@ -80,6 +80,9 @@ var examples = map[string]struct {
 	"no-majority":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoMajority}), "a/s reaches neither a primary nor enough votes to choose one"},
 	"hosts-unsaved":   {ofOrder(cache.OrderStatus{Unsaved: "x"}), "a/s cannot write the list of hosts: x"},
 	"unwritable":      {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R takes no writes in s: {node}"},
+	"region-full":     {ofRegion(cache.RegionStatus{Full: "x"}), "region R is full: x"},
+	"remote-refusing": {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
+	"too-few-copies":  {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},
 	"partly-loaded":   {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R in s is incomplete: x"},
 	"unleased":        {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
 	"evicted":         {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 elements were evicted since the start (MaxObjects=5)"},
@@ -150,6 +153,8 @@ func TestRows(t *testing.T) {
 		if !regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`).MatchString(c.Code) {
 			t.Fatalf("%q is not lowercase words with hyphens", c.Code)
 		}
+		demand(!c.Advisory || (c.Level == Warning && c.Unready == "" && !c.Fault && !c.Unsettled), "to fail the status, as it fails another check")
+		demand(c.Level > OK || (c.Unready == "" && !c.Fault && !c.Unsettled), "a Level that fails the status")
 		demand(Lookup(c.Code) == c, "a code of its own")
 		if c.ShownIn(InAlerts) {
 			demand(!alerts[c.Rule().Name], "an alert name of its own")

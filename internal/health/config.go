@@ -16,7 +16,7 @@ var configConditions = []*Condition{
 		Code: "config-differs", Level: Warning, Topic: TopicAgreement, Headline: "Hosts differ", Delay: 15 * time.Minute,
 		Sentence: "{value}",
 		Why:      "answers or access depend on the host that a client reaches, or on which is the primary",
-		Remedy:   "choose one value for all with lateral config set, or give all hosts the same flags and redis.conf",
+		Remedy:   "give all hosts the same flags and redis.conf, or choose one value for all:\n    lateral config set {arg} VALUE",
 		Find:     findConfig(false),
 	},
 	{

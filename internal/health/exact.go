@@ -60,7 +60,7 @@ var exactConditions = []*Condition{
 			"Its commands are refused. lateral mesh names the missing voters."},
 	},
 	{
-		Code: "exact-damaged", Level: Warning, Topic: TopicLoss, Headline: "Member's files damaged", Check: "exact", Only: InDoctor,
+		Code: "exact-damaged", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Member's files damaged", Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
 		Why:      "this member's files were damaged, and it has new ones",
 		Remedy:   "check the disk, and remove the files *.damaged in {arg}",
@@ -71,7 +71,7 @@ var exactConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "exact-at-risk", Level: Warning, Topic: TopicMesh, Headline: "Group at risk", Check: "exact", Only: InDoctor,
+		Code: "exact-at-risk", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Group at risk", Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
 		Why:      "a failure can stop the region or split it",
 		Remedy:   "hold the region on at least three hosts, with the same settings and a state directory on a disk",

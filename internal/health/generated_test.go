@@ -78,13 +78,14 @@ func TestAlertsFile(t *testing.T) {
 
 func TestCodesInManual(t *testing.T) {
 	var rows []string
+	fails := map[bool]string{true: "yes", false: "no"}
 	for _, c := range Conditions {
 		if c.Find != nil || c.Sampled {
-			rows = append(rows, fmt.Sprintf("| `%s` | %d | %s |\n", c.Code, c.Level, c.Headline))
+			rows = append(rows, fmt.Sprintf("| `%s` | %d | %s | %s |\n", c.Code, c.Level, fails[c.Level > OK && !c.Advisory], c.Headline))
 		}
 	}
 	slices.Sort(rows)
-	generated(t, "../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | meaning |\n|---|---|---|\n"+strings.Join(rows, ""))
+	generated(t, "../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | fails `lateral status` | meaning |\n|---|---|---|---|\n"+strings.Join(rows, ""))
 }
 
 // TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.
@@ -112,7 +113,7 @@ tests:
           - exp_labels: {instance: a, code: stray-key, severity: critical}
             exp_annotations:
               summary: "a: Stray key"
-              description: "lateral doctor has the details. Why it matters: it is a test. What to do: empty NAME."
+              description: "lateral status has the details. Why it matters: it is a test. What to do: empty NAME."
 `)
 	if out, err := exec.Command(tool, "test", "rules", filepath.Join(dir, "test.yml")).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"strconv"
 	"time"
 
 	"lateral/cache"
@@ -10,22 +11,23 @@ import (
 
 // Codes of conditions of the list of hosts.
 const (
-	HostMissing = "host-missing"
-	HostBehind  = "host-behind"
+	HostMissing  = "host-missing"
+	TooFewCopies = "too-few-copies"
+	HostBehind   = "host-behind"
 )
 
 const obstacleWhy = "it is not ready, and serves no data"
 
 var hostConditions = []*Condition{
 	{
-		Code: HostMissing, Level: Failure, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
+		Code: HostMissing, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
 		Sentence: "host {subject} is missing",
 		Why:      "the cluster has one copy or vote less, and may not survive another failure",
 		Remedy:   "start it, or restore its network. If it is gone for good:\n    lateral remove {arg}",
 		Find:     hostsThatAre(cache.HostMissing),
 	},
 	{
-		Code: HostBehind, Level: Warning, Topic: TopicAgreement, Headline: "Host behind", Unsettled: true, Delay: 10 * time.Minute,
+		Code: HostBehind, Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "Host behind", Unsettled: true, Delay: 10 * time.Minute,
 		Sentence: "host {subject} is behind",
 		Why:      "writes go on without it, so it cannot take over until it has caught up",
 		Remedy:   "wait; if it lasts, run lateral doctor on {subject}, and check its CPU, memory and network",
@@ -36,35 +38,46 @@ var hostConditions = []*Condition{
 		Sentence: "{node} has not reached the cluster that invited it",
 		Why:      obstacleWhy,
 		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite",
-		Find:     obstacleIs(cache.ObstacleUnadmitted),
+		Find:     obstacleIs(cache.ObstacleUnadmitted), obstacle: true,
 	},
 	{
 		Code: "host-refused", Level: Failure, Topic: TopicMesh, Headline: "Host refused", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is refused: {value}",
 		Why:      obstacleWhy,
 		Remedy:   "give it the maxmemory of the other hosts, and restart it",
-		Find:     obstacleIs(cache.ObstacleRefused),
+		Find:     obstacleIs(cache.ObstacleRefused), obstacle: true,
 	},
 	{
 		Code: "host-removed", Level: Failure, Topic: TopicMesh, Headline: "Host removed", Fault: true, Delay: time.Minute,
 		Sentence: "{node} was removed from its cluster; lateral join --again brings it back",
 		Why:      obstacleWhy,
 		Remedy:   "on that host, run lateral join --again, or lateral leave to use it for something else",
-		Find:     obstacleIs(cache.ObstacleRemoved),
+		Find:     obstacleIs(cache.ObstacleRemoved), obstacle: true,
 	},
 	{
 		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is outdated, and waits for the hosts that went on without it",
 		Why:      obstacleWhy,
 		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
-		Find:     obstacleIs(cache.ObstacleOutdated),
+		Find:     obstacleIs(cache.ObstacleOutdated), obstacle: true,
 	},
 	{
 		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No majority", Fault: true, Delay: time.Minute,
 		Sentence: "{node} reaches neither a primary nor enough votes to choose one",
 		Why:      obstacleWhy,
 		Remedy:   "start the missing hosts, or restore the network. If they have ended for good:\n    lateral takeover",
-		Find:     obstacleIs(cache.ObstacleNoMajority),
+		Find:     obstacleIs(cache.ObstacleNoMajority), obstacle: true,
+	},
+	{
+		Code: TooFewCopies, Level: Failure, Topic: TopicMesh, Headline: "Too few copies", Unsettled: true, Delay: time.Minute,
+		Sentence: "writes are refused: {subject} is {value}, and fewer hosts follow the primary",
+		Why:      "clients get NOREPLICAS",
+		Remedy:   "start or add a host, or accept fewer copies:\n    lateral config set {subject} 0",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Order != nil && n.Order.UnmetMinReplicas > 0 {
+				report(Problem{Subject: "min-replicas-to-write", Value: strconv.Itoa(n.Order.UnmetMinReplicas)})
+			}
+		}),
 	},
 	{
 		Code: "hosts-unsaved", Level: Failure, Topic: TopicLoss, Headline: "Hosts not saved", Fault: true, Delay: time.Minute,

@@ -30,19 +30,22 @@ const LinkRemedy = "lateral doctor --cluster tests each pair of nodes in both di
 var linkConditions = []*Condition{
 	{
 		Code: Incomplete, Level: Failure, Topic: TopicMesh, Headline: "Incomplete", Only: InOverview | InAlerts, Lenient: InAlerts,
-		Delay: time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
+		Sentence: "the mesh is incomplete",
+		Why:      linkWhy,
+		Remedy:   "list the links of all services of this host:\n    lateral mesh",
+		Delay:    time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
 			"{{ $labels.instance }} sees an incomplete mesh",
 			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."},
 	},
 	{
-		Code: Down, Level: Failure, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,
+		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,
 		Sentence: "no link to {subject}",
 		Why:      linkWhy,
 		Remedy:   "check that {subject} is running; it reconnects by itself. " + LinkRemedy,
 		Find:     findMissingLinks, Sampled: true,
 	},
 	{
-		Code: Stalled, Level: Warning, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
+		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
 		Sentence: "no heartbeat from {subject}",
 		Why:      "the node is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
 		Remedy:   LinkRemedy,
@@ -54,7 +57,7 @@ var linkConditions = []*Condition{
 		Remedy:   "run lateral doctor on {subject}",
 	},
 	{
-		Code: Behind, Level: Warning, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
+		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
 		Sentence: "{subject} has not confirmed changes for {value}",
 		Why:      "that node may serve stale values, and tombstones are kept until it has caught up",
 		Remedy:   "restore its links. If it is gone for good: lateral forget {subject}",
@@ -63,7 +66,7 @@ var linkConditions = []*Condition{
 			"Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."},
 	},
 	{
-		Code: Slow, Level: Warning, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
+		Code: Slow, Level: Warning, Grace: 5 * time.Second, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
 		Sentence: "{subject} lags by {value}",
 		Why:      "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
 		Remedy:   "check CPU, swap and network of {subject}; of two nodes that report each other, begin with the one that more peers report",

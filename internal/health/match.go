@@ -36,6 +36,9 @@ func matchLinks(nodes []cache.Status) cache.MeshStatus {
 	return v.judge()
 }
 
+// unknownMembers is the far end of the missing link of an endpoint that is apart.
+const unknownMembers = "others"
+
 // A pair of endpoint ids, the smaller first.
 type pair struct{ a, b string }
 
@@ -118,7 +121,7 @@ func (v *matcher) take(e cache.EndpointStatus) {
 		v.asked[r.ID] = v.asked[r.ID] || own
 	}
 	if e.Apart != "" {
-		v.apart = append(v.apart, cache.MissingLink{From: memberParty(v.members[e.ID]), To: cache.Party{Addr: "others"}, Reason: e.Apart})
+		v.apart = append(v.apart, cache.MissingLink{From: memberParty(v.members[e.ID]), To: cache.Party{Addr: unknownMembers}, Reason: e.Apart})
 	}
 	for _, l := range e.Links {
 		if l.Protocol != "mesh" {

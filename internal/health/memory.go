@@ -5,6 +5,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,16 +19,16 @@ const (
 	MemoryRefusing = "memory-refusing"
 )
 
-const memoryRemedy = "raise maxmemory on all nodes, remove keys, or give them a shorter lifetime"
+const memoryRemedy = "remove keys, give them a shorter lifetime, or raise maxmemory on all nodes, in their flags and with:\n    lateral config set maxmemory SIZE"
 
 var memoryConditions = []*Condition{
 	{
-		Code: MemoryFull, Level: Warning, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts,
+		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
 		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(func(m *cache.MemoryStatus) bool { return m.Full && !refuses(m) && !isCache(m) }),
-		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", "lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0",
+		Find:     memoryIs(isFullByAccident),
+		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.instance }} is at its memory limit",
 			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
 	},
@@ -36,7 +37,7 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(refuses),
+		Find:     memoryIs(func(n *cache.Status) bool { return refuses(&n.Memory) }),
 		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", "lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0",
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
@@ -45,9 +46,16 @@ var memoryConditions = []*Condition{
 
 func refuses(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
-func memoryIs(troubled func(*cache.MemoryStatus) bool) Finder {
+// isFullByAccident is false of a node on which a cache makes room.
+func isFullByAccident(n *cache.Status) bool {
+	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
+	m := &n.Memory
+	return m.Full && !refuses(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+}
+
+func memoryIs(troubled func(*cache.Status) bool) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
-		if m := &n.Memory; troubled(m) {
+		if m := &n.Memory; troubled(n) {
 			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + MemoryFillers(m)})
 		}
 	})

@@ -15,6 +15,7 @@ import (
 const (
 	TooFewNodes  = "too-few-nodes"
 	NoAnswer     = "no-answer"
+	Loading      = "loading"
 	SlowRequests = "requests"
 )
 
@@ -22,7 +23,7 @@ const unreadyWhy = "the node is not ready, so a load balancer sends it no client
 
 var nodeConditions = []*Condition{
 	{
-		Code: TooFewNodes, Level: Failure, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
+		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
 		Sentence: "{value} nodes are known",
 		Why:      "the cluster is smaller than --nodes demands",
 		Remedy:   "run lateral doctor here and on the missing host",
@@ -43,11 +44,17 @@ var nodeConditions = []*Condition{
 		Find:     reasonsNamed(cache.ReasonMesh), brief: true,
 	},
 	{
-		Code: "loading", Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
+		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
 		Sentence: "{node}: region {subject}: {value}",
 		Why:      unreadyWhy,
 		Remedy:   "wait; if it lasts, lateral mesh lists missing nodes and links",
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
+	},
+	{
+		Code: "unhealthy", Level: Warning, Only: InAlerts,
+		Delay: 5 * time.Minute, Alert: Alert{"LateralUnhealthy", "lateral_healthy == 0",
+			"{{ $labels.instance }} sees a problem in its cluster",
+			"lateral status names it, with the command that mends it."},
 	},
 	{
 		Code: "unready", Level: Failure, Only: InAlerts,
@@ -56,7 +63,7 @@ var nodeConditions = []*Condition{
 			"GET /readyz names the reasons; lateral_unready_reasons counts them."},
 	},
 	{
-		Code: NoAnswer, Level: Failure, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
+		Code: NoAnswer, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
 		Sentence: "service {subject} does not answer: {value}",
 		Why:      "it hangs or has ended, and its state is unknown",
 		Remedy:   "read its log, and restart it",
@@ -70,7 +77,7 @@ var nodeConditions = []*Condition{
 			"The service does not run, or cannot be reached by Prometheus."},
 	},
 	{
-		Code: SlowRequests, Level: Warning, Topic: TopicSpeed, Headline: "Slow requests", Only: InOverview | InDoctor,
+		Code: SlowRequests, Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slow requests", Only: InOverview | InDoctor,
 		Sentence: "requests to {subject} take {value} (p99)",
 		Why:      "requests wait for acknowledgements, a disk, a remote tier or the CPU",
 		Remedy:   "look for a slow peer first, then at the load of {subject}",

@@ -32,14 +32,14 @@ var persistenceConditions = []*Condition{
 			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."},
 	},
 	{
-		Code: Unrestored, Level: Warning, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
+		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "the service has started without a part of its files",
 		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart",
 		Find:     warningsCoded(Unrestored),
 	},
 	{
-		Code: Volatile, Level: Warning, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
+		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "the data outlasts a restart of the service, but not one of the host",
 		Remedy:   "stop the service, move {arg} into a directory on a disk, and start it with that as --state-dir",

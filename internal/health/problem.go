@@ -26,6 +26,7 @@ type Problem struct {
 	Why     string   `json:"why,omitempty"`
 	Remedy  string   `json:"remedy,omitempty"` // an indented line is a command
 	Details []string `json:"details,omitempty"`
+	Hosts   []string `json:"hosts,omitempty"`   // in a Status, those that report it
 	Because string   `json:"because,omitempty"` // the code of another problem, which explains this one
 
 	// These are for lateral doctor, which reports on one host.
@@ -45,6 +46,14 @@ func (p *Problem) ID() string {
 // RemedyLine returns the remedy in one line.
 func (p *Problem) RemedyLine() string {
 	return strings.ReplaceAll(strings.ReplaceAll(p.Remedy, "\n    ", " "), "\n", "; ")
+}
+
+// RemedyIn returns the remedy for the users of a vocabulary.
+func (p *Problem) RemedyIn(v textfmt.Vocabulary) string {
+	if template := p.Condition().RedisRemedy; template != "" && v == textfmt.Redis {
+		return v.Text(p.expand(template, ""))
+	}
+	return v.Text(p.Remedy)
 }
 
 // Describe completes a problem with the code, severity and texts of its condition.
@@ -74,6 +83,8 @@ func (p *Problem) expand(template, node string) string {
 		word = p.Subject
 	case "arg":
 		word = textfmt.Quoted(p.Subject)
+	case "number":
+		word = strings.TrimPrefix(p.Subject, databasePrefix)
 	case "value":
 		word = p.Value
 	case "region":

@@ -5,6 +5,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -13,11 +14,12 @@ import (
 
 // Codes of conditions of regions.
 const (
-	Differ    = "differ"
-	Evicting  = "evicting"
-	Dropped   = "dropped"
-	Colliding = "colliding"
-	Partition = "partition"
+	RegionFull = "region-full"
+	Differ     = "differ"
+	Evicting   = "evicting"
+	Dropped    = "dropped"
+	Colliding  = "colliding"
+	Partition  = "partition"
 )
 
 var regionConditions = []*Condition{
@@ -31,6 +33,18 @@ var regionConditions = []*Condition{
 		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0",
 			"{{ $labels.region }} of {{ $labels.instance }} takes no writes",
 			"Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."},
+	},
+	{
+		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
+		Sentence:    "region {subject} is full: {value}",
+		Why:         "writes that need room in it are refused",
+		Remedy:      "remove keys, or raise that limit on all nodes",
+		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} SIZE",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			if r.Full != "" {
+				report(Problem{Value: r.Full})
+			}
+		}),
 	},
 	{
 		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
@@ -66,12 +80,13 @@ var regionConditions = []*Condition{
 		Remedy:   "lateral verify {subject} lists the keys; --repair resyncs them",
 	},
 	{
-		Code: Evicting, Level: Failure, Topic: TopicLoss, Headline: "Evicting", Lenient: InDoctor | InAlerts,
-		Sentence: "region {subject} is evicting",
-		Why:      evictionWhy,
-		Remedy:   evictionRemedy,
-		Sampled:  true, Linger: time.Minute, // a full region evicts only when it is written to
-		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered"}`,
+		Code: Evicting, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Evicting",
+		Sentence:    "region {subject} is evicting",
+		Why:         evictionWhy,
+		Remedy:      evictionRemedy,
+		RedisRemedy: "raise maxmemory on all hosts. If the database is a cache, say so:\n    lateral config set maxmemory-policy-db{number} allkeys-lru",
+		Sampled:     true, Linger: time.Minute, // a full region evicts only when it is written to
+		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
 			"Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."},
 	},
@@ -83,7 +98,7 @@ var regionConditions = []*Condition{
 		Find:     EachRegion(findEvicted),
 	},
 	{
-		Code: Dropped, Level: Warning, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
+		Code: Dropped, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
 		Sentence: "region {subject} was cleared",
 		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
 		Remedy:   "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
@@ -149,7 +164,7 @@ func findUnwritable(n *cache.Status, report func(Problem)) {
 }
 
 func findEvicted(r *cache.RegionStatus, report func(Problem)) {
-	if !coherence.Mode(r.Mode).Replicated() || r.Stats.Evictions == 0 {
+	if !coherence.Mode(r.Mode).Replicated() || HasEvictingPolicy(r) || r.Stats.Evictions == 0 {
 		return
 	}
 	text := fmt.Sprintf("%d elements were evicted since the start", r.Stats.Evictions)
@@ -180,4 +195,9 @@ func findPartitions(c *Cluster, report func(Problem)) {
 			report(Problem{Subject: p.Loser, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()})
 		}
 	})(c, report)
+}
+
+// HasEvictingPolicy reports whether the operator has made a region a cache, by choosing such a policy of Redis.
+func HasEvictingPolicy(r *cache.RegionStatus) bool {
+	return strings.HasPrefix(r.Policy, "allkeys-") || strings.HasPrefix(r.Policy, "volatile-")
 }

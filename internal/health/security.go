@@ -35,7 +35,7 @@ var securityConditions = []*Condition{
 		}),
 	},
 	{
-		Code: Strangers, Level: Warning, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
+		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "refused: {subject} ({value} times)",
 		Why:      "either a misconfigured member or an unauthorized host",
 		Remedy:   "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock",

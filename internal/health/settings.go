@@ -35,7 +35,7 @@ var settingConditions = []*Condition{
 		Find:     findRemarks,
 	},
 	{
-		Code: "persist-differs", Level: Warning, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
+		Code: "persist-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
 		Sentence: "{value}",
 		Why:      "after a stop of all nodes, the one without it serves empty regions if it starts first, and what only it has received is lost",
 		Remedy:   "give all nodes the same value, in the ccf or with --persist, and restart those that changed one at a time",

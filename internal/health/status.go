@@ -22,7 +22,7 @@ type Status struct {
 
 // A Host is a process of the cluster.
 type Host struct {
-	Name    string `json:"name"` // with /SERVICE unless that is the default
+	Name    string `json:"name"` // with /SERVICE, unless it is the default one and has only Redis databases
 	Address string `json:"address,omitempty"`
 	Self    bool   `json:"self,omitempty"`
 	Role    string `json:"role"`  // primary, copy or witness; peer without ordered databases
@@ -39,15 +39,23 @@ type Host struct {
 	OnDisk      bool   `json:"on_disk"` // its data outlasts a restart of the machine
 }
 
+// The states of a Host, beside cache.HostBehind, HostMissing and HostRefused.
+const (
+	StateReady   = "ready"
+	StateUnready = "unready"
+	StateLinked  = "linked"
+)
+
 // A Database is a Redis database, or a region that is none.
 type Database struct {
-	Name   string `json:"name"` // its number, or else the region
-	Region string `json:"region"`
-	Mode   string `json:"mode"`
-	Policy string `json:"policy"` // of eviction
-	Keys   int    `json:"keys"`
-	Memory int64  `json:"memory"`
-	OnDisk bool   `json:"on_disk"`
+	Name    string `json:"name"` // its number, or else the region
+	Region  string `json:"region"`
+	Service string `json:"service"`
+	Mode    string `json:"mode"`
+	Policy  string `json:"policy"` // of eviction
+	Keys    int    `json:"keys"`
+	Memory  int64  `json:"memory"`
+	OnDisk  bool   `json:"on_disk"`
 }
 
 // A Backup is a complete backup that a host has written.

@@ -46,6 +46,19 @@ var tierConditions = []*Condition{
 			"WhenLinkDown applies, and writes are queued. lateral stats says why."},
 	},
 	{
+		Code: "remote-refusing", Level: Warning, Topic: TopicLoss, Headline: "Remote tier refuses", Only: InOverview | InAlerts, Delay: time.Minute,
+		Sentence: "the remote tier of region {region} refuses writes: {value}",
+		Why:      "writes are queued or refused, and other readers of the tier get older values",
+		Remedy:   "check the role, memory and ACL of {subject}",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			for _, d := range r.Remotes {
+				if d.Refuses != "" {
+					report(Problem{Subject: d.Servers, Value: d.Refuses})
+				}
+			}
+		}),
+	},
+	{
 		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second, Lenient: InDoctor | InAlerts,
 		Sentence: "region {subject} cannot write to its disk or remote tier",
 		Why:      "the disk or remote tier is failing or cannot keep up",

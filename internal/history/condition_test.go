@@ -34,7 +34,7 @@ func TestNewConditionReachesPeers(t *testing.T) {
 		sick.Store(st.Host)
 		time.Sleep(2 * time.Second)
 		found := healthy.Health(c.T.Context()).Findings
-		if len(found) != 1 || found[0].Do != "cool "+st.Host+"/"+st.Service {
+		if len(found) != 1 || found[0].Do != "cool "+st.Host {
 			c.T.Errorf("findings: %+v", found)
 		}
 		if len(healthy.Sampled()) > 0 || !slices.Equal(other.Sampled(), []string{"fever"}) {

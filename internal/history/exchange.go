@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 const (
@@ -30,7 +31,8 @@ const (
 // A request is what members ask each other, as JSON. Unknown fields are ignored.
 type request struct {
 	Pulse     bool   `json:"pulse,omitempty"`
-	Load      bool   `json:"load,omitempty"` // with the pulse
+	Load      bool   `json:"load,omitempty"`   // with the pulse
+	Report    bool   `json:"report,omitempty"` // likewise
 	Checksums bool   `json:"checksums,omitempty"`
 	Query     *query `json:"query,omitempty"`
 }
@@ -38,6 +40,7 @@ type request struct {
 type response struct {
 	Pulse     pulse             `json:"pulse,omitzero"`
 	Load      *Load             `json:"load,omitempty"`
+	Report    *health.Report    `json:"report,omitempty"`
 	Checksums map[string]string `json:"checksums,omitempty"` // by region
 	Reports   []report          `json:"reports,omitempty"`
 }
@@ -123,6 +126,10 @@ func (m *Monitor) Answer(data []byte) ([]byte, error) {
 		if r.Load {
 			a.Load = m.load()
 		}
+		if r.Report {
+			st := m.nodeStatus()
+			a.Report = new(m.report(&st, a.Pulse))
+		}
 	case r.Checksums:
 		a.Checksums = m.checksums()
 	case q == nil || q.Points < 1 || q.Points > maxPoints || q.Step < 1 || q.Step > day || q.From < 0 || q.From > maxTime || len(q.Metrics) > maxSeries:
@@ -192,7 +199,8 @@ func keepsNoHistory(err error) bool { return errors.Is(err, errOld) || errors.Is
 
 type answer struct {
 	response
-	err error
+	err     error
+	overdue bool // the peer was asked, and the time ran out
 }
 
 func (p peer) ask(ctx context.Context, r request) (a answer) {
@@ -206,7 +214,7 @@ func (p peer) ask(ctx context.Context, r request) (a answer) {
 	case errors.Is(err, errors.ErrUnsupported):
 		a.err = errOld
 	case errors.Is(err, context.DeadlineExceeded):
-		a.err = errNoAnswer
+		a.err, a.overdue = errNoAnswer, true
 	case err != nil:
 		a.err = err
 	case len(data) == 0:

@@ -19,6 +19,7 @@ import (
 // Health is the present state of the cluster.
 type Health struct {
 	Now      int64         `json:"now"` // Unix time
+	Status   health.Status `json:"status"`
 	Tiles    []health.Tile `json:"tiles"`
 	Findings []Finding     `json:"findings"` // the worst first
 	Notes    []string      `json:"notes"`    // members that are not included, and why
@@ -47,9 +48,6 @@ const (
 	// A peer is asked at most every pulseEvery plus pulsePerPeer for each member.
 	pulseEvery   = 200 * time.Millisecond
 	pulsePerPeer = 4 * time.Millisecond
-	// routineAfter is the time in seconds after which eviction from a region that only caches
-	// is normal operation.
-	routineAfter = 300
 )
 
 // pulse reads the links now, and takes the conditions of counters from the latest samples.
@@ -78,9 +76,6 @@ func (m *Monitor) pulse(endpoints []Endpoint) (p pulse) {
 			continue // it is from before a restart, which may have changed the mode
 		}
 		if f.ongoing(now) && health.Lookup(f.Kind).Linger > 0 {
-			if f.Kind == health.Evicting && f.Level == health.Warning && f.Until-f.Since > routineAfter {
-				f.Level = health.OK
-			}
 			p.Findings = append(p.Findings, f)
 		}
 	}
@@ -136,7 +131,7 @@ func (m *Monitor) askPulses(ctx context.Context) {
 		}
 		s.asking = true
 		all.Go(func() {
-			a := p.ask(ctx, request{Pulse: true, Load: true})
+			a := p.ask(ctx, request{Pulse: true, Load: true, Report: true})
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			s.answer, s.at, s.asking = a, time.Now(), false
@@ -172,20 +167,35 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	m.refreshPulses(ctx)
 	sum := m.pulse(m.source.Endpoints())
 	findings, absent := observedBy(m.name, sum.Findings), absences{}
+	var reports []health.Report
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.watched = time.Now()
 	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
 		p := m.pulses[id]
 		absent.add(p.name, p.err)
+		reports = append(reports, p.reportOf(p.name))
 		findings = append(findings, observedBy(p.name, p.Pulse.Findings)...)
 		sum.Delay, sum.Unconfirmed = max(sum.Delay, p.Pulse.Delay), sum.Unconfirmed || p.Pulse.Unconfirmed
 	}
-	sum.Findings = mergeFindings(findings)
+	replicas := m.replicas
+	m.mu.Unlock()
+	st := m.nodeStatus()
+	verdict, vocabulary := m.judge(&st, sum, reports), health.VocabularyOf(st)
+	findings = mergeFindings(findings)
+	translate(findings, vocabulary)
+	sum.Findings = withProblems(findings, &verdict)
 	slices.SortFunc(sum.Findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
 	})
-	return Health{Now: m.source.Now().Unix(), Tiles: tiles(&sum, 1+len(m.pulses), m.replicas), Findings: sum.Findings, Notes: absent.notes()}
+	h := Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas), Findings: sum.Findings, Notes: absent.notes()}
+	for i := range h.Tiles {
+		t := &h.Tiles[i]
+		t.Headline, t.Detail = vocabulary.Text(t.Headline), vocabulary.Text(t.Detail)
+	}
+	for i := range h.Notes {
+		h.Notes[i] = vocabulary.Text(h.Notes[i])
+	}
+	return h
 }
 
 func tiles(sum *pulse, members int, replicas comparison) []health.Tile {

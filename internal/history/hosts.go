@@ -63,7 +63,7 @@ func (m *Monitor) load() *Load {
 	if fresh {
 		return cached
 	}
-	l := &Load{Name: m.name, Process: int64(processBytes()), Operations: operations, Delays: map[string]time.Duration{}}
+	l := &Load{Name: m.name, Process: int64(processBytes()), Operations: operations, Delays: m.delays()}
 	if d, ok := m.source.(Describer); ok {
 		d.Describe(l)
 	}
@@ -72,15 +72,20 @@ func (m *Monitor) load() *Load {
 			l.Clients = &n
 		}
 	}
-	for e, link := range links(m.source.Endpoints()) {
-		if link.Down == "" && !e.stalled(link) && len(l.Delays) < maxDelays {
-			l.Delays[link.Peer] = max(l.Delays[link.Peer], link.Delay)
-		}
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.own, m.ownAt = l, time.Now()
 	return l
+}
+
+func (m *Monitor) delays() map[string]time.Duration {
+	byPeer := map[string]time.Duration{}
+	for e, link := range links(m.source.Endpoints()) {
+		if link.Down == "" && !e.stalled(link) && len(byPeer) < maxDelays {
+			byPeer[link.Peer] = max(byPeer[link.Peer], link.Delay)
+		}
+	}
+	return byPeer
 }
 
 // operations returns Load.Operations as of the last sample.

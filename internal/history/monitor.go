@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 )
 
 // A Source is the node that a Monitor observes.
@@ -85,6 +86,7 @@ type Monitor struct {
 	latency  [buckets]atomic.Uint64
 	querying chan struct{} // held during a query of all members: a link serves few requests at once
 	scanning chan struct{} // held during Usage
+	judging  chan struct{} // held during Status
 	refresh  chan chan struct{}
 	ended    chan struct{}
 
@@ -95,6 +97,8 @@ type Monitor struct {
 	copies   map[string]*backup
 	pulses   map[cache.NodeID]*peerPulse
 	watched  time.Time // of the last call of Health
+	judged   time.Time // of the last call of Status
+	reasons  func(*cache.Status) []cache.Reason
 	pulsed   time.Time // of the last call of refreshPulses
 	replicas comparison
 	clients  func() (n int, served bool) // may be nil
@@ -106,7 +110,7 @@ type Monitor struct {
 func New(name, version string, source Source) *Monitor {
 	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
 		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
-		copies: map[string]*backup{}, pulses: map[cache.NodeID]*peerPulse{}}
+		copies: map[string]*backup{}, pulses: map[cache.NodeID]*peerPulse{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
 	m.Mark("started, version " + version)
 	return m
 }

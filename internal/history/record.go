@@ -17,14 +17,16 @@ import (
 
 // A recorder turns counters into the values of one interval.
 type recorder struct {
-	apis map[string]func() uint64
+	apis  map[string]func() uint64
+	redis func() *cache.RespStatus
 
 	// As of the previous sample.
-	at      time.Time
-	totals  map[key]uint64
-	regions map[string]regionTotals
-	times   map[linkID]cache.Histogram
-	peers   map[string]bool // whether it was linked
+	at          time.Time
+	totals      map[key]uint64
+	regions     map[string]regionTotals
+	times       map[linkID]cache.Histogram
+	peers       map[string]bool // whether it was linked
+	redisBefore cache.RespStatus
 
 	seconds  float32 // length of the interval
 	values   map[key]float32
@@ -45,7 +47,8 @@ type regionTotals struct {
 }
 
 func newRecorder() recorder {
-	return recorder{apis: map[string]func() uint64{}, totals: map[key]uint64{}, regions: map[string]regionTotals{}, values: map[key]float32{}}
+	return recorder{apis: map[string]func() uint64{}, totals: map[key]uint64{}, regions: map[string]regionTotals{}, values: map[key]float32{},
+		redis: func() *cache.RespStatus { return nil }}
 }
 
 // maxLate is how many seconds a late sample fills. A longer pause of the process is a gap.
@@ -70,6 +73,7 @@ func (m *Monitor) record() {
 		r.region(&st)
 	}
 	r.mesh(endpoints)
+	r.refusals(m.name)
 	for api, total := range r.apis {
 		r.counter(key{requests, api}, total())
 	}
@@ -147,14 +151,14 @@ func (r *recorder) region(st *cache.RegionStatus) {
 		found(health.Fragile, "", "")
 	}
 	evicts := r.rate(key{lost, name}, is.evicted, was.evicted) > 0
-	if evicts && !strings.HasPrefix(st.Policy, "allkeys-") { // else it is meant to
+	if evicts && !health.HasEvictingPolicy(st) {
 		holds := fmt.Sprintf("it holds %d elements", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
 		f := sampled(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
 		if !coherence.Mode(st.Mode).Replicated() { // there is a source to load the element from again
-			f.Level = health.Warning
+			f.Level = health.OK
 		}
 		r.findings = append(r.findings, f)
 	}

@@ -41,7 +41,7 @@ const verifyEvery = time.Minute
 // regions whose checksums stay unequal and unchanged, one per round is verified key by key.
 func (m *Monitor) compareReplicas(ctx context.Context) {
 	m.mu.Lock()
-	before, watched := m.replicas, time.Since(m.watched) < 2*compareEvery
+	before, watched := m.replicas, time.Since(m.watched) < 2*compareEvery || time.Since(m.judged) < monitorPeriod
 	m.mu.Unlock()
 	result := comparison{}
 	if watched {

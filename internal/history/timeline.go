@@ -142,6 +142,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	}
 	slices.Sort(out.Members)
 	out.Members, out.Events, out.Notes = slices.Compact(out.Members), mergeFindings(out.Events), absent.notes()
+	translate(out.Events, health.VocabularyOf(m.nodeStatus()))
 	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview)
 	return out, nil
 }

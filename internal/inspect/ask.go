@@ -6,6 +6,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/console"
+	"lateral/internal/health"
+	"lateral/internal/textfmt"
 	"lateral/web"
 )
 
@@ -121,49 +124,96 @@ func Ask(ctx context.Context, cs []*web.Client) []Answer {
 // flags of a command.
 type Selector struct {
 	Locator
-	Service string `placeholder:"NAME" help:"The service to ask, where a region is in several."`
+	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 }
 
-// Pick returns the service that has the region: the one named by --service, or
-// else the only one.
-func (o *Selector) Pick(ctx context.Context, region string) (*web.Client, error) {
+// Pick returns the service that has a region, or a database of that number: the one named by --service, or
+// else the only one. It also returns the name of the region.
+func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error) {
 	cs, err := o.Services(o.Service)
 	if err != nil {
-		return nil, err
+		return Answer{}, "", err
 	}
-	if o.Service != "" {
-		return cs[0], nil // it may create the region from jcs.default
-	}
+	answers := Ask(ctx, cs)
 	var has []*web.Client
-	var regions []string
-	for _, h := range Ask(ctx, cs) {
-		if h.Err != nil {
-			return nil, h.Err
+	var picked Answer
+	for _, a := range answers {
+		if a.Err != nil {
+			return Answer{}, "", a.Err
 		}
-		for _, r := range h.Status.Regions {
-			if r.Region == region {
-				has = append(has, h.Client)
-			}
-			if !slices.Contains(regions, r.Region) {
-				regions = append(regions, r.Region)
-			}
+		if _, found := RegionOf(&a.Status, name); found || o.Service != "" { // it may create the region from jcs.default
+			has, picked = append(has, a.Client), a
 		}
 	}
 	switch len(has) {
-	case 1:
-		return has[0], nil
 	case 0:
-		slices.Sort(regions)
-		saw := "no service has a region " + region
-		if near := ccf.Nearest(region, regions); near != "" {
-			saw += "; did you mean " + near + "?"
-		}
-		return nil, &console.Problem{Saw: saw, Why: "there are: " + strings.Join(regions, ", "),
-			Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
+		return Answer{}, "", noRegion(name, Statuses(answers), cs)
+	case 1:
+		region, _ := RegionOf(&picked.Status, name)
+		return picked, region, nil
 	}
-	return nil, &console.Problem{Saw: fmt.Sprintf("region %s is in several services: %s", region, Names(has)),
-		Why: "each holds elements of its own", Do: "choose one with --service"}
+	v := health.VocabularyOf(Statuses(answers)...)
+	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", v.Text("region"), name, Names(has)),
+		Why: v.Text("each holds elements of its own"), Do: "choose one with --service"}
+}
+
+// RegionOf returns the region with a name, or else that of the database with that number.
+func RegionOf(st *cache.Status, name string) (region string, found bool) {
+	if slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Region == name }) {
+		return name, true
+	}
+	region, found = st.Databases[name]
+	return cmp.Or(region, name), found
+}
+
+// PickUsed is Pick for a command that does not create a database.
+func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, error) {
+	a, region, err := o.Pick(ctx, name)
+	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
+		a.Client.Close()
+		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists those in use"}
+	}
+	return a, region, err
+}
+
+func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
+	if health.VocabularyOf(nodes...) == textfmt.Redis && len(nodes[0].Databases) > 0 {
+		return &console.Problem{Saw: "there is no database " + name, Do: fmt.Sprintf("name one by its number, from 0 to %d", len(nodes[0].Databases)-1)}
+	}
+	var regions []string
+	for _, n := range nodes {
+		for _, r := range n.Regions {
+			regions = append(regions, r.Region)
+		}
+	}
+	slices.Sort(regions)
+	regions = slices.Compact(regions)
+	saw := "no service has a region " + name
+	if near := ccf.Nearest(name, regions); near != "" {
+		saw += "; did you mean " + near + "?"
+	}
+	return &console.Problem{Saw: saw, Why: "there are: " + strings.Join(regions, ", "),
+		Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
+}
+
+// Statuses returns those of the services that have answered.
+func Statuses(answers []Answer) (nodes []cache.Status) {
+	for _, a := range answers {
+		if a.Err == nil {
+			nodes = append(nodes, a.Status)
+		}
+	}
+	return nodes
+}
+
+// Vocabulary asks the running services, or the one with a name, in which terms to report on them.
+func (p *Locator) Vocabulary(ctx context.Context, name string) textfmt.Vocabulary {
+	cs, _ := p.Services(name) // the command reports that none runs
+	for _, c := range cs {
+		defer c.Close()
+	}
+	return health.VocabularyOf(Statuses(Ask(ctx, cs))...)
 }
 
 // PickHost returns the service that --service names, or else the only one with ordered regions.
@@ -185,13 +235,14 @@ func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
 
 // Do runs a command in the service that has its region.
 func (o *Selector) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	client, err := o.Pick(ctx, c.Region)
+	node, region, err := o.Pick(ctx, c.Region)
 	if err != nil {
 		return cache.Reply{}, err
 	}
-	defer client.Close()
+	defer node.Client.Close()
+	c.Region = region
 	// Long enough for a miss that peers are asked for, and for a large value.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return client.Do(ctx, c)
+	return node.Client.Do(ctx, c)
 }

@@ -32,7 +32,7 @@ func (r *Report) AllowChange() {
 			return
 		}
 	}
-	r.Complete = true
+	r.Complete, r.changing = true, true
 	r.Notes = append(r.Notes, "a service here has just started, so --wait takes the different settings for a change under way; lateral mesh without --wait fails until all nodes agree")
 }
 

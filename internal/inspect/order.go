@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/textfmt"
 )
 
 // An Order is the order of the ordered regions as a service of this host sees it.
@@ -33,7 +34,10 @@ func printOrders(s *console.Screen, all []Order) {
 	for _, o := range all {
 		if !slices.Contains(primaries, o.Primary) {
 			primaries = append(primaries, o.Primary)
-			s.Printf("ordered regions of %s: %s\n", o.Service, console.Printable(o.PrimaryText()))
+			if s.Vocabulary == textfmt.JCS || len(all) > 1 {
+				s.Printf("ordered regions of %s: ", o.Service)
+			}
+			s.Printf("%s\n", console.Printable(o.PrimaryText()))
 			printHosts(s, o.Hosts)
 		}
 		others := partitions
@@ -46,7 +50,9 @@ func printOrders(s *console.Screen, all []Order) {
 	for _, p := range partitions {
 		s.Printf("%s\n", s.Paint(console.Yellow, p.Ended.Local().Format(time.DateTime)+": "+console.Printable(p.Summary())))
 		for _, key := range p.Keys {
-			s.Printf("    %s\n", console.Escape(key))
+			region, key, _ := strings.Cut(console.Escape(key), " ")
+			s.Printf("    %s ", region)
+			s.Verbatim().Printf("%s\n", key)
 		}
 		if p.Collisions > len(p.Keys) {
 			s.Printf("    and others\n")

@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/health"
+	"lateral/internal/textfmt"
 )
 
 // printReplicated prints for each endpoint of this host up to which time all peers have all
@@ -63,7 +64,9 @@ func Print(s *console.Screen, r *Report) {
 		s.Table("  ", t)
 	}
 	s.Printf("\n")
-	printReplicated(s, r)
+	if s.Vocabulary == textfmt.JCS { // databases wait for no member
+		printReplicated(s, r)
+	}
 	if !r.alone {
 		printOrders(s, r.Order)
 	}
@@ -83,6 +86,9 @@ func Print(s *console.Screen, r *Report) {
 		s.Printf("%s\n", hint)
 	}
 	s.Printf("%s\n", s.Paint(c, r.Summary()))
+	if r.Complete && r.Status != nil && !r.Status.Healthy {
+		s.Verbatim().Printf("%s; see lateral status\n", s.Paint(console.Red, console.Escape(r.Status.Summary)))
+	}
 }
 
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
@@ -115,7 +121,7 @@ func printGroup(s *console.Screen, g Group) {
 	names := make([]string, len(g.Members))
 	width := 0
 	for i, m := range g.Members {
-		names[i] = memberName(m)
+		names[i] = s.Vocabulary.Text(memberName(m))
 		width = max(width, utf8.RuneCountInString(names[i]))
 	}
 	var head strings.Builder

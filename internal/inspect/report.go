@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/console"
 	"lateral/internal/health"
+	"lateral/internal/textfmt"
 	"lateral/web"
 )
 
@@ -18,6 +19,7 @@ import (
 // the JSON of lateral mesh.
 type Report struct {
 	cache.MeshStatus
+	Healthy    bool           `json:"healthy"`                // as Status has it
 	Wanted     int            `json:"nodes_wanted,omitempty"` // --nodes
 	Services   []Service      `json:"services"`               // that were asked
 	Groups     []Group        `json:"groups"`
@@ -27,6 +29,12 @@ type Report struct {
 
 	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
 
+	// Status is the verdict on all hosts. It is nil before Judge.
+	Status     *health.Status     `json:"-"`
+	Vocabulary textfmt.Vocabulary `json:"-"`
+
+	answers   []Answer
+	changing  bool // see AllowChange
 	unsettled bool // see health.Condition
 	linked    bool // it would be complete without its faults
 	restarted bool // see justStarted
@@ -62,7 +70,7 @@ func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
 // Merge makes a report of the answers of services. It also returns the status
 // of each service that answered, and closes the clients.
 func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
-	r = &Report{Wanted: wanted, Services: []Service{}}
+	r = &Report{Wanted: wanted, Services: []Service{}, answers: answers}
 	unanswered := map[string]error{}
 	for _, h := range answers {
 		h.Client.Close()
@@ -87,7 +95,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
-	r.Order = orders(nodes)
+	r.Order, r.Vocabulary = orders(nodes), health.VocabularyOf(nodes...)
 	r.alone = AllStandalone(nodes)
 	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"syscall"
 	"time"
 
 	"lateral/cache"
@@ -151,12 +152,19 @@ func (linkedAlready) Unwrap() error { return errDuplicate }
 func dialError(addr string, err error) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("%s does not answer: the host is down, its process is stopped or a firewall drops TCP to that port", addr)
+		return unreachableError{fmt.Errorf("%s does not answer: the host is down, its process is stopped or a firewall drops TCP to that port", addr)}
 	case isRefused(err):
-		return fmt.Errorf("%s refuses connections: nothing listens on that port", addr)
+		return unreachableError{fmt.Errorf("%s refuses connections: nothing listens on that port", addr)}
+	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH), errors.As(err, new(*net.DNSError)):
+		return unreachableError{fmt.Errorf("%s: %w", addr, cause(err))}
 	}
 	return fmt.Errorf("%s: %w", addr, cause(err))
 }
+
+// An unreachableError says that no process has answered.
+type unreachableError struct{ error }
+
+func (e unreachableError) Unwrap() error { return e.error }
 
 // introduce exchanges the hellos on the dialling side.
 func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {

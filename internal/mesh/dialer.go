@@ -23,8 +23,9 @@ type Dialer struct {
 
 	mu       sync.Mutex // guards what follows; taken before Roster.mu
 	pursuits map[string]context.CancelFunc
-	failures map[string]string // pursuit → reason why the last dial failed
-	answers  map[string]answer // address → result of the last dial
+	failures map[string]string   // pursuit → reason why the last dial failed
+	warned   map[string][]string // pursuit → the failures that were logged since its last link
+	answers  map[string]answer   // address → result of the last dial
 }
 
 // linker is what a Dialer uses of its Mesh.
@@ -43,6 +44,7 @@ func (d *Dialer) linkUp(id cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.failures, id.String())
+	delete(d.warned, id.String())
 }
 
 // linkDown records why the link of a pursued member has ended.
@@ -63,6 +65,7 @@ func (d *Dialer) endPursuits() {
 	}
 	clear(d.pursuits)
 	clear(d.failures)
+	clear(d.warned)
 }
 
 func (d *Dialer) forgetAnswers() {

@@ -175,8 +175,10 @@ func (m *Mesh) supersede(known []Peer) {
 		return
 	}
 	for _, p := range lost {
-		m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions",
-			"peer", p.Name(), "dropped", m.DropStale())
+		dropped := m.DropStale()
+		if dropped > 0 {
+			m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "peer", p.Name(), "dropped", dropped)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"lateral/cache"
@@ -69,6 +70,7 @@ func (d *Dialer) letGo(wanted map[string]Peer) {
 			explained = explained || d.failures[k] != ""
 			delete(d.pursuits, k)
 			delete(d.failures, k)
+			delete(d.warned, k)
 		}
 	}
 	d.mu.Unlock()
@@ -162,7 +164,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		case errors.Is(err, errDuplicate):
 			d.note(k, "")
 		default:
-			d.note(k, err.Error())
+			d.noteFailure(k, err)
 			if p, ok := d.c.Directory.Peer(id); ok {
 				d.links.dropReplaced([]Peer{p})
 			}
@@ -203,7 +205,29 @@ func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Dura
 	}
 }
 
-// note stores why a pursuit has no link, for the status, and logs a changed reason.
+// maxWarnings bounds those of one outage.
+const maxWarnings = 4
+
+// noteFailure is note for a dial, and logs each reason once in an outage. All failures to reach a
+// peer count as one, because those of a dead host alternate as its ARP entry expires.
+func (d *Dialer) noteFailure(k string, err error) {
+	d.note(k, err.Error())
+	kind := err.Error()
+	if errors.As(err, new(unreachableError)) {
+		kind = ""
+	}
+	d.mu.Lock()
+	news := d.pursuits[k] != nil && len(d.warned[k]) < maxWarnings && !slices.Contains(d.warned[k], kind)
+	if news {
+		d.warned[k] = append(d.warned[k], kind)
+	}
+	d.mu.Unlock()
+	if news {
+		d.c.Logger.Warn("no link", "peer", d.Called(k), "error", err.Error())
+	}
+}
+
+// note stores why a pursuit has no link, for the status.
 func (d *Dialer) note(k, reason string) {
 	d.mu.Lock()
 	old := d.failures[k]
@@ -212,10 +236,10 @@ func (d *Dialer) note(k, reason string) {
 		return
 	}
 	d.failures[k] = reason
-	d.mu.Unlock()
-	if reason != "" && reason != old {
-		d.c.Logger.Warn("no link", "peer", d.Called(k), "error", reason)
+	if reason == "" {
+		delete(d.warned, k)
 	}
+	d.mu.Unlock()
 	if reason != old {
 		d.links.rowChanged()
 	}

@@ -4,6 +4,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,9 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 		}
 		v := e.mesh.Vitals()
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
+		if e.hasOnlyOrder() { // its list of hosts says which are behind
+			h.Stable = cache.StableStatus{Known: true}
+		}
 		h.Apart, _ = e.apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))
@@ -67,6 +71,11 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 		out = append(out, h)
 	}
 	return out
+}
+
+// hasOnlyOrder reports whether no region of the endpoint depends on the progress of members.
+func (e *endpoint) hasOnlyOrder() bool {
+	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.order == nil })
 }
 
 func (n monitored) Describe(l *history.Load) {

@@ -28,6 +28,7 @@ func (n *Node) Status() cache.Status {
 	for _, r := range n.regions.all() {
 		st.Regions = append(st.Regions, n.regionStatus(r))
 	}
+	st.Databases = n.databaseRegions()
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	st.Persistence = n.persistenceStatus()
 	st.Backup = n.archive.Load().Status()
@@ -35,6 +36,17 @@ func (n *Node) Status() cache.Status {
 		st.Differences = e.gossip.Differences()
 	}
 	return st
+}
+
+func (n *Node) databaseRegions() map[string]string {
+	if len(n.ccf.Databases) == 0 {
+		return nil
+	}
+	regions := make(map[string]string, len(n.ccf.Databases))
+	for _, d := range n.ccf.Databases {
+		regions[d.Name] = d.Region
+	}
+	return regions
 }
 
 // regionStatus adds what the links know to the region's own status.
@@ -117,6 +129,9 @@ func (e *endpoint) discovery() string {
 
 func (m *memoryEngine) Status() cache.RegionStatus {
 	st := m.Counters()
+	if m.Table().Refuses() {
+		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
+	}
 	if m.outage != nil {
 		st.StaleMost, st.StaleNow = m.stale()
 	}

@@ -309,7 +309,7 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}
-	if st.Primary == "" && o.state.Fitness.serves() && time.Since(o.vacant) > o.config.Silence {
+	if st.Primary == "" && o.state.Fitness.serves() && !o.vacant.IsZero() && time.Since(o.vacant) > o.config.Silence {
 		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
 	}
 	if name := o.busyMember(); name != "" {

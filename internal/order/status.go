@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/order/view"
 )
 
 // Status returns the host as operators see it.
@@ -33,6 +34,12 @@ func (o *Order) describeHosts(st *cache.OrderStatus) {
 	}
 	v := o.View()
 	st.View, st.Unsaved = v.Number, o.RecordProblem()
+	if o.Current() && o.LacksReplicas() {
+		st.UnmetMinReplicas = o.MinReplicas()
+	}
+	if v.IsPair() && v.TakeoverAfter != view.Never {
+		st.TakeoverAfter = v.TakeoverAfter
+	}
 	self := hosts[slices.IndexFunc(hosts, func(h HostState) bool { return h.Self })]
 	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
 	switch {

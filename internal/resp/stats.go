@@ -23,7 +23,7 @@ type counts struct {
 }
 
 // errorCodes are the first words of our errors.
-var errorCodes = []string{"BUSYGROUP", "ERR", "EXECABORT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
+var errorCodes = []string{"BUSY", "BUSYGROUP", "CLUSTERDOWN", "ERR", "EXECABORT", "INDOUBT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
 	"NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
 
 // Names for commands and errors that have no counter of their own.

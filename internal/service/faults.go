@@ -32,7 +32,9 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 	f.open = map[cache.Fault]*openFault{}
 	for _, fault := range faults {
 		text := fault.Text
-		fault.Text = ""
+		if !isMissingHost(fault) { // only its text says which
+			fault.Text = ""
+		}
 		if f.open[fault] != nil {
 			continue
 		}
@@ -66,7 +68,7 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case fault.Kind == cache.FaultUnwritable:
 			log.Info("region takes writes again", "region", fault.Region)
 		default:
-			log.Info("fault has ended", "code", fault.Kind)
+			log.Info("fault has ended", "code", fault.Kind, "was", o.logged)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/node"
 	"lateral/internal/redisconf"
+	"lateral/internal/textfmt"
 )
 
 // habitOptions are the flags of redis-server, and two settings of the cluster. They are read as the lines of a redis.conf are.
@@ -218,6 +219,9 @@ func (v *service) logHabits() error {
 	}
 	o := v.options
 	v.log = newLog(o.Log, v.logQueue, &v.level)
+	if o.Log != "json" && VocabularyOf(v.config) == textfmt.Redis { // programs match the fields of JSON
+		v.log = slog.New(translator{v.log.Handler()})
+	}
 	if o.redis.HidesUserData {
 		v.log = slog.New(redactor{v.log.Handler()})
 	}

@@ -12,6 +12,8 @@ import (
 
 // recordHistory starts the node's history, with the requests of the RESP API.
 func (v *service) recordHistory() {
+	v.node.History().UseReasons(v.reasons)
+	v.node.History().WatchRedis(v.respStatus)
 	v.node.History().CountRequests("RESP", func() (total uint64) {
 		if st := v.respStatus(); st != nil {
 			for _, n := range st.Commands {

@@ -19,7 +19,13 @@ import (
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
 		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.reasons,
-		Sampled: func() []string { return v.node.History().Sampled() }}))
+		Sampled: func() []string { return v.node.History().Sampled() }, Healthy: v.healthy}))
+}
+
+// healthy is the verdict of lateral status.
+func (v *service) healthy() bool {
+	st, err := v.node.History().Status(context.Background()) // it bounds its wait for peers
+	return err == nil && st.Healthy
 }
 
 // respStatus is the status of the RESP API, nil if there is none.

@@ -77,7 +77,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Config == nil {
 		return nil, err
 	}
-	err = cmp.Or(o.finishHabits(p), err)
+	err = cmp.Or(o.finishHabits(p), err, o.checkShadowing(p))
 	if err != nil {
 		return p, err
 	}

@@ -130,7 +130,7 @@ func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
 	case m.Complete && (is != c.mesh || c.incompleteLogged):
 		c.log.Info("mesh complete", "nodes", is.nodes, "links", is.links)
 		c.mesh, c.incompleteLogged, c.incompleteSince = is, false, time.Time{}
-	case len(m.Missing) == 0: // faults have lines of their own
+	case len(m.Missing) == 0, slices.ContainsFunc(m.Faults, isMissingHost): // faults have lines of their own
 		c.incompleteSince = time.Time{}
 	case c.incompleteSince.IsZero():
 		c.incompleteSince = now
@@ -139,6 +139,8 @@ func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
 		c.log.Warn("mesh incomplete", "nodes", is.nodes, "links", is.links, "expected", m.Expected, "missing", missingText(m.Missing))
 	}
 }
+
+func isMissingHost(f cache.Fault) bool { return f.Kind == health.HostMissing }
 
 func missingText(list []cache.MissingLink) string {
 	var parts []string

@@ -79,7 +79,7 @@ func describeCluster(st *cache.Status) string {
 		files = " (" + strings.Join(st.Files, ", ") + ")"
 	}
 	if len(st.Endpoints) == 0 || st.Endpoints[0].Standalone {
-		return "none: this node joins no other" + files
+		return "none: this host joins no other" + files
 	}
 	e := &st.Endpoints[0]
 	access := "without a secret"
@@ -87,7 +87,7 @@ func describeCluster(st *cache.Status) string {
 		access = "encrypted"
 	}
 	_, port, _ := net.SplitHostPort(e.Listen)
-	return fmt.Sprintf("%s, %s, on port %s%s; lateral mesh shows the hosts", strconv.Quote(e.Cluster), access, cmp.Or(port, "none"), files)
+	return fmt.Sprintf("%s, %s, on port %s%s; lateral status shows the hosts", strconv.Quote(e.Cluster), access, cmp.Or(port, "none"), files)
 }
 
 func isSecured(e *cache.EndpointStatus) bool {

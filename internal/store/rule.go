@@ -3,10 +3,11 @@
 package store
 
 import (
-	"lateral/cache"
-	"lateral/internal/eviction"
 	"math/rand/v2"
 	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/eviction"
 )
 
 // A rule is an eviction.Rule as a table applies it.
@@ -49,8 +50,11 @@ func (t *Table) Admit() bool {
 		return true
 	}
 	t.evictToBounds()
-	return t.evictableBytes() > 0 || !t.exceedsRule() // the Primary evicts for a Follower, and a freeze postpones that
+	return !t.Refuses() // the Primary evicts for a Follower, and a freeze postpones that
 }
+
+// Refuses reports whether the table is over the limit of its rule, and has nothing to evict.
+func (t *Table) Refuses() bool { return t.exceedsRule() && t.evictableBytes() <= 0 }
 
 // evictByRule is called with evicting held.
 func (t *Table) evictByRule() {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -31,6 +32,17 @@ func (s *site) eventually(h *lab.Host, what string, ok func(cache.MeshStatus) bo
 		return fmt.Errorf("%s: not yet: %s: complete %v, %d of %d, missing %+v", h.Name, what, st.Complete, st.Present, st.Expected, st.Missing)
 	})
 	s.t.Logf("%s: %s after %v", h.Name, what, time.Since(began).Round(10*time.Millisecond))
+}
+
+// awaitStatus waits until lateral status has an exit status, and a line that matches a pattern.
+func (s *site) awaitStatus(h *lab.Host, status int, pattern string) {
+	s.t.Helper()
+	lab.Eventually(s.t, lab.Patience, func() error {
+		if out, code := s.lateral(h, "status"); code != status || !regexp.MustCompile("(?m)"+pattern).MatchString(out) {
+			return fmt.Errorf("%s: exit status %d, want %d and %s\n%s", h.Name, code, status, pattern, out)
+		}
+		return nil
+	})
 }
 
 // TestSameInstant starts everything at once, many times: never
@@ -151,7 +163,9 @@ func TestInterfaceFlap(t *testing.T) {
 	h := s.Hosts[1]
 	h.LinkDown()
 	s.eventually(s.Hosts[0], "sees the links to oxgw02 gone", func(st cache.MeshStatus) bool { return !st.Complete })
+	s.awaitStatus(s.Hosts[0], 1, "^✗ no link.*oxgw02")
 	h.LinkUp()
+	s.awaitStatus(s.Hosts[0], 0, "^healthy")
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
@@ -264,8 +278,10 @@ func TestKill(t *testing.T) {
 	s.eventually(gw2, "misses the four links of the killed service", func(st cache.MeshStatus) bool {
 		return !st.Complete && len(st.Missing) == 4 && st.Missing[0].Reason != ""
 	})
+	s.awaitStatus(gw2, 1, "^✗ no link to oxgw01/groupware")
 	s.must(gw2, "put", "SessionCache", "s1", "while away")
 	procs["oxgw01/groupware"] = s.run(gw1, "groupware")
+	s.awaitStatus(gw2, 0, "^healthy")
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
 		s.agree(h, procs)
@@ -296,7 +312,9 @@ func TestSilentDrop(t *testing.T) {
 	s.must(gw1, "put", "SessionCache", "during", "the drop")
 	s.eventually(gw2, "notices the silence", func(st cache.MeshStatus) bool { return !st.Complete })
 	procs["oxgw02/groupware"].WaitLine("nothing was received for 5s", lab.Patience)
+	s.awaitStatus(gw2, 1, "^✗ no link.*oxgw01")
 	s.Heal()
+	s.awaitStatus(gw2, 0, "^healthy")
 	s.complete(4, 7)
 	for _, h := range s.Hosts {
 		s.agree(h, procs)

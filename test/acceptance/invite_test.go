@@ -41,7 +41,7 @@ func TestInvitation(t *testing.T) {
 			awaitBoth := func() {
 				for _, n := range both {
 					n.AwaitReady()
-					n.AwaitOutput("mesh", 0, "mesh complete: 1 of 1 links, 2 nodes")
+					n.AwaitOutput("mesh", 0, "mesh complete: 1 of 1 links, 2 hosts")
 				}
 			}
 			awaitBoth()
@@ -70,7 +70,7 @@ func TestInvitation(t *testing.T) {
 			awaitBoth()
 			a.expectSessions(0, 0, written)
 			b.expectSessions(0, 0, written)
-			staging.AwaitOutput("mesh", 0, "1 node")
+			staging.AwaitOutput("mesh", 0, "1 host")
 			if out := a.Lateral("mesh"); strings.Contains(out, "refused") {
 				t.Errorf("the other installation is reported:\n%s", out)
 			}
@@ -78,7 +78,7 @@ func TestInvitation(t *testing.T) {
 			must(t, b.dbs[0].FlushAll(t.Context()).Err())
 			b.Proc.WaitLine(`msg="a client flushes" command=FLUSHALL client=127.0.0.1:`, lab.Patience)
 			for _, n := range both {
-				n.Proc.WaitLine(fmt.Sprintf(`msg="region flushed" region=RespDB0 keys=%d written_by=oxgw0`, written), lab.Patience)
+				n.Proc.WaitLine(fmt.Sprintf(`msg="database flushed" database=0 keys=%d written_by=oxgw0`, written), lab.Patience)
 			}
 		})
 	}

@@ -62,8 +62,10 @@ func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
 		}
 		return nil
 	})
+	units[0].AwaitProblem(sick.Host)
 	sick.Run("nft", "delete table inet hole")
 	sick.Lateral("ready", "--wait", "1m")
+	units[0].AwaitHealthy()
 	healed := sick.connect()
 	defer healed.close()
 	if n, err := healed[ackedDB].StrLen(t.Context(), "s").Result(); n != 3000 {

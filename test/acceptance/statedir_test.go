@@ -33,12 +33,14 @@ func TestFullStateDirectory(t *testing.T) {
 	fill()
 	n.writeSessions(orderedDB, 100, 200)
 	n.AwaitOutput("mesh", 1, "1 disk problem")
+	n.AwaitOutput("status", 1, "no space left on device")
 	n.AwaitOutput("ready", 0, "no space left on device")
 	n.AwaitOutput("stats", 0, "in memory only")
 	n.expectSessions(orderedDB, 0, 200)
 
 	n.Run("rm", "state/ballast")
 	n.AwaitOutput("mesh", 0, "mesh complete")
+	n.AwaitHealthy()
 	awaitDisks(t, n)
 	n.Proc.Kill()
 	n.start()
@@ -77,6 +79,7 @@ func TestMissingHost(t *testing.T) {
 	a.start()
 	name := b.Name + "/web"
 	a.AwaitOutput("ready", 1, "lacks the latest writes, and waits for "+name)
+	a.AwaitOutput("status", 1, "lacks the latest writes, and waits for "+name)
 	a.AwaitOutput("takeover", 1, "--force")
 	a.Lateral("takeover", "--force")
 	a.AwaitReady()

@@ -123,6 +123,7 @@ func (r *trial) toggle(hosts ...*process.Host) {
 func (r *trial) awaitRecovery(name string, limit time.Duration, excused []*process.Host) {
 	lab.Eventually(r.T, lab.Patience, r.findPrimary)
 	r.toggle(excused...)
+	r.After(r.primary).AwaitHealthy()
 	r.awaitProgress()
 	r.history.endDoubts()
 	wait, stalled := r.takeSlowest()
@@ -161,6 +162,7 @@ func (r *trial) join(h *process.Host) {
 func (r *trial) restart(end func(*process.Host)) func(*process.Host) {
 	return func(h *process.Host) {
 		end(h)
+		r.After(h).AwaitProblem(h)
 		r.awaitProgress()
 		r.Heal()
 		h.Boot()
@@ -192,6 +194,7 @@ func (r *trial) pauseLong(h *process.Host) {
 }
 
 func (r *trial) resume(h *process.Host, late lateRequests) {
+	r.After(h).AwaitProblem(h)
 	r.awaitProgress()
 	late.send()
 	time.Sleep(20 * time.Millisecond)
@@ -202,6 +205,7 @@ func (r *trial) cut(begin func(*process.Host)) func(*process.Host) {
 	return func(h *process.Host) {
 		begin(h)
 		time.Sleep(cutTime)
+		r.After(h).AwaitProblem(h)
 		r.awaitProgress()
 		r.Heal()
 	}
@@ -226,6 +230,9 @@ func (r *trial) stepClock(h *process.Host) {
 	for _, ahead := range []time.Duration{2 * time.Hour, -time.Hour, 0} {
 		h.SetClock(ahead)
 		time.Sleep(500 * time.Millisecond)
+		if ahead != 0 {
+			r.After(h).AwaitProblem(h)
+		}
 		r.awaitProgress()
 	}
 }
@@ -281,6 +288,7 @@ func (r *trial) dwindle() {
 		r.awaitProgress()
 	}
 	for _, h := range killed {
+		r.After(r.primary).AwaitProblem(h)
 		h.Boot()
 	}
 	r.awaitRecovery("kills in turn", afterExit, killed)

@@ -44,7 +44,7 @@ func TestAcknowledged(t *testing.T) {
 		d.want("0 stored, 8 refused", "set cut 8")
 		d.want("0", "missing")
 	}
-	s.lateral(s.a, "mesh", "--nodes", "2") // the link is up, as far as is known
+	s.lateral(s.a, "mesh", "--nodes", "2", "--wait", "1ms") // the link is up, as far as is known
 	s.Heal()
 	say("packets pass")
 	for _, d := range ds {

@@ -25,6 +25,7 @@ import (
 	"lateral/internal/cli/preflight"
 	"lateral/internal/console"
 	"lateral/internal/doctor"
+	"lateral/internal/health"
 	"lateral/internal/host"
 	"lateral/internal/inspect"
 	"lateral/web"
@@ -125,7 +126,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else {
-		err = r.Write(s.Out, s.Out.Colours)
+		err = r.In(health.VocabularyOf(running...)).Write(s.Out, s.Out.Colours)
 	}
 	if err != nil {
 		return err
@@ -156,13 +157,18 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 		return err
 	}
 	r := doctor.Cluster(surveys)
-	if list, _, _ := c.services(c.running(parent)); len(list) > 0 && !needMulticast(list) {
+	running := c.running(parent)
+	if list, _, _ := c.services(running); len(list) > 0 && !needMulticast(list) {
 		r = r.WithoutMulticast()
 	}
 	if c.JSON {
 		err = s.Out.JSON(r)
-	} else if err = doctor.WriteTable(s.Out, r.Surveys); err == nil {
-		err = r.Write(s.Out, s.Out.Colours)
+	} else {
+		var tables strings.Builder
+		err = doctor.WriteTable(&tables, r.Surveys)
+		s.Use(health.VocabularyOf(running...))
+		s.Out.Printf("%s", tables.String())
+		err = errors.Join(err, r.In(s.Out.Vocabulary).Write(s.Out, s.Out.Colours))
 	}
 	if err != nil {
 		return err

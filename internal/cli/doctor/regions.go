@@ -12,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/coherence"
+	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/internal/health"
 )
@@ -37,7 +38,7 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 		case len(remarks) > 0:
 			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d shared regions differ in nothing that changes answers", shared), Details: remarks})
 		default:
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d shared regions are the same on all linked members", shared)})
+			out = append(out, doctor.Finding{Saw: "all linked members have the same settings for " + console.Count(shared, "shared region")})
 		}
 		return out
 	}}

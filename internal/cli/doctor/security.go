@@ -15,6 +15,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/ccffiles"
 	"lateral/internal/cli/preflight"
+	"lateral/internal/console"
 	"lateral/internal/doctor"
 	"lateral/secret"
 )
@@ -52,7 +53,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 		}
 		out = append(out, findingsOf("security", running...)...)
 		if len(out) == 0 && proven > 0 {
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d endpoints authenticate their peers; none was refused", proven)})
+			out = append(out, doctor.Finding{Saw: "peers are authenticated on " + console.Count(proven, "port") + "; none was refused"})
 		}
 		return out
 	}}

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/testutil/lab"
+	"lateral/web"
 )
 
 // Try runs a command of the program, and returns both its outputs and its exit status.
@@ -93,4 +94,35 @@ func (h *Host) Order() cache.OrderStatus {
 		h.T.Fatalf("%s has no ordered region", h.Name)
 	}
 	return *all[0].Order
+}
+
+// AwaitProblem waits until the status of this host has a problem that names another.
+func (h *Host) AwaitProblem(of *Host) {
+	h.T.Helper()
+	h.awaitStatus("a problem of "+of.Name, func(st web.ClusterStatus) bool {
+		for _, p := range st.Problems {
+			if strings.Contains(p.Text, of.Name) {
+				return !st.Healthy
+			}
+		}
+		return false
+	})
+}
+
+// AwaitHealthy waits until the status of this host has no problem.
+func (h *Host) AwaitHealthy() {
+	h.T.Helper()
+	h.awaitStatus("no problem", func(st web.ClusterStatus) bool { return st.Healthy })
+}
+
+// awaitStatus polls the route of lateral status, because starting processes would delay the hosts.
+func (h *Host) awaitStatus(what string, wanted func(web.ClusterStatus) bool) {
+	h.T.Helper()
+	lab.Eventually(h.T, lab.Patience, func() error {
+		st, err := h.HTTP.Cluster(h.T.Context())
+		if err == nil && !wanted(st) {
+			return fmt.Errorf("%s: want %s: %+v", h.Name, what, st.Problems)
+		}
+		return err
+	})
 }

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import "time"
+
+// Codes of what Redis clients are told. These conditions count replies, so they cover causes that have no row.
+const (
+	ClientsFull = "clients-full"
+	Refusals    = "refusals"
+)
+
+// refusalLinger bridges the pauses between the attempts of clients.
+const refusalLinger = 5 * time.Second
+
+var clientConditions = []*Condition{
+	{
+		Code: ClientsFull, Level: Failure, Topic: TopicSpeed, Headline: "Too many clients", Sampled: true, Linger: refusalLinger, Delay: time.Minute,
+		Sentence: "{subject} refuses connections; maxclients is {value}",
+		Why:      "new clients cannot connect",
+		Remedy:   "look for a leak with CLIENT LIST, or on {subject}:\n    lateral config set maxclients N",
+	},
+	{
+		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,
+		Sentence: "{subject} has just refused commands with {value}",
+		Why:      "clients get errors for valid commands",
+		Remedy:   "the error that the application logs has the cause; this lists the limits:\n    lateral config show",
+	},
+}
+
+// RefusalCodes are the first words of the errors that follow from the state of the cluster, and not from the request.
+var RefusalCodes = []string{"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "OOM"}

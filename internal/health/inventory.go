@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+)
+
+// hostsOf returns the listed hosts and the other members that a node knows, each with what it reports.
+func hostsOf(n *cache.Status, reports []Report) []Host {
+	hosts := listedHosts(n)
+	add := func(h Host) {
+		same := func(o Host) bool { return o.Name == h.Name || o.Address == h.Name }
+		if !slices.ContainsFunc(hosts, same) {
+			hosts = append(hosts, h)
+		}
+	}
+	for _, e := range n.Endpoints {
+		for _, l := range e.Links {
+			add(Host{Name: processName(l.To), Address: l.To.Addr, Role: "peer", State: StateLinked})
+		}
+	}
+	add(Host{Name: nodeName(n), Self: true, Role: "peer", State: StateLinked})
+	for _, e := range n.Endpoints {
+		for _, m := range e.Members {
+			h := Host{Name: processName(memberParty(m)), Address: m.Addr, Role: "peer", State: cache.HostMissing}
+			if m.Receive || e.Listen != "" { // two that only send need no link
+				add(h)
+			}
+		}
+	}
+	writer := &reports[0] // lags are measured where writes begin
+	for i := range reports {
+		r := &reports[i]
+		at := slices.IndexFunc(hosts, func(h Host) bool {
+			return h.Name == r.Host.Name && h.Self == (i == 0) && !h.Reported && h.State != cache.HostMissing
+		})
+		if at < 0 || !r.Host.Reported {
+			continue
+		}
+		hosts[at] = hosts[at].with(r.Host)
+		if hosts[at].Role == "primary" {
+			writer = r
+		}
+	}
+	for i := range hosts {
+		hosts[i].Lag = writer.Delays[hosts[i].Name].Milliseconds()
+	}
+	return hosts
+}
+
+func listedHosts(n *cache.Status) (hosts []Host) {
+	if n.Order == nil {
+		return nil
+	}
+	for _, listed := range n.Order.Hosts {
+		h := Host{Name: listed.Name, Self: listed.Self, Role: listed.Role(), State: listed.State}
+		if h.State == cache.HostCurrent {
+			h.State = StateLinked
+		}
+		if len(listed.Addrs) > 0 {
+			h.Address = listed.Addrs[0]
+		}
+		hosts = append(hosts, h)
+	}
+	return hosts
+}
+
+// with adds what a host says of itself to what the cluster says of it.
+func (h Host) with(own Host) Host {
+	own.Address, own.Self, own.Role = h.Address, h.Self, h.Role
+	if h.State != StateLinked {
+		own.State = h.State
+	}
+	return own
+}
+
+func databasesOf(n *cache.Status) []Database {
+	list := []Database{}
+	if n.Order != nil && slices.ContainsFunc(n.Order.Hosts, func(h cache.HostStatus) bool { return h.Self && h.Witness }) {
+		return list
+	}
+	memory, numbers, disk := map[string]int64{}, map[string]string{}, n.OnDisk()
+	for _, r := range n.Memory.Regions {
+		memory[r.Region] = r.Data + r.Tombstones
+	}
+	for number, region := range n.Databases {
+		if rank(number) < rank(numbers[region]) {
+			numbers[region] = number
+		}
+	}
+	for i := range n.Regions {
+		r := &n.Regions[i]
+		d := Database{Name: cmp.Or(numbers[r.Region], r.Region), Region: r.Region, Service: n.Service, Mode: r.Mode, Policy: r.Policy,
+			Keys: r.Elements, Memory: memory[r.Region], OnDisk: disk != nil && slices.Contains(disk.Regions, r.Region)}
+		chosen := HasEvictingPolicy(r) || r.Policy == "noeviction"
+		if IsPlainDatabase(r.Region, r.Mode) && !chosen {
+			d.Policy = n.Memory.Policy
+		}
+		list = append(list, d)
+	}
+	slices.SortFunc(list, func(a, b Database) int {
+		return cmp.Or(cmp.Compare(rank(a.Name), rank(b.Name)), strings.Compare(a.Name, b.Name))
+	})
+	return list
+}
+
+// rank orders numbers before names.
+func rank(name string) int {
+	if number, err := strconv.Atoi(name); err == nil {
+		return number
+	}
+	return math.MaxInt
+}

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/coherence"
+	"lateral/internal/textfmt"
+)
+
+// survivalOf returns what the weakest of a node's regions survives.
+func survivalOf(n *cache.Status, hosts []Host) Survival {
+	s := Survival{Hosts: math.MaxInt, Split: true}
+	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Obstacle != "")
+	if listed {
+		s.limitTo(orderSurvives(n.Order))
+	}
+	for _, x := range ExactRegions([]cache.Status{*n}) {
+		s.limitTo(Survival{Hosts: x.SurvivesHosts, Split: true, Text: []string{"The " + x.Summary() + "."}})
+	}
+	var replicas []int
+	for i := range n.Regions {
+		mode := coherence.Mode(n.Regions[i].Mode)
+		if mode.Replicated() && (mode != coherence.Ordered || !listed) {
+			replicas = append(replicas, otherHostsWith(n, n.Regions[i].Region))
+		}
+	}
+	if len(replicas) > 0 {
+		s.limitTo(replicasSurvive(slices.Min(replicas)))
+	}
+	if len(s.Text) == 0 {
+		s.Hosts = otherHostsWith(n, "")
+		s.Text = []string{"Regions that only cache survive the loss of any other host."}
+	}
+	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool { return h.OnDisk && h.Role != "witness" && h.State != cache.HostBehind })
+	if s.Restart {
+		s.Text = append(s.Text, "It survives a restart of all hosts.")
+	} else {
+		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
+	}
+	return s
+}
+
+func (s *Survival) limitTo(o Survival) {
+	s.Hosts, s.Split, s.Restart = min(s.Hosts, o.Hosts), s.Split && o.Split, s.Restart && o.Restart
+	for _, text := range o.Text {
+		if !slices.Contains(s.Text, text) {
+			s.Text = append(s.Text, text)
+		}
+	}
+}
+
+// orderSurvives follows the rules of package order/view.
+func orderSurvives(o *cache.OrderStatus) Survival {
+	copies, voters, present := 0, 0, 0
+	primary := ""
+	for _, h := range o.Hosts {
+		if h.Votes {
+			voters++
+		}
+		if h.Votes && h.State != cache.HostMissing {
+			present++
+		}
+		if h.State == cache.HostCurrent && !h.Witness {
+			copies++
+		}
+		if h.State == cache.HostCurrent && h.Primary {
+			primary = h.Name
+		}
+	}
+	s := Survival{Split: o.TakeoverAfter == 0}
+	var text string
+	switch spare := min(copies-1, present-voters/2-1); {
+	case o.Obstacle != "" || primary == "":
+		text = "This host follows no primary, so it cannot tell which failures the others survive."
+	case len(o.Hosts) == 1:
+		text = "It does not survive the loss of this host; lateral invite adds another."
+	case copies == 1:
+		text = "It does not survive the loss of " + primary + ", which has the only current copy."
+	case spare > 0:
+		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
+	case o.TakeoverAfter > 0:
+		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
+	default:
+		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."
+	}
+	s.Text = []string{text}
+	switch {
+	case !s.Split:
+		s.Text = append(s.Text, fmt.Sprintf("A network split of over %v costs the writes of one side; a witness or third host prevents that.", o.TakeoverAfter))
+	case len(o.Hosts) > 1:
+		s.Text = append(s.Text, "It survives a network split: at most one side goes on.")
+	}
+	return s
+}
+
+func replicasSurvive(others int) Survival {
+	if others == 0 {
+		return Survival{Text: []string{"Replicated regions do not all survive the loss of this host."}}
+	}
+	return Survival{Hosts: others, Text: []string{
+		"Replicated regions survive the loss of " + textfmt.Count(others, "host") + ", but for writes that are still on their way.",
+		"In a network split both sides write to them, and the later write of each key wins."}}
+}
+
+// otherHostsWith counts the other machines that share a region with a node, or with "" are linked at all.
+func otherHostsWith(n *cache.Status, region string) int {
+	hosts := map[string]bool{}
+	for _, e := range n.Endpoints {
+		for _, l := range e.Links {
+			shares := region == "" || slices.Contains(l.Regions, region)
+			if shares && l.To.Host != n.Host && l.Trouble == "" {
+				hosts[l.To.Host] = true
+			}
+		}
+	}
+	return len(hosts)
+}

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"lateral/internal/health"
+)
+
+// ClusterStatus is the verdict on a cluster, with its hosts, databases and problems. Its JSON form is a stable interface.
+type ClusterStatus = health.Status
+
+// cluster asks the peers through the history. A node without one judges by what it sees itself.
+func (f *Front) cluster(w http.ResponseWriter, r *http.Request) {
+	if f.Dashboard == nil || f.Dashboard.History == nil {
+		st := f.Status()
+		answer(w, http.StatusOK, health.Judge(&st, health.ReportOf(&st, f.reasons(&st))))
+		return
+	}
+	verdict, err := f.Dashboard.History.Status(r.Context())
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	answer(w, http.StatusOK, verdict)
+}
+
+// Cluster returns the service's verdict on its cluster. An earlier release fails with ErrRequest.
+func (c *Client) Cluster(ctx context.Context) (ClusterStatus, error) {
+	var st ClusterStatus
+	err := c.ask(ctx, http.MethodGet, "/v1/cluster", nil, &st)
+	return st, err
+}
