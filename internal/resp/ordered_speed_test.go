@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,6 +154,26 @@ func TestScriptTravelsAsItsHash(t *testing.T) {
 		client.Run("SCRIPT FLUSH")
 		if got := client.Words(call); !strings.Contains(got, "NOSCRIPT") {
 			t.Errorf("after a flush: %s", got)
+		}
+	})
+}
+
+func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
+	var skipped atomic.Int64
+	var primary *order.Order
+	o := cluster.Options{Hosts: 1, Skipped: func(int) time.Duration { return time.Duration(skipped.Load()) }}
+	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Order }
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		c.Client(1).Run("MSET k v other v")
+		store, _ := c.Nodes[1].Store("RespDB0")
+		primary.Gate().Lock()
+		defer primary.Gate().Unlock()
+		store.Freeze()
+		defer store.Thaw()
+		early := c.Nodes[1].Server.Bypasses("k")
+		skipped.Store(int64(5 * time.Millisecond))
+		if late := c.Nodes[1].Server.Bypasses("k"); !early || late {
+			t.Errorf("the read passes at first: %v, and 5 ms later: %v", early, late)
 		}
 	})
 }

@@ -78,10 +78,11 @@ func (b *Budget) Instant(now int64) int64 {
 	return now
 }
 
-// ReaderInstant is Instant for a caller beside the one that freezes. known is false while that reads the clock.
-func (b *Budget) ReaderInstant(now int64) (instant int64, known bool) {
-	at := b.freeze.at.Load()
-	return min(cmp.Or(at, now), now), at != freezing
+// ReaderInstant is Instant for a caller beside the one that freezes. Unless that is the present, to a tick of the clock,
+// the caller would see elements that have expired on other hosts.
+func (b *Budget) ReaderInstant(now int64) (instant int64, isPresent bool) {
+	instant = min(cmp.Or(b.freeze.at.Load(), now), now)
+	return instant, now-instant <= 1
 }
 
 // beginEviction reports whether the caller may evict, until endEviction. Otherwise Thaw will.

@@ -148,6 +148,13 @@ func (s inPlacePath) edit(k Key, kind collection.Kind, f func(*collection.Edit) 
 	return done
 }
 
+// commit makes a write of a draft, which has passed the checks of the Store.
+func (s inPlacePath) commit(m *Memory, cmd *cache.Command) (cache.Reply, error) {
+	s.sampler.begin(m)
+	defer s.sampler.end(m, true)
+	return m.ApplyOwned(s.now, cmd)
+}
+
 // A sampler chooses the accesses in place that are timed for the node's latency metrics.
 type sampler struct {
 	left  int       // accesses up to the next timed one; negative before that number is drawn

@@ -37,7 +37,7 @@ func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
 		forgetFetched(s, k, cmd.Op)
 	}
 	if s.committing && k.Region.isolates() && k.Region.memory.Writable() && cmd.Op != cache.RemoveAll {
-		return k.Region.memory.ApplyOwned(s.now, &cmd) // it has passed the checks of the Store
+		return s.inPlace().commit(k.Region.memory, &cmd)
 	}
 	if s.guard == nil {
 		return k.Region.Do(s.ctx, cmd)
