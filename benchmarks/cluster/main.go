@@ -35,16 +35,17 @@ import (
 )
 
 var (
-	lateral  = flag.String("lateral", "", "the program; default: built from this tree")
-	tools    = flag.String("tools", ".ci/.tools", "where .ci/run has installed the servers and BullMQ")
-	servers  = flag.String("servers", "redis8,valkey9", "names of installed servers, or paths of programs")
-	only     = flag.String("rows", ".*", "a regular expression for whole names among "+strings.Join(rowNames(), " "))
-	rounds   = flag.Int("rounds", 5, "rounds of each rate, whose median counts; one more warms up")
-	duration = flag.Duration("time", 400*time.Millisecond, "length of each measurement of a rate")
-	keys     = flag.Int("keys", 10_000_000, "size of the large data set; the default needs 10 GB of memory and 15 GB of disk")
-	parent   = flag.String("dir", "/var/tmp", "a directory on a disk, for the data")
-	profiles = flag.String("profile", "", "a directory for CPU profiles of the rates, with the clients on a follower")
-	write    = flag.Bool("write", false, "replace the table of "+pagePath+" and its plot")
+	lateral    = flag.String("lateral", "", "the program; default: built from this tree")
+	tools      = flag.String("tools", ".ci/.tools", "where .ci/run has installed the servers and BullMQ")
+	servers    = flag.String("servers", "redis8,valkey9", "names of installed servers, or paths of programs")
+	only       = flag.String("rows", ".*", "a regular expression for whole names among "+strings.Join(rowNames(), " "))
+	rounds     = flag.Int("rounds", 5, "rounds of each rate, whose median counts; one more warms up")
+	duration   = flag.Duration("time", 400*time.Millisecond, "length of each measurement of a rate")
+	keys       = flag.Int("keys", 10_000_000, "size of the large data set; the default needs 10 GB of memory and 15 GB of disk")
+	parent     = flag.String("dir", "/var/tmp", "a directory on a disk, for the data")
+	profiles   = flag.String("profile", "", "a directory for CPU profiles of the rates, with the clients on a follower")
+	contention = flag.Bool("contention", false, "with -profile: profiles of the waits for locks, in place of CPU time")
+	write      = flag.Bool("write", false, "replace the table of "+pagePath+" and its plot")
 )
 
 // A bench is one run.

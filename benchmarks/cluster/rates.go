@@ -122,7 +122,11 @@ func (h *host) profile(path string) error {
 		return net.Dial("unix", filepath.Join(h.runDir(), "lateral.sock"))
 	}
 	admin := http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: patience}
-	response, err := admin.Get(fmt.Sprint("http://localhost/debug/pprof/profile?seconds=", profileSeconds))
+	kind := "profile"
+	if *contention {
+		kind = "block"
+	}
+	response, err := admin.Get(fmt.Sprint("http://localhost/debug/pprof/", kind, "?seconds=", profileSeconds))
 	if err != nil {
 		return err
 	}

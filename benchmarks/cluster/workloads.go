@@ -54,6 +54,7 @@ func workloads() []workload {
 		{name: "page-2", title: "pages, two hosts", goal: atLeast(3.8), hosts: 2, roundTrip: time.Millisecond, clients: 1, prepare: seed, step: page},
 		{name: "page-3", title: "pages, three hosts", goal: atLeast(2.7), hosts: 3, roundTrip: time.Millisecond, clients: 1, prepare: seed, step: page},
 		{name: "get-16", title: "GET, pipelined", prepare: seed, step: reads},
+		{name: "mixed-16", title: "the same while 10 clients write", prepare: seed, step: mixed},
 	}
 	for _, r := range writes {
 		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", goal: atLeast(1), step: r.times(pipeline)})
@@ -123,6 +124,19 @@ func reads(c *client) int {
 	}
 	for i := range pipeline {
 		c.expectValue(value(i))
+	}
+	return pipeline
+}
+
+func mixed(c *client) int {
+	if c.id%5 != 0 {
+		return reads(c)
+	}
+	for range pipeline {
+		writes[0].send(c, spread+rand.N(spread))
+	}
+	for range pipeline {
+		c.expect("+OK")
 	}
 	return pipeline
 }
