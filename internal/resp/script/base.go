@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"lateral/internal/borrow"
 )
 
 // baseFuncs are the functions of the base library that scripts have. The others read files, load
@@ -109,6 +111,7 @@ func rawSet(l *state) int {
 	t := checkTable(l, 1)
 	key, v := checkAny(l, 2), checkAny(l, 3)
 	l.checkKey(nil, key)
+	l.expectKey(t, key)
 	t.set(key, v)
 	return result(l, t.value())
 }
@@ -175,10 +178,10 @@ func load(l *state) int {
 			if piece == "" {
 				break
 			}
-			text = append(text, piece...)
+			text = append(text, piece[:min(len(piece), MaxText+1)]...)
 		}
 	} else {
-		text = []byte(checkString(l, 1))
+		text = borrow.Bytes(checkString(l, 1))
 	}
 	s, err := Compile(text)
 	l.made(madeBetween) // compiling is worth a check of the limits

@@ -54,8 +54,7 @@ var bitFuncs = map[string]nativeFunc{
 		if n < 0 {
 			n, form = -n, "%0*X"
 		}
-		n = min(n, 8)
-		l.push(str(fmt.Sprintf(form, n, uint64(word(l, 1))&(1<<(4*n)-1))))
-		return 1
+		digits := fmt.Sprintf(form, 8, word(l, 1))
+		return result(l, str(digits[8-min(uint(n), 8):]))
 	},
 }

@@ -13,7 +13,7 @@ import (
 // Limits of the source text. Parsing and compiling cannot be interrupted, and these bound their cost.
 const (
 	maxTokens    = 250_000
-	maxLevels    = 1000 // nested blocks and expressions; each elseif is a level
+	maxLevels    = 1000 // nested blocks and expressions
 	maxFunctions = 2000
 	maxUpvalues  = 255 // of one function
 	maxLocals    = 200 // in scope in one function, as in Redis

@@ -2,14 +2,20 @@
 
 package script
 
-import "slices"
+import (
+	"math/bits"
+	"slices"
+)
 
 // Limits of calls.
 const (
 	maxCalls     = 20_000  // nested calls, as in Redis
 	maxProtected = 200     // nested protected calls, as in Redis
 	maxStack     = 1 << 19 // values
-	maxNesting   = 250_000 // levels of syntax around all calls in progress; each takes a few frames of Go's stack
+
+	// maxNesting limits the levels of syntax around all calls in progress. Each takes up to 500 bytes of Go's
+	// stack, whose overflow at 1 GB, or 250 MB on a 32-bit system, would end the process.
+	maxNesting = 250_000 * (bits.UintSize / 32)
 )
 
 // A prototype is a compiled function. Runs share it, and do not change it.
@@ -104,6 +110,9 @@ func (l *state) call(at *site, callee value, from int) {
 	}
 	if len(l.frames) == maxCalls || l.nesting > maxNesting {
 		l.failAt(at, "stack overflow")
+	}
+	if depth := l.nesting + len(l.frames); depth > l.meter.deepest {
+		l.expectDepth(depth)
 	}
 	l.frames = append(l.frames, frame{caller: at})
 	if f.native != nil {

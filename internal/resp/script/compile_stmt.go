@@ -219,21 +219,44 @@ func (c *compiler) definition(s *ast.FuncDefStmt) statement {
 	return c.assignment(target, c.expression(s.Func))
 }
 
+// branch makes one statement of a chain of elseif, which is parsed as nested ifs. A recursive call in a
+// late arm would otherwise take a frame of Go's stack for each arm before it.
 func (c *compiler) branch(s *ast.IfStmt) statement {
-	condition, then := c.expression(s.Condition), c.block(s.Then)
+	type arm struct {
+		condition expression
+		then      statement
+	}
+	var arms []arm
+	var rest []ast.Stmt
+	for ; s != nil; s = soleBranch(rest) {
+		arms = append(arms, arm{c.expression(s.Condition), c.block(s.Then)})
+		c.bytes += nodeBytes
+		rest = s.Else
+	}
 	var otherwise statement
-	if len(s.Else) > 0 {
-		otherwise = c.block(s.Else)
+	if len(rest) > 0 {
+		otherwise = c.block(rest)
 	}
 	return func(l *state) flow {
-		switch {
-		case condition(l).isTrue():
-			return then(l)
-		case otherwise != nil:
+		for _, a := range arms {
+			if a.condition(l).isTrue() {
+				return a.then(l)
+			}
+		}
+		if otherwise != nil {
 			return otherwise(l)
 		}
 		return proceeds
 	}
+}
+
+// soleBranch returns the if statement of a block that has nothing else, or nil.
+func soleBranch(block []ast.Stmt) *ast.IfStmt {
+	if len(block) != 1 {
+		return nil
+	}
+	s, _ := block[0].(*ast.IfStmt)
+	return s
 }
 
 // loopBody compiles statements in which break is allowed. The caller ends their scope.

@@ -30,7 +30,8 @@
 // math.exp. Lua 5.1 specifies none of them.
 //
 // Unlike in Redis, hexadecimal numbers with a point are refused, and so is a line comment that begins
-// with a bracket and an equals sign; and string.format does not cut a string at a zero byte.
+// with a bracket and an equals sign; and string.format does not cut a string at a zero byte. There are
+// no coroutines, weak tables, function environments or settings of cjson. A run may change its libraries.
 //
 // # Limits
 //
@@ -39,16 +40,20 @@
 // (meter.go):
 //
 //   - Every 16 steps the clock is read. A run ends when a time that it was given is over, when
-//     it is cancelled, or when the heap and the stacks of the process have grown by 128 MiB,
-//     or by a sixteenth of the runtime's soft memory limit. Growth counts from the end of the run's
-//     first millisecond or 256 KiB.
+//     it is cancelled, or when memory is short even after a collection (memory.go).
+//   - The heap and the stacks of the process may fill three quarters of the runtime's soft memory limit,
+//     or grow by about 384 MiB without one. A fuller process may pass the collector's goal by 128 MiB or a
+//     sixteenth of the limit, whichever is less. Measuring begins after a run's first millisecond or 256 KiB.
+//   - Long tables grow by pages (paged.go). Other large allocations are checked before they are made.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long
 //     strings check that.
-//   - A call, an iteration and an operation on a long string are steps. Pattern matching, sorting
-//     and the codecs count their own.
+//   - A call, an iteration and an operation on a long string are steps. Pattern matching, sorting,
+//     the codecs and the writing of the result count their own.
 //   - The stack, the nesting of calls and the results of unpack are limited.
 //
 // Calls nest 20,000 deep and pcalls 200 deep, and unpack returns at most 7,999 values, as in Redis. A
 // source has at most 1 MiB, 250,000 tokens, 2,000 functions, 1,000 levels of nesting, and 200 locals
 // in one function. A nested call takes about a kilobyte of Go's stack, which counts as memory.
+// All calls in progress together may lie within 500,000 levels of blocks and expressions, or half as many
+// on a 32-bit system. A result nests 64 deep.
 package script

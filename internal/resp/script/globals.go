@@ -48,7 +48,7 @@ func library(funcs map[string]nativeFunc, values map[string]value) value {
 func newEnvironment() (e environment) {
 	for name, original := range libraries().all {
 		t, from := e.addTable(), original.table()
-		t.entries, t.index, t.hashSize = slices.Clone(from.entries), slices.Clone(from.index), from.hashSize
+		t.entries.head, t.index, t.hashSize = slices.Clone(from.entries.head), slices.Clone(from.index), from.hashSize
 		if name.s == "_G" { // it sorts first
 			e.globals = t
 		}
@@ -92,7 +92,7 @@ func writeUnknownGlobal(l *state) int {
 func (l *state) setArguments(name string, all [][]byte) {
 	t := l.newTable(len(all), 0)
 	for _, b := range all {
-		t.array = append(t.array, l.newString(b))
+		t.array.add(l.newString(b))
 	}
 	l.globals.setField(name, t.value())
 	l.globals.changed = false

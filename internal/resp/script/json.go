@@ -5,7 +5,6 @@ package script
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -54,11 +53,15 @@ func sequence(t *table) (most, n int, ok bool) {
 	return most, n, ok
 }
 
+// scalarBytes is room for an encoded number with the punctuation around it.
+const scalarBytes = 32
+
 func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
 	l.step()
 	if len(b) > MaxString {
 		return nil, errTooLarge
 	}
+	b = l.grow(b, scalarBytes)
 	switch v.kind() {
 	case booleanKind:
 		return strconv.AppendBool(b, v.isTrue()), nil
@@ -68,8 +71,7 @@ func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
 		}
 		return appendNumber(b, v.n, luaDigits), nil
 	case stringKind:
-		l.account(len(v.s))
-		return quote(b, v.s), nil
+		return quote(l, b, v.s), nil
 	case nilKind, userdataKind: // jsonNull is the only userdata
 		return append(b, "null"...), nil
 	case tableKind:
@@ -109,7 +111,7 @@ func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error)
 		if len(b) > empty {
 			b = append(b, ',')
 		}
-		b, err = encode(l, append(quote(b, name), ':'), v, depth+1)
+		b, err = encode(l, append(quote(l, b, name), ':'), v, depth+1)
 		if err != nil {
 			return nil, err
 		}
@@ -117,8 +119,21 @@ func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error)
 	return append(b, '}'), nil
 }
 
-func quote(b []byte, s string) []byte {
-	b = append(slices.Grow(b, len(s)+2), '"')
+// quote works in pieces, since escaping makes a string up to six times as long.
+func quote(l *state, b []byte, s string) []byte {
+	const piece, longestEscape = 1024, 6
+	b = append(l.grow(b, len(s)+2), '"')
+	for s != "" {
+		n := min(len(s), piece)
+		l.account(n)
+		b = escape(l.grow(b, longestEscape*n), s[:n])
+		s = s[n:]
+	}
+	return append(b, '"')
+}
+
+func escape(b []byte, s string) []byte {
+	const digits = "0123456789abcdef"
 	for i := range len(s) {
 		switch c := s[i]; {
 		case c == '"', c == '\\', c == '/':
@@ -129,11 +144,11 @@ func quote(b []byte, s string) []byte {
 			if j := strings.IndexByte("\b\t\n\f\r", c); j >= 0 {
 				b = append(b, '\\', "btnfr"[j])
 			} else {
-				b = fmt.Appendf(b, `\u%04x`, c)
+				b = append(b, '\\', 'u', '0', '0', digits[c>>4], digits[c&15])
 			}
 		}
 	}
-	return append(b, '"')
+	return b
 }
 
 func decode(l *state, s string) (value, error) {
@@ -255,6 +270,7 @@ func (d *decoder) object(depth int) (value, error) {
 		if err != nil {
 			return value{}, err
 		}
+		d.l.expectKey(t, str(name))
 		t.setField(name, v)
 		switch {
 		case d.take("}"):
@@ -271,6 +287,10 @@ func (d *decoder) text() (string, error) {
 	for ; d.at < len(d.s) && d.s[d.at] != '\\'; d.at++ {
 		if d.s[d.at] == '"' {
 			d.at++
+			if d.l.meter.heavy { // a substring would retain all of the input
+				d.l.account(d.at - from)
+				return strings.Clone(d.s[from : d.at-1]), nil
+			}
 			return d.s[from : d.at-1], nil
 		}
 	}

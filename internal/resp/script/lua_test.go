@@ -56,6 +56,22 @@ var luaCases = map[string][]luaCase{
 		{`local x local function deep(n) return n > 0 and deep(n - 1) + 1 or 0 end
 			local function set() x = deep(3000) end set() local y = deep(6000) return x, y`, "3000 6000"},
 	},
+	"size": {
+		{`local function f(n) if n == 0 then return 0 ` + series(40, "elseif n == -# then", " ") + ` else return 1 + f(n - 1) end end
+			return f(8000)`, "8000"},
+		{`local n = 1500 if n == 0 then ` + series(1500, "elseif n == # then return #", " ") + ` end`, "1500"},
+		{`local t = {} for i = 7000, 1, -1 do t[i] = i end table.insert(t, 3, 'x') table.remove(t, 6000)
+			return #t, t[3], t[4097], t[5999], t[6000], t[7000]`, "7000 x 4096 5998 6000 7000"},
+		{`local t, sum = {}, 0 for i = 1, 30000 do t[i] = i t[i - 6000] = nil end
+			for k, v in pairs(t) do sum = sum + k + v end return sum`, "324006000"},
+	},
+	"results": {
+		{`return #bit.tohex(5, 0), bit.tohex(-2, -3)`, "0 FFE"},
+		{`return select('#', ('a'):gmatch('b')())`, "0"},
+		{`return cmsgpack.unpack_limit('\1\2\3', 2)`, "2 1 2"},
+		{`return cmsgpack.unpack_one('\1\2', 1)`, "-1 2"},
+		{`return struct.unpack('BBc0', '\7\2abc')`, "7 ab 5"},
+	},
 	"metamethod": {
 		{`local base = {x = 1} local t = setmetatable({}, {__index = setmetatable({}, {__index = base}), __newindex = base})
 			t.y = 2 return t.x, rawget(t, 'y'), base.y`, "1 nil 2"},

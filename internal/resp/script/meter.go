@@ -4,7 +4,6 @@ package script
 
 import (
 	"errors"
-	"runtime/metrics"
 	"time"
 )
 
@@ -32,13 +31,6 @@ const (
 	heapEvery    = 5 * time.Millisecond
 )
 
-// maxMemory is by how much the heap may grow beyond the size at which the next collection
-// starts. What a script allocates between two checks, and what has not been collected yet,
-// adds to it. Under a soft limit of the runtime, memoryShare of that is the most.
-var maxMemory uint64 = 128 << 20
-
-const memoryShare = 16
-
 // A meter ends a run that takes too much time or memory. Calls, iterations and all operations whose cost
 // the source does not bound count steps, in the goroutine of the script.
 type meter struct {
@@ -52,8 +44,10 @@ type meter struct {
 
 	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
 	heavy     bool
-	allowance uint64 // maxMemory, or less
-	heapMost  uint64
+	allowance uint64        // maxMemory, or less
+	heapMost  uint64        // the size at which a collection was due, plus the allowance
+	room      uint64        // the heap may reach the larger of heapMost and this
+	deepest   int           // see expectDepth
 	heapDue   time.Duration // the time into the run after which the heap is measured again
 }
 
@@ -89,41 +83,28 @@ func (l *state) checkCancelled() {
 func (l *state) checkLimits() {
 	m := &l.meter
 	m.steps = 0
-	l.checkCancelled()
-	took := time.Since(m.begun) // reads one clock, where time.Now reads two
-	if m.most > 0 && took > m.most {
-		l.end(ErrTime)
-	}
+	took := l.checkTime()
 	if took < m.heapDue {
 		return
 	}
 	m.heapDue, m.bytes = took+heapEvery, 0
-	if took >= slowAfter {
-		m.held = uint64(l.run.host.Poll(took))
-	}
-	l.checkHeap()
+	l.poll(took)
+	l.checkHeap(0)
 }
 
-// checkHeap ends the run when the heap has grown beyond what a collection would leave. Other
-// goroutines use the heap too, so the limit is generous.
-func (l *state) checkHeap() {
-	m := &l.meter
-	const objects, goal = "/memory/classes/heap/objects:bytes", "/gc/heap/goal:bytes"
-	const stacks = "/memory/classes/heap/stacks:bytes" // metamethods and callbacks recurse in Go
-	heap := []metrics.Sample{{Name: objects}, {Name: goal}, {Name: stacks}, {Name: "/gc/gomemlimit:bytes"}}
-	metrics.Read(heap)
-	used, stack := heap[0].Value.Uint64(), heap[2].Value.Uint64()
-	if !m.heavy {
-		m.heavy = true
-		l.tables.stop()
-		l.functions.stop()
-		l.captured.stop()
-		m.allowance = min(maxMemory, heap[3].Value.Uint64()/memoryShare)
-		m.heapMost = max(used, heap[1].Value.Uint64()) + stack + m.allowance
+// checkTime ends a run that is cancelled or out of time.
+func (l *state) checkTime() (took time.Duration) {
+	l.checkCancelled()
+	took = time.Since(l.meter.begun) // reads one clock, where time.Now reads two
+	if l.meter.most > 0 && took > l.meter.most {
+		l.end(ErrTime)
 	}
-	const heldFactor = 4 // the host's figure is an estimate, and garbage grows with the heap
-	if used+stack > m.heapMost+heldFactor*m.held {
-		l.end(ErrMemory)
+	return took
+}
+
+func (l *state) poll(took time.Duration) {
+	if took >= slowAfter {
+		l.meter.held = uint64(l.run.host.Poll(took))
 	}
 }
 

@@ -183,7 +183,9 @@ func converted(l *state, arg int, letter byte, m []string) string {
 	case 'c':
 		s = string([]byte{byte(checkInt(l, arg))})
 	case 'q':
-		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(checkString(l, arg)) + `"`
+		s = checkString(l, arg)
+		l.made(len(s) + 3*strings.Count(s, "\x00"))
+		return `"` + strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`).Replace(s) + `"`
 	case 's':
 		s = checkString(l, arg)
 		if most, _ := strconv.Atoi(m[3]); precise && len(s) > most {

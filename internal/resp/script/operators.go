@@ -83,6 +83,7 @@ func (l *state) store(at *site, container, key, v value) {
 		}
 		switch {
 		case t != nil && (handler.isNil() || !t.get(key).isNil()):
+			l.expectKey(t, key)
 			t.set(key, v)
 			return
 		case handler.isNil():

@@ -35,28 +35,21 @@ func unpack(l *state, most, from int, place bool) int {
 		l.fail("Start offset %d greater than input length %d.", from, len(s))
 	}
 	u := unpacker{l: l, b: s[from:]}
-	values := make([]value, 0, 4)
-	for len(u.b) > 0 && len(values) < most {
+	first := l.top
+	if place {
+		l.push(number(-1))
+	}
+	for n := 0; len(u.b) > 0 && n < most; n++ {
 		v, err := u.value(0)
 		if err != nil {
 			l.fail("%v", err)
 		}
-		values = append(values, v)
-	}
-	if place {
-		next := -1
-		if len(u.b) > 0 {
-			next = len(s) - len(u.b)
-		}
-		l.push(number(next))
-	}
-	for _, v := range values {
 		l.push(v)
 	}
-	if place {
-		return len(values) + 1
+	if place && len(u.b) > 0 {
+		l.stack[first] = number(len(s) - len(u.b))
 	}
-	return len(values)
+	return l.top - first
 }
 
 // maxPack is how deep values may be nested: deeper tables are packed as nil, as
@@ -80,6 +73,7 @@ func pack(l *state, b []byte, v value, depth int) (_ []byte, err error) {
 	if len(b) > MaxString {
 		return nil, errTooLarge
 	}
+	b = l.grow(b, scalarBytes+len(v.s))
 	switch v.kind() {
 	case booleanKind:
 		if v.isTrue() {
@@ -248,6 +242,7 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
 		if v.isNil() || math.IsNaN(v.n) {
 			return value{}, failure("Bad data format in input.")
 		}
+		u.l.expectKey(t, v)
 		t.set(v, one)
 	}
 	return t.value(), nil
@@ -350,8 +345,7 @@ func (f *field) get(b string) (n uint64) {
 }
 
 func structPack(l *state) int {
-	var b []byte
-	arg := 1
+	b, arg := l.scratch, 1
 	fields(l, checkString(l, 1), func(f field) {
 		if len(b) > MaxString {
 			l.made(len(b))
@@ -363,7 +357,7 @@ func structPack(l *state) int {
 		arg++
 		switch f.kind {
 		case 's':
-			b = append(append(b, checkString(l, arg)...), 0)
+			b = append(l.appendText(b, checkString(l, arg)), 0)
 		case 'c':
 			s := checkString(l, arg)
 			if f.size == 0 {
@@ -372,7 +366,7 @@ func structPack(l *state) int {
 			if len(s) < f.size {
 				argError(l, arg, "string too short")
 			}
-			b = append(b, s[:f.size]...)
+			b = l.appendText(b, s[:f.size])
 		case 'f':
 			b = f.put(b, uint64(math.Float32bits(float32(checkNumber(l, arg)))))
 		case 'd':
@@ -381,23 +375,23 @@ func structPack(l *state) int {
 			b = f.put(b, uint64(int64(checkNumber(l, arg))))
 		}
 	})
-	return result(l, l.newString(b))
+	return result(l, l.scratchString(b))
 }
 
 func structUnpack(l *state) int {
 	s := checkString(l, 2)
 	at := max(optInt(l, 3, 1)-1, 0)
-	var out []value
+	first := l.top
 	fields(l, checkString(l, 1), func(f field) {
 		if f.kind == 'c' && f.size == 0 {
 			var size value
-			if len(out) > 0 {
-				size = out[len(out)-1]
+			if l.top > first {
+				size = l.popFirst(l.top - 1)
 			}
 			if !size.isNumber() || size.n < 0 || size.n > MaxString {
 				l.fail("format 'c0' needs a previous size")
 			}
-			f.size, out = int(size.n), out[:len(out)-1]
+			f.size = int(size.n)
 		}
 		if f.kind == 's' {
 			for f.size = 0; at+f.size < len(s) && s[at+f.size] != 0; {
@@ -413,25 +407,22 @@ func structUnpack(l *state) int {
 		switch f.kind {
 		case 'x':
 		case 's':
-			out = append(out, str(b[:len(b)-1]))
+			l.push(str(b[:len(b)-1]))
 		case 'c':
-			out = append(out, str(b))
+			l.push(str(b))
 		case 'f':
-			out = append(out, number(math.Float32frombits(uint32(f.get(b)))))
+			l.push(number(math.Float32frombits(uint32(f.get(b)))))
 		case 'd':
-			out = append(out, number(math.Float64frombits(f.get(b))))
+			l.push(number(math.Float64frombits(f.get(b))))
 		default:
 			n := f.get(b)
 			if shift := 64 - 8*f.size; f.kind >= 'a' {
-				out = append(out, number(int64(n<<shift)>>shift))
+				l.push(number(int64(n<<shift) >> shift))
 			} else {
-				out = append(out, number(n))
+				l.push(number(n))
 			}
 		}
 	})
-	for _, v := range out {
-		l.push(v)
-	}
 	l.push(number(at + 1))
-	return len(out) + 1
+	return l.top - first
 }

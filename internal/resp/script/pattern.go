@@ -5,6 +5,8 @@ package script
 import (
 	"math"
 	"strings"
+
+	"lateral/internal/borrow"
 )
 
 // The functions of the string library that take patterns. A pattern such as a*a*a*b can take
@@ -315,7 +317,7 @@ func (m *matcher) capture(i, s, e int) value {
 		if i > 0 {
 			m.l.fail("invalid capture index")
 		}
-		return str(m.s[s:e])
+		return m.l.excerpt(m.s[s:e])
 	}
 	switch c := m.captures[i]; c.size {
 	case unfinished:
@@ -323,7 +325,7 @@ func (m *matcher) capture(i, s, e int) value {
 	case position:
 		return number(c.from + 1)
 	}
-	return str(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
+	return m.l.excerpt(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
 }
 
 // push pushes the captures, or the whole match if there are none and whole is set.
@@ -396,8 +398,7 @@ func gmatch(l *state) int {
 				return m.push(s, e, true)
 			}
 		}
-		l.push(value{})
-		return 1
+		return 0
 	}))
 	return 1
 }
@@ -418,24 +419,21 @@ func gsub(l *state) int {
 	if strings.HasPrefix(m.p, "^") {
 		p = 1
 	}
-	var b strings.Builder
+	var b []byte // not l.scratch, which a callback may use
 	n := 0
 	for s := 0; n < left; {
 		m.captures = m.captures[:0]
 		e := m.match(s, p)
 		if e >= 0 {
 			n++
-			from := b.Len()
-			m.replace(&b, with, s, e)
-			l.made(b.Len() - from)
-			if b.Len() > MaxString {
-				raiseError(l, errTooLarge)
-			}
+			from := len(b)
+			b = m.replace(b, with, s, e)
+			l.made(len(b) - from)
 		}
 		if e > s {
 			s = e
 		} else if s < len(m.s) {
-			b.WriteByte(m.s[s])
+			b = append(b, m.s[s])
 			s++
 		} else {
 			m.s = m.s[:0]
@@ -446,40 +444,38 @@ func gsub(l *state) int {
 			break
 		}
 	}
-	b.WriteString(m.s)
-	l.made(b.Len())
-	l.push(str(b.String()))
+	b = l.appendText(b, m.s)
+	l.made(len(b))
+	l.push(str(borrow.String(b)))
 	l.push(number(n))
 	return 2
 }
 
-// replace writes the replacement of a match.
-func (m *matcher) replace(b *strings.Builder, with value, s, e int) {
+// replace appends the replacement of a match.
+func (m *matcher) replace(b []byte, with value, s, e int) []byte {
 	var v value
 	switch with.kind() {
 	case stringKind:
 		with := with.s
 		for i := 0; i < len(with); i++ {
 			if with[i] != '%' {
-				b.WriteByte(with[i])
+				b = m.l.appendText(b, with[i:i+1])
 				continue
 			}
 			switch i++; {
 			case i == len(with):
-				b.WriteByte(0) // as in C, where a zero ends a string
+				b = append(b, 0) // as in C, where a zero ends a string
 			case with[i] == '0':
-				b.WriteString(m.s[s:e])
+				b = m.l.appendText(b, m.s[s:e])
 			case with[i] >= '1' && with[i] <= '9':
 				text, _ := textOf(m.capture(int(with[i]-'1'), s, e))
-				b.WriteString(text)
+				b = m.l.appendText(b, text)
 			default:
-				b.WriteByte(with[i])
+				b = m.l.appendText(b, with[i:i+1])
 			}
-			if b.Len() > MaxString {
-				return
-			}
+			m.l.step()
 		}
-		return
+		return b
 	case tableKind:
 		v = m.l.index(nil, with, m.capture(0, s, e))
 	case functionKind:
@@ -489,12 +485,11 @@ func (m *matcher) replace(b *strings.Builder, with value, s, e int) {
 		v = m.l.popFirst(first)
 	}
 	if !v.isTrue() {
-		b.WriteString(m.s[s:e])
-		return
+		return m.l.appendText(b, m.s[s:e])
 	}
 	text, ok := textOf(v)
 	if !ok {
 		m.l.fail("invalid replacement value (a %s)", v.kind().String())
 	}
-	b.WriteString(text)
+	return m.l.appendText(b, text)
 }

@@ -97,6 +97,7 @@ func (l *state) protect(callee value, from int) (failed *luaError) {
 func raiseValue(l *state) int {
 	v, level := l.arg(1), optInt(l, 2, 1)
 	if text, ok := textOf(v); ok && level > 0 {
+		l.account(len(text))
 		v = str(l.caller(level).prefix() + text)
 	}
 	l.throw(v)

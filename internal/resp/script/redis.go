@@ -4,6 +4,7 @@ package script
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,7 +55,7 @@ var redisFuncs = map[string]nativeFunc{
 		if l.argCount() != 1 {
 			raise(l, "ERR wrong number of arguments")
 		}
-		return result(l, str(Sum([]byte(checkString(l, 1)))))
+		return result(l, str(Sum(borrow.Bytes(checkString(l, 1)))))
 	},
 	"acl_check_cmd":      func(l *state) int { return l.run.checkCommand(l) },
 	"replicate_commands": func(l *state) int { return result(l, boolean(true)) },
@@ -63,11 +64,16 @@ var redisFuncs = map[string]nativeFunc{
 	"debug":              func(l *state) int { return 0 },
 }
 
+// maxLogged is the length at which redis.log cuts its text. Its arguments may be one long string many times.
+const maxLogged = 4 << 10
+
 func (r *Run) log(l *state) int {
 	level := checkInt(l, 1)
 	var words []string
-	for i := 2; i <= l.argCount(); i++ {
-		words = append(words, describe(l.arg(i)))
+	for i, room := 2, maxLogged; i <= l.argCount() && room > 0; i++ {
+		word := describe(l.arg(i))
+		words = append(words, word[:min(len(word), room)])
+		room -= len(word) + 1
 	}
 	r.host.Log(level, strings.Join(words, " "))
 	return 0
@@ -77,7 +83,7 @@ func (r *Run) checkCommand(l *state) int {
 	args := make([][]byte, max(l.argCount(), 1))
 	size := 0
 	for i := range args {
-		args[i] = []byte(checkString(l, i+1))
+		args[i] = borrow.Bytes(checkString(l, i+1))
 		size += len(args[i])
 		if size > wire.MaxRequest {
 			l.fail("the arguments have more than %d MiB", wire.MaxRequest>>20)
@@ -193,22 +199,32 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	case kind != '*' || n > int64(len(rest)):
 		return value{}, nil, invalidReply(b)
 	}
+	l.expect(slotSize * int(n))
+	l.account(slotSize * int(n))
 	t := l.newTable(int(n), 0)
 	for range n {
 		var one value
 		if one, rest, err = reply(l, rest, depth+1); err != nil {
 			return value{}, nil, err
 		}
-		t.array = append(t.array, one)
+		t.array.add(one)
 	}
 	return t.value(), rest, nil
 }
 
-// write writes the return value of a script. It returns false if that is too deep or too long;
-// end is the length of w.B after which no more values may be written.
-func (r *Run) write(w *wire.Writer, v value, depth, end int) bool {
+// writeResult writes what a script has returned. It is called like a library function, so that it can be
+// ended: a small result may contain one table very often.
+var writeResult = native(func(l *state) int {
+	r := l.run
+	r.write(l.arg(1), 0, len(r.out.B)+min(MaxString, cmp.Or(r.out.Limit, MaxString)))
+	return 0
+})
+
+// write ends the run if a value is too deep, or begins after the position end of the output.
+func (r *Run) write(v value, depth, end int) {
+	w := r.out
 	if depth > maxDepth || len(w.B) > end {
-		return false
+		r.state.end(errResult)
 	}
 	switch kind := v.kind(); {
 	case kind == numberKind:
@@ -220,18 +236,13 @@ func (r *Run) write(w *wire.Writer, v value, depth, end int) bool {
 	case kind == booleanKind && v.isTrue():
 		w.Int(1)
 	case kind == tableKind:
-		if writeScalar(w, v.table()) {
-			return true
-		}
-		for _, item := range writeHeader(w, v.table()) {
-			if !r.write(w, item, depth+1, end) {
-				return false
-			}
+		scalar := writeScalar(w, v.table())
+		if !scalar {
+			r.writeAggregate(v.table(), depth+1, end)
 		}
 	default:
 		w.Null()
 	}
-	return true
 }
 
 // maxArguments bounds the bytes of a command that a script calls: its longest string, and a key.

@@ -3,7 +3,6 @@
 package script
 
 import (
-	"slices"
 	"strings"
 
 	"lateral/internal/resp/wire"
@@ -44,6 +43,7 @@ func keyedReply(l *state, name string, n int64, b []byte, depth int) (_ value, r
 		if key.isNil() {
 			return value{}, nil, invalidReply(b)
 		}
+		l.account(2 * slotSize)
 		t.set(key, v)
 	}
 	return typed(l, name, t.value()), b, nil
@@ -70,29 +70,32 @@ func writeScalar(w *wire.Writer, t *table) bool {
 	return true
 }
 
-// writeHeader begins a map, a set or an array, and returns the values that have to follow.
-func writeHeader(w *wire.Writer, t *table) (items []value) {
+// writeAggregate writes a map, a set or an array, whose items are at a depth.
+func (r *Run) writeAggregate(t *table, depth, end int) {
+	r.state.step()
 	if entries := t.field("map").table(); entries != nil {
+		_, n, _ := sequence(entries)
+		r.out.Map(n)
 		for k, v := range entries.all {
-			items = append(items, k, v)
+			r.write(k, depth, end)
+			r.write(v, depth, end)
 		}
-		w.Map(len(items) / 2)
-		return items
+		return
 	}
 	if entries := t.field("set").table(); entries != nil {
+		_, n, _ := sequence(entries)
+		r.out.Set(n)
 		for k := range entries.all {
-			items = append(items, k)
+			r.write(k, depth, end)
 		}
-		w.Set(len(items))
-		return items
+		return
 	}
-	items = slices.Clip(t.array)
-	if end := slices.IndexFunc(items, value.isNil); end >= 0 {
-		items = items[:end]
+	n := 0
+	for !t.item(n + 1).isNil() {
+		n++
 	}
-	for v := t.item(len(items) + 1); !v.isNil(); v = t.item(len(items) + 1) { // the list goes on in the hash part
-		items = append(items, v)
+	r.out.Array(n)
+	for i := range n {
+		r.write(t.item(i+1), depth, end)
 	}
-	w.Array(len(items))
-	return items
 }

@@ -3,7 +3,6 @@
 package script
 
 import (
-	"cmp"
 	"crypto/sha1" // the Redis protocol identifies scripts by it; it protects nothing
 	"encoding/hex"
 	"fmt"
@@ -59,8 +58,9 @@ type Host interface {
 type Run struct {
 	s      *Script
 	host   Host
-	state  *state // nil after Do
-	three  bool   // see RESP3
+	state  *state       // nil after Do
+	out    *wire.Writer // of Do
+	three  bool         // see RESP3
 	random generator
 
 	refusal   error                 // a limit that has raised an error, which the script may have caught
@@ -84,21 +84,23 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	l := r.state
 	l.meter.start(most)
 	thrown := l.protect(l.newClosure(r.s.proto), 0)
+	if thrown == nil {
+		from := len(w.B)
+		r.out = w
+		thrown = l.protect(writeResult, 0)
+		if thrown != nil {
+			w.B = w.B[:from]
+		}
+	}
 	switch {
+	case l.meter.why == errResult:
+		r.refusal = errResult
+		w.Error("ERR " + errResult.Error())
 	case l.meter.why != nil:
 		r.refusal = l.meter.why
 		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(l.meter.why.Error(), "ERR ")))
 	case thrown != nil:
 		w.Error(r.failed(thrown))
-	default:
-		from := len(w.B)
-		end := from + min(MaxString, cmp.Or(w.Limit, MaxString))
-		written := r.write(w, l.popFirst(0), 0, end)
-		if !written {
-			w.B = w.B[:from]
-			r.refusal = errResult
-			w.Error("ERR " + errResult.Error())
-		}
 	}
 	r.state = nil
 	l.release()

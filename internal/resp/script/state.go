@@ -51,7 +51,8 @@ func (l *state) release() {
 		return
 	}
 	for _, t := range l.tables.reclaim() {
-		*t = table{array: emptied(t.array, keptSlots), entries: emptied(t.entries, keptSlots), index: emptied(t.index, 2*keptSlots)}
+		array, entries := emptied(t.array.head, keptSlots), emptied(t.entries.head, keptSlots)
+		*t = table{array: paged[value]{head: array}, entries: paged[entry]{head: entries}, index: emptied(t.index, 2*keptSlots)}
 	}
 	for _, f := range l.functions.reclaim() {
 		f.proto, f.upvalues = nil, emptied(f.upvalues, keptSlots)
@@ -123,6 +124,14 @@ func (l *state) newString(b []byte) value {
 	return str(l.texts.String()[from:])
 }
 
+// excerpt returns a part of a string. A heavy run copies a short one, which would retain the whole.
+func (l *state) excerpt(s string) value {
+	if l.meter.heavy && len(s) <= shortText {
+		return str(strings.Clone(s))
+	}
+	return str(s)
+}
+
 // scratchString returns what has been appended to l.scratch.
 func (l *state) scratchString(b []byte) value {
 	if cap(b) > keptScratch {
@@ -146,6 +155,9 @@ func (l *state) growStack(size int) {
 		l.fail("stack overflow")
 	}
 	size += 8
+	if size > cap(l.stack) {
+		l.expect(slotSize * (size + size/4))
+	}
 	l.stack = slices.Grow(l.stack, size-len(l.stack))[:size]
 }
 

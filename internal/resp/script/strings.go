@@ -38,7 +38,7 @@ func stringSub(l *state) int {
 	s := checkString(l, 1)
 	checkNumber(l, 2)
 	from, to := optPosition(l, 2, 1, len(s)), optPosition(l, 3, -1, len(s))
-	return result(l, str(substring(s, from, to)))
+	return result(l, l.excerpt(substring(s, from, to)))
 }
 
 func stringByte(l *state) int {
@@ -81,9 +81,9 @@ func transformed(change func([]byte)) nativeFunc {
 	return func(l *state) int {
 		s := checkString(l, 1)
 		l.made(len(s))
-		b := []byte(s)
+		b := append(l.scratch, s...)
 		change(b)
-		return result(l, l.newString(b))
+		return result(l, l.scratchString(b))
 	}
 }
 

@@ -16,14 +16,12 @@ type table struct {
 	object
 	meta *table
 
-	array     []value // at most arraySize; the slots after it are nil
-	arraySize int
+	array   paged[value] // at most arraySize; the slots after it are nil
+	entries paged[entry] // at most hashSize; a removed one keeps its key, from which a traversal may continue
+	index   []int32      // positions in entries plus 1, by hash with linear probing; empty up to linearEntries
 
-	entries  []entry // at most hashSize; a removed one keeps its key, from which a traversal may continue
-	hashSize int     // 0 or a power of two
-	index    []int32 // positions in entries plus 1, by hash with linear probing; empty up to linearEntries
-
-	changed bool // set by every write but those to existing slots of array; see environment
+	arraySize int32
+	hashSize  int32 // 0 or a power of two
 }
 
 type entry struct{ key, value value }
@@ -57,8 +55,8 @@ func arrayKey(key value) int {
 // init prepares an empty table for so many items and other entries.
 func (t *table) init(items, entries int) *table {
 	t.object = object{kind: tableKind, table: t}
-	t.arraySize = items
-	t.array = slices.Grow(t.array, items)
+	t.arraySize = int32(items)
+	t.array.reserve(items)
 	if entries > 0 {
 		t.sizeHash(entries)
 	}
@@ -70,8 +68,8 @@ func (t *table) find(key value) int {
 	if len(t.index) > 0 {
 		return t.probe(key, hashOf(key))
 	}
-	for i := range t.entries {
-		if t.entries[i].key == key {
+	for i := range t.entries.head {
+		if t.entries.head[i].key == key {
 			return i
 		}
 	}
@@ -82,7 +80,7 @@ func (t *table) find(key value) int {
 func (t *table) probe(key value, hash uint64) int {
 	for mask := uint64(len(t.index) - 1); ; hash++ {
 		i := int(t.index[hash&mask]) - 1
-		if i < 0 || t.entries[i].key == key {
+		if i < 0 || t.entries.at(i).key == key {
 			return i
 		}
 	}
@@ -92,7 +90,7 @@ func (t *table) valueAt(position int) value {
 	if position < 0 {
 		return value{}
 	}
-	return t.entries[position].value
+	return t.entries.at(position).value
 }
 
 // get is t[key] without metamethods, as are item, field and hashedField.
@@ -104,8 +102,8 @@ func (t *table) get(key value) value {
 }
 
 func (t *table) item(i int) value {
-	if uint(i-1) < uint(len(t.array)) {
-		return t.array[i-1]
+	if uint(i-1) < uint(t.array.len()) {
+		return *t.array.at(i - 1)
 	}
 	return t.valueAt(t.find(number(i)))
 }
@@ -123,15 +121,15 @@ func (t *table) setField(name string, v value) { t.set(str(name), v) }
 
 func (t *table) setItem(i int, v value) {
 	switch {
-	case i < 1 || i > t.arraySize:
+	case i < 1 || i > int(t.arraySize):
 		t.setEntry(number(i), v)
-	case i <= len(t.array):
-		t.array[i-1] = v
+	case i <= t.array.len():
+		*t.array.at(i - 1) = v
 	default:
-		for len(t.array) < i-1 {
-			t.array = append(t.array, value{})
+		for t.array.len() < i-1 {
+			t.array.add(value{})
 		}
-		t.array = append(t.array, v)
+		t.array.add(v)
 		t.changed = true
 	}
 }
@@ -149,14 +147,14 @@ func (t *table) setEntry(key, v value) {
 	t.changed = true
 	switch i := t.find(key); {
 	case i >= 0:
-		t.entries[i].value = v
+		t.entries.at(i).value = v
 	case v.isNil():
-	case len(t.entries) == t.hashSize:
+	case t.entries.len() == int(t.hashSize):
 		t.makeRoom(key)
 		t.set(key, v)
 	default:
-		t.entries = append(t.entries, entry{key, v})
-		t.addToIndex(len(t.entries) - 1)
+		t.entries.add(entry{key, v})
+		t.addToIndex(t.entries.len() - 1)
 	}
 }
 
@@ -164,7 +162,7 @@ func (t *table) addToIndex(position int) {
 	if len(t.index) == 0 {
 		return
 	}
-	hash, mask := hashOf(t.entries[position].key), uint64(len(t.index)-1)
+	hash, mask := hashOf(t.entries.at(position).key), uint64(len(t.index)-1)
 	for t.index[hash&mask] != 0 {
 		hash++
 	}
@@ -175,18 +173,36 @@ func (t *table) addToIndex(position int) {
 func (t *table) makeRoom(key value) {
 	t.dropRemoved()
 	spare := 0
-	if len(t.entries) < t.hashSize { // keys come and go: the spare entries spread the cost of the next resizing
-		spare = len(t.entries)/2 + len(t.array)/64
+	if t.entries.len() < int(t.hashSize) { // keys come and go: the spare entries spread the cost of the next resizing
+		spare = t.entries.len()/2 + t.array.len()/64
 	}
 	t.sizeArray(t.bestArraySize(key))
-	if i := arrayKey(key); i == 0 || i > t.arraySize {
+	if i := arrayKey(key); i == 0 || i > int(t.arraySize) {
 		spare++
 	}
-	t.sizeHash(len(t.entries) + spare)
+	t.sizeHash(t.entries.len() + spare)
+}
+
+// growth estimates the bytes that setting a key allocates at once.
+func (t *table) growth(key value) int {
+	i := arrayKey(key)
+	if t.entries.len() < int(t.hashSize) || (i > 0 && i <= int(t.arraySize)) || t.find(key) >= 0 {
+		return 0
+	}
+	const indexBytes = 16 // for each entry, after doubling
+	moved := min(max(t.bestArraySize(key)-t.array.len(), 0), 2*t.entries.len())
+	return indexBytes*t.entries.len() + slotSize*moved
 }
 
 func (t *table) dropRemoved() {
-	t.entries = slices.DeleteFunc(t.entries, func(e entry) bool { return e.value.isNil() })
+	kept := 0
+	for i := range t.entries.len() {
+		if e := t.entries.at(i); !e.value.isNil() {
+			*t.entries.at(kept) = *e
+			kept++
+		}
+	}
+	t.entries.truncate(kept)
 }
 
 // bestArraySize returns the largest power of two of which the keys, with a new one, use more than half; or 0.
@@ -200,13 +216,13 @@ func (t *table) bestArraySize(added value) (size int) {
 		}
 	}
 	count(arrayKey(added))
-	for i := range t.array {
-		if !t.array[i].isNil() {
+	for i := range t.array.len() {
+		if !t.array.at(i).isNil() {
 			count(i + 1)
 		}
 	}
-	for i := range t.entries {
-		count(arrayKey(t.entries[i].key))
+	for i := range t.entries.len() {
+		count(arrayKey(t.entries.at(i).key))
 	}
 	used := 0
 	for power := 0; 1<<power < 2*total; power++ {
@@ -220,26 +236,28 @@ func (t *table) bestArraySize(added value) (size int) {
 
 // sizeArray moves values between the parts. The index is invalid until sizeHash is called.
 func (t *table) sizeArray(size int) {
-	if size == t.arraySize {
+	if size == int(t.arraySize) {
 		return
 	}
-	t.arraySize = size
-	for i, e := range t.entries {
+	t.arraySize = int32(size)
+	for i := range t.entries.len() {
+		e := t.entries.at(i)
 		if key := arrayKey(e.key); key > 0 && key <= size {
 			t.setItem(key, e.value)
-			t.entries[i].value = value{}
+			e.value = value{}
 		}
 	}
 	t.dropRemoved()
-	if size >= len(t.array) {
+	if size >= t.array.len() {
 		return
 	}
-	for i, v := range t.array[size:] {
-		if !v.isNil() {
-			t.entries = append(t.entries, entry{number(size + i + 1), v})
+	for i := size; i < t.array.len(); i++ {
+		if v := *t.array.at(i); !v.isNil() {
+			t.entries.add(entry{number(i + 1), v})
 		}
 	}
-	t.array = slices.Clone(t.array[:size])
+	t.array.truncate(size)
+	t.array.head = slices.Clone(t.array.head)
 }
 
 func (t *table) sizeHash(entries int) {
@@ -248,22 +266,22 @@ func (t *table) sizeHash(entries int) {
 		t.hashSize = 1 << bits.Len(uint(entries-1))
 	}
 	if t.hashSize <= linearEntries {
-		t.entries = slices.Grow(t.entries, entries-len(t.entries))
+		t.entries.reserve(entries)
 		return
 	}
-	t.index = slices.Grow(t.index, 2*t.hashSize)[:2*t.hashSize]
+	t.index = slices.Grow(t.index, 2*int(t.hashSize))[:2*int(t.hashSize)]
 	clear(t.index)
-	for i := range t.entries {
+	for i := range t.entries.len() {
 		t.addToIndex(i)
 	}
 }
 
 // setItems stores the values that follow so many items of a constructor. All go into the array part.
 func (t *table) setItems(before int, items []value) {
-	if last := before + len(items); last > t.arraySize {
-		t.array = slices.Grow(t.array, last-len(t.array))
+	if last := before + len(items); last > int(t.arraySize) {
+		t.array.reserve(last)
 		t.sizeArray(last)
-		t.sizeHash(t.hashSize)
+		t.sizeHash(int(t.hashSize))
 	}
 	for i, v := range items {
 		t.setItem(before+i+1, v)
@@ -272,8 +290,8 @@ func (t *table) setItems(before int, items []value) {
 
 // length is #t: an index before a nil.
 func (t *table) length() int {
-	present, absent := 0, t.arraySize
-	if t.arraySize == 0 || t.hasSlot(t.arraySize) {
+	present, absent := 0, int(t.arraySize)
+	if t.arraySize == 0 || t.hasSlot(int(t.arraySize)) {
 		return t.lengthInHash()
 	}
 	for absent-present > 1 {
@@ -286,13 +304,13 @@ func (t *table) length() int {
 	return present
 }
 
-func (t *table) hasSlot(i int) bool { return i <= len(t.array) && !t.array[i-1].isNil() }
+func (t *table) hasSlot(i int) bool { return i <= t.array.len() && !t.array.at(i-1).isNil() }
 
 // lengthInHash searches after the array part, in steps that double.
 func (t *table) lengthInHash() int {
 	const farthest = 1 << 30
-	present, absent := t.arraySize, t.arraySize+1
-	for len(t.entries) > 0 && absent < farthest && !t.item(absent).isNil() {
+	present, absent := int(t.arraySize), int(t.arraySize)+1
+	for t.entries.len() > 0 && absent < farthest && !t.item(absent).isNil() {
 		present = absent
 		absent *= 2
 	}
@@ -309,20 +327,20 @@ func (t *table) lengthInHash() int {
 // next returns the entry after a key, or the first after nil. At the end its key is nil.
 func (t *table) next(key value) (_ entry, validKey bool) {
 	slot, position := arrayKey(key), 0
-	if !key.isNil() && (slot == 0 || slot > t.arraySize) {
-		slot, position = len(t.array), t.find(key)+1
+	if !key.isNil() && (slot == 0 || slot > int(t.arraySize)) {
+		slot, position = t.array.len(), t.find(key)+1
 		if position == 0 {
 			return entry{}, false
 		}
 	}
-	for ; slot < len(t.array); slot++ {
-		if !t.array[slot].isNil() {
-			return entry{number(slot + 1), t.array[slot]}, true
+	for ; slot < t.array.len(); slot++ {
+		if !t.array.at(slot).isNil() {
+			return entry{number(slot + 1), *t.array.at(slot)}, true
 		}
 	}
-	for ; position < len(t.entries); position++ {
-		if !t.entries[position].value.isNil() {
-			return t.entries[position], true
+	for ; position < t.entries.len(); position++ {
+		if !t.entries.at(position).value.isNil() {
+			return *t.entries.at(position), true
 		}
 	}
 	return entry{}, true
@@ -330,13 +348,13 @@ func (t *table) next(key value) (_ entry, validKey bool) {
 
 // all iterates in the order of next, over a table that does not change meanwhile.
 func (t *table) all(yield func(key, v value) bool) {
-	for i, v := range t.array {
-		if !v.isNil() && !yield(number(i+1), v) {
+	for i := range t.array.len() {
+		if v := *t.array.at(i); !v.isNil() && !yield(number(i+1), v) {
 			return
 		}
 	}
-	for _, e := range t.entries {
-		if !e.value.isNil() && !yield(e.key, e.value) {
+	for i := range t.entries.len() {
+		if e := t.entries.at(i); !e.value.isNil() && !yield(e.key, e.value) {
 			return
 		}
 	}

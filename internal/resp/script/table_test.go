@@ -5,6 +5,7 @@ package script
 import (
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"testing"
 )
@@ -55,7 +56,41 @@ func TestQueueStaysSmall(t *testing.T) {
 		queue.setItem(i, number(i))
 		queue.setItem(i-waiting, value{})
 	}
-	if slots := cap(queue.array) + cap(queue.entries); slots > 4*waiting {
+	if slots := cap(queue.array.head) + cap(queue.entries.head); slots > 4*waiting {
 		t.Errorf("%d slots for %d items", slots, waiting)
+	}
+}
+
+// TestPagedAsSlice: every operation agrees with a slice, at and around the ends of pages.
+func TestPagedAsSlice(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	position := func() int { return (1+random.IntN(8))*pageSize + random.IntN(3) - 1 }
+	var subject paged[int]
+	var model []int
+	for step := range 300 {
+		size := position()
+		for len(model) < size {
+			v := random.Int()
+			model = append(model, v)
+			subject.add(v)
+		}
+		model = model[:size]
+		subject.truncate(size)
+		to := min(position(), size-1)
+		from := min(position(), to)
+		if step%2 == 0 {
+			subject.shiftUp(from, to)
+			copy(model[from+1:], model[from:to])
+		} else {
+			subject.shiftDown(from, to)
+			copy(model[from-1:], model[from:to])
+		}
+		got := make([]int, subject.len())
+		for i := range got {
+			got[i] = *subject.at(i)
+		}
+		if !slices.Equal(got, model) {
+			t.Fatalf("step %d: wrong items after moving [%d, %d) of %d", step, from, to, size)
+		}
 	}
 }

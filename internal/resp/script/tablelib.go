@@ -2,10 +2,6 @@
 
 package script
 
-import (
-	"strings"
-)
-
 var tableFuncs = map[string]nativeFunc{
 	"concat":   tableConcat,
 	"insert":   tableInsert,
@@ -20,20 +16,20 @@ var tableFuncs = map[string]nativeFunc{
 func tableConcat(l *state) int {
 	t, separator := checkTable(l, 1), optString(l, 2, "")
 	from, to := optInt(l, 3, 1), optInt(l, 4, t.length())
-	var b strings.Builder
-	for i := from; i <= to && b.Len() <= MaxString; i++ {
+	b := l.scratch
+	for i := from; i <= to; i++ {
 		s, ok := textOf(t.item(i))
 		if !ok {
 			l.fail("invalid value (%s) at index %d in table for 'concat'", t.item(i).kind(), i)
 		}
 		if i > from {
-			b.WriteString(separator)
+			b = l.appendText(b, separator)
 		}
-		b.WriteString(s)
+		b = l.appendText(b, s)
 		l.step()
 	}
-	l.made(b.Len())
-	return result(l, str(b.String()))
+	l.made(len(b))
+	return result(l, l.scratchString(b))
 }
 
 func tableInsert(l *state) int {
@@ -48,8 +44,8 @@ func tableInsert(l *state) int {
 	}
 	position := checkInt(l, 2)
 	for i := n; i >= position; i-- {
-		if position >= 1 && i < len(t.array) { // the rest moves within the array
-			copy(t.array[position:], t.array[position-1:i])
+		if position >= 1 && i < t.array.len() { // the rest moves within the array
+			t.array.shiftUp(position-1, i)
 			break
 		}
 		l.step()
@@ -67,8 +63,8 @@ func tableRemove(l *state) int {
 		return 0
 	}
 	removed := t.item(position)
-	if last := min(n, len(t.array)); position < last {
-		copy(t.array[position-1:], t.array[position:last])
+	if last := min(n, t.array.len()); position < last {
+		t.array.shiftDown(position, last)
 		position = last
 	}
 	for i := position; i < n; i++ {

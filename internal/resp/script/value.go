@@ -14,6 +14,7 @@ type value struct {
 // An object is the identity of a table or function, or else one of the tags below.
 type object struct {
 	kind     kind
+	changed  bool // of a table: set by every write but those to existing slots of its array; see environment
 	table    *table
 	function *function
 }
