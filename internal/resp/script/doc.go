@@ -31,7 +31,8 @@
 //
 // Unlike in Redis, hexadecimal numbers with a point are refused, and so is a line comment that begins
 // with a bracket and an equals sign; and string.format does not cut a string at a zero byte. There are
-// no coroutines, weak tables, function environments or settings of cjson. A run may change its libraries.
+// no coroutines, weak tables, function environments or settings of cjson. A run may change its libraries,
+// loadstring ignores the name of a chunk, and in t[i], x = f() the local i is read before f runs.
 //
 // # Limits
 //

@@ -176,8 +176,12 @@ func (t *table) makeRoom(key value) {
 	if t.entries.len() < int(t.hashSize) { // keys come and go: the spare entries spread the cost of the next resizing
 		spare = t.entries.len()/2 + t.array.len()/64
 	}
-	t.sizeArray(t.bestArraySize(key))
-	if i := arrayKey(key); i == 0 || i > int(t.arraySize) {
+	size := t.bestArraySize(key)
+	if visited := -int(t.cursor); visited > size && !t.hasSlot(visited) { // see dropRemoved
+		size = max(size, int(t.arraySize))
+	}
+	t.sizeArray(size)
+	if !t.inArray(key) {
 		spare++
 	}
 	t.sizeHash(t.entries.len() + spare)
@@ -185,8 +189,7 @@ func (t *table) makeRoom(key value) {
 
 // growth estimates the bytes that setting a key allocates at once.
 func (t *table) growth(key value) int {
-	i := arrayKey(key)
-	if t.entries.len() < int(t.hashSize) || (i > 0 && i <= int(t.arraySize)) || t.find(key) >= 0 {
+	if t.entries.len() < int(t.hashSize) || t.inArray(key) || t.find(key) >= 0 {
 		return 0
 	}
 	const indexBytes = 16 // for each entry, after doubling
@@ -194,15 +197,27 @@ func (t *table) growth(key value) int {
 	return indexBytes*t.entries.len() + slotSize*moved
 }
 
+// dropRemoved spares the entry that a traversal has reached, so that a loop can replace its key by another.
+// Lua 5.1 leaves that undefined, and allows it or not by the hashes of the keys.
 func (t *table) dropRemoved() {
-	kept := 0
+	kept, visited := 0, int(t.cursor)-1
+	t.cursor = min(t.cursor, 0)
 	for i := range t.entries.len() {
-		if e := t.entries.at(i); !e.value.isNil() {
-			*t.entries.at(kept) = *e
-			kept++
+		e := t.entries.at(i)
+		if i == visited && !t.inArray(e.key) {
+			t.cursor = int32(kept + 1)
+		} else if e.value.isNil() {
+			continue
 		}
+		*t.entries.at(kept) = *e
+		kept++
 	}
 	t.entries.truncate(kept)
+}
+
+func (t *table) inArray(key value) bool {
+	i := arrayKey(key)
+	return i > 0 && i <= int(t.arraySize)
 }
 
 // bestArraySize returns the largest power of two of which the keys, with a new one, use more than half; or 0.
@@ -222,7 +237,9 @@ func (t *table) bestArraySize(added value) (size int) {
 		}
 	}
 	for i := range t.entries.len() {
-		count(arrayKey(t.entries.at(i).key))
+		if e := t.entries.at(i); !e.value.isNil() {
+			count(arrayKey(e.key))
+		}
 	}
 	used := 0
 	for power := 0; 1<<power < 2*total; power++ {
@@ -327,7 +344,7 @@ func (t *table) lengthInHash() int {
 // next returns the entry after a key, or the first after nil. At the end its key is nil.
 func (t *table) next(key value) (_ entry, validKey bool) {
 	slot, position := arrayKey(key), 0
-	if !key.isNil() && (slot == 0 || slot > int(t.arraySize)) {
+	if !key.isNil() && !t.inArray(key) {
 		slot, position = t.array.len(), t.find(key)+1
 		if position == 0 {
 			return entry{}, false
@@ -335,14 +352,17 @@ func (t *table) next(key value) (_ entry, validKey bool) {
 	}
 	for ; slot < t.array.len(); slot++ {
 		if !t.array.at(slot).isNil() {
+			t.cursor = -int32(slot + 1)
 			return entry{number(slot + 1), *t.array.at(slot)}, true
 		}
 	}
 	for ; position < t.entries.len(); position++ {
 		if !t.entries.at(position).value.isNil() {
+			t.cursor = int32(position + 1)
 			return *t.entries.at(position), true
 		}
 	}
+	t.cursor = 0
 	return entry{}, true
 }
 

@@ -25,6 +25,9 @@ func TestTableAsMap(t *testing.T) {
 				delete(model, key)
 			}
 			subject.set(key, v)
+			if seed%2 == 0 {
+				subject.next(keys[random.IntN(len(keys))]) // a traversal that is abandoned
+			}
 			for _, k := range keys {
 				if subject.get(k) != model[k] {
 					t.Fatalf("seed %d, step %d: wrong value for %s", seed, step, describe(k))
@@ -91,6 +94,23 @@ func TestPagedAsSlice(t *testing.T) {
 		}
 		if !slices.Equal(got, model) {
 			t.Fatalf("step %d: wrong items after moving [%d, %d) of %d", step, from, to, size)
+		}
+	}
+}
+
+// TestRenamingDuringTraversal: a loop that replaces each key by another visits every original once.
+func TestRenamingDuringTraversal(t *testing.T) {
+	for _, key := range []string{"i", "'k' .. i"} {
+		got := run(t, `for size = 1, 70 do
+			local t, visits = {}, 0
+			for i = 1, size do t[`+key+`] = true end
+			for k, original in pairs(t) do
+				if original then t[k] = nil t['new' .. k] = false visits = visits + 1 end
+			end
+			if visits ~= size then return size end
+		end return 0`, "")
+		if got != ":0\r\n" {
+			t.Errorf("keys %s: %q", key, got)
 		}
 	}
 }

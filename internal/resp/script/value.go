@@ -11,10 +11,12 @@ type value struct {
 	s   string
 }
 
-// An object is the identity of a table or function, or else one of the tags below.
+// An object is the identity of a table or function, or else one of the tags below. Two fields of table
+// are here, where they take no space.
 type object struct {
 	kind     kind
-	changed  bool // of a table: set by every write but those to existing slots of its array; see environment
+	changed  bool  // of a table: set by every write but those to existing slots of its array; see environment
+	cursor   int32 // of a table: what next has last returned, as a negated key of the array or a position in entries plus 1
 	table    *table
 	function *function
 }
