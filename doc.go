@@ -21,7 +21,7 @@
 // In a region with Mode=ordered one node, the primary, runs every write, and a
 // write returns when every ready node has it. Reads use this node's copy. So
 // Lock, Modify and Take are right for all nodes. In a partition one side goes
-// on; docs/guide/hosts.md says which, and what two hosts need a witness for.
+// on; docs/guide/guarantees.md says which, and what two hosts need a witness for.
 // docs/jcs/modes.md compares
 // the modes.
 //

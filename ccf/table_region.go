@@ -41,9 +41,9 @@ var memoryPolicies = []struct {
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
-	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. See Modes."),
+	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000, and Redis databases have no limit."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory, without tags; 0 is no limit."),
-	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, through a stop of all nodes.").
+	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, through a stop of all nodes. The default is true for lateral run, unless it has both --service and --config.").
 		notIn(coherence.Invalidate),
 	mine(scopeCache, "PersistWait", tTime, "30s", "After all nodes have stopped: how long the first to start waits for the others, which may have newer data.").least(0).
 		notIn(coherence.Exact),

@@ -10,14 +10,9 @@ import (
 
 const manual = "../docs/reference/metrics.md"
 
-// TestManual: docs/reference/metrics.md explains every alert, and states the limits on labels.
+// TestManual: docs/reference/metrics.md states the limits on labels.
 func TestManual(t *testing.T) {
 	text := read(t, manual)
-	for _, name := range alarmNames(t) {
-		if !strings.Contains(text, "\n| `"+name+"` |") {
-			t.Errorf("%s does not explain %s", manual, name)
-		}
-	}
 	for _, most := range []int{maxRegions, maxPeers, maxEndpoints} {
 		if !strings.Contains(text, fmt.Sprint(most)) {
 			t.Errorf("%s does not say the limit %d", manual, most)

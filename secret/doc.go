@@ -13,7 +13,7 @@
 //	k5hx3b6q… (52 characters)
 //
 // All secrets of a file are valid at once; the first one is used for sending. So a secret can be
-// replaced while the cluster runs (docs/jcs/security.md). The file must belong to the process's user
+// replaced while the cluster runs (docs/reference/security.md). The file must belong to the process's user
 // or to root, and no other user may read it.
 //
 // # Derived keys

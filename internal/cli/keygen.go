@@ -38,7 +38,7 @@ To add a secret to a running cluster without losing its data, restart host by
 host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
 
 Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
-nodes after each (docs/jcs/security.md). The last step reconnects the links.
+nodes after each (docs/reference/security.md). The last step reconnects links.
 
 Examples:
 

@@ -83,7 +83,7 @@ func manual(m *kong.Application, date time.Time) string {
 		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
 		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},
 		{"/var/lib/lateral/NAME/NAME.data", "Data of the regions with Persist=true. Outside systemd it is in ~/.local/state/lateral."},
-		{"/usr/share/doc/lateral/docs", "The manual; README.md in the directory above lists its pages."},
+		{"/usr/share/doc/lateral/docs", "The manual; README.md there lists its pages."},
 	})
 	p.macro("SH", "SEE ALSO")
 	p.text("systemctl(1), ip(8), ss(8)")

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -42,10 +41,9 @@ func logged(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // logs FILE COUNTS checks a log in JSON: each change of state is one line, with
-// the keys that docs/reference/operations.md lists, as often as the file COUNTS has it.
-// Every row of the table in the documentation must occur in some log.
+// the keys that logKeys lists, as often as the file COUNTS has it.
+// Every row of that table must occur in some log.
 func logs(ts *testscript.TestScript, neg bool, args []string) {
-	rows := logTable(ts)
 	counts, first, last := map[string]int{}, "", ""
 	for line := range strings.Lines(ts.ReadFile(args[0])) {
 		var l map[string]any
@@ -61,9 +59,9 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 		for _, key := range []string{"time", "level", "msg"} {
 			delete(l, key)
 		}
-		if want, ok := rows[msg]; ok {
+		if want, ok := logKeys[msg]; ok {
 			if got := slices.Sorted(maps.Keys(l)); !slices.Equal(got, want) {
-				ts.Fatalf("%s: keys %v, docs/reference/operations.md says %v: %s", args[0], got, want, line)
+				ts.Fatalf("%s: keys %v, logKeys says %v: %s", args[0], got, want, line)
 			}
 		}
 		counts[msg]++
@@ -75,9 +73,9 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 	if first != "starting" || last != "stopped" {
 		ts.Fatalf("%s begins with %q and ends with %q", args[0], first, last)
 	}
-	for msg := range rows {
+	for msg := range logKeys {
 		if counts[msg] == 0 {
-			ts.Fatalf("%s: no line %q, which docs/reference/operations.md has", args[0], msg)
+			ts.Fatalf("%s: no line %q, which logKeys has", args[0], msg)
 		}
 	}
 	for line := range strings.Lines(ts.ReadFile(args[1])) {
@@ -88,24 +86,22 @@ func logs(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// logTable is the table of docs/reference/operations.md: keys by message.
-func logTable(ts *testscript.TestScript) map[string][]string {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "reference", "operations.md"))
-	ts.Check(err)
-	_, section, _ := strings.Cut(string(page), "\n| message | keys | when |\n|---|---|---|\n")
-	section, _, _ = strings.Cut(section, "\n\n")
-	rows := map[string][]string{}
-	for line := range strings.Lines(section) {
-		cells := strings.Split(line, "|")
-		keys := []string{}
-		if text := strings.TrimSpace(cells[2]); text != "" {
-			keys = strings.Split(text, ", ")
-		}
-		slices.Sort(keys)
-		rows[strings.Trim(cells[1], " `")] = keys
-	}
-	if len(rows) < 12 {
-		ts.Fatalf("docs/reference/operations.md has no table of log lines: %v", rows)
-	}
-	return rows
+// logKeys has the sorted keys of each change of state. Programs that read the log rely on them.
+var logKeys = map[string][]string{
+	"starting":               {"pid", "service", "version"},
+	"memory limit":           {"for_data", "from", "maxmemory"},
+	"listening":              {"addr", "cluster", "endpoint"},
+	"started":                {"files", "service", "socket"},
+	"discover: member found": {"addr", "by", "endpoint", "id", "interface", "member"},
+	"link up":                {"direction", "endpoint", "local", "peer"},
+	"mesh complete":          {"links", "nodes"},
+	"region filled":          {"elements", "region"},
+	"ready":                  {},
+	"link down":              {"endpoint", "error", "lasted", "peer"},
+	"no link":                {"endpoint", "error", "peer"},
+	"mesh incomplete":        {"expected", "links", "missing", "nodes"},
+	"member replaced":        {"by", "endpoint", "id", "member"},
+	"discover: member left":  {"endpoint", "id", "member"},
+	"shutting down: waiting for peers to catch up": {},
+	"stopped": {},
 }

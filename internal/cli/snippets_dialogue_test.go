@@ -9,6 +9,7 @@ package cli
 //	web1$ lateral invite          …join INVITATION…    a shell on a host
 //	(web1 crashes)                                     an event
 //
+// A long answer stands below its command, indented by two spaces.
 // INVITATION and TOKEN stand for what the last command with that word in its answer has printed.
 
 import (
@@ -26,6 +27,9 @@ type turn struct {
 	answer  string
 }
 
+// failed follows the output of a shell command that has failed. The answer must show it: … does not stand for it.
+const failed = "(exit status "
+
 var turnForm = regexp.MustCompile(`^(\w+)([>$]) (.+?)(?: {2,}(.+))?$`)
 
 // placeholders have the sed expression that finds each in a command's output.
@@ -38,6 +42,10 @@ func (b block) isDialogue() bool { return b.lang == "text" && b.mark == "session
 
 func (b block) turns() (list []turn) {
 	for line := range strings.Lines(b.text) {
+		if more, indented := strings.CutPrefix(line, "  "); indented && len(list) > 0 {
+			list[len(list)-1].answer += more
+			continue
+		}
 		line = strings.TrimSpace(line)
 		m := turnForm.FindStringSubmatch(line)
 		if m == nil {
@@ -79,7 +87,7 @@ func (u turn) shell() string {
 			then = fmt.Sprintf("; %s=$(sed -n '%s' /run/said | head -1)", word, find)
 		}
 	}
-	return fmt.Sprintf(`ssh %s "%s" > /run/said 2>&1 || echo "exit status $?" >> /run/said; cat /run/said%s`, u.host, command, then)
+	return fmt.Sprintf(`ssh %s "%s" > /run/said 2>&1 || echo "%s$?)" >> /run/said; cat /run/said%s`, u.host, command, failed, then)
 }
 
 // console returns the turn as a block that can compare its output.

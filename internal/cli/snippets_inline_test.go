@@ -72,7 +72,7 @@ func (s span) judge(app *kong.Node) error {
 }
 
 // foreign are flags of other programs.
-var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true} // of redis-cli
+var foreign = map[string]bool{"--pipe": true, "--scan": true, "--bigkeys": true, "--set": true} // of redis-cli and helm
 
 // call checks a command and its flags.
 func (s span) call(node *kong.Node, words []string) error {

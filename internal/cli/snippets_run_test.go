@@ -280,6 +280,8 @@ func TestJudge(t *testing.T) {
 		{"flag", "<!-- run -->\n```sh\nlateral get R \\\n k --json | cat\n```", "<!-- run -->\n```sh\nlateral get R \\\n k --jsonn | cat\n```"},
 		{"command", "<!-- run -->\n```console\n$ lateral version\nlateral get is it\n```", "<!-- run -->\n```console\n$ lateral versoin\n```"},
 		{"ccf", "```properties\njcs.region.R.cacheattributes.Acks=1\n```", "```properties\njcs.region.R.cacheattributes.Ackz=1\n```"},
+		{"length of a task", "<!-- task: add a host -->\n```text\na> PING\na> PING\n```", "<!-- task: add a host -->\n```text\na> PING\na> PING\na> PING\n```"},
+		{"edit in a task", "<!-- task: add a host -->\n```text\na$ echo x | lateral join -\n```", "<!-- task: add a host -->\n```text\na$ echo x | sudo tee flags\n```"},
 		{"json", "```json\n{}\n```", "```json\n{\n```"},
 	} {
 		for _, text := range []string{c.good, c.bad} {

@@ -119,6 +119,9 @@ func runSession(t *testing.T, session []block) {
 		if b.lang != "console" {
 			continue
 		}
+		if strings.Contains(got[i], failed) && !strings.Contains(b.text, failed) {
+			t.Errorf("%v: %sfails:\n%s", b, b.text, got[i])
+		}
 		if err := b.compare(prompt + got[i]); err != nil {
 			t.Errorf("%v: %v", b, err)
 		}

@@ -31,7 +31,8 @@ package cli
 //	json        is JSON
 //	text        is to be looked at, or with <!-- doctor: TRAP --> above it what
 //	            the doctor says of a trap: test/doctor compares. With
-//	            <!-- session --> it is a dialogue with two hosts: snippets_dialogue_test.go
+//	            <!-- session --> it is a dialogue with two hosts: snippets_dialogue_test.go.
+//	            With <!-- task: NAME --> it is a dialogue that TestGuideTasks plays
 //
 // With <!-- client: NAME --> above it a block of any language is one that the
 // tests of clients use word for word.
@@ -46,6 +47,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -133,7 +135,7 @@ var bullet = regexp.MustCompile(`^([-*]|\d+\.) `)
 // marked parses the comment above a block.
 func marked(comment string) (mark, says string) {
 	comment = strings.TrimSuffix(strings.TrimPrefix(comment, "<!--"), "-->")
-	for _, m := range []string{"given", "run", "session", "script:", "not run:", "doctor:", "client:"} {
+	for _, m := range []string{"given", "run", "session", "task:", "script:", "not run:", "doctor:", "client:"} {
 		if rest, ok := strings.CutPrefix(strings.TrimSpace(comment), m); ok && (strings.HasSuffix(m, ":") || rest == "" || strings.TrimSpace(rest[:1]) == "") {
 			return strings.TrimSuffix(m, ":"), strings.TrimSpace(rest)
 		}
@@ -192,6 +194,11 @@ func scripted(t *testing.T) map[string]bool {
 func (b block) judge() error {
 	switch b.mark {
 	case "", "run", "session", "script", "given", "client":
+	case "task":
+		if !slices.ContainsFunc(guideTasks, func(k guideTask) bool { return k.name == b.says }) {
+			return fmt.Errorf("guideTasks has no task %q", b.says)
+		}
+		return b.judgeTask()
 	case "doctor":
 		if b.lang != "text" {
 			return fmt.Errorf("what the doctor says is text, not %s", b.lang)
@@ -201,7 +208,7 @@ func (b block) judge() error {
 			return fmt.Errorf("not run: say why")
 		}
 	default:
-		return fmt.Errorf("the comment above says %q; write one of: run, session, script: NAME, not run: why, given, doctor: TRAP, client: NAME", b.mark)
+		return fmt.Errorf("the comment above says %q; write one of: run, session, task: NAME, script: NAME, not run: why, given, doctor: TRAP, client: NAME", b.mark)
 	}
 	if b.isDialogue() {
 		return b.judgeDialogue()

@@ -69,4 +69,16 @@
 //	version.go     groups of different releases
 //
 // traffic.go, outbox.go and drive.go spare messages and wake-ups.
+//
+// # Bounds in operation
+//
+//   - A member is unready while it is more than about 1.5 s behind, or its disk takes over 2 s for a write. A torn
+//     last write is cut off, since it was never acknowledged.
+//   - A stop waits while a successor is being sent the data. If that has not advanced for 10 s, a service without a
+//     Disk ends with status 1.
+//   - A new member's copy starts again after 256 MiB of writes. Beside those, a join costs less than half the data
+//     again in memory.
+//   - A member that cannot apply an entry turns unready, and gets a new copy after 15 s. If all fail so, a recovery
+//     keeps what was written before that entry.
+//   - A member that neither sent a command nor is needed for its majority receives it up to 5 ms later.
 package consensus

@@ -53,4 +53,17 @@
 //
 // Elements that are only on disk are not in a region's digest, and a get does not bring them
 // back into a replicated region's memory. Disks differ between nodes, so digests would too.
+//
+// # Faults
+//
+//   - A deleted file, or a disk that is full, read-only or locked, is retried every 5 s and rebuilt from memory.
+//   - If the writer finishes nothing for 30 s, the node is unready until it continues.
+//   - If the files are not closed 15 s after ShutdownSpoolTimeLimit, the node stops anyway. A file that lacks
+//     queued changes becomes elements.db.unproven.
+//   - If peers evicted or expired writes that this node missed, the disk is cleared, as it may hold older versions.
+//     What memory holds at that moment is not spooled when it is evicted.
+//   - Versions that are ahead of the clock are dated back. They keep their remaining lifetime, but not their order
+//     between nodes.
+//   - Not detected are files that reappear after a run without them, a removal known only to nodes that have all
+//     stopped, and a version that a peer evicts during the sync itself.
 package disk

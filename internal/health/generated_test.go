@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "write the alerts and the manual's table
 
 const rulesHead = `# SPDX-License-Identifier: Apache-2.0
 #
-# Alerts for Lateral. What each means and what to do: docs/reference/metrics.md.
+# Alerts for Lateral. How to set them up: docs/reference/metrics.md.
 # Generated from internal/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for

@@ -34,4 +34,13 @@
 // The source continues from its own backlog. If it has overrun that, everything is copied again, provided that
 // the target may still be cleared. If it has another history, as after a restart, the import ends: an empty
 // source must not clear the target.
+//
+// # Other modes and tiers
+//
+//   - Consumer groups for a replicated region are refused, as are keys of two databases that one region would mix
+//     up. A full disk tier is noticed only during the load.
+//   - A failed load puts Java values back as strings, and does not undo a merge into a region with a remote tier.
+//   - Only an ordered region without a tier, and with room for one more key, remembers an unfinished load. Any
+//     other serves its part 15 s after it has lost the importing host.
+//   - A key that has to be fetched by DUMP takes its size in the memory of the command.
 package importer

@@ -51,4 +51,13 @@
 // Take waits at most 10 s. It assumes that the limit of tombstones is not exceeded, and that the caller's
 // machine is not suspended during the call. A caller that gets nothing may have lost to one that then
 // failed.
+//
+// # Nodes without ordered regions
+//
+//   - Such a node has settings of its own, and links only within MaxClockSkew. If it agrees with the primary's
+//     machine, the shared clock moves to that time: forward at once, and back by 1 %.
+//   - With Acks=linked, a node that has stood still for over 250 ms first asks its peers. Of two that leave each
+//     other out, one goes on.
+//   - In a backup, a transaction of another node may be found in part. If two nodes gave stream entries one ID, the
+//     second gets the next.
 package node

@@ -78,4 +78,11 @@
 //
 // The gate comes first, then group.mu, Order.mu, marker.mu, and those of the log and the mesh. Callbacks run
 // under neither group.mu nor Order.mu, but may run under the gate.
+//
+// # Large writes and full hosts
+//
+//   - A copy gets a second for each 16 MiB of a write, up to 20 s, before writes go on without it.
+//   - While a new host is sent one large key, the writes of that time must fit the log and a quarter of the free
+//     room, or its copy begins again.
+//   - A host that joins or returns must have room for the data, less an eighth of the keys with a TTL.
 package order

@@ -81,4 +81,16 @@
 //	uvarint  bytes of those records
 //	byte     1: an ordered region has changed after the mark; 2: the mark is provisional
 //	text     the mark
+//
+// # Absent hosts
+//
+//   - A host that is stopped while another is absent keeps the end of the ordered log in the file backlog, so that
+//     the other fetches only what it has missed. After a crash the other is refilled, and its old files stay valid
+//     until the new ones are whole.
+//   - With replicated regions, a host that was away for over 90 days is merged, not refilled, if it has writes that
+//     the cluster never had, starts without reaching it, has two endpoints, or was running but cut off. What either
+//     side has deleted stays deleted, and a disk tier is cleared if the other side has deleted keys. Local regions
+//     keep their keys, as do all if all hosts were off.
+//   - Writes that a crashed node had not passed on are dropped when it returns to a cluster that has gone on
+//     without them, except the flush of a replicated region.
 package persist

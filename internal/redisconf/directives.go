@@ -157,7 +157,7 @@ func (r *reader) set(l Line) (err error) {
 			return advise("there are no replicas", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
 		}
 	case "loadmodule":
-		return advise("modules are not supported", "remove it; docs/reference/redis.md says what takes the place of their commands")
+		return advise("modules are not supported", "remove it; the error of each such command says what takes its place")
 	case "sentinel":
 		return advise("there is no Sentinel, since every host takes writes", "run lateral on each host, and add hosts with lateral invite")
 	default:

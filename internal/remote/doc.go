@@ -70,4 +70,15 @@
 //
 // Clients that can write to the server. The size of replies is not limited before they are read:
 // give the server's user no more than the prefix (ACL), and let no other users access the server.
+//
+// # Faults and bounds
+//
+//   - While the server is unreachable a miss is an error, and GetOrLoad goes to the source. A full server stores no
+//     new values, and their older versions are removed.
+//   - A server that became a replica is dialled every 2 s until its address leads to a master. Of several
+//     standalone servers the first reachable master is used, and its earlier data is ignored unless it was a
+//     replica.
+//   - An element costs 50 to 160 bytes more than a string. A collection carries its removals of the last 30
+//     minutes, 32 KiB at most; a member that is added while another node removes more can be lost.
+//   - After a partition of an ordered region, all deletions of the side that gives way are undone.
 package remote

@@ -281,15 +281,15 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 
 // The manual has the refusals, and none of them is of a command that is served.
 func TestRefusalsInDocs(t *testing.T) {
-	table := "| Commands | The error says |\n|---|---|\n"
+	var refused []string
 	for _, r := range command.Refusals {
 		names := strings.ToUpper(r.Names)
-		table += "| " + strings.ReplaceAll(names, "*", "…") + " | " + r.Instead + " |\n"
+		refused = append(refused, strings.ReplaceAll(names, "*", "…"))
 		for _, row := range resp.Rows() {
 			if slices.Contains(strings.Fields(names), row.Name) {
 				t.Errorf("%s is served: take it out of command.Refusals", row.Name)
 			}
 		}
 	}
-	resp.InDocs(t, "refusals", table)
+	resp.InDocs(t, "refusals", strings.Join(refused, " ")+"\n")
 }

@@ -173,13 +173,5 @@ func TestDifferencesInDocs(t *testing.T) {
 	for _, d := range intended {
 		fmt.Fprintf(&b, "- %s%s.\n", strings.ToUpper(d.what[:1]), d.what[1:])
 	}
-	var names []string
-	for _, n := range notCompared {
-		names = append(names, "`"+n.name+"`")
-	}
-	for _, name := range unknownToRedis(t) {
-		names = append(names, "`"+name+"`")
-	}
-	fmt.Fprintf(&b, "- Not compared: %s.\n", strings.Join(names, ", "))
 	resp.InDocs(t, "differences", b.String())
 }

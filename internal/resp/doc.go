@@ -121,4 +121,36 @@
 //
 // A client with write permission can read and change all mapped regions, list and close
 // connections, and block others by a script until that is killed.
+//
+// # Corner cases between hosts
+//
+//   - CLIENT KILL by an address that a client of this host has means that client. Within a transaction, KILL and
+//     UNBLOCK count only this host's clients.
+//   - If a blocked client hangs up while its host has no primary, an item that was popped for it is put back.
+//   - A host that stops cleanly disconnects no subscriber of another, nor does the crash of one that has published
+//     only without writes. The soft output limit and the class normal are checked once a second.
+//   - Idle times of consumers are measured by the clock of the node that answers.
+//   - A request that also uses regions outside the order runs on the primary, which is sent their keys whole. Their
+//     writes are made on the client's host afterwards, where CLIENT and INFO within MULTI run too. A script starts
+//     again when it finds such keys that KEYS does not name, at most 100 times. A pop that blocks on keys of both
+//     kinds is tried every 50 ms.
+//   - In a replicated region a script or transaction starts again if a peer changes a key that it has read and
+//     writes, so a compare-and-delete spares a lock that arrived meanwhile. A peer's change is notified as del or,
+//     by type, as set, hset, sadd, zadd, lset or xadd. Changes to a string of more than 32 KiB are gathered, so
+//     later writes can overtake them; WAIT sends them at once.
+//   - Outside ordered regions a script holds up only its own host, and is killed there. Keys that KEYS does not
+//     name are not looked up on peers, and other clients wait while a tier is asked for them. A key that only a
+//     tier can hold may expire within a script. SORT looks up BY and GET keys in memory only.
+//   - Where collections merge, a member counts 25 bytes more (sorted set 33, list 41). Positions in a list grow
+//     with repeated LINSERT at one place, which reaches the size limit after some 30,000 items.
+//
+// # Shares of the memory limit
+//
+//   - A request may have 1/30. A transaction, a reply, a script, the loaded scripts and one client's unread replies
+//     may each have 1/20. Unread messages, beside the largest, and tracked keys may have 1/40.
+//   - The writes of a transaction or script may hold 1/10, and a quarter of the room that data has left.
+//   - A client is closed if it leaves its buffers unused for 2 s while others wait, or if it holds the most when
+//     all clients together are 25 % over their budget.
+//   - A backup first copies the keys to a temporary file, or to free memory if that disk is full or stalls. A
+//     string above 1/32 of the limit or 32 MiB is not copied, nor is a collection above a quarter of that.
 package resp

@@ -26,7 +26,7 @@ type syncOptions struct {
 }
 
 const errReplica = wire.Error("ERR lateral has no replicas, since the nodes of a mesh copy each other: " +
-	"take a snapshot with lateral backup or redis-cli --rdb (see docs/reference/persistence.md)")
+	"take a snapshot with lateral backup or redis-cli --rdb (see docs/guide/backup.md)")
 
 func runReplicaConfig(c *client, args [][]byte) error {
 	if len(args)%2 == 0 {

@@ -56,7 +56,7 @@ const (
 )
 
 // A stateLog logs changes of the state of a service as a whole, one line for
-// each: docs/reference/operations.md lists them. Changes of links and members are logged
+// each. Changes of links and members are logged
 // where they happen.
 //
 // "Mesh complete" and "ready" are conclusions from a Status. The service polls for them, so that

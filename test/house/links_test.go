@@ -35,7 +35,7 @@ func TestLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	seen := 0
-	for _, page := range append(pages, "docs/benchmarks.md", "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md",
+	for _, page := range append(pages, "docs/benchmarks.md", "docs/README.md", "README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md",
 		"benchmarks/README.md", "benchmarks/exact/README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {

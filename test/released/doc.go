@@ -63,4 +63,13 @@
 // hash that is removed and written again may get back a concurrently written field. That build creates
 // unmapped databases from jcs.default, has no history for the dashboard, and must be restarted to rejoin
 // after lateral forget.
+//
+// # Beside c582e3b and earlier builds
+//
+//   - While one is linked and no member is missing, current nodes rewrite old keys for it, 10,000 of each region
+//     every 30 s, so that it does not drop them for their age.
+//   - It may drop messages. PUBLISH does not count its subscribers, and it shares no scripts, cursors or clients.
+//     It runs no script of a restricted user.
+//   - The list of hosts is founded when the last host is upgraded; an absent node without Persist is waited for ten
+//     minutes. The followers then take a fresh copy.
 package released

@@ -2,6 +2,9 @@
 # Hosts for the sessions of the manual (TestSessions). Each is a network namespace with a name and a home of its own.
 # Their ssh, sudo, systemctl and dpkg are stand-ins.
 
+# /run is in memory, which a node reports as a problem of its state directory.
+export DISKS=$PWD/disks
+
 mkdir -p /run/bin
 PATH=/run/bin:$PATH
 
@@ -9,7 +12,7 @@ cat > /run/bin/ssh <<'END'
 #!/bin/sh
 host=$1; shift
 cd /run/$host/home
-export HOME=$PWD SSH_HOST=$host LATERAL_RUNTIME_DIR=/run/$host/run STATE_DIRECTORY=/run/$host/state
+export HOME=$PWD SSH_HOST=$host LATERAL_RUNTIME_DIR=/run/$host/run STATE_DIRECTORY=$DISKS/$host
 exec ip netns exec $host unshare --uts sh -c "hostname $host; $*"
 END
 
@@ -35,18 +38,25 @@ printf '#!/bin/sh\nexec "$@"\n' > /run/bin/sudo
 printf '#!/bin/sh\ntest "$1" = -i\n' > /run/bin/dpkg
 chmod 755 /run/bin/*
 
-# hosts FIRST SECOND makes two hosts, 10.0.0.1 and 10.0.0.2, with a route for multicast.
+# hosts NAME… makes hosts on one switch, 10.0.0.1, 10.0.0.2 and so on, with a route for multicast.
 hosts() {
   local host n=0
-  ip netns add $1; ip netns add $2
-  ip link add eth0 netns $1 type veth peer name eth0 netns $2
-  for host in $1 $2; do
+  ip link add switch up type bridge mcast_snooping 0
+  for host; do
     n=$((n + 1))
+    ip netns add $host
+    ip link add port$n master switch up type veth peer name eth0 netns $host
     mkdir -p /run/$host/home
     ip -n $host addr add 10.0.0.$n/24 dev eth0
     ip -n $host link set lo up; ip -n $host link set eth0 up
     ip -n $host route add 224.0.0.0/4 dev eth0
   done
+}
+
+# install HOST… starts a standalone server on each, as the package does.
+install() {
+  local host
+  for host; do ssh $host 'systemctl restart lateral && lateral ready --wait 30s' > /dev/null; done
 }
 
 # cluster [PAGE [WORD]] starts web1 and web2 as one cluster. Their files get the keys that the page shows, but for those with the word.
@@ -122,12 +132,9 @@ start() {
 event() {
   case "$*" in
     web?" crashes") crash $1; sleep 2 ;;
-    web?" stops") ssh $1 systemctl stop lateral ;;
-    web?" starts" | web?" starts with its old files") start $1 ;;
+    web?" starts") start $1 ;;
     "web1 restarts, and then web2") start web1 && start web2 ;;
-    "web1 stops, and both start") ssh web1 systemctl stop lateral; start web2 web1 ;;
     "both hosts crash at once, and start") crash web1 web2; start web2 web1 ;;
-    "a second later both hosts crash, and start") sleep 1; crash web1 web2; start web2 web1 ;;
     "the network fails") ip -n web1 route add blackhole 10.0.0.2; ip -n web2 route add blackhole 10.0.0.1; unlinked web1; unlinked web2 ;;
     "the network is back") ip -n web1 route del 10.0.0.2; ip -n web2 route del 10.0.0.1; settle && merged ;;
     *) echo "hosts.sh has no event: $*"; return 1 ;;

@@ -48,4 +48,12 @@
 //     entries-added, entries-read and lag may lack what one side has done.
 //   - Replicas can differ if their limits differ, or if elements with different lifetimes evict each
 //     other.
+//
+// # When a removed value can return
+//
+//   - The peer is merged after more than 90 days, and the region has evicted keys, or a Java node wrote the value.
+//   - The limit of tombstones was exceeded, and all other nodes have restarted before the peer returns.
+//   - Two clusters that formed separately meet, after one has deleted its tombstones.
+//   - The two sides of a partition have forgotten each other, and all clocks of one side were ahead. Its old values
+//     then look like new writes.
 package merge

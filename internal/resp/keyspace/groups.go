@@ -26,7 +26,7 @@ func (r *Region) CheckOrder() error {
 		return nil
 	}
 	return wire.Error("ERR consumer groups need one order of writes, and region " + r.Name() + " has Mode=" + r.Mode() +
-		": use a region with Mode=ordered or Mode=exact (see docs/reference/redis.md)")
+		": use a region with Mode=ordered or Mode=exact (see docs/jcs/modes.md)")
 }
 
 // changesOnlyGroups reports whether a write that has no name has left the entries of a stream as they

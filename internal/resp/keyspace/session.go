@@ -144,7 +144,7 @@ func (s *Session) Select(number int64) error {
 		return ErrDatabase
 	}
 	s.selected.err = wire.Error(fmt.Sprintf("ERR database %d, which was selected last, is mapped to no region: "+
-		"nothing is read or written before SELECT succeeds (lateral: see RespMap in docs/reference/redis.md)", number))
+		"nothing is read or written before SELECT succeeds (lateral: see RespMap in docs/jcs/modes.md)", number))
 	first := s.space.unmapped.add(number)
 	if first {
 		s.space.config.Logger.Warn("RESP database is mapped to no region", "database", number, "client", s.Client())

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package house
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// maxGuideBytes keeps the guide at what can be read in an hour.
+const maxGuideBytes = 48_000
+
+// readPages returns the text of the files that match, by their paths.
+func readPages(t *testing.T, patterns ...string) map[string]string {
+	t.Helper()
+	pages := map[string]string{}
+	for _, pattern := range patterns {
+		paths, err := filepath.Glob(pattern)
+		if err != nil || len(paths) == 0 {
+			t.Fatalf("no page matches %s: %v", pattern, err)
+		}
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pages[path] = string(text)
+		}
+	}
+	return pages
+}
+
+// ccfKeys matches the keys of the generated reference. One that is an English word too, such as Mode,
+// counts only as code or before an equals sign.
+func ccfKeys(t *testing.T) *regexp.Regexp {
+	t.Helper()
+	const page = "docs/jcs/configuration.md"
+	var forms []string
+	for _, m := range regexp.MustCompile("(?m)^\\| \\**`([A-Z](\\w+))`").FindAllStringSubmatch(readPages(t, page)[page], -1) {
+		key, rest := m[1], m[2]
+		if rest == strings.ToLower(rest) {
+			forms = append(forms, "`"+key+"`", `\b`+key+"=")
+		} else {
+			forms = append(forms, `\b`+key+`\b`)
+		}
+	}
+	if len(forms) < 100 {
+		t.Fatalf("only %d keys were found in %s", len(forms), page)
+	}
+	return regexp.MustCompile(strings.Join(forms, "|"))
+}
+
+// TestGuide keeps the guide short, and in the words of a Redis user.
+func TestGuide(t *testing.T) {
+	inRoot(t)
+	words := regexp.MustCompile(`(?i)\b(regions?|elements?|endpoints?|tombstones?|ccf|LTCP|RespDB\d*|jcs\.\w+)\b`)
+	keys := ccfKeys(t)
+	size := 0
+	for page, text := range readPages(t, "docs/guide/*.md") {
+		size += len(text)
+		for _, word := range slices.Concat(words.FindAllString(text, -1), keys.FindAllString(text, -1)) {
+			t.Errorf("%s has %q, which belongs in docs/jcs", page, word)
+		}
+	}
+	if size > maxGuideBytes {
+		t.Errorf("the guide has %d bytes, and may have %d: move a topic to the reference", size, maxGuideBytes)
+	}
+}
+
+// TestNoLinksIntoSource: the pages for users are also read in the package, which has no source.
+func TestNoLinksIntoSource(t *testing.T) {
+	inRoot(t)
+	allowed := regexp.MustCompile(`^(docs|contrib|benchmarks/results|LICENSE)(/|$)|\.md$|^\.$`)
+	for page, text := range readPages(t, "README.md", "docs/*.md", "docs/guide/*.md", "docs/jcs/*.md", "docs/reference/*.md") {
+		for _, m := range link.FindAllStringSubmatch(text, -1) {
+			name, _, _ := strings.Cut(m[1], "#")
+			target := filepath.Join(filepath.Dir(page), name)
+			if !strings.Contains(name, "://") && !allowed.MatchString(target) {
+				t.Errorf("%s links into the source, to %s", page, target)
+			}
+		}
+	}
+}
+
+// TestIndex wants a link to every page in the manual's index.
+func TestIndex(t *testing.T) {
+	inRoot(t)
+	const index = "docs/README.md"
+	pages := readPages(t, "docs/*.md", "docs/*/*.md")
+	for page := range pages {
+		if page != index && !strings.Contains(pages[index], "("+strings.TrimPrefix(page, "docs/")+")") {
+			t.Errorf("%s does not list %s", index, page)
+		}
+	}
+}
