@@ -22,8 +22,7 @@
 // write returns when every ready node has it. Reads use this node's copy. So
 // Lock, Modify and Take are right for all nodes. In a partition one side goes
 // on; docs/guide/guarantees.md says which, and what two hosts need a witness for.
-// docs/jcs/modes.md compares
-// the modes.
+// docs/jcs/modes.md compares the modes.
 //
 // # Exact regions
 //

@@ -146,7 +146,7 @@
 //
 // # Shares of the memory limit
 //
-//   - A request may have 1/30. A transaction, a reply, a script, the loaded scripts and one client's unread replies
+//   - A request may have 1/30. A transaction, a reply, a Lua string, the loaded scripts and one client's unread replies
 //     may each have 1/20. Unread messages, beside the largest, and tracked keys may have 1/40.
 //   - The writes of a transaction or script may hold 1/10, and a quarter of the room that data has left.
 //   - A client is closed if it leaves its buffers unused for 2 s while others wait, or if it holds the most when
