@@ -64,7 +64,7 @@ func TestPublishReplacesOnlyTheTable(t *testing.T) {
 func TestSmallRun(t *testing.T) {
 	*servers = redistest.Redis8.Program(t)
 	*tools, *parent = lab.Tool(t, ""), t.TempDir()
-	*only, *rounds, *duration, *keys = "page-3|bullmq|backup|fill|flush", 1, 20*time.Millisecond, 1000
+	*only, *rounds, *duration, *keys = "page-3|bullmq|delete|fill|flush", 1, 20*time.Millisecond, 1000
 	if err := new(queue).readSources(); err != nil {
 		t.Skip(err)
 	}

@@ -36,6 +36,7 @@ var phases = []phase{
 	{fill, "a fill", (*dataSet).wipeFollower, (*dataSet).fill},
 	{"unlink", "UNLINK of a huge set", (*dataSet).writeHugeSet, (*dataSet).unlink},
 	{"expiry", "mass expiry", (*dataSet).writeExpiring, (*dataSet).expire},
+	{"delete", "mass deletion", nil, (*dataSet).deleteMany},
 	{"flush", "FLUSHALL ASYNC", nil, (*dataSet).flush},
 }
 
@@ -138,7 +139,7 @@ func (d *dataSet) fill() error {
 	return d.awaitCopy()
 }
 
-// tenth is the number of members of the huge set, and of the keys that expire.
+// tenth is the number of members of the huge set, and of the keys that expire or are deleted.
 func (d *dataSet) tenth() int { return d.keys / 10 }
 
 func (d *dataSet) writeHugeSet() error {
@@ -150,6 +151,10 @@ func (d *dataSet) writeHugeSet() error {
 		}
 		c.send(words...)
 	})
+}
+
+func (d *dataSet) deleteMany() error {
+	return d.load("0", d.tenth(), ":1\r", func(c *client, i int) { c.send("DEL", key(d.keys-1-i)) })
 }
 
 func (d *dataSet) unlink() error { return d.remove("huge", "UNLINK", "huge") }

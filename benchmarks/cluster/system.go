@@ -286,7 +286,10 @@ func (h *host) isRewriting() bool { return h.info("persistence", "aof_rewrite_in
 
 // settle waits for deferred work, so that it counts for this system and does not slow down the next.
 func (s *system) settle() error {
-	err := s.await("replication", func() bool { return s.isReplicating() && !slices.ContainsFunc(s.hosts, (*host).isRewriting) })
+	err := s.await("replication", func() bool {
+		forked := s.server && slices.ContainsFunc(s.hosts, (*host).isRewriting)
+		return !forked && s.isReplicating()
+	})
 	const step = 20 * time.Millisecond
 	for range 100 {
 		before := s.cpu()

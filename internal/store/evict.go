@@ -37,8 +37,30 @@ func (t *Table) evictToBounds() {
 		}
 	})
 	for more := true; more && t.tooManyTombstones(); {
-		more = t.evictFrom(cache.Tombstone)
+		more = t.evictTombstone()
 	}
+}
+
+// evictTombstone is false if there is none. Copies that follow one log need not agree on the oldest, so they
+// take it from the purge queues. Building the heaps would hold up a write for a time that grows with all keys.
+func (t *Table) evictTombstone() bool {
+	var s *shard
+	if t.hooks.LogTime != nil {
+		s = t.nextToPurge()
+	}
+	if s == nil {
+		return t.evictFrom(cache.Tombstone)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if g := &s.purgeQueue; g.next < len(g.list) {
+		x := g.list[g.next]
+		g.next++
+		if s.holdsTombstone(x) {
+			t.evictSlot(s, x.slot)
+		}
+	}
+	return true
 }
 
 // evictFrom evicts an element or a tombstone; false if there is none.
@@ -115,12 +137,7 @@ func (t *Table) reapShard(s *shard, upTo uint64, dropped func(rec *Record)) (n i
 			s.yield()
 		}
 	}
-	if g.next == len(g.list) {
-		*g = purgeQueue{list: g.list[:0]}
-		if cap(g.list) > 4*minPurgeQueue {
-			g.list = nil
-		}
-	}
+	g.trim()
 	return n
 }
 

@@ -2,7 +2,12 @@
 
 package store
 
-import "lateral/cache"
+import (
+	"math"
+	"slices"
+
+	"lateral/cache"
+)
 
 // purgeRef locates a tombstone, so that purging needs no scan.
 type purgeRef struct {
@@ -35,6 +40,31 @@ func (s *shard) indexTombstone(time, until uint64, slot uint32) {
 		}
 	}
 	g.list, g.next = kept, 0
+}
+
+// trim drops the references that are done with, once they are half of all. Under steady removals the queue is never empty.
+func (g *purgeQueue) trim() {
+	if g.next < len(g.list)-g.next {
+		return
+	}
+	*g = purgeQueue{list: slices.Delete(g.list, 0, g.next)}
+	if len(g.list) == 0 && cap(g.list) > 4*minPurgeQueue {
+		g.list = nil
+	}
+}
+
+// nextToPurge returns the shard whose queue begins with the oldest reference, or nil if all are empty.
+func (t *Table) nextToPurge() (first *shard) {
+	oldest := uint64(math.MaxUint64)
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.RLock()
+		if g := &s.purgeQueue; g.next < len(g.list) && g.list[g.next].time < oldest {
+			first, oldest = s, g.list[g.next].time
+		}
+		s.mu.RUnlock()
+	}
+	return first
 }
 
 // holdsTombstone reports whether a reference is still valid.

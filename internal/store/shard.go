@@ -33,7 +33,8 @@ type shard struct {
 	_            [64]byte // every read writes the fields above, and only reads those below
 
 	seed       uint64                 // the table's
-	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 11/16 full
+	number     int                    // among the table's shards
+	index      []uint32               // a cell for each entry; linear probing; a power of two long, 1/16 to 3/4 full
 	slotMask   uint32                 // the bits of a cell that hold the slot; the longest index so far, less one
 	chunks     []*chunk               // an entry keeps its slot, and so its address, until it is removed or compact runs
 	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
@@ -109,7 +110,7 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 
 // insert takes a slot for a key that is not there yet. The caller fills it.
 func (s *shard) insert(hash uint32) (*Entry, uint32) {
-	if s.count()+1 > len(s.index)*11/16 {
+	if s.count()+1 > s.indexRoom() {
 		s.resize(max(8, 2*len(s.index)))
 	}
 	var slot uint32
@@ -128,6 +129,19 @@ func (s *shard) insert(hash uint32) (*Entry, uint32) {
 	e := s.at(slot)
 	s.place(slot, hash)
 	return e, slot
+}
+
+// largeIndex is the length from which rebuilding an index takes milliseconds.
+const largeIndex = 1 << 15
+
+// indexRoom is how many entries the index takes before it doubles. Shards fill at the same pace, so large
+// ones have different bounds: otherwise one pipeline would wait for several of them.
+func (s *shard) indexRoom() int {
+	room := len(s.index) * 11 / 16
+	if len(s.index) >= largeIndex {
+		room += len(s.index) / 16 / MaxShards * s.number
+	}
+	return room
 }
 
 // addChunks gives a large shard several chunks at once. Chunks outlive the values that are allocated

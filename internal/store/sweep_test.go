@@ -55,3 +55,47 @@ func TestPassesLetWritersIn(t *testing.T) {
 		})
 	}
 }
+
+func TestManyRemovalsByALogBuildNoHeaps(t *testing.T) {
+	const keys, kept = 1000, 100
+	g := open(t, Config{Policy: ByStamp, MaxObjects: -1, MaxTombstones: kept, Hooks: Hooks{LogTime: func(now int64) int64 { return now }}})
+	g.putMany("k", keys, 10, forAnHour)
+	g.remove("again")
+	g.put("again", "v")
+	for i := range keys {
+		g.remove(fmt.Sprint("k", i))
+	}
+	for i := range keys {
+		key := fmt.Sprint("k", i)
+		if _, found := g.Peek(key, g.Hash(key)); found != (i >= keys-kept) {
+			t.Fatalf("%s has a tombstone: %t", key, found)
+		}
+	}
+	if g.holds("again") != 1 {
+		t.Error("a key that was put again is gone")
+	}
+	g.Reap(0, nil)
+	queued := 0
+	for i := range g.shards {
+		queued += len(g.shards[i].purgeQueue.list)
+		if g.shards[i].ranked {
+			t.Fatalf("shard %d has heaps", i)
+		}
+	}
+	if queued > 2*kept {
+		t.Errorf("%d references for %d tombstones", queued, kept)
+	}
+}
+
+func TestLargeShardsGrowInTurn(t *testing.T) {
+	table, last := newTable(ByStamp, MaxShards, -1, nil), 0
+	index := make([]uint32, largeIndex)
+	for i := range table.shards {
+		table.shards[i].index = index
+		room := table.shards[i].indexRoom()
+		if room <= last || room > largeIndex*3/4 {
+			t.Fatalf("shard %d grows at %d entries, and the one before at %d", i, room, last)
+		}
+		last = room
+	}
+}

@@ -86,7 +86,7 @@ func New(c Config) *Table {
 		t.class = sessions
 	}
 	for i := range t.shards {
-		t.shards[i].seed = c.Seed
+		t.shards[i].seed, t.shards[i].number = c.Seed, i
 		t.shards[i].sparesPermanent = t.sparesPermanent()
 	}
 	if c.Budget != nil {
