@@ -19,7 +19,7 @@ type MemoryStatus struct {
 
 	Data       int64          `json:"data"`               // the elements of all regions
 	Tombstones int64          `json:"tombstones"`         // removals that are remembered
-	Overhead   int64          `json:"overhead,omitempty"` // gaps in the heap that take the place of data
+	Overhead   int64          `json:"overhead,omitempty"` // gaps and buffers that take the place of data
 	Log        int64          `json:"log"`                // changes that are kept for peers
 	Regions    []RegionMemory `json:"regions"`            // the largest first
 

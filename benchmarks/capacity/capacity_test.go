@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 )
 
@@ -103,7 +104,7 @@ func TestCapacity(t *testing.T) {
 	for _, sh := range shapes {
 		t.Run(sh.name, func(t *testing.T) {
 			theirs := sh.measure(startValkey(t))
-			lateral, _ := startLateral(t)
+			lateral, c := startLateral(t)
 			rows += "| " + sh.name
 			for i, own := range sh.measure(lateral) {
 				ratio := own.density() / theirs[i].density()
@@ -114,6 +115,7 @@ func TestCapacity(t *testing.T) {
 				}
 			}
 			rows += " |\n"
+			lateral.checkRestart(c.Hosts[1])
 		})
 	}
 	fmt.Print(rows)
@@ -145,6 +147,47 @@ func TestFullCache(t *testing.T) {
 
 func TestPeaks(t *testing.T) {
 	lab.Long(t)
+	t.Run("small keys", peaksOfSmallKeys)
+	t.Run("one large key", peaksOfLargeKey)
+}
+
+func peaksOfLargeKey(t *testing.T) {
+	s, c := startLateral(t)
+	follower := c.After(c.AwaitPrimary())
+	setField := func(i int, fill string) []string { return []string{"HSET", "k", key(i), strings.Repeat(fill, 200)} }
+	n := s.fill(0, func(i int) []string { return setField(i, "x") })
+	follower.Type("lateral backup " + follower.Path("dump.rdb"))
+	follower.Type("lateral import --flush " + follower.Path("dump.rdb"))
+	s.checkPeak("an import")
+
+	for end := n - n/4; n > end; n -= batch {
+		s.pipe(n-batch, func(i int) []string { return []string{"HDEL", "k", key(i)} })
+	}
+	s.Run("BGSAVE")
+	for written := 0; field(s.Do("INFO", "persistence"), "rdb_bgsave_in_progress") > 0; written += batch {
+		s.pipe(written, func(i int) []string { return setField(scatter(i, n), "y") })
+	}
+	s.checkPeak("a backup of a key that is rewritten")
+	s.checkRestart(follower)
+}
+
+func (s system) checkRestart(h *process.Host) {
+	h.Kill()
+	h.Launch()
+	h.AwaitStarted()
+	s.pids = []int{h.Proc.PID}
+	s.checkPeak(fmt.Sprintf("a restart in %v of CPU", s.cpu()))
+}
+
+func (s system) checkPeak(what string) {
+	peak := s.memory("VmHWM")
+	fmt.Printf("%s: a peak of %.0f MiB\n", what, peak)
+	if peak > float64(*mib) {
+		s.T.Errorf("%s passes the limit", what)
+	}
+}
+
+func peaksOfSmallKeys(t *testing.T) {
 	s, c := startLateral(t)
 	n := s.fill(0, func(i int) []string { return set(i, 200) })
 	for end := n - n/100; n > end; n -= batch { // a full host refuses overwrites, too
@@ -161,10 +204,7 @@ func TestPeaks(t *testing.T) {
 				t.Fatalf("%s does not end", what)
 			}
 		}
-		fmt.Printf("%s: a peak of %.0f MiB\n", what, s.memory("VmHWM"))
-		if s.memory("VmHWM") > float64(*mib) {
-			t.Errorf("%s passes the limit", what)
-		}
+		s.checkPeak(what)
 	}
 	during("writing", func() bool { return true })
 	s.Run("BGSAVE")

@@ -7,5 +7,6 @@
 //
 // TestCapacity writes each shape of data until the first refusal, and then replaces it by values of another size. It
 // fails below 0.8 of Valkey's writes per resident byte. TestPeaks fails if a full host passes its limit during a
-// backup, a snapshot or a fill. Resident is the peak (VmHWM) of the larger process, without Valkey's forked children.
+// backup, a snapshot, a fill, an import or a restart. Resident is the peak (VmHWM) of the larger process,
+// without Valkey's forked children.
 package capacity

@@ -5,6 +5,7 @@ package node
 import (
 	"context"
 	"sort"
+	"sync/atomic"
 
 	"lateral/internal/store"
 )
@@ -15,10 +16,12 @@ type Heap struct {
 	// DataLimit returns the part of a limit that data may take, if that is more than dataShare.
 	DataLimit func(limit int64) int64
 	// Pace and Prepare are those of store.Budget.
-	Pace    func()
+	Pace    func(pinned bool)
 	Prepare func(size int)
 
-	budget *store.Budget // set by Open
+	// These are set by Open.
+	budget   *store.Budget
+	overhead *atomic.Int64
 }
 
 type heapKey struct{}
@@ -31,18 +34,20 @@ func WithHeap(ctx context.Context, h *Heap) context.Context {
 // Defragment is that of the node's store.Budget.
 func (h *Heap) Defragment() (freed int64) { return h.budget.Defragment() }
 
-// Used returns what counts against the data's part.
-func (h *Heap) Used() int64 { return h.budget.Used() }
+// Used returns what counts against the data's part, without the overhead.
+func (h *Heap) Used() int64 { return h.budget.Used() - h.overhead.Load() }
+
+// Enlarged reports whether data may take more of a limit than without a Heap.
+func (h *Heap) Enlarged(limit int64) bool { return h.DataPart(limit) > share(limit, dataShare) }
 
 // FullCache reports whether more may be evicted than data could take of a limit without a Heap.
 func (h *Heap) FullCache(limit int64) bool {
-	usual := share(limit, dataShare)
-	return h.DataPart(limit) > usual && h.budget.Evictable() > usual
+	return h.Enlarged(limit) && h.budget.Evictable() > share(limit, dataShare)
 }
 
 func (l *limiter) adoptHeap(ctx context.Context) {
 	if h, ok := ctx.Value(heapKey{}).(*Heap); ok {
-		l.heap, h.budget = h, l.budget
+		l.heap, h.budget, h.overhead = h, l.budget, &l.overhead
 		l.budget.SetPacer(h.Pace, h.Prepare)
 	}
 }

@@ -53,6 +53,7 @@ func (s *spool) Add(e *cache.Element) {
 	case e.State != cache.Live:
 		c.Op, c.Element.Value = cache.Remove, cache.Value{}
 	case e.Value.Size() > stringFactor*s.longest, e.Value.Size() > s.longest && store.IsCollection(&e.Value):
+		s.budget.Pin()
 		s.large = append(s.large, *e)
 		return
 	default:
@@ -157,6 +158,9 @@ func (s *spool) close() {
 	if s.file != nil {
 		s.file.Close()
 		os.Remove(s.file.Name())
+	}
+	for range s.large {
+		s.budget.Unpin()
 	}
 	s.budget.Add(-s.inMemory)
 	*s = spool{budget: s.budget}

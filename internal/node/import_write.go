@@ -14,6 +14,7 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/order"
 	"lateral/internal/order/commands"
+	"lateral/internal/rdb"
 	"lateral/internal/region"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -51,6 +52,9 @@ func (w importWriter) pace(p *bulk.Put) {
 	size := len(p.Value.Bytes)
 	if edit, ok := p.Value.Held.(*collection.Edit); ok {
 		size = edit.Weight()
+	}
+	if p.Part != nil {
+		size = max(len(p.Part.Payload), rdb.PartSize) // a short one copies as many leaves
 	}
 	w.n.limiter.budget.Allocated(copies * size)
 	w.n.limiter.budget.Pace()

@@ -178,6 +178,21 @@ func (r *Region) appendElement(to Journal, e cache.Element, flush func() error) 
 	return err
 }
 
+// appendPaced is appendElement for a pass, beside which writes go on. The caller has locked no shard.
+func (r *Region) appendPaced(to Journal, e cache.Element, flush func() error) error {
+	if e.Value.Size() <= changelog.PartSize {
+		return r.appendElement(to, e, flush)
+	}
+	budget := r.mem.Budget()
+	budget.Pin()
+	defer budget.Unpin()
+	return r.appendElement(to, e, func() error {
+		budget.Allocated(changelog.PartSize)
+		budget.Pace()
+		return flush()
+	})
+}
+
 func noFlush() error { return nil }
 
 // appendVersioned is appendElement without effects.
@@ -220,7 +235,7 @@ func (r *Region) Snapshot(to Journal, tombstones bool, flush func() error) error
 			if e.State != cache.Live && (e.State != cache.Tombstone || !tombstones) {
 				continue
 			}
-			if err := r.appendElement(to, e, flush); err != nil {
+			if err := r.appendPaced(to, e, flush); err != nil {
 				return err
 			}
 		}

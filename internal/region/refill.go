@@ -61,7 +61,7 @@ func (r *Region) exportElements(to Refill, elements []cache.Element) error {
 		if e.State == cache.Forgotten {
 			continue
 		}
-		if err := r.appendElement(to, e, to.Flush); err != nil {
+		if err := r.appendPaced(to, e, to.Flush); err != nil {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (r *Region) Import(now int64, kind byte, c *cache.Change) error {
 	if r.tiered && (kind == recordStored || (kind == recordEffect && c.Replaced.IsZero())) { // not between the parts of a collection
 		r.mem.Evict()
 	}
-	r.mem.Budget().Pace()
+	r.pace(c)
 	if r.mem.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}

@@ -17,6 +17,7 @@ import (
 // The journal must ignore what it is given meanwhile. EndRestore follows the last record.
 func (r *Region) Restore(now int64, kind byte, c *cache.Change) error {
 	r.mem.SetRestoring(true)
+	r.pace(c)
 	return r.restore(now, kind, c, ofFiles)
 }
 
@@ -27,6 +28,7 @@ func (r *Region) Salvage(now int64, kind byte, c *cache.Change) error {
 		kind = recordRefilled
 	}
 	r.mem.SetRestoring(true)
+	r.pace(c)
 	return r.restore(now, kind, c, ofDamaged)
 }
 
@@ -117,6 +119,12 @@ func (r *Region) restoreRange(now int64, op cache.Op, name string, stamp cache.S
 	}
 	r.merge.AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
 	r.applyRangeTombstone(now, op, name, stamp)
+}
+
+// pace precedes a record of a file or a refill.
+func (r *Region) pace(c *cache.Change) {
+	r.mem.Budget().Allocated(garbageOf(&c.Element.Value))
+	r.mem.Budget().Pace()
 }
 
 // LimitRestore is called between records. It drops the tombstones that all nodes had by then. It evicts only far

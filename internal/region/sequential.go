@@ -167,10 +167,19 @@ type parts struct {
 	joiner changelog.Joiner
 }
 
+// garbageOf estimates what the write of an effect or a value leaves.
+func garbageOf(v *cache.Value) int {
+	const copies = 4                        // in the request or frame, the edit, the log and the journal
+	const manyMembers, leaves = 1 << 10, 64 // each member may move a leaf
+	if v.Form == changelog.FormOperations && len(v.Bytes) > manyMembers {
+		return leaves * min(len(v.Bytes), changelog.PartSize)
+	}
+	return copies * len(v.Bytes)
+}
+
 // record passes an effect or a long value to the journal and the log.
 func (r *Region) record(ch *cache.Change, toJournal, toLog bool) {
-	const copies = 4 // in the request or frame, the edit, the log and the journal
-	r.mem.Budget().Allocated(copies * len(ch.Element.Value.Bytes))
+	r.mem.Budget().Allocated(garbageOf(&ch.Element.Value))
 	if len(ch.Element.Value.Bytes) > changelog.PartSize {
 		r.parts.sending.Lock()
 		defer r.parts.sending.Unlock()

@@ -21,45 +21,57 @@ type brake struct {
 type collectorState struct {
 	cycles, allocated int64 // so far
 	room              int64 // for allocations until the end of the next cycle
-	inUse, limit      int64
+	inUse, limit      int64 // free pages are not in use: the runtime returns them as needed
 }
 
 // defragmenting is set while the heapKeeper closes gaps.
 var defragmenting atomic.Bool
 
-// longestBrake is short beside the timeouts of links and leases.
-const longestBrake = 50 * time.Millisecond
+// The longest waits are short beside the timeouts of links and leases.
+const (
+	shortBrake = 50 * time.Millisecond
+	longBrake  = 200 * time.Millisecond // beyond the limit
+)
 
-func (b *brake) wait() {
-	for began := time.Now(); b.engaged() && time.Since(began) < longestBrake; {
+func (b *brake) wait(pinned bool) {
+	for began := time.Now(); time.Since(began) < b.read(pinned); {
 		time.Sleep(time.Millisecond)
 	}
 }
 
-func (b *brake) engaged() bool {
+// read returns the longestWait of the present.
+func (b *brake) read(pinned bool) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.samples == nil {
 		b.samples = []metrics.Sample{
 			{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"},
 			{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"},
+			{Name: "/memory/classes/heap/free:bytes"},
 		}
 	}
 	metrics.Read(b.samples)
 	n := func(i int) int64 { return int64(b.samples[i].Value.Uint64()) }
-	return b.overruns(collectorState{cycles: n(0), allocated: n(1), room: n(2) - n(3), inUse: n(4) - n(5), limit: n(6)})
+	now := collectorState{cycles: n(0), allocated: n(1), room: n(2) - n(3), inUse: n(4) - n(5) - n(7), limit: n(6)}
+	return b.longestWait(now, pinned || defragmenting.Load())
 }
 
-// overruns reports whether memory is tight, and more has been allocated than the cycle has room for. Each
-// cycle allows a little, so that a heap without any room still serves.
-func (b *brake) overruns(now collectorState) bool {
-	const leastPart = 64
+// longestWait is 0 unless memory is tight, and more has been allocated than the cycle has room for. Each
+// cycle allows a little, so that a heap without any room still serves. tiedUp says that other work is about to
+// release memory which no collection frees.
+func (b *brake) longestWait(now collectorState, tiedUp bool) time.Duration {
+	const leastPart, leastPartBeyond, leastBytes = 64, 256, 512 << 10
 	if now.cycles != b.began.cycles {
 		b.began = now
 	}
-	if defragmenting.Load() && now.inUse-now.limit > now.limit/leastPart { // no collection frees the gaps
-		return true
+	allocated := now.allocated - b.began.allocated
+	switch {
+	case now.inUse > now.limit && allocated > max(now.limit/leastPartBeyond, leastBytes):
+		return longBrake
+	case now.inUse > now.limit-now.limit/leastPart && tiedUp:
+		return shortBrake
+	case now.inUse > now.limit-now.limit/8 && allocated > max(now.room, now.limit/leastPart):
+		return shortBrake
 	}
-	tight := now.inUse > now.limit-now.limit/8
-	return tight && now.allocated-b.began.allocated > max(now.room, now.limit/leastPart)
+	return 0
 }

@@ -37,11 +37,12 @@ const (
 
 // A heapState is the heap after a collection.
 type heapState struct {
-	live  int64
-	room  int64 // how far the heap may grow until the next collection
-	cycle int64 // what was allocated since the last one
-	gaps  int64 // in pages that are in use
-	free  int64 // pages that are not, also those that were given back
+	live   int64
+	room   int64 // how far the heap may grow until the next collection
+	cycle  int64 // what was allocated since the last one
+	gaps   int64 // in pages that are in use
+	tables int64 // and stacks: all of the runtime that is not heap
+	free   int64 // pages that are not, also those that were given back
 
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
 	grown            bool  // the heap was extended in the last cycle
@@ -81,7 +82,7 @@ func (f *fragmentation) readHeap() heapState {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/total:bytes"},
-		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/allocs-by-size:bytes"},
+		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/allocs-by-size:bytes"}, {Name: "/memory/classes/heap/objects:bytes"},
 	}
 	metrics.Read(samples)
 	bytes := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
@@ -90,6 +91,7 @@ func (f *fragmentation) readHeap() heapState {
 		live: bytes(1), room: bytes(0) - bytes(1), gaps: bytes(2), free: bytes(3) + bytes(4),
 		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/4*3,
 	}
+	h.tables = h.mapped - h.free - h.gaps - bytes(8)
 	h.cycle = int64(allocated - f.allocated)
 	h.grown = h.mapped >= f.mapped+growthStep
 	f.mapped = h.mapped

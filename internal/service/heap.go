@@ -19,7 +19,8 @@ type heapKeeper struct {
 	heap      *node.Heap
 	collected chan heapState // has room for one
 
-	relief atomic.Int64 // see nextRelief
+	relief   atomic.Int64 // see nextRelief
+	shortage shortage
 
 	// These belong to afterCollection.
 	fragmentation
@@ -54,30 +55,39 @@ func (k *heapKeeper) afterCollection() {
 	case <-k.collected: // it is outdated
 	default:
 	}
-	h := k.readHeap()
-	k.overhead = nextOverhead(k.overhead, k.node.MaxMemory(), h)
-	k.node.SetMemoryOverhead(k.overhead + k.relief.Load())
+	h, limit := k.readHeap(), k.node.MaxMemory()
+	room := runtimeLimit.fit(h)
+	k.shortage.sample(room, k.heap.DataPart(limit)-k.heap.Used())
+	k.overhead = nextOverhead(k.overhead, limit, h)
 	unusable.Store(k.overhead)
+	k.setOverhead()
 	k.collected <- h
 	runtime.AddCleanup(new(*byte), (*heapKeeper).afterCollection, k)
 }
 
+// lost is what gaps and buffers take of the data's part. A shortage includes the gaps.
+func (k *heapKeeper) lost() int64 { return max(unusable.Load(), k.shortage.load()) }
+
+func (k *heapKeeper) setOverhead() { k.node.SetMemoryOverhead(k.lost() + k.relief.Load()) }
+
 func (k *heapKeeper) run() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
-	k.trimProgram()
+	trimProgramUnder(k.node.MaxMemory())
 	for quiet := false; ; {
 		select {
 		case <-k.node.Done():
 			return
 		case h := <-k.collected:
-			k.defragment(h)
+			k.defragment(h, k.node.MaxMemory())
 			quiet = false
 		case <-tick.C:
 			k.returnMemory()
 			k.relieveCollector()
-			k.trimProgram()
-			if quiet && unusable.Load() > 0 && time.Now().After(k.restUntil) && k.node.Memory().RefusedLately {
+			k.shortage.step(k.node.MaxMemory())
+			k.setOverhead()
+			trimProgramUnder(k.node.MaxMemory())
+			if quiet && k.lost() > 0 && time.Now().After(k.restUntil) && k.node.Memory().RefusedLately {
 				k.atMost(10, runtime.GC) // the overhead fades only with collections, and refused writes cause none
 			}
 			quiet = true
@@ -85,9 +95,9 @@ func (k *heapKeeper) run() {
 	}
 }
 
-func (k *heapKeeper) trimProgram() {
-	const negligibleFrom = 1 << 30
-	if limit := k.node.MaxMemory(); limit > 0 && limit < negligibleFrom {
+func trimProgramUnder(limit int64) {
+	const negligibleFrom = 4 << 30
+	if limit > 0 && limit < negligibleFrom {
 		trimProgram()
 	}
 }
@@ -99,10 +109,10 @@ func (k *heapKeeper) atMost(part time.Duration, work func()) {
 	k.restUntil = began.Add(part * time.Since(began))
 }
 
-func (k *heapKeeper) defragment(h heapState) {
+func (k *heapKeeper) defragment(h heapState, limit int64) {
 	k.immovable = min(k.immovable, h.gaps)
 	gaps := h.gaps - h.cycle // the others may be garbage, which the next writes replace
-	urgent := h.room < k.node.MaxMemory()/tightPart
+	urgent := h.room < limit/tightPart
 	if gaps-k.immovable < max(h.live/gapsPart, minGaps) || (time.Now().Before(k.restUntil) && !urgent) {
 		return
 	}
@@ -127,7 +137,6 @@ func (k *heapKeeper) relieveCollector() {
 		relief = nextRelief(k.relief.Load(), limit, load)
 	}
 	k.relief.Store(relief)
-	k.node.SetMemoryOverhead(unusable.Load() + relief)
 }
 
 // nextRelief returns the room that a full cache gives up for garbage, after a second in which the collector has had
@@ -141,7 +150,7 @@ func nextRelief(relief, limit int64, cores float64) int64 {
 
 // returnMemory follows a flush or a mass expiry, after which an idle node would not collect for minutes.
 func (k *heapKeeper) returnMemory() {
-	used := k.heap.Used() - unusable.Load()
+	used := k.heap.Used()
 	k.mostUsed = max(k.mostUsed, used)
 	if used < k.mostUsed/2 && k.mostUsed-used > minReturned {
 		k.mostUsed = used

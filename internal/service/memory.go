@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"runtime/debug"
 	"strconv"
 	"strings"
 
@@ -160,11 +159,20 @@ func (all memoryBounds) softLimit(limit int64) int64 {
 	return max(min(limit/100*softPercent, limit-reserve), min(limit, ccf.MinMemory)/100*cappedPercent)
 }
 
+// mostStretch returns how much of its reserve the soft limit may take. The rest holds the program's file.
+func (all memoryBounds) mostStretch(limit int64) int64 {
+	const part = 5
+	if heap := (node.Heap{DataLimit: all.dataLimit}); !heap.Enlarged(limit) {
+		return 0
+	}
+	return (all.guarded(limit) - all.softLimit(limit)) / part
+}
+
 // adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
 func (v *service) adoptLimit(limit int64, from string) {
 	own := os.Getenv("GOMEMLIMIT")
 	if own == "" {
-		debug.SetMemoryLimit(v.bounds.softLimit(limit))
+		runtimeLimit.set(v.bounds.softLimit(limit), v.bounds.mostStretch(limit))
 	}
 	if own == "" && limit > 0 {
 		mappable.Store(v.bounds.mappable())

@@ -201,7 +201,8 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		return nil, err
 	}
 	v.heap.DataLimit = v.bounds.dataLimit
-	v.heap.Pace, v.heap.Prepare = new(brake).wait, collectBefore
+	opened := paceHeap(&v.heap, maxMemory)
+	defer opened()
 	// Background: after SIGTERM the node still hands over its changes.
 	n, err := lateral.Open(node.WithHeap(context.Background(), &v.heap), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})

@@ -30,7 +30,9 @@ type Budget struct {
 	lowered    atomic.Int64          // what remained above a limit when that was set; the ceilings count from it
 	copyRoom   atomic.Int64          // see SetCopyRoom
 	backlog    atomic.Pointer[Image] // see relieveImage
-	pacer      func()                // see SetPacer; may be nil
+	pins       atomic.Int32          // see Pin
+	paced      atomic.Bool           // like sendsReads, but also while the files are read
+	pacer      func(pinned bool)     // see SetPacer; may be nil
 	prepare    func(size int)        // likewise
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
@@ -113,6 +115,7 @@ func (b *Budget) Add(bytes int64) {
 		b.over.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
+		b.paced.Store(true)
 		b.signal()
 	}
 }
@@ -139,10 +142,12 @@ func (b *Budget) SendReads(wanted bool) {
 	if !wanted {
 		if now-b.readsWanted > readBonus {
 			b.sendsReads.Store(false)
+			b.paced.Store(false)
 		}
 		return
 	}
 	b.readsWanted = now
+	b.paced.Store(true)
 	sent := b.sendsReads.Swap(true)
 	if sent || mutant.Off(mutant.EarlyReadsCount) {
 		return
@@ -305,7 +310,7 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 // Evictable returns the part of the sum that may be evicted, here or by a Primary.
 func (b *Budget) Evictable() (bytes int64) {
 	for _, t := range *b.tables.Load() {
-		bytes += t.Evictable()
+		bytes += t.evictableBytes()
 	}
 	return bytes
 }

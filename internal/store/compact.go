@@ -13,54 +13,59 @@ const minSparse = 2 * chunkSize
 // sparse reports whether so many slots are free that their removals have paid for a compaction.
 func (s *shard) sparse() bool { return len(s.free) >= minSparse && len(s.free) > int(s.used)/8 }
 
-// compact moves the entries into new chunks without free slots, in the same order. It needs the write
-// lock, and does nothing during an image, or a pass that has paused, which would miss entries.
+// compact moves the entries down into the free slots, in the same order. It works in place, because all shards become
+// sparse together, and memory is full then. It needs the write lock, and does nothing during an image, or a pass
+// that has paused, which would miss entries.
 func (s *shard) compact() {
 	if s.passes.Load() > 0 || len(s.images) > 0 {
 		return
 	}
-	count := s.count()
-	chunks := make([]*chunk, (count+chunkSize-1)/chunkSize)
-	for i := range chunks {
-		chunks[i] = new(chunk)
+	slices.Sort(s.free)
+	s.renumberPurgeQueue()
+	if s.ranked {
+		s.renumberHeaps()
 	}
-	moved := make([]uint32, s.used) // the new slot for each old one
+	clear(s.index)
 	var next uint32
 	for slot := range s.used {
-		if e := s.at(slot); !e.free() {
-			chunks[next/chunkSize].entries[next%chunkSize] = *e
-			moved[slot] = next
-			next++
+		if s.at(slot).free() {
+			continue
 		}
-	}
-	s.renumberPurgeQueue(moved)
-	if s.ranked {
-		s.renumberHeaps(moved, count)
+		s.prefetchAhead(slot)
+		*s.at(next), *s.at(slot) = *s.at(slot), *s.at(next)
+		s.place(next, s.hashOf(s.at(next)))
+		next++
 	}
 	s.lfu.hand, s.lfu.coldest = 0, 0
-	s.chunks = chunks
+	s.chunks = append([]*chunk(nil), s.chunks[:(next+chunkSize-1)/chunkSize]...)
 	s.free, s.used = nil, next
-	s.resize(len(s.index))
+	s.publishLayout()
+}
+
+// compacted returns the slot that an entry moves to. The free slots are sorted.
+func (s *shard) compacted(slot uint32) uint32 {
+	freeBelow, _ := slices.BinarySearch(s.free, slot)
+	return slot - uint32(freeBelow)
 }
 
 // renumberPurgeQueue needs the entries in their old slots.
-func (s *shard) renumberPurgeQueue(moved []uint32) {
+func (s *shard) renumberPurgeQueue() {
 	var kept []purgeRef
 	for _, x := range s.purgeQueue.list[s.purgeQueue.next:] {
 		if s.holdsTombstone(x) {
-			x.slot = moved[x.slot]
+			x.slot = s.compacted(x.slot)
 			kept = append(kept, x)
 		}
 	}
 	s.purgeQueue = purgeQueue{list: kept}
 }
 
-func (s *shard) renumberHeaps(moved []uint32, count int) {
-	s.pos = slices.Repeat([]uint32{unranked}, count)
+func (s *shard) renumberHeaps() {
+	s.pos = slices.Repeat([]uint32{unranked}, s.count())
 	for _, h := range [...]*evictHeap{&s.live, &s.dead} {
 		h.slots, h.ranks = slices.Clone(h.slots), slices.Clone(h.ranks) // without the spare capacity
 		for i, slot := range h.slots {
-			s.set(h, i, moved[slot], h.ranks[i])
+			s.set(h, i, s.compacted(slot), h.ranks[i])
 		}
 	}
 }

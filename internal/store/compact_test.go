@@ -4,6 +4,8 @@ package store
 
 import (
 	"fmt"
+	"lateral/cache"
+	"runtime"
 	"testing"
 	"time"
 )
@@ -90,5 +92,25 @@ func TestNoCompactionDuringAPass(t *testing.T) {
 	})
 	if seen != 999 {
 		t.Errorf("%d of 999 elements were seen", seen)
+	}
+}
+
+func TestCompactionNeedsNoMemory(t *testing.T) {
+	g := newTable(ByStamp, 1, -1, nil)
+	const keys = 40_000
+	for i := range keys {
+		key := fmt.Sprint("k", i)
+		g.storeLocked(Record{Element: cache.Element{Key: key, Attr: forAnHour, Stamp: cache.StampAt(base, 1)}}, g.Hash(key), base)
+	}
+	for i := 0; i < keys; i += 4 {
+		key := fmt.Sprint("k", i)
+		g.Drop(key, g.Hash(key))
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	g.shards[0].compact()
+	runtime.ReadMemStats(&after)
+	if bytes := after.TotalAlloc - before.TotalAlloc; bytes > keys || g.slots() != g.Len() {
+		t.Errorf("%d bytes were allocated; %d slots for %d elements", bytes, g.slots(), g.Len())
 	}
 }

@@ -34,11 +34,13 @@ func spanOf(object unsafe.Pointer, class int64) (_ span, place int32) {
 	return 0, 0
 }
 
+// tinySize is the size up to which the runtime combines objects.
+const tinySize = 8
+
 // movable returns the memory of key and value, or nil if that is not worth moving.
 func (e *Entry) movable() []byte {
 	switch {
-	case e.free():
-	case e.extra == nil && packedSize(e.head.Load()) > 8: // the runtime combines smaller ones
+	case e.extra == nil && packedSize(e.head.Load()) > tinySize:
 		return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), packedSize(e.head.Load()))
 	case e.extra != nil && e.extra.object == nil && e.dataLen() > MaxPrivate && e.dataLen() <= largestClass:
 		return unsafe.Slice(unsafe.StringData(e.extra.data), e.dataLen())
@@ -51,15 +53,21 @@ type defragmentation struct {
 	capacity [len(sizeClasses)]int32 // of a span, by class / 8
 	sparse   map[span]bool           // those to be emptied
 	plugs    []*byte                 // keep the allocator from offering their gaps again
+	growth   int64                   // bytes that may still go to new spans; no span is freed before the end
 }
 
 // Defragment moves values so that the next collection frees spans, and returns the bytes of these. It makes
 // two passes over all keys, and lets writers in often.
 func (b *Budget) Defragment() (freed int64) {
+	if b.Limited() {
+		b.reweigh() // it compacts the shards, also before housekeeping has begun
+	}
 	d := defragmentation{values: map[span]int32{}, sparse: map[span]bool{}}
 	b.eachMovable(d.count)
-	const bytesPerPlug = 1 << 10
-	freed = d.choose(max(b.used.Load(), b.limit.Load(), 64<<20) / bytesPerPlug)
+	const bytesPerPlug, growthPart = 1 << 10, 64
+	size := max(b.used.Load(), b.limit.Load(), 64<<20)
+	d.growth = size / growthPart
+	freed = d.choose(size / bytesPerPlug)
 	if freed > 0 {
 		b.eachMovable(d.move)
 	}
@@ -67,33 +75,81 @@ func (b *Budget) Defragment() (freed int64) {
 	return freed
 }
 
-func (b *Budget) eachMovable(visit func(e *Entry, memory []byte)) {
+// A mover returns a copy that is to replace some memory, or nil.
+type mover func(memory []byte) (to []byte)
+
+func (b *Budget) eachMovable(visit mover) {
 	for _, t := range *b.tables.Load() {
 		for i := range t.shards {
-			t.shards[i].eachMovable(visit)
+			b.eachMovableIn(&t.shards[i], visit)
 		}
 	}
 }
 
-func (s *shard) eachMovable(visit func(e *Entry, memory []byte)) {
+func (b *Budget) eachMovableIn(s *shard, visit mover) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for slot := uint32(0); slot < s.used && s.byTime == nil; slot++ { // that index would keep the old memory
+	var slot uint32
+	var leaf int
+	for steps := 1; slot < s.used && s.byTime == nil; steps++ { // that index would keep the old memory
 		s.prefetchAhead(slot)
-		if memory := s.at(slot).movable(); memory != nil {
-			visit(s.at(slot), memory)
+		switch e := s.at(slot); {
+		case e.free():
+			leaf = 0
+		case e.members() == nil || b.pins.Load() > 0: // a pinned leaf would exist twice
+			e.visitBytes(visit)
+			leaf = 0
+		default:
+			leaf = b.visitLeaf(e, leaf, visit)
 		}
-		if slot%walkSlots == walkSlots-1 {
+		if leaf == 0 {
+			slot++
+		}
+		if steps%walkSlots == 0 {
 			s.yield()
 		}
 	}
 }
 
-func (d *defragmentation) count(_ *Entry, memory []byte) {
+func (e *Entry) visitBytes(visit mover) {
+	memory := e.movable()
+	if memory == nil {
+		return
+	}
+	to := visit(memory)
+	switch {
+	case to == nil:
+	case e.extra == nil:
+		e.head = (*header)(unsafe.Pointer(&to[0]))
+	default:
+		e.extra.data = borrow.String(to)
+	}
+}
+
+// visitLeaf returns the position of the next one, or 0.
+func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
+	memory, next := e.members().Leaf(position)
+	if len(memory) <= tinySize || len(memory) > largestClass {
+		return next
+	}
+	to := visit(memory)
+	if to == nil {
+		return next
+	}
+	thawed := b.freeze.evictions.TryRLock() // a transaction reads collections without the shard's lock
+	if thawed {
+		e.ownMembers().MoveLeaf(position, to)
+		b.freeze.evictions.RUnlock()
+	}
+	return next
+}
+
+func (d *defragmentation) count(memory []byte) []byte {
 	if s, place := spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory))); s != 0 {
 		d.values[s]++
 		d.capacity[s.class()/8] = max(d.capacity[s.class()/8], place+1)
 	}
+	return nil
 }
 
 // choose takes the sparsest spans whose values fit into the others of their class, up to a number of gaps.
@@ -114,7 +170,6 @@ func (d *defragmentation) choose(mostGaps int64) (bytes int64) {
 			candidates = append(candidates, candidate{s, n})
 		}
 	}
-	d.values = nil
 	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.values*capacity(b.span), b.values*capacity(a.span)) })
 	var gaps int64
 	for _, c := range candidates {
@@ -128,28 +183,28 @@ func (d *defragmentation) choose(mostGaps int64) (bytes int64) {
 	return bytes
 }
 
-func (d *defragmentation) isSparse(memory []byte) bool {
+func spanOfBytes(memory []byte) span {
 	s, _ := spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
-	return d.sparse[s]
+	return s
 }
 
-func (d *defragmentation) move(e *Entry, memory []byte) {
-	if !d.isSparse(memory) {
-		return
+func (d *defragmentation) move(memory []byte) []byte {
+	if d.growth <= 0 || !d.sparse[spanOfBytes(memory)] {
+		return nil
 	}
 	const mostTries = 4096 // bounds the time under the lock
 	for range mostTries {
 		to := make([]byte, len(memory), allocated(len(memory)))
-		if d.isSparse(to) {
+		target := spanOfBytes(to)
+		if d.sparse[target] {
 			d.plugs = append(d.plugs, &to[0])
 			continue
 		}
-		copy(to, memory)
-		if e.extra == nil {
-			e.head = (*header)(unsafe.Pointer(&to[0]))
-		} else {
-			e.extra.data = borrow.String(to)
+		if d.values[target] == 0 {
+			d.growth -= int64(cap(to))
 		}
-		return
+		copy(to, memory)
+		return to
 	}
+	return nil
 }

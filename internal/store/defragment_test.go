@@ -4,6 +4,8 @@ package store
 
 import (
 	"fmt"
+	"lateral/cache"
+	"lateral/internal/store/collection"
 	"runtime"
 	"strings"
 	"testing"
@@ -40,4 +42,34 @@ func TestDefragmentFreesSpans(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestDefragmentMovesLeavesUnlessPinned(t *testing.T) {
+	const keys, bytes = 400, 8 << 20
+	b := NewBudget(func() int64 { return base })
+	g := open(t, Config{Policy: ByAccess, MaxObjects: -1, Budget: b})
+	for i := range keys {
+		edit := collection.Replace(collection.List)
+		edit.SetPlain()
+		for range bytes / keys / 20 {
+			edit.Push(collection.End(1), "sixteen bytes ..")
+		}
+		g.write(cache.Element{Key: fmt.Sprint("k", i), Value: Stored(edit.Value(), base)})
+	}
+	for i := range keys {
+		if i%4 != 0 {
+			g.remove(fmt.Sprint("k", i))
+		}
+	}
+	before := spansInUse()
+	b.Pin()
+	if freed := b.Defragment(); freed > bytes/100 {
+		t.Errorf("%d bytes were moved during a pin", freed)
+	}
+	b.Unpin()
+	b.Defragment()
+	if freed := before - spansInUse(); freed < bytes/16 {
+		t.Errorf("%d bytes of spans were freed", freed)
+	}
+	g.Check()
 }

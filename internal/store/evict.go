@@ -18,7 +18,7 @@ func (t *Table) Evict() {
 	}
 	t.budget.afterWrite()
 	t.budget.relieveImage()
-	t.budget.Pace()
+	t.budget.paceWrite()
 }
 
 func (t *Table) evictToBounds() {

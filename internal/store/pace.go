@@ -5,12 +5,16 @@ package store
 // A program that bounds its heap has to slow down any work that makes garbage faster than it is collected.
 
 const (
-	paceEvery   = 256 << 10 // bytes
-	writeWeight = 4 << 10   // more garbage than most writes leave beside their value
+	paceEvery    = 256 << 10 // bytes
+	writeWeight  = 4 << 10   // more garbage than most writes leave beside their value
+	pinnedWeight = 16 << 10  // the copies of two leaves and their parents
 )
 
 // SetPacer sets the functions of Pace and Prepare, which may wait for the collector. It precedes all other use of the Budget.
-func (b *Budget) SetPacer(wait func(), prepare func(size int)) { b.pacer, b.prepare = wait, prepare }
+// The argument of wait says that a write has run during a Pin.
+func (b *Budget) SetPacer(wait func(pinned bool), prepare func(size int)) {
+	b.pacer, b.prepare = wait, prepare
+}
 
 // Prepare precedes the allocation of a long string, which the collector cannot pace.
 func (b *Budget) Prepare(size int) {
@@ -20,15 +24,33 @@ func (b *Budget) Prepare(size int) {
 	}
 }
 
-// Pace follows a write, or a step of a pass, and calls the pacer now and then. The caller has locked no shard.
-func (b *Budget) Pace() {
-	if b.pacer == nil || !b.sendsReads.Load() { // that is set from half of the limit on
+// Pin says that a version of a large value is kept until Unpin. Writes copy what they change of it, and no
+// collection frees the originals.
+func (b *Budget) Pin() { b.pins.Add(1) }
+
+// Unpin ends a Pin.
+func (b *Budget) Unpin() { b.pins.Add(-1) }
+
+// Pace follows a step of a pass, and calls the pacer now and then. The caller has locked no shard.
+func (b *Budget) Pace() { b.pace(false, writeWeight) }
+
+// paceWrite is Pace for a write.
+func (b *Budget) paceWrite() {
+	if b.pins.Load() > 0 {
+		b.pace(true, pinnedWeight)
+	} else {
+		b.pace(false, writeWeight)
+	}
+}
+
+func (b *Budget) pace(pinned bool, weight int64) {
+	if b.pacer == nil || !b.paced.Load() {
 		return
 	}
-	unpaced := b.unpaced.Add(writeWeight)
+	unpaced := b.unpaced.Add(weight)
 	if unpaced >= paceEvery {
 		b.unpaced.Store(0)
-		b.pacer()
+		b.pacer(pinned)
 	}
 }
 

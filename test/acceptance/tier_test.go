@@ -153,6 +153,7 @@ func TestBeyondMemory(t *testing.T) {
 	d.checkScan(a.Client(), b.Client())
 	checkTierLimits(t, c)
 
+	checkPeaks(t, c, tierMemory>>20)
 	t.Log("the primary fails")
 	primary := c.AwaitPrimary()
 	primary.Kill()
@@ -167,6 +168,7 @@ func TestBeyondMemory(t *testing.T) {
 	})
 	eachKey(a, b, 13, d.change)
 
+	checkPeaks(t, c, tierMemory>>20)
 	t.Log("both hosts restart")
 	a.Kill()
 	b.Kill()

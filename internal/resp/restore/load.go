@@ -50,9 +50,9 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error)
 	var r record
 	var failure error
 	take := func(e *rdb.Entry) error {
-		r.entry = *e
 		failure = context.Cause(ctx)
-		if failure == nil {
+		for rest, more := *e, true; more && failure == nil; {
+			r.entry, more = cutMembers(&rest)
 			failure = j.take(&r, f)
 		}
 		return failure
@@ -68,6 +68,20 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error)
 		take(&last)
 	}
 	return failure
+}
+
+// cutMembers takes from a part of a large key as much as one write should have. Each member may belong into another
+// leaf, which the write copies.
+func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
+	const most = 512
+	first = *rest
+	isPart := rest.Later || rest.More
+	if !isPart || rest.Kind == rdb.List || len(rest.Members) <= most {
+		return first, false
+	}
+	first.Members, first.More = rest.Members[:most], true
+	rest.Members, rest.Later = rest.Members[most:], true
+	return first, true
 }
 
 func (j *Job) take(r *record, f func(*record) error) error {
