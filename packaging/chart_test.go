@@ -97,7 +97,7 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 	dist, _ := versions(in.t)
 	p := newPod(in.t, nil, imageOf(in.t), dist, in.client.Addr.String())
 	spec.checkFits(in.t, p.im)
-	p.env = []string{"LATERAL_MAXMEMORY=" + strings.TrimSuffix(spec.Resources.Limits.Memory, "i")} // in place of the control group
+	spec.Args = append(slices.Clone(spec.Args), "--maxmemory", strings.TrimSuffix(spec.Resources.Limits.Memory, "i")) // in place of the control group
 	for _, v := range spec.Env {
 		if from := v.From.Secret; from.Name != "" {
 			v.Value = in.secret(from.Name, from.Key)
@@ -133,6 +133,7 @@ func (in *installation) start(pods ...*statefulPod) {
 			p.retry(probe.Exec.Command[1:]...)
 		}
 		p.retry("mesh", "--nodes", fmt.Sprint(len(in.pods)))
+		p.retry("status")
 	}
 }
 

@@ -48,6 +48,7 @@ func TestClone(t *testing.T) {
 	c.AwaitMesh()
 	first.Client().Expect("OK", "SET", "session:4711", "anna")
 	second.Client().Expect("anna", "GET", "session:4711")
+	second.Lateral("status", "--wait", "1m")
 	first.Kill()
 	second.Client().Expect("anna", "GETSET", "session:4711", "bert")
 }
