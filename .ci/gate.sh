@@ -19,7 +19,10 @@ step_test() {
   gotest ./...
 }
 
-step_demo() { go run ./cmd/lateral demo --once; }
+step_demo() {
+  go run ./cmd/lateral demo --redis --once
+  go run ./cmd/lateral demo --once
+}
 
 # The released builds beside this one.
 step_released() {

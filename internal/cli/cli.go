@@ -92,7 +92,7 @@ func newParser(cli *commands) *kong.Kong {
 const (
 	tagline     = "Lateral is one Redis for all your hosts, with no server in the middle."
 	description = `lateral run serves Redis clients at 127.0.0.1:6379, and lateral invite adds a host. It also runs the
-cluster of a cache.ccf (JCS). To see one at work: lateral demo`
+cluster of a cache.ccf (JCS). To see one at work: lateral demo --redis`
 )
 
 var commandGroups = kong.Groups{

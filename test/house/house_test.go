@@ -123,7 +123,7 @@ var importRules = map[string]struct {
 	"internal/cli/demo":               {[]string{"internal/health", "cache", "internal/cli/loopback", "internal/console", "internal/inspect", "internal/respclient", "internal/sleep", "web"}, "it shows only what users could do and see themselves"},
 	"internal/cli/doctor":             {[]string{"internal/vfs", "internal/textfmt", "beacon", "cache", "ccf", "internal/ccffiles", "internal/cli/preflight", "internal/console", "internal/discovery", "internal/doctor", "internal/host", "internal/inspect", "internal/jcs", "internal/health", "secret", "web", "internal/history"}, "it lends internal/doctor the checks that need files, running services or a protocol"},
 	"internal/cli/preflight":          {[]string{"internal/redisconf", "cache", "ccf", "internal/ccffiles", "internal/console", "internal/inspect", "internal/service", "secret", "web"}, "it takes the steps of a start, is handed the parser of flags, and prints nothing"},
-	"internal/cli/loopback":           {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "web"}, "it runs the program as processes"},
+	"internal/cli/loopback":           {[]string{"cache", "ccf/stock", "internal/console", "internal/inspect", "internal/invitation", "internal/sleep", "secret", "web"}, "it runs the program as processes"},
 	"internal/inspect":                {[]string{"internal/textfmt", "cache", "ccf", "internal/console", "internal/health", "web"}, "it knows running services by their sockets alone, and neither their nodes nor the commands that print its reports"},
 	"test/clients":                    {nil, "it has only tests"},
 	"test/drivers":                    {nil, "it has only tests"},

@@ -7,10 +7,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -18,12 +16,9 @@ import (
 
 	"lateral/internal/cli/loopback"
 	"lateral/internal/console"
-	"lateral/web"
 )
 
 const (
-	// dashboardAddr is the address of the dashboard. If it is taken, another port is used.
-	dashboardAddr = "127.0.0.1:57480"
 	// portsTried bounds the search for the two Redis ports.
 	portsTried = 100
 	// downTime is how long killed nodes stay away if there is no input on which Enter could arrive.
@@ -37,7 +32,7 @@ type live struct {
 	*demo
 	groupware []*loopback.Proc // of each host
 	ports     []int            // their Redis ports
-	enter     <-chan struct{}  // nil after the end of the input
+	enter     <-chan string    // nil after the end of the input
 	down      []*loopback.Proc // the nodes that were last reported as down
 	downSince time.Time
 }
@@ -45,15 +40,22 @@ type live struct {
 // newLive gives each groupware a Redis port, so it must run before they start.
 func newLive(d *demo, firstPort int) (*live, error) {
 	l := &live{demo: d, groupware: []*loopback.Proc{d.Procs[0], d.Procs[2]}}
-	l.ports = freePorts(firstPort, len(l.groupware))
-	if len(l.ports) < len(l.groupware) {
-		return nil, &console.Problem{Saw: fmt.Sprintf("no two free ports for Redis clients from %d on", firstPort), Do: "choose another --port"}
-	}
-	for i, p := range l.groupware {
-		p.Args = append(p.Args, "--resp", redisAddr(l.ports[i]))
-	}
+	var err error
+	l.ports, err = assignPorts(l.groupware, firstPort)
 	l.enter = lines(d.s.In)
-	return l, nil
+	return l, err
+}
+
+// assignPorts gives each of two nodes a port for Redis clients.
+func assignPorts(nodes []*loopback.Proc, first int) ([]int, error) {
+	ports := freePorts(first, len(nodes))
+	if len(ports) < len(nodes) {
+		return nil, &console.Problem{Saw: fmt.Sprintf("no two free ports for Redis clients from %d on", first), Do: "choose another --port"}
+	}
+	for i, p := range nodes {
+		p.Args = append(p.Args, "--resp", redisAddr(ports[i]))
+	}
+	return ports, nil
 }
 
 func redisAddr(port int) string { return fmt.Sprint("127.0.0.1:", port) }
@@ -74,15 +76,15 @@ func freePorts(first, n int) (free []int) {
 	return free
 }
 
-// lines has an element for each line of the input, and is closed at its end. The goroutine that
+// lines has each line of the input, and is closed at its end. The goroutine that
 // reads cannot be interrupted: it ends with the program.
-func lines(in io.Reader) <-chan struct{} {
+func lines(in io.Reader) <-chan string {
 	allowBackground()
-	each := make(chan struct{})
+	each := make(chan string)
 	go func() {
 		defer close(each)
 		for scanner := bufio.NewScanner(in); scanner.Scan(); {
-			each <- struct{}{}
+			each <- scanner.Text()
 		}
 	}()
 	return each
@@ -90,7 +92,7 @@ func lines(in io.Reader) <-chan struct{} {
 
 // run keeps the cluster busy, and kills and restarts nodes, until ctx ends.
 func (l *live) run(ctx context.Context) error {
-	url, stopDashboard, err := l.serveDashboard()
+	url, stopDashboard, err := serveDashboard(l.groupware)
 	if err != nil {
 		return err
 	}
@@ -104,7 +106,8 @@ func (l *live) run(ctx context.Context) error {
 		clients.Go(func() { runGroupware(ctx, p, l.Procs[2*i+1]) })
 	}
 	l.dropInput()
-	l.invite(url)
+	l.invite(l.ports, "mesh", url)
+	l.offerKill()
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	for err == nil {
@@ -134,21 +137,6 @@ func (l *live) dropInput() {
 		}
 	default:
 	}
-}
-
-// invite prints what there is to try.
-func (l *live) invite(url string) {
-	l.say("\nThe cluster keeps running, with light traffic, until Ctrl-C. Try it from another terminal:\n\n")
-	commands := [][2]string{
-		{fmt.Sprintf("redis-cli -p %d SET greeting hello", l.ports[0]), "on " + l.Hosts[0].Name},
-		{fmt.Sprintf("redis-cli -p %d GET greeting", l.ports[1]), "on " + l.Hosts[1].Name},
-	}
-	for _, c := range commands {
-		l.say("  %-40s%s\n", c[0], l.s.Out.Paint(console.Faint, "# "+c[1]))
-	}
-	l.say("  lateral mesh --runtime-dir %s\n", l.Hosts[0].Runtime)
-	l.say("\nDashboard: %s\n\n", l.s.Out.Paint(console.Bold, url))
-	l.offerKill()
 }
 
 // victims are the nodes of the host that Enter kills.
@@ -230,34 +218,4 @@ func (l *live) restart(ctx context.Context) error {
 	l.dropInput()
 	l.offerKill()
 	return nil
-}
-
-// serveDashboard serves the dashboard of the first groupware that runs to browsers of this machine.
-// It needs no token, as it shows only what the Redis ports give to every user.
-func (l *live) serveDashboard() (url string, stop func(), err error) {
-	ln, err := net.Listen("tcp", dashboardAddr)
-	if err != nil {
-		ln, err = net.Listen("tcp", "127.0.0.1:0")
-	}
-	if err != nil {
-		return "", nil, err
-	}
-	log := slog.New(slog.DiscardHandler)
-	first, second := web.Showcase(l.groupware[0].Socket(), log), web.Showcase(l.groupware[1].Socket(), log)
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, err := net.Dial("unix", l.groupware[0].Socket())
-		if err != nil {
-			second.ServeHTTP(w, r)
-			return
-		}
-		conn.Close()
-		first.ServeHTTP(w, r)
-	})
-	s := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		s.Serve(ln)
-	}()
-	return "http://" + ln.Addr().String() + "/", func() { s.Close(); <-ended }, nil
 }

@@ -33,10 +33,10 @@ type report struct {
 // A demo is a cluster with the steps that were shown.
 type demo struct {
 	*loopback.Site
-	s       *console.Streams
-	quiet   bool // JSON
-	details bool // the addresses and the missing links are printed too
-	report  report
+	s      *console.Streams
+	quiet  bool // JSON
+	once   bool // it ends after the steps, and prints more of them
+	report report
 }
 
 func (d *demo) say(format string, args ...any) {
@@ -51,6 +51,20 @@ const allLinks = 7
 
 func failed(name, format string, args ...any) step {
 	return step{Step: name, Saw: fmt.Sprintf(format, args...)}
+}
+
+// prepareGroupware introduces the cluster of Open-Xchange.
+func (d *demo) prepareGroupware(firstPort int) (scenario, error) {
+	s := scenario{steps: []func(context.Context) step{d.form, d.update, d.session, d.kill, d.comeBack}}
+	d.say("Two hosts on loopback, %s and %s, each with a groupware and an admindaemon\n", d.Hosts[0].Name, d.Hosts[1].Name)
+	d.say("that run the stock cache.ccf files of Open-Xchange:\n\n")
+	if d.once {
+		d.say("%s\n", d.Describe())
+		return s, nil
+	}
+	l, err := newLive(d, firstPort)
+	s.live = l.run
+	return s, err
 }
 
 // form starts the nodes and shows how the mesh forms.
@@ -172,7 +186,7 @@ func (d *demo) kill(ctx context.Context) step {
 		return !r.Complete && r.Expected == allLinks && len(r.Missing) == 4
 	})
 	for _, m := range r.Missing {
-		if d.details {
+		if d.once {
 			d.say("  missing: %s – %s: %s\n", health.PartyName(m.From), health.PartyName(m.To), m.Reason)
 		}
 		ok = ok && m.Reason != ""

@@ -29,9 +29,12 @@ type Site struct {
 	keep    bool
 	Cluster string
 	Hosts   []*Host
-	Procs   []*Proc      // two for each host, groupware first
+	Procs   []*Proc      // of New, two for each host, groupware first
 	claim   net.Listener // occupies claimPort
 	notes   []string
+
+	Cable  *Cable             // only of NewPair
+	detach context.CancelFunc // ends it
 }
 
 // New writes the files of two hosts into a temporary directory. The files stay
@@ -205,6 +208,11 @@ func (s *Site) Report(ctx context.Context) *inspect.Report {
 
 // Close ends the processes and removes the files.
 func (s *Site) Close() error {
+	if s.Cable != nil { // the nodes use it until they have stopped
+		s.Cable.Plug()
+		defer s.Cable.running.Wait()
+		defer s.detach()
+	}
 	for _, p := range s.Procs {
 		p.terminate()
 	}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package demo
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	menu = "Type k and Enter to kill the primary, or c and Enter to pull the cable.\n"
+	// statusEvery is the time between two requests for each host's status.
+	statusEvery = 500 * time.Millisecond
+)
+
+// run keeps the pair busy, causes the faults that the user asks for, and reports the hosts' states until ctx ends.
+func (p *pair) run(ctx context.Context) error {
+	url, stopDashboard, err := serveDashboard(p.Procs)
+	if err != nil {
+		return err
+	}
+	defer stopDashboard()
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, port := range p.ports {
+		clients.Go(func() { runShop(ctx, redisAddr(port)) })
+	}
+	p.invite(p.ports, "status", url)
+	p.say(menu)
+	input, reported := lines(p.s.In), make([]string, len(p.Hosts))
+	tick := time.NewTicker(statusEvery)
+	defer tick.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			p.say("\nstopping the hosts\n")
+			return nil
+		case line, open := <-input:
+			if open {
+				err = p.obey(strings.ToLower(strings.TrimSpace(line)))
+			} else {
+				input = nil
+				p.say("The input has ended, so nothing can be typed. With --once the demo causes both faults itself.\n")
+			}
+		case <-tick.C:
+			p.reportChanges(ctx, reported)
+		}
+	}
+	return err
+}
+
+// obey carries out a line of input. There is one fault at a time.
+func (p *pair) obey(line string) error {
+	primary, other := p.primary, 1-p.primary
+	switch {
+	case p.Cable.Pulled() || p.ended() != "":
+		if err := p.restore(); err != nil {
+			return err
+		}
+		p.say("Both hosts run, and the cable is in. " + menu)
+	case line == "k":
+		p.Procs[primary].Kill()
+		p.say("Killed %s with kill -9. Try %s: redis-cli -p %d INCR visits\n", p.name(primary), p.name(other), p.ports[other])
+		p.say("Press Enter to start it again.\n")
+	case line == "c":
+		p.Cable.Pull()
+		p.say("The cable is out. %s goes on within 3 s: redis-cli -p %d INCR visits\n", p.name(primary), p.ports[primary])
+		p.say("%s waits for 30 s. After that both take writes, and those of one are set aside later;\n", p.name(other))
+		p.say("a witness or a third host prevents that. Press Enter to plug the cable in.\n")
+	default:
+		p.say(menu)
+	}
+	return nil
+}
+
+// reportChanges prints a line for each host whose state is not the reported one.
+func (p *pair) reportChanges(ctx context.Context, reported []string) {
+	for host := range reported {
+		st, own, err := p.status(ctx, host)
+		state, summary := own.Role+", "+own.State, ": "+st.Summary
+		switch {
+		case !p.Procs[host].Running():
+			state, summary = "down", ""
+		case err != nil: // it is starting
+			continue
+		}
+		now := fmt.Sprint(state, st.Healthy) // the summary may count seconds
+		if now != reported[host] {
+			reported[host] = now
+			p.say("  %s %s %s (%s)%s\n", time.Now().Format(time.TimeOnly), p.mark(st.Healthy), p.name(host), state, summary)
+		}
+	}
+}
