@@ -17,6 +17,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/internal/history"
 )
 
@@ -248,10 +249,14 @@ func (b *board) why(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
+	words, remedy := health.VocabularyOf(b.front.Status()), history.Remedy(&e)
+	for i, sentence := range e.Why {
+		e.Why[i] = words.Text(sentence)
+	}
 	answer(w, http.StatusOK, struct {
 		cache.Explanation
 		Do string `json:"do"`
-	}{e, history.Remedy(&e)})
+	}{e, words.Text(remedy)})
 }
 
 // An Action is a change that the page requests, after its user confirmed it.

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // The JSON that the dashboard receives. The Go types of the same names, in packages web,
-// cache and internal/history, document the fields.
+// cache, internal/health and internal/history, document the fields.
 
 interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean, tree?: boolean }
 interface View {
   now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number
   warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[], order?: OrderStatus
-  settings_differ?: boolean, standalone?: boolean
+  settings_differ?: boolean, standalone?: boolean, redis?: boolean
 }
 interface ListedHost { id: string, name: string, addrs?: string[], state: string, primary?: boolean, witness?: boolean, ephemeral?: boolean, votes?: boolean }
 interface OrderStatus { hosts?: ListedHost[], primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
@@ -38,7 +38,7 @@ interface RegionView {
   region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
   stale_most_ns?: number, stale_now_ns?: number, unready?: string, trouble?: string, remarkable?: boolean
-  exact?: ExactStatus, recovery?: string, databases?: string[]
+  exact?: ExactStatus, recovery?: string, databases?: string[], persists?: boolean
 }
 interface ExactStatus {
   members: { name: string, role: string, witness?: boolean, reachable: boolean, lag: number }[]
@@ -71,7 +71,17 @@ interface Finding {
   topic?: string, why?: string, do?: string, members: string[]
 }
 interface Tile { topic: string, title: string, level: Level, headline: string, detail: string }
-interface Health { now: number, tiles: Tile[], findings: Finding[], notes: string[] }
+interface Health { now: number, tiles: Tile[], findings: Finding[], notes: string[], status?: Status }
+interface Status {
+  now: string, healthy: boolean, summary: string, hosts: StatusHost[], databases: StatusDatabase[]
+  backup: { at: string, host: string } | null, survives: { text: string[] }, problems: Problem[], warnings: Problem[]
+}
+interface StatusHost {
+  name: string, address?: string, self?: boolean, role: string, state: string, reported: boolean, version?: string
+  memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean
+}
+interface StatusDatabase { name: string, region: string, service: string, policy: string, keys: number, memory: number }
+interface Problem { code: string, host?: string, subject?: string, key?: string, text: string, why?: string, remedy?: string, details?: string[] }
 interface Line { label: string, values: number[] }
 interface Chart { id: string, title: string, unit: Unit, floor: number, lines: Line[] }
 interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[] }

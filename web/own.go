@@ -64,7 +64,7 @@ func (v *View) AddOrder(st *cache.Status) {
 	}
 	last := &st.Order.Partitions[len(st.Order.Partitions)-1]
 	if !last.Acknowledged && st.Now.Sub(last.Ended) < partitionNoted {
-		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". The Mesh view has the details"})
+		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". lateral mesh has the details"})
 	}
 }
 
@@ -83,6 +83,9 @@ func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
 		Hits: x.Hits + x.AuxHits, Gets: x.Hits + x.AuxHits + x.Misses + x.Expired, Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
 		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready, Exact: r.Exact, Recovery: health.RecoveryHint(r)}
+	if kept := st.OnDisk(); kept != nil {
+		v.Persists = slices.Contains(kept.Regions, r.Region)
+	}
 	for _, d := range r.Disks {
 		v.Disks++
 		v.OnDisk += d.Elements

@@ -38,6 +38,7 @@ type View struct {
 
 	SettingsDiffer bool `json:"settings_differ,omitempty"` // one of the faults is a setting that changes answers
 	Standalone     bool `json:"standalone,omitempty"`      // all nodes that were asked take no peers
+	Redis          bool `json:"redis,omitempty"`           // they have only Redis databases, and the page uses the words of Redis
 }
 
 // The kinds of warnings.
@@ -162,6 +163,8 @@ type RegionView struct {
 	Unready    string        `json:"unready,omitempty"`
 	Trouble    string        `json:"trouble,omitempty"`    // counters of events that should be rare
 	Remarkable bool          `json:"remarkable,omitempty"` // Trouble has more than syncs and gaps
+
+	Persists bool `json:"persists,omitempty"` // it is kept in the state directory
 
 	Exact    *cache.ExactStatus `json:"exact,omitempty"`
 	Recovery string             `json:"recovery,omitempty"` // continues its Problem with the command, if it advises a recovery

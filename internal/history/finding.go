@@ -45,13 +45,9 @@ func sampled(code, subject, value, cause string) Finding {
 type Reporter interface{ Status() cache.Status }
 
 // statusFindings returns the problems in the node's status. As findings they reach the overview of every member.
-func (m *Monitor) statusFindings() (out []Finding) {
+func statusFindings(st *cache.Status) (out []Finding) {
 	wanted := func(c *health.Condition) bool { return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) }
-	node, ok := m.source.(Reporter)
-	if !ok || !slices.ContainsFunc(health.Conditions, wanted) { // a status costs more than a sample
-		return nil
-	}
-	for _, p := range health.Of(node.Status()).Select(wanted) {
+	for _, p := range health.Of(*st).Select(wanted) {
 		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text, Cause: strings.Join(p.Details, "; ")})
 	}
 	return out

@@ -27,6 +27,7 @@ type recorder struct {
 	times       map[linkID]cache.Histogram
 	peers       map[string]bool // whether it was linked
 	redisBefore cache.RespStatus
+	partition   cache.Partition // the last whose writes this node has given up
 
 	seconds  float32 // length of the interval
 	values   map[key]float32
@@ -57,7 +58,8 @@ const maxLate = 5
 // record takes one sample.
 func (m *Monitor) record() {
 	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
-	inStatus := m.statusFindings()
+	status := m.nodeStatus()
+	inStatus := statusFindings(&status)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &m.recorder
@@ -73,6 +75,7 @@ func (m *Monitor) record() {
 		r.region(&st)
 	}
 	r.mesh(endpoints)
+	r.givenUp(m.name, status.Order)
 	r.refusals(m.name)
 	for api, total := range r.apis {
 		r.counter(key{requests, api}, total())
@@ -177,6 +180,23 @@ func (r *recorder) region(st *cache.RegionStatus) {
 			cause += "; the present Mode is set at " + st.ModeAt
 		}
 		found(health.Colliding, collisionsText(st.Collisions), cause)
+	}
+}
+
+// givenUp counts the keys that a node has set aside after a partition among the lost ones. The other nodes list the same partition.
+func (r *recorder) givenUp(node string, order *cache.OrderStatus) {
+	if order == nil {
+		return
+	}
+	for _, p := range order.Partitions {
+		if p.Loser != node || p.Ended.Before(r.partition.Ended) {
+			continue
+		}
+		if p.Ended.After(r.partition.Ended) {
+			r.partition = cache.Partition{}
+		}
+		r.rate(key{lost, "given up after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
+		r.partition = p
 	}
 }
 

@@ -155,7 +155,7 @@ func charts(p plotter, overview bool) []Chart {
 		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
-		{"size", "Keys and values by region, on the fullest node", Bytes, 1024, p.byLabel(size)},
+		{"size", "Keys and values by region", Bytes, 1024, p.byLabel(size)},
 	}
 	if overview {
 		return out
@@ -169,7 +169,7 @@ func charts(p plotter, overview bool) []Chart {
 		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(roundTrip)},
 		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(sent)},
 		{"faults", "Faults", Rate, 1, p.byLabel(faults)},
-		{"members", "Nodes reporting", Count, 2, []Line{p.line("nodes", p.recorded)}},
+		{"members", "Nodes reporting", Count, 2, []Line{p.line("total", p.recorded)}},
 	}...)
 }
 

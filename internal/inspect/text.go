@@ -39,6 +39,14 @@ func StableText(s cache.StableStatus) string {
 	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }
 
+// ProgressText is StableText for a place beside the lag of links, which the usual age of a report would seem to contradict.
+func ProgressText(s cache.StableStatus) string {
+	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualDelay.Milliseconds() {
+		return "no peer is behind"
+	}
+	return StableText(s)
+}
+
 func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
 // TravelText is the round-trip time of changes in the last minute: median, 99th

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/health"
 	"lateral/internal/inspect"
 	"lateral/internal/node"
+	"lateral/internal/textfmt"
 	"lateral/web"
 )
 
@@ -43,7 +44,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			var text strings.Builder
 			r := doctor.Cluster(n.Survey(ctx))
 			err := errors.Join(doctor.WriteTable(&text, r.Surveys), r.Write(&text, false))
-			return text.String(), err
+			return health.VocabularyOf(n.Status()).Text(text.String()), err
 		},
 		// Access to the socket gives all rights.
 		Writes: func(*http.Request) bool { return true },
@@ -86,9 +87,34 @@ func newView(answers []inspect.Answer) web.View {
 		}
 	}
 	for _, s := range r.Replicated {
-		v.Stable = append(v.Stable, s.Name+": "+inspect.StableText(s.Stable))
+		v.Stable = append(v.Stable, s.Name+": "+inspect.ProgressText(s.Stable))
 	}
+	translateView(&v, r.Vocabulary)
 	return v
+}
+
+// translateView changes the sentences of a view. The page changes the names, which it also needs for requests.
+func translateView(v *web.View, to textfmt.Vocabulary) {
+	v.Redis = to == textfmt.Redis
+	for i, w := range v.Warnings {
+		v.Warnings[i].Text = to.Text(w.Text)
+	}
+	for i, m := range v.Missing {
+		v.Missing[i].Reason, v.Missing[i].Remedy = to.Text(m.Reason), to.Text(m.Remedy)
+	}
+	for i, r := range v.Regions {
+		v.Regions[i].Unready, v.Regions[i].Trouble = to.Text(r.Unready), to.Text(r.Trouble)
+	}
+	for _, h := range v.Hosts {
+		for _, s := range h.Services {
+			for i, reason := range s.Unready {
+				s.Unready[i] = to.Text(reason)
+			}
+		}
+	}
+	if v.Order != nil {
+		v.Order.Problem = to.Text(v.Order.Problem)
+	}
 }
 
 // warnings are shown at the top: first the faults, then full memory, then the endpoints that others could join.

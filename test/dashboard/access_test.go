@@ -118,7 +118,7 @@ func (a axe) say(t *testing.T, p *tab, what, expression string) {
 
 // loaded is true when a view is shown with its content.
 func loaded(view string) string {
-	content := map[string]string{"overview": ".tile[class*=level] .plot", "history": ".plot", "memory": ".ranking li", "nodes": "tbody tr"}[view]
+	content := map[string]string{"overview": "#status:not([hidden]) ~ #load .plot", "history": ".plot", "memory": ".ranking li", "nodes": "tbody tr"}[view]
 	return `document.querySelector("#` + view + `:not([hidden]) ` + content + `")`
 }
 

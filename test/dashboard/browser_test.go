@@ -235,7 +235,6 @@ func missed(t *testing.T, l *live, p *tab, d *door) {
 
 func killed(t *testing.T, l *live, p *tab, d *door) {
 	missed(t, l, p, d)
-	p.save("mesh.png")
 	t.Run("accessible", func(t *testing.T) { l.accessible(t, p, d) })
 	t.Run("phone", func(t *testing.T) { fits(t, p, d) })
 }

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"lateral/internal/respclient"
-	"lateral/internal/sleep"
 	"lateral/internal/testutil/lab"
 )
 
@@ -110,13 +109,9 @@ func TestLiveDemo(t *testing.T) {
 	answers(t, second, "hello", "GET", "greeting")
 
 	p := b.tab()
-	if *pictures {
-		sleep.For(t.Context(), 100*time.Second) // fills most of the plots, which then show two minutes
-	}
 	p.open(url, 1280, 690, false, false)
 	p.wait(tile("mesh", "All links up") + "&&" + tile("loss", "Nothing lost") + "&&" + tile("agreement", "In sync"))
 	p.wait(shows("#load", `reads [1-9]\S*/s writes [1-9]`) + `&& document.querySelector("#notes").className === "quiet"`)
-	p.save("live.png")
 	p.run(`location.hash = "#regions"`)
 	p.wait(shows("#regions-count", `^\d of \d\d regions`))
 

@@ -78,18 +78,12 @@ func TestDashboardFaults(t *testing.T) {
 	}
 	d, p := showSocket(t, sockets[0]), b.tab()
 	p.open(d.url(), 1280, 900, false, false)
-	var hold time.Duration
-	if *pictures {
-		hold = 8 * time.Second // apart and wide enough to be seen
-	}
 	fault := func(name, visible string, cause func()) {
-		sleep.For(ctx, hold)
 		p.wait(tile("mesh", "All links up") + "&&" + tile("speed", "Nothing slow"))
 		cause()
 		began := time.Now()
 		p.wait(visible)
 		t.Logf("%s: visible after %v", name, time.Since(began).Round(10*time.Millisecond))
-		sleep.For(ctx, hold)
 	}
 	fault("slow peer", tile("speed", "Slow peer"), func() { net.Hosts[1].Wire(lab.Wire{Delay: 200 * time.Millisecond}) })
 	p.wait(`[...document.querySelectorAll("#recent [data-topic=speed] small")].some(e => e.textContent)`) // it has lasted for a sample
@@ -110,15 +104,12 @@ func TestDashboardFaults(t *testing.T) {
 	p.run(`document.querySelector("#tile-loss .why").click()`)
 	p.wait(`document.querySelector("#findings").innerText.includes("raise MaxObjects or MaxBytes of Carts")`)
 	fault("killed service", tile("mesh", "Links missing"), procs[2].Kill)
-	p.wait(`document.querySelector("#tile-mesh .series").textContent.includes("oxgw03/groupware 2")`)
-	p.save("overview.png")
-	p.saveAs("overview-phone.png", d.url(), 390, 844, false, `document.querySelectorAll(".tile[class*=level] .plot").length === 4`)
+	p.wait(shows("#status-hosts", `oxgw03/groupware peer missing`) + "&&" + shows("#problems .bad", `oxgw03`))
 	p.run(`(f => { f.elements.region.value = "Carts"; f.elements.key.value = "cart:0"; f.requestSubmit() })(document.querySelector("#why-form"))`)
 	p.wait(`document.querySelector("#why-answer").textContent.includes("may have been evicted") && document.querySelector("#doctor").hidden`)
 	serveOn(t, net.Hosts[2], 57462, shop)
 	procs[1].Signal(syscall.SIGHUP)
 	p.wait(tile("mesh", "All links up"))
-	p.saveAs("memory.png", d.url()+"dashboard/#memory", 1280, 640, false, `document.querySelector("#top-hottest li")`)
 	clean(t, p, d)
 	p.do("Page.navigate", object{"url": "about:blank"})
 	sleep.For(ctx, *later)
@@ -131,7 +122,6 @@ func TestDashboardFaults(t *testing.T) {
 		p.wait(plotted(line[0], line[1]))
 	}
 	p.wait(`["oxgw02/groupware reread its configuration", "oxgw03/groupware started"].every(e => document.querySelector("#events").textContent.includes(e))`)
-	p.save("history.png")
 	zooms(t, p)
 	clean(t, p, d)
 	top := net.Hosts[1].Run("lateral", "top", "--interval", "50ms", "--runtime-dir", filepath.Dir(sockets[1]))

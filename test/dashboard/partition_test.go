@@ -59,6 +59,8 @@ func TestDashboardPartition(t *testing.T) {
 	p.run(`location.hash = "#overview"`)
 	p.wait(tile("loss", "Writes collide"))
 	p.wait(`/<img src=x>:\*.*jcs.region.Jobs.cacheattributes.Mode=ordered/.test(document.querySelector("#tile-loss").textContent)`)
+	p.run(`location.hash = "#history"`)
+	p.wait(shows("#charts [data-chart=loss] .series", "given up after a partition"))
 	clean(t, p, d)
 
 	for i, h := range net.Hosts {

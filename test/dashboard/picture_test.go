@@ -1,20 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build linux
+
 package dashboard
 
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"flag"
+	"fmt"
 	"image"
 	colours "image/color"
 	"image/draw"
 	"image/png"
 	"maps"
+	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
+	"time"
+
+	"lateral/internal/respclient"
+	"lateral/internal/sleep"
 )
 
 // small returns a picture of text and areas in 256 colours, which takes a third
@@ -53,24 +65,84 @@ func small(t *testing.T, from []byte) []byte {
 	return b.Bytes()
 }
 
-var pictures = flag.Bool("pictures", false, "write pictures of the dashboard to docs/dashboard")
+var pictures = flag.Bool("pictures", false, "let TestPictures write those of the manual to docs/dashboard")
 
-// save writes a screenshot for the manual, if -pictures is set.
+// save writes a screenshot for the manual.
 func (p *tab) save(name string) {
-	if !*pictures {
-		return
-	}
 	p.run(`document.activeElement.blur(); scrollTo(0, 0)`)
 	if err := os.WriteFile(filepath.Join(repository, "docs", "dashboard", name), small(p.t, p.picture()), 0o644); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// saveAs is save for another page or screen, once an expression is true.
-func (p *tab) saveAs(name, url string, width, height int, dark bool, ready string) {
-	if *pictures {
-		p.open(url, width, height, dark, width < 500)
-		p.wait(ready)
+// browse adds sessions and cached pages to the demo's traffic, and reads them, until ctx ends.
+func browse(ctx context.Context, c *respclient.Conn) {
+	session := func(n int) string { return fmt.Sprintf("session:%08x", uint32(n)*2654435761) }
+	for round, n := 0, 0; ctx.Err() == nil; round++ {
+		page := fmt.Sprint([]string{"page:", "page:", "search:", "menu:"}[round%4], round)
+		batch := [][]string{{"SELECT", "1"}, {"SET", page, strings.Repeat("p", 40_000+300_000/(3+round)), "EX", "3600"}, {"SELECT", "0"}}
+		visitors := int(50 + 12*math.Sin(float64(round)/25))
+		for range visitors {
+			n++
+			batch = append(batch, []string{"SET", session(n), strings.Repeat("s", 600+n%1900), "EX", "3600"})
+		}
+		for i := range 2 * visitors {
+			batch = append(batch, []string{"GET", session(rand.N(n + n/10))}, []string{"GET", fmt.Sprint("product:", rand.N(1+i%8))})
+		}
+		c.Pipeline(batch...) // a failure shows in the pictures
+		time.Sleep(time.Until(time.Now().Truncate(time.Second / 4).Add(time.Second / 4)))
+	}
+}
+
+// stockShop gives the demo the clients, the slow commands and the backup of a shop that has run for a while.
+func (d *redisDemo) stockShop() {
+	d.lateral("backup", filepath.Join(d.t.TempDir(), "shop.rdb"))
+	for _, port := range d.ports {
+		d.connect(port, "mailer", []string{"SUBSCRIBE", "orders:placed"})
+		d.connect(port, "checkout", []string{"HSET", "customer:1042", "country", "DE", "language", "en", "currency", "EUR", "orders", "17", "newsletter", "weekly"})
+	}
+	d.connect(d.ports[0], "reports", []string{"RPUSH", "queue:mail", "receipt:8841", "receipt:8842"}, []string{"RPUSH", "queue:invoices", "8842"},
+		[]string{"XADD", "orders", "*", "customer", "1042", "cents", "4990"}, []string{"HSET", "customer:1043", "country", "FR"},
+		[]string{"CONFIG", "SET", "slowlog-log-slower-than", "1000"}, []string{"SLOWLOG", "RESET"}, []string{"KEYS", "session:*"}, []string{"KEYS", "cart:*"},
+		[]string{"CONFIG", "SET", "slowlog-log-slower-than", "1000000"})
+}
+
+// TestPictures takes the pictures of the manual from the README's demo.
+func TestPictures(t *testing.T) {
+	if !*pictures {
+		t.Skip("needs -pictures")
+	}
+	b := chromium(t)
+	d := startRedisDemo(t)
+	p, pages := b.tab(), d.connect(d.ports[1], "pages")
+	var browsing sync.WaitGroup
+	browsing.Go(func() { browse(t.Context(), pages) })
+	t.Cleanup(browsing.Wait)
+	sleep.For(t.Context(), 70*time.Second)
+	d.stockShop()
+	sleep.For(t.Context(), 30*time.Second) // fills most of the plots, which show two minutes
+	take := func(name, view string, width, height int, ready string) {
+		p.open(d.url+"dashboard/?"+name+"#"+view, width, height, name == "history.png", width < 500)
+		p.wait(ready + `&& /healthy/i.test(` + judged + `)`)
 		p.save(name)
 	}
+	take("live.png", "overview", 1280, 720, loaded("overview")+"&&"+healthy)
+	take("overview-phone.png", "overview", 390, 844, loaded("overview"))
+	take("hosts.png", "nodes", 1280, 720, shows("#slow", "KEYS")+"&&"+shows("#loads", "primary"))
+	take("memory.png", "memory", 1280, 1020, loaded("memory"))
+	take("mesh.png", "mesh", 1280, 760, shows("#order", "primary"))
+	take("keys.png", "keys", 1280, 720, shows("#keys-list", "customer:"))
+	for _, name := range []string{"queue:", "customer:", "customer:1042"} {
+		click(p, name)
+	}
+	p.wait(shows("#element", "newsletter"))
+	p.save("keys.png")
+
+	d.enter("k")
+	sleep.For(t.Context(), 15*time.Second)
+	take("overview.png", "overview", 1280, 860, loaded("overview"))
+	take("hosts-failed.png", "nodes", 1280, 520, shows("#loads", "missing")+"&&"+shows("#clients", "shop"))
+	d.enter("")
+	sleep.For(t.Context(), 25*time.Second)
+	take("history.png", "history?span=120", 1280, 900, loaded("history")+"&&"+healthy)
 }

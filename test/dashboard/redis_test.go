@@ -106,11 +106,10 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 
 	d, p := showSocket(t, secondary.socket), b.tab()
 	p.open(d.url()+"dashboard/#nodes", 1280, 720, false, false)
-	p.wait(shows("#loads", `running secondary \S+ KiB of \S+ MiB, \d % \S+ MiB of 256.0 MiB \S+ 2 no, in memory only`))
-	p.wait(shows("#loads", `linked primary \S+ KiB of .* 1 no, in memory only`))
+	p.wait(shows("#loads", `ready copy \S+ KiB of \S+ MiB, \d % \S+ MiB of 256.0 MiB \S+ 2 no, in memory only`))
+	p.wait(shows("#loads", `ready primary \S+ KiB of .* 1 no, in memory only`))
 	p.wait(shows("#clients", `shop redis-py 8.2.1 default 1 CONFIG connected .* worker – default 0 SUBSCRIBE subscribed`))
 	p.wait(shows("#slow", `AUTH \(redacted\) \(redacted\) shop .* KEYS <svg/onload=alert\(1\)>\* shop`))
-	p.save("hosts.png")
 
 	p.run(`location.hash = "#keys"`)
 	p.wait(`document.querySelector("#keys-form option:checked").textContent === "database 1 (RespDB1)"`)
@@ -133,7 +132,6 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 		p.wait(shows("#element", value[1]))
 	}
 	p.wait(`!document.querySelector("main img, main b:not(.plot b), main svg")`)
-	p.save("keys.png")
 	a := readAxe(t)
 	a.bring(p)
 	for _, width := range []int{1280, 390} {
@@ -147,14 +145,13 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	}
 
 	p.open(d.url()+"dashboard/?#regions", 1280, 720, false, false)
-	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 \S+ KiB no gets`))
+	p.wait(shows("#regions-table", `RespDB1 1 oxgw0./groupware ordered ready 1,507 \S+ KiB no reads 0 0 no `))
 	p.run(`location.hash = "#history"`)
 	p.wait(shows("#period", " 1 s per point"))
 
 	primary.proc.Kill()
 	p.run(`location.hash = "#nodes"`)
-	p.wait(shows("#loads", `\(this\) running primary`) + "&&" + shows("#loads", `(no link|unreachable[^–]*) – – – – – –`))
-	p.save("hosts-failed.png")
+	p.wait(shows("#loads", `\(this\) ready primary`) + `&& document.querySelectorAll("#loads tbody tr").length === 1`) // a host without a disk leaves the list
 	clean(t, p, d)
 }
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, clock, line, announce } from './dom.js'
+import { get } from './ask.js'
+import { Poll } from './poll.js'
 import { Stream } from './stream.js'
 import * as mesh from './mesh.js'
 import * as regions from './regions.js'
@@ -10,6 +12,7 @@ import * as overview from './overview.js'
 import * as history from './history.js'
 import * as memory from './memory.js'
 import * as hosts from './hosts.js'
+import { choose, redis, named, term } from './words.js'
 
 /** The views that need the node's history. Each makes requests only while it is visible. */
 const recorded = new Map(Object.entries({ overview, history, memory }))
@@ -21,8 +24,12 @@ let current = ''
 let connected = false
 /** @type {View | undefined} */
 let last
+/** That of lateral status. A program without history has none. @type {Status | undefined} */
+let status
+let statusError = ''
 
 const stream = new Stream('events', received, lost)
+const health = new Poll(() => get('health', { view: '' }), receivedHealth, error => { if (error) lostHealth(error) })
 
 /** @param {ServerEvent} e */
 function received({ event, data }) {
@@ -32,14 +39,14 @@ function received({ event, data }) {
       keys.allow(data)
       overview.allow(data)
       feed.begin(data)
-      connected = true
-      route(false)
       break
     case 'feed':
       feed.add(data)
       break
     case 'view':
+      if (!last) choose(data)
       last = data
+      if (!connected) connect()
       document.body.classList.remove('stale')
       judge(data)
       draw(data)
@@ -47,10 +54,33 @@ function received({ event, data }) {
   }
 }
 
+/** Requests begin after a view, which decides on the words, and with which the tiles must agree. */
+function connect() {
+  connected = true
+  if (views.includes('overview')) health.start()
+  route(false)
+}
+
+/** @param {Health} h */
+function receivedHealth(h) {
+  status = h.status
+  statusError = ''
+  overview.showHealth(h)
+  if (last) judge(last)
+  return current === 'overview' ? 250 : 1000 // ms: a fault is to be visible within two seconds
+}
+
+/** @param {string} error */
+function lostHealth(error) {
+  status = undefined
+  statusError = error
+  overview.unknown(error)
+}
+
 /** @param {string} why */
 function lost(why) {
   verdict('lost', 'Connection lost', why + '. Reconnecting.' + (last ? ` Showing the state of ${clock(last.now)}.` : '') +
-    (last && last.nodes > 1 && views.includes('history') ? ' The dashboards of its peers have the history, too.' : ''))
+    (last && last.nodes > 1 && views.includes('history') ? term(' The dashboards of the other nodes have the history, too.') : ''))
   document.body.classList.toggle('stale', Boolean(last))
   disconnect()
   feed.lost()
@@ -58,26 +88,41 @@ function lost(why) {
 
 function disconnect() {
   connected = false
+  health.stop()
+  lostHealth('')
   polling(current)?.stop()
 }
 
 /** @param {View} v */
 function draw(v) {
-  put($('#who'), v.host + '/' + v.service + (v.version ? ', ' + v.version : ''))
+  put($('#who'), named(v.host + '/' + v.service) + (v.version ? ', ' + v.version : ''))
   banners(v.warnings)
   mesh.note(v)
   regions.learn(v.regions)
   keys.learn(v.regions)
   feed.learn(v)
   for (const view of recorded.values()) view.learn(v)
-  if (current === 'nodes') hosts.show(v)
+  if (current === 'nodes') hosts.show(v, status)
   if (current === 'keys') keys.enter()
   if (current === 'mesh') mesh.show(v)
   if (current === 'regions') regions.show()
 }
 
-/** Shows whether the mesh is complete. Only a current view may say so. @param {View} v */
+/** Shows whether all is well. Only a current view may say so. @param {View} v */
 function judge(v) {
+  const byLinks = !redis || !views.includes('overview')
+  if (byLinks && !v.complete) judgeLinks(v)
+  else if (status && !status.healthy) verdict('bad', 'Unhealthy', remark(status))
+  else if (byLinks) judgeLinks(v)
+  else if (status) verdict('good', 'Healthy', remark(status))
+  else verdict('wait', 'Waiting for the status …', statusError)
+}
+
+/** Returns what the summary says after its verdict. @param {Status} s */
+const remark = s => line(s.summary.replace(/^(un)?healthy[:,]? ?/, ''))
+
+/** @param {View} v */
+function judgeLinks(v) {
   const nodes = v.nodes + (v.nodes === 1 ? ' node' : ' nodes')
   if (!v.complete) {
     const n = v.expected - v.present

@@ -13,8 +13,8 @@ export function $(selector, root = document) {
 /** Finds an input or a select of a form. @param {string} form @param {string} name */
 export const field = (form, name) => /** @type {HTMLInputElement | HTMLSelectElement} */ ($(`${form} [name=${name}]`))
 
-/** Sets the options of a select; '' is shown as "all". @param {HTMLElement} select @param {string[]} names */
-export const offer = (select, names) => fill(select, [...new Set(names)], n => n, n => el('option', { value: n }, line(n) || 'all'))
+/** Sets the options of a select; '' is shown as "all". @param {HTMLElement} select @param {string[]} names @param {(name: string) => string} label */
+export const offer = (select, names, label) => fill(select, [...new Set(names)], n => n, n => el('option', { value: n }, label(n) || 'all'))
 
 /** Has screen readers say a text. @param {string} text */
 export const announce = text => put($('#announce'), text)
@@ -91,6 +91,15 @@ export function cells(n, numbers = []) {
   const row = el('tr', {}, el('th', { scope: 'row' }))
   for (let i = 1; i < n; i++) row.append(el('td', numbers.includes(i) ? { class: 'number' } : {}))
   return row
+}
+
+/** Makes a bar that shows a share of a limit. */
+export const gauge = () => el('span', { class: 'bar', 'aria-hidden': 'true' }, el('i'))
+
+/** Sets the gauge within an element, or hides it if there is no limit. @param {HTMLElement} box */
+export function setGauge(box, used = 0, limit = 0) {
+  $('.bar', box).hidden = !limit
+  if (limit) $('.bar i', box).style.width = Math.min(100 * used / limit, 100) + '%'
 }
 
 const hidden = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb]/g

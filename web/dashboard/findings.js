@@ -2,10 +2,11 @@
 
 import { $, el, put, mark, fill, line, clock } from './dom.js'
 import { format } from './units.js'
+import { named } from './words.js'
 
 export const signs = ['✓', '!', '✗']
 const levels = ['Event', 'Warning', 'Failure']
-const named = 6 // members of a finding
+const maxMembers = 6 // members of a finding
 
 /** Lists findings or events; each opens to its cause and remedy. @param {HTMLElement} list @param {Finding[]} findings @param {boolean} present */
 export function showFindings(list, findings, present) {
@@ -20,7 +21,7 @@ export function showFindings(list, findings, present) {
       put($('small', box), lasted > 0 ? format(lasted, 'seconds') : '')
       const span = Math.min(2 * lasted + 120, 86400)
       mark($('a', box), 'href', `#history?span=${span}&end=${Math.round(f.since + (lasted + span) / 2)}`)
-      const members = f.members.slice(0, named).join(', ') + (f.members.length > named ? `, and ${f.members.length - named} more` : '')
+      const members = f.members.slice(0, maxMembers).map(named).join(', ') + (f.members.length > maxMembers ? `, and ${f.members.length - maxMembers} more` : '')
       const rows = Object.entries({ Cause: f.cause, 'Why it matters': f.why, 'What to do': f.do, 'Reported by': members }).filter(([, text]) => text)
       fill($('dl', box), rows, ([name]) => name, ([name]) => el('div', {}, el('dt', {}, name), el('dd')), (row, [, text]) => put($('dd', row), line(text ?? '')))
     })

@@ -6,6 +6,7 @@ import { Plots } from './plot.js'
 import { Poll, timelinePause, fittingSpan } from './poll.js'
 import { showFindings, showNotes } from './findings.js'
 import { format } from './units.js'
+import { named } from './words.js'
 
 const maxEvents = 200
 const hour = 3600
@@ -58,7 +59,7 @@ function show(t) {
   for (const b of $('#spans').querySelectorAll('button')) b.setAttribute('aria-pressed', String(!s.end && b.value === s.span))
   for (const [name, names] of Object.entries({ member: t.members, region: regions })) {
     const choice = field('#history-form', name)
-    offer(choice, ['', ...names, s[name] ?? ''])
+    offer(choice, ['', ...names, s[name] ?? ''], named)
     if (choice.value !== (s[name] ?? '')) choice.value = s[name] ?? ''
   }
   put($('#period'), `${clock(t.from * 1000)} to ${s.end ? clock(end * 1000) : 'now'}, ${format(t.step, 'seconds')} per point`)

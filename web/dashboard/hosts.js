@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, bytes, number, millis, clock, line } from './dom.js'
+import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, millis, clock, line } from './dom.js'
 import { get } from './ask.js'
 import { Poll } from './poll.js'
 import { table } from './table.js'
 import { format } from './units.js'
 import { state } from './mesh.js'
+import { stateOf, roleOf, share } from './status.js'
+import { named, term } from './words.js'
 
 const clientsPause = 2000 // ms
 const poll = new Poll(() => get('clients', {}), showClients, error => put($('#clients-error'), error))
@@ -13,23 +15,27 @@ const poll = new Poll(() => get('clients', {}), showClients, error => put($('#cl
 export const start = () => { poll.start() }
 export const stop = () => poll.stop()
 
-/** Shows a row for each node. @param {View} v */
-export function show(v) {
-  const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))
-  fill($('#loads tbody'), list, s => `${s.host}|${s.name}|${s.pid}`, row, (tr, s) => {
+/** Shows a row for each node. The status also has those that are missing for long. @param {View} v @param {Status | undefined} status */
+export function show(v, status) {
+  const listed = new Map(status?.hosts.map(h => [h.name.includes('/') ? h.name : h.name + '/lateral', h]))
+  /** @type {ServiceView[]} */
+  const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, name: `${h.name}/${s.name}` })))
+  const absent = [...listed].filter(([name, h]) => h.role !== 'peer' && !list.some(s => s.name === name))
+  list.push(...absent.map(([name]) => ({ name, endpoints: [], up: 0, want: 0 })))
+  fill($('#loads tbody'), list, s => `${s.name}|${s.pid}`, row, (tr, s) => {
     const l = s.load
-    const here = s.host === v.host && s.name === v.service
-    const texts = [[`${s.host}/${s.name}` + (here ? ' (this)' : ''), ''], state(s, v.now),
-      ...l ? [role(l), memory(l), [process(l), 'number'], [format(l.operations, 'rate'), 'number'],
+    const host = listed.get(s.name)
+    const here = s.name === `${v.host}/${v.service}`
+    const texts = [[named(s.name) + (here ? ' (this)' : ''), ''],
+      ...host && host.role !== 'peer' ? [stateOf(host), roleOf(host)] : [state(s, v.now), ['–', '']],
+      ...l ? [memory(l), [process(l), 'number'], [format(l.operations, 'rate'), 'number'],
         [l.clients === undefined ? '–' : number(l.clients), 'number'], disk(l)]
-        : ['', '', 'number', 'number', 'number', ''].map(kind => ['–', kind])]
+        : ['', 'number', 'number', 'number', ''].map(kind => ['–', kind])]
     texts.forEach(([text, kind], i) => {
       put(tr.children[i].firstChild ?? tr.children[i], line(text))
       mark(tr.children[i], 'class', kind)
     })
-    const bar = $('.bar', tr)
-    bar.hidden = !l?.data_limit
-    if (l?.data_limit) $('i', bar).style.width = Math.min(100 * l.data / l.data_limit, 100) + '%'
+    setGauge(tr, l?.data, l?.data_limit)
   })
 }
 
@@ -40,17 +46,13 @@ function row() {
     cell.append(el('span'))
     mark(cell, 'data-head', heads[i].textContent ?? '')
   }
-  tr.children[3].append(el('span', { class: 'bar', 'aria-hidden': 'true' }, el('i')))
+  tr.children[3].append(gauge())
   return tr
 }
 
 /** @param {Load} l */
-const role = l => l.primary ? ['primary', 'strong'] : [l.ordered ? 'secondary' : '–', '']
-
-/** @param {Load} l */
 function memory(l) {
-  if (!l.data_limit) return [bytes(l.data) + ', no limit', '']
-  const text = `${bytes(l.data)} of ${bytes(l.data_limit)}, ${Math.round(100 * l.data / l.data_limit)} %`
+  const text = share(l.data, l.data_limit)
   if (l.refusing) return [text + ': writes are refused', 'bad']
   return l.full ? [text + ': full', 'warn'] : [text, '']
 }
@@ -80,10 +82,10 @@ function showClients({ served, total, clients, slow }) {
   const listed = (clients ?? []).sort((a, b) => a.id - b.id)
   table($('#clients'), 'Clients of this node', ['Address', 'Name', 'Library', 'User', 'Database', 'Last command', 'State', 'Idle', 'Age'], listed, c => c.id,
     c => [address(c.addr), c.name || '–', c.library || '–', c.user, String(c.database), c.command.toUpperCase() || '–', states[c.flags] ?? 'connected', seconds(c.idle_s), seconds(c.age_s)])
-  put($('#clients-said'), !served ? 'This node does not serve the Redis protocol.' : total === 0 ? 'No Redis client is connected to this node.'
-    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : '')
+  put($('#clients-said'), term(!served ? 'This node does not serve the Redis protocol.' : total === 0 ? 'No Redis client is connected to this node.'
+    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : ''))
   table($('#slow'), 'Slow commands on this node', ['Time', 'Took', 'Command', 'Client'], slow ?? [], e => e.id + e.at,
     e => [clock(e.at), format(e.took_ns / 1e9, 'seconds'), [e.words.join(' '), 'words'], e.name || address(e.addr)])
-  put($('#slow-said'), served && !slow ? 'The slow log of this node is empty.' : '')
+  put($('#slow-said'), served && !slow ? term('The slow log of this node is empty.') : '')
   return clientsPause
 }

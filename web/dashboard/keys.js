@@ -4,6 +4,7 @@ import { $, el, put, fill, field, visible, line, nameOf, bytes, number, date, mi
 import { get, act, confirmed, message } from './ask.js'
 import { explain } from './why.js'
 import { Branch, keyRow, lifetime } from './tree.js'
+import { redis, named, term, titled, words } from './words.js'
 
 let writes = false
 let hasTree = false
@@ -41,6 +42,7 @@ export function learn(list) {
 
 /** @param {RegionView} r */
 function label(r) {
+  if (redis) return named(r.region)
   const mapped = r.databases?.map(name => name.endsWith('*') ? name : 'database ' + name)
   return mapped ? `${mapped.join(', ')} (${r.region})` : r.region
 }
@@ -106,8 +108,8 @@ async function list() {
     const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
     if (mine !== listings) return
     $('#keys-list').replaceChildren(...found.keys.map(k => keyRow(k, open)))
-    say(found.total === 0 ? `This node holds no such key in ${where}.`
-      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys on this node.` : found.total === 1 ? '1 key on this node.' : `${number(found.total)} keys on this node.`)
+    say(found.total === 0 ? words`This node holds no such key in ${named(where)}.`
+      : found.keys.length < found.total ? words`The first ${number(found.keys.length)} of ${number(found.total)} keys on this node.` : found.total === 1 ? term('1 key on this node.') : words`${number(found.total)} keys on this node.`)
   } catch (err) {
     if (mine === listings) say(message(err))
   }
@@ -120,7 +122,7 @@ async function browse(where, open) {
   const root = new Branch($('#keys-list'), { region: where, prefix: '', elements, open, wanted: () => mine === listings })
   if (!await root.load() || mine !== listings) return
   const n = root.cursor ? elements() : root.scanned
-  say(n === 0 ? `This node holds no key in ${line(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} on this node, by prefix, with type, size and lifetime.`)
+  say(n === 0 ? words`This node holds no key in ${named(where)}.` : words`${number(n)} ${n === 1 ? 'key' : 'keys'} on this node, by prefix, with type, size and lifetime.`)
 }
 
 /** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
@@ -153,7 +155,8 @@ const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes', json: 'as i
 function element(e) {
   const facts = [['Value', `${bytes(e.bytes)}, ${e.facts?.type ?? e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
     ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Version', e.stamp],
-    ['Lifetime', e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')], ['Replicated', e.lateral ? 'yes' : 'no']]
+    [term('Lifetime'), e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')]]
+  if (!redis) facts.push(['Replicated', e.lateral ? 'yes' : 'no'])
   if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
   if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
   const box = { role: 'region', tabindex: '0', 'aria-label': 'Value' }
@@ -192,7 +195,7 @@ async function perform(action, describe) {
 /** @param {string} where @param {Listed} k */
 async function remove(where, k) {
   const name = nameOf(k.name)
-  if (!await confirmed('Remove a key?', `${name} of region ${line(where)} will be removed on every node of the cluster.`, 'Remove')) return
+  if (!await confirmed('Remove a key?', words`${name} of ${titled(where)} will be removed on every node of the cluster.`, 'Remove')) return
   await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
   $('#element').hidden = true
   document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
@@ -201,8 +204,8 @@ async function remove(where, k) {
 
 async function clear() {
   const where = region()
-  if (!await confirmed('Clear a region?', `Everything in region ${line(where)} will be removed on every node of the cluster.`, 'Clear', where)) return
-  await perform({ do: 'clear', region: where }, d => `${number(d.count)} elements of ${where} were removed here, and its peers clear it too.`)
+  if (!await confirmed(term('Clear a region?'), words`Everything in ${titled(where)} will be removed on every node of the cluster.`, 'Clear', redis ? named(where) : where)) return
+  await perform({ do: 'clear', region: where }, d => words`${number(d.count)} elements of ${named(where)} were removed here, and the other nodes clear it too.`)
   listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
@@ -210,14 +213,14 @@ async function clear() {
 
 async function verify() {
   const where = region()
-  if (!await confirmed('Compare replicas?', `All nodes compare their replicas of region ${line(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
+  if (!await confirmed(term('Compare replicas?'), words`All nodes compare their replicas of ${titled(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
   await perform({ do: 'verify', region: where }, verdicts)
 }
 
 /** @param {Verification} v */
 function verdicts(v) {
   return v.regions.map(r => {
-    const keys = (r.differences ?? []).slice(0, 5).map(d => `${line(d.key)} is missing on ${d.lacked.join(', ')}`).join('; ')
-    return `${r.region}: ${r.verdict}` + (r.total ? `, ${r.more ? 'at least ' : ''}${r.total} keys differ: ${keys}` : '') + (r.why?.length ? ` (${r.why.join('; ')})` : '')
-  }).join(' · ') || 'not applicable: the region is not replicated'
+    const keys = (r.differences ?? []).slice(0, 5).map(d => `${line(d.key)} is missing on ${d.lacked.map(named).join(', ')}`).join('; ')
+    return `${named(r.region)}: ${r.verdict}` + (r.total ? `, ${r.more ? 'at least ' : ''}${r.total} keys differ: ${keys}` : '') + (r.why?.length ? ` (${r.why.join('; ')})` : '')
+  }).join(' · ') || term('not applicable: the region is not replicated')
 }

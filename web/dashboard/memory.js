@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, field, offer, nameOf, line, number, clock } from './dom.js'
+import { $, el, put, field, offer, setGauge, nameOf, number, clock } from './dom.js'
 import { get, message } from './ask.js'
 import { format } from './units.js'
 import * as keys from './keys.js'
+import { share } from './status.js'
+import { named, term } from './words.js'
 
 let request = 0 // only the answer to the latest request is shown
 
@@ -15,7 +17,14 @@ export function init() {
 }
 
 /** @param {View} v */
-export const learn = v => offer(region(), ['', ...v.regions.filter(r => r.here).map(r => r.region)])
+export function learn(v) {
+  offer(region(), ['', ...v.regions.filter(r => r.here).map(r => r.region)], named)
+  const load = v.hosts.find(h => h.name === v.host)?.services.find(s => s.name === v.service && s.load)?.load
+  $('#memory-limit').hidden = !load
+  if (!load) return
+  put($('#memory-limit span'), `Data with its overhead: ${share(load.data, load.data_limit)}. The whole process: ${share(load.process, load.limit)}.`)
+  setGauge($('#memory-limit'), load.data, load.data_limit)
+}
 
 export function stop() { request++ }
 
@@ -29,8 +38,8 @@ export async function start() {
     rank($('#top-prefixes'), u.prefixes, 'bytes', s => keys.choose(s.region, s.name.key.endsWith(')') ? '' : s.name.key)) // "(other)" is no prefix
     rank($('#top-largest'), u.largest, 'bytes', s => keys.open(s.region, s))
     rank($('#top-hottest'), u.hottest, 'rate', s => keys.open(s.region, s))
-    put($('#memory-said'), `This node at ${clock(Date.now())}: ${number(u.elements)} elements` +
-      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.')
+    put($('#memory-said'), term(`This node at ${clock(Date.now())}: ${number(u.elements)} elements` +
+      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.'))
   } catch (err) {
     if (mine === request) put($('#memory-said'), message(err))
   }
@@ -41,9 +50,9 @@ function rank(list, shares, unit, open) {
   list.replaceChildren(...shares.map(s => {
     const bar = el('i')
     bar.style.width = 100 * s.value / shares[0].value + '%'
-    const about = [s.id && line(s.region), s.elements && number(s.elements) + (s.elements === 1 ? ' element' : ' elements')].filter(Boolean).join(', ')
-    return el('li', {}, el('span', {}, el('button', { type: 'button', class: 'link', onclick: () => open(s) }, s.id ? nameOf(s.name) : line(s.region)), ' ', el('small', {}, about)),
+    const about = [s.id && named(s.region), s.elements && number(s.elements) + term(s.elements === 1 ? ' element' : ' elements')].filter(Boolean).join(', ')
+    return el('li', {}, el('span', {}, el('button', { type: 'button', class: 'link', onclick: () => open(s) }, s.id ? nameOf(s.name) : named(s.region)), ' ', el('small', {}, about)),
       el('b', {}, format(Math.round(s.value), unit)), bar)
   }))
-  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : 'No elements.'))
+  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : term('No elements.')))
 }

@@ -4,6 +4,7 @@ import { $, el, put, mark, fill, cells, millis, number, clock, date, line, annou
 import * as exact from './exact.js'
 import * as order from './order.js'
 import { table } from './table.js'
+import { redis, named, term } from './words.js'
 
 const longest = 50 // lines of history
 /** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
@@ -14,8 +15,8 @@ const history = []
 /** Logs and announces what has changed. @param {View} v */
 export function note(v) {
   const now = new Map()
-  for (const s of v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))) now.set(`${s.host}/${s.name}${s.pid ? ' pid ' + s.pid : ''}`, 'known')
-  for (const m of v.missing) now.set(`${m.from} – ${m.to}`, 'missing: ' + m.reason)
+  for (const s of v.hosts.flatMap(h => h.services.map(s => ({ ...s, host: h.name })))) now.set(named(`${s.host}/${s.name}`) + (s.pid ? ' pid ' + s.pid : ''), 'known')
+  for (const m of v.missing) now.set(`${named(m.from)} – ${named(m.to)}`, 'missing: ' + m.reason)
   if (before) {
     const lines = []
     for (const [what, state] of now) {
@@ -60,7 +61,7 @@ function missing(list) {
       put($('h3', card), links.length === 1 ? '1 link is missing' : links.length + ' links are missing')
       const causes = new Set(links.map(m => line(m.reason)))
       put($('p span', card), [...causes].slice(0, 3).join('; ') + (causes.size > 3 ? `; and ${causes.size - 3} more` : ''))
-      fill($('ul', card), links, m => m.from + '|' + m.to, m => el('li', {}, el('b', {}, `${line(m.from)} – ${line(m.to)}`), ': ', el('span')),
+      fill($('ul', card), links, m => m.from + '|' + m.to, m => el('li', {}, el('b', {}, `${named(m.from)} – ${named(m.to)}`), ': ', el('span')),
         (li, m) => put($('span', li), line(m.reason)))
     })
 }
@@ -77,14 +78,14 @@ function grid() {
 
 /** @param {HTMLElement} box @param {Grid} g */
 function update(box, g) {
-  const where = (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
+  const where = redis ? 'Cluster ' + g.cluster : (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
   put($('h3', box), where)
   const sum = $('.grid-sum', box)
-  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${g.members.length === 1 ? 'node' : 'nodes'}` + (g.rows ? '' : ': too many for a matrix'))
+  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${term(g.members.length === 1 ? 'node' : 'nodes')}` + (g.rows ? '' : ': too many for a matrix'))
   mark(sum, 'class', 'grid-sum ' + (g.present < g.expected ? 'bad' : 'up'))
   put($('caption', box), `Links: ${where}. A row sends to a column.`)
   /** @param {GridMember} m @param {number} i */
-  const label = (m, i) => g.members.findIndex(o => o.name === m.name) === i && !g.members.some((o, j) => j !== i && o.name === m.name) ? m.name : `${m.name} ${m.pid ? 'pid ' + m.pid : m.addr ?? ''}`
+  const label = (m, i) => g.members.findIndex(o => o.name === m.name) === i && !g.members.some((o, j) => j !== i && o.name === m.name) ? named(m.name) : `${named(m.name)} ${m.pid ? 'pid ' + m.pid : m.addr ?? ''}`
   $('.scroll', box).hidden = !g.rows
   const members = (g.rows ? g.members : []).map((m, i) => ({ ...m, i, label: label(m, i) }))
   fill($('thead tr', box), [{ label: '', i: -1 }, ...members], m => m.label + '|' + m.i,
@@ -106,7 +107,7 @@ const columnName = (label, members) => el('small', { class: members > 10 ? 'unse
 
 /** Allows a line break after the host. @param {string} name */
 function broken(name) {
-  const [host, ...rest] = line(name).split('/')
+  const [host, ...rest] = named(name).split('/')
   return rest.length ? [host + '/', el('wbr'), rest.join('/')] : [host]
 }
 
@@ -148,7 +149,8 @@ function hosts(v) {
   fill($('#hosts tbody'), list, s => s.host + '|' + s.name + '|' + (s.pid ?? ''), () => cells(5), (tr, s) => {
     const [word, kind] = state(s, v.now)
     const process = [s.pid && 'pid ' + s.pid, s.started && 'up ' + millis(Date.parse(v.now) - Date.parse(s.started)), s.version].filter(Boolean).join(', ')
-    ;[`${s.host}/${s.name}`, word, `${s.up} of ${s.want}`, process || 'unknown', s.endpoints.join(', ')].forEach((text, i) => put(tr.children[i], line(text)))
+    const endpoints = s.endpoints.map(e => redis ? e.replace(/^\S+ /, '') : e)
+    ;[named(`${s.host}/${s.name}`), word, `${s.up} of ${s.want}`, process || 'unknown', endpoints.join(', ')].forEach((text, i) => put(tr.children[i], line(text)))
     mark(tr.children[1], 'class', kind)
     mark(tr.children[2], 'class', s.up < s.want ? 'bad' : 'up')
     if (s.started) mark(tr.children[3], 'title', 'since ' + date(s.started))

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, cells, millis, number, date, line } from './dom.js'
+import { named, term } from './words.js'
 
 /** Shows the primary and the hosts of the ordered regions, and the partitions that they have had. @param {OrderStatus | undefined} order */
 export function show(order) {
@@ -8,7 +9,7 @@ export function show(order) {
   if (!order) return
   const state = $('#order p')
   if (order.problem) put(state, line(order.problem))
-  else if (order.primary) put(state, `The primary is ${line(order.primary)}${order.is_primary ? ', this node' : ''}`)
+  else if (order.primary) put(state, `The primary is ${named(order.primary)}${order.is_primary ? term(', this node') : ''}`)
   else put(state, 'A primary is being chosen')
   mark(state, 'class', order.problem || !order.primary ? 'bad' : 'up')
   showHosts(order.hosts ?? [])
@@ -17,10 +18,10 @@ export function show(order) {
   fill($('#partitions tbody'), partitions, p => p.ended, row, (tr, p) => {
     put(tr.children[0], date(p.ended))
     put(tr.children[1], millis(Date.parse(p.ended) - Date.parse(p.began)))
-    put(tr.children[2], line(p.with))
+    put(tr.children[2], named(p.with))
     put(tr.children[3], number(p.collisions))
-    put(tr.children[5], p.loser ? `${number(p.changed ?? 0)} changed on ${line([p.loser, ...p.files ?? []].join(', '))}` : '')
-    const keys = (p.keys ?? []).map(line)
+    put(tr.children[5], p.loser ? `${number(p.changed ?? 0)} changed on ${line([named(p.loser), ...p.files ?? []].join(', '))}` : '')
+    const keys = (p.keys ?? []).map(key => line(key.replace(/^\S+/, named))) // each begins with its region
     if (p.collisions > keys.length) keys.push('and others')
     fill($('ul', tr), keys, key => key, key => el('li', {}, el('bdi', {}, key)))
   })
@@ -31,7 +32,7 @@ function showHosts(hosts) {
   $('#listed-hosts').hidden = hosts.length < 2
   fill($('#listed-hosts tbody'), hosts, h => h.id, () => cells(5, []), (tr, h) => {
     const role = h.primary ? 'primary' : h.witness ? 'witness' : 'copy'
-    put(tr.children[0], line(h.name))
+    put(tr.children[0], named(h.name))
     put(tr.children[1], h.ephemeral ? `${role}, ephemeral` : role)
     put(tr.children[2], h.state)
     mark(tr.children[2], 'class', h.state === 'current' ? 'up' : 'bad')

@@ -6,36 +6,29 @@ import { Plots } from './plot.js'
 import { Poll, timelinePause, fittingSpan } from './poll.js'
 import { showFindings, showNotes, signs } from './findings.js'
 import { explain } from './why.js'
+import * as status from './status.js'
+import { named, term } from './words.js'
 
 const hour = 3600
-const healthPause = 250 // ms: a fault is to be visible within two seconds
 const maxFindings = 12 // of a topic
 const maxEvents = 8
 
-let viewed = false // before the first view arrives, the service's last one may be old
 let span = hour // shorter while there is less history
 let headlines = ''
 
-const plots = new Plots(chart => document.getElementById('tile-' + chart.id) ?? $('#load'), (span, end) => { location.hash = `#history?span=${span}&end=${end}` })
-const health = new Poll(() => get('health', viewed ? { view: '' } : {}), showHealth, error => { if (error) unknown(error) })
+const plots = new Plots(() => $('#load'), (span, end) => { location.hash = `#history?span=${span}&end=${end}` })
 const timeline = new Poll(() => get('timeline', { span: String(span), overview: '' }), showTimeline, error => put($('#overview-said'), error))
 
 export function start() {
   span = hour
-  health.start()
   timeline.start()
 }
 
-export function stop() {
-  health.stop()
-  timeline.stop()
-  unknown('')
-}
+export const stop = () => timeline.stop()
 
 /** @param {View} v */
 export function learn(v) {
-  viewed = true
-  offer(field('#why-form', 'region'), v.regions.filter(r => r.here).map(r => r.region))
+  offer(field('#why-form', 'region'), v.regions.filter(r => r.here).map(r => r.region), named)
 }
 
 /** @param {Hello} hello */
@@ -53,7 +46,7 @@ export function init() {
   $('#doctor button').onclick = async () => {
     const out = $('#doctor pre')
     out.hidden = false
-    put(out, 'Testing all nodes; this takes a few seconds …')
+    put(out, term('Testing all nodes; this takes a few seconds …'))
     put(out, await act({ do: 'diagnose' }).catch(message))
   }
 }
@@ -71,7 +64,8 @@ function why(topic) {
 }
 
 /** A tile must not stay green without news. @param {string} reason */
-function unknown(reason) {
+export function unknown(reason) {
+  status.show(undefined)
   for (const tile of $('#tiles').children) {
     mark(tile, 'class', 'tile')
     put($('.headline', tile), 'Unknown')
@@ -80,16 +74,17 @@ function unknown(reason) {
 }
 
 /** @param {Health} h */
-function showHealth(h) {
+export function showHealth(h) {
+  status.show(h.status)
   const tiles = h.tiles
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)
-    put($('.headline', box), signs[t.level] + ' ' + t.headline)
+    put($('.headline', box), signs[t.level] + ' ' + term(t.headline))
     put($('.detail', box), line(t.detail))
     $('.why', box).hidden = t.level === 0
   }
-  const now = tiles.map(t => `${t.title}: ${t.headline}`).join('. ')
+  const now = tiles.map(t => term(`${t.title}: ${t.headline}`)).join('. ')
   if (headlines && now !== headlines) announce(now)
   headlines = now
   const listed = tiles.flatMap(t => h.findings.filter(f => f.topic === t.topic).slice(0, maxFindings))
@@ -97,7 +92,6 @@ function showHealth(h) {
   put($('#now h3'), 'Current findings' + (listed.length < h.findings.length ? ` (${listed.length} of ${h.findings.length})` : ''))
   showFindings($('#findings'), listed, true)
   showNotes($('#overview-notes'), h.notes)
-  return healthPause
 }
 
 /** @param {Timeline} t */
@@ -105,7 +99,7 @@ function showTimeline(t) {
   const before = span
   span = fittingSpan(t)
   if (span < before) return 0
-  plots.show(t)
+  plots.show({ ...t, charts: t.charts.filter(c => !document.getElementById('tile-' + c.id)) }) // those of faults are under History
   showFindings($('#recent'), t.events.slice(-maxEvents).reverse(), false)
   return timelinePause(t)
 }

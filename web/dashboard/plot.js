@@ -2,6 +2,7 @@
 
 import { $, el, put, mark, fill, line, clock } from './dom.js'
 import { format, ceiling, ticks } from './units.js'
+import { named, term } from './words.js'
 
 const colours = 6 // classes c0 to c5 of the style sheet
 const minSpan = 10 // seconds
@@ -77,9 +78,9 @@ class Plot {
     this.chart = chart
     this.timeline = timeline
     this.canvas = svg('svg', { preserveAspectRatio: 'none', 'aria-hidden': 'true' })
-    this.area = el('div', { class: 'area', role: 'slider', tabindex: '0', 'aria-label': chart.title, 'aria-valuemin': '0', 'aria-describedby': 'plot-help' },
+    this.area = el('div', { class: 'area', role: 'slider', tabindex: '0', 'aria-label': term(chart.title), 'aria-valuemin': '0', 'aria-describedby': 'plot-help' },
       this.canvas, el('div', { class: 'cursor', hidden: true }), el('div', { class: 'tip', hidden: true }))
-    this.box = el('figure', { class: 'plot', 'data-chart': chart.id }, el('figcaption', {}, chart.title),
+    this.box = el('figure', { class: 'plot', 'data-chart': chart.id }, el('figcaption', {}, term(chart.title)),
       el('div', { class: 'y', 'aria-hidden': 'true' }, el('span'), el('span'), el('span')), this.area,
       el('div', { class: 'x', 'aria-hidden': 'true' }), el('ul', { class: 'series' }))
     group.parent(chart).append(this.box)
@@ -166,7 +167,7 @@ class Plot {
       put(label, clock(t * 1000).slice(0, seconds ? 8 : 5))
       label.style.left = this.percent(t) + '%'
     })
-    fill($('.series', this.box), chart.lines, l => l.label, l => el('li', {}, el('i'), el('bdi', {}, line(l.label)), ' ', el('b')),
+    fill($('.series', this.box), chart.lines, l => l.label, l => el('li', {}, el('i'), el('bdi', {}, named(l.label)), ' ', el('b')),
       (li, l) => mark($('i', li), 'class', classes[chart.lines.indexOf(l)]))
     this.readOut()
   }
@@ -179,7 +180,7 @@ class Plot {
     this.box.querySelectorAll('.series b').forEach((b, i) => put(b, values[i]))
     const near = Math.max(step, this.span / 100)
     const happened = events.filter(e => Math.abs(e.since - time) <= near || e.topic === chart.id && e.since <= time && time <= e.until).slice(-4).map(e => line(e.saw))
-    const text = [clock(time * 1000), ...chart.lines.map((l, i) => `${line(l.label)}: ${values[i]}`), ...happened]
+    const text = [clock(time * 1000), ...chart.lines.map((l, i) => `${named(l.label)}: ${values[i]}`), ...happened]
     mark(area, 'aria-valuemax', String(points - 1))
     if (cursor !== undefined || document.activeElement !== area) { // otherwise each refresh would be read aloud
       mark(area, 'aria-valuenow', String(index))

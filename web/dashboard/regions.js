@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, field, number, bytes, millis, line } from './dom.js'
+import { redis, named, term } from './words.js'
 
 /** @param {RegionView} r */
 const ratio = r => r.gets ? r.hits / r.gets : -1
@@ -11,21 +12,28 @@ const lag = r => r.lag_ms * 1e6 + r.changes
  * @type {[head: string, text: (r: RegionView) => string, order: (r: RegionView) => string | number, numeric?: boolean][]}
  */
 const columns = [
-  ['Region', r => r.region, r => r.region],
+  ['Region', r => r.region, r => r.region.replace(/\d+$/, n => n.padStart(10, '0'))],
   ['Redis database', r => r.databases?.join(', ') ?? '–', r => r.databases?.join() ?? '~'],
   ['Node', r => r.service, r => r.service],
   ['Mode', r => r.mode, r => r.mode],
   ['State', r => r.unready ? 'not ready: ' + r.unready : 'ready', r => r.unready ?? ''],
   ['Elements', r => number(r.elements) + (r.max_objects > 0 ? ' / ' + number(r.max_objects) : ''), r => r.elements, true],
   ['Size', r => bytes(r.bytes), r => r.bytes, true],
-  ['Hit ratio', r => r.gets ? (100 * ratio(r)).toFixed(1) + ' % of ' + number(r.gets) : 'no gets', ratio, true],
+  ['Hit ratio', r => r.gets ? (100 * ratio(r)).toFixed(1) + ' % of ' + number(r.gets) : 'no reads', ratio, true],
   ['Evicted', r => number(r.evictions), r => r.evictions, true],
   ['Expired', r => number(r.expired), r => r.expired, true],
-  ['On disk', r => r.disks ? number(r.on_disk ?? 0) + ', ' + bytes(r.disk_bytes ?? 0) : '–', r => r.disks ? r.on_disk ?? 0 : -1, true],
+  ['Kept on disk', r => r.persists ? 'yes' : 'no', r => Number(Boolean(r.persists))],
+  ['Disk tier', r => r.disks ? number(r.on_disk ?? 0) + ', ' + bytes(r.disk_bytes ?? 0) : '–', r => r.disks ? r.on_disk ?? 0 : -1, true],
   ['Lag', r => millis(r.lag_ms) + (r.changes ? `, ${number(r.changes)} changes` : ''), lag, true],
   ['Staleness', r => stale(r), r => r.stale_now_ns ?? 0, true],
   ['Remarks', r => r.trouble ?? '', r => r.trouble ?? ''],
 ]
+
+/** These columns say nothing about the Redis databases of one service without tiers. */
+const ofJCS = ['Redis database', 'Node', 'Mode', 'Disk tier', 'Staleness']
+
+/** @param {typeof columns[number]} column */
+const classOf = ([head, , , numeric]) => [numeric && 'number', ofJCS.includes(head) && 'rare'].filter(Boolean).join(' ')
 
 /** @param {RegionView} r */
 function stale(r) {
@@ -50,14 +58,15 @@ export function learn(list) {
   const idle = list.filter(r => !inUse(r)).length
   if (!all.length && idle > manyIdle && idle < list.length) field('#regions-filter', 'used').toggleAttribute('checked', true)
   all = list
+  $('#regions-table').classList.toggle('brief', redis && list.every(r => r.here && !r.disks))
 }
 
 /** @param {(region: string) => void} browse */
 export function init(browse) {
   open = browse
   const head = $('#regions-table thead tr')
-  columns.forEach(([name, , , isNumber], i) => {
-    const th = el('th', { scope: 'col', class: isNumber ? 'number' : undefined }, el('button', { type: 'button', onclick: () => sort(i) }, name))
+  columns.forEach((column, i) => {
+    const th = el('th', { scope: 'col', class: classOf(column) }, el('button', { type: 'button', onclick: () => sort(i) }, column[0]))
     head.append(th)
   })
   sort(0)
@@ -82,7 +91,7 @@ export function show() {
   const used = field('#regions-filter', 'used').matches(':checked')
   const name = field('#regions-filter', 'name').value.toLowerCase()
   const order = columns[by][2]
-  const list = all.filter(r => r.region.toLowerCase().includes(name) && (!used || inUse(r)))
+  const list = all.filter(r => named(r.region).toLowerCase().includes(name) && (!used || inUse(r)))
   list.sort((a, b) => {
     const [x, y] = [order(a), order(b)]
     return (x < y ? -1 : x > y ? 1 : 0) * (down ? -1 : 1) || a.region.localeCompare(b.region) || a.service.localeCompare(b.service)
@@ -91,11 +100,12 @@ export function show() {
     columns.forEach(([, text], i) => i > 0 && put(tr.children[i], line(text(r))))
     mark(tr.children[4], 'class', r.unready ? 'bad' : 'up')
   })
-  put($('#regions-count'), `${list.length} of ${all.length} regions on this host. Lag is that of the slowest peer. Staleness: current ≤ maximum if a link fails.`)
+  put($('#regions-count'), term(`${list.length} of ${all.length} regions on this host. Lag is that of the slowest peer.`) +
+    (redis ? '' : ' Staleness: current ≤ maximum if a link fails.'))
 }
 
 /** @param {RegionView} r */
 function row(r) {
-  const name = r.here ? el('button', { type: 'button', class: 'link', title: 'List its keys', onclick: () => open(r.region) }, line(r.region)) : line(r.region)
-  return el('tr', {}, el('th', { scope: 'row' }, name), ...columns.slice(1).map(c => el('td', c[3] ? { class: 'number' } : {})))
+  const name = r.here ? el('button', { type: 'button', class: 'link', title: 'List its keys', onclick: () => open(r.region) }, named(r.region)) : named(r.region)
+  return el('tr', {}, el('th', { scope: 'row' }, name), ...columns.slice(1).map(c => el('td', { class: classOf(c) })))
 }

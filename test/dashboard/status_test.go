@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package dashboard
+
+import (
+	"fmt"
+	"net"
+	"os/exec"
+	"regexp"
+	"slices"
+	"testing"
+
+	"lateral/internal/respclient"
+)
+
+const healthy = judged + `.startsWith("✓ Healthy")`
+
+// A redisDemo is lateral demo --redis, with what it has printed.
+type redisDemo struct {
+	*terminal
+	ports    []string
+	dir, url string // the runtime directory of web1, and the dashboard
+}
+
+func startRedisDemo(t *testing.T) *redisDemo {
+	d := &redisDemo{terminal: startCommand(t, "demo", "--redis", "--port", "26579")}
+	d.ports = append(d.expect(`redis-cli -p (\d+) SET greeting`), d.expect(`redis-cli -p (\d+) GET greeting`)...)
+	d.dir, d.url = d.expect(`lateral status --runtime-dir (.*)`)[0], d.expect(`^Dashboard: (.*)`)[0]
+	d.expect(`^Type k`)
+	return d
+}
+
+func (d *redisDemo) enter(line string) { fmt.Fprintln(d.in, line) }
+
+// lateral runs a command on web1.
+func (d *redisDemo) lateral(args ...string) {
+	d.t.Helper()
+	if out, err := exec.Command("lateral", append(args, "--runtime-dir", d.dir)...).CombinedOutput(); err != nil {
+		d.t.Fatalf("%q: %v\n%s", args, err, out)
+	}
+}
+
+// connect opens a named connection for the rest of the test, and sends requests that must succeed.
+func (d *redisDemo) connect(port, name string, requests ...[]string) *respclient.Conn {
+	d.t.Helper()
+	conn, err := net.Dial("tcp", "127.0.0.1:"+port)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	c := respclient.New(conn, patience)
+	d.t.Cleanup(c.Close)
+	for _, request := range slices.Insert(requests, 0, []string{"CLIENT", "SETNAME", name}) {
+		if _, err := c.Do(request...); err != nil {
+			d.t.Fatalf("%q: %v", request, err)
+		}
+	}
+	return c
+}
+
+var wordOfJCS = regexp.MustCompile(`(?i).*(\b(region|element|endpoint|node|member|lifetime|tombstone)s?\b|LTCP|RespDB|web\d/lateral\b|jcs\.).*`)
+
+// speaksRedis wants no word of JCS in any view, with all details opened.
+func speaksRedis(t *testing.T, p *tab) {
+	t.Helper()
+	for _, view := range []string{"nodes", "history", "memory", "mesh", "regions", "keys", "changes", "overview"} {
+		p.run(`location.hash = "#` + view + `"`)
+		p.wait(loaded(view))
+		if view == "keys" {
+			click(p, "visits")
+			p.run(`document.querySelector("#element button").click()`)
+			p.wait(shows("#element", `TTL no expiry .* Explanation`))
+		}
+		var text string
+		p.run(`document.querySelectorAll("details:not(#keys details)").forEach(d => { d.open = true })`)
+		if err := p.eval(`document.body.innerText`, &text); err != nil {
+			t.Fatal(err)
+		}
+		for _, line := range wordOfJCS.FindAllString(text, -1) {
+			t.Errorf("%s: %s", view, line)
+		}
+	}
+}
+
+// TestRedisDemo pulls the cable and kills the primary of the README's demo, and reads both off the dashboard.
+func TestRedisDemo(t *testing.T) {
+	b := chromium(t)
+	d, p := startRedisDemo(t), b.tab()
+	d.connect(d.ports[1], "test", []string{"SELECT", "3"}, []string{"MSET", "a", "1", "b", "2"})
+	d.lateral("status", "--wait", "1m")
+	p.open(d.url, 1280, 720, false, false)
+	p.wait(healthy + `&& document.querySelector("#notes").hidden && !document.querySelector("#problems .bad")`)
+	p.wait(shows("#figures", `Hosts 2 of 2 ready Memory for data .* of \S+ MiB Keys [1-9]\S* in 2 databases Clients 3 `))
+	p.wait(shows("#status-hosts", `web1 \(this\) primary ready .* of \S+ MiB, \d+ % \S+ 1 \d+ ms yes .* web2 copy ready .* 2 \d+ ms yes`))
+	p.wait(shows("#status-databases", ` 3 2 \S+ \S*B volatile-lru`) + "&&" + shows("#survives", "It survives the loss of either host"))
+	p.wait(`document.querySelector("#status").getBoundingClientRect().bottom < innerHeight`)
+	speaksRedis(t, p)
+	p.run(`location.hash = "#memory"`)
+	p.wait(shows("#memory-limit", `of \S+ MiB, \d+ %. The whole process: .* of 256.0 MiB`))
+	p.run(`location.hash = "#regions"`)
+	p.wait(shows("#regions-table", `Kept on disk .* database 3 ready 2 .* yes `))
+	p.run(`location.hash = "#overview"`)
+
+	d.enter("c")
+	d.expect(`✗ web2 \(copy, unready\)`)
+	p.wait(judged + `.includes("Unhealthy") && ` + shows("#status-hosts", `web2 copy missing – – –`))
+	p.run(`location.hash = "#mesh"`)
+	p.wait(shows("#missing", `does not answer: the host is down`)) // a dial has timed out
+	p.run(`location.hash = "#overview"`)
+	answers(t, d.ports[0], "OK", "SET", "meanwhile", "cut")
+	d.enter("")
+	answers(t, d.ports[1], "cut", "GET", "meanwhile")
+	p.wait(healthy)
+	if _, problems := p.noted(); len(problems) > 0 {
+		t.Errorf("the console says %.400q", problems)
+	}
+
+	d.enter("k")
+	d.expect(`^Killed web1`)
+	d.expect(`✗ web2 \(primary, ready\)`)
+	p.wait(shows("#status-hosts", `web1 copy missing .* web2 \(this\) primary ready`) + "&&" + shows("#figures", `1 of 2 ready`))
+	p.wait(shows("#problems .bad", `lateral remove web1`) + "&&" + shows("#survives", "does not survive the loss of web2"))
+	p.run(`location.hash = "#nodes"`)
+	p.wait(shows("#loads", `web1 missing copy – – – – – web2 \(this\) ready primary`))
+	speaksRedis(t, p)
+	answers(t, d.ports[1], "OK", "SET", "meanwhile", "killed")
+	d.enter("")
+	answers(t, d.ports[0], "killed", "GET", "meanwhile")
+	p.wait(healthy)
+	p.do("Page.navigate", object{"url": "about:blank"})
+}
