@@ -54,7 +54,7 @@ step_race() {
     SnapshotHasTheKeysOnDisk PrimaryEvictsForTheSmallestCopy LoweredLimitHarmsOnlyItsFollower JoinerTooSmallForPermanentKeys
     HostIsMissingUntilRemoved PlainAsVersioned TreeAgainstASlice PlanAsSingly EffectsGiveEqualCopies WeightFollowsHeap
     ParseAgreesWithKong PoliciesAtEachLimit OldestGoFirst PackAtEnd WritesFromAThirdHostDenyNoProlongedKey StaleHostUndoesNoRemoval
-    Links Examples 'Scripts$/^(hosts|errors|help|doctor|preflight|config|habits|bench)'
+    StatusNamesTheFaultyHost SurvivalHolds Links Examples 'Scripts$/^(hosts|status|errors|help|doctor|preflight|config|habits|bench)'
   )
   seeded
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/((test|benchmarks|packaging)(/.*)?|ccf|javaser|internal/(jcs|plot))$')

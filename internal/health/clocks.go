@@ -62,12 +62,15 @@ var clockConditions = []*Condition{
 	},
 }
 
-// findWrongClocks reports the differences that only links between nodes with an order outlast.
+// findWrongClocks reports the differences that a link has outlasted.
 func findWrongClocks(c *Cluster, report func(Problem)) {
-	skews := Skews(slices.DeleteFunc(slices.Clone(c.Nodes), func(st cache.Status) bool { return st.Order == nil }))
+	skews, why := Skews(c.Nodes), ""
+	if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
+		why = whyClocks
+	}
 	for _, host := range slices.Sorted(maps.Keys(skews)) {
 		if skews[host].Abs() > clockWrong {
-			report(Problem{Subject: host, About: []string{host}, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
+			report(Problem{Subject: host, About: []string{host}, Why: why, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
 		}
 	}
 }

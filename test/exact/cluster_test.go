@@ -84,11 +84,14 @@ func TestTwoHosts(t *testing.T) {
 	c.Hosts[1].AwaitOutput("get X key", 2, "no majority: 1 of 2 voters are reachable")
 	c.Hosts[1].AwaitOutput("mesh", 1, "missing: oxgw01/s")
 	c.Hosts[1].AwaitOutput("doctor", 1, "lateral recover X")
+	c.Hosts[1].AwaitOutput("status", 1, "lateral recover X")
+	c.Hosts[1].AwaitProblem(c.Hosts[0])
 	c.Hosts[1].AwaitOutput("recover X", 1, "nothing was changed")
 	c.Hosts[1].AwaitOutput("recover X --force", 0, "only oxgw01/s received")
 	c.Hosts[0].Launch()
 	c.Hosts[0].AwaitOutput("take X key", 0, "kept")
 	c.Hosts[1].AwaitOutput("get X key", 1, "")
+	c.Hosts[1].AwaitHealthy()
 }
 
 func TestRestartsBehindAPartition(t *testing.T) {

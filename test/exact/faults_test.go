@@ -254,6 +254,9 @@ func endure(c *process.Cluster, serving int) {
 		r.await(t, 50)
 		fault.begin(host)
 		r.await(t, answers)
+		if n < len(faults) && fault.name != "stop" { // a member that stops has left, and another takes its vote
+			c.After(c.Hosts[host]).AwaitProblem(c.Hosts[host])
+		}
 		fault.end(host)
 		awaitWhole(c)
 		r.await(t, 100)
@@ -265,4 +268,5 @@ func endure(c *process.Cluster, serving int) {
 		t.Logf("%s: %d answers, longest gap %v, in doubt: %q", fault.name, r.answered.Load(), r.longestGap(), r.doubts)
 		r.history = nil
 	}
+	c.Hosts[0].AwaitHealthy()
 }

@@ -35,6 +35,9 @@ func TestCommandLine(t *testing.T) {
 			prints("ready", "")
 			prints("mesh --nodes 2", "")
 			prints("mesh --json", peer.Name)
+			if service.name == p.old.name {
+				prints("status", peer.Name)
+			}
 
 			written := target{peer, sessions.name, "written"}
 			prints("put Sessions written by-cli --tag t --max-life 96h --max-idle 48h", "")
