@@ -42,6 +42,14 @@ func (j *journal) append(f Finding) {
 	*j = append(*j, f)
 }
 
+// rewind follows a clock that was set back. An event in the future would count as present until then.
+func (j *journal) rewind(now time.Time) {
+	for i := range *j {
+		e := &(*j)[i]
+		e.Since, e.Until = min(e.Since, now.Unix()), min(e.Until, now.Unix())
+	}
+}
+
 // ongoing reports whether a new observation would continue an event.
 func (f *Finding) ongoing(now time.Time) bool {
 	return now.Unix()-f.Until <= max(linger, int64(health.Lookup(f.Kind).Linger.Seconds()))

@@ -67,6 +67,9 @@ func (m *Monitor) record() {
 	if now.Unix() == previous.Unix() {
 		return
 	}
+	if now.Unix() < previous.Unix() {
+		m.journal.rewind(now)
+	}
 	clear(r.values)
 	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
 	r.values[key{metric: up}], r.values[key{metric: process}] = 1, processBytes()
