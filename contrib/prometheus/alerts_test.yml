@@ -277,3 +277,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="LateralNotPersisting",instance="a"}', value: 1}
           - {labels: '{alertname="LateralDataMissing",instance="c"}', value: 1}
+
+  - name: one cluster is unhealthy, and another is a full cache
+    interval: 1m
+    input_series:
+      - {series: 'lateral_healthy{instance="a"}', values: '1 0x39'}
+      - {series: 'lateral_healthy{instance="b"}', values: '1x40'}
+      - {series: 'lateral_memory_full{instance="b"}', values: '1x40'}
+      - {series: 'lateral_region_evictions_total{instance="b",region="RespDB0"}', values: '0+100x40'}
+      - {series: 'lateral_region_info{instance="b",region="RespDB0",mode="ordered",policy="allkeys-lru"}', values: '1x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LateralUnhealthy",instance="a"}', value: 1}

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/console"
+	"lateral/internal/health"
 	"lateral/internal/inspect"
 	"lateral/web"
 )
@@ -60,6 +61,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
 			Do:  "start its other members, and wait until lateral mesh shows them; to leave all the same, add --force"}
 	}
+	s.Use(health.VocabularyOf(node.Status))
 	files, unfit := c.standaloneFiles(node)
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}

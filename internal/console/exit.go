@@ -28,6 +28,9 @@ func (s *Streams) Finish(err error) int {
 	if a := ExitStatus(0); errors.As(err, &a) {
 		return int(a)
 	}
+	if s.Err.Vocabulary == textfmt.JCS {
+		s.Err.Vocabulary = textfmt.VocabularyOfError(err.Error())
+	}
 	s.Err.Problem(err)
 	return 2
 }

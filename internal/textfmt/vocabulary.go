@@ -34,6 +34,14 @@ var (
 	processID    = regexp.MustCompile(`^\d{1,7}$`)
 )
 
+// VocabularyOfError is for a message whose node is unknown: that of Redis if it names a database as a region.
+func VocabularyOfError(text string) Vocabulary {
+	if strings.Contains(text, "region RespDB") {
+		return Redis
+	}
+	return JCS
+}
+
 // Text translates a message. Keys and values in it must be quoted, or be added afterwards.
 func (v Vocabulary) Text(text string) string {
 	if v == JCS {
@@ -69,7 +77,7 @@ func (v Vocabulary) Texts(texts []string) (out []string) {
 	return out
 }
 
-var takesNumber = map[string]bool{"database": true, "verify": true, "why": true, "stats": true, "keys": true}
+var takesNumber = map[string]bool{"database": true, "verify": true, "why": true, "stats": true, "keys": true, "recover": true}
 
 // redisTerm translates a word, or the pair that begins with it, and returns the length of what it replaces.
 func redisTerm(word, pair string) (term string, length int) {

@@ -153,7 +153,7 @@ func TestChangeOfALimitByTheManual(t *testing.T) {
 	small := replicatedX + "jcs.region.X.cacheattributes.MaxObjects=10\n"
 	restartWith(c, 0, small)
 	gate(c, 0)
-	named := "region X: MaxObjects is 10 on oxgw01/s (" + c.Hosts[0].Path("x.ccf") + ":3), but 100000 on oxgw02/s (default)"
+	named := "region X: MaxObjects is -1 on oxgw02/s (default), but 10 on oxgw01/s (" + c.Hosts[0].Path("x.ccf") + ":3)"
 	for i := range c.Hosts {
 		for _, command := range []string{"mesh", "verify", "doctor", "doctor --cluster"} {
 			c.Hosts[i].AwaitOutput(command, 1, named)
