@@ -21,7 +21,7 @@ import (
 type Host struct {
 	Name, Service string
 	Node          cache.NodeID
-	FS            vfs.FS          // of DataDir
+	FS            vfs.FS          // of DataDir; it reports the free space of Config.Dir too
 	DataDir       string          // "" without a state directory
 	Flushes       *flushed.Keeper // nil unless the node keeps data on disk
 
@@ -44,6 +44,9 @@ type Config struct {
 
 // SaveFile is Redis's dbfilename.
 const SaveFile = "dump.rdb"
+
+// ImportDir, within Config.Dir, has the files of a restore or import until it is finished.
+const ImportDir = "import"
 
 // An Archive is the restore points of a host. Its methods may be called concurrently.
 type Archive struct {

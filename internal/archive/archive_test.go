@@ -28,7 +28,7 @@ func run(t *testing.T, test func(a *Archive, outcomes chan<- error, data *atomic
 	synctest.Test(t, func(t *testing.T) {
 		var data atomic.Int64
 		outcomes := make(chan error)
-		host := Host{Now: time.Now, Bytes: data.Load, Attach: func(*Archive) {}, KeepFlushed: func() retention.Flushed { return retention.Flushed{} }}
+		host := Host{FS: vfs.OS{}, Now: time.Now, Bytes: data.Load, Attach: func(*Archive) {}, KeepFlushed: func() retention.Flushed { return retention.Flushed{} }}
 		a := New(Config{Host: host, Dir: dir, Log: slog.New(slog.DiscardHandler), Write: func(context.Context, io.Writer) (int, error) { return 1, <-outcomes }})
 		go a.Run(t.Context())
 		defer close(outcomes)
@@ -143,4 +143,35 @@ func TestOnlyDirectoriesWithDataAreListed(t *testing.T) {
 	if points := a.asidePoints(); len(points) != 1 || points[0].Kind != Damaged {
 		t.Errorf("%+v", points)
 	}
+}
+
+func TestFewerBackupsMakeRoom(t *testing.T) {
+	run(t, func(a *Archive, outcomes chan<- error, data *atomic.Int64) {
+		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 3})
+		for range 3 {
+			outcomes <- nil
+		}
+		synctest.Wait()
+		data.Store(vfs.Unlimited)
+		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 2})
+		time.Sleep(3 * time.Minute)
+		if points := a.points(); len(points) != 2 {
+			t.Errorf("%+v", points)
+		}
+	})
+}
+
+func TestFirstOfManyRestoresIsUndone(t *testing.T) {
+	run(t, func(a *Archive, _ chan<- error, _ *atomic.Int64) {
+		saved := Replaced{File: filepath.Join(a.c.Dir, "saved")}
+		os.WriteFile(saved.File, []byte("keys"), 0o600)
+		first, _, _ := a.KeepReplaced(BeforeRestore, saved)
+		for i := range maxUndo + 1 {
+			time.Sleep(time.Second)
+			latest, _, _ := a.KeepReplaced(BeforeRestore, saved)
+			if !a.CanUndo(first) || !a.CanUndo(latest) {
+				t.Fatalf("after %d more: %+v", i+1, a.points())
+			}
+		}
+	})
 }

@@ -140,6 +140,9 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 		return
 	}
 	a.update(func(s *schedule) { s.began = time.Now() })
+	if before.failure != nil { // a lower number may have been set to make room
+		a.pruneBackups("", before.Keep)
+	}
 	made, err := a.backUp(ctx, Regular)
 	if ctx.Err() != nil {
 		return
@@ -196,9 +199,12 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	return p.record(), nil
 }
 
-// pruneBackups follows a regular one. The backups of flushed databases do not displace the last that has keys.
+// pruneBackups spares the one just made, if any. The backups of flushed databases do not displace the last that has keys.
 func (a *Archive) pruneBackups(made string, keep int) {
-	kept, hasKeys := 1, false
+	kept, hasKeys := 0, false
+	if made != "" {
+		kept++
+	}
 	for _, p := range a.filesIn(backupsDir) {
 		if p.Kind != Regular {
 			continue

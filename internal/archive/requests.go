@@ -91,6 +91,7 @@ func (a *Archive) listing(ctx context.Context) Listing {
 		ctx, cancel := context.WithTimeout(ctx, flushPatience)
 		defer cancel()
 		a.c.Flushes.Await(ctx)
+		l.Note = a.c.Flushes.Loss()
 		if ctx.Err() != nil {
 			l.Note = "does not list the last flush yet, because its disk is behind"
 		}

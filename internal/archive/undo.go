@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"lateral/internal/archive/retention"
@@ -21,7 +22,7 @@ const (
 
 // Replaced is what a restore or an import is about to change.
 type Replaced struct {
-	File      string // an RDB file of all databases, which is never written again
+	File      string // an RDB file with at least the Regions, which is never written again
 	Keys      *int
 	Regions   []string
 	Databases []int
@@ -75,12 +76,20 @@ func (a *Archive) undoTime(kind Kind) time.Duration {
 func (a *Archive) undoPoints() []Point {
 	points := a.filesIn(undoDir)
 	for i, p := range points {
-		points[i].Expires = p.Time.Add(a.undoTime(p.Kind))
+		if !a.isUnfinished(p) {
+			points[i].Expires = p.Time.Add(a.undoTime(p.Kind))
+		}
 	}
 	return points
 }
 
-// pruneUndo keeps the latest points that fit.
+// CanUndo reports whether there is room for the point of a restore or import that has just ended.
+func (a *Archive) CanUndo(name string) bool {
+	a.pruneUndo()
+	return slices.ContainsFunc(a.undoPoints(), func(p Point) bool { return p.Name == name })
+}
+
+// pruneUndo keeps the most valuable points that fit.
 func (a *Archive) pruneUndo() {
 	a.undoing.Lock()
 	defer a.undoing.Unlock()
@@ -89,23 +98,53 @@ func (a *Archive) pruneUndo() {
 	}
 	points := a.undoPoints()
 	a.hasUndo = len(points) > 0
-	free, err := vfs.OS{}.Free(a.c.Dir)
+	points = slices.DeleteFunc(points, func(p Point) bool { return p.Expires.IsZero() })
+	free, err := a.c.FS.Free(a.c.Dir)
 	if err != nil {
 		return
 	}
 	for _, p := range points {
 		free += p.Bytes
 	}
-	room := retention.Room(free, a.c.Bytes())
-	for i, p := range points {
+	data := a.c.Bytes()
+	room := retention.Room(free, data)
+	for i, p := range rankUndo(points) {
 		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
-		if !expired && p.Bytes <= room {
+		limit := room
+		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < leastUndoTime {
+			limit = free - retention.LeastReserve(data)
+		}
+		if !expired && p.Bytes <= limit {
 			room -= p.Bytes
 			continue
 		}
 		err := p.removeFile() // the next call tries again
 		if err == nil && !expired {
-			a.c.Log.Warn("a restore or import can no longer be undone, for lack of disk space", "name", p.Name, "bytes", p.Bytes, "room", room)
+			a.c.Log.Warn("a restore or import can no longer be undone, for lack of disk space", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
 		}
 	}
+}
+
+// rankUndo moves the oldest point behind the latest. When backups are tried one after another, only it has the
+// writes that all of them lack.
+func rankUndo(points []Point) []Point {
+	last := len(points) - 1
+	if last < 2 {
+		return points
+	}
+	return slices.Concat(points[:1], points[last:], points[1:last])
+}
+
+// isUnfinished reports whether a point is the way back from a load that is under way or was cut off.
+// Its file has a second name then, so deleting it would free nothing.
+func (a *Archive) isUnfinished(p Point) bool {
+	own, err := os.Stat(p.Path())
+	if err != nil {
+		return false
+	}
+	entries, _ := os.ReadDir(filepath.Join(a.c.Dir, ImportDir))
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		info, err := e.Info()
+		return err == nil && os.SameFile(own, info)
+	})
 }

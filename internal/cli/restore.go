@@ -99,6 +99,8 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: c.Name + " is a file, and also in the list", Do: "write ./" + c.Name + ", or the whole name from the list"}
 	case isFile:
 		return c.restoreFile(ctx, s, view)
+	case len(matches) == 0 && c.loads() && (err == nil || strings.ContainsAny(c.Name, "./")):
+		return fileProblem(c.Name, err)
 	case len(matches) == 0:
 		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
 	case len(matches) > 1:
@@ -107,7 +109,21 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	case c.Delete:
 		return c.delete(s, client, &matches[0])
 	}
+	if c.Name != matches[0].Name { // the one that was meant may be missing from the list
+		for _, text := range notes {
+			view.note(text)
+		}
+	}
 	return c.restorePoint(ctx, s, view, client, &matches[0])
+}
+
+// fileProblem takes the error of os.Stat.
+func fileProblem(path string, err error) error {
+	if err == nil {
+		return &console.Problem{Saw: path + " is not a regular file", Do: "name an RDB file; lateral import loads a data directory"}
+	}
+	return &console.Problem{Saw: fmt.Sprintf("%s: %v", path, errors.Unwrap(err)), Err: err,
+		Do: "name an RDB file that this user can read, or what lateral restore lists"}
 }
 
 // stateDir returns that of a running service, or "" if this process sees none.
@@ -201,7 +217,22 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	if err != nil {
 		return err
 	}
-	return c.report(s, e, "wrote "+e.Name+" to "+c.To)
+	return c.report(s, e, "wrote "+e.Name+" to "+c.To+loadAdvice(e))
+}
+
+// loadAdvice is for a file with a part of the data, because the restore of a file replaces all databases.
+func loadAdvice(e *recall.Entry) string {
+	var flags string
+	for _, index := range e.Databases {
+		flags += fmt.Sprint(" --db ", index)
+	}
+	if e.Kind == archive.Partition {
+		flags = " --merge"
+	}
+	if flags == "" {
+		return ""
+	}
+	return "; restore it with" + flags + ", or all other keys are removed"
 }
 
 func openProblem(ctx context.Context, err error) error {

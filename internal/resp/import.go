@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/archive"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/restore"
 	"lateral/internal/resp/wire"
@@ -106,7 +107,7 @@ func runImport(c *client, args [][]byte) error {
 // importDir returns a private directory, and a function that removes it if it is empty.
 func (s *Server) importDir() (dir string, remove func(), err error) {
 	if s.config.SaveDir != "" {
-		dir = filepath.Join(s.config.SaveDir, "import")
+		dir = filepath.Join(s.config.SaveDir, archive.ImportDir)
 		err = os.MkdirAll(dir, 0o700)
 		if err == nil {
 			return dir, func() {}, nil

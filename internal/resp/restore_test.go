@@ -237,6 +237,7 @@ func TestRestoreThatWasCutOffIsUndone(t *testing.T) {
 		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
 		run := importRun{host: 2, midway: func() { c.Kill(2) }}
 		run.restore(c, "before-import")
+		c.Disks[2].SetCapacity(20 << 20) // no room for a restore point
 		c.Start(2)
 		time.Sleep(20 * time.Second)
 		expectGeneration(c, "-LOADING")
@@ -264,6 +265,61 @@ func TestRegularBackups(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		if now := c.Nodes[2].Status().Backup; now.File != last.File || now.File == "" || now.Every != 24*time.Hour {
 			t.Errorf("%+v before the restart, and then %+v", last, now)
+		}
+	})
+}
+
+func TestRestoreAfterACutOffOneSavesOtherDatabases(t *testing.T) {
+	withOldData(t, "", func(c *cluster.Cluster) {
+		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
+		run := importRun{host: 2, existing: importer.Flush, scope: &restore.Scope{Databases: []int{0}}, midway: func() { c.Kill(2) }}
+		run.load(c, generation("old")[:importedKeys])
+		c.Start(2)
+		time.Sleep(20 * time.Second)
+		dialogue(c.Client(2), "GET k0 -> -LOADING")
+		first := pointsOn(c, 2, "before-restore", 1)[0].Name
+		undo := restoreOn(c, 2, "before-import")
+		if undo == "" {
+			c.T.Fatal("database 1 was not saved")
+		}
+		restoreOn(c, 2, undo)
+		restoreOn(c, 2, first)
+		time.Sleep(time.Second)
+		expectGeneration(c, "new")
+	})
+}
+
+func TestRestoreOnASmallDisk(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Disks[2].SetCapacity(100 << 20)
+		c.Client(2).Run("SET big "+ballast+ballast, "FLUSHDB", "SET later 1", "SELECT 1", "SET other "+ballast[:9000])
+		time.Sleep(12 * time.Second)
+		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.HasPrefix(notes[0], "h2 has not kept flush-") {
+			t.Errorf("the loss is not reported: %v", notes)
+		}
+		undo := restoreOn(c, 2, "flush")
+		time.Sleep(2 * time.Second)
+		if size := pointsOn(c, 2, undo, 1)[0].Bytes; size > 1000 {
+			t.Errorf("%d bytes were saved for one small key", size)
+		}
+		c.Disks[1].SetCapacity(20 << 20)
+		if name := restoreOn(c, 1, undo); name != "" {
+			t.Errorf("%s is offered, though there is no room for it", name)
+		}
+		dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
+	})
+}
+
+func TestFlushesOfOtherDatabasesLeaveAPlace(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		for i := range 35 {
+			client.Run(fmt.Sprint("SELECT ", 1+i%7), "SET k "+ballast[:2000], "FLUSHDB")
+			time.Sleep(200 * time.Millisecond)
+		}
+		client.Run("SELECT 0", "SET k v", "FLUSHDB")
+		if latest := pointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
+			t.Errorf("the latest is %+v", latest.Summary)
 		}
 	})
 }

@@ -60,7 +60,7 @@ var importRules = map[string]struct {
 	"packaging/module":                {nil, "it copies the source, and is no part of it"},
 	"internal/persist":                {[]string{"cache", "internal/changelog", "internal/valuecodec", "internal/vfs"}, "it stores records in order, and does not know what they mean"},
 	"internal/archive":                {[]string{"cache", "internal/archive/flushed", "internal/archive/retention", "internal/persist", "internal/sleep", "internal/textfmt", "internal/vfs"}, "it keeps files, and knows neither regions nor connections"},
-	"internal/archive/flushed":        {[]string{"cache", "internal/archive/retention", "internal/persist", "internal/sleep", "internal/vfs"}, "it links files, and reads no record"},
+	"internal/archive/flushed":        {[]string{"cache", "internal/archive/retention", "internal/persist", "internal/sleep", "internal/textfmt", "internal/vfs"}, "it links files, and reads no record"},
 	"internal/archive/retention":      {[]string{"internal/eviction"}, "the node, the server and the reader of redis.conf share it"},
 	"internal/archive/recall":         {[]string{"cache", "internal/archive", "internal/archive/flushed", "internal/converge", "internal/importer", "internal/jcs", "internal/persist", "internal/rdb", "internal/rdb/export", "internal/region", "internal/respclient", "internal/store", "internal/textfmt", "internal/vfs"}, "it is a client of a service, and runs no node"},
 	"internal/vfs":                    {nil, "a file system knows nothing of what it stores"},

@@ -5,6 +5,7 @@ package flushed
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"lateral/internal/archive/retention"
 	"lateral/internal/persist"
+	"lateral/internal/textfmt"
 	"lateral/internal/vfs"
 )
 
@@ -49,6 +51,9 @@ func (k *Keeper) addCollected(files func() (persist.Chain, error)) (err error) {
 	var chain persist.Chain
 	if len(k.collected.States) > 0 && k.c.Setting().For > 0 {
 		chain, err = k.link(files)
+	}
+	if err != nil {
+		k.noteLoss(&k.collected.States[len(k.collected.States)-1], err.Error())
 	}
 	if err != nil || len(chain.Files) == 0 {
 		k.collected.States = nil
@@ -150,6 +155,7 @@ func (k *Keeper) fit(costs map[string]int64, room int64) {
 		}
 		if need > room {
 			k.c.Log.Warn("a flush can no longer be undone, for lack of disk space", "name", s.Name, "bytes", need, "room", room)
+			k.noteLoss(s, fmt.Sprintf("it takes %s, and the free disk space and %s allow %s", textfmt.Bytes(need), retention.FlushedName, textfmt.Bytes(room)))
 			return false
 		}
 		room -= need

@@ -42,6 +42,8 @@ type Keeper struct {
 	count    uint64 // of the flushes so far
 	handled  uint64 // of those that are kept or given up
 	listed   []State
+	lost     State // the latest that was given up early
+	whyLost  string
 
 	// These belong to the goroutine that writes the log.
 	collected      index
@@ -185,6 +187,25 @@ func (k *Keeper) States() []State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.listed
+}
+
+func (k *Keeper) noteLoss(s *State, why string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if !s.Time.Before(k.lost.Time) {
+		k.lost, k.whyLost = *s, why
+	}
+}
+
+// Loss says which state is missing and why, as a sentence without its subject, or returns "".
+func (k *Keeper) Loss() string {
+	expired := k.c.Now().Add(-k.c.Setting().For)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.lost.Time.Before(expired) {
+		return ""
+	}
+	return "has not kept " + k.lost.Name + ": " + k.whyLost
 }
 
 // Delete removes a state, and the files that no other needs.

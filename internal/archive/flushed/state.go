@@ -105,19 +105,22 @@ func choose(states []State, keep func(*State) bool) []State {
 // displacing those of other databases.
 const maxStates, maxAlike = 32, 5
 
-// limit applies those bounds. The latest state of some databases has a place of its own among theirs.
+// limit applies those bounds. The latest state of some databases has a place of its own among theirs, and up
+// to half of all places are set apart for such states.
 func limit(states []State) []State {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
 	for i := range states {
 		latest[states[i].regions()] = &states[i]
 	}
+	spare := max(maxStates-len(latest), maxStates/2)
 	return choose(states, func(s *State) bool {
 		regions := s.regions()
 		if latest[regions] != s {
 			earlier[regions]++
-			if earlier[regions] >= maxAlike {
+			if earlier[regions] >= maxAlike || spare == 0 {
 				return false
 			}
+			spare--
 		}
 		total++
 		return total <= maxStates

@@ -109,5 +109,8 @@ func parseDuration(text string) time.Duration {
 // size, and then a snapshot is written beside it.
 func Reserve(data int64) int64 { return 2*data + 128<<20 }
 
+// LeastReserve is enough for the next snapshot, and for the log until a file that takes the rest is deleted.
+func LeastReserve(data int64) int64 { return data + 32<<20 }
+
 // Room returns how much earlier states may take of the space that would be free without them.
 func Room(free, data int64) int64 { return max(min(free/2, free-Reserve(data)), 0) }

@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,9 @@ type Config struct {
 
 // PreviousFile is the name of the backup that an import makes before its first change.
 const PreviousFile = "before-import.rdb"
+
+// intactFile takes its place after an import that was cut off.
+const intactFile = "intact.rdb"
 
 // Options say what happens to the keys that the cluster has. Without Merge or Flush, a region that gets keys
 // must be empty.
@@ -207,16 +211,28 @@ func (j *Job) had(property func(bulk.Usage) bool) bool {
 	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })
 }
 
-func hasKeys(u bulk.Usage) bool  { return u.Keys > 0 }
 func isMarked(u bulk.Usage) bool { return u.Marked }
 
 func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
 
-// saves is false after an import that was cut off: its file has the last data that was whole.
-// A restore also saves empty regions, so that it can be undone.
+// savedFile spares the file of an import that was cut off, which has the last data that was whole.
+func (j *Job) savedFile() string {
+	if j.had(isMarked) {
+		return filepath.Join(j.config.Dir, intactFile)
+	}
+	return j.previousFile()
+}
+
+func (j *Job) usage(region string) bulk.Usage { return j.hold.First.Reports[0].Regions[region] }
+
+// intact returns the regions of the plan that no earlier import has left half loaded.
+func (j *Job) intact() []string {
+	return slices.DeleteFunc(j.plan.Regions(), func(region string) bool { return j.usage(region).Marked })
+}
+
+// saves is true for a restore even if the regions are empty, so that it can be undone.
 func (j *Job) saves() bool {
-	restores := j.options.Scope != nil && len(j.plan.Growth) > 0
-	return (restores || j.had(hasKeys)) && !j.had(isMarked)
+	return slices.ContainsFunc(j.intact(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
 }
 
 func (j *Job) save(ctx context.Context) error {
@@ -224,13 +240,13 @@ func (j *Job) save(ctx context.Context) error {
 		return nil
 	}
 	j.enter(Saving)
-	snapshot, err := backup.Take(ctx, j.config.Space, j.config.Image)
+	snapshot, err := backup.Take(ctx, j.config.Space, j.image)
 	if err != nil {
 		return err
 	}
 	defer snapshot.Close()
 	backup.RemovePartial(j.config.Dir)
-	return backup.WriteFile(j.previousFile(), func(w io.Writer) error {
+	return backup.WriteFile(j.savedFile(), func(w io.Writer) error {
 		return snapshot.Write(ctx, w, backup.Options{}, backup.Summary{Version: fileVersion})
 	})
 }
@@ -238,9 +254,13 @@ func (j *Job) save(ctx context.Context) error {
 // replace loads the file, or else the saved keys again.
 func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	defer func() {
-		undone := j.saves() && !j.Status().Changed
-		if err == nil || undone {
+		switch {
+		case err == nil:
 			os.Remove(j.previousFile())
+			os.Remove(filepath.Join(j.config.Dir, intactFile))
+			j.confirmUndo()
+		case j.saves() && !j.Status().Changed:
+			os.Remove(j.savedFile())
 		}
 	}()
 	if ctx.Err() != nil {
@@ -265,7 +285,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 		return err
 	}
 	if failure := j.undo(ctx); failure != nil {
-		return fmt.Errorf("%w; the previous keys, which are in %s, were not put back: %v", err, j.previousFile(), failure)
+		return fmt.Errorf("%w; the previous keys, which are in %s, were not put back: %v", err, cmp.Or(j.Status().Undo, j.previousFile()), failure)
 	}
 	discard()
 	j.update(func(s *Status) { s.Changed, s.Undo = false, "" })

@@ -3,11 +3,14 @@
 package restore
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
+	"lateral/cache"
 	"lateral/internal/archive"
 	"lateral/internal/bulk"
+	"lateral/internal/resp/backup"
 	"lateral/internal/resp/keyspace"
 )
 
@@ -42,6 +45,35 @@ func (j *Job) affects(r *keyspace.Region) bool {
 	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
 }
 
+// image is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
+func (j *Job) image(ctx context.Context, region string) (backup.Image, string, error) {
+	savesAll := j.options.Scope == nil && !j.had(isMarked)
+	if savesAll || slices.Contains(j.intact(), region) {
+		return j.config.Image(ctx, region)
+	}
+	return emptyImage{}, "", nil
+}
+
+type emptyImage struct{}
+
+func (emptyImage) Take()                                       {}
+func (emptyImage) Detach() error                               { return nil }
+func (emptyImage) Each(int64, func(*cache.Element) bool) error { return nil }
+func (emptyImage) Close()                                      {}
+
+// confirmUndo keeps the command from naming a restore point that is deleted a moment later.
+func (j *Job) confirmUndo() {
+	name := j.Status().Undo
+	if name == "" {
+		return
+	}
+	kept := j.config.Archive.CanUndo(name)
+	if !kept {
+		j.update(func(s *Status) { s.Undo = "" })
+		j.note("this cannot be undone, because the disk has no room to keep the previous keys")
+	}
+}
+
 // keepPrevious makes a restore point of the saved file, before the first change. A restore needs one.
 func (j *Job) keepPrevious() (discard func(), err error) {
 	if j.config.Archive == nil || !j.saves() {
@@ -64,9 +96,9 @@ func (j *Job) keepPrevious() (discard func(), err error) {
 }
 
 func (j *Job) replaced() archive.Replaced {
-	r := archive.Replaced{File: j.previousFile(), Regions: j.plan.Regions(), Keys: new(int)}
+	r := archive.Replaced{File: j.savedFile(), Regions: j.intact(), Keys: new(int)}
 	for _, region := range r.Regions {
-		*r.Keys += int(j.hold.First.Reports[0].Regions[region].Keys)
+		*r.Keys += int(j.usage(region).Keys)
 	}
 	if j.had(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
 		r.Keys = nil
