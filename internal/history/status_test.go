@@ -212,11 +212,22 @@ func TestLimitsOfClientsAreUnhealthy(t *testing.T) {
 			client.Expect("OK", "CONFIG", "SET", x[0], x[2])
 			s.awaitHealthy()
 		}
-		s.ahead[1].Store(int64(time.Hour)) // the refusal must end although the clock is set back after it
 		client.Expect("OK", "CONFIG", "SET", "min-replicas-to-write", "2")
 		client.Do("SET", "k", "v")
 		client.Expect("OK", "CONFIG", "SET", "min-replicas-to-write", "0")
 		s.awaitProblem(2, "h1 has just refused commands with NOREPLICAS")
+		s.awaitHealthy()
+	})
+}
+
+func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
+	o := testcluster.Options{Hosts: 1, File: testcluster.Same("jcs.default.cacheattributes.Mode=replicate\n")}
+	runSite(t, o, func(s site) {
+		client := s.Client(1)
+		s.ahead[1].Store(int64(time.Hour))
+		client.Expect("OK", "CONFIG", "SET", "maxclients", "1")
+		s.awaitProblem(1, "maxclients")
+		client.Expect("OK", "CONFIG", "SET", "maxclients", "100")
 		s.ahead[1].Store(0)
 		s.awaitHealthy()
 	})

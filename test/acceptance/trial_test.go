@@ -69,9 +69,12 @@ func (r *trial) excused(h *process.Host, far reach) []*process.Host {
 }
 
 func (r *trial) undergoAll(onDisk bool) {
-	stop, kill := (*process.Host).Stop, (*process.Host).Kill
+	stop, kill := r.restart((*process.Host).Stop), (*process.Host).Kill
+	if !onDisk {
+		stop = r.leaveAndReturn
+	}
 	faults := []fault{
-		{"clean stop", afterExit, itself, r.restart(stop)},
+		{"clean stop", afterExit, itself, stop},
 		{"kill", afterExit, itself, r.restart(kill)},
 		{"kill beside a slow host", afterSilence, itself, r.restart(r.killBesideSlowHost)},
 		{"power failure", afterSilence, silent, r.restart((*process.Host).PowerOff)},
@@ -167,6 +170,14 @@ func (r *trial) restart(end func(*process.Host)) func(*process.Host) {
 		r.Heal()
 		h.Boot()
 	}
+}
+
+// leaveAndReturn stops an ephemeral host, which is no problem for the others.
+func (r *trial) leaveAndReturn(h *process.Host) {
+	h.Stop()
+	r.After(h).AwaitHealthy()
+	r.awaitProgress()
+	h.Boot()
 }
 
 // killBesideSlowHost leaves the survivors with different parts of a primary's log.
