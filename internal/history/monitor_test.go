@@ -207,3 +207,29 @@ func TestExactRegionOnTheMeshTile(t *testing.T) {
 		}
 	}
 }
+
+// A clockSource is a node without regions whose clock a test sets.
+type clockSource struct {
+	fake
+	unix int64
+}
+
+func (c *clockSource) Now() time.Time    { return time.Unix(c.unix, 0) }
+func (c *clockSource) Regions() []Region { return nil }
+
+func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
+	source, redis := new(clockSource), cache.RespStatus{MaxClients: 1}
+	m := New("a", "1", source)
+	m.WatchRedis(func() *cache.RespStatus { return &redis })
+	for _, step := range []struct {
+		at       int64
+		refused  uint64
+		problems int
+	}{{0, 0, 0}, {3600, 1, 1}, {1, 1, 1}, {10, 1, 0}, {3600, 1, 0}} {
+		source.unix, redis.Refused = epoch+step.at, step.refused
+		m.record()
+		if got := m.Sampled(); len(got) != step.problems {
+			t.Errorf("at %d: %q", step.at, got)
+		}
+	}
+}

@@ -220,19 +220,6 @@ func TestLimitsOfClientsAreUnhealthy(t *testing.T) {
 	})
 }
 
-func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
-	o := testcluster.Options{Hosts: 1, File: testcluster.Same("jcs.default.cacheattributes.Mode=replicate\n")}
-	runSite(t, o, func(s site) {
-		client := s.Client(1)
-		s.ahead[1].Store(int64(time.Hour))
-		client.Expect("OK", "CONFIG", "SET", "maxclients", "1")
-		s.awaitProblem(1, "maxclients")
-		client.Expect("OK", "CONFIG", "SET", "maxclients", "100")
-		s.ahead[1].Store(0)
-		s.awaitHealthy()
-	})
-}
-
 func TestCacheThatEvictsIsHealthy(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		s.Client(2).Expect("OK", "CONFIG", "SET", "maxmemory-policy-db0", "allkeys-lru")
