@@ -124,6 +124,7 @@ func TestPictures(t *testing.T) {
 	take := func(name, view string, width, height int, ready string) {
 		p.open(d.url+"dashboard/?"+name+"#"+view, width, height, name == "history.png", width < 500)
 		p.wait(ready + `&& /healthy/i.test(` + judged + `)`)
+		sleep.For(t.Context(), 4*time.Second) // loading the page takes the CPU from the hosts, which shows as lag
 		p.save(name)
 	}
 	take("live.png", "overview", 1280, 720, loaded("overview")+"&&"+healthy)
