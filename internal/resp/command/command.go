@@ -223,19 +223,19 @@ func eachInRange(args [][]byte, first, last, step int, yield func([]byte) bool) 
 }
 
 // JoinsSeries reports whether a request of a command with the flag Series may share the editor of a key.
-func (c *Command) JoinsSeries(args [][]byte, key []byte) bool {
-	if !c.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard's lock for long
+func (cmd *Command) JoinsSeries(args [][]byte, key []byte) bool {
+	if !cmd.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard's lock for long
 		return false
 	}
 	return bytes.Equal(args[1], key)
 }
 
 // FirstKey returns the word of a request that is most likely a key, for a prefetch, or nil.
-func (c *Command) FirstKey(args [][]byte) []byte {
+func (cmd *Command) FirstKey(args [][]byte) []byte {
 	switch {
-	case c.Has(Script) && len(args) > 3:
+	case cmd.Has(Script) && len(args) > 3:
 		return args[3]
-	case c.Keys.First == 1 && len(args) > 1:
+	case cmd.Keys.First == 1 && len(args) > 1:
 		return args[1]
 	}
 	return nil

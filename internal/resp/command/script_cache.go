@@ -86,8 +86,8 @@ func (s *Scripts) Borrow(sum []byte, node *Scripts) (found bool) {
 }
 
 // ScriptHash returns the hash by which a request names a script, or nil.
-func (c *Command) ScriptHash(args [][]byte) []byte {
-	if !c.Has(ByHash) || len(args[1]) != sumLength {
+func (cmd *Command) ScriptHash(args [][]byte) []byte {
+	if !cmd.Has(ByHash) || len(args[1]) != sumLength {
 		return nil
 	}
 	return args[1]
