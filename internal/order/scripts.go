@@ -87,6 +87,8 @@ func (o *Order) addKill() *kill {
 }
 
 func (o *Order) reviewScripts(then *callbacks) {
+	p := o.primary
+	o.busy.Store(p != nil && p.link != nil && p.state.Busy) // first, or the command after SCRIPT KILL could be refused
 	o.reviewOwnKills()
 	o.obeyKills()
 	if o.state.Busy {
@@ -94,8 +96,6 @@ func (o *Order) reviewScripts(then *callbacks) {
 			then.add(r.Defer)
 		}
 	}
-	p := o.primary
-	o.busy.Store(p != nil && p.link != nil && p.state.Busy)
 	if o.busyMember() == "" {
 		return
 	}
