@@ -141,7 +141,7 @@ func WriteFile(fsys FS, path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	err = write(io.NewOffsetWriter(f, 0))
+	err = write(Incremental(io.NewOffsetWriter(f, 0), f.Sync))
 	err = errors.Join(err, f.Sync(), f.Close())
 	if err == nil {
 		err = fsys.Rename(temporary, path)

@@ -101,7 +101,7 @@ var importRules = map[string]struct {
 	"internal/resp/keyspace":          {[]string{"internal/eviction", "internal/commandcodec", "internal/valuecodec", "internal/gate", "internal/order", "internal/slab", "cache", "fields", "internal/store/collection", "internal/jcs", "internal/region", "internal/store", "internal/resp/wire"}, "it chooses the path to the data, and knows no command"},
 	"internal/resp/forward":           {[]string{"internal/resp/acl", "internal/store/collection", "cache", "internal/valuecodec", "internal/resp/command", "internal/resp/keyspace", "internal/resp/wire"}, "it is handed a route and a transaction, so that it serves any mode"},
 	"internal/resp/acl":               {[]string{"internal/resp/command", "internal/resp/wire"}, "it decides on requests, and knows no connection"},
-	"internal/resp/backup":            {[]string{"cache", "internal/rdb", "internal/resp/command", "internal/resp/keyspace"}, "it is handed images of regions, and knows no connection"},
+	"internal/resp/backup":            {[]string{"internal/vfs", "cache", "internal/rdb", "internal/resp/command", "internal/resp/keyspace"}, "it is handed images of regions, and knows no connection"},
 	"internal/resp/restore":           {[]string{"internal/archive", "cache", "internal/bulk", "internal/rdb", "internal/resp/backup", "internal/resp/command", "internal/resp/keyspace", "internal/sleep"}, "it is handed a file and a node, and knows no connection"},
 	"internal/bulk":                   {[]string{"cache", "internal/sleep"}, "holds and plans know neither regions nor links"},
 	"internal/migration":              {[]string{"internal/rdb", "internal/respclient"}, "it is a client of both servers"},

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"lateral/internal/vfs"
 )
 
 // WriteFile replaces a file by what write writes, or leaves it as it is. The new file is synced, and only its
@@ -18,7 +20,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	err = write(f)
+	err = write(vfs.Incremental(f, f.Sync))
 	if err == nil {
 		err = f.Sync()
 	}
