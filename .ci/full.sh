@@ -2,7 +2,7 @@
 # a commit: by real time, random input or a new advisory.
 
 full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes capacity valkey tier transfer packages chart systemd fuzz)
-full_background=(modules workflow gosec advisories cross mutants)
+full_background=(modules workflow gosec advisories cross mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
 step_processes() {
@@ -126,6 +126,9 @@ step_mutants() {
   gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/consensus
   none "skipped" "$(results mutants | grep ^skip)"
 }
+
+# Twice the schedules of the gate.
+step_simulation() { named internal/testutil/sim TestSchedules -rounds 3600; }
 
 # Random inputs, FUZZTIME for each target. Give a number: with a duration, fuzzing may fail at its own deadline.
 step_fuzz() {

@@ -54,6 +54,10 @@ step_race() {
     SnapshotHasTheKeysOnDisk PrimaryEvictsForTheSmallestCopy LoweredLimitHarmsOnlyItsFollower JoinerTooSmallForPermanentKeys
     HostIsMissingUntilRemoved PlainAsVersioned TreeAgainstASlice PlanAsSingly EffectsGiveEqualCopies WeightFollowsHeap
     ParseAgreesWithKong PoliciesAtEachLimit OldestGoFirst PackAtEnd WritesFromAThirdHostDenyNoProlongedKey StaleHostUndoesNoRemoval
+    CrashOfTheImportingHost ImportShowsOldOrNewData BlockedPopWaitsForTheWholeImport ImportThatFailsMidwayIsUndone LargeKeysAreImportedInParts
+    OrderedRefillBesideWrites SlowLinkHoldsCommandsAndLeavesNoneInDoubt MergeAtReopening PipelineBeforeAnswers CollisionsAreReported
+    ClockBehindLastLife FilesHoldOneMoment ModeIsChangedHostByHost RemovalsAreForgotten StartBesideRejectedMembers FiveHostsSurviveAnyTwo
+    OrderedBurstCostsNoCopy OrderedModeChangesInTurn FlushIsUndoneAfterAnyStop VotersAgree Schedules
     StatusNamesTheFaultyHost SurvivalHolds Links Examples 'Scripts$/^(hosts|status|errors|help|doctor|preflight|config|habits|bench)'
   )
   seeded
@@ -76,5 +80,5 @@ step_lint() {
 # Clusters in the fault simulator, from fixed seeds, in a checking build.
 step_schedules() {
   named internal/order/view TestSearch -events 2
-  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 3600
+  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 1800
 }
