@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -81,7 +82,7 @@ func (s *system) newHost(port int) *host {
 }
 
 func (s *system) startServer(roundTrip time.Duration) error {
-	ports, err := peer.FreePorts(2)
+	ports, err := freePorts(2)
 	if err != nil {
 		return err
 	}
@@ -108,7 +109,7 @@ func (s *system) startServer(roundTrip time.Duration) error {
 var invitationPattern = regexp.MustCompile(`lateral://[^\s']+`)
 
 func (s *system) startCluster(hosts int, roundTrip time.Duration) error {
-	ports, err := peer.FreePorts(2 * hosts)
+	ports, err := freePorts(2 * hosts)
 	if err != nil {
 		return err
 	}
@@ -326,4 +327,16 @@ func (s *system) resident() (most int64) {
 		most = max(most, meter.Resident(h.pid))
 	}
 	return most
+}
+
+// freePorts outlasts the minute for which the short connections of an earlier row keep all ports in TIME_WAIT.
+func freePorts(n int) (ports []int, err error) {
+	for range 70 {
+		ports, err = peer.FreePorts(n)
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			break
+		}
+		time.Sleep(time.Second)
+	}
+	return ports, err
 }
