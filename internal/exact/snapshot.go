@@ -129,13 +129,13 @@ type pacer struct {
 }
 
 // minGarbage spares small regions any extra collection.
-const minGarbage = 8 << 20
+const minGarbage = 4 << 20
 
-// add counts transferred bytes, and starts a collection for each sixteenth of the state.
+// add counts transferred bytes, and starts a collection for each 32nd of the state, as a leaf is one more copy.
 // On a busy machine the transfer outruns a collection, so several times that may gather.
 func (p *pacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
-	if !p.off && p.bytes >= max(minGarbage, stateBytes/16) {
+	if !p.off && p.bytes >= max(minGarbage, stateBytes/32) {
 		p.bytes = 0
 		go runtime.GC()
 	}

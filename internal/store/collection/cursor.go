@@ -145,7 +145,7 @@ func (c *cursor) atEdge() bool {
 func (c *cursor) extend(t *tree, m *Member) (right *node) {
 	const manyLeaves = 8 * maxLeafBytes
 	full := c.leaf
-	full.fit(cap(full.data) / 16)
+	full.fit(cap(full.data) / 6) // the widest step between size classes; less could be a copy for nothing
 	right = &node{owner: c.owner}
 	if t.root.weight > manyLeaves { // growing step by step makes garbage
 		right.data = allocate(min(len(full.data), maxLeafBytes))
