@@ -83,7 +83,8 @@ func traffic(c *cluster.Cluster) int {
 func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
 	time.Sleep(637 * time.Millisecond) // for a block and the one that seals it, and out of step with heartbeats
 	for path, bytes := range c.Disks[host].Files() {
-		if strings.HasSuffix(path, ".log") && path > name {
+		kept := strings.Contains(path, "/flushed/") // a link to the log before a flush
+		if strings.HasSuffix(path, ".log") && !kept && path > name {
 			name, size = path, int(bytes)
 		}
 	}
