@@ -83,6 +83,21 @@ func (a *Archive) undoPoints() []Point {
 	return points
 }
 
+// UndoShortage returns how many bytes the disk lacks to keep a saved file through a restore, which writes so
+// much to the log, and lets the data grow or shrink. Earlier points give way to that file.
+func (a *Archive) UndoShortage(written, growth int64) int64 {
+	free, err := a.c.FS.Free(a.c.Dir)
+	if err != nil { // pruneUndo deletes nothing then
+		return 0
+	}
+	for _, p := range a.undoPoints() {
+		if !p.Expires.IsZero() {
+			free += p.Bytes
+		}
+	}
+	return max(written+retention.LeastReserve(max(a.c.Bytes()+growth, 0))-free, 0)
+}
+
 // CanUndo reports whether there is room for the point of a restore or import that has just ended.
 func (a *Archive) CanUndo(name string) bool {
 	a.pruneUndo()

@@ -35,6 +35,7 @@ type restoreCmd struct {
 	Merge   bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
 	Replace bool   `xor:"action" help:"Remove the present keys, also for data that was set aside."`
 	Evict   bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
+	Force   bool   `help:"Restore even if the disk has no room to keep the present keys."`
 	To      string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
 	Delete  bool   `xor:"action" help:"Delete it on all hosts."`
 	TempDir string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
@@ -141,12 +142,12 @@ func (c *restoreCmd) stateDir(ctx context.Context) (dir string) {
 func (c *restoreCmd) loads() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
-	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict
+	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force
 	switch {
 	case c.Name == "" && (ofLoad || !c.loads()):
 		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
 	case ofLoad && !c.loads():
-		return &console.Problem{Saw: "--db and --evict do not apply to --to or --delete", Do: "leave them out"}
+		return &console.Problem{Saw: "--db, --evict and --force do not apply to --to or --delete", Do: "leave them out"}
 	}
 	return nil
 }
@@ -272,7 +273,7 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		return err
 	}
 	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, TempDir: c.TempDir,
-		Scope: &restore.Scope{Regions: regions, Databases: c.DB}, Progress: view.show, Note: view.note}, file)
+		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note}, file)
 	view.End()
 	switch {
 	case err != nil && result.Changed:

@@ -40,6 +40,7 @@ type importRun struct {
 	existing importer.Policy
 	evict    bool
 	scope    *restore.Scope
+	force    bool
 	waiting  func() // called while another import runs
 	midway   func() // called once, when some keys are stored and others are not
 

@@ -49,7 +49,7 @@ func (r *importRun) restore(c *cluster.Cluster, name string, databases ...int) (
 		return importer.Result{}, err
 	}
 	defer f.Close()
-	r.existing, r.scope = e.Policy(), &restore.Scope{Regions: e.Regions(), Databases: databases}
+	r.existing, r.scope = e.Policy(), &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
 	return r.loadFile(c, f)
 }
 
@@ -303,8 +303,14 @@ func TestRestoreOnASmallDisk(t *testing.T) {
 			t.Errorf("%d bytes were saved for one small key", size)
 		}
 		c.Disks[1].SetCapacity(20 << 20)
-		if name := restoreOn(c, 1, undo); name != "" {
-			t.Errorf("%s is offered, though there is no room for it", name)
+		result, err := (&importRun{host: 1}).restore(c, undo)
+		if err == nil || !strings.Contains(err.Error(), "could not be undone") || result.Changed {
+			t.Errorf("without room for the present keys: %+v, %v", result, err)
+		}
+		dialogue(c.Client(1), "KEYS * -> [big]")
+		result, err = (&importRun{host: 1, force: true}).restore(c, undo)
+		if err != nil || result.Undo != "" {
+			t.Errorf("with --force: %+v, %v", result, err)
 		}
 		dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
 	})

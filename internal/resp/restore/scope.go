@@ -19,6 +19,7 @@ import (
 type Scope struct {
 	Regions   []string `json:"regions,omitempty"`
 	Databases []int    `json:"databases,omitempty"`
+	Force     bool     `json:"force,omitempty"` // it need not be undoable
 }
 
 // resolveScope opens the databases of the Scope.
@@ -61,6 +62,28 @@ func (emptyImage) Detach() error                               { return nil }
 func (emptyImage) Each(int64, func(*cache.Element) bool) error { return nil }
 func (emptyImage) Close()                                      {}
 
+// checkUndo refuses a restore whose saved file would be deleted for lack of room as soon as it has ended.
+func (j *Job) checkUndo() error {
+	if j.options.Scope == nil || j.options.Scope.Force {
+		return nil
+	}
+	var written, growth, present int64
+	for region, size := range j.plan.Growth {
+		written += max(size.Bytes, 0)
+		growth += size.Bytes
+		present += j.usage(region).Bytes
+	}
+	if j.plan.Clears {
+		growth -= present
+	}
+	lacking := j.config.Archive.UndoShortage(written, growth)
+	if lacking == 0 || present == 0 {
+		return nil
+	}
+	return &bulk.RoomError{Text: fmt.Sprintf("the restore could not be undone: the disk lacks %d MiB to keep the present keys", lacking>>20+1),
+		Remedy: "make room, or restore on another host; to give up the present keys, add --force"}
+}
+
 // confirmUndo keeps the command from naming a restore point that is deleted a moment later.
 func (j *Job) confirmUndo() {
 	name := j.Status().Undo
@@ -78,6 +101,9 @@ func (j *Job) confirmUndo() {
 func (j *Job) keepPrevious() (discard func(), err error) {
 	if j.config.Archive == nil || !j.saves() {
 		return func() {}, nil
+	}
+	if err := j.checkUndo(); err != nil {
+		return nil, err
 	}
 	kind := archive.BeforeImport
 	if j.options.Scope != nil {
