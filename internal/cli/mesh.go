@@ -24,9 +24,9 @@ func (*meshCmd) Help() string {
 Exit status, as that of lateral status: 0 healthy (and --nodes is met); 1 a link is
 missing, or any host has a problem; 2 no node answered.
 
---wait is for restarts host by host. It passes once all hosts are linked, loaded and
-writable, and only prints other problems, such as a failed backup. It also allows
-different settings in the first ten minutes of a node on this host.
+For restarts host by host, --wait makes an exception in the first ten minutes of a
+node on this host. It then passes once all hosts are linked, loaded, writable and
+backed up, and only prints other problems, such as different settings.
 
 Examples:
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/health"
 	"lateral/web"
 )
 
@@ -38,6 +39,21 @@ func TestAllowChange(t *testing.T) {
 		r.AllowChange()
 		if r.Complete != c.passes || len(r.Faults) == 0 {
 			t.Errorf("%s: complete %v, faults %v", name, r.Complete, r.Faults)
+		}
+	}
+}
+
+func TestWaitingAgreesWithTheStatus(t *testing.T) {
+	for _, c := range health.Conditions {
+		r := Report{Status: &health.Status{Problems: []health.Problem{{Code: c.Code}}}}
+		r.Complete = true
+		if r.Settled() {
+			t.Errorf("%s passes long after the start", c.Code)
+		}
+		r.restarted = true
+		want, known := map[string]bool{"backup-failed": false, health.MemoryRefusing: false, "certificate": true}[c.Code]
+		if known && r.Settled() != want {
+			t.Errorf("%s just after the start: passes %v", c.Code, !want)
 		}
 	}
 }

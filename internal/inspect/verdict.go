@@ -48,9 +48,12 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 	return verdict, err
 }
 
-// Settled reports, after Judge, whether the next host may be restarted: the mesh is complete on every host, and
-// none is loading. A problem that waiting does not end, such as a failed backup, does not count.
+// Settled is the verdict of Judge for a script that waits. Just after a start on this host it asks only whether the
+// next host may be restarted: a problem such as an old certificate ends with the restart of the last host.
 func (r *Report) Settled() bool {
+	if !r.restarted {
+		return r.Healthy
+	}
 	unsettles := func(p health.Problem) bool {
 		c := p.Condition()
 		return c.Fault || c.Unsettled || p.Code == health.Loading
