@@ -3,9 +3,11 @@
 package demo
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"lateral/internal/cli/loopback"
@@ -43,4 +45,25 @@ func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error)
 		s.Serve(ln)
 	}()
 	return "http://" + ln.Addr().String() + "/", func() { s.Close(); <-ended }, nil
+}
+
+// showShop serves the dashboard, and runs the shop's clients on the ports, until stop is called.
+func showShop(ctx context.Context, nodes []*loopback.Proc, ports []int, more ...func(context.Context)) (url string, stop func(), err error) {
+	url, stopDashboard, err := serveDashboard(nodes)
+	if err != nil {
+		return "", nil, err
+	}
+	var clients sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	for _, port := range ports {
+		clients.Go(func() { runShop(ctx, redisAddr(port)) })
+	}
+	for _, client := range more {
+		clients.Go(func() { client(ctx) })
+	}
+	return url, func() {
+		cancel()
+		clients.Wait()
+		stopDashboard()
+	}, nil
 }

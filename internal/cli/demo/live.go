@@ -11,7 +11,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"lateral/internal/cli/loopback"
@@ -92,19 +91,15 @@ func lines(in io.Reader) <-chan string {
 
 // run keeps the cluster busy, and kills and restarts nodes, until ctx ends.
 func (l *live) run(ctx context.Context) error {
-	url, stopDashboard, err := serveDashboard(l.groupware)
+	var users []func(context.Context)
+	for i, p := range l.groupware {
+		users = append(users, func(ctx context.Context) { runGroupware(ctx, p, l.Procs[2*i+1]) })
+	}
+	url, stop, err := showShop(ctx, l.groupware, l.ports, users...)
 	if err != nil {
 		return err
 	}
-	defer stopDashboard()
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	for i, p := range l.groupware {
-		clients.Go(func() { runShop(ctx, redisAddr(l.ports[i])) })
-		clients.Go(func() { runGroupware(ctx, p, l.Procs[2*i+1]) })
-	}
 	l.dropInput()
 	l.invite(l.ports, "mesh", url)
 	l.offerKill()

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -18,18 +17,11 @@ const (
 
 // run keeps the pair busy, causes the faults that the user asks for, and reports the hosts' states until ctx ends.
 func (p *pair) run(ctx context.Context) error {
-	url, stopDashboard, err := serveDashboard(p.Procs)
+	url, stop, err := showShop(ctx, p.Procs, p.ports)
 	if err != nil {
 		return err
 	}
-	defer stopDashboard()
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	for _, port := range p.ports {
-		clients.Go(func() { runShop(ctx, redisAddr(port)) })
-	}
 	p.invite(p.ports, "status", url)
 	p.say(menu)
 	input, reported := lines(p.s.In), make([]string, len(p.Hosts))
