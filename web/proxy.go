@@ -41,7 +41,7 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 		ErrorLog:      slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
 			refuse(w, &Failure{Status: http.StatusBadGateway, Code: "gone", Saw: fmt.Sprintf("the service does not answer: %v", err),
-				Why: "what is shown comes from it", Do: "see whether it runs: lateral mesh"})
+				Why: "what is shown comes from it", Do: "see whether it runs: lateral status"})
 		},
 	}
 }

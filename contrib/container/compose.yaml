@@ -5,7 +5,7 @@
 #   echo "LATERAL_JOIN=$(docker run --rm lateral invite --print --address lateral)" >.env
 #   echo "REDIS_PASSWORD=$(openssl rand -hex 16)" >>.env
 #   docker compose up -d
-#   docker compose exec lateral1 lateral mesh
+#   docker compose exec lateral1 lateral status
 
 x-lateral: &lateral
   image: lateral

@@ -4,7 +4,7 @@
 #
 #   kubectl create secret generic lateral --from-literal=invitation="$(lateral invite --print --address lateral-peers)"
 #   kubectl apply -f kubernetes.yaml
-#   kubectl exec POD -c lateral -- lateral mesh
+#   kubectl exec POD -c lateral -- lateral status
 apiVersion: v1
 kind: Service
 metadata:

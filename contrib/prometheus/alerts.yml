@@ -45,7 +45,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses a peer whose clock is wrong"
-          description: "It gets no link until its clock is corrected. lateral mesh names it."
+          description: "It gets no link until its clock is corrected. lateral status names it."
 
       - alert: LateralClockSkew
         expr: abs(lateral_link_clock_skew_seconds) > 0.25
@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} serves without the data of {{ $value }} nodes"
-          description: "They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."
+          description: "They stayed off after all nodes had stopped; lateral status names them. Start them, or remove them with lateral forget."
 
       - alert: LateralDiskBehind
         expr: rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1
@@ -220,7 +220,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} sees an incomplete mesh"
-          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."
+          description: "A link is down, a setting differs, a region takes no writes, or a disk fails. lateral status on a host says which and why."
 
       - alert: LateralNoMajority
         expr: lateral_health_problems{code="no-majority"} > 0
@@ -320,7 +320,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} takes no writes"
-          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."
+          description: "Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral status says which."
 
       - alert: LateralRemoteAway
         expr: lateral_remote_works == 0
@@ -360,7 +360,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} and its peers differ in {{ $value }} settings"
-          description: "Clients get different answers from them. lateral mesh names the lines."
+          description: "Clients get different answers from them. lateral status names the lines."
 
       - alert: LateralStale
         expr: lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds

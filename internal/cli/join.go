@@ -196,7 +196,7 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	}
 	removed := slices.DeleteFunc(inspect.Ask(ctx, running), func(a inspect.Answer) bool { return !isRemoved(&a.Status) })
 	if len(removed) == 0 {
-		return &console.Problem{Saw: "this host has not been removed, as far as it knows", Do: "lateral mesh shows its state"}
+		return &console.Problem{Saw: "this host has not been removed, as far as it knows", Do: "lateral status shows its state"}
 	}
 	m := &member{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
 	if err := reset(ctx, s, m); err != nil {

@@ -59,7 +59,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	if region := exactRegionNeeding(&node.Status); region != "" && !last && !c.Force {
 		return &console.Problem{Saw: "exact region " + console.Escape(region) + " cannot be handed over to the other hosts",
 			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
-			Do:  "start its other members, and wait until lateral mesh shows them; to leave all the same, add --force"}
+			Do:  "start its other hosts, and wait until lateral status shows them; to leave all the same, add --force"}
 	}
 	s.Use(health.VocabularyOf(node.Status))
 	files, unfit := c.standaloneFiles(node)
@@ -110,7 +110,7 @@ func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.A
 	case c.Force:
 		s.Err.Printf("The other hosts still list this one. On one of them, run: lateral remove %s\n", shellWord(node.Status.Host))
 	default:
-		return &console.Problem{Saw: failure.Saw, Do: "lateral mesh shows the hosts; to leave without their agreement, add --force", Err: err}
+		return &console.Problem{Saw: failure.Saw, Do: "lateral status shows the hosts; to leave without their agreement, add --force", Err: err}
 	}
 	return nil
 }

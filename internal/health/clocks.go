@@ -41,7 +41,7 @@ var clockConditions = []*Condition{
 		Find:     findRefusedClocks,
 		Alert: Alert{"LateralClockRefused", "increase(lateral_links_refused_clock_total[10m]) > 0",
 			"{{ $labels.instance }} refuses a peer whose clock is wrong",
-			"It gets no link until its clock is corrected. lateral mesh names it."},
+			"It gets no link until its clock is corrected. lateral status names it."},
 	},
 	{
 		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,

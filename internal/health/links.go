@@ -35,7 +35,7 @@ var linkConditions = []*Condition{
 		Remedy:   "list the links of all services of this host:\n    lateral mesh",
 		Delay:    time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
 			"{{ $labels.instance }} sees an incomplete mesh",
-			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral mesh on a host says which and why."},
+			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral status on a host says which and why."},
 	},
 	{
 		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,

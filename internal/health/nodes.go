@@ -47,7 +47,7 @@ var nodeConditions = []*Condition{
 		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
 		Sentence: "{node}: region {subject}: {value}",
 		Why:      unreadyWhy,
-		Remedy:   "wait; if it lasts, lateral mesh lists missing nodes and links",
+		Remedy:   "wait; if it lasts, lateral status lists missing nodes and links",
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
 	},
 	{

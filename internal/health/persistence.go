@@ -53,7 +53,7 @@ var persistenceConditions = []*Condition{
 		Find:     warningsCoded(DataMissing),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
 			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
-			"They stayed off after all nodes had stopped; lateral mesh names them. Start them, or remove them with lateral forget."},
+			"They stayed off after all nodes had stopped; lateral status names them. Start them, or remove them with lateral forget."},
 	},
 }
 

@@ -28,11 +28,11 @@ var regionConditions = []*Condition{
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "region {subject} takes no writes in {service}: {value}",
 		Why:      "every write to the region fails there",
-		Remedy:   "follow the message; lateral mesh lists missing nodes and links",
+		Remedy:   "follow the message; lateral status lists missing nodes and links",
 		Find:     EachNode(findUnwritable),
 		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0",
 			"{{ $labels.region }} of {{ $labels.instance }} takes no writes",
-			"Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral mesh says which."},
+			"Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral status says which."},
 	},
 	{
 		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,

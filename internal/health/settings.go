@@ -25,7 +25,7 @@ var settingConditions = []*Condition{
 		Find:     findSettings,
 		Delay:    15 * time.Minute, Alert: Alert{"LateralSettingsDiffer", "lateral_mesh_settings_differing > 0",
 			"{{ $labels.instance }} and its peers differ in {{ $value }} settings",
-			"Clients get different answers from them. lateral mesh names the lines."},
+			"Clients get different answers from them. lateral status names the lines."},
 	},
 	{
 		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,

@@ -31,11 +31,11 @@ func (t Tile) With(s Summary) Tile {
 	switch {
 	case t.Level != OK:
 	case t.Topic == TopicMesh && !s.Complete:
-		return t.showing(Lookup(Incomplete), "lateral mesh says why")
+		return t.showing(Lookup(Incomplete), "lateral status says why")
 	case t.Topic == TopicMesh && s.Standalone:
 		t.Headline, t.Detail = "Standalone", "to add a host: lateral invite"
 	case t.Topic == TopicAgreement && s.SettingsDiffer:
-		return t.showing(Lookup(cache.FaultSettings), "nodes may answer differently; lateral mesh names the settings")
+		return t.showing(Lookup(cache.FaultSettings), "nodes may answer differently; lateral status names the settings")
 	}
 	return t
 }

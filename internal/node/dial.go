@@ -43,8 +43,16 @@ func (e *endpoint) mayDial(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	return e.prober.Probe(ctx, addr)
+	err := e.prober.Probe(ctx, addr)
+	expectsJava := e.java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
+	if errors.Is(err, link.ErrUnspoken) && !expectsJava {
+		return errMute
+	}
+	return err
 }
+
+// errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
+var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
 // dialJava connects to a Java node, if one may be where the address leads to.
 func (e *endpoint) dialJava(ctx context.Context, addr string) (net.Conn, error) {

@@ -5,6 +5,7 @@ package service
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -142,7 +143,11 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 			overrides[prefix+s.Key] = s.Value
 		}
 	}
-	return read(ccf.Options{Overrides: overrides})
+	c, err = read(ccf.Options{Overrides: overrides})
+	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") { // its user has never seen that key
+		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a time of 1s or more", o.TakeoverAfter), Do: "write one such as 30s, or never"}
+	}
+	return c, err
 }
 
 func (o *Options) joinKeys() (map[string]string, error) {

@@ -110,7 +110,7 @@ func ReplyOf(err error) string {
 		return "INDOUBT " + text() // unknown to clients, so they do not
 	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
 		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
-		return "OOM command not allowed when used memory > 'maxmemory'" + where + "."
+		return "OOM command not allowed when used memory > 'maxmemory'" + textfmt.Redis.Text(where) + "."
 	case errors.Is(err, cache.ErrFull):
 		return "OOM " + text()
 	}
