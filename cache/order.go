@@ -16,8 +16,9 @@ type OrderStatus struct {
 	Problem   string `json:"problem,omitempty"` // why writes wait here
 
 	// View numbers the agreements on the hosts. It is 0 before the first, and beside a host of a build without them.
-	View  uint64       `json:"view,omitempty"`
-	Hosts []HostStatus `json:"hosts,omitempty"` // by name
+	View        uint64       `json:"view,omitempty"`
+	Hosts       []HostStatus `json:"hosts,omitempty"`        // by name
+	MinReplicas int          `json:"min_replicas,omitempty"` // min-replicas-to-write
 	// UnmetMinReplicas is min-replicas-to-write while writes are refused because of it, and else 0.
 	UnmetMinReplicas int `json:"unmet_min_replicas,omitempty"`
 	// TakeoverAfter is how long one of two hosts waits before it goes on without a vote. It is 0 if no host ever does.

@@ -74,6 +74,7 @@ type Security struct {
 	Secrets   []string   `json:"secrets,omitempty"`   // fingerprints of the cluster secrets, the one for sending first
 	CertFile  string     `json:"cert_file,omitempty"` // links are authenticated by the operator's own certificates
 	Ends      string     `json:"ends,omitempty"`      // that certificate has expired or will soon, in words
+	Expired   bool       `json:"expired,omitempty"`   // the certificate
 	Java      string     `json:"java,omitempty"`      // Java nodes are admitted although there is a secret, in words
 	Open      string     `json:"open,omitempty"`      // any host that reaches the endpoint may join; what that means, in words
 	Strangers []Stranger `json:"strangers,omitempty"` // refused in the last minutes

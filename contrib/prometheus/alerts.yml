@@ -32,6 +32,14 @@ groups:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is not served from memory"
           description: "A link has been down for longer than StaleMax: every get goes to the source."
 
+      - alert: LateralCertificateExpired
+        expr: lateral_health_problems{code="certificate-expired"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Certificate expired"
+          description: "lateral status has the details. Why it matters: peers refuse new links with an expired certificate. What to do: renew the certificate in CertFile."
+
       - alert: LateralClientsFull
         expr: lateral_health_problems{code="clients-full"} > 0
         for: 1m
@@ -133,7 +141,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host missing"
-          description: "lateral status has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good: lateral remove NAME."
+          description: "lateral status has the details. Why it matters: the cluster has one copy or vote less, and may not survive another failure. What to do: start it, or restore its network. If it is gone for good, on a ready host: lateral remove NAME."
 
       - alert: LateralHostOutdated
         expr: lateral_health_problems{code="host-outdated"} > 0
@@ -207,7 +215,7 @@ groups:
           description: "Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
 
       - alert: LateralMemoryRefusing
-        expr: lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0
+        expr: lateral_memory_refusing == 1 or max without (code, severity) (lateral_health_problems{code="memory-refusing"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -228,7 +236,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: No majority"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended, on one host with data: lateral takeover."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
@@ -236,7 +244,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot keep its data on disk"
-          description: "The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."
+          description: "The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."
 
       - alert: LateralNotReady
         expr: lateral_ready == 0
@@ -352,7 +360,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
-          description: "Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."
+          description: "Keys, such as sessions, are evicted before they expire. lateral status has the remedy."
 
       - alert: LateralSettingsDiffer
         expr: lateral_mesh_settings_differing > 0

@@ -133,6 +133,7 @@ func ParseSize(text string) (int64, error) {
 type Rule struct {
 	Policy
 	Database     bool  // the region is one, so its clients can be refused for its bounds
+	Chosen       bool  // the policy is the database's own
 	Limit        int64 // 0 is none
 	LogFactor    int64
 	DecayMinutes int64
@@ -145,7 +146,7 @@ func (s Settings) Rule(databases ...int) Rule {
 		policy = cmp.Or(policy, s[DatabasePolicy+strconv.Itoa(number)])
 		limit = cmp.Or(limit, s[DatabaseLimit+strconv.Itoa(number)])
 	}
-	r := Rule{Database: len(databases) > 0}
+	r := Rule{Database: len(databases) > 0, Chosen: policy != ""}
 	r.Policy, _ = parsePolicy(cmp.Or(policy, s[PolicyName]))
 	r.Limit, _ = ParseSize(limit)
 	r.LogFactor, _ = ParseSize(cmp.Or(s[logFactorName], Defaults[logFactorName]))

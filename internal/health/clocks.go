@@ -68,11 +68,23 @@ func findWrongClocks(c *Cluster, report func(Problem)) {
 	if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
 		why = whyClocks
 	}
-	for _, host := range slices.Sorted(maps.Keys(skews)) {
-		if skews[host].Abs() > clockWrong {
-			report(Problem{Subject: host, About: []string{host}, Why: why, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
-		}
+	off := beyond(skews, clockWrong)
+	if len(off) > 1 && len(off) == len(skews) {
+		report(Problem{About: off, Why: why, Text: ownClockText(skews, off)})
+		return
 	}
+	for _, host := range off {
+		report(Problem{Subject: host, About: []string{host}, Why: why, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
+	}
+}
+
+// beyond returns the hosts whose clocks differ by more than a limit.
+func beyond(skews map[string]time.Duration, limit time.Duration) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= limit })
+}
+
+func ownClockText(skews map[string]time.Duration, off []string) string {
+	return fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))
 }
 
 func findRefusedClocks(c *Cluster, report func(Problem)) {
@@ -87,11 +99,10 @@ func findRefusedClocks(c *Cluster, report func(Problem)) {
 // several others, it is the wrong one; if it agrees with some, the others are.
 func findSkews(c *Cluster, report func(Problem)) {
 	skews := Skews(c.Nodes)
-	off := slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= clockOff })
+	off := beyond(skews, clockOff)
 	agreeing := len(skews) - len(off)
 	if len(off) > 1 && agreeing == 0 {
-		report(Problem{About: off,
-			Text: fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))})
+		report(Problem{About: off, Text: ownClockText(skews, off)})
 		return
 	}
 	for _, host := range off {

@@ -23,7 +23,7 @@ var hostConditions = []*Condition{
 		Code: HostMissing, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
 		Sentence: "host {subject} is missing",
 		Why:      "the cluster has one copy or vote less, and may not survive another failure",
-		Remedy:   "start it, or restore its network. If it is gone for good:\n    lateral remove {arg}",
+		Remedy:   "start it, or restore its network. If it is gone for good, on a ready host:\n    lateral remove {arg}",
 		Find:     hostsThatAre(cache.HostMissing),
 	},
 	{
@@ -65,7 +65,7 @@ var hostConditions = []*Condition{
 		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No majority", Fault: true, Delay: time.Minute,
 		Sentence: "{node} reaches neither a primary nor enough votes to choose one",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts, or restore the network. If they have ended for good:\n    lateral takeover",
+		Remedy:   "start the missing hosts, or restore the network. If they have ended, on one host with data:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleNoMajority), obstacle: true,
 	},
 	{

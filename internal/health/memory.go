@@ -38,7 +38,7 @@ var memoryConditions = []*Condition{
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
 		Find:     memoryIs(func(n *cache.Status) bool { return refuses(&n.Memory) }),
-		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", "lateral_memory_refusing == 1 or rate(lateral_memory_refusals_total[5m]) > 0",
+		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code, severity) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
 	},
@@ -93,6 +93,8 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 	switch {
 	case m.Refusing && m.Peer != "":
 		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
+	case m.RefusedLately && !m.Refusing && !m.Full:
+		return "memory is full here or on another host, so writes are refused"
 	case refuses(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
 	case m.Full && m.SessionEvictions > 0 && !isCache(m):

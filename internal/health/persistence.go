@@ -21,7 +21,7 @@ var persistenceConditions = []*Condition{
 		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
 		Why:      "the files of that node fall behind its memory, or fill their disk",
-		Remedy:   "make room in its state directory, or repair the disk; the service catches up by itself, so do not stop it",
+		Remedy:   "make room in its state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if p := n.Persistence; p != nil && len(p.Problems) > 0 {
 				report(Problem{Value: strings.Join(p.Problems, "; ")})
@@ -29,20 +29,20 @@ var persistenceConditions = []*Condition{
 		}),
 		Delay: time.Minute, Alert: Alert{"LateralNotPersisting", "lateral_persist_problem == 1",
 			"{{ $labels.instance }} cannot keep its data on disk",
-			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop the service: it catches up by itself."},
+			"The disk of its state directory is full, failing or slow; lateral stats says which. Do not stop Lateral: it catches up by itself."},
 	},
 	{
 		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
-		Why:      "the service has started without a part of its files",
+		Why:      "Lateral has started without a part of its files",
 		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart",
 		Find:     warningsCoded(Unrestored),
 	},
 	{
 		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
-		Why:      "the data outlasts a restart of the service, but not one of the host",
-		Remedy:   "stop the service, move {arg} into a directory on a disk, and start it with that as --state-dir",
+		Why:      "the data outlasts a restart of Lateral, but not one of the host",
+		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start it with that as --state-dir",
 		Find:     warningsCoded(Volatile),
 	},
 	{

@@ -18,7 +18,7 @@ type Problem struct {
 	Host    string `json:"host,omitempty"` // with Service, the node that has it
 	Service string `json:"service,omitempty"`
 	Region  string `json:"region,omitempty"`
-	Key     string `json:"key,omitempty"`     // of a setting
+	Key     string `json:"key,omitempty"`     // of a setting, or what else tells problems of one subject apart
 	Subject string `json:"subject,omitempty"` // by default the region, or else the node
 	Value   string `json:"-"`
 

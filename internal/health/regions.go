@@ -26,7 +26,7 @@ var regionConditions = []*Condition{
 	{
 		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicMesh, Headline: "Writes refused", Fault: true,
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
-		Sentence: "region {subject} takes no writes in {service}: {value}",
+		Sentence: "region {subject} takes no writes on {node}: {value}",
 		Why:      "every write to the region fails there",
 		Remedy:   "follow the message; lateral status lists missing nodes and links",
 		Find:     EachNode(findUnwritable),
@@ -48,7 +48,7 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
-		Sentence: "region {subject} in {service} is incomplete: {value}",
+		Sentence: "region {subject} on {node} is incomplete: {value}",
 		Why:      "it is served, and may lack elements that peers hold",
 		Remedy:   "lateral verify {arg} lists the keys; --repair resyncs them",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
@@ -88,7 +88,7 @@ var regionConditions = []*Condition{
 		Sampled:     true, Linger: time.Minute, // a full region evicts only when it is written to
 		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
-			"Replicated elements, such as sessions, are evicted. Raise MaxObjects or maxmemory, or shorten lifetimes."},
+			"Keys, such as sessions, are evicted before they expire. lateral status has the remedy."},
 	},
 	{
 		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
@@ -120,7 +120,7 @@ var regionConditions = []*Condition{
 		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes given up",
 		Sentence: "{value}",
 		Why:      "each side of a partition had its own primary, so answered writes are missing, and a job may have run twice",
-		Remedy:   "lateral restore lists these writes, and brings them back. To end this alert, on any host:\n    lateral acknowledge",
+		Remedy:   "lateral restore lists these writes, and brings them back. " + acknowledgeRemedy,
 		Find:     findPartitions,
 	},
 	{
@@ -138,8 +138,9 @@ var regionConditions = []*Condition{
 }
 
 const (
-	evictionWhy    = "the region is full, so elements are removed before they expire; an evicted session is a logged-out user"
-	evictionRemedy = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
+	acknowledgeRemedy = "To end this alert, on any host:\n    lateral acknowledge"
+	evictionWhy       = "the region is full, so elements are removed before they expire; an evicted session is a logged-out user"
+	evictionRemedy    = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
 )
 
 func findUnwritable(n *cache.Status, report func(Problem)) {
@@ -192,7 +193,11 @@ func findPartitions(c *Cluster, report func(Problem)) {
 				continue
 			}
 			seen[p.Loser+ended] = true
-			report(Problem{Subject: p.Loser, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()})
+			problem := Problem{Subject: p.Loser, Key: ended, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()}
+			if len(p.Files) == 0 {
+				problem.Remedy = "there is nothing to restore. " + acknowledgeRemedy
+			}
+			report(problem)
 		}
 	})(c, report)
 }

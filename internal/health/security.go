@@ -24,15 +24,18 @@ var securityConditions = []*Condition{
 			"There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."},
 	},
 	{
-		Code: "certificate", Level: Warning, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,
-		Sentence: "endpoint {subject}: {value}",
-		Why:      "peers refuse new links with an expired certificate",
-		Remedy:   "renew the certificate in CertFile",
-		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
-			if e.Security.Ends != "" {
-				report(Problem{Subject: e.Endpoint, Value: e.Security.Ends})
-			}
-		}),
+		Code: "certificate", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,
+		Sentence: "{node}: {value}",
+		Why:      certificateWhy,
+		Remedy:   certificateRemedy,
+		Find:     findCertificates(false),
+	},
+	{
+		Code: "certificate-expired", Level: Failure, Topic: TopicMesh, Headline: "Certificate expired", Delay: time.Minute,
+		Sentence: "{node}: {value}",
+		Why:      certificateWhy,
+		Remedy:   certificateRemedy,
+		Find:     findCertificates(true),
 	},
 	{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
@@ -50,6 +53,19 @@ var securityConditions = []*Condition{
 			"{{ $labels.instance }} closes connections because of invalid input",
 			"Another program connects to its port, or a peer is faulty. The log has the address."},
 	},
+}
+
+const (
+	certificateWhy    = "peers refuse new links with an expired certificate"
+	certificateRemedy = "renew the certificate in CertFile"
+)
+
+func findCertificates(expired bool) Finder {
+	return EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+		if e.Security.Ends != "" && e.Security.Expired == expired {
+			report(Problem{Key: e.Security.CertFile, Value: e.Security.Ends})
+		}
+	})
 }
 
 // findOpen explains the consequences once; further endpoints refer to that.

@@ -83,10 +83,15 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 		text = "It does not survive the loss of " + primary + ", which has the only current copy."
 	case spare > 0:
 		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
-	case o.TakeoverAfter > 0:
+	case o.TakeoverAfter > 0 && present > 1: // an ephemeral copy has no vote, and does not take over
 		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."
+	}
+	if writable := max(copies-1-o.MinReplicas, 0); writable < s.Hosts {
+		text = fmt.Sprintf("The data survives the loss of %s, but with fewer than %d copies writes are refused (min-replicas-to-write).",
+			textfmt.Count(s.Hosts, "host"), o.MinReplicas+1)
+		s.Hosts = writable
 	}
 	s.Text = []string{text}
 	switch {

@@ -140,6 +140,7 @@ func Remedy(e *cache.Explanation) string {
 		return ""
 	}
 	own := &e.Held[0]
+	mayBeEvicted, isDatabase := own.State == cache.KnownAbsent && !own.Room, health.IsPlainDatabase(e.Region, e.Mode)
 	differs := func(h cache.Holding) bool {
 		return h.State == cache.KnownLive && h.Newest() != own.Newest() || own.State == cache.KnownLive && h.State != cache.KnownLive
 	}
@@ -152,8 +153,12 @@ func Remedy(e *cache.Explanation) string {
 		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"
 	case own.Removed() || own.State == cache.KnownForgotten:
 		return "a client removed the key: look at the application's log at the time of that version"
-	case own.State == cache.KnownAbsent && !own.Room:
+	case mayBeEvicted && isDatabase:
+		return "the database is full, so the key may have been evicted: raise maxmemory, or the limit of that database"
+	case mayBeEvicted:
 		return "the region is full, so the key may have been evicted: " + remedy(health.Evicting, e.Region)
+	case isDatabase:
+		return "if it expired too early, raise the client's TTL"
 	}
 	return "if it expired too early, raise the client's TTL, or MaxLifeSeconds and IdleTime of the region"
 }

@@ -111,7 +111,7 @@ func TestPercentiles(t *testing.T) {
 	}
 }
 
-// TestReplicasDiffer: only checksums that stay unequal are verified, and only once.
+// TestReplicasDiffer: only checksums that stay unequal are verified, and only once. A write ends no difference.
 func TestReplicasDiffer(t *testing.T) {
 	b := &fake{}
 	a := linkedWith(New("b", "1", b).Answer)
@@ -119,7 +119,7 @@ func TestReplicasDiffer(t *testing.T) {
 	for i, step := range []struct {
 		sum              string
 		verified, differ int
-	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"a", 1, 0}} {
+	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"d", 1, 1}, {"a", 1, 0}} {
 		b.sum, m.watched = step.sum, time.Now()
 		m.compareReplicas(t.Context())
 		if got := m.pulse(nil).Findings; a.verified != step.verified || len(got) != step.differ {

@@ -20,7 +20,8 @@ type compared struct {
 	sums     string // of all members, concatenated
 	verdict  cache.Sameness
 	verified time.Time
-	keys     int // that differ
+	checked  bool // a verification has found the verdict at these sums
+	keys     int  // that differ
 }
 
 func (m *Monitor) checksums() map[string]string {
@@ -39,6 +40,7 @@ const verifyEvery = time.Minute
 // compareReplicas compares checksums while the health is being watched. Unequal ones prove
 // nothing, as changes are in flight and members purge tombstones at different times. Of the
 // regions whose checksums stay unequal and unchanged, one per round is verified key by key.
+// Further writes do not end a proven difference; equal checksums or another verification do.
 func (m *Monitor) compareReplicas(ctx context.Context) {
 	m.mu.Lock()
 	before, watched := m.replicas, time.Since(m.watched) < 2*compareEvery || time.Since(m.judged) < monitorPeriod
@@ -56,8 +58,10 @@ func (m *Monitor) compareReplicas(ctx context.Context) {
 					}
 				}
 			}
-			if c.verdict == cache.Unknown && c.sums == was.sums {
-				if c = was; c.verdict == cache.Unknown && budget > 0 && time.Since(c.verified) >= verifyEvery {
+			unequal, unchanged := c.verdict == cache.Unknown, c.sums == was.sums
+			if unequal && (unchanged || was.verdict == cache.Different) {
+				c.verdict, c.keys, c.checked = was.verdict, was.keys, was.checked && unchanged
+				if !c.checked && budget > 0 && time.Since(c.verified) >= verifyEvery {
 					budget--
 					m.verify(ctx, region, &c)
 				}
@@ -77,10 +81,10 @@ func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
 	defer cancel()
 	c.verified = time.Now()
 	v, err := m.source.Verify(ctx, region, false)
-	if err != nil {
-		return // the verdict stays unknown, and is shown so
+	if err != nil || v.Verdict == cache.Unknown {
+		return // the verdict stays as it is
 	}
-	c.verdict = v.Verdict
+	c.verdict, c.keys, c.checked = v.Verdict, 0, true
 	for _, r := range v.Regions {
 		c.keys += r.Total
 	}

@@ -145,6 +145,29 @@ func TestStatusNamesTheFaultyHost(t *testing.T) {
 	}
 }
 
+func TestFaultyHostNamesItself(t *testing.T) {
+	runSite(t, testcluster.Options{Hosts: 3}, func(s site) {
+		s.ahead[3].Store(int64(time.Hour))
+		s.awaitProblem(3, "this host's clock differs")
+		s.mend(3)
+		s.Isolate(3)
+		s.await(3, 10*time.Second, func(st health.Status) bool { return strings.HasPrefix(st.Summary, "unhealthy: h3 reaches neither") })
+	})
+}
+
+func TestStatusFollowsTheSettings(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		s.Client(2).Run("SELECT 1", "SET k v", "CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 volatile-lru min-replicas-to-write 1")
+		st := s.status(2)
+		if last := st.Databases[len(st.Databases)-1]; last.Policy != "volatile-lru" {
+			s.T.Errorf("%+v", st.Databases)
+		}
+		if st.Survives.Hosts != 0 || !strings.Contains(st.Survives.Text[0], "fewer than 2 copies") {
+			s.T.Errorf("%+v", st.Survives)
+		}
+	})
+}
+
 func TestDeadHostStaysAProblemAndIsLoggedOnce(t *testing.T) {
 	runSite(t, testcluster.Options{}, func(s site) {
 		before := len(s.Nodes[2].Log())

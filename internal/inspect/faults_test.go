@@ -51,7 +51,7 @@ func TestWaitingAgreesWithTheStatus(t *testing.T) {
 			t.Errorf("%s passes long after the start", c.Code)
 		}
 		r.restarted = true
-		want, known := map[string]bool{"backup-failed": false, health.MemoryRefusing: false, "certificate": true}[c.Code]
+		want, known := map[string]bool{"backup-failed": false, health.MemoryRefusing: false, "config-differs": true}[c.Code]
 		if known && r.Settled() != want {
 			t.Errorf("%s just after the start: passes %v", c.Code, !want)
 		}

@@ -49,7 +49,7 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 }
 
 // Settled is the verdict of Judge for a script that waits. Just after a start on this host it asks only whether the
-// next host may be restarted: a problem such as an old certificate ends with the restart of the last host.
+// next host may be restarted: a problem such as a different setting ends with the restart of the last host.
 func (r *Report) Settled() bool {
 	if !r.restarted {
 		return r.Healthy

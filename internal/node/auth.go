@@ -119,7 +119,8 @@ func (s *authenticator) status() (st cache.Security) {
 	}
 	st.CertFile = c.CertFile
 	if p, ok := s.guard.(*secret.PKI); ok {
-		st.Ends = ending(c.CertFile, p.Ends(), s.e.n.wall())
+		ends, now := p.Ends(), s.e.n.wall()
+		st.Ends, st.Expired = ending(c.CertFile, ends, now), !ends.After(now)
 	}
 	st.Strangers = s.strangers.List(time.Now())
 	switch a, ok := s.listens(); {

@@ -33,9 +33,9 @@ func (o *Order) describeHosts(st *cache.OrderStatus) {
 		return
 	}
 	v := o.View()
-	st.View, st.Unsaved = v.Number, o.RecordProblem()
+	st.View, st.Unsaved, st.MinReplicas = v.Number, o.RecordProblem(), o.MinReplicas()
 	if o.Current() && o.LacksReplicas() {
-		st.UnmetMinReplicas = o.MinReplicas()
+		st.UnmetMinReplicas = st.MinReplicas
 	}
 	if v.IsPair() && v.TakeoverAfter != view.Never {
 		st.TakeoverAfter = v.TakeoverAfter

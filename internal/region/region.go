@@ -185,8 +185,8 @@ func (r *Region) Status() cache.RegionStatus {
 		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),
 		MaxObjects: r.settings.MaxObjects, Auxiliaries: []string{},
 	}
-	if p := r.mem.Rule().Policy; !p.IsDefault() {
-		st.Policy = p.String()
+	if rule := r.mem.Rule(); rule.Chosen || !rule.IsDefault() {
+		st.Policy = rule.Policy.String()
 	}
 	for _, b := range r.settings.Auxiliaries {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
