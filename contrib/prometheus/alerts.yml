@@ -215,7 +215,7 @@ groups:
           description: "Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf \"topk(1, lateral_region_memory_bytes{instance='%s'})\" $labels.instance | query }}{{ . | first | label \"region\" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}."
 
       - alert: LateralMemoryRefusing
-        expr: lateral_memory_refusing == 1 or max without (code, severity) (lateral_health_problems{code="memory-refusing"}) > 0
+        expr: lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -167,17 +167,9 @@ func (s *Status) Require(complete bool) {
 	s.conclude()
 }
 
-// weight puts a host that does not serve before the hosts that it misses, which may be healthy.
-func (p *Problem) weight() Level {
-	if p.Condition().obstacle {
-		return Failure + 1
-	}
-	return p.Level
-}
-
 func (s *Status) conclude() {
 	slices.SortStableFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
-	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.weight(), a.weight()) })
+	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.Level, a.Level) })
 	s.Healthy = len(s.Problems) == 0
 	switch {
 	case len(s.Problems) > 1:

@@ -38,7 +38,7 @@ var memoryConditions = []*Condition{
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
 		Find:     memoryIs(func(n *cache.Status) bool { return refuses(&n.Memory) }),
-		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code, severity) (lateral_health_problems{code="memory-refusing"}) > 0`,
+		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
 	},

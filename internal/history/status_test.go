@@ -145,13 +145,10 @@ func TestStatusNamesTheFaultyHost(t *testing.T) {
 	}
 }
 
-func TestFaultyHostNamesItself(t *testing.T) {
+func TestHostWithAWrongClockNamesItself(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 3}, func(s site) {
 		s.ahead[3].Store(int64(time.Hour))
 		s.awaitProblem(3, "this host's clock differs")
-		s.mend(3)
-		s.Isolate(3)
-		s.await(3, 10*time.Second, func(st health.Status) bool { return strings.HasPrefix(st.Summary, "unhealthy: h3 reaches neither") })
 	})
 }
 
