@@ -69,3 +69,19 @@ func TestPositionOfDatabase(t *testing.T) {
 		t.Errorf("MaxObjects is at %s, and MaxBytes at %s", left, taken)
 	}
 }
+
+func TestDeclaredDatabaseHasNoLimitOfKeys(t *testing.T) {
+	for _, mode := range []string{"exact", "ordered", "replicate", "local"} {
+		text := "jcs.region.RespDB2.cacheattributes.Mode=" + mode +
+			"\njcs.region.R.cacheattributes.RespMap=3\njcs.region.R.cacheattributes.Mode=" + mode
+		c, err := Parse(Source{Name: "cache.ccf", Data: []byte(text)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"RespDB2", "R"} {
+			if r, _ := c.Region(name); r.MaxObjects != -1 {
+				t.Errorf("%s, %s: MaxObjects is %d", name, mode, r.MaxObjects)
+			}
+		}
+	}
+}

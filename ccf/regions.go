@@ -93,6 +93,11 @@ func (r *reader) dotted(declared map[string]entry) {
 	}
 }
 
+// isDatabase reports whether a region with these cacheattributes holds the keys of Redis clients.
+func isDatabase(name string, b *block) bool {
+	return strings.HasPrefix(name, DatabasePrefix) || b.text(scopeCache, "RespMap") != ""
+}
+
 // region reads one region, or jcs.default if base and elements are nil, and
 // leaves its blocks.
 func (r *reader) region(prefix, name string, e entry, base, elements *block) Region {
@@ -107,8 +112,7 @@ func (r *reader) region(prefix, name string, e entry, base, elements *block) Reg
 		auxiliaries = r.applyMode(b, el, splitList(e.value))
 	}
 	auxiliaries = r.withBuiltinRemote(b, r.withBuiltinDisk(prefix, b, auxiliaries))
-	isDatabase := strings.HasPrefix(name, DatabasePrefix) || b.text(scopeCache, "RespMap") != ""
-	if isDatabase && !b.written(scopeCache, "MaxObjects") { // the memory limit bounds it, as in Redis
+	if isDatabase(name, b) && !b.written(scopeCache, "MaxObjects") { // the memory limit bounds it, as in Redis
 		b.imply(must(scopeCache, "MaxObjects"), int64(-1), Pos{})
 	}
 	b.head, b.value, b.pos = prefix, strings.Join(auxiliaries, ","), e.pos
@@ -264,22 +268,24 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 			}
 		}
 	}
+	leastObjects := 0
+	if isDatabase(g.Name, b) {
+		leastObjects = -1 // no limit
+	}
 	for _, c := range []struct {
 		n    int
 		name string
 		low  int
-	}{{g.MaxObjects, "MaxObjects", 0}, {g.SpoolChunk, "SpoolChunkSize", 1}} {
+	}{{g.MaxObjects, "MaxObjects", leastObjects}, {g.SpoolChunk, "SpoolChunkSize", 1}} {
 		if st, ok := b.set[must(scopeCache, c.name)]; ok && c.n < c.low && r.isHere(b, st) {
 			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid and counts as %d", c.low, c.low), "write a positive number")
 		}
 	}
-	if _, ok := b.get(must(scopeCache, "MaxObjects")); !ok && g.RespMap != "" {
-		if st := b.set[must(scopeCache, "RespMap")]; r.isHere(b, st) {
-			r.fs.add(Warning, st.pos, b.prefix, "RespMap without MaxObjects", fmt.Sprintf("only %d elements are kept; the rest are evicted", g.MaxObjects), "add "+b.prefix+".MaxObjects=1000000, or as many as there is memory for")
-		}
+	if b.written(scopeCache, "MaxObjects") { // the implied value of a database is negative, for no limit
+		g.MaxObjects = max(g.MaxObjects, 0)
+		b.adjust(scopeCache, "MaxObjects", int64(g.MaxObjects))
 	}
-	g.MaxObjects, g.SpoolChunk = max(g.MaxObjects, 0), max(g.SpoolChunk, 1)
-	b.adjust(scopeCache, "MaxObjects", int64(g.MaxObjects))
+	g.SpoolChunk = max(g.SpoolChunk, 1)
 	b.adjust(scopeCache, "SpoolChunkSize", int64(g.SpoolChunk))
 	r.checkRespMap(g, b)
 	if st, ok := b.set[must(scopeCache, "Lease")]; ok && g.Lease > maxLease {
