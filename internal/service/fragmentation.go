@@ -66,6 +66,9 @@ func nextOverhead(overhead, limit int64, h heapState) int64 {
 // and therefore the overhead fades only while nothing suggests that the heap has to grow.
 func overheadNearBound(overhead, limit, excess int64, h heapState) int64 {
 	next := overhead - overhead/8
+	if h.needsRuns && h.gaps > limit/toleratedPart/2 { // data that returns before the runs do makes the heap grow for good
+		next = overhead - overhead/64
+	}
 	lastOfBound := h.mapped > h.mappable-h.mappable/16
 	gapsPileUp := excess > limit/toleratedPart && h.free < 2*h.gaps // free pages turn into gaps, which nothing fills
 	if !h.grown && !lastOfBound && !gapsPileUp {
