@@ -8,8 +8,8 @@ full_background=(modules workflow gosec advisories cross mutants simulation)
 step_processes() {
   local packages
   real_processes
-  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes)|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestCapacity|TestFullCache|TestPeaks|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
+  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes|capacity|hitrate)|packaging)$')
+  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
@@ -44,8 +44,8 @@ step_large() {
 # What each write costs on the link and on disk, beside Valkey.
 step_bytes() { real_processes; gotest ./benchmarks/bytes; }
 
-# Keys per resident byte beside Valkey, and the peaks of a full host.
-step_capacity() { real_processes; gotest ./benchmarks/capacity; }
+# Keys per resident byte beside Valkey, the peaks of a full host, and its hit rates.
+step_capacity() { real_processes; gotest ./benchmarks/capacity ./benchmarks/hitrate; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 

@@ -106,7 +106,7 @@ func TestShells(t *testing.T) {
 			}
 			for line, want := range map[string][]string{
 				"lateral me":              {"mesh"},
-				"lateral config ":         {"check", "reference", "show"},
+				"lateral config ":         {"check", "reference", "set", "show", "unset"},
 				"lateral mesh --wa":       {"--wait="},
 				"lateral put --as d":      {"date", "double", "duration"},
 				"lateral config check so": {"some.ccf"},
