@@ -281,11 +281,8 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid and counts as %d", c.low, c.low), "write a positive number")
 		}
 	}
-	if b.written(scopeCache, "MaxObjects") { // the implied value of a database is negative, for no limit
-		g.MaxObjects = max(g.MaxObjects, 0)
-		b.adjust(scopeCache, "MaxObjects", int64(g.MaxObjects))
-	}
-	g.SpoolChunk = max(g.SpoolChunk, 1)
+	g.MaxObjects, g.SpoolChunk = max(g.MaxObjects, leastObjects), max(g.SpoolChunk, 1)
+	b.adjust(scopeCache, "MaxObjects", int64(g.MaxObjects))
 	b.adjust(scopeCache, "SpoolChunkSize", int64(g.SpoolChunk))
 	r.checkRespMap(g, b)
 	if st, ok := b.set[must(scopeCache, "Lease")]; ok && g.Lease > maxLease {
