@@ -41,7 +41,7 @@ var memoryPolicies = []struct {
 // cacheKeys: JCS engine.CompositeCacheAttributes.
 var cacheKeys = []*key{
 	mine(scopeCache, "Mode", tWord, "", "How the region is shared.").of(coherence.Names()...).shown(ModeOrdered),
-	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000, and Redis databases have no limit."),
+	row(scopeCache, gAll, "MaxObjects", tInt, "100", "Elements in memory; 0 keeps none. With a Mode the default is 100000, and in a Redis database it is -1, for no limit."),
 	mine(scopeCache, "MaxBytes", tSize, "0", "Bytes of keys and values in memory, without tags; 0 is no limit."),
 	mine(scopeCache, "Persist", tBool, "false", "Keep the region in the state directory, through a stop of all nodes. The default is true for lateral run, unless it has both --service and --config.").
 		notIn(coherence.Invalidate),

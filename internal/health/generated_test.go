@@ -85,7 +85,7 @@ func TestCodesInManual(t *testing.T) {
 		}
 	}
 	slices.Sort(rows)
-	generated(t, "../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | fails `lateral status` | meaning |\n|---|---|---|---|\n"+strings.Join(rows, ""))
+	generated(t, "../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | fails `lateral status` | headline |\n|---|---|---|---|\n"+strings.Join(rows, ""))
 }
 
 // TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.

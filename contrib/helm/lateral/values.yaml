@@ -43,9 +43,9 @@ resources:
   requests: {cpu: 100m, memory: 512Mi}
   limits: {memory: 512Mi}
 
-# The volume of each pod. Give it four times the memory limit.
+# The volume of each pod. Eight times the memory limit lets a full pod undo a flush; add one for each backup.
 persistence:
-  size: 2Gi
+  size: 4Gi
   # The default is the cluster's default class.
   storageClass: ""
 
