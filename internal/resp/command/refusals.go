@@ -23,8 +23,10 @@ var Refusals = []Refusal{
 		"this is no Redis Cluster; every host answers for every key: connect without cluster mode"},
 	{"sentinel",
 		"there is no Sentinel, since every host takes writes: connect to the service on your host without sentinel mode"},
-	{"replicaof slaveof psync",
+	{"replicaof slaveof",
 		"`lateral invite` adds a host; to copy the keys of a Redis, run `lateral import`, and to copy them out, `lateral backup`"},
+	{"psync", // a replica reads 255 bytes of this error, and takes the rest for the next reply
+		"there are no replicas; `lateral backup` copies the keys out"},
 	{"failover",
 		"the hosts choose the primary themselves; stop a service to make it hand its role over"},
 	{"shutdown",
