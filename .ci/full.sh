@@ -1,7 +1,11 @@
 # Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
 # a commit: by real time, random input or a new advisory.
 
-full_foreground=(exhaustive processes browser jcs peers clients drivers queues large bytes capacity valkey tier transfer packages chart systemd fuzz)
+# These two lanes run side by side, because their processes spend much of the time waiting.
+full_first=(processes exhaustive)
+full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
+# These follow one at a time, because they measure memory or rely on timing.
+full_foreground=(queues large bytes capacity valkey tier peers)
 full_background=(modules workflow gosec advisories cross mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -9,7 +13,9 @@ step_processes() {
   local packages
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes|capacity|hitrate)|packaging)$')
-  with_race -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' "${packages[@]}"
+  # The longest packages come first, so that they do not run alone at the end.
+  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+    lateral/test/acceptance lateral/test/exact lateral/internal/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
 
