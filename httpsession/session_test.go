@@ -238,6 +238,16 @@ func TestLifetimes(t *testing.T) {
 	})
 }
 
+func TestIdleSessionEnds(t *testing.T) {
+	run(t, 2, func(s *site) {
+		s.config.Idle = 5 * time.Second
+		s.expect(0, "/login?user=anna", "user=anna")
+		time.Sleep(6 * time.Second)
+		s.expect(0, "/", "user= ")
+		s.expect(1, "/", "user= ")
+	})
+}
+
 // Concurrent requests of one session lose no changes of each other, on one node or on two.
 func TestConcurrent(t *testing.T) {
 	run(t, 2, func(s *site) {

@@ -80,9 +80,9 @@ type lives struct {
 }
 
 // livesOf returns the maker of some attributes. It is nil for those of the region, those without a TTL,
-// and those that few elements would share a template with.
+// those with an idle time, which life.end ignores, and those that few elements would share a template with.
 func (as *Attributes) livesOf(a *cache.Attributes) *lives {
-	if a == as.Default || a == as.Kept || a.Eternal || a.MaxLife <= 0 || isIndividual(a) {
+	if a == as.Default || a == as.Kept || a.Eternal || a.MaxLife <= 0 || a.MaxIdle > 0 || isIndividual(a) {
 		return nil
 	}
 	template := *a
