@@ -22,21 +22,32 @@ const (
 )
 
 const (
-	// unlimitedRoom stands for the room of a service with maxmemory 0.
-	unlimitedRoom = 16 << 30
+	// With maxmemory 0 a reply may borrow so many times the node's data, which RESP spells out at more length than
+	// memory does. A longer one repeats values, by which a short request could take all of the machine's memory.
+	replyPerData     = 4
+	maxUnlimitedLoan = 8 << 30
 	// maxForwardedReply fits a message of the order.
 	maxForwardedReply = 3 << 29
 )
 
+func (s *Server) isUnlimited() bool { return s.config.Limit != nil && s.budget.share.Load() == 0 }
+
 func (s *Server) loanFor(copies int64) int {
-	room := s.space.UnusedMemory()
-	if s.config.Limit != nil && s.budget.share.Load() == 0 {
-		room = unlimitedRoom
+	used, unused := s.space.Memory()
+	loan := unused / copies
+	if s.isUnlimited() {
+		loan = min(replyPerData*used, maxUnlimitedLoan)
 	}
-	return int(min(room/copies, math.MaxInt/2))
+	return int(min(loan, math.MaxInt/2))
 }
 
-func (s *Server) requestLoan() int   { return min(s.loanFor(requestCopies), wire.MaxRequest) }
+func (s *Server) requestLoan() int {
+	if s.isUnlimited() {
+		return wire.MaxRequest
+	}
+	return min(s.loanFor(requestCopies), wire.MaxRequest)
+}
+
 func (s *Server) replyLoan() int     { return s.loanFor(replyCopies) }
 func (s *Server) forwardedLoan() int { return min(s.loanFor(forwardedCopies), maxForwardedReply) }
 

@@ -4,14 +4,15 @@ package keyspace
 
 import "lateral/cache"
 
-// UnusedMemory returns the room that the node's data has left, or 0 without a limit. It takes no lock.
-func (k *Keyspace) UnusedMemory() int64 {
+// Memory returns what the node's data takes, and the room that it has left, which is 0 without a limit. It takes no lock.
+func (k *Keyspace) Memory() (used, unused int64) {
 	for _, r := range k.Regions() {
 		if r.memory != nil {
-			return r.memory.Table().Budget().Unused()
+			budget := r.memory.Table().Budget()
+			return budget.Used(), budget.Unused()
 		}
 	}
-	return 0
+	return 0, 0
 }
 
 // Sequential reports whether only memory bounds the region's collections.
