@@ -14,7 +14,7 @@ step_processes() {
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes|capacity|hitrate)|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
 }
@@ -41,10 +41,10 @@ step_queues() {
   return $status
 }
 
-# Keys of a gigabyte, on default hosts. It needs 16 GB of memory and 12 GB of disk.
+# Keys of a gigabyte, on default hosts, and five gigabytes through small ones. It needs 16 GB of memory and 12 GB of disk.
 step_large() {
   real_processes
-  LATERAL_EXHAUSTIVE=1 named test/acceptance TestLargeBacklogOfSidekiq TestLargeResultsOfBullMQ TestLargeString
+  LATERAL_EXHAUSTIVE=1 named test/acceptance TestLargeBacklogOfSidekiq TestLargeResultsOfBullMQ TestLargeString TestMemoryCap
 }
 
 # What each write costs on the link and on disk, beside Valkey.
