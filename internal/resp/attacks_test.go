@@ -126,7 +126,8 @@ func attacks(scale int) []attack {
 				c.Close()
 			}
 		}},
-		poured("2,000 spellings of a script", limits, "0", 4<<20, 2000, func(i int) []string {
+		// Loaded scripts are all kept, each with its source and its code.
+		poured("2,000 spellings of a script", limits, "0", 12<<20, 2000, func(i int) []string {
 			return []string{"SCRIPT", "LOAD", `if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end --` + wide(3000, i)}
 		}),
 		poured("an unknown command of 1 MiB", limits, "0", 1<<20, 5, func(i int) []string { return []string{wide(1<<20, i), wide(1<<20, i)} }),

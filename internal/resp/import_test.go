@@ -310,13 +310,13 @@ func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
 	}
 }
 
-// The file's reader counts less for an item than a list does.
+// The file's reader counts less for an item than a list of a replicated region does.
 func TestImportRefusesAListOverTheLimit(t *testing.T) {
 	lab.Long(t)
-	withOldData(t, "", func(c *cluster.Cluster) {
-		list := rdb.Entry{Key: "list", Value: rdb.Value{Kind: rdb.List, Members: make([]rdb.Member, 1_800_000)}}
+	withOldData(t, "jcs.region.B.cacheattributes.Mode=replicate\n", func(c *cluster.Cluster) {
+		list := rdb.Entry{Database: 1, Key: "list", Value: rdb.Value{Kind: rdb.List, Members: make([]rdb.Member, 1_800_000)}}
 		_, err := (&importRun{existing: importer.Flush}).load(c, []rdb.Entry{list})
-		if want := `key "list" of database 0: `; !strings.HasPrefix(fmt.Sprint(err), want) {
+		if want := `key "list" of database 1: `; !strings.HasPrefix(fmt.Sprint(err), want) {
 			c.T.Errorf("got %v", err)
 		}
 		expectGeneration(c, "old")

@@ -192,7 +192,7 @@ func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
 	defer s.mu.Unlock()
 	byName := s.names[kind]
 	delete(byName[name], c)
-	kind.announce(c, name, len(byName[name]))
+	kind.announce(c, strings.Clone(name), len(byName[name])) // the name may lie in a request
 	if len(byName[name]) == 0 {
 		delete(byName, name)
 	}

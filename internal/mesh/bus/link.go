@@ -161,6 +161,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news bool) {
 		news = restarted || r.number > p.received
 		l.message, p.received = r.number, max(p.received, r.number)
 	case subscribersRecord:
+		topic.Name = strings.Clone(topic.Name)
 		p.subscribers.set(topic, int(min(r.number, math.MaxInt32)))
 	case holdingRecord:
 		p.holding = true

@@ -5,7 +5,6 @@ package bus
 import (
 	"maps"
 	"slices"
-	"strings"
 )
 
 // A Kind says what a subscription names. These are wire numbers.
@@ -41,6 +40,7 @@ type counts struct {
 	patterns []pattern // immutable; nil after a change
 }
 
+// set keeps the name, so that a subscription takes no more memory than its client is charged.
 func (c *counts) set(t Topic, n int) {
 	if t.Kind == Pattern {
 		c.patterns = nil
@@ -49,7 +49,7 @@ func (c *counts) set(t Topic, n int) {
 		c.names[t.Kind] = map[string]int{}
 	}
 	if n > 0 {
-		c.names[t.Kind][strings.Clone(t.Name)] = n
+		c.names[t.Kind][t.Name] = n
 		return
 	}
 	delete(c.names[t.Kind], t.Name)
@@ -96,7 +96,7 @@ func (a audience) size(channel string, matches Matcher) int {
 	return n
 }
 
-// SetSubscribers reports how many subscribers a topic has on this node.
+// SetSubscribers reports how many subscribers a topic has on this node. It keeps the name.
 func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
