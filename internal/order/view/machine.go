@@ -214,13 +214,14 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 }
 
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
+// The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
 func (m *Machine) campaign(out *Output) {
 	if m.now < m.retryAt {
 		return
 	}
 	m.attempts++
 	place := slices.Index(m.View.Voters(), m.Host)
-	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts+1, 8)+place)
+	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts+1, 8)+place*min(m.attempts, 2))
 	m.Voted = true
 	out.Campaign, out.Proposal = true, m.proposal
 }

@@ -147,3 +147,17 @@ func TestFollowerLeaseEndsWithThePrimarys(t *testing.T) {
 		t.Error(w.failure, w.roles())
 	}
 }
+
+// Hosts whose campaigns fall on the same steps take the ballot from each other without end.
+func TestPacesOfCampaignsDiffer(t *testing.T) {
+	paces := map[Time]bool{}
+	for _, h := range newWorld("ddddd").hosts {
+		m := h.machine
+		m.attempts, m.retryAt = 100, 0
+		m.campaign(&Output{})
+		paces[(m.retryAt-m.now+beat-1)/beat] = true
+	}
+	if len(paces) != 5 {
+		t.Errorf("five hosts have these paces, in heartbeats: %v", paces)
+	}
+}
