@@ -232,6 +232,9 @@ func (r *trial) flap(h *process.Host) {
 	for _, lasts := range []time.Duration{300, 2100, 100, 1100} {
 		r.Partition(h, r.After(h))
 		time.Sleep(lasts * time.Millisecond)
+		if lasts > 2000 { // a shorter cut costs no lease
+			r.After(h).AwaitProblem(h)
+		}
 		r.Heal()
 		time.Sleep(200 * time.Millisecond)
 	}
@@ -267,6 +270,7 @@ func (r *trial) restoreOldDisk(h *process.Host) {
 	copyDisk(h, "backup")
 	r.awaitProgress()
 	erase(h)
+	r.After(h).AwaitProblem(h)
 	h.Run("mv", "backup", dataDir)
 	h.Boot()
 }
@@ -285,6 +289,9 @@ func (r *trial) killAll(first *process.Host) {
 		h.AwaitExit()
 		h.Launch()
 		h.AwaitStarted()
+		if h == first {
+			h.AwaitProblem(r.After(h))
+		}
 	}
 }
 
