@@ -3,6 +3,7 @@
 package region
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -136,6 +137,7 @@ type Region struct {
 	sweeps   atomic.Int32          // see Sweeping
 	partials partials
 	parts    parts
+	remnants sync.Map // the version by key, while damaged files are loaded; see buildsOnRemnant
 }
 
 // counts are the part of cache.Stats that the region keeps itself.

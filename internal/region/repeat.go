@@ -56,7 +56,7 @@ func (r *Region) repeat(now int64, c *cache.Command, from replay) error {
 		r.count.received.Add(1)
 	}
 	u.Seek(r.mem, c.Key, u.hash)
-	if u.canRepeat(c) {
+	if u.canRepeat(c) && !r.buildsOnRemnant(c, from) {
 		return u.repeat(c, from)
 	}
 	created := from == ofLog && u.repeatCreation(c)
@@ -150,8 +150,15 @@ func (r *Region) repeatLocked(c *cache.Command, w *store.Write, source *Source, 
 	}
 	lacks := base.Stamp != c.Replaced || (!c.Replaced.IsZero() && base.State != cache.Live)
 	value, err := cache.Value{}, ErrNoBase
-	if !lacks || (from == ofDamaged && c.Value.Form == changelog.FormOperations && base.Stamp != c.Stamp) {
+	switch {
+	case !lacks && !r.buildsOnRemnant(c, from):
 		value, err = resultOf(c, &base, source)
+	case from == ofDamaged && c.Value.Form == changelog.FormOperations && (!lacks || base.Stamp != c.Stamp):
+		value, err = replayed(c, &base, (*collection.Collection).Salvage)
+		r.remnants.Store(strings.Clone(c.Key), c.Stamp)
+	case !lacks:
+		value, err = resultOf(c, &base, source)
+		r.remnants.Store(strings.Clone(c.Key), c.Stamp)
 	}
 	if err != nil {
 		return r.missEffect(c, w, from, err)
@@ -166,6 +173,15 @@ func (r *Region) repeatLocked(c *cache.Command, w *store.Write, source *Source, 
 	r.merge.UpdateDigest(&w.Prev, &rec)
 	r.mem.Store(rec, w.Hash, w.Now)
 	return nil
+}
+
+// buildsOnRemnant reports whether the base of an effect is a collection of which damaged files have lost a part.
+func (r *Region) buildsOnRemnant(c *cache.Command, from replay) bool {
+	if from != ofDamaged {
+		return false
+	}
+	version, _ := r.remnants.Load(c.Key)
+	return version == c.Replaced
 }
 
 // missEffect follows an effect that could not be applied, and returns its error unless there is a good reason.
@@ -197,7 +213,7 @@ func resultOf(c *cache.Command, base *cache.Element, source *Source) (cache.Valu
 	case form < changelog.FormOperations && form != cache.FormCollection:
 		return c.Value, nil
 	case form == changelog.FormOperations:
-		return replayed(c, base)
+		return replayed(c, base, (*collection.Collection).Replay)
 	case form == changelog.FormPatch && base.Value.Form == cache.FormBytes:
 		return patched(c, base.Value.Bytes)
 	case form == changelog.FormLifetime && base.Attr != nil:
@@ -223,7 +239,7 @@ func decoded(e *cache.Element) (cache.Value, error) {
 	return members.Value(), err
 }
 
-func replayed(c *cache.Command, base *cache.Element) (v cache.Value, err error) {
+func replayed(c *cache.Command, base *cache.Element, replay func(*collection.Collection, string) error) (v cache.Value, err error) {
 	kind := collection.KindOfOperations(c.Value.Bytes)
 	members := collection.Empty(kind)
 	if collection.KindOf(&base.Value) == kind {
@@ -234,7 +250,7 @@ func replayed(c *cache.Command, base *cache.Element) (v cache.Value, err error) 
 	}
 	members = members.ForkPlain()
 	members.Restamp(c.Stamp)
-	err = members.Replay(c.Value.Bytes)
+	err = replay(members, c.Value.Bytes)
 	if err == nil && members.Len() == 0 { // its writer would have logged a removal
 		err = ErrNoBase
 	}

@@ -143,6 +143,7 @@ func (r *Region) EndRestore(now int64) {
 	}
 	r.mem.SetRestoring(false)
 	r.parts.drop()
+	r.remnants.Clear()
 	r.mem.Evict()
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"iter"
+	"math"
 
 	"lateral/cache"
 	"lateral/internal/valuecodec"
@@ -125,7 +126,12 @@ func KindOfOperations(operations string) Kind {
 
 // Replay carries out operations in place, on a result of ForkPlain. It keeps no part of them. After an error it
 // has carried out some.
-func (c *Collection) Replay(operations string) error {
+func (c *Collection) Replay(operations string) error { return c.replay(operations, true) }
+
+// Salvage is Replay for a collection that has lost members. It skips removals by rank, which would hit others.
+func (c *Collection) Salvage(operations string) error { return c.replay(operations, false) }
+
+func (c *Collection) replay(operations string, whole bool) error {
 	r := valuecodec.Reader{Rest: operations}
 	if kind := Kind(r.Byte()); kind != c.kind {
 		r.Fail("operations of another type")
@@ -142,7 +148,11 @@ func (c *Collection) Replay(operations string) error {
 		case opRemove:
 			c.remove(r.Text())
 		case opRemoveRanks, opRemoveEqual:
-			c.removeSpan(readSpan(op, &r, c.Len()))
+			if whole {
+				c.removeSpan(readSpan(op, &r, c.Len()))
+			} else {
+				readSpan(op, &r, math.MaxInt32)
+			}
 		default:
 			r.Fail("an unknown operation")
 		}
