@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -45,7 +46,7 @@ func (c *cluster) losses() (all []period) {
 // staysAway reports whether the cluster may have gone on without the files of a life, which has ended with all others
 // soon after a time: its host has returned later than PersistWait after the first.
 func (c *cluster) staysAway(l *life, at time.Duration) bool {
-	if l.ended == 0 || l.ended > at+pauseForSilence {
+	if l.ended == 0 || cmp.Or(l.power.stopping, l.ended) > at+pauseForSilence {
 		return false
 	}
 	first := never
@@ -53,7 +54,7 @@ func (c *cluster) staysAway(l *life, at time.Duration) bool {
 		if next.began < at {
 			continue
 		}
-		first = min(first, next.began)
+		first = min(first, max(next.began, l.ended))
 		if next.host == l.host && (next.ended == 0 || next.power.serves != 0) {
 			return next.began+spreadTime > first+persistWait
 		}

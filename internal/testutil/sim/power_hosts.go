@@ -46,6 +46,7 @@ func (p period) has(at time.Duration) bool { return p.from <= at && at < p.to }
 type powerLife struct {
 	serves   time.Duration // since when it has been ready; 0 before
 	stranded time.Duration // since when it has been cut off; 0 if it is not
+	stopping time.Duration // since when it has waited for a successor; 0 if it was not stopped
 	kept     time.Duration // its files have all that it held before this time; set at its end
 	damaged  bool          // its files have been harmed since
 	unsynced bool          // what it had only written may be gone: by a bad disk, or a later power failure
@@ -178,6 +179,9 @@ func (c *cluster) shutDown(n int) {
 	if l == nil || l.leaving.Swap(true) {
 		return
 	}
+	c.mu.Lock()
+	l.power.stopping = c.now()
+	c.mu.Unlock()
 	c.working.Go(func() {
 		l.node.AwaitSuccessors(c.ctx())
 		l.stopRESP()
