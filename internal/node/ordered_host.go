@@ -68,7 +68,7 @@ func (n *Node) openOrder() error {
 		e.lostView = unreadable != nil && hadView && len(e.startMembership().Peers) > 0
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
-			return vfs.ReplaceFile(n.fs, path, text)
+			return writeRecord(n.fs, path, text)
 		}
 		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
 		h.Backlog = n.takeBacklog()

@@ -80,8 +80,8 @@ func ReadRecord(text []byte) (view.Record, error) {
 	return r.Record, err
 }
 
-// A recorder stores records. A disk that is full or hangs delays a view only briefly: the host goes on from
-// memory, and after a crash it is one with an old disk. It belongs to the goroutine of the reviews.
+// A recorder stores records. A slow disk delays a view only briefly: the host goes on while the write is
+// under way. It belongs to the goroutine of the reviews.
 type recorder struct {
 	save    func([]byte) error
 	latest  record
@@ -89,6 +89,7 @@ type recorder struct {
 	writing record
 	result  chan error // nil unless a write is under way
 	retryAt time.Time
+	failed  bool // the last write
 	problem atomic.Pointer[string]
 }
 
@@ -115,7 +116,7 @@ func (r *recorder) await(patience time.Duration) {
 	case <-timeout.C:
 		r.problem.Store(new("the disk does not keep up"))
 	case err := <-r.result:
-		r.result = nil
+		r.result, r.failed = nil, err != nil
 		if err != nil {
 			r.problem.Store(new(err.Error()))
 			r.retryAt = time.Now().Add(time.Second)

@@ -166,7 +166,11 @@ func (o *Order) sendVotes() {
 	if !v.hasBallot() {
 		return
 	}
-	for _, message := range v.ballot.TakeMessages() {
+	messages := v.ballot.TakeMessages()
+	if v.machine.Abstains() {
+		return
+	}
+	for _, message := range messages {
 		text, _ := json.Marshal(vote{v.ballotOf, message.Encode()})
 		for _, m := range o.members {
 			if m.link != nil && uint64(m.received.ID) == message.To() {
@@ -232,6 +236,7 @@ func (v *views) campaign(proposal *view.View) {
 func (o *Order) input() view.Input {
 	v := &o.views
 	in := view.Input{Moved: v.moved, Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in.Unsaved = v.recorder.failed
 	in.Preferred = o.queue.handlers[RESP].Load() != nil
 	in.Idle = o.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then

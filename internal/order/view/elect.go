@@ -65,7 +65,7 @@ func (m *Machine) grantedUntil() (end Time) {
 // elect is the step towards the next primary.
 func (m *Machine) elect(out *Output) {
 	m.free = m.in.Idle && m.isReleased()
-	quorum := m.free && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
+	quorum := m.free && !m.Abstains() && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
 	if quorum && m.isEligible() && !m.awaitsFullerCopy() {
 		m.ableSince = cmp.Or(m.ableSince, m.now)
 	} else {

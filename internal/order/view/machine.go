@@ -38,6 +38,7 @@ type Input struct {
 	Partial   bool // a refill is under way
 	Moved     bool // its files were written under another name or address
 	Damaged   bool // its files were
+	Unsaved   bool // its Record could not be stored
 	Stopping  bool
 	Preferred bool // it can run requests that some hosts cannot
 
@@ -212,6 +213,10 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	m.Voted = true
 	return true
 }
+
+// Abstains reports whether this host sends no message of the ballot. After a restart it would have forgotten its vote,
+// and could give the old view a second majority. Of two voters there is no other majority.
+func (m *Machine) Abstains() bool { return m.in.Unsaved && len(m.View.Voters()) > 2 }
 
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
 // The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.

@@ -51,6 +51,11 @@ func TestPersistence(t *testing.T) {
 	}
 }
 
+// Among the schedules of TestPersistence, these have a removal by rank from a damaged list, and a voter whose disk fails.
+func TestRareDiskFaults(t *testing.T) {
+	runPlans(t, []*Plan{Make(58726), Make(62940)})
+}
+
 // TestGateRunsDefaultCluster counts the schedules of the gate, which has to test what users run.
 func TestGateRunsDefaultCluster(t *testing.T) {
 	lab.Sequential(t)

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+)
+
+func TestFullDisksStillVote(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		for _, disk := range c.Disks {
+			disk.SetCapacity(disk.Used())
+		}
+		c.Kill(1)
+		time.Sleep(3 * time.Second)
+		dialogue(c.Client(2), "INCR n -> #1")
+		if why := c.Nodes[3].Status().Order.Unsaved; why != "" {
+			t.Errorf("the vote is not on disk: %s", why)
+		}
+	})
+}
+
+func TestVoteThatIsNotStoredDoesNotCount(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		before := c.Nodes[2].Status().Order.View
+		c.Disks[3].SetFailure(syscall.EIO)
+		c.Kill(1)
+		time.Sleep(5 * time.Second)
+		if now := c.Nodes[2].Status().Order.View; now != before {
+			t.Errorf("view %d was decided with a vote that a restart forgets", now)
+		}
+		c.Disks[3].SetFailure(nil)
+		time.Sleep(6 * time.Second)
+		dialogue(c.Client(2), "INCR n -> #1")
+	})
+}
+
+func TestPrimaryWithoutAVoteResigns(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Disks[1].SetFailure(syscall.EIO)
+		c.Kill(3)
+		c.Start(3)
+		time.Sleep(6 * time.Second)
+		for host := 1; host <= 3; host++ {
+			c.Client(host).Expect("OK", "SET", "k", "v")
+		}
+		c.Disks[1].SetFailure(nil)
+	})
+}
