@@ -3,10 +3,12 @@
 package resp_test
 
 import (
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
 
+	"lateral/internal/invitation"
 	"lateral/internal/testutil/cluster"
 )
 
@@ -39,15 +41,19 @@ func TestVoteThatIsNotStoredDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestPrimaryWithoutAVoteResigns(t *testing.T) {
-	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		c.Disks[1].SetFailure(syscall.EIO)
-		c.Kill(3)
-		c.Start(3)
-		time.Sleep(6 * time.Second)
-		for host := 1; host <= 3; host++ {
-			c.Client(host).Expect("OK", "SET", "k", "v")
-		}
-		c.Disks[1].SetFailure(nil)
-	})
+func TestRestartBesideAFailingDisk(t *testing.T) {
+	file := func(host int) string {
+		return fmt.Sprint(invitation.Regions, invitation.Endpoint, "Witness=", host == 3, "\n")
+	}
+	for failing, stopped := range map[int]int{1: 2, 2: 1} {
+		cluster.Run(t, cluster.Options{Hosts: 3, File: file}, func(c *cluster.Cluster) {
+			c.Disks[failing].SetFailure(syscall.EIO)
+			c.Stop(stopped)
+			dialogue(c.Client(failing), "INCR n -> #1")
+			c.Start(stopped)
+			time.Sleep(6 * time.Second)
+			dialogue(c.Client(stopped), "INCR n -> #2")
+			c.Disks[failing].SetFailure(nil)
+		})
+	}
 }

@@ -11,7 +11,8 @@
 //
 // Each view gives votes to the hosts that are there. Of three or more voters a majority decides. Of two,
 // both decide together; or the primary alone, once the other has no lease; or the other alone, if the
-// primary ended or resigned while that lease lasted. A host whose disk refuses its vote is no part of a majority.
+// primary ended or resigned while that lease lasted. A host whose disk refuses its vote takes part only
+// beside a majority of others.
 //
 // # Leases
 //
@@ -38,5 +39,6 @@
 // with another name or address may be a clone, and counts only if the original cannot (peers.go).
 //
 // Not recognised are an old disk, and a clone with the name and address of its original, for as long as they
-// reach no host that knows better.
+// reach no host that knows better. A disk is also old after a crash if it has hung during a vote, or has
+// refused one that the others then failed to store too.
 package view

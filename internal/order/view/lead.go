@@ -23,21 +23,10 @@ func (m *Machine) lead(out *Output) {
 	case m.decidesAlone(next):
 		m.install(next)
 	case m.Abstains():
-		m.over = m.othersCanElect()
 	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.isPresent):
 		m.proposal = cmp.Or(m.proposal, next)
 		m.campaign(out)
 	}
-}
-
-// othersCanElect reports whether a successor could win a ballot without this host.
-func (m *Machine) othersCanElect() bool {
-	stays := func(h Host) bool {
-		p := m.occupant(h.ID)
-		return m.agrees(p) && !p.Stopping
-	}
-	candidate := func(h Host) bool { return h.Current && h.Votes && stays(h) && !m.hasEnded(h) }
-	return m.View.hasMajority(stays) && slices.ContainsFunc(m.View.Hosts, candidate)
 }
 
 func sameHost(a, b Host) bool {

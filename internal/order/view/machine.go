@@ -215,8 +215,14 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 }
 
 // Abstains reports whether this host sends no message of the ballot. After a restart it would have forgotten its vote,
-// and could give the old view a second majority. Of two voters there is no other majority.
-func (m *Machine) Abstains() bool { return m.in.Unsaved && len(m.View.Voters()) > 2 }
+// and could give the old view a second majority, unless a majority of others is there to store the decision. Two
+// voters have no second majority.
+func (m *Machine) Abstains() bool {
+	if !m.in.Unsaved || len(m.View.Voters()) <= 2 {
+		return false
+	}
+	return !m.View.hasMajority(func(h Host) bool { return h.ID != m.Host && m.isPresent(h) })
+}
 
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
 // The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
