@@ -168,7 +168,7 @@ func (e unreachableError) Unwrap() error { return e.error }
 
 // introduce exchanges the hellos on the dialling side.
 func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {
-	own := m.hello(conn, number)
+	own, sent := m.hello(conn, number), time.Now()
 	conn.SetDeadline(time.Now().Add(m.c.OpenTimeout))
 	if err := rawsock.WriteSmall(conn, appendJSON([]byte(Magic), frameHello, own)); err != nil {
 		return nil, err
@@ -178,6 +178,7 @@ func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.trip = time.Since(sent)
 	if err := m.check(h); errors.Is(err, errSelf) && h.reachedBehind(netconn.RemoteIP(conn)) {
 		return nil, errBehind
 	} else if err != nil {

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"lateral/cache"
@@ -134,6 +135,8 @@ type hello struct {
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
 	Layer    json.RawMessage `json:"order,omitempty"`    // nil if it has no ordered regions
 	Silent   map[id]int64    `json:"silent,omitempty"`   // since when (ms) members have had no link with it
+
+	trip time.Duration // for how long the dialler has waited for it
 }
 
 type regionInfo struct {

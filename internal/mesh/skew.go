@@ -24,8 +24,8 @@ type SharedClock interface {
 	Offset() time.Duration
 	// Synced reports whether it shows the time of a primary.
 	Synced() bool
-	// Meet is given the same clock of a peer, before their link is used.
-	Meet(ms int64, synced bool)
+	// Meet is given the same clock of a peer, before their link is used. It may have been read up to an age ago.
+	Meet(ms int64, age time.Duration, synced bool)
 	// Yield is given the clock of a node on another host that does not share it, even if that is refused.
 	Yield(ms int64)
 }
@@ -36,7 +36,7 @@ func (m *Mesh) sharesClock(h *hello) bool { return m.c.Shared != nil && h.hasVie
 func (m *Mesh) checkClock(h *hello) error {
 	shared := m.sharesClock(h)
 	if shared {
-		m.c.Shared.Meet(h.Now, h.Synced)
+		m.c.Shared.Meet(h.Now, h.trip, h.Synced)
 	} else if m.c.Shared != nil && h.Host != m.c.Host && h.Layer == nil {
 		m.c.Shared.Yield(h.Now)
 	}

@@ -125,11 +125,14 @@ func (c *sharedClock) notBefore(floor time.Time) {
 
 // Meet is that of mesh.SharedClock. A node that starts takes the time of a running cluster. If all hosts have
 // stopped, none knows for how long, and the earliest possible time ends no lifetime early.
-func (c *sharedClock) Meet(ms int64, synced bool) {
+func (c *sharedClock) Meet(ms int64, age time.Duration, synced bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	theirs := time.UnixMilli(ms)
 	by := theirs.Sub(c.now())
+	if by < 0 { // a late hello is no slow clock
+		by = min(by+age, 0)
+	}
 	switch {
 	case c.synced, by.Abs() <= helloTolerance:
 	case synced:
