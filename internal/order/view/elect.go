@@ -79,7 +79,7 @@ func (m *Machine) elect(out *Output) {
 	case !quorum || len(m.View.Voters()) == 1:
 	case m.ableSince != 0 && m.isBest():
 		if m.proposal.Epoch().First != m.View.Number+1 {
-			m.proposal, m.retryAt = m.ownView(false), 0
+			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // a candidate repeats sooner than the other voters
 		}
 		m.sealed = true
 		m.campaign(out)
