@@ -53,10 +53,8 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 	if p.ended || p.c.memory.removed.Load() {
 		return
 	}
-	if b := p.queue.B; len(b) >= outputChunk {
-		p.earlier, p.queue.B = append(p.earlier, b), nil
-		p.size += len(b)
-		p.held += cap(b)
+	if len(p.queue.B) >= outputChunk {
+		p.retireLocked()
 	}
 	p.largest = max(p.largest, size)
 	if size >= outputChunk {
@@ -79,6 +77,23 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 	case p.wake <- struct{}{}:
 	default:
 	}
+}
+
+// retireLocked empties queue into earlier. A backlog of long messages is copied into chunks, which fit between the
+// values in a full heap; a buffer for each would make it grow. Copying a very long one would hold up the publisher.
+func (p *pushes) retireLocked() {
+	const longestCopy = 4 << 20
+	keep := func(b []byte) { p.earlier, p.size, p.held = append(p.earlier, b), p.size+len(b), p.held+cap(b) }
+	b := p.queue.B
+	if len(b) < 2*outputChunk || len(b) > longestCopy {
+		keep(b)
+		p.queue.B = nil
+		return
+	}
+	for piece := range slices.Chunk(b, outputChunk) {
+		keep(slices.Clone(piece))
+	}
+	p.queue.B = b[:0]
 }
 
 // write sends what is queued while no request is being answered.
