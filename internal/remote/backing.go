@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/valkey-io/valkey-go"
 
@@ -36,6 +37,8 @@ type backing struct {
 // Backs reports whether the server has all keys of the region.
 func (t *Tier) Backs() bool { return t.c.Owner != nil }
 
+var errQueueFull = errors.New("the queue of the remote tier is full (MaxQueuedBytes, ZombieQueueMaxSize)")
+
 // CheckWrite refuses a write that the queue of a backing tier should not take, since that drops nothing.
 func (t *Tier) CheckWrite(op cache.Op, key string) error {
 	t.mu.Lock()
@@ -50,7 +53,7 @@ func (t *Tier) CheckWrite(op cache.Op, key string) error {
 	refused := t.s.refused.Load()
 	switch {
 	case t.bytes >= t.s.c.MaxQueuedBytes, len(t.queue.notes) >= t.s.c.MaxQueued:
-		return errors.New("the queue of the remote tier is full (MaxQueuedBytes, ZombieQueueMaxSize)")
+		return errQueueFull
 	case refused != nil && refused.cause == "oom" && pending:
 		if many || op == cache.Remove {
 			return nil
@@ -97,13 +100,41 @@ func (t *Tier) awaitCommit(ctx context.Context) bool {
 	return err == nil && t.writing.seq > t.backing.discarded
 }
 
-// NeedsEvicted reports whether an element that leaves memory has to be written.
+// NeedsEvicted reports whether an element that leaves memory has to be written, and then expects its Note.
 func (t *Tier) NeedsEvicted(e *cache.Element) bool {
 	term := t.c.Owner.Term()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	idles := !e.Attr.Eternal && e.Attr.MaxIdle > 0 // the server knows of no read
-	return term != nil && (idles || t.backing.compared != term)
+	needed := term != nil && (idles || t.backing.compared != term)
+	if needed {
+		t.queue.evicted += weight(e)
+	}
+	return needed
+}
+
+const (
+	maxWriteBack = 512 << 10 // bytes
+	// writeBackWait is bounded because the writer waits for commits, and the reader may be inside a transaction.
+	writeBackWait = 250 * time.Millisecond
+)
+
+// awaitWriteBack precedes a read from the server. Each such read evicts, so readers must not outrun the writer.
+func (t *Tier) awaitWriteBack(ctx context.Context) error {
+	t.mu.Lock()
+	evicted := t.queue.evicted + t.writing.evicted
+	oldest := t.oldest
+	t.mu.Unlock()
+	if evicted <= maxWriteBack {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeBackWait-t.s.c.Now().Sub(oldest))
+	defer cancel()
+	err := t.Flush(ctx)
+	if err != nil && evicted >= t.s.c.MaxQueuedBytes {
+		return errQueueFull
+	}
+	return nil
 }
 
 // catchUp gives the server what memory has and it lacks: the last writes of a lost primary, those that a failover
@@ -156,16 +187,22 @@ func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error 
 	if err := term.Err(); err != nil {
 		return err
 	}
+	differed := false
 	for i, key := range keys {
 		here, held := t.c.Hear.Look(key)
 		_, there, _ := newest(stored[i])
 		switch {
 		case !held || sameVersion(&here, &there):
+			continue
 		case here.Stamp.Before(there.Stamp): // the log has lost an answered write, as in a power failure
 			t.c.Owner.Outdate(key, here.Stamp)
 		default:
 			t.c.Owner.Rewrite(key)
 		}
+		differed = true
+	}
+	if !differed {
+		return nil // waiting for other writes would prolong the time in which each eviction is one
 	}
 	return errors.Join(t.c.Owner.AwaitCommit(ctx), t.Flush(ctx))
 }

@@ -216,7 +216,7 @@ func (t *Tier) take() bool {
 func (t *Tier) finish(left batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	seq, ends := t.writing.seq, t.writing.ends
+	seq, ends, evicted := t.writing.seq, t.writing.ends, t.writing.evicted
 	t.writing = newBatch()
 	if left.size() == 0 || seq <= t.backing.discarded {
 		t.settleLocked(seq)
@@ -244,6 +244,7 @@ func (t *Tier) finish(left batch) {
 		}
 	}
 	t.queue.seq = max(t.queue.seq, seq)
+	t.queue.evicted = min(t.queue.evicted+evicted, t.bytes)
 }
 
 func (t *Tier) settleLocked(seq uint64) {

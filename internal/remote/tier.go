@@ -89,9 +89,10 @@ type batch struct {
 	notes map[string]cache.Element
 	// ends has the removal that a note with members has replaced. It is written too, since the
 	// server may have older members, which the note would be merged with.
-	ends   map[string]cache.Element
-	floors floors
-	seq    uint64
+	ends    map[string]cache.Element
+	floors  floors
+	seq     uint64
+	evicted int64 // bytes of notes that memory no longer has, and that no budget counts
 }
 
 func newBatch() batch {
@@ -119,6 +120,9 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 	own, queued := t.waiting(key)
 	if queued && (t.Backs() || !hasMembers(&own)) {
 		return t.judge(own)
+	}
+	if err := t.awaitWriteBack(ctx); err != nil {
+		return cache.Element{}, false, err
 	}
 	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
 	defer cancel()

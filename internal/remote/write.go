@@ -17,7 +17,7 @@ import (
 
 const (
 	chunk      = 256     // elements per request
-	chunkBytes = 8 << 20 // bytes per request
+	chunkBytes = 1 << 20 // bytes per request, which holds a copy of each collection
 	retry      = 100 * time.Millisecond
 	retryMost  = time.Second
 )
