@@ -40,11 +40,18 @@ type Digest struct {
 	seed   uint64
 	queues [8]queue // by key, so that writers rarely meet
 
-	mu      sync.Mutex // guards the fields below; taken after that of a queue
-	root    Sum
+	mu   sync.Mutex // guards the fields below; taken after that of a queue
+	root Sum
+	*parts
+}
+
+type parts struct {
 	buckets [Buckets]Sum
 	cells   [tables << KeptLevel]uint64 // the sketch
 }
+
+// emptyParts is shared until the first write, since most databases of a host stay empty.
+var emptyParts parts
 
 type queue struct {
 	mu     sync.Mutex
@@ -60,7 +67,7 @@ type write struct {
 }
 
 // New returns the digest of an empty replica. All members of a cluster must use the same seed.
-func New(seed uint64) *Digest { return &Digest{seed: seed} }
+func New(seed uint64) *Digest { return &Digest{seed: seed, parts: &emptyParts} }
 
 // BucketOf returns the bucket of a key.
 func (d *Digest) BucketOf(key string) int { return bucketOf(d.keyed(key)) }
@@ -115,6 +122,9 @@ func (d *Digest) enqueue(bucket int, hi, lo, out, in uint64) {
 // apply empties a locked queue.
 func (d *Digest) apply(q *queue) {
 	d.mu.Lock()
+	if d.parts == &emptyParts {
+		d.parts = new(parts)
+	}
 	for i := range q.n {
 		w := &q.writes[i]
 		d.root.add(&w.sum)
@@ -148,8 +158,9 @@ func (d *Digest) Reset() {
 	d.lock()
 	defer d.mu.Unlock()
 	d.root = Sum{}
-	clear(d.buckets[:])
-	clear(d.cells[:])
+	if d.parts != &emptyParts {
+		*d.parts = parts{}
+	}
 }
 
 // Root returns the sum of all buckets.

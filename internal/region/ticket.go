@@ -25,6 +25,8 @@ type invalidations struct {
 	// one counts by key. It is made by the first ticket: before that there is
 	// nothing that could be void. 96 KiB.
 	one atomic.Pointer[[stripes]stripeCount]
+	// observed says that a generation has been read. The next change makes the counters, so an unused region has none.
+	observed atomic.Bool
 }
 
 type stripeCount struct {
@@ -58,8 +60,8 @@ func (v *invalidations) void(hash uint64, t Ticket) bool {
 
 // one key was invalidated at now; its lock is held.
 func (v *invalidations) add(hash uint64, now int64) {
-	if p := v.one.Load(); p != nil {
-		s := &p[stripeOf(hash)]
+	if v.one.Load() != nil || v.observed.Load() {
+		s := &v.counters()[stripeOf(hash)]
 		s.at.Store(now)
 		s.n.Add(1)
 	}
@@ -90,7 +92,14 @@ func (r *Region) Generation(key string) uint64 {
 }
 
 func (v *invalidations) generation(hash uint64) uint64 {
-	return 1 + v.epoch.Load() + v.counters()[stripeOf(hash)].n.Load()
+	if v.one.Load() == nil {
+		v.observed.Store(true)
+	}
+	n := 1 + v.epoch.Load()
+	if p := v.one.Load(); p != nil {
+		n += p[stripeOf(hash)].n.Load()
+	}
+	return n
 }
 
 // invalidateAll voids every ticket. It returns after every fill that had found

@@ -51,6 +51,7 @@ func (t *tracker) run(ctx context.Context) {
 		o.InitAddress, o.Sentinel, o.ForceSingleClient, o.PipelineMultiplex = []string{t.addr}, valkey.SentinelOption{}, true, -1
 		o.DisableCache = false
 		o.CacheSizeEachConn = 1 // the client's own cache is not used
+		o.RingScaleEachConn = 4 // it has one request at a time
 		// BCAST, because memory also holds keys that were written here and never read, and a server
 		// forgets tracked keys beyond tracking-table-max-keys. No NOLOOP: with it Redis 7 omits a key
 		// that this and then another connection changed in one turn of its event loop.
