@@ -31,6 +31,7 @@ type heapKeeper struct {
 	immovable int64     // gaps that the last defragmentation could not close
 	restUntil time.Time // bounds the share of defragmentation in the time
 	mostUsed  int64     // since memory was last returned to the system
+	wasEarly  bool      // makeRoom has run since the last tick
 }
 
 const (
@@ -79,19 +80,39 @@ func (k *heapKeeper) run() {
 		case <-k.node.Done():
 			return
 		case h := <-k.collected:
+			k.makeRoomEarly()
 			k.defragment(h, k.node.MaxMemory())
 			quiet = false
 		case <-tick.C:
 			k.returnMemory()
 			k.relieveCollector()
-			k.shortage.step(k.node.MaxMemory())
-			k.setOverhead()
-			trimProgramUnder(k.node.MaxMemory())
+			k.makeRoom()
+			k.wasEarly = false
 			if quiet && k.lost() > 0 && time.Now().After(k.restUntil) && k.node.Memory().RefusedLately {
 				k.atMost(10, runtime.GC) // the overhead fades only with collections, and refused writes cause none
 			}
 			quiet = true
 		}
+	}
+}
+
+func (k *heapKeeper) makeRoom() {
+	k.shortage.step(k.node.MaxMemory())
+	k.setOverhead()
+	trimProgramUnder(k.node.MaxMemory())
+}
+
+// makeRoomEarly does not wait for the tick if the process nears its limit. A takeover, for example, fills new
+// buffers and maps new code within a fraction of a second.
+func (k *heapKeeper) makeRoomEarly() {
+	limit := k.node.MaxMemory()
+	if k.wasEarly || limit == 0 {
+		return
+	}
+	resident, _ := residentBytes()
+	if resident > limit-limit/tightPart {
+		k.wasEarly = true
+		k.makeRoom()
 	}
 }
 

@@ -20,12 +20,18 @@ const (
 	stripeBytes  = 16 << 10
 )
 
+func residentBytes() (all, ofFiles int64) {
+	statm, _ := os.ReadFile("/proc/self/statm")
+	var mapped int64
+	fmt.Sscan(string(statm), &mapped, &all, &ofFiles)
+	page := int64(os.Getpagesize())
+	return all * page, ofFiles * page
+}
+
 // trimProgram unmaps the pages of files if more than programBytes are resident.
 func trimProgram() {
-	statm, _ := os.ReadFile("/proc/self/statm")
-	var all, resident, ofFiles int
-	fmt.Sscan(string(statm), &all, &resident, &ofFiles)
-	if ofFiles*os.Getpagesize() <= programBytes {
+	_, ofFiles := residentBytes()
+	if ofFiles <= programBytes {
 		return
 	}
 	for _, m := range programMappings() {

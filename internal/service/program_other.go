@@ -5,3 +5,5 @@
 package service
 
 func trimProgram() {}
+
+func residentBytes() (all, ofFiles int64) { return 0, 0 }

@@ -66,7 +66,7 @@ func (s *shortage) sample(room, unused int64) {
 	s.bytes, s.least, s.hadRoom = min(s.bytes, wanted), min(s.least, wanted), s.hadRoom || room >= 0
 }
 
-// step is called every second.
+// step is called once or twice a second.
 func (s *shortage) step(limit int64) {
 	const stepPart, leastSamples = 32, 3
 	s.mu.Lock()
