@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type Owner interface {
 type backing struct {
 	compared  context.Context // the last term in which all of memory was compared with the server
 	discarded uint64          // up to which change the queue was given up
+	lastWrite time.Time       // that the server has accepted
 }
 
 // Backs reports whether the server has all keys of the region.
@@ -121,21 +123,35 @@ const (
 
 // awaitWriteBack precedes a read from the server. Each such read evicts, so readers must not outrun the writer.
 func (t *Tier) awaitWriteBack(ctx context.Context) error {
-	t.mu.Lock()
-	evicted := t.queue.evicted + t.writing.evicted
-	oldest := t.oldest
-	t.mu.Unlock()
-	if evicted <= maxWriteBack {
-		return nil
+	bytes, wait := t.writeBack()
+	if wait > 0 {
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		t.Flush(ctx) // only what remains matters
+		bytes, _ = t.writeBack()
 	}
-	ctx, cancel := context.WithTimeout(ctx, writeBackWait-t.s.c.Now().Sub(oldest))
-	defer cancel()
-	err := t.Flush(ctx)
-	if err != nil && evicted >= t.s.c.MaxQueuedBytes {
-		return errQueueFull
+	if bytes >= t.s.c.MaxQueuedBytes {
+		return cmp.Or(ctx.Err(), errQueueFull)
 	}
 	return nil
 }
+
+// writeBack returns the evicted bytes that are unwritten, and for how long a read waits for them.
+func (t *Tier) writeBack() (bytes int64, wait time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	bytes = t.queuedEvictedLocked() + t.writing.evicted
+	hasRoom := bytes <= min(maxWriteBack, t.s.c.MaxQueuedBytes/2) && len(t.queue.notes) < t.s.c.MaxQueued/2
+	if bytes == 0 || hasRoom {
+		return bytes, 0
+	}
+	now := t.s.c.Now()
+	stalledFor := min(now.Sub(t.oldest), now.Sub(t.backing.lastWrite))
+	return bytes, writeBackWait - stalledFor
+}
+
+// queuedEvictedLocked allows for keys that were read from the queue, and evicted again.
+func (t *Tier) queuedEvictedLocked() int64 { return min(t.queue.evicted, t.bytes) }
 
 // catchUp gives the server what memory has and it lacks: the last writes of a lost primary, those that a failover
 // of the server has lost, and the keys from before the region had the tier.

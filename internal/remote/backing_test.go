@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"lateral/cache"
 )
@@ -63,4 +64,25 @@ func TestRefusedWriteBackIsBounded(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestWriteBackOfSmallKeys(t *testing.T) {
+	now := time.Now()
+	tier := away(t, Config{MaxQueued: 4, Now: func() time.Time { return now }})
+	tier.c.Owner = primary{}
+	expect := func(when string, wantBytes int64, wantWait time.Duration) {
+		bytes, wait := tier.writeBack()
+		if bytes != wantBytes || wait != wantWait {
+			t.Errorf("%s: %d bytes and a wait of %v, want %d and %v", when, bytes, wait, wantBytes, wantWait)
+		}
+	}
+	evictTo(t, tier, "a", 9)
+	evictTo(t, tier, "a", 9)
+	expect("one key twice", 10, 0)
+	evictTo(t, tier, "b", 9)
+	expect("half of MaxQueued", 20, writeBackWait)
+	now = now.Add(writeBackWait)
+	expect("a stalled writer", 20, 0)
+	tier.wrote(&cache.Element{})
+	expect("a slow writer", 20, writeBackWait)
 }

@@ -207,6 +207,7 @@ func (t *Tier) take() bool {
 		t.settleLocked(t.seq)
 		return false
 	}
+	t.queue.evicted = t.queuedEvictedLocked()
 	t.writing, t.queue, t.bytes, t.values = t.queue, newBatch(), 0, 0
 	return true
 }
@@ -244,7 +245,7 @@ func (t *Tier) finish(left batch) {
 		}
 	}
 	t.queue.seq = max(t.queue.seq, seq)
-	t.queue.evicted = min(t.queue.evicted+evicted, t.bytes)
+	t.queue.evicted += evicted
 }
 
 func (t *Tier) settleLocked(seq uint64) {

@@ -115,7 +115,7 @@ func (t *Tier) key(key string) string { return t.hash + ":" + key }
 var ErrDown = errors.New("the remote tier does not answer")
 
 // Fetch looks a key up, first in the queue. It waits for the server for Config.Timeout at
-// most.
+// most, after awaitWriteBack.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	own, queued := t.waiting(key)
 	if queued && (t.Backs() || !hasMembers(&own)) {

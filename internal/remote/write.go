@@ -201,6 +201,7 @@ func (t *Tier) wrote(e *cache.Element) {
 	} else {
 		t.count.removed++
 	}
+	t.backing.lastWrite = t.s.c.Now()
 	t.ownLocked(e.Key)
 }
 
