@@ -3,11 +3,14 @@
 package inspect
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/health"
+	"lateral/internal/textfmt"
 	"lateral/web"
 )
 
@@ -54,6 +57,17 @@ func TestWaitingAgreesWithTheStatus(t *testing.T) {
 		want, known := map[string]bool{"backup-failed": false, health.MemoryRefusing: false, "config-differs": true}[c.Code]
 		if known && r.Settled() != want {
 			t.Errorf("%s just after the start: passes %v", c.Code, !want)
+		}
+	}
+}
+
+func TestUnreadyNodeIsNamed(t *testing.T) {
+	i := slices.IndexFunc(health.Conditions, func(c *health.Condition) bool { return c.Unready != "" })
+	for vocabulary, want := range map[textfmt.Vocabulary]string{textfmt.Redis: "web1", textfmt.JCS: "service lateral"} {
+		r := Report{Vocabulary: vocabulary}
+		r.addProblem(health.Problem{Code: health.Conditions[i].Code, Host: "web1", Service: "lateral"})
+		if !strings.HasPrefix(r.Notes[0], want+" is not ready") {
+			t.Errorf("%q does not name %s", r.Notes, want)
 		}
 	}
 }

@@ -111,7 +111,7 @@ func (r *Report) addProblem(p health.Problem) {
 	c := p.Condition()
 	if c.Unready != "" {
 		r.unready = true
-		r.Notes = append(r.Notes, "service "+p.Service+" is not ready: "+p.Reason().String())
+		r.Notes = append(r.Notes, r.nodeOf(p)+" is not ready: "+p.Reason().String())
 	}
 	if c.Unsettled {
 		r.Complete, r.unsettled = false, true
@@ -200,4 +200,12 @@ type Replicated struct {
 
 func replicated(st cache.Status, e cache.EndpointStatus) Replicated {
 	return Replicated{Name: st.Host + "/" + st.Service + " " + e.Endpoint, Stable: e.Stable}
+}
+
+// nodeOf names the node that has a problem. A Redis user knows it by its host.
+func (r *Report) nodeOf(p health.Problem) string {
+	if r.Vocabulary == textfmt.Redis && p.Host != "" {
+		return r.Vocabulary.Text(p.Host + "/" + p.Service)
+	}
+	return "service " + p.Service
 }
