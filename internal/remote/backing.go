@@ -127,7 +127,10 @@ func (t *Tier) awaitWriteBack(ctx context.Context) error {
 	if wait > 0 {
 		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
-		t.Flush(ctx) // only what remains matters
+		err := t.Flush(ctx)
+		if err == nil {
+			return nil // the server keeps up, whatever other reads have evicted since
+		}
 		bytes, _ = t.writeBack()
 	}
 	if bytes >= t.s.c.MaxQueuedBytes {

@@ -29,7 +29,7 @@ func evictTo(t *testing.T, tier *Tier, key string, size int) {
 
 func TestReadsWaitForWriteBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tier := away(t, Config{})
+		tier := away(t, Config{MaxQueuedBytes: maxWriteBack})
 		tier.c.Owner = primary{}
 		evictTo(t, tier, "evicted", 2*maxWriteBack)
 		tier.take()
@@ -42,10 +42,15 @@ func TestReadsWaitForWriteBack(t *testing.T) {
 		if len(done) > 0 {
 			t.Fatal("the read has not waited")
 		}
+		evictTo(t, tier, "by another read", 2*maxWriteBack)
 		tier.finish(newBatch())
 		synctest.Wait()
 		if len(done) == 0 {
 			t.Fatal("the read still waits")
+		}
+		err := <-done
+		if !errors.Is(err, ErrDown) {
+			t.Errorf("the read has not gone to the server: %v", err)
 		}
 	})
 }
