@@ -221,7 +221,7 @@ func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error 
 		differed = true
 	}
 	if !differed {
-		return nil // waiting for other writes would prolong the time in which each eviction is one
+		return nil // a flush would delay the end of catchUp, until which every eviction is written back
 	}
 	return errors.Join(t.c.Owner.AwaitCommit(ctx), t.Flush(ctx))
 }

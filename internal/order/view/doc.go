@@ -11,7 +11,7 @@
 //
 // Each view gives votes to the hosts that are there. Of three or more voters a majority decides. Of two,
 // both decide together; or the primary alone, once the other has no lease; or the other alone, if the
-// primary ended or resigned while that lease lasted. A host whose disk refuses its vote takes part only
+// primary ended or resigned while that lease lasted. A host that cannot store its vote takes part only
 // beside a majority of others.
 //
 // # Leases

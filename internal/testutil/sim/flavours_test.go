@@ -51,7 +51,7 @@ func TestPersistence(t *testing.T) {
 	}
 }
 
-// Among the schedules of TestPersistence, these have a removal by rank from a damaged list, and a voter whose disk fails.
+// Among the schedules of TestPersistence, these have a removal by rank from a damaged list, and a disk failure during a vote.
 func TestRareDiskFaults(t *testing.T) {
 	runPlans(t, []*Plan{Make(58726), Make(62940)})
 }
