@@ -7,22 +7,6 @@ import (
 	"slices"
 )
 
-// found makes the first view, unless a better founder is in sight.
-func (m *Machine) found() {
-	better := func(p peer) bool {
-		return m.hears(&p) && p.Founder && cmp.Or(prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
-	}
-	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, better)
-	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {
-		m.install(m.firstView())
-	}
-}
-
-func (m *Machine) firstView() *View {
-	v := &View{Number: 1, Hosts: []Host{{Identity: m.self, Current: true, Votes: true}}, TakeoverAfter: m.config.TakeoverAfter}
-	return v.withEpoch(m.Host, Epoch{EpochID: EpochID{First: 1, Process: m.self.Process}, Start: m.in.Position})
-}
-
 // noticeEnd gives the lease up when this host or another knows that the primary has ended.
 func (m *Machine) noticeEnd() {
 	knows := func(p peer) bool {

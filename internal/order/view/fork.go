@@ -33,18 +33,6 @@ func (m *Machine) meetPeers() (rival bool) {
 	return rival
 }
 
-// join takes the first view. Data from files without one counts as a branch.
-func (m *Machine) join(p *peer) {
-	switch {
-	case !m.in.Unshared || m.in.Position.Writes == 0:
-		m.install(p.View)
-	case m.in.Founder:
-		m.install(m.firstView())
-	default:
-		m.giveWay(p)
-	}
-}
-
 // meet decides between the view of this host and another.
 func (m *Machine) meet(p *peer) (rival bool) {
 	behind, contested := m.View.descendsFrom(p.View)
