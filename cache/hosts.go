@@ -33,6 +33,7 @@ const (
 	ObstacleRemoved    = "removed"     // it has left, or an operator has removed it
 	ObstacleOutdated   = "outdated"    // missing hosts have gone on without it
 	ObstacleNoMajority = "no-majority" // it reaches too few votes
+	ObstacleUnrelated  = "unrelated"   // its data has no history in common with the cluster's
 )
 
 var (
