@@ -2,6 +2,12 @@
 
 package mesh
 
+import (
+	"time"
+
+	"lateral/cache"
+)
+
 // A follower may take over at once if the process of its primary has ended, so that needs a proof which no
 // network fault can give. There are three: the goodbye of a shutdown, a successor on the same seat, and the end
 // of a lifeline (lifeline.go).
@@ -39,4 +45,31 @@ func (m *Mesh) endPredecessors(l *Link) {
 			p.processEnded("another process has its listener")
 		}
 	}
+}
+
+// Ended reports whether its process is known to have ended, or has said goodbye.
+func (p *Member) Ended() bool {
+	if p.m.frontier.Ended(p.id) {
+		return true
+	}
+	member, known := p.m.c.Directory.Peer(p.id)
+	return known && p.Link() == nil && p.m.dialer.RefusesDials(member)
+}
+
+// noteConnected records the progress of a dial. member is 0 if that is not known.
+func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
+	if !isLayer(m.layer) || member == 0 {
+		return
+	}
+	p := m.roster.ensure(member)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.reached = at
+}
+
+// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
+func (p *Member) Reached() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.reached
 }

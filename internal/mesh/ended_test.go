@@ -51,7 +51,7 @@ func (w *watchedPair) start(t *testing.T, host int, id cache.NodeID, edit ...fun
 		return dial(ctx, addr)
 	}
 	s.c.NewID, s.c.Rejoined = func() cache.NodeID { return id + 10 }, func(cache.NodeID, Absence) {}
-	s.SetLayer(emptyLayer{}, 0)
+	s.SetLayer(emptyLayer{})
 	s.On.ProcessEnded.Add(func(node cache.NodeID) {
 		w.mu.Lock()
 		defer w.mu.Unlock()

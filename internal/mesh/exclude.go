@@ -240,8 +240,6 @@ func (p *Member) holdsUsLocked(now time.Time) string {
 		return fmt.Sprintf("this node's changes do not reach %s in time", p.known.name())
 	case h.in.Excluded != "" && h.ruling == obey:
 		return fmt.Sprintf("this node does not keep up, so %s writes without it: %s", p.known.name(), h.in.Excluded)
-	case h.in.Confirmed < h.catchUp:
-		return fmt.Sprintf("this node is catching up with %s, which has written without it", p.known.name())
 	}
 	return ""
 }
@@ -267,8 +265,6 @@ func (p *Member) trouble(l *Link) string {
 	defer p.mu.Unlock()
 	h := &p.health
 	switch {
-	case p.isLockedOutLocked():
-		return fmt.Sprintf("%s holds its clients back: %s", p.known.name(), lockedOut)
 	case p.excludedForLocked() != "":
 		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":
@@ -299,7 +295,5 @@ func (s *Supervisor) ExcludeSilent(unanswered []*Link, asked int, timeout time.D
 	}
 }
 
-// AwaitsLinked reports whether a region has Acks=linked, or is ordered and not released.
-func (s *Supervisor) AwaitsLinked() bool {
-	return s.hasLinked.Load() || (!s.released.Load() && len(s.OrderedRegions()) > 0)
-}
+// AwaitsLinked reports whether a region that is not ordered has Acks=linked.
+func (s *Supervisor) AwaitsLinked() bool { return s.hasLinked.Load() }

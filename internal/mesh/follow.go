@@ -197,11 +197,6 @@ func (l *Link) takeNames(s *Payload) error {
 		}
 		l.regions = append(l.regions, boundRegion{name: s.TextUpTo(cache.MaxRegion)})
 	}
-	names := make([]string, len(l.regions))
-	for i := range names {
-		names[i] = l.regions[i].name
-	}
-	l.peer.stream.LearnNames(names)
 	return s.Err()
 }
 
@@ -256,27 +251,22 @@ func (l *Link) applyChanges(s *Payload) error {
 		return err
 	}
 	p.met.Store(true)
-	l.m.layer.Advanced() // first: a client may wait for these changes
 	l.acknowledge()
 	return nil
 }
 
 // applyRecords applies records of the peer's log, of which the first has number seq.
 func (l *Link) applyRecords(seq uint64, records string) error {
-	stream := l.peer.stream
-	stream.Lock()
-	defer stream.Unlock()
-	first := seq
+	l.peer.applying.Lock()
+	defer l.peer.applying.Unlock()
 	for rest := records; rest != ""; {
 		from, err := seq, error(nil)
 		rest, seq, err = l.decode(rest, seq)
 		err = cmp.Or(l.applyBatch(from), err)
 		if err != nil {
-			stream.FailFrame()
 			return err
 		}
 	}
-	stream.EndFrame(l.m.c.Now().UnixMilli(), first, seq-1, records)
 	return nil
 }
 
@@ -326,7 +316,7 @@ func (l *Link) applyBatch(seq uint64) error {
 		// link.
 		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
 		if counts && !b.ahead[i] {
-			if err := p.stream.Receive(l, now, r, c); err != nil {
+			if err := l.applyLogged(now, r, c); err != nil {
 				return err
 			}
 		}
@@ -352,14 +342,28 @@ func (b *batch) warm() {
 	}
 }
 
+// applyLogged applies a change in its place in the peer's log.
+func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
+	if changelog.IsMark(c) { // c582e3b has those of its ordered regions in this log
+		return nil
+	}
+	err := l.apply(now, r, c, cache.FromLateral)
+	if err == nil {
+		l.peer.noteWritten(changelog.TimeOf(&c.Element))
+	}
+	return err
+}
+
+func (p *Member) noteWritten(time uint64) { p.written.Store(max(p.written.Load(), time)) }
+
+// ApplySynced applies an element of a sync.
+func (l *Link) ApplySynced(now int64, r Region, c *cache.Change) error {
+	return l.apply(now, r, c, cache.FromSync)
+}
+
 // apply hands a change to a region. A refused change is counted and does not end the link, unless
 // there is no memory for it: the peer must not take it for applied, and sends it again later.
 func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error {
-	return l.applyFor(0, now, r, c, o)
-}
-
-// applyFor is apply with the caller that watchers of the region see.
-func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o cache.Origin) error {
 	if r == nil || !l.m.c.Receive {
 		l.m.counters.unapplied.Add(1)
 		return nil
@@ -367,7 +371,7 @@ func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 	if !l.peer.Merges(r) {
 		return nil
 	}
-	if o == cache.FromLateral { // an element of a sync may be applied outside the read loop, see Layer.Defer
+	if o == cache.FromLateral {
 		l.lastAttr = r.Attributes()
 	}
 	e := &c.Element
@@ -376,7 +380,7 @@ func (l *Link) applyFor(caller uint64, now int64, r Region, c *cache.Change, o c
 		return nil
 	}
 	rep, err := r.Apply(now, cache.Command{Op: c.Op, Origin: o, Key: e.Key, Value: e.Value, Attr: e.Attr,
-		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: caller})
+		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed})
 	if !rep.Gone.IsZero() {
 		l.undo(r.Name(), e.Key, rep.Gone)
 	}

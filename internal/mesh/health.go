@@ -55,8 +55,6 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	ruling    ruling // on in.Excluded
-	obeyed    bool   // in.Excluded held this node's clients back at the last review
-	catchUp   uint64 // the Ask that the peer has to confirm before this node serves; see noteRulingLocked
 	pending   uint64 // the end of our log when the peer last had caught up
 	pendingAt time.Time
 	probe     probe
@@ -126,7 +124,6 @@ func (l *Link) takeLoaded(s *Payload) error {
 	}
 	l.heardLoaded = true
 	l.m.supervisor.wake()
-	l.m.layer.Advanced()
 	return nil
 }
 
@@ -175,7 +172,6 @@ func (l *Link) takeHealth(s *Payload) error {
 	}
 	p.mu.Unlock()
 	l.m.supervisor.wake()
-	l.m.layer.Advanced()
 	if memoryChanged && l.m.c.MemoryChanged != nil {
 		l.m.c.MemoryChanged()
 	}

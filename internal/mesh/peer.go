@@ -141,12 +141,11 @@ type Member struct {
 	rounds  rounds                    // of syncs
 	health  peerHealth
 	gap     gapRecord
-	backlog backlog
 	reached time.Time // when a dial last connected; zero if its hellos have failed
 
-	states []any // see PerMember
-	stream Stream
-	canary canary // how long changes take to reach it
+	states   []any      // see PerMember
+	applying sync.Mutex // held while its log is applied, since two links may overlap; it comes before all other locks
+	canary   canary     // how long changes take to reach it
 
 	watched      atomic.Bool   // the supervisor waits for its acknowledgements
 	ended        atomic.Bool   // discovery is notified that its process has ended
@@ -236,7 +235,6 @@ func (p *Member) ack(seq uint64) {
 // advanced wakes the goroutines that wait for the peer to have more.
 func (p *Member) advanced() {
 	p.m.ackers.Wake()
-	p.m.layer.Advanced()
 	if p.watched.Load() {
 		p.m.supervisor.wake()
 	}

@@ -8,8 +8,9 @@ import (
 	"lateral/internal/coherence"
 )
 
-// Once a node has a view, its ordered regions follow the log of package order, and the mesh has released them. It
-// then merges such a region only with peers that have it in another mode, as while the mode is changed host by host.
+// Ordered regions follow the log of package order. The mesh merges such a region only with peers that have it in
+// another mode, as while the mode is changed host by host. Until the node has a view the mesh also looks for such
+// peers before the region counts as loaded. With the view it releases the region, which then waits for none.
 
 // ReleaseOrdered releases the ordered regions, present and future, for good. It takes no lock.
 func (m *Mesh) ReleaseOrdered() {
@@ -55,7 +56,7 @@ func (p *Member) needsMirror() bool {
 
 // Merges reports whether the member's changes and elements of a region are applied here.
 func (p *Member) Merges(r Region) bool {
-	if !p.m.Released(r) {
+	if !isOrderedRegion(r) {
 		return true
 	}
 	p.mu.Lock()
@@ -77,7 +78,7 @@ func (p *Member) Replicates(region string) bool {
 func (p *Member) replicatesLocked(region string) bool {
 	mode := p.shares[region]
 	if mode == coherence.Ordered {
-		return !p.m.supervisor.IsReleased(region)
+		return !slices.Contains(p.m.supervisor.OrderedRegions(), region)
 	}
 	return mode.Replicated()
 }

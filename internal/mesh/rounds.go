@@ -181,7 +181,6 @@ func (l *Link) Compared() {
 	l.proven.Store(true)
 	l.m.ackers.Wake()
 	l.m.supervisor.wake()
-	l.m.layer.Advanced()
 }
 
 // SyncedRegion returns the number of the last complete round if it compared this region,
@@ -197,4 +196,14 @@ func (p *Member) Donated(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region) && p.rounds.regions[region] >= max(1, p.health.loaded[region])
+}
+
+// Compare asks for a round with the member, which begins now or with its next link.
+func (p *Member) Compare() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rounds.ask()
+	if p.active != nil {
+		p.active.pokeSync()
+	}
 }

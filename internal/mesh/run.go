@@ -39,7 +39,6 @@ func New(c Config) *Mesh {
 	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
 	m.roster.newMember = func(id cache.NodeID) *Member {
 		p := &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
-		p.stream = m.layer.NewStream(p)
 		for _, create := range m.memberStates {
 			p.states = append(p.states, create(p))
 		}
@@ -65,7 +64,7 @@ func New(c Config) *Mesh {
 	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
 		poke: make(chan struct{}, 1), loads: map[string]*load{}}
 	m.SetLeases(noLeases{})
-	m.SetLayer(noLayer{}, 0)
+	m.SetLayer(noLayer{})
 	m.SetRepairs(noRepairs{})
 	return m
 }

@@ -38,7 +38,6 @@ type Supervisor struct {
 	hasLinked    atomic.Bool              // one of them has Acks=linked, and is not ordered
 	ackTimeout   atomic.Int64             // ns: the longest of the regions with Acks=linked, and at least usualTimeout
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
-	confirmTime  time.Duration            // see SetLayer
 	large        largeChanges
 
 	released  atomic.Bool // see Mesh.ReleaseOrdered
@@ -67,7 +66,7 @@ type Supervisor struct {
 	memory   Memory    // of this node
 	changed  chan struct{}
 
-	orderLoaded bool // the ordered regions have been loaded; see Readiness
+	orderLoaded bool // the ordered regions have been loaded; see reviewOrdered
 }
 
 func (s *Supervisor) wake() {
@@ -168,8 +167,8 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 		s.resuming = time.Time{}
 	}
 	holding, excluding := s.reviewPeers(peers, now)
-	s.hold(cmp.Or(holding, s.reviewIsolation(peers), s.layer.Lacking()))
-	s.layer.Reviewed(s.readiness())
+	s.hold(cmp.Or(holding, s.reviewIsolation(peers)))
+	s.layer.Reviewed(s.reviewOrdered())
 	switch {
 	case s.holding != "" || !s.resuming.IsZero():
 		s.setGates(0)
@@ -256,11 +255,8 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 		r.Others = keepingUp // which does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
-	p.lockOutLocked(&r)
 	h.ruling = p.ruleLocked(&r)
 	r.Overruled = h.ruling == overrule
-	p.noteRulingLocked()
-	r.Ask = max(r.Ask, h.catchUp)
 	r.Confirmed = h.out.Confirmed
 	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "") // before the check, so that no acknowledgement is missed
 	if p.caughtUpLocked(h.askedAt) {

@@ -115,7 +115,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e.mesh = mesh.New(mc)
 	if e.isOrdered() {
 		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
-		e.order = transport.Attach(e.mesh, transport.Config{Merging: n.merging, Atomic: n.Atomic()})
+		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
 		e.gossip = gossip.New(e.mesh, n.shared)
 		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)

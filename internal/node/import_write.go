@@ -93,7 +93,7 @@ func (w importWriter) start(ctx context.Context, b commands.Batch) <-chan error 
 		outcome <- w.writeHere(ctx, b)
 		return outcome
 	}
-	b.Start(ctx, w.n.Order(), w.writeAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
+	b.Start(w.n.Order(), w.writeAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
 	return outcome
 }
 
@@ -188,7 +188,7 @@ func (w importWriter) Write(ctx context.Context, puts []bulk.Put) <-chan error {
 func (x orderedEngine) settleImport(ctx context.Context) (version uint64, err error) {
 	x.awaitPeers(ctx, importSettle) // those that only replicate the region
 	receipts := make(chan commands.Receipt, 1)
-	commands.Batch{}.Start(ctx, x.order, importWriter{x.n}.writeAsPrimary, func(r commands.Receipt) { receipts <- r })
+	commands.Batch{}.Start(x.order, importWriter{x.n}.writeAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
 	return receipt.Time, receipt.Err
 }

@@ -49,11 +49,11 @@ type orderedLog struct {
 // Append also serves the peers that share the region outside the order.
 func (l orderedLog) Append(c *cache.Change) {
 	l.n.noteOrdered(&c.Element)
-	taken := l.order.Append(c)
-	if taken && c.Op == cache.Put {
+	l.order.Append(c)
+	if c.Op == cache.Put {
 		l.n.coverage.raise(c.Element.Stamp)
 	}
-	if !taken || (l.MirrorsOrdered() && !changelog.IsEffect(c)) {
+	if l.MirrorsOrdered() && !changelog.IsEffect(c) {
 		l.Mesh.Append(c)
 	}
 }

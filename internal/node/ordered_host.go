@@ -50,7 +50,7 @@ func (n *Node) openOrder() error {
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
 		Spare: n.limiter.spare,
-		HasIP: n.hasIP, MayFound: e.foundsViews, AwaitsFiles: e.awaitsFiles, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
+		HasIP: n.hasIP, MayFound: e.foundsViews, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
 	for _, r := range e.orderedConfigs() {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/invariant"
 	"lateral/internal/valuecodec"
 )
 
@@ -23,8 +22,6 @@ type Call struct {
 	done    func(reply []byte, err error)
 
 	since     time.Time // from when it counts as waiting for a primary
-	here      bool      // only this member can run it
-	wants     bool      // it counts in Order.wanting
 	withdrawn bool
 
 	attempt
@@ -36,7 +33,7 @@ type attempt struct {
 	to    *member // nil: this member
 	link  Link    // nil if that has ended, or to is nil
 	claim uint64
-	gaps  uint64 // Progress.Gaps of to
+	gaps  uint64 // following.gaps when it was sent
 	at    time.Time
 
 	parked   bool // by this member itself
@@ -69,7 +66,7 @@ var (
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
 func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
-	c := &Call{service: s, payload: payload, done: done, since: time.Now(), here: len(payload) > compatMaxRequest && !o.HasViews()}
+	c := &Call{service: s, payload: payload, done: done, since: time.Now()}
 	o.mu.Lock()
 	closed := o.closed
 	if !closed {
@@ -147,7 +144,6 @@ func (o *Order) withdraw(c *Call) (unsent bool) {
 	i := slices.Index(o.calls.waiting, c)
 	if i >= 0 {
 		o.calls.waiting = slices.Delete(o.calls.waiting, i, i+1)
-		o.setWants(c, false)
 		return true
 	}
 	if o.calls.sent[c.id] == c {
@@ -165,32 +161,14 @@ func (o *Order) sendWithdrawal(c *Call) {
 	}
 }
 
-func (o *Order) setWants(c *Call, wants bool) {
-	if c.wants == wants {
-		return
-	}
-	c.wants = wants
-	if wants {
-		o.wanting++
-	} else {
-		o.wanting--
-	}
-	o.wake()
-}
-
-// parkedOwn keeps a call that waits for an item from holding on to the role of the primary.
+// parkedOwn notes that a call waits for an item, which does not count as waiting for a primary.
 func (o *Order) parkedOwn(id uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if c := o.calls.sent[id]; c != nil {
 		c.parked = true
-		o.setWants(c, false)
 	}
 }
-
-// reparkAfter is the pause before this member takes the role back for a call that was parked here.
-// Without it, two members with such calls would do nothing else.
-const reparkAfter = 100 * time.Millisecond
 
 // retryAfter is the pause before a primary is sent a request again that it has not run.
 const retryAfter = 10 * time.Millisecond
@@ -205,12 +183,8 @@ func (o *Order) sendWaiting(now time.Time) {
 	last := len(o.calls.waiting) - 1
 	kept := o.calls.waiting[:0]
 	for i, c := range o.calls.waiting {
-		resting := c.here && c.parked && now.Sub(c.since) < reparkAfter
-		if c.here && !o.state.Acting && !resting {
-			o.setWants(c, true)
-		}
 		tooSoon := c.claim == claim && now.Sub(c.at) < retryAfter
-		if vacant || tooSoon || (to != nil && !o.maySend(c)) {
+		if vacant || tooSoon {
 			kept = append(kept, c)
 			continue
 		}
@@ -236,7 +210,7 @@ func (o *Order) send(c *Call, a attempt, single bool) {
 		o.queue.push(job{request: r})
 		return
 	}
-	c.link, c.gaps = a.to.link, o.gaps(a.to)
+	c.link, c.gaps = a.to.link, o.following.gaps
 	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
 	if len(c.payload) > maxCopied {
@@ -276,24 +250,20 @@ func (o *Order) takeOwnReply(id uint64, s status, reply []byte) {
 	case c == nil:
 	case s == statusDone:
 		o.finish(c, reply, nil, &then)
-	case s == statusUnsuited:
-		o.finish(c, nil, errUnsuited, &then)
 	default:
 		o.takeRefusal(c, s, &then)
 	}
 }
 
 func (o *Order) takeRefusal(c *Call, s status, then *callbacks) {
-	if s != statusNotRun && s != statusUnsuited {
-		o.finish(c, nil, errDeposed, then)
-		return
-	}
-	if s == statusUnsuited && o.HasViews() {
+	switch s {
+	case statusNotRun:
+		o.resend(c, then)
+	case statusUnsuited:
 		o.finish(c, nil, errUnsuited, then)
-		return
+	default:
+		o.finish(c, nil, errDeposed, then)
 	}
-	c.here = c.here || s == statusUnsuited
-	o.resend(c, then)
 }
 
 // resend follows an attempt that has had no effect.
@@ -312,25 +282,15 @@ func (o *Order) resend(c *Call, then *callbacks) {
 
 func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
 	delete(o.calls.sent, c.id)
-	o.setWants(c, false)
 	then.add(func() { c.done(reply, err) })
 }
 
 // deliverAnswered delivers each reply once its changes have been applied here.
 func (o *Order) deliverAnswered(then *callbacks) {
-	var of *member
-	var intact uint64
-	var valid bool
+	f := &o.following
 	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
-		if c.to != of {
-			of = c.to
-			intact, valid = o.applied(of)
-		}
-		if (c.position > 0 || c.service == barrier) && (!valid || intact < c.position) {
+		if (c.position > 0 || c.service == barrier) && (!f.whole || f.applied < c.position) {
 			return false
-		}
-		if invariant.Enabled && !o.HasViews() {
-			c.checkApplied()
 		}
 		o.finish(c, bytesOf(c.reply), nil, then)
 		return true
@@ -343,14 +303,6 @@ func (o *Order) deliverAll(then *callbacks) {
 		o.finish(c, bytesOf(c.reply), nil, then)
 	}
 	o.calls.answered = nil
-}
-
-// gaps returns a number that changes when this member skips a part of a primary's log.
-func (o *Order) gaps(primary *member) uint64 {
-	if o.HasViews() {
-		return ^o.following.gaps
-	} // unlike any count of the mesh
-	return primary.peer.Progress().Gaps
 }
 
 // orphanCalls is called when the link with a member ends, or another has become the primary.
@@ -374,7 +326,7 @@ func (o *Order) orphanCalls(m *member) {
 }
 
 func (o *Order) reviewCalls(now time.Time, then *callbacks) {
-	if orphans := o.calls.orphans; len(orphans) > 0 && !slices.ContainsFunc(orphans, (*Call).awaitsLog) {
+	if orphans := o.calls.orphans; len(orphans) > 0 {
 		o.calls.orphans = nil
 		done := func(_ []byte, err error) { o.resolve(orphans, err) }
 		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
@@ -422,18 +374,11 @@ func (o *Order) resolve(orphans []*Call, barrierErr error) {
 		if o.calls.sent[c.id] != c { // the Order is closed
 			continue
 		}
-		progress := c.to.peer.Progress()
-		missed := progress.Gaps != c.gaps || c.to.recovery.reached > progress.Received
-		applied := c.ran || (c.answered && c.position <= max(progress.Intact, c.to.recovery.reached))
-		if o.HasViews() {
-			missed = c.gaps != o.gaps(c.to)
-			applied = c.ran && !missed
-		}
+		missed := c.gaps != o.following.gaps
+		applied := c.ran && !missed
 		switch {
 		case barrierErr == nil && applied && c.hasReply:
 			o.finish(c, bytesOf(c.reply), nil, &then)
-		case barrierErr == nil && c.awaitsLog():
-			o.calls.orphans = append(o.calls.orphans, c)
 		case barrierErr != nil, missed, applied:
 			o.finish(c, nil, errOutcomeLost, &then)
 		default: // also if it was answered, but no survivor has its changes

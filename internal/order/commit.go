@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/invariant"
 )
 
 // A commit is a reply that waits until every member that answers reads has the log up to a position.
@@ -32,10 +31,7 @@ var (
 
 // Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
 func (t *Term) Alone() bool {
-	if t.order.HasViews() {
-		return t.order.alone.Load() && !t.doubted()
-	}
-	return !t.order.company.Load() && !t.doubted()
+	return t.order.alone.Load() && !t.doubted()
 }
 
 // Err returns an error if another member is known to have acted as the primary since the term began.
@@ -81,21 +77,14 @@ func (o *Order) addCommit(c commit, then *callbacks) {
 		then.add(func() { c.done(errClosedInDoubt) })
 		return
 	}
-	if invariant.Enabled && !o.HasViews() {
-		o.checkPosition(c.position)
-	}
 	c.number, c.since = o.lastCommit.Add(1), time.Now()
 	o.commits = append(o.commits, c)
-	if o.reviewed.IsZero() && !o.HasViews() {
-		o.wake()
-	}
 }
 
 // A quorum is how far the members that are waited for have acknowledged.
 type quorum struct {
 	slowest       *member
 	least, second uint64
-	members       int
 }
 
 func (o *Order) quorum() quorum {
@@ -109,7 +98,6 @@ func (o *Order) quorum() quorum {
 }
 
 func (q *quorum) add(m *member, acked uint64) {
-	q.members++
 	if acked < q.least {
 		q.slowest, q.least, q.second = m, acked, q.least
 	} else {
@@ -128,10 +116,6 @@ func (q *quorum) without(m *member) uint64 {
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
 func (o *Order) advanceLocked(then *callbacks) {
-	if !o.HasViews() {
-		o.advanceCompat(then)
-		return
-	}
 	q, leads := o.quorum(), o.leading.Load()
 	o.log.Pin(q.least)
 	if leads {

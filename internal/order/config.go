@@ -16,24 +16,13 @@ import (
 // Config is the mesh as an Order uses it. All fields but Atomic are required. The functions must not block, and
 // may be called under the locks of the Order.
 type Config struct {
-	ID   func() cache.NodeID // of this member, which changes when it rejoins
 	Node cache.NodeID
 	Name string
 
-	Silence     time.Duration // after which a link with a claimant is ended
+	Silence     time.Duration // after which a link with the primary is ended
 	LinkTimeout time.Duration
 
-	Now    func() time.Time  // the clock of lifetimes
-	Logged func() uint64     // the end of this member's log
-	Mark   func(mark string) // appends a mark to the log, without waking its readers
-	Flush  func()            // wakes them
-	// Overdue is called again and again while a change waits for some peers. They are to be excluded
-	// when their time is over.
-	Overdue func(change uint64, waited time.Duration, late []Peer)
-	// Lacking is called when the result of Order.Lacking has changed.
-	Lacking func()
-	// Merging is called before the first change of a member that has had another primary since a time.
-	Merging func(with string, began time.Time)
+	Now func() time.Time // the clock of lifetimes
 	// Atomic is called at the beginning and the end of each group, of this member or another. It may be nil.
 	Atomic func(open bool)
 
@@ -52,7 +41,6 @@ type Peer interface {
 	Ended() bool
 	// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
 	Reached() time.Time
-	compatPeer
 }
 
 // A Link is one connection with a peer. No method blocks.
@@ -102,7 +90,6 @@ type Host struct {
 	HasIP        func(ip string) bool
 	MayFound     func() bool
 	Spare        func() int64 // bytes that the log may take beyond its limit; may be nil
-	AwaitsFiles  func() bool  // of a host that may run c582e3b
 	Room         func() Room
 	LacksRoom    func() bool        // see Order.LacksRoom; may be nil
 	CommonAhead  func() int64       // see Order.CommonAhead; may be nil

@@ -63,7 +63,7 @@ func (o *Order) endLead() {
 	for _, f := range o.followers {
 		f.unsubscribe()
 	}
-	o.followers, o.state.Claim, o.state.Served = nil, 0, false
+	o.followers, o.state.Claim = nil, 0
 	o.leading.Store(false)
 	o.alone.Store(false)
 	o.host.Copy.Limit(0, "")
@@ -326,9 +326,7 @@ const keptForAbsent = 24 * time.Hour
 func (o *Order) trimLongLog() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.HasViews() {
-		o.trimLog()
-	}
+	o.trimLog()
 }
 
 // retainLog lends the log spare memory for the followers that writes do not wait for. The log of a refill

@@ -54,8 +54,8 @@
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
-//   - A node with protocol 7 or less, or with Mode=replicate, replicates the region but writes on its
-//     own, as does a Java node. For the first two, lateral mesh reports that there is no single order.
+//   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
+//     first, lateral mesh reports that there is no single order.
 //
 // # Messages
 //

@@ -71,14 +71,6 @@ func (o *Order) unsubscribe() {
 	}
 }
 
-// applied returns up to where this member has the log of its primary.
-func (o *Order) applied(primary *member) (index uint64, valid bool) {
-	if !o.HasViews() {
-		return primary.peer.Progress().Intact, true
-	}
-	return o.following.applied, o.following.whole
-}
-
 // ReceiveLog applies a frame of package replica. It waits for the gate.
 func (o *Order) ReceiveLog(l Link, frame string) error {
 	f := &o.following

@@ -37,12 +37,9 @@ type answer struct {
 
 // The first byte of a mark.
 const (
-	BeginMark = string(rune(replica.BeginMark))
+	beginMark = string(rune(replica.BeginMark))
 	endMark   = replica.EndMark
 )
-
-// IsEndMark reports whether a mark of this member ends a group.
-func IsEndMark(mark string) bool { return mark[0] == endMark }
 
 // maxRecorded is the largest reply that an end mark includes. A request with a larger one is in doubt
 // if the primary is lost before it has answered.
@@ -89,13 +86,10 @@ func (o *Order) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	needed := o.company.Load()
-	if o.HasViews() {
-		needed = o.writers.Load() > 0
-	} // a writer may outlast its term, and the group then has none
+	needed := o.writers.Load() > 0 // a writer may outlast its term, and the group then has none
 	g.marked = needed && !mutant.Off(mutant.GroupIsAppliedWhole)
 	if g.marked {
-		o.mark(BeginMark)
+		o.mark(beginMark)
 	}
 }
 
@@ -136,7 +130,7 @@ func (o *Order) closeGroup() (due bool) {
 	g.partial.Store(false)
 	g.mu.Unlock()
 	o.noteWhole()
-	if marked && o.HasViews() {
+	if marked {
 		o.marker.mark(o.log, true)
 	}
 	o.atomic(false)
@@ -145,7 +139,7 @@ func (o *Order) closeGroup() (due bool) {
 	if answered {
 		o.commitAnswers()
 	}
-	return answered || (marked && !o.HasViews())
+	return answered
 }
 
 func (g *group) endMark() string {
@@ -233,5 +227,5 @@ func (o *Order) AwaitWhole() {
 
 // repliesAtOnce reports whether the origin of a request need not wait for the log, as it reads no copy of its own.
 func (o *Order) repliesAtOnce(r *Request) bool {
-	return o.HasViews() && !r.Local() && r.service != barrier && !o.View().IsCurrent(r.node)
+	return !r.Local() && r.service != barrier && !o.View().IsCurrent(r.node)
 }

@@ -5,7 +5,6 @@ package order
 import (
 	"cmp"
 	"encoding/json"
-	"reflect"
 	"slices"
 	"time"
 
@@ -24,7 +23,7 @@ type heartbeat struct {
 // announce sends the state where it is news, or is due as a heartbeat. stepped says that the machine
 // has not changed since its result was put in force.
 func (o *Order) announce(now time.Time, stepped bool) {
-	changed := !reflect.DeepEqual(&o.state, &o.announced)
+	changed := o.state != o.announced
 	o.announced = o.state
 	ticked := false
 	for _, m := range o.members {
@@ -33,7 +32,7 @@ func (o *Order) announce(now time.Time, stepped bool) {
 		}
 		due := changed || m.beaten.IsZero() || (now.Sub(m.beaten) >= o.config.Silence/beatsPerSilence && o.beatsFor(m) && m.link.Idle())
 		var rules *view.Heartbeat
-		if stepped && m.state.Views {
+		if stepped {
 			rules = o.rulesFor(m, due)
 		}
 		if !due && rules == nil {
@@ -44,7 +43,7 @@ func (o *Order) announce(now time.Time, stepped bool) {
 			ticked = true
 		}
 		m.link.Send(o.heartbeat(rules), true)
-		if stepped || o.views.machine == nil {
+		if stepped {
 			m.beaten = now
 		}
 	}
@@ -56,8 +55,6 @@ func (o *Order) beatsFor(m *member) bool {
 	switch {
 	case !m.watched.IsZero():
 		return true
-	case !m.state.Views:
-		return false
 	case !o.vacant.IsZero(), m.received.View.ID() != v.ID():
 		return true
 	}
@@ -103,7 +100,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	o.reviewScripts(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
 	rules, v := h.Rules, &o.views
-	if rules == nil || v.machine == nil {
+	if rules == nil {
 		return nil
 	}
 	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || rules.View.Check() != nil {

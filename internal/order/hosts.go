@@ -104,7 +104,7 @@ func (o *Order) Unready() string {
 	}
 	var missing []string
 	for _, h := range v.Hosts {
-		linked := o.best(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
+		linked := o.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
 		if h.ID != own.ID && !linked {
 			missing = append(missing, o.nameOf(h))
 		}
@@ -196,7 +196,7 @@ func (o *Order) Takeover(ctx context.Context) error {
 // without progress, and then returns the name of that host.
 func (o *Order) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
 	settled := func() bool {
-		m := o.best(func(m *member) bool {
+		m := o.find(func(m *member) bool {
 			return m.stays() && !m.received.Witness && m.state.Refused == "" && !o.View().HasRemoved(m.received.ID)
 		})
 		if m == nil || !o.leading.Load() || o.Replicas() > 0 {
@@ -221,7 +221,7 @@ func (o *Order) AwaitSuccessor(ctx context.Context, patience time.Duration) (lac
 // maxSuccessorRounds ends the wait for a refill that starts over again and again.
 const maxSuccessorRounds = 60
 
-func (m *member) stays() bool { return m.votes() && m.state.Views && !m.received.Stopping }
+func (m *member) stays() bool { return m.votes() && !m.received.Stopping }
 
 // Stop has the others go on without this member, and waits briefly until they do.
 func (o *Order) Stop(ctx context.Context) {
@@ -229,7 +229,7 @@ func (o *Order) Stop(ctx context.Context) {
 	o.awaitView(ctx, o.config.Silence*5/4, func() bool {
 		v := o.View()
 		own := v.Host(o.views.self)
-		heir := o.best(func(m *member) bool { return m.stays() && v.IsCurrent(m.process) })
+		heir := o.find(func(m *member) bool { return m.stays() && v.IsCurrent(m.process) })
 		return heir == nil || own.Process != o.config.Node || (!own.Current && !own.Votes)
 	})
 }

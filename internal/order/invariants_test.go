@@ -32,26 +32,13 @@ func TestInvariants(t *testing.T) {
 			check: func(x *openGroup) { x.request.checkAnswer() },
 			call:  func(x *openGroup) { x.request.Answer(nil) },
 		},
-		"falls from 10 to 9": {
-			fault: func(x *openGroup) { x.commits = []commit{{position: 10}} },
-			check: func(x *openGroup) { x.checkPosition(9) },
-			call:  func(x *openGroup) { x.Term().Commit(nil) },
-		},
-		"before it is committed": {
-			fault: func(x *openGroup) { x.members[2].counted = Progress{Awaited: true, Acked: 8} },
-			check: func(x *openGroup) { x.checkCommitted(&commit{position: 9}) },
-		},
-		"before it is applied": {
-			fault: func(x *openGroup) { x.members[2].peer = laggard{} },
-			check: func(x *openGroup) { (&Call{attempt: attempt{to: x.members[2], position: 9}}).checkApplied() },
-		},
 		"differs from the term": {
 			fault: func(x *openGroup) { x.term.Store(nil) },
 			check: func(x *openGroup) { x.checkRole() },
 			call:  func(x *openGroup) { x.review() },
 		},
-		"no full copy": {
-			fault: func(x *openGroup) { x.state.Fitness = Unloaded },
+		"without a view": {
+			fault: func(x *openGroup) { x.views.view.Store(nil) },
 			check: func(x *openGroup) { x.checkRole() },
 		},
 		"left more often": {
@@ -65,7 +52,7 @@ func TestInvariants(t *testing.T) {
 			finders = append(finders, c.call)
 		}
 		for _, find := range finders {
-			x := newOpenGroup(t)
+			x := newOpenGroup()
 			c.check(x)
 			c.fault(x)
 			if got := invariant.Catch(func() { find(x) }); !strings.Contains(string(got), want) {
@@ -81,15 +68,15 @@ type openGroup struct {
 	request *Request
 }
 
-func newOpenGroup(t *testing.T) *openGroup {
-	o := actingWithFollower(t, fakePeer{2})
+func newOpenGroup() *openGroup {
+	o := newHost(nil, nil)
 	o.gate.Lock()
 	o.Begin()
 	return &openGroup{o, &Request{order: o}}
 }
 
 func TestGroupsDoNotNest(t *testing.T) {
-	o := newOpenGroup(t)
+	o := newOpenGroup()
 	begin := func() { o.checkGroup(false) }
 	if invariant.Enabled {
 		begin = o.Begin

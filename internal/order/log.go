@@ -10,31 +10,23 @@ import (
 	"lateral/internal/gate"
 )
 
-// Append adds a change of an ordered region to the log, which sends it at the next Flush. Without a view
-// it reports false, and the mesh's log is to take the change.
-func (o *Order) Append(c *cache.Change) (taken bool) {
+// Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
+// logs, so other members drop the change.
+func (o *Order) Append(c *cache.Change) {
 	o.Changing()
-	if !o.HasViews() {
-		return false
-	}
 	if o.writers.Load() > 0 {
 		o.log.Append(c)
-		return true
+		return
 	}
-	term := o.Enter() // a renewal for an old peer has none
+	term := o.Enter() // a change that the region makes by itself has none
 	if term != nil {
 		o.log.Append(c)
 		o.Leave()
 	}
-	return true
 }
 
 // mark appends a mark: a removal without a version, which changes no region.
 func (o *Order) mark(mark string) {
-	if !o.HasViews() {
-		o.config.Mark(mark)
-		return
-	}
 	c := cache.Change{Op: cache.Remove}
 	c.Element.Value.Bytes = mark
 	o.log.Append(&c)
@@ -42,9 +34,6 @@ func (o *Order) mark(mark string) {
 
 // logEnd returns the position that the writes so far wait for.
 func (o *Order) logEnd() uint64 {
-	if !o.HasViews() {
-		return o.config.Logged()
-	}
 	p, _ := o.log.Position()
 	return p.Index
 }
@@ -53,7 +42,6 @@ func (o *Order) logEnd() uint64 {
 // client has seen on any host.
 func (o *Order) flushLog() {
 	if !o.leading.Load() {
-		o.config.Flush()
 		return
 	}
 	epoch, commits, end := o.View().Epoch(), o.lastCommit.Load(), o.logEnd()

@@ -79,17 +79,17 @@ func (o *Order) receiveTick(from *member, t Tick) {
 	}
 	o.reviewTick()
 	if from.tick == (Tick{}) {
-		from.tick = compatTick(t)
+		from.tick = t
 	}
 	o.reviewTick()
 }
 
 func (o *Order) reviewTick() {
 	m := o.primary
-	if m == nil || m.tick == (Tick{}) || (!o.HasViews() && !o.state.Fitness.serves()) {
+	if m == nil || m.tick == (Tick{}) {
 		return
 	}
-	if applied, valid := o.applied(m); valid && applied >= m.tick.Logged {
+	if f := &o.following; f.whole && f.applied >= m.tick.Logged {
 		o.ticks.reached.Store(m.tick.Time)
 		m.tick = Tick{}
 	}

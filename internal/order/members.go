@@ -4,7 +4,6 @@ package order
 
 import (
 	"fmt"
-	"reflect"
 	"time"
 
 	"lateral/cache"
@@ -16,7 +15,7 @@ type member struct {
 	id      cache.NodeID
 	peer    Peer
 	link    Link  // nil while it has none
-	ordered bool  // it takes part in elections
+	ordered bool  // it takes part in the order
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
@@ -34,28 +33,29 @@ type member struct {
 	gone    bool      // it has no link, and nothing waits for it any more
 	watched time.Time // since when it has to send heartbeats; zero if it has not
 	beaten  time.Time // when it was last sent the state
-
-	compatMember
 }
 
 func (m *member) votes() bool { return m.link != nil && m.ordered }
+
+// find returns the member with the smallest id among those that match, or nil.
+func (o *Order) find(matches func(*member) bool) (found *member) {
+	for _, m := range o.members {
+		if matches(m) && (found == nil || m.id < found.id) {
+			found = m
+		}
+	}
+	return found
+}
 
 // Hello returns the State for the first frame of a link.
 func (o *Order) Hello() *State {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := o.state
-	if s.Acting {
-		s.Wrote = o.config.Logged() // see wasApart
-	}
-	s.Merged = !o.merged.IsZero() && time.Since(o.merged) < o.config.LinkTimeout
-	return &s
+	return new(o.state)
 }
 
 // Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
 func (o *Order) Linked(p Peer, l Link, hello *State) {
-	var then callbacks
-	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
@@ -71,15 +71,9 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	m.beaten = time.Time{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
-	m.recovery = recovery{reached: m.recovery.reached}
 	o.company.Store(true)
-	if hello != nil && !o.HasViews() {
-		o.linkedBeforeViews(m, hello, &then)
-	}
 	if hello != nil {
-		state := *hello
-		state.Merged = false // else the first heartbeat would count as a change
-		o.takeState(m, state)
+		o.takeState(m, *hello)
 	}
 	m.gone = false
 	o.wake()
@@ -107,11 +101,8 @@ func (o *Order) unlink(m *member, now time.Time) {
 }
 
 func (o *Order) takeState(m *member, s State) {
-	if reflect.DeepEqual(s, m.state) && !m.beaten.IsZero() { // a heartbeat
+	if s == m.state && !m.beaten.IsZero() { // a heartbeat
 		return
-	}
-	if !o.HasViews() {
-		o.noteRival(m, &s)
 	}
 	m.state = s
 	if s.Watches {
@@ -140,7 +131,7 @@ func (o *Order) reviewMembers(now time.Time, then *callbacks) (unsettled bool) {
 		case !m.gone:
 			m.gone = o.givesUp(m, now)
 			unsettled = unsettled || !m.gone
-		case m.led, m == o.primary, now.Sub(m.lostAt) < keepEnded:
+		case m == o.primary, now.Sub(m.lostAt) < keepEnded:
 		case m.peer.Ended(), now.Sub(m.lostAt) > keepGone:
 			delete(o.members, id)
 		}
@@ -163,7 +154,7 @@ func (o *Order) givesUp(m *member, now time.Time) bool {
 	return lost >= o.grace() && now.Sub(o.resumed) >= 2*o.grace()
 }
 
-// watch ends the link between a claimant and another member if it is silent.
+// watch ends the link between the primary and another member if it is silent.
 func (o *Order) watch(m *member, now time.Time, then *callbacks) {
 	if !m.votes() || (o.state.Claim == 0 && m.state.Claim == 0) {
 		m.watched = time.Time{}

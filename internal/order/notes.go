@@ -35,7 +35,7 @@ func (o *Order) ReadNotes(read NoteReader) {
 func (o *Order) NotesWanted() bool { return o.notes.wanted.Load() }
 
 func (o *Order) reviewNotes() {
-	o.notes.wanted.Store(o.best(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
+	o.notes.wanted.Store(o.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
 }
 
 // Note appends a note for the next change of a key.

@@ -38,10 +38,10 @@ type Order struct {
 
 	term    atomic.Pointer[Term] // nil unless this member acts
 	writers atomic.Int64         // between Enter and Leave
-	doubts  atomic.Uint64        // how often a rival has turned up that writes had been waiting for
+	doubts  atomic.Uint64        // how often the copy has been given up, with the writes under way
 	company atomic.Bool          // a member has a link, or has not been given up yet
-	fitness atomic.Uint32
-	busy    atomic.Bool // see PrimaryBusy
+	loaded  atomic.Bool          // see SetLoaded
+	busy    atomic.Bool          // see PrimaryBusy
 
 	leading     atomic.Bool   // it is the primary of the view
 	alone       atomic.Bool   // and has neither followers nor files
@@ -60,7 +60,7 @@ type Order struct {
 	reads   []read
 
 	views         views
-	upgrade       upgrade
+	restored      bool // the copy has begun with keys from files
 	following     following
 	followers     map[cache.NodeID]*follower // by process; nil unless it leads
 	allPresent    time.Time                  // when no host was absent last
@@ -71,28 +71,18 @@ type Order struct {
 	reviewed  time.Time // zero while reviews are not periodic
 	resumed   time.Time // the end of the last pause of this process
 	vacant    time.Time // since when no primary acts; zero while one does
-
-	election
 }
 
-// New returns an Order that is not running yet.
+// New returns an Order that is not running yet. Open must follow.
 func New(c Config) *Order {
 	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}}
 	o.queue.poke = make(chan struct{}, 1)
 	o.queue.parked = map[requestKey]*Request{}
 	o.calls.sent = map[uint64]*Call{}
-	o.stable.Store(KeepNothing)
+	o.state.compatState = ownCompatState
 	o.life, o.end = context.WithCancel(context.Background())
 	o.vacant = time.Now()
-	o.ticks.own.Time = 1 // see compatTick
 	return o
-}
-
-// SetFitness is called when the fitness of this member may have changed.
-func (o *Order) SetFitness(f Fitness) {
-	if Fitness(o.fitness.Swap(uint32(f))) != f {
-		o.wake()
-	}
 }
 
 func (o *Order) wake() {
@@ -135,10 +125,8 @@ func (o *Order) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		timer.Reset(o.review())
-		if o.HasViews() {
-			flusher.flush() // evictions have no commit
-			o.views.recorder.store(o.views.recorder.latest, o.config.Silence/8)
-		}
+		flusher.flush() // evictions have no commit
+		o.views.recorder.store(o.views.recorder.latest, o.config.Silence/8)
 	}
 }
 
@@ -152,17 +140,15 @@ func (o *Order) review() (next time.Duration) {
 	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
 		o.resumed = now
 	}
-	o.state.Fitness = Fitness(o.fitness.Load())
 	unsettled := o.reviewMembers(now, &then)
 	o.reviewNotes()
 	o.reviewScripts(&then)
-	o.reviewRole(&then)
+	o.reviewRole()
 	now = time.Now() // the disk may have taken its time
 	o.reviewTick()
-	o.announce(now, o.views.machine != nil)
+	o.announce(now, true)
 	o.sendVotes()
 	o.advanceLocked(&then)
-	o.reviewCommits(now, &then)
 	o.reviewCalls(now, &then)
 	if invariant.Enabled {
 		o.checkRole()
@@ -176,17 +162,12 @@ func (o *Order) review() (next time.Duration) {
 	return o.nextReview(unsettled)
 }
 
-func (o *Order) reviewRole(then *callbacks) {
-	if o.views.machine == nil {
-		o.reviewCompat(time.Now())
-		return
-	}
+func (o *Order) reviewRole() {
 	out := o.stepViews()
 	if o.views.machine.View == nil {
-		o.reviewCompat(time.Now())
 		return
 	}
-	o.enforce(out, then)
+	o.enforce(out)
 	room := o.host.Room()
 	o.state.Limit, o.state.TooSmall = room.Bytes, room.TooSmall
 	o.trimLog()
@@ -196,7 +177,7 @@ func (o *Order) reviewRole(then *callbacks) {
 }
 
 func (o *Order) nextReview(unsettled bool) time.Duration {
-	electing := !o.deferring.IsZero() || (!o.vacant.IsZero() && o.hasClaimant())
+	electing := !o.vacant.IsZero() && o.hasClaimant()
 	switch {
 	case unsettled, electing, o.primaryName() != "" && len(o.calls.waiting)+len(o.calls.orphans) > 0:
 		return reviewSoon
@@ -205,6 +186,11 @@ func (o *Order) nextReview(unsettled bool) time.Duration {
 	}
 	o.reviewed = time.Time{}
 	return o.config.Silence / 2
+}
+
+// hasClaimant reports whether a member leads a view, and so is about to act.
+func (o *Order) hasClaimant() bool {
+	return o.state.Claim != 0 || o.find(func(m *member) bool { return m.votes() && m.state.Claim != 0 }) != nil
 }
 
 // callbacks are collected under Order.mu, and called after it is released.
@@ -266,11 +252,7 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		return errMessage
 	}
 	r := valuecodec.Reader{Rest: message}
-	kind := r.Byte()
-	if kind >= voteMessage && o.views.machine == nil {
-		return errMessage
-	}
-	switch kind {
+	switch r.Byte() {
 	case stateMessage:
 		return o.receiveHeartbeat(m, r.Rest, &then)
 	case voteMessage:
@@ -309,7 +291,7 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}
-	if st.Primary == "" && o.state.Fitness.serves() && !o.vacant.IsZero() && time.Since(o.vacant) > o.config.Silence {
+	if st.Primary == "" && o.loaded.Load() && !o.vacant.IsZero() && time.Since(o.vacant) > o.config.Silence {
 		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
 	}
 	if name := o.busyMember(); name != "" {
@@ -334,5 +316,5 @@ func (o *Order) primaryActs() bool {
 	if p == nil || p.link == nil || !p.state.Acting {
 		return false
 	}
-	return !o.HasViews() || p.state.Claim == o.View().Epoch().First
+	return p.state.Claim == o.View().Epoch().First
 }

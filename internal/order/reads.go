@@ -31,7 +31,8 @@ func (o *Order) Relays() bool { return o.views.relays.Load() && !o.Current() }
 // Interrupted reports whether this member has had a lease or relayed commands, and now waits for a lease.
 func (o *Order) Interrupted() bool { return o.views.served.Load() && !o.Current() }
 
-// Follows reports whether only the primary's log may change this member's copy.
+// Follows reports whether only the primary's log may change this member's copy. Before its first view a member
+// loads the regions from peers that have them in another mode.
 func (o *Order) Follows() bool { return !o.Acts() && o.HasViews() }
 
 // Changed returns a channel that is closed when Current, Relays or View may have changed.
@@ -47,7 +48,7 @@ func (o *Order) Changed() <-chan struct{} {
 // Uncommitted follows the read of a key. It returns 0 if the result may be shown, and else a ticket. Of several
 // tickets the largest counts.
 func (o *Order) Uncommitted(key string) (ticket uint64) {
-	if !o.HasViews() || o.alone.Load() {
+	if o.alone.Load() {
 		return 0
 	}
 	return o.log.Uncommitted(key)
@@ -55,7 +56,7 @@ func (o *Order) Uncommitted(key string) (ticket uint64) {
 
 // UncommittedAny is Uncommitted for a read of any keys.
 func (o *Order) UncommittedAny() (ticket uint64) {
-	if !o.HasViews() || o.alone.Load() {
+	if o.alone.Load() {
 		return 0
 	}
 	return o.log.UncommittedAny()
@@ -120,7 +121,7 @@ func (o *Order) advanceReads(then *callbacks) {
 
 // A read needs no gate if the changes under way concern other keys. It calls LastWhole first, and UnchangedSince last.
 
-// LastWhole returns a ticket of the last moment at which the regions had no part of a group. It needs views.
+// LastWhole returns a ticket of the last moment at which the regions had no part of a group.
 func (o *Order) LastWhole() (ticket uint64) { return o.log.LastWhole() }
 
 // UnchangedSince reports whether no change of a key has begun since then.
@@ -130,7 +131,7 @@ func (o *Order) UnchangedSince(ticket uint64, key string) bool {
 
 // noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
 func (o *Order) noteWhole() {
-	if o.group.term != nil && o.HasViews() {
+	if o.group.term != nil {
 		o.log.NoteWhole()
 	}
 }

@@ -18,8 +18,7 @@ var ErrNoReplicas = fmt.Errorf("%w: fewer hosts are current than min-replicas-to
 
 var errReplicasLost = fmt.Errorf("%w: fewer hosts have it than min-replicas-to-write demands", cache.ErrInDoubt)
 
-// SetMinReplicas sets the least number of Replicas for the writes that begin or run on this member. It is in
-// force under views.
+// SetMinReplicas sets the least number of Replicas for the writes that begin or run on this member.
 func (o *Order) SetMinReplicas(n int) { o.minReplicas.Store(int64(n)) }
 
 // MinReplicas returns that number.
@@ -28,7 +27,7 @@ func (o *Order) MinReplicas() int { return int(o.minReplicas.Load()) }
 // LacksReplicas reports whether a write is to be refused.
 func (o *Order) LacksReplicas() bool {
 	least := o.MinReplicas()
-	return least > 0 && o.HasViews() && o.Replicas() < least
+	return least > 0 && o.Replicas() < least
 }
 
 // ConfirmReplicas follows the commit of a write. After an error it must not be answered.

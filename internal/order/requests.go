@@ -80,11 +80,8 @@ func statusOf(err error) status {
 // Local reports whether the request is of this member.
 func (r *Request) Local() bool { return r.from == nil }
 
-// TakesLongReply reports whether the reply may exceed a frame, which a build without views cannot receive.
-func (r *Request) TakesLongReply() bool { return r.order.HasViews() }
-
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
-func (r *Request) Relayed() bool { return r.order.HasViews() && !r.order.View().IsCurrent(r.node) }
+func (r *Request) Relayed() bool { return !r.order.View().IsCurrent(r.node) }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
@@ -136,7 +133,7 @@ func (r *Request) Park(withdraw func()) {
 // Defer has the origin send the request again soon. It has had no effect.
 func (r *Request) Defer() { r.order.reply(r, statusNotRun, 0, nil) }
 
-// Decline fails a request that has had no effect. Without views its origin becomes the primary instead, and runs it.
+// Decline fails a request that has had no effect.
 func (r *Request) Decline() { r.order.reply(r, statusUnsuited, 0, nil) }
 
 func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
@@ -227,7 +224,7 @@ func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
 	if o.state.Busy {
 		o.wake() // it is sent back
 	}
-	if o.HasViews() && from.received.View.Epoch() != o.View().Epoch() {
+	if from.received.View.Epoch() != o.View().Epoch() {
 		r.claim = 0 // it is sent back
 	}
 	if in.Bad == "" {
@@ -325,7 +322,7 @@ func (o *Order) runRequest(r *Request) {
 		r.Answer(nil)
 		return
 	}
-	if r.service == RESP && o.HasViews() && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener
+	if r.service == RESP && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener
 		r.Defer()
 		return
 	}

@@ -76,7 +76,7 @@ func (o *Order) KillScript(ctx context.Context) (killed bool, err error) {
 func (o *Order) addKill() *kill {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m := o.best(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
+	m := o.find(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
 	if m == nil {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (o *Order) reviewOwnKills() {
 
 func (o *Order) obeyKills() {
 	h := o.gate.Hold()
-	if h == nil || o.best(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
+	if h == nil || o.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
 		return
 	}
 	killed := h.Kill()

@@ -73,8 +73,7 @@ var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", ca
 func (o *Order) beginTerm() {
 	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	o.state.Served, o.state.Acting = true, true
-	o.servedClaim, o.views.drained = t.claim, false
+	o.state.Acting, o.views.drained = true, false
 	o.term.Store(t)
 }
 

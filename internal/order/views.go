@@ -98,10 +98,10 @@ func (o *Order) Open(h Host) {
 	v.recorder.save, v.recorder.stored, v.recorder.latest = h.Save, stored, stored
 	v.self, v.place = v.machine.Host, stored.Place
 	v.moved = v.place != place{} && (v.place.Name != h.Name || (v.place.IP != "" && !h.HasIP(v.place.IP)))
-	o.state.Views, o.upgrade.restored = true, h.Copy.Keys() > 0
+	o.restored = h.Copy.Keys() > 0
 	if stored.View != nil {
 		v.openBallot(stored.Ballot)
-		o.adopt(stored.View, nil)
+		o.adopt(stored.View)
 	}
 }
 
@@ -245,7 +245,7 @@ func (o *Order) input() view.Input {
 		in.Drained = len(o.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
 	if !o.HasViews() {
-		o.beforeViews(&in)
+		o.describeFounder(&in)
 	}
 	return in
 }
@@ -283,11 +283,11 @@ func (o *Order) reviewPlace() {
 }
 
 // enforce puts the result of a step in force.
-func (o *Order) enforce(out view.Output, then *callbacks) {
+func (o *Order) enforce(out view.Output) {
 	v := &o.views
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
 	if next != o.View() {
-		o.adopt(next, then)
+		o.adopt(next)
 	}
 	v.self, v.out = v.machine.Host, out
 	if out.Leads && !o.leading.Load() {
@@ -324,10 +324,11 @@ func (o *Order) enforce(out view.Output, then *callbacks) {
 }
 
 // adopt makes a view the one in force.
-func (o *Order) adopt(next *view.View, then *callbacks) {
+func (o *Order) adopt(next *view.View) {
 	was := o.View()
 	if was == nil {
-		o.endCompat(then)
+		o.state.InView = true
+		o.config.ViewsBegin()
 	}
 	if was.Epoch() != next.Epoch() {
 		o.endLead()

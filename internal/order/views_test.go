@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
 	"lateral/internal/order/replica"
 )
 
@@ -32,11 +31,7 @@ func (*bulkLink) Bulk(context.Context) (replica.Emit, func(bool) error) {
 
 // newHost returns a member that has founded a view, or has read one.
 func newHost(stored []byte, save func([]byte) error) *Order {
-	o := newMember(1)
-	o.config.ViewsBegin = func() {}
-	o.Open(Host{Name: "h1", Copy: emptyCopy{}, Records: changelog.New(1, 0), Record: stored, Save: save,
-		HasIP: func(string) bool { return true }, MayFound: func() bool { return true }, AwaitsFiles: func() bool { return false },
-		Room: func() Room { return Room{} }, PrimaryClock: func(int64) {}})
+	o := newMember(Host{Record: stored, Save: save, MayFound: func() bool { return true }})
 	o.review()
 	return o
 }
@@ -52,7 +47,7 @@ func FuzzViews(f *testing.F) {
 		o := newHost(nil, nil)
 		defer o.tasks.Wait()
 		defer o.close()
-		o.Linked(fakePeer{2}, new(bulkLink), &State{Views: true})
+		o.Linked(fakePeer{2}, new(bulkLink), new(State))
 		for _, message := range []string{a, b, c} {
 			o.Receive(2, message)
 			o.review()

@@ -203,7 +203,7 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 		c.sender.Flush()
 		return false
 	}
-	ready = c.session.Turn.Take() || c.bound.compatAcquire()
+	ready = c.session.Turn.Take()
 	if !ready {
 		c.bound.send(cmd, args)
 	}

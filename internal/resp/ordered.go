@@ -62,9 +62,6 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		return true
 	}
 	isPrimary := !c.sender.Pending() && c.session.Turn.Take() // pending commands come first
-	if !isPrimary && place == redis.Bound {
-		isPrimary = c.bound.compatAcquire()
-	}
 	refusal := c.checkReplicas(cmd, args)
 	switch {
 	case refusal != nil:

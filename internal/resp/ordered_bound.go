@@ -23,10 +23,6 @@ func (c boundPath) newRequest() *redis.BoundRequest {
 
 // send answers such a request. No commands may be pending.
 func (c boundPath) send(cmd *command.Command, args [][]byte) {
-	refused := c.compatRefuse()
-	if refused {
-		return
-	}
 	b, tx := c.newRequest(), c.tx
 	if c.track.on || !command.Repeatable(tx.queued) { // the transaction may turn tracking on
 		b.Read = c.trackPastRead

@@ -224,7 +224,7 @@ func (s *syncer) receiveNext(o *asking) error {
 // repairs reports whether one side is known to have missed changes.
 func (s *syncer) repairs() bool {
 	state := s.l.peer.State()
-	return !state.Intact || !state.Healed || s.rp.mesh.Layer().Lacking() != ""
+	return !state.Intact || !state.Healed
 }
 
 // addBusyCollections has those sent both ways that were written since a time. A write between the sketch

@@ -294,12 +294,10 @@ func (p *peer) knownCoverages() map[string]*peerCoverage {
 
 // inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
 func (rp *Repairer) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
-	holdsBack := func(p *peer) bool { return p.Stream().Defers() }
-	applied := !slices.ContainsFunc(rp.peers(rp.roster.All()), holdsBack) // else some elements of the round still wait
 	for _, region := range compared {
 		if theirs[region] != nil {
-			rp.inherit(region, theirs[region], applied)
-		} else if applied {
+			rp.inherit(region, theirs[region])
+		} else {
 			rp.coverages.mu.Lock()
 			delete(rp.coverages.withdrawn, region)
 			rp.coverages.mu.Unlock()
@@ -307,7 +305,7 @@ func (rp *Repairer) inheritCoverage(compared []string, theirs map[string]*peerCo
 	}
 }
 
-func (rp *Repairer) inherit(region string, theirs *peerCoverage, applied bool) {
+func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	p, cs, persists := theirs.from, &rp.coverages, rp.persists(region)
 	node := p.Node()
 	p.mu.Lock()
@@ -325,9 +323,6 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage, applied bool) {
 	}
 	if gained.Writers[node] == theirs.Writers[node] {
 		p.coverages.bases[region] = theirs.basis
-	}
-	if !applied {
-		return
 	}
 	if !mutant.Off(mutant.CoverageIsInherited) {
 		own.Merge(&gained)

@@ -8,7 +8,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/coherence"
 	"lateral/internal/mesh"
 	"lateral/internal/store/collection"
 	"lateral/internal/valuecodec"
@@ -110,7 +109,6 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		return nil
 	}
 	now, n := l.rp.c.Now().UnixMilli(), uint64(0)
-	ordered := r.Mode() == coherence.Ordered && l.rp.supervisor.IsFilled(name) // it answers clients, or may at any moment
 	denier := l.denierFor(r)
 	defer denier.send()
 	defer func() {
@@ -133,10 +131,6 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		n++
 		kept := denier.filter(now, &c)
 		if !kept {
-			continue
-		}
-		early := ordered && l.rp.mesh.Layer().Defer(l.Link, r, c)
-		if early {
 			continue
 		}
 		if err := l.ApplySynced(now, r, &c); err != nil {

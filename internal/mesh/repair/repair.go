@@ -27,7 +27,6 @@ type endpoint interface {
 	ID() cache.NodeID
 	Held(region string) mesh.Region
 	HasRejoined() bool
-	Layer() mesh.Layer
 }
 
 // supervisor is what it uses of a mesh.Supervisor.

@@ -3,7 +3,6 @@
 package commands
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"strings"
@@ -43,17 +42,11 @@ type Receipt struct {
 type BatchWriter func(Batch) (_ Receipt, pace func())
 
 // Start has the primary write a batch. done is called when that is committed, and must not block.
-func (b Batch) Start(ctx context.Context, o *order.Order, write BatchWriter, done func(Receipt)) {
-	term, err := o.Enter(), error(nil)
+func (b Batch) Start(o *order.Order, write BatchWriter, done func(Receipt)) {
+	term := o.Enter()
 	if term == nil {
-		term, err = o.AcquireWithoutViews(ctx)
-	}
-	switch {
-	case err != nil:
-		done(Receipt{Err: err})
-	case term == nil:
 		o.Submit(order.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
-	default:
+	} else {
 		o.Gate().Lock()
 		o.Begin()
 		receipt, _ := write(b) // the caller paces itself by its own tiers

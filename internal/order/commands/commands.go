@@ -42,12 +42,6 @@ func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep
 	}
 	term := o.Enter()
 	if term == nil {
-		term, err = compatAcquire(ctx, o, r, c)
-	}
-	switch {
-	case err != nil:
-		return rep, err
-	case term == nil:
 		return Forward(ctx, o, r.Name(), c)
 	}
 	rep, err = runUnderGate(ctx, o, r, *c)

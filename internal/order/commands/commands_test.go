@@ -6,19 +6,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/order"
+	"lateral/internal/testutil/ordertest"
 )
 
 // A mapRegion is a Region in a map.
 type mapRegion struct {
 	values   map[string]cache.Value
-	through  bool
 	loadedAt time.Time
 	failure  error
 	served   int // requests
@@ -26,7 +25,7 @@ type mapRegion struct {
 
 func (r *mapRegion) Name() string                      { return "R" }
 func (r *mapRegion) LoadedNow() bool                   { return !time.Now().Before(r.loadedAt) }
-func (r *mapRegion) Awaits() bool                      { return r.through }
+func (r *mapRegion) Awaits() bool                      { return false }
 func (r *mapRegion) AwaitWrites(context.Context) error { return nil }
 func (r *mapRegion) Generation(string) uint64          { return 0 }
 
@@ -49,14 +48,13 @@ func (r *mapRegion) DoHere(_ context.Context, c cache.Command) (cache.Reply, err
 func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &mapRegion{values: map[string]cache.Value{"k": {Bytes: "old"}}}
-		o := order.New(order.Config{ID: func() cache.NodeID { return 1 }, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute,
-			Logged: func() uint64 { return 0 }, Flush: func() {}, Logger: slog.New(slog.DiscardHandler)})
+		o := ordertest.New()
 		o.Handle(order.Commands, func(request *order.Request) {
 			r.served++
 			Serve(t.Context(), o, request, func(string) Region { return r })
 		})
 		go o.Run(t.Context())
-		time.AfterFunc(time.Second, func() { o.SetFitness(order.Fit) })
+		time.AfterFunc(time.Second, func() { o.SetLoaded(true) })
 		f(t, o, r)
 	})
 }
@@ -70,16 +68,6 @@ func TestTakeIsForwardedUnlessThisMemberIsThePrimary(t *testing.T) {
 			if err != nil || rep.Element.Value.Bytes != want || r.served != 1 {
 				t.Errorf("got %+v, %v after %d requests; want %q after one", rep, err, r.served, want)
 			}
-		}
-	})
-}
-
-func TestWriteThroughWaitsForTheRoleWithoutViews(t *testing.T) {
-	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
-		r.through = true
-		rep, err := Write(t.Context(), o, r, take())
-		if err != nil || !rep.Found || r.served != 0 || !o.Acts() {
-			t.Errorf("got %+v, %v after %d requests", rep, err, r.served)
 		}
 	})
 }

@@ -40,7 +40,7 @@ func (f *footprint) add(ks *keyspace.Session, cmd *command.Command, args [][]byt
 	}
 	note := func(r *keyspace.Region) {
 		f.writes = f.writes || (r.Ordered && cmd.Has(command.Write))
-		f.bound = f.bound || !r.Ordered || compatBound(ks, r)
+		f.bound = f.bound || !r.Ordered
 	}
 	db := ks.Database()
 	if len(db.Regions) == 1 && !cmd.Has(command.OtherDatabases) {

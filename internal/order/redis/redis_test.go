@@ -18,6 +18,7 @@ import (
 	"lateral/internal/resp/forward"
 	"lateral/internal/resp/keyspace"
 	"lateral/internal/resp/wire"
+	"lateral/internal/testutil/ordertest"
 )
 
 // A mapStore is a region of strings, whose name is its mode.
@@ -69,6 +70,7 @@ type origin struct {
 	sender   *forward.Sender
 	target   forward.Target
 	requests int
+	returned int
 	closing  bool
 }
 
@@ -76,6 +78,7 @@ func (o *origin) String() string                         { return "test" }
 func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
 
 func (o *origin) Track(*command.Command, [][]byte) {}
+func (o *origin) Returned(forward.Unit)            { o.returned++ }
 func (o *origin) NotePublished()                   {}
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }
@@ -107,8 +110,7 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 	synctest.Test(t, func(t *testing.T) {
 		log := slog.New(slog.DiscardHandler)
 		o := &origin{t: t, store: &mapStore{mode: "ordered", elements: map[string]cache.Element{}}}
-		o.order = order.New(order.Config{ID: func() cache.NodeID { return 1 }, Name: "h1", Silence: time.Second,
-			Logged: func() uint64 { return 0 }, Flush: func() {}, Logger: log})
+		o.order = ordertest.New()
 		space := o.newKeyspace("0=ordered,1=local,local:*=local")
 		o.runner = command.Runner{Session: space.NewSession(t.Context(), 1, o), Table: command.NewTable(nil), Host: quietHost{}}
 		o.sender, o.target = forward.NewRouter(space, nil).NewSender(o, &o.runner, &o.out), NewTarget(o.order)
@@ -119,7 +121,7 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 			o.requests++
 			handle(r)
 		})
-		o.order.SetFitness(order.Fit)
+		o.order.SetLoaded(true)
 		go o.order.Run(t.Context())
 		f(o)
 	})
@@ -204,11 +206,14 @@ func TestRequestIsRepeatedUntilItsRegionIsLoaded(t *testing.T) {
 	})
 }
 
-func TestAnotherMapOfDatabasesIsDeclinedWithoutViews(t *testing.T) {
+func TestAnotherMapOfDatabasesReturnsTheUnit(t *testing.T) {
 	withOrigin(t, func(o *origin) {
 		o.runner.Session = o.newKeyspace("0=ordered").NewSession(o.t.Context(), 2, o)
 		o.add("INCR n")
-		o.expect("-ERR the primary cannot run this request; give its region the same mode on all hosts")
+		o.expect("")
+		if o.returned != 1 || o.store.writes != 0 {
+			o.t.Errorf("%d units are returned, after %d writes", o.returned, o.store.writes)
+		}
 	})
 }
 

@@ -44,7 +44,7 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	return func(r *order.Request) {
 		s.request, s.Out.Loan = r, nil
 		s.relayed = r.Relayed()
-		if r.TakesLongReply() && !s.relayed {
+		if !s.relayed {
 			s.Out.Loan = c.ReplyLoan
 		}
 		defer s.release()
@@ -92,8 +92,6 @@ func (s *scope) finish(reply []byte, err error) {
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted
 	switch {
 	case err == errParked: // an origin sends a command that may block alone
-	case needsOrigin && s.session.Turn.MovesRole():
-		s.compatDecline(reply)
 	case needsOrigin:
 		s.answer(forward.AppendReturned(reply))
 	case len(reply) > 0: // after an error the origin sends the rest again
@@ -138,11 +136,8 @@ func (s *scope) Configure(settings string) error {
 	s.session.Origin = r.Uint64()
 	s.session.Preempt = 0
 	s.database = int64(r.Uvarint())
-	s.origin, s.session.OriginHost = keyspace.OriginHost{}, nil
-	if r.Rest != "" { // c582e3b ends before it
-		s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
-		s.session.OriginHost = &s.origin
-	}
+	s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
+	s.session.OriginHost = &s.origin
 	space := s.config.Keyspace
 	switch {
 	case r.Bad != "":
@@ -254,7 +249,7 @@ func (s *scope) runUnit(u *forward.Unit) error {
 // findScript precedes each unit. That of a transaction has the texts of its scripts.
 func (s *scope) findScript(u *forward.Unit, requests []command.Request) error {
 	var sum []byte
-	if !u.Multi && len(requests) == 1 && !s.session.Turn.MovesRole() {
+	if !u.Multi && len(requests) == 1 {
 		sum = requests[0].Command.ScriptHash(requests[0].Args)
 	}
 	found := s.Runner.Scripts.Borrow(sum, s.config.Scripts)
@@ -297,7 +292,7 @@ func (s *scope) cancellation() error {
 // checkReach fails for a request that uses a region which this member cannot use for its origin.
 func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 	switch {
-	case ordersOnly(s.session, cmd, args), s.compatAtOrigin():
+	case ordersOnly(s.session, cmd, args):
 		return nil
 	case s.bound == nil:
 		return errBound

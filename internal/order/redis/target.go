@@ -37,8 +37,7 @@ func (primary) Result(reply []byte, err error) ([]byte, error) { return reply, e
 // Count does nothing: the primary's regions have counted the reads.
 func (primary) Count(hits, misses uint64) {}
 
-// SharesScripts reports false while the primary may run c582e3b.
-func (p primary) SharesScripts() bool { return p.order.HasViews() }
+func (primary) SharesScripts() bool { return true }
 
 // IsSlow reports false, since the order runs all requests in a goroutine of its own.
 func (primary) IsSlow(*command.Table, [][]byte) bool { return false }

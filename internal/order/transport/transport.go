@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package transport runs an order over a mesh. It alone knows both: it registers the frames of the order,
-// presents members and links as order.Peer and order.Link, and passes each member's log to a stream.Stream.
+// and presents members and links as order.Peer and order.Link.
 // The comment of package mesh has the format of the frames.
 package transport
 
 import (
 	"context"
 	"encoding/json"
-	"time"
 
 	"lateral/internal/changelog"
 	"lateral/internal/mesh"
@@ -17,10 +16,8 @@ import (
 
 // The frames. These are wire numbers.
 const (
-	frameOrder  mesh.FrameType = 48 // a message of package order
-	frameStable mesh.FrameType = 49 // how much of the sender's log all members have
-	frameRelay  mesh.FrameType = 50 // records of a lost primary's log
-	frameLog    mesh.FrameType = 52 // a frame of package replica
+	frameOrder mesh.FrameType = 48 // a message of package order
+	frameLog   mesh.FrameType = 52 // a frame of package replica
 )
 
 // maxPayload has room for the largest record, and a megabyte beside it.
@@ -28,15 +25,13 @@ const maxPayload = changelog.MaxRecord + 1<<20 + 24
 
 // Config has the fields of order.Config that a mesh does not supply.
 type Config struct {
-	Merging func(with string, began time.Time)
-	Atomic  func(open bool)
+	Atomic func(open bool)
 }
 
 // A layer is a mesh.Layer.
 type layer struct {
 	mesh    *mesh.Mesh
 	order   *order.Order
-	stateOf func(*mesh.Link) *linkState
 	partsOf func(*mesh.Link) *parts
 	linkOf  func(*mesh.Link) *link
 }
@@ -46,32 +41,24 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	t, mc := &layer{mesh: m}, m.Config()
 	silence := mc.LinkTimeout * 2 / 5 // after which a primary and a follower go on without each other: 2 s by default
 	t.order = order.New(order.Config{
-		ID:          m.ID,
 		Node:        mc.Node,
 		Name:        m.Name(),
 		Silence:     silence,
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
-		Logged:      m.Logged,
-		Mark:        t.appendMark,
-		Flush:       mc.Log.Tell,
-		Overdue:     t.overdue,
-		Lacking:     m.Supervisor().Review,
-		Merging:     c.Merging,
 		ViewsBegin:  m.ReleaseOrdered,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
-	t.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{stable: order.KeepNothing} })
 	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return new(parts) })
 	t.linkOf = mesh.PerLink(m, newLink)
-	m.SetLayer(t, silence*5/4) // as long as writes wait for a member that is silent
+	m.SetLayer(t)
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
 		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
 		mesh.Frame{Type: framePart, Name: "part", Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
-		mesh.Frame{Type: frameStable, Name: "stable", Receive: receiveStable},
-		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: receiveRelay},
+		mesh.Frame{Type: frameStable, Name: "stable", Receive: dropFrame},
+		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: dropFrame},
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })
@@ -100,30 +87,24 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
-	t.stateOf(l).ordered = state != nil
+	if state != nil && !state.Views {
+		state = nil
+	}
 	own := t.linkOf(l)
 	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
 	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
-	t.order.Linked(peerOf(l), own, state)
+	t.order.Linked(l.Member(), own, state)
 	if state != nil && state.InView { // before a sync merges anything
 		t.mesh.ReleaseOrdered()
 	}
 }
 
-func (t *layer) Reviewed(r mesh.Readiness) {
-	switch {
-	case !r.Loaded:
-		t.order.SetFitness(order.Unloaded)
-	case r.Holding:
-		t.order.SetFitness(order.Behind)
-	case r.Stopping:
-		t.order.SetFitness(order.Stopping)
-	default:
-		t.order.SetFitness(order.Fit)
-	}
-}
+func (t *layer) Reviewed(loaded bool) { t.order.SetLoaded(loaded) }
 
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
+	if l.Version() < partsSince {
+		return dropFrame(l, p)
+	}
 	if err := t.order.Receive(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)
 	}

@@ -20,7 +20,7 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	shared := s.space.gate.Try(gate.Shared) // an Export does not concern this database
 	s.shared = shared
 	s.ReadClock()
-	if shared || s.space.gate.Hold() != nil || !s.Turn.order.HasViews() {
+	if shared || s.space.gate.Hold() != nil {
 		return b, false
 	}
 	// A transaction must not find a key live that this read has found expired.

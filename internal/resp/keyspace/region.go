@@ -97,9 +97,6 @@ func (r *Region) OftenWaits() bool { return r.acks || r.waits || r.asks }
 // Replicated reports whether every member has a copy.
 func (r *Region) Replicated() bool { return r.replicated }
 
-// WritesThrough reports whether a write to an ordered region waits for a remote tier.
-func (r *Region) WritesThrough() bool { return r.Ordered && r.acks }
-
 // HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && r.tiers == nil }
 

@@ -28,7 +28,7 @@ type Session struct {
 	Turn   Turn
 	// Origin is the Caller of the session on another member whose commands this one runs, or 0.
 	Origin uint64
-	// OriginHost describes that member. It is nil for a client of this one, and for one of c582e3b.
+	// OriginHost describes that member. It is nil for a client of this one.
 	OriginHost *OriginHost
 	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
 	Preempt time.Duration

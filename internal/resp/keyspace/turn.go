@@ -29,15 +29,11 @@ func (t *Turn) Take() (taken bool) {
 		return true
 	}
 	t.Leave()
-	t.hold(t.order.Enter())
-	return t.held != nil
-}
-
-func (t *Turn) hold(term *order.Term) {
-	t.held = term
+	t.held = t.order.Enter()
 	if t.uncommitted == nil {
-		t.uncommitted = term
+		t.uncommitted = t.held
 	}
+	return t.held != nil
 }
 
 // Held reports whether the session has the turn.

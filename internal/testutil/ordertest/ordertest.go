@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package ordertest provides an order without a node, for the tests of the packages that run on one.
+package ordertest
+
+import (
+	"log/slog"
+	"time"
+
+	"lateral/internal/changelog"
+	"lateral/internal/order"
+)
+
+// New returns a lone member that is not running yet. It becomes the primary after Order.SetLoaded.
+func New() *order.Order {
+	o := order.New(order.Config{Node: 1, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute, Now: time.Now,
+		ViewsBegin: func() {}, Logger: slog.New(slog.DiscardHandler)})
+	o.Open(Host())
+	return o
+}
+
+// Host returns one without keys and files, which may found a cluster.
+func Host() order.Host {
+	return order.Host{Name: "h1", Copy: emptyCopy{}, Records: changelog.New(1, 0),
+		MayFound: func() bool { return true }, Room: func() order.Room { return order.Room{} }, PrimaryClock: func(int64) {}}
+}
+
+// An emptyCopy has the methods that a member without followers calls.
+type emptyCopy struct{ order.Copy }
+
+func (emptyCopy) Keys() int           { return 0 }
+func (emptyCopy) Limit(int64, string) {}
