@@ -97,6 +97,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	dc := discovery.Config{Self: self, Conn: e.conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
 		Ring: e.auth.ring, Refuse: e.auth.refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.log.With("endpoint", e.name)}
 	dc.Rejected, dc.AllowPlain = e.reject, e.auth.optional()
+	dc.Resolver, _ = n.network.(discovery.Resolver) // a simulated network has its own DNS
 	if e.java != nil {
 		dc.Also, dc.Alien = e.java.also, e.java.hear
 	}

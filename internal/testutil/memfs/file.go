@@ -91,6 +91,7 @@ func (f file) ReadAt(p []byte, offset int64) (n int, err error) {
 
 func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
 	time.Sleep(time.Duration(f.m.writeDelay.Load()))
+	f.m.awaitResume()
 	err = f.m.do("write", f.path, func() error {
 		if f.m.failure != nil {
 			return f.m.failure

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package memfs is a simulated disk. A power failure takes what was not synced, and tears the last
-// write. The disk can also be full, slow or damaged.
+// write. The disk can also be full, slow, hanging or damaged.
 package memfs
 
 import (
@@ -32,6 +32,7 @@ type Disk struct {
 	capacity int64 // 0 is unlimited
 	delay    time.Duration
 	failure  error
+	resumed  chan struct{} // nil unless the disk hangs
 	syncs    int
 
 	writeDelay atomic.Int64
@@ -60,16 +61,20 @@ func (d *Disk) Mount() vfs.FS {
 func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.killLocked()
+}
+
+func (d *Disk) killLocked() {
 	d.boot++
 	clear(d.locks)
+	d.resumeLocked()
 }
 
 // PowerFail is Kill, and keeps a random beginning of what was not synced, of names and of each file.
 func (d *Disk) PowerFail(random *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.boot++
-	clear(d.locks)
+	d.killLocked()
 	for _, r := range d.unsynced[:random.IntN(len(d.unsynced)+1)] {
 		r.apply(d.durable)
 	}
@@ -101,6 +106,39 @@ func (d *Disk) SetFailure(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failure = err
+}
+
+// Hang has all writes and syncs wait until Resume, or fail at the next Kill or PowerFail.
+func (d *Disk) Hang() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.resumed == nil {
+		d.resumed = make(chan struct{})
+	}
+}
+
+// Resume ends a Hang.
+func (d *Disk) Resume() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.resumeLocked()
+}
+
+func (d *Disk) resumeLocked() {
+	if d.resumed != nil {
+		close(d.resumed)
+		d.resumed = nil
+	}
+}
+
+// awaitResume returns when the disk does not hang.
+func (d *Disk) awaitResume() {
+	d.mu.Lock()
+	resumed := d.resumed
+	d.mu.Unlock()
+	if resumed != nil {
+		<-resumed
+	}
 }
 
 // Corrupt inverts one byte of a file.
@@ -209,6 +247,7 @@ func (m mount) pause() {
 	delay := m.delay
 	m.mu.Unlock()
 	time.Sleep(delay)
+	m.awaitResume()
 }
 
 func (m mount) OpenFile(path string, flag int) (f vfs.File, err error) {

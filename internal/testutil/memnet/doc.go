@@ -24,6 +24,9 @@
 //   - Datagrams are lost by SetLoss, by a blocked way and by a full socket.
 //     Whether the n-th datagram from one host to another is lost depends on
 //     the seed alone, not on what other hosts do meanwhile.
+//   - SetPacketLoss also holds connections up, by TCP's timeouts. Each write
+//     counts as one packet, whose fate is drawn when it is sent.
+//   - A Net is its own DNS server, with the records that Name has given it.
 //
 // Not imitated: congestion control, reordering, keep-alive, and the end of a connection
 // after 15 minutes of unanswered retransmission.

@@ -43,6 +43,16 @@ func (e *Edge) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) er
 	return g, nil, err
 }
 
+// LookupNetIP is that of Net.
+func (e *Edge) LookupNetIP(ctx context.Context, network, name string) ([]netip.Addr, error) {
+	return e.h.n.LookupNetIP(ctx, network, name)
+}
+
+// LookupSRV is that of Net.
+func (e *Edge) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	return e.h.n.LookupSRV(ctx, service, proto, name)
+}
+
 // Die has nothing of the process reach the network any more, whatever its
 // goroutines go on to do: see Host.Kill.
 func (e *Edge) Die() {

@@ -327,6 +327,47 @@ func TestDial(t *testing.T) {
 	})
 }
 
+func TestNameHasItsLatestAddresses(t *testing.T) {
+	n := New()
+	edge := n.Host(addrA).Edge()
+	n.Name("peers", addrA)
+	n.Name("peers", addrB, addrC)
+	got, err := edge.LookupNetIP(t.Context(), "ip", "peers")
+	if err != nil || len(got) != 2 || got[0] != addrB || got[1] != addrC {
+		t.Errorf("got %v, %v", got, err)
+	}
+	n.Name("peers")
+	_, err = edge.LookupNetIP(t.Context(), "ip", "peers")
+	if dns, ok := err.(*net.DNSError); !ok || !dns.IsNotFound {
+		t.Errorf("a name without addresses: %v", err)
+	}
+}
+
+func TestPacketLossDelaysConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		l, _ := n.Host(addrB).Listen(7000)
+		from, _ := n.Host(addrA).Dial(t.Context(), l.Addr().String())
+		to, _ := l.Accept()
+		n.SetPacketLoss(addrA, addrB, 0.3)
+		counts, got := map[time.Duration]int{}, make([]byte, 1)
+		for i := range 1000 {
+			began := time.Now()
+			from.Write([]byte{byte(i)})
+			_, err := to.Read(got)
+			if err != nil || got[0] != byte(i) {
+				t.Fatalf("packet %d: %v, %v", i, got, err)
+			}
+			counts[time.Since(began)]++
+		}
+		for took, want := range map[time.Duration]int{0: 700, minRepeat: 210, 3 * minRepeat: 63} {
+			if counts[took] < want*2/3 || counts[took] > want*4/3 {
+				t.Errorf("%d packets took %v, want about %d", counts[took], took, want)
+			}
+		}
+	})
+}
+
 func TestBacklogIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()

@@ -12,7 +12,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -137,23 +136,6 @@ func (m *machine) freeLocked(port int) {
 	}
 }
 
-// Name lets processes dial an address by a name, as DNS or /etc/hosts do.
-func (n *Net) Name(name string, addr netip.Addr) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.names[name] = addr
-}
-
-// resolve turns "name:port" into what is dialled.
-func (n *Net) resolve(addr string) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if host, port, ok := strings.Cut(addr, ":"); ok && n.names[host].IsValid() {
-		return net.JoinHostPort(n.names[host].String(), port)
-	}
-	return addr
-}
-
 // Dial connects to "address:port" or "name:port"; a loopback address is this machine. It
 // blocks until ctx ends while either way is blocked, and is refused (ECONNREFUSED) where
 // nothing listens.
@@ -180,7 +162,7 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 	for {
 		h.n.mu.Lock()
 		end := h.n.leadsLocked(h.m.addr, to.Addr())
-		trip := h.n.wayLocked(h.m.addr, end).delay + h.n.wayLocked(end, h.m.addr).delay
+		trip := h.n.wayLocked(h.m.addr, end).transit() + h.n.wayLocked(end, h.m.addr).transit()
 		_, known := h.n.machines[end]
 		h.n.mu.Unlock()
 		if !known {

@@ -28,7 +28,7 @@ type Net struct {
 	mu       sync.Mutex // guards everything in this package but what says otherwise
 	seed     uint64
 	machines map[netip.Addr]*machine
-	names    map[string]netip.Addr
+	names    map[string][]netip.Addr
 	ways     map[[2]netip.Addr]*way
 	leads    map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
 	behind   map[netip.Addr]netip.Addr                       // see Masquerade
@@ -46,6 +46,7 @@ type way struct {
 	free    time.Time // when the bytes sent so far have passed at that rate
 	largest int       // segments above this size stay on the way; 0: no limit
 	loss    float64   // probability, datagrams only
+	repeats float64   // probability that a packet of a connection has to be sent again
 	rnd     *rand.Rand
 	traffic Traffic
 }
@@ -62,7 +63,7 @@ func New() *Net {
 	return &Net{
 		seed:     1,
 		machines: make(map[netip.Addr]*machine),
-		names:    make(map[string]netip.Addr),
+		names:    make(map[string][]netip.Addr),
 		ways:     make(map[[2]netip.Addr]*way),
 		leads:    make(map[netip.Addr]func(netip.Addr) netip.Addr),
 		behind:   make(map[netip.Addr]netip.Addr),
@@ -70,7 +71,7 @@ func New() *Net {
 	}
 }
 
-// Seed decides which datagrams are lost. It is to be called before the first
+// Seed decides which packets are lost. It is to be called before the first
 // is sent.
 func (n *Net) Seed(seed uint64) {
 	n.mu.Lock()
@@ -155,6 +156,15 @@ func (n *Net) SetLoss(from, to netip.Addr, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.wayLocked(from, to).loss = p
+}
+
+// SetPacketLoss is SetLoss for all packets. A connection repeats a lost one after a timeout that doubles
+// with each attempt, and all later bytes wait for it.
+func (n *Net) SetPacketLoss(from, to netip.Addr, p float64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	w := n.wayLocked(from, to)
+	w.loss, w.repeats = p, p
 }
 
 // Cut breaks every connection between a and b at once: both ends see a reset,

@@ -40,12 +40,27 @@ func newStream(n *Net, to *conn, way, back *way) *stream {
 
 // sendLocked puts a segment on its way.
 func (s *stream) sendLocked(g segment) {
-	g.due = s.way.passed(len(g.data)).Add(s.way.delay)
+	g.due = s.way.passed(len(g.data)).Add(s.way.transit())
 	s.size += len(g.data)
 	s.way.traffic.Bytes += uint64(len(g.data))
 	s.flight = append(s.flight, g)
 	s.pumpLocked()
 }
+
+// The first timeout after which Linux repeats a packet, and the longest.
+const minRepeat, maxRepeat = 200 * time.Millisecond, 2 * time.Minute
+
+// transit draws how long a packet of a connection takes, with its repetitions.
+func (w *way) transit() time.Duration {
+	total := w.delay
+	for timeout := minRepeat; timeout < maxRepeat && w.losesPacket(); timeout *= 2 {
+		total += timeout
+	}
+	return total
+}
+
+// losesPacket draws nothing on a sound way, so that connections do not change which datagrams are lost.
+func (w *way) losesPacket() bool { return w.repeats > 0 && w.rnd.Float64() < w.repeats }
 
 // passed returns when n more bytes have entered the way.
 func (w *way) passed(n int) time.Time {
