@@ -140,7 +140,7 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
 	// A collection during a run would reorder goroutines, so only TestChild starts one.
 	cmd.Env = append(os.Environ(), childEnv+"="+string(b), mutant.Env+"="+string(o.Without),
-		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1", "TMPDIR="+disks)
+		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1,tlsmlkem=0", "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -50,6 +51,41 @@ var seeding = []edit{
 	{"runtime/proc.go", "		// Drop allpLock so we can take sched.lock.\n", "		if !sysretake {\n			continue\n		}\n"},
 	{"runtime/mgcscavenge.go", "\tif s.parked {\n\t\t// Unset sysmonWake", "\tif false {\n\t\t// Unset sysmonWake"},
 }
+
+// cheapCurves replaces the elliptic curves of TLS, which would take a quarter of an invited cluster's time. Both
+// sides still arrive at one key, and a signature still fits only its message and its signer. Nothing is secret.
+var cheapCurves = []edit{
+	{"crypto/ecdh/x25519.go", "func x25519ScalarMult(dst, scalar, point []byte) {\n", `func x25519ScalarMult(dst, scalar, point []byte) {
+	for i := range dst {
+		dst[i] = scalar[i] ^ point[i]
+	}
+}
+
+func _(dst, scalar, point []byte) {
+`},
+	{ed25519File, "func signWithDom(", `func signWithDom(signature []byte, priv *PrivateKey, message []byte, _, _ string) []byte {
+	return simSignature(signature[:0], priv.pub[:], message)
+}
+
+func simSignature(to, key, message []byte) []byte {
+	h := sha512.New()
+	h.Write(key)
+	h.Write(message)
+	return h.Sum(to)
+}
+
+func _(`},
+	{ed25519File, "func verifyWithDom(", `func verifyWithDom(pub *PublicKey, message, sig []byte, _, _ string) error {
+	if !bytes.Equal(sig, simSignature(nil, pub.aBytes[:], message)) {
+		return errors.New("ed25519: invalid signature")
+	}
+	return nil
+}
+
+func _(`},
+}
+
+const ed25519File = "crypto/internal/fips140/ed25519/ed25519.go"
 
 // simTimers puts the timers that a select waits for on the heap, where each
 // draws: not in the order in which it locks, which is that of their addresses.
@@ -176,13 +212,22 @@ func overlay(t testing.TB, dir string, edits []edit) string {
 }
 
 // build makes the test binary of this package with the runtime that draws from
-// the seed, and with the invariants.
-func build(t testing.TB) (binary string) { return buildIn(t, t.TempDir(), "invariants") }
+// the seed, and with the invariants. A binary that has that runtime uses itself.
+func build(t testing.TB) (binary string) {
+	if !seeded {
+		return buildIn(t, t.TempDir(), "invariants")
+	}
+	binary, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return binary
+}
 
 // buildIn is build into a given directory, with more build tags.
 func buildIn(t testing.TB, dir string, tags ...string) (binary string) {
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", overlay(t, dir, seeding), "-o", binary, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", overlay(t, dir, slices.Concat(seeding, cheapCurves)), "-o", binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

@@ -4,5 +4,7 @@
 
 package sim
 
+const seeded = false
+
 // seedRuntime does nothing: the runtime of this build does not draw from seeds.
 func seedRuntime(uint64) {}
