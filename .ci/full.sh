@@ -133,8 +133,13 @@ step_mutants() {
   none "skipped" "$(results mutants | grep ^skip)"
 }
 
-# Twice the schedules of the gate.
-step_simulation() { named internal/testutil/sim TestSchedules -rounds 3600; }
+# Schedules from seeds that are new at each run, and the saved plans with 20 seeds each. A failure prints how to repeat it.
+step_simulation() {
+  local status=0
+  named internal/testutil/sim TestSchedules -from new -rounds 3600 || status=1
+  named internal/testutil/sim TestRegressions -rounds 20 || status=1
+  return $status
+}
 
 # Random inputs, FUZZTIME for each target. Give a number: with a duration, fuzzing may fail at its own deadline.
 step_fuzz() {

@@ -132,18 +132,25 @@
 // # Not imitated
 //
 // Peers of older versions, the event loops of the RESP server, and processes that stop without their host.
-// Only flavour default has TLS and multicast; in the others every node lists its peers.
+// Only flavour default has TLS and multicast; in the others every node lists its peers. The seeded build has cheap
+// stand-ins for the elliptic curves of TLS (overlay_test.go).
 //
 // # Running it
 //
-//	go test -run TestSchedules -rounds 100000 -timeout 0  # one process per core
-//	go test -run TestSchedules -seed 4711                 # repeat one schedule; -logs adds what nodes log
-//	LATERAL_EXHAUSTIVE=1 go test -run TestPersistence     # 1,000 schedules with simulated disks
-//	LATERAL_FULL=1 go test -run TestMutants               # switch each rule off in turn
-//	LATERAL_FULL=1 go test -run TestMutants/VoteBinds     # or one
-//	go test -run TestStories -update                      # rewrite testdata/*.story
+//	go test -run TestSchedules -rounds 100000 -from new -timeout 0  # new seeds, in one process per core
+//	go test -run TestSchedules -seed 4711                           # repeat one schedule; -logs adds what nodes log
+//	go test -run TestSchedules -seed 4711 -save NAME                # keep its plan as a regression test
+//	go test -run TestRegressions/NAME -rounds 100                   # run that plan with 100 seeds
+//	LATERAL_EXHAUSTIVE=1 go test -run TestPersistence               # 1,000 schedules with simulated disks
+//	LATERAL_FULL=1 go test -run TestMutants                         # switch each rule off in turn
+//	LATERAL_FULL=1 go test -run TestMutants/VoteBinds               # or one
+//	go test -run TestStories -update                                # rewrite testdata/*.story
 //
-// The flag -flavour selects schedules of one kind (make.go), and -duration ends -rounds early.
+// The flag -flavour skips the seeds of all kinds of schedules but one (make.go), and -duration ends -rounds early.
+// Without -from the seeds begin at 1.
+//
+// A change of Make changes what each seed means. So no test names a seed: a schedule that has failed is saved
+// as a plan in testdata/regressions. The seed in a plan draws only what clients send and the order of goroutines.
 //
 // A mutant is the program with one rule switched off (package mutant), which some schedule must
 // detect. That schedule's plan is saved in testdata/mutants, so Make may change freely. If a plan no longer

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-var logsFlag = flag.Bool("logs", false, "with -seed or TestPersistence: print what the nodes log")
+var logsFlag = flag.Bool("logs", false, "with -seed, TestRegressions or TestPersistence: print what the nodes log")
 
 func logWriter(wanted bool) io.Writer {
 	if wanted {
@@ -36,11 +36,13 @@ func plansOf(flavour string, count int) (plans []*Plan) {
 // runPlans runs each plan in this process, as a subtest that its seed names.
 func runPlans(t *testing.T, plans []*Plan) {
 	for _, p := range plans {
-		t.Run(strconv.FormatUint(p.Seed, 10), func(t *testing.T) {
-			if r := Run(t, p, logWriter(*logsFlag)); len(r.Broken) > 0 {
-				tellSchedule(t, report{Seed: p.Seed, Broken: r.Broken, Plan: p.String(), History: r.History})
-			}
-		})
+		t.Run(strconv.FormatUint(p.Seed, 10), func(t *testing.T) { runPlan(t, p) })
+	}
+}
+
+func runPlan(t *testing.T, p *Plan) {
+	if r := Run(t, p, logWriter(*logsFlag)); len(r.Broken) > 0 {
+		tellSchedule(t, report{Seed: p.Seed, Broken: r.Broken, Plan: p.String(), History: r.History})
 	}
 }
 
@@ -49,11 +51,6 @@ func TestPersistence(t *testing.T) {
 	for _, flavour := range []string{powerFlavour, orderedPowerFlavour} {
 		runPlans(t, plansOf(flavour, lab.Count(few/13, 500)))
 	}
-}
-
-// Among the schedules of TestPersistence, these have a removal by rank from a damaged list, and a disk failure during a vote.
-func TestRareDiskFaults(t *testing.T) {
-	runPlans(t, []*Plan{Make(58726), Make(62940)})
 }
 
 // TestGateRunsDefaultCluster counts the schedules of the gate, which has to test what users run.

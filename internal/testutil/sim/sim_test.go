@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -17,7 +18,9 @@ import (
 var (
 	roundsFlag   = flag.Uint64("rounds", 0, "run this many schedules with the seeded runtime, in one process per core")
 	seedFlag     = flag.String("seed", "", "run one schedule and print all of it (4711), or a range and print those that fail (1-99)")
-	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the schedules of other flavours than this, such as locks")
+	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as locks")
+	fromFlag     = flag.String("from", "1", "with -rounds: the first seed, or new to draw one")
+	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
 	durationFlag = flag.Duration("duration", 0, "with -rounds: stop after this time, however many schedules have run")
 )
 
@@ -46,6 +49,10 @@ func TestSchedules(t *testing.T) {
 		if err != nil || to < from {
 			t.Fatalf("-seed %s: want a number or two, as in 4711 or 1-99: %v", text, err)
 		}
+		if *saveFlag != "" {
+			savePlan(t, regressionFile(*saveFlag), Make(from))
+			return
+		}
 		children(t, build(t), orders{From: from, Count: to - from + 1, Traces: !many, Logs: *logsFlag, Flavour: *flavourFlag}, func(r report) { tellSchedule(t, r) })
 		return
 	}
@@ -73,14 +80,35 @@ func tellSchedule(t *testing.T, r report) {
 	if len(r.Broken) > 0 {
 		say = t.Errorf
 	}
-	say("seed %d (-seed %d repeats it)\n%s\n%s\nwhat applications did:\n%s", r.Seed, r.Seed, strings.Join(r.Broken, "\n"), r.Plan, strings.Join(r.History, "\n"))
+	say("seed %d\n%s\n%s\nwhat applications did:\n%s\n%s", r.Seed, strings.Join(r.Broken, "\n"), r.Plan, strings.Join(r.History, "\n"), howToRepeat(t, r.Seed))
+}
+
+func howToRepeat(t *testing.T, seed uint64) string {
+	const command = "go test ./internal/testutil/sim -run "
+	if strings.HasPrefix(t.Name(), "TestRegressions/") {
+		return fmt.Sprintf("to repeat it: %s'%s$' -seed %d -logs", command, t.Name(), seed)
+	}
+	return fmt.Sprintf("to repeat it on this commit: %sTestSchedules -seed %d -logs; with -save NAME its plan becomes a regression test", command, seed)
+}
+
+// firstSeed is that of -from. New seeds come from so large a range that no two series overlap.
+func firstSeed(t *testing.T) uint64 {
+	if *fromFlag == "new" {
+		return 1e6 + rand.Uint64N(1e15)
+	}
+	seed, err := strconv.ParseUint(*fromFlag, 0, 64)
+	if err != nil {
+		t.Fatalf("-from %s: want a number, or new", *fromFlag)
+	}
+	return seed
 }
 
 func manySchedules(t *testing.T, count uint64) {
 	binary := build(t)
 	began, last := time.Now(), time.Now()
 	sum := report{Faults: map[string]int{}}
-	o := orders{From: 1, Count: count, Stop: true, Flavour: *flavourFlag}
+	o := orders{From: firstSeed(t), Count: count, Stop: true, Flavour: *flavourFlag}
+	progress("seeds from %d on", o.From)
 	if *durationFlag > 0 {
 		o.Until = began.Add(*durationFlag)
 	}
