@@ -12,12 +12,13 @@ import (
 // A running cluster is the truth, so a node that returns to one gives up some of what it has restored.
 
 // dropUnreplicated is called with the first coverage of a peer. If that has gone on after this node's crash, the
-// last changes in the files that it lacks are dropped: its clients have seen the data without them.
+// last changes in the files that it lacks are dropped: its clients have seen the data without them. A small
+// peer counts too. It knows which writes it has had, and would else pass these changes on before a full copy is linked.
 func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 	s := &rp.reunion.stored
 	own, restored := s.Coverages[region]
 	r, ok := rp.mesh.Held(region).(PersistentRegion)
-	if !ok || !restored || s.Clean || !theirs.serving {
+	if !ok || !restored || s.Clean || (!theirs.serving && !theirs.lossy) {
 		return
 	}
 	if rp.supervisor.IsFilled(region) || !s.wasOutlivedBy(l, theirs) || mutant.Off(mutant.RunningClusterIsTheTruth) {
