@@ -25,6 +25,7 @@ type denier struct {
 	own     converge.Coverage
 	known   int64  // ms up to which this node knows what has happened at the peer
 	current bool   // the peer has had no write that this node lacks, so no lifetime is unknown
+	outruns bool   // the peer's files are so old that evictions here count as removals
 	payload []byte // of the elements frame with the denials; nil without any
 }
 
@@ -51,9 +52,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	d.known = max(d.completeUntil(theirs, latest), l.rp.reunion.lastTogether(l))
 	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
-	if stale && persistent.Persists() {
-		d.own.Evicted = 0
-	}
+	d.outruns = stale && persistent.Persists()
 	return d
 }
 
@@ -96,7 +95,12 @@ func (d *denier) knownOf(e *cache.Element) int64 {
 	return d.known
 }
 
-func (d *denier) had(s cache.Stamp) bool { return s.Time > d.own.Evicted && d.own.Covers(s) }
+// had reports whether a version that is not here has been removed. It asks the region for its evictions each time,
+// because one element of a frame may push out the key of the next.
+func (d *denier) had(s cache.Stamp) bool {
+	mayBeEvicted := s.Time <= max(d.own.Evicted, d.region.Evicted())
+	return d.own.Covers(s) && (d.outruns || !mayBeEvicted)
+}
 
 // filter takes out of an element what has been removed, and reports whether anything is left.
 func (d *denier) filter(now int64, c *cache.Change) bool {
