@@ -94,6 +94,7 @@ func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
 	f.m.awaitResume()
 	err = f.m.do("write", f.path, func() error {
 		if f.m.failure != nil {
+			f.m.faultLocked()
 			return f.m.failure
 		}
 		n = len(p)
@@ -103,6 +104,7 @@ func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
 		}
 		f.inode.change(write{offset: offset, bytes: slices.Clone(p[:n])})
 		if n < len(p) {
+			f.m.faultLocked()
 			return syscall.ENOSPC
 		}
 		return nil
@@ -129,6 +131,7 @@ func (f file) Sync() error {
 	f.m.pause()
 	return f.m.do("sync", f.path, func() error {
 		if f.m.failure != nil {
+			f.m.faultLocked()
 			return f.m.failure
 		}
 		f.m.syncs++

@@ -33,6 +33,7 @@ type Disk struct {
 	delay    time.Duration
 	failure  error
 	resumed  chan struct{} // nil unless the disk hangs
+	faulted  time.Time     // see FirstFault
 	syncs    int
 
 	writeDelay atomic.Int64
@@ -108,7 +109,7 @@ func (d *Disk) SetFailure(err error) {
 	d.failure = err
 }
 
-// Hang has all writes and syncs wait until Resume, or fail at the next Kill or PowerFail.
+// Hang has all writes and syncs wait until Repair, or fail at the next Kill or PowerFail.
 func (d *Disk) Hang() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -117,11 +118,25 @@ func (d *Disk) Hang() {
 	}
 }
 
-// Resume ends a Hang.
-func (d *Disk) Resume() {
+// Repair ends a Hang, a failure and a limit of the capacity.
+func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.capacity, d.failure, d.faulted = 0, nil, time.Time{}
 	d.resumeLocked()
+}
+
+// FirstFault returns when a write or sync first hung, failed or found no room since the last Repair, or zero.
+func (d *Disk) FirstFault() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.faulted
+}
+
+func (d *Disk) faultLocked() {
+	if d.faulted.IsZero() {
+		d.faulted = time.Now()
+	}
 }
 
 func (d *Disk) resumeLocked() {
@@ -135,6 +150,9 @@ func (d *Disk) resumeLocked() {
 func (d *Disk) awaitResume() {
 	d.mu.Lock()
 	resumed := d.resumed
+	if resumed != nil {
+		d.faultLocked()
+	}
 	d.mu.Unlock()
 	if resumed != nil {
 		<-resumed
