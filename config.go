@@ -41,6 +41,7 @@ type Config struct {
 	Witness   bool // the node only votes, and has no copy of the ordered and exact regions
 	Ephemeral bool // it leaves the cluster by Close, as one that keeps nothing on disk does
 	// TakeoverAfter is how long one of two hosts waits for a silent primary; 0 is 30 s, and negative is never.
+	// A host that starts waits for the other without a limit, unless this is positive.
 	TakeoverAfter time.Duration
 
 	Files   []string     // cache.ccf files, the one with jcs.default first

@@ -16,6 +16,8 @@ type HostStatus struct {
 	Witness   bool `json:"witness,omitempty"`   // it has no data
 	Ephemeral bool `json:"ephemeral,omitempty"` // it leaves by stopping
 	Votes     bool `json:"votes,omitempty"`
+	// CannotVote says that its vote does not count at present, because its disk does not take it.
+	CannotVote bool `json:"cannot_vote,omitempty"`
 }
 
 // The states of a host: a stable interface.
@@ -28,12 +30,13 @@ const (
 
 // The values of OrderStatus.Obstacle: a stable interface.
 const (
-	ObstacleUnadmitted = "unadmitted"  // it was invited, and has not reached its cluster
-	ObstacleRefused    = "refused"     // it cannot hold the data
-	ObstacleRemoved    = "removed"     // it has left, or an operator has removed it
-	ObstacleOutdated   = "outdated"    // missing hosts have gone on without it
-	ObstacleNoMajority = "no-majority" // it reaches too few votes
-	ObstacleUnrelated  = "unrelated"   // its data has no history in common with the cluster's
+	ObstacleUnadmitted  = "unadmitted"   // it was invited, and has not reached its cluster
+	ObstacleRefused     = "refused"      // it cannot hold the data
+	ObstacleRemoved     = "removed"      // it has left, or an operator has removed it
+	ObstacleOutdated    = "outdated"     // missing hosts have gone on without it
+	ObstacleNoMajority  = "no-majority"  // it reaches too few votes
+	ObstacleUnrelated   = "unrelated"    // its data has no history in common with the cluster's
+	ObstacleLacksWrites = "lacks-writes" // its files were behind, and missing hosts may have the rest
 )
 
 var (

@@ -74,7 +74,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "InvitedBy", tList, "", "Written by lateral join: a peer for the first link. Earlier data of this node is set aside.").
 		shown("10.0.0.1:7462"),
 	mine(scopeLateral, "Standalone", tBool, "false", "The node has no peers, and opens no port for them."),
-	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never.").least(1000).of(never),
+	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never. If it is set, a host that starts waits no longer either.").least(1000).of(never),
 	mine(scopeLateral, "Witness", tBool, "false", "This host only votes, and has no copy of the ordered and exact regions."),
 	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster by stopping, as one without Persist does. For autoscaling."),
 	mine(scopeLateral, "LogBytes", tSize, "64M", "Buffer for unsent changes; a peer that falls behind it is resynced.").least(64 << 10),

@@ -135,6 +135,14 @@ groups:
           summary: "{{ $labels.instance }}: Host behind"
           description: "lateral status has the details. Why it matters: writes go on without it, so it cannot take over until it has caught up. What to do: wait; if it lasts, run lateral doctor on NAME, and check its CPU, memory and network."
 
+      - alert: LateralHostLacksWrites
+        expr: lateral_health_problems{code="host-lacks-writes"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Files behind"
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+
       - alert: LateralHostMissing
         expr: lateral_health_problems{code="host-missing"} > 0
         for: 2m
@@ -174,6 +182,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Not admitted"
           description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite."
+
+      - alert: LateralHostUnrelated
+        expr: lateral_health_problems{code="host-unrelated"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Two clusters"
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: if the other hosts were started by mistake, stop them. Otherwise join them, which sets the keys of this host aside for lateral restore. On that host: lateral join --again."
 
       - alert: LateralHostsUnsaved
         expr: lateral_health_problems{code="hosts-unsaved"} > 0

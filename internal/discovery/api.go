@@ -161,6 +161,24 @@ func (d *Discoverer) AmongLinked(names []string) bool {
 	return d.table.amongLinked(names, false) || d.table.amongLinked(names, true)
 }
 
+// Resolved returns the IP addresses of the names of Config.DNS. It returns none unless one of them leads to this
+// endpoint, since the names may otherwise stand for only a few of the members.
+func (d *Discoverer) Resolved() (ips []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	own := false
+	for _, s := range d.table.seeds {
+		if s.source == DNS {
+			ip, _, _ := net.SplitHostPort(s.addr)
+			ips, own = append(ips, ip), own || s.own
+		}
+	}
+	if !own {
+		return nil
+	}
+	return ips
+}
+
 // Unanswered returns a DNS name about which no server has answered yet, or "".
 func (d *Discoverer) Unanswered() string {
 	d.mu.Lock()

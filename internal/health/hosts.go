@@ -62,6 +62,21 @@ var hostConditions = []*Condition{
 		Find:     obstacleIs(cache.ObstacleOutdated), obstacle: true,
 	},
 	{
+		Code: "host-lacks-writes", Level: Failure, Topic: TopicMesh, Headline: "Files behind", Fault: true, Delay: time.Minute,
+		Sentence: "{node} has started from files that lack writes, and waits for the hosts that may have them",
+		Why:      obstacleWhy,
+		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
+		Find:     obstacleIs(cache.ObstacleLacksWrites), obstacle: true,
+	},
+	{
+		Code: "host-unrelated", Level: Failure, Topic: TopicMesh, Headline: "Two clusters", Fault: true, Delay: time.Minute,
+		Sentence: "{node} belongs to a second cluster of the same name, with other data",
+		Why:      obstacleWhy,
+		Remedy: "if the other hosts were started by mistake, stop them. Otherwise join them, which sets the keys of this host aside " +
+			"for lateral restore. On that host:\n    lateral join --again",
+		Find: obstacleIs(cache.ObstacleUnrelated), obstacle: true,
+	},
+	{
 		Code: "no-majority", Level: Failure, Topic: TopicMesh, Headline: "No majority", Fault: true, Delay: time.Minute,
 		Sentence: "{node} reaches neither a primary nor enough votes to choose one",
 		Why:      obstacleWhy,

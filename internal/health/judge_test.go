@@ -20,6 +20,27 @@ func TestCopyWithoutAVoteDoesNotTakeOver(t *testing.T) {
 	}
 }
 
+func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
+	current := cache.HostStatus{State: cache.HostCurrent, Votes: true}
+	missing := cache.HostStatus{State: cache.HostMissing, Votes: true}
+	diskless := cache.HostStatus{State: cache.HostCurrent, Votes: true, CannotVote: true}
+	for _, c := range []struct {
+		others []cache.HostStatus
+		want   int
+	}{
+		{[]cache.HostStatus{current, current}, 1},
+		{[]cache.HostStatus{current, missing}, 0},
+		{[]cache.HostStatus{current, diskless}, 0},
+		{[]cache.HostStatus{current, current, current, missing}, 1},
+	} {
+		primary := cache.HostStatus{Name: "a", State: cache.HostCurrent, Votes: true, Primary: true}
+		s := orderSurvives(&cache.OrderStatus{Hosts: append(c.others, primary)})
+		if s.Hosts != c.want || strings.Contains(s.Text[0], "lateral takeover") != (c.want == 0) {
+			t.Errorf("beside %+v: %+v", c.others, s)
+		}
+	}
+}
+
 func TestEachLossOfWritesIsListed(t *testing.T) {
 	n := ofOrder(cache.OrderStatus{Partitions: []cache.Partition{
 		{Loser: "b/s", Changed: 1, Files: []string{"x"}}, {Loser: "b/s", Changed: 2, Ended: time.Unix(9, 0)}}})

@@ -37,10 +37,14 @@ func survivalOf(n *cache.Status, hosts []Host) Survival {
 		s.Text = []string{"Regions that only cache survive the loss of any other host."}
 	}
 	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool { return h.OnDisk && h.Role != "witness" && h.State != cache.HostBehind })
-	if s.Restart {
-		s.Text = append(s.Text, "It survives a restart of all hosts.")
-	} else {
+	switch {
+	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
+	case listed && !votesOf(n.Order).areStored():
+		s.Restart = false
+		s.Text = append(s.Text, "After a restart of all hosts, clients wait for lateral takeover: too few hosts can store a vote.")
+	default:
+		s.Text = append(s.Text, "It survives a restart of all hosts.")
 	}
 	return s
 }
@@ -54,17 +58,35 @@ func (s *Survival) limitTo(o Survival) {
 	}
 }
 
+// votes counts those of the list of hosts.
+type votes struct{ all, missing, unstored int }
+
+func votesOf(o *cache.OrderStatus) (v votes) {
+	for _, h := range o.Hosts {
+		if !h.Votes {
+			continue
+		}
+		v.all++
+		switch {
+		case h.State == cache.HostMissing:
+			v.missing++
+		case h.CannotVote:
+			v.unstored++
+		}
+	}
+	return v
+}
+
+// spare returns how many more hosts may fail before the majority is lost. It is negative after that.
+func (v votes) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
+
+func (v votes) areStored() bool { return v.unstored == 0 || v.spare() >= 0 }
+
 // orderSurvives follows the rules of package order/view.
 func orderSurvives(o *cache.OrderStatus) Survival {
-	copies, voters, present := 0, 0, 0
-	primary := ""
+	votes := votesOf(o)
+	copies, primary := 0, ""
 	for _, h := range o.Hosts {
-		if h.Votes {
-			voters++
-		}
-		if h.Votes && h.State != cache.HostMissing {
-			present++
-		}
 		if h.State == cache.HostCurrent && !h.Witness {
 			copies++
 		}
@@ -74,7 +96,7 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 	}
 	s := Survival{Split: o.TakeoverAfter == 0}
 	var text string
-	switch spare := min(copies-1, present-voters/2-1); {
+	switch spare := min(copies-1, votes.spare()); {
 	case o.Obstacle != "" || primary == "":
 		text = "This host follows no primary, so it cannot tell which failures the others survive."
 	case len(o.Hosts) == 1:
@@ -83,7 +105,9 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 		text = "It does not survive the loss of " + primary + ", which has the only current copy."
 	case spare > 0:
 		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
-	case o.TakeoverAfter > 0 && present > 1: // an ephemeral copy has no vote, and does not take over
+	case votes.all > 2:
+		text = "The data survives the loss of a host, but the majority does not: clients would wait for lateral takeover."
+	case o.TakeoverAfter > 0 && votes.all-votes.missing > 1: // an ephemeral copy has no vote, and does not take over
 		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."

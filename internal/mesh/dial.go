@@ -91,6 +91,9 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	if m.c.Rejected != nil && wantsSecret(err) {
 		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this node has none: set ClusterSecretFile"))
 	}
+	if m.c.Refused != nil && isRefusal(err) {
+		m.c.Refused(conn.RemoteAddr().String())
+	}
 	switch {
 	case errors.Is(err, errSelf):
 		m.dialer.answered(addr, answer{id: m.ID(), behind: errors.Is(err, errBehind)})
@@ -118,6 +121,17 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 	}
 	return l, nil
 }
+
+// isRefusal reports whether either side has declined the link. A connection that only ends may be a proxy's.
+func isRefusal(err error) bool {
+	var bye errGoodbye
+	return errors.As(err, new(unsuitedError)) || (errors.As(err, &bye) && !bye.Leaving)
+}
+
+// An unsuitedError says why this node declines a peer's hello.
+type unsuitedError struct{ error }
+
+func (e unsuitedError) Unwrap() error { return e.error }
 
 // wantsSecret reports whether a peer has refused a dial because it did not use TLS.
 func wantsSecret(err error) bool {
@@ -179,13 +193,15 @@ func (m *Mesh) introduce(conn net.Conn, number uint64) (*Link, error) {
 		return nil, err
 	}
 	h.trip = time.Since(sent)
-	if err := m.check(h); errors.Is(err, errSelf) && h.reachedBehind(netconn.RemoteIP(conn)) {
+	err = m.check(h)
+	switch {
+	case errors.Is(err, errSelf) && h.reachedBehind(netconn.RemoteIP(conn)):
 		return nil, errBehind
-	} else if err != nil {
-		if !errors.Is(err, errSelf) {
-			m.turnAway(conn, goaway{Reason: "refused: " + err.Error()})
-		}
+	case errors.Is(err, errSelf):
 		return nil, err
+	case err != nil:
+		m.turnAway(conn, goaway{Reason: "refused: " + err.Error()})
+		return nil, unsuitedError{err}
 	}
 	return m.newLink(conn, true, own, h, in), nil
 }

@@ -185,6 +185,8 @@ type Config struct {
 	AllowPlain bool
 	// Rejected is called when a member refuses this node because it has no secret; may be nil.
 	Rejected func(addr netip.Addr, why error)
+	// Refused is called when the hellos of a dial have shown that the two sides cannot link; may be nil.
+	Refused func(addr string)
 	// MemoryChanged is called when a peer reports another Memory. It must not block, and may be nil.
 	MemoryChanged func()
 	// Refuse is called with the address and the reason when a connection fails to

@@ -231,6 +231,7 @@ func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (ne
 		if a, perr := netip.ParseAddrPort(raw.RemoteAddr().String()); perr == nil && !netconn.Interrupted(err) && !s.mayGoPlain(err) {
 			s.mention(a.Addr(), err)
 			s.e.reject(a.Addr(), err)
+			s.e.refusedAt(a.String())
 		}
 		raw.Close()
 		return nil, err

@@ -197,7 +197,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	if e.isOrdered() {
 		mc.Shared = &n.time
 	}
-	mc.Rejected, mc.MemoryChanged = e.reject, n.limiter.wake
+	mc.Rejected, mc.Refused, mc.MemoryChanged = e.reject, e.refusedAt, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
 	mc.Keys = e.keys
 	mc.Settings = e.settings().Bounded()

@@ -49,9 +49,12 @@ func (n *Node) openOrder() error {
 	h := order.Host{
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
-		Spare: n.limiter.spare,
+		Spare: n.limiter.spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
 		HasIP: n.hasIP, MayFound: e.foundsViews, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
+	}
+	if len(e.c.DnsPeers) > 0 {
+		h.Resolved = e.disc.Resolved
 	}
 	for _, r := range e.orderedConfigs() {
 		h.Patience, h.AckTimeout = max(h.Patience, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
@@ -73,6 +76,7 @@ func (n *Node) openOrder() error {
 		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
 		h.Backlog = n.takeBacklog()
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
+		h.FilesLag = func() bool { return store.Status().Lagging }
 		h.Mark, h.Inexact = n.persistence.mark, n.persistence.afterMark
 		h.Lacking, h.Damaged = n.persistence.unused || e.lostAtRestart(), n.persistence.damaged
 	}

@@ -181,6 +181,9 @@ func (n *Node) closePersistence() error {
 	for _, m := range n.persistent() {
 		m.kept.Store(true)
 	}
+	if o := n.Order(); o != nil {
+		o.FilesClosed()
+	}
 	n.saveBacklog()
 	return nil
 }

@@ -53,6 +53,13 @@ func (e *endpoint) reject(addr netip.Addr, why error) {
 	}
 }
 
+// refusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
+func (e *endpoint) refusedAt(addr string) {
+	if e.order != nil {
+		e.order.Refused(addr)
+	}
+}
+
 // linked ends the start: the node has reached its cluster. It also forgets the rejections, as a
 // member may have been rejected over TLS just before it was linked without.
 func (r *rejections) linked() {

@@ -70,7 +70,8 @@ type Host struct {
 	Name               string
 	Witness, Ephemeral bool
 	TakeoverAfter      time.Duration // negative: never
-	Patience           time.Duration // see view.Config
+	TakeoverAtStart    bool          // see view.Config
+	Patience           time.Duration // likewise
 	Discovery          time.Duration // likewise
 	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
 
@@ -88,6 +89,8 @@ type Host struct {
 
 	// These must not block.
 	HasIP        func(ip string) bool
+	Resolved     func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
+	FilesLag     func() bool     // may be nil
 	MayFound     func() bool
 	Spare        func() int64 // bytes that the log may take beyond its limit; may be nil
 	Room         func() Room

@@ -94,7 +94,8 @@ func (o *Order) awaitCopies(listed []cache.NodeID) {
 		case f.member == nil:
 		case f.member.state.TooSmall && f.feed != nil:
 			o.loseFeed(f, errTooSmall)
-		case f.needsRefill && !f.listed: // no host drops a copy that counts
+		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == o.View().Epoch():
+			// No host drops a copy that counts, or one whose position the rules have not seen.
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
 			f.member.link.Send(binary.AppendUvarint(offer, uint64(o.host.Copy.Size())), true)
@@ -118,11 +119,16 @@ func (o *Order) transferTime(f *follower) time.Duration {
 	return min(time.Duration(o.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
 }
 
-// noteRoundTrip is given that of a heartbeat, which includes the wait for the next.
+// promptTime is the longest round trip of a heartbeat over a good link. It includes the wait for the next.
+func (o *Order) promptTime() time.Duration {
+	return o.host.AckTimeout + o.config.Silence/beatsPerSilence
+}
+
+// noteRoundTrip is given that of a heartbeat.
 func (o *Order) noteRoundTrip(m *member, took time.Duration) {
 	switch f := o.followers[m.process]; {
 	case f == nil:
-	case took <= o.host.AckTimeout+o.config.Silence/beatsPerSilence:
+	case took <= o.promptTime():
 		f.slowSince = time.Time{}
 	case f.slowSince.IsZero():
 		f.slowSince = time.Now()

@@ -28,8 +28,8 @@
 // # Views
 //
 // One goroutine reviews the state: it steps the rules, stores their record, puts the result in force,
-// and only then sends heartbeats and votes (views.go). A link with the primary ends after Config.Silence
-// without a frame, which is also the length of a lease.
+// and only then sends heartbeats, and votes once the record is on disk (views.go). A link with the primary
+// ends after Config.Silence without a frame, which is also the length of a lease.
 //
 // Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
 // ones (copies.go). One that is not current has its commands run by the primary. No request moves the role.

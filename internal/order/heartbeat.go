@@ -103,7 +103,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	if rules == nil {
 		return nil
 	}
-	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || rules.View.Check() != nil {
+	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || cmp.Or(rules.View.Check(), rules.Proposal.Check()) != nil {
 		return errMessage
 	}
 	rules.View = cmp.Or(rules.View, m.received.View)

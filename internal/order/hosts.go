@@ -18,13 +18,14 @@ import (
 // A HostState is a host as this member sees it.
 type HostState struct {
 	view.Host
-	Self      bool
-	Primary   bool
-	Listed    bool          // else it is joining, or is this host after its removal
-	Linked    bool          // true of Self
-	Restarted bool          // the view lists an earlier process of it
-	Refused   string        // why it takes no copy
-	Position  view.Position // as it has last announced it
+	Self       bool
+	Primary    bool
+	Listed     bool          // else it is joining, or is this host after its removal
+	Linked     bool          // true of Self
+	Restarted  bool          // the view lists an earlier process of it
+	CannotVote bool          // see view.Output
+	Refused    string        // why it takes no copy
+	Position   view.Position // as it has last announced it
 }
 
 // Hosts returns those of the view, and then the newcomers.
@@ -45,18 +46,28 @@ func (o *Order) Hosts() (list []HostState) {
 		}
 		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
 		list[i].Restarted = list[i].Process != who.Process
+		if list[i].Restarted && len(addrs) > 0 {
+			list[i].Addrs = addrs
+		}
 		return &list[i]
 	}
 	for _, id := range slices.Sorted(maps.Keys(o.members)) {
 		m := o.members[id]
-		if m.link != nil && m.received.ID != 0 && !v.HasRemoved(m.received.ID) {
-			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position)
+		if m.link != nil && m.received.ID != 0 && !o.isOutsider(m) {
+			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		}
 	}
 	position, _ := o.log.Position()
 	self := view.Identity{ID: o.views.self, Process: o.config.Node, Name: o.host.Name, Witness: o.host.Witness, Ephemeral: o.host.Ephemeral}
-	linked(self, nil, o.state.Refused, position).Self = true
+	own := linked(self, nil, o.state.Refused, position)
+	own.Self, own.CannotVote = true, o.views.out.CannotVote
 	return list
+}
+
+// isOutsider reports whether a member will not become a host of this cluster by itself.
+func (o *Order) isOutsider(m *member) bool {
+	v, theirs := o.View(), m.received.View
+	return v.HasRemoved(m.received.ID) || (v != nil && theirs != nil && !v.IsRelated(theirs))
 }
 
 // RecordProblem says why the view is not on disk, or returns "".
@@ -91,6 +102,8 @@ func (o *Order) Unready() string {
 		return "this host has not reached its cluster yet"
 	case v.HasRemoved(o.views.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
+	case o.views.out.Apart:
+		return apartText
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
 	case o.primaryActs() && o.host.Witness && own.Process == o.config.Node:
@@ -109,11 +122,19 @@ func (o *Order) Unready() string {
 			missing = append(missing, o.nameOf(h))
 		}
 	}
-	if len(missing) == 0 {
+	waiting := "waiting for " + strings.Join(missing, ", ")
+	switch {
+	case len(missing) == 0:
 		return "the hosts are choosing the primary"
+	case o.views.out.Refused:
+		return waiting + ", whose address answers but refuses this host, as with another secret"
+	case o.views.out.LacksWrites:
+		return waiting + ", which may have the writes that the files of this host lack"
 	}
-	return "waiting for " + strings.Join(missing, ", ") + ", which may have gone on without this host"
+	return waiting + ", which may have gone on without this host"
 }
+
+const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
 
 // nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
 func (o *Order) nameOf(h view.Host) string {
@@ -182,7 +203,7 @@ func (o *Order) Remove(ctx context.Context, id view.HostID) error {
 func (o *Order) Takeover(ctx context.Context) error {
 	_, partial := o.log.Position()
 	switch {
-	case o.Current() || o.Relays():
+	case (o.Current() || o.Relays()) && !isDeadlocked(o.Hosts()):
 		return ErrHasPrimary
 	case o.host.Witness || (partial && !o.host.Ephemeral):
 		return ErrNoCopy
@@ -197,7 +218,7 @@ func (o *Order) Takeover(ctx context.Context) error {
 func (o *Order) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
 	settled := func() bool {
 		m := o.find(func(m *member) bool {
-			return m.stays() && !m.received.Witness && m.state.Refused == "" && !o.View().HasRemoved(m.received.ID)
+			return m.stays() && !m.received.Witness && m.state.Refused == "" && !o.isOutsider(m)
 		})
 		if m == nil || !o.leading.Load() || o.Replicas() > 0 {
 			return true
@@ -228,9 +249,8 @@ func (o *Order) Stop(ctx context.Context) {
 	o.update(func() { o.views.stopping = true })
 	o.awaitView(ctx, o.config.Silence*5/4, func() bool {
 		v := o.View()
-		own := v.Host(o.views.self)
 		heir := o.find(func(m *member) bool { return m.stays() && v.IsCurrent(m.process) })
-		return heir == nil || own.Process != o.config.Node || (!own.Current && !own.Votes)
+		return heir == nil || v.Host(o.views.self).ID == 0 || o.views.out.Spared
 	})
 }
 

@@ -31,12 +31,6 @@ type record struct {
 
 const recordVersion = 1
 
-// A place is where a host was when the view last listed its process. A clone has another.
-type place struct {
-	Name string `json:"name"`
-	IP   string `json:"ip,omitempty"` // "" before its first link
-}
-
 func (r record) checksum() uint32 {
 	r.Checksum = 0
 	text, _ := json.Marshal(&r) // none of its types can fail
@@ -80,33 +74,41 @@ func ReadRecord(text []byte) (view.Record, error) {
 	return r.Record, err
 }
 
-// A recorder stores records. A slow disk delays a view only briefly: the host goes on while the write is
-// under way. It belongs to the goroutine of the reviews.
+// A recorder stores records. A slow disk delays a review only briefly: the host goes on while the write is
+// under way, and only its votes wait. It belongs to the goroutine of the reviews.
 type recorder struct {
 	save    func([]byte) error
+	saved   func() // is called after each write
 	latest  record
 	stored  record
 	writing record
 	result  chan error // nil unless a write is under way
 	retryAt time.Time
-	failed  bool // the last write
 	problem atomic.Pointer[string]
 }
 
 // store waits for the disk, unless that has failed to keep up already.
 func (r *recorder) store(latest record, patience time.Duration) {
 	r.latest = latest
-	if len(r.result) > 0 {
-		r.await(patience)
-	}
-	if r.save == nil || r.result != nil || r.stored == latest || time.Now().Before(r.retryAt) {
+	if r.isSaved() || r.result != nil || time.Now().Before(r.retryAt) {
 		return
 	}
 	text := latest.encode()
 	result := make(chan error, 1)
 	r.writing, r.result = latest, result
-	go func() { result <- r.save(text) }()
+	go func() {
+		result <- r.save(text)
+		r.saved()
+	}()
 	r.await(patience)
+}
+
+// isSaved reports whether the latest record is on disk, or no disk is used.
+func (r *recorder) isSaved() bool {
+	if len(r.result) > 0 {
+		r.finish(<-r.result)
+	}
+	return r.save == nil || (r.result == nil && r.stored == r.latest)
 }
 
 func (r *recorder) await(patience time.Duration) {
@@ -116,15 +118,19 @@ func (r *recorder) await(patience time.Duration) {
 	case <-timeout.C:
 		r.problem.Store(new("the disk does not keep up"))
 	case err := <-r.result:
-		r.result, r.failed = nil, err != nil
-		if err != nil {
-			r.problem.Store(new(err.Error()))
-			r.retryAt = time.Now().Add(time.Second)
-			return
-		}
-		r.stored = r.writing
-		r.problem.Store(nil)
+		r.finish(err)
 	}
+}
+
+func (r *recorder) finish(err error) {
+	r.result = nil
+	if err != nil {
+		r.problem.Store(new(err.Error()))
+		r.stored, r.retryAt = record{}, time.Now().Add(time.Second) // the file may have either record
+		return
+	}
+	r.stored = r.writing
+	r.problem.Store(nil)
 }
 
 // close makes a last attempt.
@@ -134,6 +140,15 @@ func (r *recorder) close(patience time.Duration) {
 	}
 	r.retryAt = time.Time{}
 	r.store(r.latest, patience)
+}
+
+// FilesClosed follows Run, if the files have taken every change. A slow disk may have caught up only then.
+func (o *Order) FilesClosed() {
+	r := &o.views.recorder
+	if r.latest.Behind && r.latest.View.IsCurrent(o.config.Node) {
+		r.latest.Behind = false
+		r.close(o.config.LinkTimeout)
+	}
 }
 
 // A marker tells the files which position their records amount to.

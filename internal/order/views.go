@@ -21,8 +21,7 @@ type views struct {
 	ballotOf view.ID
 	recorder recorder
 	clock    monotonic
-	place    place
-	moved    bool
+	places   places
 
 	// What is in force: the last step whose record has been stored.
 	view    atomic.Pointer[view.View]
@@ -89,15 +88,15 @@ func (o *Order) Open(h Host) {
 	o.host.Backlog = ""
 
 	c := view.Config{Lease: o.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*o.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
+	c.Prompt, c.TakeoverAtStart = o.promptTime(), h.TakeoverAtStart
 	if h.TakeoverAfter < 0 {
 		c.TakeoverAfter = view.Never
 	}
 	self := view.Identity{ID: view.HostID(o.config.Node) & view.MaxHostID, Process: o.config.Node, Name: h.Name, Witness: h.Witness, Ephemeral: h.Ephemeral}
 	v.clock.began, v.clock.last = time.Now(), 1
 	v.machine = view.New(v.clock.last, c, self, stored.Record)
-	v.recorder.save, v.recorder.stored, v.recorder.latest = h.Save, stored, stored
-	v.self, v.place = v.machine.Host, stored.Place
-	v.moved = v.place != place{} && (v.place.Name != h.Name || (v.place.IP != "" && !h.HasIP(v.place.IP)))
+	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
+	v.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)
 	o.restored = h.Copy.Keys() > 0
 	if stored.View != nil {
 		v.openBallot(stored.Ballot)
@@ -163,14 +162,10 @@ func (o *Order) receiveVote(from *member, text string) error {
 
 func (o *Order) sendVotes() {
 	v := &o.views
-	if !v.hasBallot() {
+	if !v.hasBallot() || v.machine.Abstains() {
 		return
 	}
-	messages := v.ballot.TakeMessages()
-	if v.machine.Abstains() {
-		return
-	}
-	for _, message := range messages {
+	for _, message := range v.ballot.TakeMessages() {
 		text, _ := json.Marshal(vote{v.ballotOf, message.Encode()})
 		for _, m := range o.members {
 			if m.link != nil && uint64(m.received.ID) == message.To() {
@@ -187,6 +182,15 @@ func (o *Order) Ended(process cache.NodeID) {
 	if v := &o.views; v.machine != nil {
 		v.machine.Ended(v.now(), process)
 		o.wake()
+	}
+}
+
+// Refused is given an address at which a process has answered a dial, but no link has come of it.
+func (o *Order) Refused(addr string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if v := &o.views; v.machine != nil {
+		v.machine.Refused(v.now(), addr)
 	}
 }
 
@@ -235,8 +239,10 @@ func (v *views) campaign(proposal *view.View) {
 
 func (o *Order) input() view.Input {
 	v := &o.views
-	in := view.Input{Moved: v.moved, Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
-	in.Unsaved = v.recorder.failed
+	in := view.Input{Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in.Moved, in.Vacated = o.reviewAddresses()
+	in.Unsaved = !v.recorder.isSaved()
+	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
 	in.Preferred = o.queue.handlers[RESP].Load() != nil
 	in.Idle = o.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
@@ -259,27 +265,11 @@ func (o *Order) record() record {
 		return v.recorder.latest
 	}
 	o.reviewPlace()
-	r := record{Version: recordVersion, Record: v.machine.Record, Place: v.place}
+	r := record{Version: recordVersion, Record: v.machine.Record, Place: v.places.own}
 	if v.hasBallot() && r.Voted {
 		r.Ballot = v.ballot.State()
 	}
 	return r
-}
-
-// reviewPlace also covers a network that has come up after this process.
-func (o *Order) reviewPlace() {
-	v := &o.views
-	here := place{Name: o.host.Name}
-	for _, m := range o.members {
-		if m.link != nil && (here.IP != v.place.IP || here.IP == "") {
-			here.IP = m.localIP
-		}
-	}
-	listed := v.machine.View.Host(v.machine.Host).Process == o.config.Node
-	if listed && (here.IP != "" || v.moved || v.place.Name == "") {
-		v.place = here
-	}
-	v.moved = v.moved && here != v.place
 }
 
 // enforce puts the result of a step in force.
@@ -288,6 +278,9 @@ func (o *Order) enforce(out view.Output) {
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
 	if next != o.View() {
 		o.adopt(next)
+	}
+	if out.Apart && !v.out.Apart {
+		o.config.Logger.Error(apartText)
 	}
 	v.self, v.out = v.machine.Host, out
 	if out.Leads && !o.leading.Load() {
@@ -317,7 +310,7 @@ func (o *Order) enforce(out view.Output) {
 	v.lease.Store(int64(out.Lease))
 	v.relays.Store(o.primaryActs() && next.Host(v.self).ID != 0 && !o.host.Witness)
 	serves := v.relays.Load() || o.Current()
-	v.served.Store((serves || v.served.Load()) && !next.HasRemoved(v.self))
+	v.served.Store((serves || v.served.Load()) && !next.HasRemoved(v.self) && !out.Apart)
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}

@@ -75,21 +75,21 @@ func FuzzRecord(f *testing.F) {
 func TestRecorderOutlastsItsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results, last := make(chan error, 1), ""
-		r := recorder{save: func(text []byte) error {
+		r := recorder{saved: func() {}, save: func(text []byte) error {
 			last = string(text)
 			return <-results
 		}}
 		began := time.Now()
 		r.store(record{Version: 1}, time.Second)
 		r.store(record{Version: 2}, time.Second)
-		if time.Since(began) != time.Second || r.problem.Load() == nil {
+		if time.Since(began) != time.Second || r.problem.Load() == nil || r.isSaved() {
 			t.Fatalf("a disk that hangs has cost %v", time.Since(began))
 		}
 		results <- errors.New("full")
 		synctest.Wait()
 		results <- nil
 		r.close(time.Second)
-		if !strings.Contains(last, `"version":2`) || r.problem.Load() != nil {
+		if !strings.Contains(last, `"version":2`) || r.problem.Load() != nil || !r.isSaved() {
 			t.Errorf("the file has %s", last)
 		}
 	})

@@ -70,6 +70,7 @@ type Status struct {
 	Snapshots    uint64
 	LastSnapshot time.Time
 	Problem      string // why the files fall behind or grow; "" if they do not
+	Lagging      bool   // they lack changes that are older than MaxBehind, or take none
 }
 
 // New returns a Store that ignores records until Start.
@@ -167,6 +168,7 @@ func (s *Store) Status() Status {
 	if oldest := cmp.Or(s.unsynced, queued); !oldest.IsZero() {
 		st.Behind = time.Since(oldest)
 	}
+	st.Lagging = s.failure != nil || dropped || st.Behind > MaxBehind
 	const effect = "; the changes of the last %v are in memory only"
 	behind := st.Behind.Round(time.Second)
 	switch failure := cmp.Or(s.failure, s.bloated); {

@@ -32,12 +32,14 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 			t.Parallel()
 			forClusterSizes(t, func(c *cluster.Cluster, n int) {
 				r := newRace(c, cluster.UpTo(n)...)
-				for range n - 1 {
+				for range 2 {
 					primary := c.AwaitPrimary()
 					time.Sleep(moment + time.Duration(offset)*cluster.Hop/2)
 					r.excuse(primary)
 					c.Kill(primary)
 					r.awaitProgress()
+					c.Boot(primary)
+					r.join(primary)
 				}
 				r.end(time.Second)
 			})
@@ -145,7 +147,7 @@ func TestOrderedRollingRestart(t *testing.T) {
 				r.join(host)
 			}
 			time.Sleep(moment)
-			r.end(moment)
+			r.end(80 * cluster.Hop) // a ballot, and the leases that a majority gives its successor; no timeout
 		})
 	}
 }

@@ -9,10 +9,17 @@
 // current copies have it, and only a current copy becomes the primary. So no vote is taken on a write,
 // and no clock is needed to keep one.
 //
-// Each view gives votes to the hosts that are there. Of three or more voters a majority decides. Of two,
-// both decide together; or the primary alone, once the other has no lease; or the other alone, if the
-// primary ended or resigned while that lease lasted. A host that cannot store its vote takes part only
-// beside a majority of others.
+// # Votes
+//
+// Votes are apart from copies: a host that is outdated, silent or rebooting keeps its vote, so any majority with a
+// current copy can go on. Only hosts that stop give up votes, as many as leave a majority to those that stay
+// (votes.go). A vote counts once it is on disk, so a host with a failing disk leaves the ballot to the others.
+//
+// Of two hosts, both decide together; or the primary alone, once the other has no lease; or the other alone, if the
+// primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
+//
+// A primary could use its majority to drop every other copy, and then fail. So it keeps the last one, and hands over
+// to it, if the other voters have better links with that copy (handover.go).
 //
 // # Leases
 //
@@ -24,21 +31,25 @@
 //
 // # Takeover
 //
-// A host decides a view without the other voters in these cases, each of which can fork the history:
+// A host decides a view without the other voters in these cases, each of which can fork the history (takeover.go):
 //
-//   - The list has two hosts, beside any ephemeral ones, and the other has been silent for TakeoverAfter.
-//   - The missing hosts are ephemeral, and have ended, or have not turned up since this one restarted.
+//   - The list has two hosts, beside any ephemeral ones, and this process has seen the other fall silent for
+//     TakeoverAfter. A host that answers with a refusal is not silent.
+//   - The missing hosts are ephemeral, and have ended, have been replaced, or have not turned up since this one restarted.
 //   - The operator says so.
 //
-// When two branches meet, the one with fewer writes gives way (fork.go).
+// When two branches meet, the one with fewer writes gives way. Of two histories that were founded apart, the one with
+// fewer hosts serves nothing until the operator decides (fork.go).
 //
 // # Restarts and copies of disks
 //
 // A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
-// becomes the primary only if no current copy has more, or after Config.Patience without the others. One
-// with another name or address may be a clone, and counts only if the original cannot (peers.go).
+// becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
+// are known to be behind, it waits for the others without a limit. A copy that turns up later with more writes still
+// becomes the primary, unless a write has been made without them (restart.go).
+//
+// A process with another name or address may be a clone, and counts only if the original cannot (peers.go).
 //
 // Not recognised are an old disk, and a clone with the name and address of its original, for as long as they
-// reach no host that knows better. A disk is also old after a crash if it has hung during a vote, or has
-// refused one that the others then failed to store too.
+// reach no host that knows better.
 package view

@@ -49,8 +49,11 @@ func (m *Machine) grantedUntil() (end Time) {
 // elect is the step towards the next primary.
 func (m *Machine) elect(out *Output) {
 	m.free = m.in.Idle && m.isReleased()
-	quorum := m.free && !m.Abstains() && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
-	if quorum && m.isEligible() && !m.awaitsFullerCopy() {
+	quorum := m.free && !m.cannotVote() && m.counts(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
+	if !quorum {
+		m.quorumSince = m.now
+	}
+	if quorum && m.isCandidate() {
 		m.ableSince = cmp.Or(m.ableSince, m.now)
 	} else {
 		m.ableSince = 0
@@ -59,30 +62,58 @@ func (m *Machine) elect(out *Output) {
 	case m.takesOver():
 		*out = Output{}
 		m.install(m.ownView(true))
-		m.Fork = nil
+		if m.leads() {
+			m.Fork = nil
+		}
 	case !quorum || len(m.View.Voters()) == 1:
 	case m.ableSince != 0 && m.isBest():
 		if m.proposal.Epoch().First != m.View.Number+1 {
 			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // a candidate repeats sooner than the other voters
 		}
 		m.sealed = true
-		m.campaign(out)
+		m.campaign(out, m.proposal)
 	case m.Voted && m.retryAt == 0: // its part of the ballot may keep the candidate from winning
 		m.retryAt, m.attempts = m.now+m.config.Lease/4, 4
 	case m.Voted:
 		m.sealed = true
-		m.campaign(out)
+		m.campaign(out, m.proposal)
 	}
 }
 
 func (m *Machine) isFree(h Host) bool {
 	p := m.occupant(h.ID)
-	return h.ID == m.Host || (m.agrees(p) && p.Free && m.counts(p.Identity, p.Moved))
+	return h.ID == m.Host || (m.canVote(h) && p.Free && m.counts(p.Identity, p.Moved))
 }
 
 // hasData reports whether the view lists this host as current, perhaps with an earlier process.
 func (m *Machine) hasData() bool {
 	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.Fork == nil
+}
+
+// isCandidate reports whether this host could propose a primary. With bad links it first lets another try.
+func (m *Machine) isCandidate() bool {
+	if m.now-m.quorumSince < 2*m.config.Lease && m.hasWorseLinks() {
+		return false
+	}
+	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy())
+}
+
+// nominee returns a current copy that cannot campaign for itself, unless one is there that can and stays.
+func (m *Machine) nominee() (found *peer) {
+	if m.hasData() && !m.isLeaving() {
+		return nil
+	}
+	for _, h := range m.View.Hosts {
+		p := m.occupant(h.ID)
+		switch {
+		case !h.Current || p == nil || p.Stopping:
+		case h.Votes && !p.CannotVote:
+			return nil
+		case p.Process == h.Process && m.agrees(p) && p.Free:
+			found = cmp.Or(found, p)
+		}
+	}
+	return found
 }
 
 // isEligible reports whether this host has all answered writes, or as many as can still be had.
@@ -96,7 +127,7 @@ func (m *Machine) isEligible() bool {
 		case !h.Current || h.ID == m.Host:
 			return false
 		case p != nil:
-			return h.Votes && m.outranks(p)
+			return h.Votes && !p.CannotVote && m.outranks(p)
 		case h.Ephemeral:
 			return m.isAsking()
 		}
@@ -139,49 +170,7 @@ func (m *Machine) isBest() bool {
 	})
 }
 
-// takesOver reports whether this host becomes the primary without a ballot.
-func (m *Machine) takesOver() bool {
-	switch {
-	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.occupant(m.Host) != nil:
-		return false
-	case m.in.Takeover:
-		return true
-	case !m.free, m.awaitsFullerCopy():
-		return false
-	case m.isStranded():
-		return true
-	case !m.hasData():
-		return false
-	}
-	other, found := m.partner()
-	switch {
-	case !found:
-		return len(m.View.Voters()) == 1 && m.View.Primary == m.Host && !m.isAsking() && m.now-m.awake >= m.config.Discovery
-	case m.heir && !m.Voted && m.View.IsCurrent(m.self.Process):
-		return true
-	}
-	wait := padded(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
-	return m.View.IsPair() && !m.in.Moved && min(m.silence(other.ID), m.now-m.installed) >= wait
-}
-
-// isStranded reports whether a ballot needs ephemeral hosts that will not come back, and no host here has more.
-func (m *Machine) isStranded() bool {
-	v := m.View
-	candidate := func(h Host) bool { return h.Current && h.Votes && m.isPresent(h) }
-	if v.hasMajority(m.isPresent) && slices.ContainsFunc(v.Hosts, candidate) {
-		return false
-	}
-	own := v.Host(m.Host)
-	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
-	mayReturn := func(h Host) bool {
-		gone := m.hasEnded(h) || (restarted && m.silence(h.ID) >= m.config.Patience)
-		return (h.Votes || h.Current) && !m.isPresent(h) && !(h.Ephemeral && gone)
-	}
-	better := func(p peer) bool { return m.agrees(&p) && !p.Witness && (!p.Free || m.outranks(&p)) }
-	return !slices.ContainsFunc(v.Hosts, mayReturn) && !slices.ContainsFunc(m.peers, better)
-}
-
-// ownView returns the next view with this host, or a fuller copy, as the primary. No lease of the present one is left.
+// ownView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.
 func (m *Machine) ownView(forced bool) *View {
 	next := m.View.next()
 	next.TakeoverAfter = m.config.TakeoverAfter
@@ -192,24 +181,24 @@ func (m *Machine) ownView(forced bool) *View {
 		h := &next.Hosts[i]
 		switch p := m.occupant(h.ID); {
 		case h.ID == m.Host:
-			h.Identity, h.Current, h.Votes = m.self, true, true
+			h.Identity, h.Current = m.self, true
 		case m.agrees(p) && !p.Stopping:
-			*h = Host{Identity: p.Identity, Addrs: p.addrs, Current: h.Current && m.continues(p), Votes: true}
+			h.Identity, h.Addrs, h.Current = p.Identity, p.addrs, h.Current && m.continues(p)
 		default:
-			h.Current, h.Votes = false, false
+			h.Current = false
 		}
 	}
-	e := Epoch{EpochID: EpochID{First: next.Number, Process: m.self.Process, Forced: forced}, Start: m.in.Position}
-	e.Lossy, e.Moved = !m.View.IsCurrent(m.self.Process), forced && m.in.Moved
-	fuller := m.fullerCopy()
-	if !m.agrees(fuller) || !fuller.Free {
-		return next.withEpoch(m.Host, e)
+	primary := m.self
+	e := Epoch{EpochID: EpochID{First: next.Number, Forced: forced}, Start: m.in.Position, Moved: forced && m.in.Moved}
+	if better := cmp.Or(m.nominee(), m.fullerCopy()); m.agrees(better) && better.Free {
+		primary, e.Start = better.Identity, better.Position
+		for i := range next.Hosts {
+			next.Hosts[i].Current = next.Hosts[i].ID == primary.ID
+		}
 	}
-	for i := range next.Hosts {
-		next.Hosts[i].Current = next.Hosts[i].ID == fuller.ID
-	}
-	e.Process, e.Start = fuller.Process, fuller.Position
-	return next.withEpoch(fuller.ID, e)
+	e.Process, e.Lossy = primary.Process, !m.View.IsCurrent(primary.Process)
+	m.assignVotes(next.withEpoch(primary.ID, e))
+	return next
 }
 
 // continues reports whether a current copy stays one under this host.
@@ -219,30 +208,4 @@ func (m *Machine) continues(p *peer) bool {
 		return false
 	}
 	return order == 0 || (order < 0 && m.View.IsCurrent(p.Process))
-}
-
-// fullerCopy returns a host that has more of the history than this one has kept through its restart, or nil.
-// After a damaged or full disk that may be one which is not current.
-func (m *Machine) fullerCopy() (best *peer) {
-	if m.View.IsCurrent(m.self.Process) {
-		return nil
-	}
-	most := m.position()
-	for _, h := range m.View.Hosts {
-		p := m.occupant(h.ID)
-		if p != nil && !p.Stopping && m.View.Contains(p.Position) && m.View.comparePositions(p.Position, most) > 0 {
-			best, most = p, p.Position
-		}
-	}
-	return best
-}
-
-func (m *Machine) awaitsFullerCopy() bool {
-	if p := m.fullerCopy(); p != nil {
-		return !m.agrees(p) || !p.Free
-	}
-	expected := func(h Host) bool {
-		return !h.Witness && !h.Ephemeral && !m.isPresent(h) && m.silence(h.ID) < m.config.Patience
-	}
-	return m.in.Damaged && !m.View.IsCurrent(m.self.Process) && slices.ContainsFunc(m.View.Hosts, expected)
 }

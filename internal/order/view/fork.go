@@ -17,12 +17,16 @@ type Fork struct {
 
 // meetPeers takes the views of others. It reports whether the primary of another branch is there.
 func (m *Machine) meetPeers() (rival bool) {
+	m.apart = false
 	for i := range m.peers {
 		p := &m.peers[i]
 		switch {
 		case !m.hears(p) || p.View == nil || m.View.HasRemoved(p.ID) || m.View.HasRemoved(m.Host):
+		case m.View == nil && p.Apart:
 		case m.View == nil:
 			m.join(p)
+		case !m.View.IsRelated(p.View):
+			rival = m.meetUnrelated(p) || rival
 		case p.View.ID() != m.View.ID():
 			rival = m.meet(p) || rival
 		case p.Clone:
@@ -41,12 +45,11 @@ func (m *Machine) meet(p *peer) (rival bool) {
 	}
 	ahead, contested := p.View.descendsFrom(m.View)
 	primary := m.peer(m.View.Epoch().Process)
-	loyal := m.hears(primary) && primary.View.Epoch() == m.View.Epoch() && !m.over
 	hasMore := m.leads() || m.Fork != nil || (m.hasData() && !p.View.Contains(m.position()))
 	switch {
 	case p.View.HasRemoved(m.Host), ahead && !contested:
 		m.install(p.View)
-	case loyal: // the primary decides
+	case m.isLoyal(): // the primary decides
 	case ahead && !hasMore:
 		m.install(p.View)
 	case p == primary && !behind, m.losesTo(p):
@@ -55,6 +58,38 @@ func (m *Machine) meet(p *peer) (rival bool) {
 		return m.leads() && p.View.Epoch().Process == p.Process && !p.Over
 	}
 	return false
+}
+
+// isLoyal reports whether this host follows a primary that runs.
+func (m *Machine) isLoyal() bool {
+	primary := m.peer(m.View.Epoch().Process)
+	return m.hears(primary) && primary.View.Epoch() == m.View.Epoch() && !m.over
+}
+
+// meetUnrelated decides between two clusters that were founded apart. Their counts of writes do not say which one the
+// operator wants, so the smaller one only stops serving. A history gives way by itself if it is empty, or if neither
+// has a lasting host, and so neither a disk nor an operator.
+func (m *Machine) meetUnrelated(p *peer) (rival bool) {
+	own, theirs := m.in.Position.Writes, p.Position.Writes
+	counted := p.View.Host(p.ID).Current && !p.Behind
+	knowsAll := m.View.Host(m.Host).ID == 0 || (m.hasData() && !m.Behind)
+	size := cmp.Compare(len(p.View.Hosts), len(m.View.Hosts))
+	smaller := size > 0 || (size == 0 && m.losesTo(p))
+	switch {
+	case m.View.durableHosts() == 0 && p.View.durableHosts() == 0:
+		return m.meet(p)
+	case m.isLoyal():
+	case p.Process == m.View.Epoch().Process, own == 0 && knowsAll && (theirs > 0 || smaller):
+		m.giveWay(p)
+	case theirs > 0 || !counted:
+		m.apart = m.apart || smaller
+	}
+	return false
+}
+
+// standsApart reports whether the cluster of this host serves nothing, because a larger unrelated one is there.
+func (m *Machine) standsApart() bool {
+	return m.apart || (m.isLoyal() && m.peer(m.View.Epoch().Process).Apart)
 }
 
 // losesTo compares with a count that the other branch has announced. Counts only grow, so at most one gives way.

@@ -27,7 +27,7 @@ type Epoch struct {
 	Moved bool     `json:"moved,omitempty"` // forced by a process that may be a clone
 }
 
-// maxEpochs bounds those of a view. A host that has missed more counts as one of an unrelated history.
+// maxEpochs bounds those of a view. A host that has missed more is refilled.
 const maxEpochs = 64
 
 // A Position identifies the content of a copy: the first records of an epoch's log. The zero value is no copy.
@@ -90,6 +90,38 @@ func (v *View) comparePositions(a, b Position) int {
 	return cmp.Or(a.Epoch.compare(b.Epoch), cmp.Compare(a.Index, b.Index), prefer(b.Lacking, a.Lacking), prefer(a.Inexact, b.Inexact))
 }
 
+// IsRelated reports whether two views stem from the same first one. Once that has been dropped from either, a
+// common host shows it.
+func (v *View) IsRelated(other *View) bool {
+	if slices.ContainsFunc(other.Epochs, func(e Epoch) bool { return v.find(e.EpochID) >= 0 }) {
+		return true
+	}
+	shortened := v.Epochs[0].First > 1 || other.Epochs[0].First > 1
+	common := func(h Host) bool { return other.Host(h.ID).ID != 0 || other.HasRemoved(h.ID) }
+	return shortened && (slices.ContainsFunc(v.Hosts, common) || slices.ContainsFunc(other.Hosts, func(h Host) bool { return v.HasRemoved(h.ID) }))
+}
+
+// restores reports whether a copy has answered writes with which a later primary did not begin, while another copy
+// has no write of that primary or its successors. The first can then replace the second without any loss.
+func (v *View) restores(fuller, own Position) bool {
+	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
+		return false
+	}
+	without := slices.IndexFunc(v.Epochs, func(e Epoch) bool {
+		return e.First > fuller.Epoch.First && v.comparePositions(fuller, e.Start) > 0
+	})
+	if without < 0 || !v.Epochs[without].Lossy {
+		return false
+	}
+	for i := v.find(own.Epoch); i >= without; i = min(v.find(own.Epoch), i-1) {
+		if v.Epochs[i].Start.Writes != own.Writes {
+			return false
+		}
+		own = v.Epochs[i].Start
+	}
+	return v.comparePositions(fuller, own) > 0
+}
+
 // descendsFrom reports whether a view comes after another on the same branch. With contested, the step from
 // that one was a takeover, which may have left answered writes behind.
 func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
@@ -108,6 +140,5 @@ func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
 func (v *View) withEpoch(primary HostID, e Epoch) *View {
 	v.Primary = primary
 	v.Epochs = append(v.Epochs[max(0, len(v.Epochs)+1-maxEpochs):], e)
-	v.limitVotes()
 	return v
 }

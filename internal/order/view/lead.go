@@ -11,36 +11,50 @@ import (
 // lead is the step of a primary.
 func (m *Machine) lead(out *Output) {
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
-	blocked := sealed && m.attempts > 2 // the ballot may be one that only its rival can complete
-	if blocked || (m.handsOver() && m.in.Drained && m.proposal == nil) {
-		m.over = true
-		return
-	}
 	next := m.nextView()
-	due := sealed || m.proposal != nil || !slices.EqualFunc(next.Hosts, m.View.Hosts, sameHost)
+	due := sealed || m.proposal != nil || !sameHosts(next, m.View)
+	unfit := due && m.isUnfit(next)
+	if !unfit {
+		m.fitAt = m.now
+	}
+	blocked := sealed && (m.attempts > 2 || m.cannotVote()) // the ballot may be one that only its rival can complete
 	switch {
+	case blocked, m.resigns():
+		m.over = true
 	case !due:
+		m.Voted = m.Voted && len(m.View.Voters()) > 1 // see decideAlone
+	case unfit && m.proposal == nil:
 	case m.decidesAlone(next):
-		m.install(next)
-	case m.Abstains():
-	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.isPresent):
+		m.decideAlone(next)
+	case len(m.View.Voters()) > 1 && m.View.hasMajority(m.canVote):
 		m.proposal = cmp.Or(m.proposal, next)
-		m.campaign(out)
+		m.campaign(out, m.proposal)
 	}
 }
+
+// decideAlone gives the only vote to a majority of others only when the disk has a note of that. A host that had
+// forgotten the view would start alone, beside them.
+func (m *Machine) decideAlone(next *View) {
+	switch {
+	case len(m.View.Voters()) > 1, len(next.Voters()) <= 2:
+	case !m.Voted:
+		m.Voted = true
+		return
+	case m.in.Unsaved:
+		for i := range next.Hosts {
+			next.Hosts[i].Votes = next.Hosts[i].ID == m.Host
+		}
+		if sameHosts(next, m.View) {
+			return
+		}
+	}
+	m.install(next)
+}
+
+func sameHosts(a, b *View) bool { return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) }
 
 func sameHost(a, b Host) bool {
 	return a.Identity == b.Identity && a.Current == b.Current && a.Votes == b.Votes && slices.Equal(a.Addrs, b.Addrs)
-}
-
-// handsOver reports whether the primary is to resign once its writes have ended.
-func (m *Machine) handsOver() bool {
-	heir := func(h Host) bool {
-		p := m.peer(h.Process)
-		able := h.Votes && m.agrees(p) && !p.Stopping && m.keeps(h)
-		return able && (m.isLeaving() || (p.Preferred && !m.in.Preferred))
-	}
-	return slices.ContainsFunc(m.View.Hosts, heir) && m.View.hasMajority(m.isPresent)
 }
 
 // partner returns the other of two voters.
@@ -56,7 +70,7 @@ func (m *Machine) partner() (h Host, found bool) {
 // decidesAlone reports whether the primary's vote suffices for a view.
 func (m *Machine) decidesAlone(next *View) bool {
 	if other, found := m.partner(); found {
-		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.silence(other.ID) >= m.View.TakeoverAfter)
+		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
 	}
 	return len(m.View.Voters()) == 1 && !m.isAsking()
 }
@@ -160,9 +174,7 @@ func (m *Machine) nextView() *View {
 		switch {
 		case h.ID == m.Host:
 			h.Addrs = m.ownAddrs(h.Addrs)
-		case m.keeps(h), h.Current && m.mayRead(h):
-			h.Votes = true
-		case m.in.Stopping && m.in.Drained && h.Current && !h.Ephemeral && m.hasStopped(h):
+		case m.staysCurrent(h):
 		case m.isRemoving(h.ID):
 			next.Removed = append(next.Removed[max(0, len(next.Removed)+1-maxRemoved):], h.ID)
 			continue
@@ -174,13 +186,15 @@ func (m *Machine) nextView() *View {
 		next.Hosts = append(next.Hosts, h)
 	}
 	m.admit(next)
-	next.limitVotes()
+	m.assignVotes(next)
 	return next
 }
 
-func (m *Machine) hasStopped(h Host) bool {
+// staysCurrent reports whether the next view is to list another host as current, as this one does.
+func (m *Machine) staysCurrent(h Host) bool {
 	p := m.peer(h.Process)
-	return p != nil && p.Stopping
+	stoppedTogether := m.in.Stopping && m.in.Drained && !h.Ephemeral && p != nil && p.Stopping
+	return m.keeps(h) || (h.Current && (m.mayRead(h) || stoppedTogether))
 }
 
 // ownAddrs returns where the others reach this host.
@@ -217,11 +231,11 @@ func (m *Machine) hasLeft(h Host) bool {
 func (m *Machine) follower(h Host) Host {
 	p := m.occupant(h.ID)
 	if p == nil || p.View.Epoch() != m.View.Epoch() {
-		h.Current, h.Votes = false, h.Votes && !m.hasFailed(h)
+		h.Current = false
 		return h
 	}
-	h = Host{Identity: p.Identity, Addrs: p.addrs, Votes: !p.Stopping}
-	h.Current = h.Votes && !p.Witness && slices.Contains(m.in.InSync, p.Process)
+	h.Identity, h.Addrs = p.Identity, p.addrs
+	h.Current = !p.Stopping && !p.Witness && slices.Contains(m.in.InSync, p.Process)
 	return h
 }
 
@@ -233,7 +247,7 @@ func (m *Machine) admit(next *View) {
 			continue
 		}
 		h := m.follower(Host{Identity: p.Identity})
-		if h.Current || (h.Witness && h.Votes) {
+		if h.Current || (h.Witness && m.stays(h)) {
 			next.Hosts = slices.DeleteFunc(next.Hosts, func(old Host) bool { return m.replaces(h, old) })
 			next.Hosts = append(next.Hosts, h)
 		}

@@ -5,6 +5,7 @@ package view
 import (
 	"cmp"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -21,6 +22,10 @@ type Config struct {
 	TakeoverAfter time.Duration // at least two leases; may be Never
 	Patience      time.Duration // for the hosts that are missing after a restart
 	Discovery     time.Duration // in which the others find a host that starts
+	Prompt        time.Duration // within which a good link delivers the next heartbeat, and its answer
+
+	// TakeoverAtStart applies TakeoverAfter also to a host that has started and has not reached the other.
+	TakeoverAtStart bool
 }
 
 // A Record is what a host keeps on disk. It is stored before an Output or a Heartbeat takes effect.
@@ -29,6 +34,8 @@ type Record struct {
 	View  *View  `json:"view,omitempty"`
 	Voted bool   `json:"voted,omitempty"` // in the ballot for the next view
 	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
+	// Behind says that its files lack writes for which the view counts on it.
+	Behind bool `json:"behind,omitempty"`
 }
 
 // An Input is the state of a host apart from its Machine.
@@ -38,9 +45,12 @@ type Input struct {
 	Partial   bool // a refill is under way
 	Moved     bool // its files were written under another name or address
 	Damaged   bool // its files were
-	Unsaved   bool // its Record could not be stored
+	Behind    bool // its files have stopped taking the writes
+	Unsaved   bool // the Record of the last step is not on disk
 	Stopping  bool
 	Preferred bool // it can run requests that some hosts cannot
+
+	Vacated []HostID // the platform has taken their addresses back
 
 	// Of a primary.
 	InSync  []Process // the writes wait for them, and they have all earlier ones
@@ -65,6 +75,12 @@ type Output struct {
 	Lease   Time      // until when it may answer reads
 	Awaited []Process // the other copies that a write must reach
 
+	Spared      bool // the others no longer need this host, which stops
+	CannotVote  bool // its disk does not take its vote
+	Apart       bool // it serves nothing, because a larger unrelated cluster is there
+	Refused     bool // a listed host has lately answered with a refusal
+	LacksWrites bool // its files were behind, so it waits for the hosts that may have more
+
 	// Campaign starts or repeats the ballot. Without a Proposal it completes that of another host.
 	Campaign bool
 	Proposal *View
@@ -81,6 +97,9 @@ type Machine struct {
 	in         Input   // of the last step
 	awake      Time    // since when the process has run without a pause
 	voidBefore Time    // see Suspended
+	savedAt    Time    // when the Record was last known to be on disk
+	refusedAt  Time    // when a listed host last refused this one
+	apart      bool    // see meetUnrelated
 	abandoned  EpochID // the last that it has led; a host of that branch may bring it back
 
 	epochState
@@ -96,23 +115,31 @@ type epochState struct {
 
 // viewState is dropped with each new view.
 type viewState struct {
-	installed Time
-	promised  Time  // until when this host elects no other primary
-	sealed    bool  // it has voted for another, and takes no further log
-	free      bool  // as of the last step: it may do so
-	ableSince Time  // since when it could win a ballot; 0 if it cannot
-	proposal  *View // of this process; it may be decided at any later time
-	attempts  int
-	retryAt   Time
+	installed   Time
+	fitAt       Time  // when the primary was last fit for its role
+	quorumSince Time  // from when on a majority has been free to elect
+	promised    Time  // until when this host elects no other primary
+	sealed      bool  // it has voted for another, and takes no further log
+	free        bool  // as of the last step: it may do so
+	ableSince   Time  // since when it could win a ballot; 0 if it cannot
+	proposal    *View // of this process; it may be decided at any later time
+	attempts    int
+	retryAt     Time
 }
 
 // New returns the Machine of a process that starts. self.ID counts only if the record has none.
 func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
-	m := &Machine{Record: r, config: c, self: self, now: now, awake: now}
-	m.viewState = viewState{installed: now, promised: now + padded(c.Lease), sealed: r.Voted}
+	r.Behind = r.Behind || (r.Voted && len(r.View.Voters()) == 1) // see decideAlone
+	m := &Machine{Record: r, config: c, self: self, now: now, awake: now, savedAt: now}
+	m.beginView()
+	m.sealed = r.Voted
 	return m
+}
+
+func (m *Machine) beginView() {
+	m.viewState = viewState{installed: m.now, fitAt: m.now, quorumSince: m.now, promised: m.now + padded(m.config.Lease)}
 }
 
 // padded allows for a clock that runs faster than that of a lease's holder.
@@ -135,6 +162,9 @@ func (m *Machine) Suspended(now Time) {
 func (m *Machine) Step(now Time, in Input) (out Output) {
 	m.advance(now)
 	m.in = in
+	if !in.Unsaved {
+		m.savedAt = now
+	}
 	m.forgetPeers()
 	rival := m.meetPeers()
 	if m.View == nil {
@@ -144,15 +174,23 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		return out
 	}
 	m.noticeEnd()
+	m.noteFiles()
 	if m.leads() {
 		m.lead(&out)
 	}
+	m.campaignForPrimary(&out)
 	m.elect(&out)
-	out.Leads = m.leads()
+	m.noteFiles()
+	out.Leads, out.Apart = m.leads(), m.standsApart()
+	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
+	out.Refused = m.refusedAt != 0 && now-m.refusedAt < m.takeoverAfter()
 	if out.Leads {
 		m.lease = m.primaryLease()
-		out.Writes = !rival && !m.handsOver() && !in.Takeover
+		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover
 		out.Awaited = m.awaited()
+	}
+	if out.Apart {
+		m.lease = 0
 	}
 	out.Follows = m.grants() && now < m.promised && !in.Takeover
 	if m.View.IsCurrent(m.self.Process) && !m.over && !rival {
@@ -189,7 +227,7 @@ func (m *Machine) install(v *View) {
 		}
 	}
 	m.View, m.Voted = v, false
-	m.viewState = viewState{installed: m.now, promised: m.now + padded(m.config.Lease)}
+	m.beginView()
 }
 
 // Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.
@@ -199,12 +237,13 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	if p == nil || of != m.View.ID() || !m.counts(p.Identity, p.Moved) || !m.counts(m.self, m.in.Moved) {
 		return false
 	}
-	renewal := from == of.Epoch.Process && !p.Over && !m.over
 	switch {
 	case !request:
 		m.retryAt = max(m.retryAt, now+m.config.Lease/4) // a ballot that gets on is not interrupted
 		return m.Voted
-	case renewal:
+	case m.cannotVote():
+		return false
+	case m.renews(p):
 	case m.free && m.isReleased():
 		m.sealed = true
 	default:
@@ -214,25 +253,23 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	return true
 }
 
-// Abstains reports whether this host sends no message of the ballot. After a restart it would have forgotten its vote,
-// and could give the old view a second majority, unless a majority of others is there to store the decision. Two
-// voters have no second majority.
-func (m *Machine) Abstains() bool {
-	if !m.in.Unsaved || len(m.View.Voters()) <= 2 {
-		return false
-	}
-	return !m.View.hasMajority(func(h Host) bool { return h.ID != m.Host && m.isPresent(h) })
-}
-
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
 // The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
-func (m *Machine) campaign(out *Output) {
+// They also vary, or the host with the longest log could meet a faster one at each of its attempts.
+func (m *Machine) campaign(out *Output, proposal *View) {
+	if m.Abstains() && m.retryAt != 0 { // the last attempt has not left this host yet
+		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
+	}
 	if m.now < m.retryAt {
 		return
 	}
 	m.attempts++
 	place := slices.Index(m.View.Voters(), m.Host)
-	m.retryAt = m.now + m.config.Lease/8*time.Duration(min(m.attempts+1, 8)+place*min(m.attempts, 2))
+	eighths := min(m.attempts+1, 8) + place*min(m.attempts, 2)
+	if m.attempts > 2 {
+		eighths += 2 * int(rand.NewPCG(uint64(m.self.Process), uint64(m.attempts)).Uint64()%3)
+	}
+	m.retryAt = m.now + m.config.Lease/8*time.Duration(eighths)
 	m.Voted = true
-	out.Campaign, out.Proposal = true, m.proposal
+	out.Campaign, out.Proposal = true, proposal
 }

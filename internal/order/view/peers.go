@@ -11,8 +11,10 @@ import (
 // A Heartbeat is all that one host sends another, apart from ballots. Each replaces the earlier ones.
 type Heartbeat struct {
 	Status
-	Position Position `json:"position,omitzero"`
-	Remove   []HostID `json:"remove,omitempty"`
+	Position Position     `json:"position,omitzero"`
+	Remove   []HostID     `json:"remove,omitempty"`
+	Proposal *View        `json:"proposal,omitempty"` // of a primary, for its Delegate
+	Steady   []SteadyLink `json:"steady,omitempty"`
 
 	Sent Time `json:"sent"`
 	Ack  Time `json:"ack,omitempty"` // the last Sent of the receiver
@@ -39,6 +41,12 @@ type Status struct {
 	Stopping  bool `json:"stopping,omitempty"`
 	Preferred bool `json:"preferred,omitempty"`
 	Clone     bool `json:"clone,omitempty"` // the receiver has the HostID of another running process
+
+	Spared     bool   `json:"spared,omitempty"` // by a primary: the receiver, which stops, may end
+	Delegate   HostID `json:"delegate,omitempty"`
+	CannotVote bool   `json:"cannot_vote,omitempty"`
+	Behind     bool   `json:"behind,omitempty"` // see Record
+	Apart      bool   `json:"apart,omitempty"`  // see Output
 }
 
 // A peer is another process.
@@ -50,6 +58,10 @@ type peer struct {
 	met   Time
 	heard Time // when the heartbeat arrived that is echoed
 	echo  Time
+
+	arrived       Time // its last heartbeat
+	steadySince   Time // when a heartbeat last came late
+	stoppingSince Time
 
 	// While this host is the primary.
 	grantedAt   Time // the Sent of the last lease
@@ -92,6 +104,13 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	stale := p.heard == 0 || now-p.heard > m.config.Lease/2
 	renews := h.Ack > p.Ack || p.heard == 0
 	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2))
+	if p.heard == 0 || now-min(p.arrived, h.Ack) > m.config.Prompt {
+		p.steadySince = now
+	}
+	p.arrived = now
+	if !p.Stopping {
+		p.stoppingSince = now
+	}
 	p.Heartbeat, p.addrs = h, addrs
 	if renews {
 		p.heard, p.echo = now, h.Sent
@@ -131,6 +150,15 @@ func (m *Machine) Ended(now Time, process Process) {
 	}
 }
 
+// Refused is given an address at which a process runs that does not link with this one.
+func (m *Machine) Refused(now Time, addr string) {
+	m.advance(now)
+	listed := func(h Host) bool { return h.ID != m.Host && slices.Contains(h.Addrs, addr) }
+	if slices.ContainsFunc(m.View.hosts(), listed) {
+		m.refusedAt = now
+	}
+}
+
 // Heartbeat returns the next for a process. It follows a Step, and may grant a lease.
 func (m *Machine) Heartbeat(to Process) Heartbeat {
 	p := m.ensurePeer(to)
@@ -138,6 +166,14 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	h.Status = Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
 		Able: m.ableSince != 0, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
+		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), CannotVote: m.cannotVote(), Behind: m.Behind, Apart: m.standsApart(),
+	}
+	if h.Delegate != 0 && h.Delegate == p.ID {
+		h.Proposal = m.proposal
+	}
+	receiver := m.View.Host(p.ID)
+	if receiver.Current && receiver.Votes && len(m.View.Hosts) > 2 {
+		h.Steady = m.steadyLinks()
 	}
 	if len(p.addrs) > 0 {
 		h.Addr = p.addrs[0]
@@ -186,6 +222,9 @@ func (m *Machine) silence(id HostID) time.Duration {
 	}
 	return m.now - last
 }
+
+// absence is the silence of a host since the last refusal, which shows that it runs although there is no link.
+func (m *Machine) absence(id HostID) time.Duration { return min(m.silence(id), m.now-m.refusedAt) }
 
 // hasEnded reports whether the listed process of a host has. A successor in its place is a proof too.
 func (m *Machine) hasEnded(h Host) bool {

@@ -48,6 +48,14 @@ func (w *world) play(step string) {
 		if got := len(w.hosts[max(w.primary(), 0)].record.View.hosts()); fmt.Sprint(got) != want {
 			w.fail("%d hosts are listed, and not %s", got, want)
 		}
+	case what == "voters":
+		if got := len(w.hosts[max(w.primary(), 0)].record.View.Voters()); fmt.Sprint(got) != want {
+			w.fail("%d hosts vote, and not %s", got, want)
+		}
+	case what == "whole":
+		if h := w.hosts[max(w.primary(), 0)]; !strings.HasPrefix(h.log, w.answered) {
+			w.fail("the primary has %d writes of %d", len(h.log), len(w.answered))
+		}
 	default:
 		var e event
 		fmt.Sscan(step, &e.what, &e.host, &e.other)
@@ -148,16 +156,29 @@ func TestFollowerLeaseEndsWithThePrimarys(t *testing.T) {
 	}
 }
 
-// Hosts whose campaigns fall on the same steps take the ballot from each other without end.
-func TestPacesOfCampaignsDiffer(t *testing.T) {
-	paces := map[Time]bool{}
-	for _, h := range newWorld("ddddd").hosts {
-		m := h.machine
-		m.attempts, m.retryAt = 100, 0
-		m.campaign(&Output{})
-		paces[(m.retryAt-m.now+beat-1)/beat] = true
+// A host whose campaigns all fall on the same steps as those of another never gets the ballot.
+func TestEachHostCampaignsAloneSometimes(t *testing.T) {
+	w := newWorld("ddddd")
+	alone := map[int]bool{}
+	for _, h := range w.hosts {
+		h.machine.attempts, h.machine.retryAt = 100, 0
 	}
-	if len(paces) != 5 {
-		t.Errorf("five hosts have these paces, in heartbeats: %v", paces)
+	for range 100 {
+		w.now += beat
+		var campaigning []int
+		for i, h := range w.hosts {
+			var out Output
+			h.machine.now = w.now
+			h.machine.campaign(&out, nil)
+			if out.Campaign {
+				campaigning = append(campaigning, i)
+			}
+		}
+		if len(campaigning) == 1 {
+			alone[campaigning[0]] = true
+		}
+	}
+	if len(alone) != 5 {
+		t.Errorf("of five hosts, only these had a step to themselves: %v", alone)
 	}
 }

@@ -12,7 +12,8 @@ import (
 )
 
 // search tries every event after every step of a world that is more than a heartbeat, up to a number of events.
-// The events slow and stall let any message be overtaken. It returns the number of runs.
+// The events slow and stall let any message be overtaken. Progress is checked wherever it branches, and at the end
+// of each run. It returns the number of runs.
 func search(t *testing.T, w *world, events int) (runs int) {
 	horizon := lease + 2*beat
 	if len(w.hosts) == 2 {
@@ -25,12 +26,14 @@ func search(t *testing.T, w *world, events int) (runs int) {
 		if events == 0 || !eventful {
 			continue
 		}
+		w.checkProgress()
 		for _, e := range w.events() {
 			branch := w.clone()
 			branch.apply(e)
 			runs += search(t, branch, events-1)
 		}
 	}
+	w.checkProgress()
 	w.recover()
 	if w.failure != "" {
 		t.Fatal(w.failure)
@@ -53,18 +56,19 @@ func TestSearch(t *testing.T) {
 }
 
 var (
-	depth = flag.Int("events", lab.Count(1, 2), "the number of faults that TestSearch combines")
-	walks = flag.Int("walks", lab.Count(100, 3000), "the number of seeds of TestRandomWalks")
+	depth     = flag.Int("events", lab.Count(1, 2), "the number of faults that TestSearch combines")
+	walks     = flag.Int("walks", lab.Count(100, 3000), "the number of seeds of TestRandomWalks")
+	firstWalk = flag.Uint64("first-walk", 0, "the first of those seeds")
 )
 
 // Long runs, with more faults and hosts than the search can afford.
 func TestRandomWalks(t *testing.T) {
 	lab.Sequential(t)
-	for _, kinds := range []string{"dd", "ddw", "ddd", "dde", "dddd", "ddddd"} {
+	for _, kinds := range []string{"dd", "ddw", "ddd", "dde", "ddde", "dddd", "ddddd"} {
 		t.Run(kinds, func(t *testing.T) {
 			t.Parallel()
 			first := newWorld(kinds)
-			for seed := range uint64(*walks) {
+			for seed := *firstWalk; seed < *firstWalk+uint64(*walks); seed++ {
 				w, r := first.clone(), rand.New(rand.NewPCG(seed, 1))
 				for range 2 + r.IntN(20) {
 					events := w.events()
@@ -78,6 +82,7 @@ func TestRandomWalks(t *testing.T) {
 						w.next()
 					}
 				}
+				w.checkProgress()
 				w.recover()
 				if w.failure != "" {
 					t.Fatal("seed ", seed, " ", w.failure)

@@ -3,7 +3,6 @@
 package view
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -156,38 +155,6 @@ func (v *View) durableHosts() (n int) {
 
 // IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
 func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.durableHosts() == 2 }
-
-// maxVoters bounds the heartbeats, which all voters send to each other.
-const maxVoters = 7
-
-// limitVotes takes the vote from hosts with which the cluster would survive less.
-func (v *View) limitVotes() {
-	var voters []*Host
-	durable := 0
-	for i := range v.Hosts {
-		h := &v.Hosts[i]
-		if h.Votes {
-			voters = append(voters, h)
-			durable += count(!h.Ephemeral)
-		}
-	}
-	slices.SortStableFunc(voters, func(a, b *Host) int {
-		return cmp.Or(prefer(b.ID == v.Primary, a.ID == v.Primary), prefer(a.Ephemeral, b.Ephemeral), prefer(b.Current, a.Current))
-	})
-	limit := maxVoters
-	switch { // ephemeral hosts often end together, or share the machine of another host
-	case v.durableHosts() > 1:
-		limit = min(durable+count(voters[0].Ephemeral), maxVoters)
-	case durable > 0:
-		limit = 3
-	}
-	if min(limit, len(voters)) == 2 && !voters[1].Current { // it could not take over, and a restart would wait for it
-		limit = 1
-	}
-	for _, h := range voters[min(limit, len(voters)):] {
-		h.Votes = false
-	}
-}
 
 func count(b bool) int {
 	if b {

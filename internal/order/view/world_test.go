@@ -18,7 +18,7 @@ const (
 	beat  = lease / 4
 )
 
-var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, Patience: 3 * lease}
+var settings = Config{Lease: lease, TakeoverAfter: 3 * lease, Patience: 3 * lease, Prompt: beat * 3 / 2}
 
 // A world is hosts with real machines and ballots, a model of their logs, and the messages between them.
 // A log is a string with a letter for each write.
@@ -29,7 +29,9 @@ type world struct {
 	ways    [5][5]way
 	started Process
 	written rune
+	config  Config
 
+	quiet    bool // no client writes
 	answered string
 	forked   bool // a takeover that the rules allow may have made two histories
 	story    []event
@@ -52,6 +54,11 @@ type host struct {
 	out                                                   Output
 	sent                                                  [5]Heartbeat
 	heard                                                 Time // from any other host
+	founder, refused, late                                bool
+	vacated                                               []HostID
+
+	hung *disk  // what a disk that hangs has stored
+	full *files // likewise
 
 	record Record
 	log    string
@@ -63,6 +70,18 @@ type host struct {
 	ballotOf ID
 	stored   *ballot.State
 	steps    []func(*ballot.Ballot)
+	votes    []message // until they may be sent
+}
+
+type disk struct {
+	record Record
+	ballot *ballot.State
+	steps  int
+}
+
+type files struct {
+	log   string
+	epoch EpochID
 }
 
 type message struct {
@@ -72,6 +91,7 @@ type message struct {
 	beat          *Heartbeat
 	log           string
 	leads, awaits bool
+	offers        bool // a refill
 	follows       EpochID
 	vote          *ballot.Message
 	of            ID
@@ -79,9 +99,10 @@ type message struct {
 
 // newWorld has a host for each letter: d with data, w a witness, e ephemeral.
 func newWorld(kinds string) *world {
-	w := &world{now: time.Second, hosts: make([]host, len(kinds))}
+	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
 	for i, kind := range kinds {
 		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w', kind == 'e'
+		w.hosts[i].founder = i == 0
 		w.start(i)
 		w.run(lease)
 	}
@@ -93,7 +114,7 @@ func (w *world) clone() *world {
 	c.hosts, c.queue, c.story = slices.Clone(w.hosts), slices.Clone(w.queue), slices.Clip(w.story)
 	for i := range c.hosts {
 		h := &c.hosts[i]
-		h.ballot, h.steps = nil, slices.Clip(h.steps)
+		h.ballot, h.steps, h.votes = nil, slices.Clip(h.steps), slices.Clip(h.votes)
 		if h.machine != nil {
 			h.machine = new(*h.machine)
 			h.machine.peers = slices.Clone(h.machine.peers)
@@ -112,11 +133,27 @@ func (w *world) String() string {
 	text := fmt.Sprintln(w.story)
 	for i, h := range w.hosts {
 		if m := h.machine; m != nil {
-			text += fmt.Sprintf("%d: process %d, log %d, %+v %+v %+v\n   %+v\n", i, m.self.Process, len(h.log), h.out, m.epochState, m.viewState, m.View)
+			text += fmt.Sprintf("%d: process %d, log %d, behind %v, %+v %+v %+v\n   %s\n", i, m.self.Process, len(h.log), m.Behind, h.out, m.epochState, m.viewState, describe(m.View))
 		}
 	}
 	return text
 }
+
+func describe(v *View) string {
+	if v == nil {
+		return "no view"
+	}
+	text := fmt.Sprint("view ", v.Number)
+	for _, h := range v.Hosts {
+		text += fmt.Sprintf(", %s (process %d, current %v, votes %v)", h.Name, h.Process, h.Current, h.Votes)
+	}
+	for _, e := range v.Epochs {
+		text += fmt.Sprintf("; epoch %d of process %d from %d", e.First, e.Process, e.Start.Index)
+	}
+	return text
+}
+
+func address(host int) string { return "abcde"[host : host+1] }
 
 func (w *world) time() Time {
 	w.now++
@@ -125,9 +162,12 @@ func (w *world) time() Time {
 
 func (w *world) start(i int) {
 	h := &w.hosts[i]
+	if h.machine != nil {
+		w.fail("%d runs already", i)
+	}
 	w.started++
 	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral}
-	h.machine = New(w.time(), settings, self, h.record)
+	h.machine = New(w.time(), w.config, self, h.record)
 	w.step(i, true)
 }
 
@@ -142,7 +182,15 @@ func (w *world) end(i int, proof bool) {
 	if h.record.Voted {
 		h.stored = h.openBallot().State()
 	}
+	if h.hung != nil {
+		h.record, h.stored, h.ballotOf = h.hung.record, h.hung.ballot, h.hung.record.View.ID()
+	}
+	if h.full != nil {
+		h.log, h.epoch = h.full.log, h.full.epoch
+		w.forked = w.forked || !slices.ContainsFunc(w.hosts, func(h host) bool { return strings.HasPrefix(h.log, w.answered) })
+	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
+	h.hung, h.full, h.votes, h.founder = nil, nil, nil, false
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
@@ -174,7 +222,7 @@ func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
 	for _, m := range b.TakeMessages() {
 		for to := range w.hosts {
 			if uint64(w.hosts[to].record.Host) == m.To() {
-				w.send(message{from: i, to: to, vote: &m, of: h.ballotOf})
+				h.votes = append(h.votes, message{from: i, to: to, vote: &m, of: h.ballotOf})
 			}
 		}
 	}
@@ -197,9 +245,14 @@ func (h *host) position() Position {
 	return Position{Epoch: h.epoch, Index: uint64(len(h.log)), Writes: uint64(len(h.log)), Time: uint64(len(h.log))}
 }
 
-func (h *host) input(first bool) Input {
+func (h *host) isUnsaved() bool {
+	return h.hung != nil && (h.hung.record != h.machine.Record || h.hung.steps != len(h.steps))
+}
+
+func (h *host) input() Input {
 	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
-		Founder: first, Loaded: true, Remove: h.remove, Takeover: h.takeover}
+		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover,
+		Behind: h.full != nil, Unsaved: h.isUnsaved(), Vacated: h.vacated}
 	in.Drained = in.Idle && h.committed() == len(h.log)
 	for p, acked := range h.acked {
 		if acked == len(h.log) {
@@ -224,10 +277,16 @@ func (h *host) committed() int {
 func (w *world) step(i int, periodic bool) (news bool) {
 	h := &w.hosts[i]
 	m := h.machine
+	if h.refused {
+		m.Refused(w.time(), address(0))
+	}
 	for again := true; again; {
 		was := h.out
-		h.out = m.Step(w.time(), h.input(w.started == 1))
-		again = h.record.View != m.View || was.Follows != h.out.Follows || was.Writes != h.out.Writes
+		in := h.input()
+		in.Late = append(in.Late, w.lateCopies(i)...)
+		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
+		h.out = m.Step(w.time(), in)
+		again = h.record != m.Record || was.Follows != h.out.Follows || was.Writes != h.out.Writes
 		if h.record.View.Epoch() != m.View.Epoch() {
 			w.beginEpoch(h)
 		}
@@ -235,8 +294,9 @@ func (w *world) step(i int, periodic bool) (news bool) {
 			w.campaign(i)
 		}
 		h.record = m.Record
+		again = again || in.Unsaved != h.isUnsaved()
 	}
-	if periodic && h.out.Writes && w.reads(h) && h.committed() == len(h.log) {
+	if periodic && !w.quiet && h.out.Writes && w.reads(h) && h.committed() == len(h.log) {
 		w.written++
 		h.log += string('!' + w.written%90)
 	}
@@ -246,7 +306,25 @@ func (w *world) step(i int, periodic bool) (news bool) {
 			news = w.announce(i, to, periodic) || news
 		}
 	}
+	if !m.Abstains() {
+		for _, vote := range h.votes {
+			w.send(vote)
+		}
+		h.votes = nil
+	}
 	return news
+}
+
+// lateCopies returns those that a primary leaves out because they hold its writes up, although they may be heard.
+func (w *world) lateCopies(primary int) (late []Process) {
+	m := w.hosts[primary].machine
+	for _, p := range m.peers {
+		slow := slices.ContainsFunc(w.hosts, func(h host) bool { return h.late && h.record.Host == p.ID })
+		if slow || m.now-max(p.heard, m.awake) > lease*5/8 {
+			late = append(late, p.Process)
+		}
+	}
+	return late
 }
 
 func (w *world) campaign(i int) {
@@ -261,8 +339,10 @@ func (w *world) beginEpoch(h *host) {
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	if h.out.Leads {
 		h.epoch = h.machine.View.Epoch()
-		longSilence := (len(w.hosts) == 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
-		w.forked, h.takeover = w.forked || longSilence || h.takeover, false
+		longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
+		restarted := h.machine.View.Epochs[len(h.machine.View.Epochs)-1].Lossy
+		timed := longSilence && (!restarted || w.config.TakeoverAtStart)
+		w.forked, h.takeover = w.forked || timed || h.takeover, false
 	}
 }
 
@@ -273,6 +353,7 @@ func (w *world) announce(from, to int, due bool) (news bool) {
 	if news || due || last.Sent == 0 || (b.Position != last.Position && receiver == b.View.Epoch().Process) {
 		*last = b
 		m := message{from: from, to: to, beat: new(b), log: h.log, leads: h.out.Leads, awaits: slices.Contains(h.out.Awaited, receiver)}
+		m.offers = !m.awaits && h.machine.peer(receiver).View.Epoch() == b.View.Epoch()
 		if h.out.Follows && !h.witness {
 			m.follows = b.View.Epoch()
 		}
@@ -290,6 +371,7 @@ func (w *world) check(stepped *host) {
 	if err := stepped.record.View.Check(); err != nil {
 		w.fail("%v", err)
 	}
+	w.checkVotes(stepped.record.View)
 	if w.forked {
 		return
 	}
@@ -328,7 +410,7 @@ func (w *world) deliver(index int) (news bool) {
 		}
 	default:
 		w.receiveLog(h, &m)
-		if h.machine.Receive(w.time(), *m.beat, nil) {
+		if h.machine.Receive(w.time(), *m.beat, []string{address(m.from)}) {
 			h.sent[m.from].Sent = 0
 		}
 		if w.now-m.beat.Ack < lease/2 && !m.beat.Ephemeral {
@@ -351,7 +433,7 @@ func (w *world) receiveLog(h *host, m *message) {
 	case !m.leads || !h.out.Follows || h.witness || m.beat.View.Epoch() != v.Epoch():
 	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
 		w.fail("a log resumes that has diverged")
-	case v.Contains(h.position()) || !m.awaits:
+	case v.Contains(h.position()) || m.offers:
 		h.log, h.epoch, h.machine.Fork = m.log, v.Epoch(), nil
 	}
 }
@@ -369,6 +451,11 @@ func (w *world) next() (eventful bool) {
 	for i := range w.hosts {
 		if h := &w.hosts[i]; h.machine != nil && !h.paused {
 			w.step(i, true)
+		}
+	}
+	for i, h := range w.hosts {
+		if h.out.Spared && !h.paused {
+			w.end(i, true)
 		}
 	}
 	return true
@@ -389,33 +476,6 @@ func (w *world) primary() int {
 	return slices.IndexFunc(w.hosts, func(h host) bool { return h.out.Writes && w.reads(&h) })
 }
 
-func (w *world) isWhole() bool {
-	primary := w.primary()
-	return primary >= 0 && !slices.ContainsFunc(w.hosts, func(h host) bool {
-		return h.record.View.ID() != w.hosts[primary].record.View.ID() || (!h.witness && !w.reads(&h))
-	})
-}
-
-// recover ends all faults, after which the hosts must come together without a command.
-func (w *world) recover() {
-	w.apply(event{what: "heal"})
-	for i := range w.hosts {
-		if w.hosts[i].stopping {
-			w.end(i, true)
-		}
-		if w.hosts[i].machine == nil {
-			w.start(i)
-		}
-	}
-	for range 10 * lease / beat {
-		w.run(beat)
-		if w.isWhole() {
-			return
-		}
-	}
-	w.fail("the cluster does not recover")
-}
-
 // An event is a fault or its end.
 type event struct {
 	what        string
@@ -427,8 +487,14 @@ type event struct {
 func (w *world) events() (list []event) {
 	troubled := w.ways != [5][5]way{}
 	for i, h := range w.hosts {
-		troubled = troubled || h.paused
+		troubled = troubled || h.paused || h.hung != nil || h.full != nil
 		kinds := []string{"kill", "crash", "isolate", "pause", "stop"}
+		if len(h.record.View.Voters()) > 2 && h.hung == nil {
+			kinds = append(kinds, "hang")
+		}
+		if !h.witness && !h.ephemeral && h.full == nil {
+			kinds = append(kinds, "fill")
+		}
 		if h.machine == nil {
 			kinds = []string{"start"}
 		}
@@ -481,8 +547,32 @@ func (w *world) apply(e event) {
 	case "heal":
 		w.ways = [5][5]way{}
 		for i := range w.hosts {
-			w.hosts[i].paused = false
+			h := &w.hosts[i]
+			h.paused, h.hung, h.full, h.refused, h.late = false, nil, nil, false, false
 		}
+	case "hang":
+		h.hung = &disk{record: h.record, steps: len(h.steps)}
+		if h.record.Voted {
+			h.hung.ballot = h.openBallot().State()
+			h.hung.steps = len(h.steps)
+		}
+	case "fill":
+		h.full = &files{h.log, h.epoch}
+		w.step(e.host, false) // the write that fails is noticed
+	case "lag":
+		h.late = true
+	case "refuse":
+		h.refused = true
+	case "vacate":
+		h.vacated = append(slices.Clip(h.vacated), h.record.View.Hosts[e.other].ID)
+	case "add":
+		w.hosts = append(w.hosts, host{ephemeral: true})
+	case "found":
+		h.founder = true
+	case "quiet", "write":
+		w.quiet = e.what == "quiet"
+	case "takeover-at-start":
+		w.config.TakeoverAtStart = true
 	case "wipe":
 		*h = host{witness: h.witness}
 	case "truncate":

@@ -145,11 +145,20 @@ func (c *cluster) outage(how string, apart, gap time.Duration) {
 	}
 }
 
-// dwindle ends one host after the other, and the rest has to serve, down to the last copy. Then all return.
+// fewestServing returns how many hosts can be left to serve by ending the others in turn. Of three or more, a
+// host that fails keeps its vote, unless it is ephemeral and has provably ended.
+func (p *Plan) fewestServing(how string) int {
+	if p.Nodes == 2 || how == "stop" || (how == "exit" && p.Set.Stateless) {
+		return 1
+	}
+	return p.Nodes/2 + 1
+}
+
+// dwindle ends one host after the other, and the rest has to serve. Then all return.
 func (c *cluster) dwindle(how string) {
 	defer c.begin(trouble{pause: pauseFor(how)})()
 	var ended []int
-	for lives := c.shuffled(); len(lives) > 1; lives = c.shuffled() {
+	for lives := c.shuffled(); len(lives) > c.p.fewestServing(how); lives = c.shuffled() {
 		l := lives[0]
 		isLastCopy := slices.Equal(c.copies(), lives[:1])
 		hasDecidingVote := len(lives) == 2 && l.order().Acts()

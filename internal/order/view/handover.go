@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"slices"
+	"time"
+)
+
+// A primary resigns when it stops, and when it is unfit: another copy could go on with a majority, and it cannot.
+// Resigning is always safe, so these rules decide only how long clients wait.
+
+// resigns reports whether the primary gives up its role now.
+func (m *Machine) resigns() bool {
+	drained := m.handsOver() && m.in.Drained && m.proposal == nil
+	stranded := len(m.View.Voters()) > 2 && m.needsLostHosts()
+	return drained || stranded || m.now-m.fitAt >= m.config.Lease/2 || m.fullerCopy() != nil
+}
+
+// handsOver reports whether the primary is to end its writes, in order to resign.
+func (m *Machine) handsOver() bool {
+	if m.now-m.fitAt >= m.config.Lease/4 {
+		return true
+	}
+	wanted := func(h Host) bool {
+		return m.isHeir(h) && (m.isLeaving() || (m.peer(h.Process).Preferred && !m.in.Preferred))
+	}
+	return slices.ContainsFunc(m.View.Hosts, wanted) && m.View.hasMajority(m.canVote)
+}
+
+// isHeir reports whether another host could be elected at once.
+func (m *Machine) isHeir(h Host) bool {
+	p := m.peer(h.Process)
+	return h.Votes && m.agrees(p) && !p.Stopping && m.keeps(h)
+}
+
+// isUnfit reports whether the primary should hand over rather than propose a view that is due.
+func (m *Machine) isUnfit(next *View) bool {
+	keepsCopy := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && h.ID != m.Host })
+	return !keepsCopy && m.hasWorseLinks()
+}
+
+// A SteadyLink says for how long the heartbeats of a process have arrived on time.
+type SteadyLink struct {
+	Process Process       `json:"process"`
+	For     time.Duration `json:"for"`
+}
+
+// linkMemory is for how many leases a late heartbeat counts against a link.
+const linkMemory = 5
+
+// steadyFor returns for how long the heartbeats of a peer have arrived on time. p may be nil.
+func (m *Machine) steadyFor(p *peer) time.Duration {
+	if !m.hears(p) || m.now-p.arrived > m.config.Prompt {
+		return 0
+	}
+	return m.now - p.steadySince
+}
+
+// steadyLinks returns those with the copies that could become the primary.
+func (m *Machine) steadyLinks() (links []SteadyLink) {
+	for _, h := range m.View.hosts() {
+		steady := m.steadyFor(m.peer(h.Process))
+		if h.Current && h.Votes && steady > 0 {
+			links = append(links, SteadyLink{h.Process, steady})
+		}
+	}
+	return links
+}
+
+// hasWorseLinks reports whether another current copy has steady links with a majority, while this host has had
+// trouble with each of them. The fault is then this host's. One bad link shows no such thing.
+func (m *Machine) hasWorseLinks() bool {
+	return slices.ContainsFunc(m.View.Hosts, func(rival Host) bool {
+		p := m.peer(rival.Process)
+		if !rival.Current || !rival.Votes || p == nil || p.ended || p.Stopping || p.CannotVote || m.isRemoving(rival.ID) {
+			return false
+		}
+		return m.View.hasMajority(func(h Host) bool { return h.ID == rival.ID || m.prefers(m.occupant(h.ID), p) })
+	})
+}
+
+// prefers reports whether the link between a voter and a rival was steady when both links of this host with them
+// were last in trouble. voter may be nil.
+func (m *Machine) prefers(voter, rival *peer) bool {
+	if voter == nil {
+		return false
+	}
+	own := max(m.steadyFor(voter), m.steadyFor(rival))
+	better := func(l SteadyLink) bool { return l.Process == rival.Process && l.For >= own+m.config.Lease/2 }
+	return own < linkMemory*m.config.Lease && slices.ContainsFunc(voter.Steady, better)
+}

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import "slices"
+
+// A view says whose memory has all answered writes. After a restart only the files are left, which may have fewer.
+
+// isRestarted reports whether the view lists an earlier process of this host as current.
+func (m *Machine) isRestarted() bool {
+	own := m.View.Host(m.Host)
+	return own.Current && own.Process != m.self.Process
+}
+
+// noteFiles keeps Record.Behind. What an earlier process has noted holds until this one is listed.
+func (m *Machine) noteFiles() {
+	if m.isRestarted() {
+		m.Behind = m.Behind || m.in.Damaged
+	} else {
+		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
+	}
+}
+
+// lacksWrites reports whether this host has restarted from files that were behind, and no whole copy is here.
+func (m *Machine) lacksWrites() bool {
+	whole := func(h Host) bool {
+		p := m.occupant(h.ID)
+		return h.Current && p != nil && (!p.Behind || p.Process == h.Process)
+	}
+	return m.isRestarted() && m.Behind && !slices.ContainsFunc(m.View.Hosts, whole)
+}
+
+// awaitsFullerCopy reports whether a host that has, or may have, more writes than this one is not ready to lead.
+func (m *Machine) awaitsFullerCopy() bool {
+	expected := func(h Host) bool { return !h.Witness && !h.Ephemeral && !m.isPresent(h) && !m.givesUp(h) }
+	if m.lacksWrites() && slices.ContainsFunc(m.View.Hosts, expected) {
+		return true
+	}
+	p := m.fullerCopy()
+	return p != nil && (!m.agrees(p) || !p.Free)
+}
+
+// fullerCopy returns the host that has all writes of this one and the most beyond them, or nil. It need not be current.
+func (m *Machine) fullerCopy() (best *peer) {
+	for _, h := range m.View.Hosts {
+		p := m.occupant(h.ID)
+		if p != nil && m.isFuller(p) && (best == nil || m.View.comparePositions(p.Position, best.Position) > 0) {
+			best = p
+		}
+	}
+	return best
+}
+
+func (m *Machine) isFuller(p *peer) bool {
+	v, own := m.View, m.position()
+	switch {
+	case p.Stopping:
+		return false
+	case !v.IsCurrent(m.self.Process) && v.Contains(p.Position):
+		return v.comparePositions(p.Position, own) > 0
+	}
+	return m.hasData() && !p.Position.Lacking && v.restores(p.Position, own)
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import "slices"
+
+// takesOver reports whether this host becomes the primary without a ballot.
+func (m *Machine) takesOver() bool {
+	switch {
+	case m.self.Witness || !m.in.Idle || (m.in.Partial && !m.self.Ephemeral) || m.occupant(m.Host) != nil:
+		return false
+	case m.in.Takeover:
+		return true
+	case !m.free, m.awaitsFullerCopy():
+		return false
+	case m.isStranded():
+		return true
+	}
+	other, found := m.partner()
+	switch {
+	case !found:
+		onlyVoter := len(m.View.Voters()) == 1 && m.View.Primary == m.Host
+		return onlyVoter && (m.hasData() || m.nominee() != nil) && !m.isAsking() && m.now-m.awake >= m.config.Discovery
+	case !m.hasData():
+		return false
+	case m.heir && !m.Voted && m.View.IsCurrent(m.self.Process):
+		return true
+	}
+	return !m.in.Moved && m.givesUp(other)
+}
+
+// givesUp reports whether this host of a pair goes on without the other, which is silent. A process that has just
+// started has not seen it fall silent, and cannot know for how long it has gone on alone.
+func (m *Machine) givesUp(other Host) bool {
+	informed := m.View.IsCurrent(m.self.Process) || m.config.TakeoverAtStart
+	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installed) >= m.takeoverAfter()
+}
+
+func (m *Machine) takeoverAfter() Time {
+	return padded(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
+}
+
+// isStranded reports whether a ballot needs hosts that will not come back, and no host here has more.
+func (m *Machine) isStranded() bool {
+	better := func(p peer) bool { return m.agrees(&p) && !p.Witness && (!p.Free || m.outranks(&p)) }
+	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
+}
+
+// needsLostHosts reports whether the majority, or every current copy, is among the hosts that are lost for good.
+func (m *Machine) needsLostHosts() bool {
+	v := m.View
+	candidate := func(h Host) bool { return h.Current && h.Votes && m.isPresent(h) }
+	if v.hasMajority(m.isPresent) && slices.ContainsFunc(v.Hosts, candidate) {
+		return false
+	}
+	mayReturn := func(h Host) bool { return (h.Votes || h.Current) && !m.isPresent(h) && !m.isLost(h) }
+	return !slices.ContainsFunc(v.Hosts, mayReturn)
+}
+
+// isLost reports whether a missing host is ephemeral, and taken to have ended. Silence alone is not enough, since the
+// smaller side of a cut would then go on too.
+func (m *Machine) isLost(h Host) bool {
+	own := m.View.Host(m.Host)
+	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
+	switch {
+	case !h.Ephemeral:
+		return false
+	case m.hasEnded(h), restarted && m.absence(h.ID) >= m.config.Patience:
+		return true
+	}
+	return m.absence(h.ID) >= m.takeoverAfter() && (slices.Contains(m.in.Vacated, h.ID) || m.hasReplacements())
+}
+
+// hasReplacements reports whether the hosts that wait to be listed would make a majority with the voters that are left.
+func (m *Machine) hasReplacements() bool {
+	present := count(m.View.Host(m.Host).ID == 0)
+	for i := range m.peers {
+		p := &m.peers[i]
+		present += count(m.agrees(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
+	}
+	for _, h := range m.View.Hosts {
+		present += count(h.Votes && m.isPresent(h))
+	}
+	return present > len(m.View.Voters())/2
+}
