@@ -34,8 +34,7 @@ func TestInvariants(t *testing.T) {
 		},
 		"differs from the term": {
 			fault: func(x *openGroup) { x.term.Store(nil) },
-			check: func(x *openGroup) { x.checkRole() },
-			call:  func(x *openGroup) { x.review() },
+			check: func(x *openGroup) { x.checkRole() }, // a review would begin a new term before it checks
 		},
 		"without a view": {
 			fault: func(x *openGroup) { x.views.view.Store(nil) },

@@ -153,6 +153,7 @@ var importRules = map[string]struct {
 	"internal/mutant":                 {nil, "every package may import it"},
 	"internal/mutant/mutanttest":      {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":       {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
+	"internal/testutil/ordertest":     {[]string{"internal/changelog", "internal/order"}, "it is an order without a node"},
 	"internal/testutil/auxtest":       {[]string{"cache"}, "it tests tiers by their interface"},
 	"internal/testutil/resptest":      {[]string{"internal/testutil/respconn", "", "cache", "ccf", "internal/node", "internal/resp/command", "internal/resp/keyspace", "internal/resp/wire", "internal/testutil/memnet"}, "it runs commands without a connection"},
 	"internal/testutil/redistest":     {[]string{"internal/testutil/lab"}, "it only starts redis-server"},
