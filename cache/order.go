@@ -15,7 +15,7 @@ type OrderStatus struct {
 	IsPrimary bool   `json:"is_primary,omitempty"`
 	Problem   string `json:"problem,omitempty"` // why writes wait here
 
-	// View numbers the agreements on the hosts. It is 0 before the first, and beside a host of a build without them.
+	// View numbers the agreements on the hosts. It is 0 before the first.
 	View        uint64       `json:"view,omitempty"`
 	Hosts       []HostStatus `json:"hosts,omitempty"`        // by name
 	MinReplicas int          `json:"min_replicas,omitempty"` // min-replicas-to-write

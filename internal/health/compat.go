@@ -10,7 +10,8 @@ import (
 
 // This file classifies what released builds report in words only.
 
-// NoOrderedMode stands in place of the line of a peer's Mode, if no line could make that ordered.
+// NoOrderedMode stands in place of the line of a peer's Mode in the status of c582e3b and 7ef80dee, if no line could
+// make that ordered.
 const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 
 // lacksOrderedMode reports whether a Mode is that of a peer of 282077b or 513e499.

@@ -109,7 +109,7 @@ func (w *waiter) count() (t tally) {
 }
 
 func (w *waiter) countsLocked(p *Member) bool {
-	if p.active == nil || !p.known.Receive || !p.shares[w.Region].Replicated() {
+	if p.active == nil || !p.known.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.Held(w.Region)) {
 		return false
 	}
 	switch w.Want {

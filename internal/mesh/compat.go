@@ -131,5 +131,5 @@ func (r *Roster) Owns(writer cache.NodeID) bool {
 // default. An upgrade waits for a mesh without differences.
 func compatDefaultLimits(a, b cache.Setting, version int) bool {
 	unbounded := a.Value == "-1" || b.Value == "-1"
-	return version <= orderedVersion && unbounded && a.Where == "default" && b.Where == "default"
+	return version < viewVersion && unbounded && a.Where == "default" && b.Where == "default"
 }

@@ -183,7 +183,7 @@
 //
 // # Frontier
 //
-// Frames of version 3. With each beat a node sends how far its writes have been sent (front),
+// With each beat a node sends how far its writes have been sent (front),
 // up to which time it has the writes of all others (F), and up to which time all others have
 // everything; and, when that has changed, the set of members that it counts (reckon). From
 // this each node learns up to which version time every member has every change, and purges
@@ -211,12 +211,12 @@
 // # Compatibility
 //
 // Frame types and JSON fields are only ever added, and unknown fields are ignored. A frame
-// type that version 1 does not have is sent only to peers whose hello has a version that
+// type that OldestVersion lacks is sent only to peers whose hello has a version that
 // includes it. The version rises with every such addition.
 //
 // Version 7 has collections, and version 8 all that the sections above assign to it, the settings in the
 // hello, and lifetimes of fields and consumer groups, which are withheld from peers with a lower version
-// (compat.go).
+// (compat.go). Ordered regions link only from version 9 on (compat_ordered.go).
 //
 // # Example
 //

@@ -16,7 +16,7 @@ import (
 const viewVersion = 9
 
 // hasViews reports whether the sender of a hello has an order, and a build that knows views.
-func (h *hello) hasViews() bool { return h.Version >= viewVersion && h.Layer != nil }
+func (h *hello) hasViews() bool { return !h.predatesViews() && h.Layer != nil }
 
 // processEnded emits Events.ProcessEnded, once for each member.
 func (p *Member) processEnded(proof string) {

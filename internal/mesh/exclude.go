@@ -265,6 +265,8 @@ func (p *Member) trouble(l *Link) string {
 	defer p.mu.Unlock()
 	h := &p.health
 	switch {
+	case p.isRefusedLocked():
+		return p.refusalLocked()
 	case p.excludedForLocked() != "":
 		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":

@@ -53,11 +53,11 @@ func (w *Writer) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 	st := log.Status()
 	if !r.met {
 		r.read = 0
-		if l.peerHello.Version >= frontVersion && st.First == 1 && st.Bytes <= replayLimit {
+		if st.First == 1 && st.Bytes <= replayLimit {
 			return w.replay(buf)
 		}
 	}
-	if r.met || st.First == 1 && st.Bytes <= replayLimit {
+	if r.met {
 		from := r.read + 1
 		if mutant.Off(mutant.LinkResumesAtPeerPosition) {
 			from = log.Next()
@@ -161,6 +161,7 @@ func (w *Writer) changes() ([]byte, error) {
 		}
 		w.head = AppendFrame(w.head, frameNames, p)
 	}
+	records = l.withholdOrdered(records)
 	if l.peerHello.Version < collectionVersion {
 		w.head, records = l.downgradeLog(w.head, records)
 	} else if l.peerHello.Version < extensionVersion {

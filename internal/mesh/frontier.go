@@ -19,10 +19,6 @@ type Clock interface {
 	Observe(nowMs int64, s cache.Stamp) bool
 }
 
-// frontVersion is the first protocol version with frontiers. With an older peer the stable
-// time S does not advance, and tombstones are kept for the full retention.
-const frontVersion = 3
-
 // ClockGuard is how far the clocks of members may differ. Stable lags by that much, so that
 // writes a joining node made just before it was counted are not older than it.
 const ClockGuard = 500 * time.Millisecond
@@ -100,7 +96,7 @@ func (m *Mesh) counts(l *Link) error {
 // F.
 func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	l := w.l
-	if !l.frontDue.Swap(false) || l.peerHello.Version < frontVersion {
+	if !l.frontDue.Swap(false) {
 		return buf
 	}
 	t, f := &w.fronts, l.m.frontier
@@ -233,7 +229,7 @@ func (m *Mesh) Apart() bool { return m.apart.Load() }
 // node counts. If not, it schedules that.
 func (w *Writer) SentMemberSet() bool {
 	l := w.l
-	if _, version := l.m.frontier.F(); l.peerHello.Version < frontVersion || w.fronts.version == version {
+	if _, version := l.m.frontier.F(); w.fronts.version == version {
 		return true
 	}
 	l.frontDue.Store(true)

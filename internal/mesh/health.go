@@ -55,6 +55,7 @@ type peerHealth struct {
 	loaded    map[string]uint64
 	exclusion exclusion
 	ruling    ruling // on in.Excluded
+	refused   bool   // its refusal has been logged; see reviewRefusalLocked
 	pending   uint64 // the end of our log when the peer last had caught up
 	pendingAt time.Time
 	probe     probe
@@ -114,7 +115,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 	l.peer.learnLoaded(list, l.heardLoaded)
 	compare := false
 	for _, r := range list {
-		if r.Empty || (l.m.supervisor.IsReleased(r.Name) && !l.peer.Replicates(r.Name)) {
+		if r.Empty || (l.m.supervisor.IsOrdered(r.Name) && !l.peer.Replicates(r.Name)) {
 			continue
 		}
 		compare = l.m.repairs.NoteDonor(r.Name, l.peer) || compare

@@ -53,6 +53,7 @@ func (l *Link) takeShares(s *Payload) error {
 	l.peer.learnSharesLocked(more)
 	l.peer.mu.Unlock()
 	l.m.supervisor.noteMirrors()
+	l.m.supervisor.wake()
 	l.m.ackers.Wake()
 	return nil
 }
@@ -79,9 +80,12 @@ func (p *Member) sharedRegions() map[string]coherence.Mode {
 	return maps.Clone(p.shares)
 }
 
-// Version of the protocol. A node can talk to all versions up to its own; unknown fields of a
+// Version of the protocol. A node can talk to all versions from OldestVersion on; unknown fields of a
 // hello are ignored.
 const Version = 9
+
+// OldestVersion is that of the first release.
+const OldestVersion = 5
 
 // collectionVersion is the first version that is sent collections, lifetimes apart from values
 // (cache.Attributes.LifeFrom) and Attributes.Written; see compat.go.
@@ -273,7 +277,7 @@ func (m *Mesh) check(h *hello) error {
 		return errSelf
 	case h.ID == 0:
 		return fmt.Errorf("%w: a hello without an id", ErrProtocol)
-	case h.Version < 1:
+	case h.Version < OldestVersion:
 		return fmt.Errorf("%w: version %d; this node speaks %d", ErrProtocol, h.Version, Version)
 	case h.identity.check() != nil:
 		return h.identity.check()

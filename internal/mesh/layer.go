@@ -53,6 +53,11 @@ func (s *Supervisor) OrderedRegions() []string {
 	return nil
 }
 
+// IsOrdered reports whether a region is among them.
+func (s *Supervisor) IsOrdered(region string) bool {
+	return slices.Contains(s.OrderedRegions(), region)
+}
+
 // reviewOrdered reports whether the ordered regions have been loaded. One that is created later does not count, as
 // commands wait for its load. It is called with supervisor.mu.
 func (s *Supervisor) reviewOrdered() (isLoaded bool) {

@@ -92,7 +92,7 @@ func (m *Mesh) relearn() {
 		if s, ok := m.names.get(n); ok {
 			m.recommend(&s)
 		}
-		if l := p.Link(); l != nil && l.peerHello.Version >= rowVersion && l.wantsToKnow([]cache.NodeID{n}, nil) {
+		if l := p.Link(); l != nil && l.wantsToKnow([]cache.NodeID{n}, nil) {
 			l.rowDue.Store(true)
 			l.Out.Wake()
 		}
@@ -139,10 +139,6 @@ type row struct {
 	up   map[cache.NodeID]struct{}
 	down map[string]string // id, or address while no id is known → reason
 }
-
-// rowVersion is the first version in which rows contain ids and nodes ask for the details.
-// Older peers are sent the details of every member by all their peers.
-const rowVersion = 5
 
 // Changes of a row are collected for this long before they are sent; longer with more links.
 const (

@@ -41,7 +41,7 @@ func (r *Roster) PeerMemories() (reports []PeerMemory) {
 	for _, p := range r.All() {
 		p.mu.Lock()
 		current := p.active != nil || (!p.left && time.Since(p.health.reported) < memoryReportLife)
-		if current && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
+		if current && !p.isRefusedLocked() && p.health.in.Memory != (Memory{}) && p.holdsCopiesLocked() {
 			reports = append(reports, PeerMemory{p.health.in.Memory, p.known.Host + "/" + p.known.Service})
 		}
 		p.mu.Unlock()

@@ -188,7 +188,7 @@ func (r *ownRow) tell(told uint64, to *Link) (f *rowFrame, now uint64, more bool
 	if f.Whole = told == 0 || told < r.floor; f.Whole {
 		told = 0
 	}
-	t := teller{f: f, ids: to.peerHello.Version >= rowVersion, off: !isLoopback(to.conn.RemoteAddr().String()), room: maxRow - 1024}
+	t := teller{f: f, off: !isLoopback(to.conn.RemoteAddr().String()), room: maxRow - 1024}
 	who, asked := to.questions()
 	f.Who = bytesOf(who)
 	t.room -= 2 * len(f.Who)
@@ -229,7 +229,6 @@ func (l *Link) questions() (who, asked []cache.NodeID) {
 type teller struct {
 	f     *rowFrame
 	named []cache.NodeID
-	ids   bool // the peer's version supports ids in rows
 	off   bool // the peer is on another host, where a loopback address is useless
 	room  int
 }
@@ -271,14 +270,12 @@ func (t *teller) tell(e *rowEntry) bool {
 		}
 		t.f.Gone = append(t.f.Gone, e.seen.ID)
 		return true
-	case t.ids:
-		if !t.fits(idCost) {
-			return false
-		}
-		t.named = append(t.named, cache.NodeID(e.seen.ID))
-		return true
 	}
-	return t.whole(e)
+	if !t.fits(idCost) {
+		return false
+	}
+	t.named = append(t.named, cache.NodeID(e.seen.ID))
+	return true
 }
 
 // whole adds the details of a linked peer.

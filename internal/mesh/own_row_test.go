@@ -40,7 +40,7 @@ func TestRowsByID(t *testing.T) {
 		if f, _ := nextRow(t, in); !f.Whole || len(f.Up) != 2 || len(f.IDs) != 0 || f.Up[0].Addr == "" {
 			t.Errorf("an old peer is sent %+v", f)
 		}
-		late, in := greet(t, n, 4, a, func(h *hello) { h.Version = rowVersion })
+		late, in := greet(t, n, 4, a, func(h *hello) { h.Version = OldestVersion })
 		f, _ := nextRow(t, in)
 		if ids := nodesOf(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 3 {
 			t.Errorf("a newer one is sent %+v", f)
@@ -69,7 +69,7 @@ func TestAskedWho(t *testing.T) {
 		a, b := two(t, n)
 		a.book.fixed = append(a.book.fixed, Peer{ID: 7, Addrs: []string{"10.0.0.7:1"}})
 		a.book.Learn(Peer{ID: 7, Addrs: []string{"10.0.0.7:1"}})
-		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = rowVersion })
+		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = OldestVersion })
 		nextRow(t, in)
 		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{1, 2, 7, 8})}))
 		for {
@@ -96,7 +96,7 @@ func TestAskedWho(t *testing.T) {
 // A link is sent the changes of the row since its last frame, in whatever order they were
 // made.
 func TestOwnRow(t *testing.T) {
-	to := &Link{conn: void{}, peerHello: hello{Version: rowVersion}}
+	to := &Link{conn: void{}, peerHello: hello{Version: OldestVersion}}
 	at := func(n int) (s seen) { s.ID = id(n); return s }
 	up := map[cache.NodeID]seen{1: at(1), 2: at(2)}
 	var r ownRow
@@ -128,7 +128,7 @@ func TestRelearn(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Minute })
 		a.run()
-		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = rowVersion })
+		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = OldestVersion })
 		nextRow(t, in)
 		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{8})}))
 		for asked := 0; asked < 2; {

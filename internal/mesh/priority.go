@@ -70,7 +70,7 @@ func (q *priorityLane) takes(record []byte) (region string, ok bool) {
 		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
 			r := q.l.m.Held(name)
 			q.names = append(q.names, name)
-			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks)
+			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks && !q.l.withholds(r))
 		}
 	}
 	return q.names[number], q.sessions[number] && len(record) <= fragmentSize

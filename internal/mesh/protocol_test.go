@@ -20,23 +20,23 @@ func TestRegisteredFrame(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		got := make(chan uint64, 3)
-		a.Handle(Frame{Type: frameProbe, Name: "probe", Since: 2, Limit: 8, Receive: func(_ *Link, p *Payload) error {
+		a.Handle(Frame{Type: frameProbe, Name: "probe", Since: OldestVersion + 1, Limit: 8, Receive: func(_ *Link, p *Payload) error {
 			got <- p.Uint64()
 			return nil
 		}})
 		a.run()
 		for i, bad := range [][]byte{fr(frameProbe, 1), fr(frameProbe, most, most)} {
-			version := i + 1
+			version := OldestVersion + i
 			c, _ := greet(t, n, 2+i, a, func(h *hello) { h.Version = version })
 			c.Write(fr(frameProbe, uint64(7)))
 			synctest.Wait()
 			sent := a.roster.Links()[0].Send(frameProbe, nil)
-			if number := <-got; number != 7 || sent != (version == 2) {
+			if number := <-got; number != 7 || sent != (version > OldestVersion) {
 				t.Errorf("version %d: received %d, sent %v", version, number, sent)
 			}
 			c.Write(bad)
 			synctest.Wait()
-			if !a.roster.Lonely() || a.counters.bad.Load() != int64(version) {
+			if !a.roster.Lonely() || a.counters.bad.Load() != int64(i+1) {
 				t.Errorf("after % x: %v", bad, a.countersOf())
 			}
 			for len(got) > 0 {

@@ -24,7 +24,7 @@ func (m *Mesh) Released(r Region) bool { return m.supervisor.released.Load() && 
 
 // IsReleased is Mesh.Released by name.
 func (s *Supervisor) IsReleased(region string) bool {
-	return s.released.Load() && slices.Contains(s.OrderedRegions(), region)
+	return s.released.Load() && s.IsOrdered(region)
 }
 
 // MirrorsOrdered reports whether the changes of released regions belong in the mesh's log too, because a Java
@@ -43,7 +43,7 @@ func (s *Supervisor) noteMirrors() {
 func (p *Member) needsMirror() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left || !p.known.Receive {
+	if p.left || !p.known.Receive || p.known.predatesViews() {
 		return false
 	}
 	if p.known.Layer == nil { // it may create a region when a change names it
@@ -61,6 +61,9 @@ func (p *Member) Merges(r Region) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.known.predatesViews() {
+		return false
+	}
 	mode := p.shares[r.Name()]
 	if mode == "" { // if it has just created the region, it requests a sync
 		return p.known.Layer == nil
@@ -77,8 +80,8 @@ func (p *Member) Replicates(region string) bool {
 
 func (p *Member) replicatesLocked(region string) bool {
 	mode := p.shares[region]
-	if mode == coherence.Ordered {
-		return !slices.Contains(p.m.supervisor.OrderedRegions(), region)
+	if mode == coherence.Ordered || p.known.predatesViews() {
+		return mode.Replicated() && !p.m.supervisor.IsOrdered(region)
 	}
 	return mode.Replicated()
 }

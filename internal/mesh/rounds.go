@@ -106,7 +106,7 @@ func (m *Mesh) syncSurvivors(lost *Link) {
 func (l *Link) ResumeRounds() {
 	p := l.peer
 	p.mu.Lock()
-	p.rounds.again(!p.met.Load() && l.Version() >= frontVersion && l.m.c.Receive && l.Receives())
+	p.rounds.again(!p.met.Load() && l.m.c.Receive && l.Receives())
 	if p.flappingLocked() {
 		p.rounds.ask() // to prove the link
 	}

@@ -59,9 +59,6 @@ func (s *Settings) Bounded() *Settings {
 	return nil
 }
 
-// orderedVersion is the first version that has ordered regions.
-const orderedVersion = 8
-
 // A side is what is known of the settings at one end of a link.
 type side struct {
 	Settings
@@ -171,12 +168,11 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	a, wholeHere := here.region(name)
 	b, wholeThere := there.region(name)
 	mode := a.mode()
-	if mode == coherence.Ordered && b.mode().Replicated() && there.version < orderedVersion {
-		b.Mode.Where = health.NoOrderedMode
-	}
 	switch {
 	case mode == "" || b.mode() == "":
 		return nil
+	case mode == coherence.Ordered && b.mode().Replicated() && there.version < viewVersion:
+		return nil // no setting would help; the trouble of the link says what does
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:

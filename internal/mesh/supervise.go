@@ -255,6 +255,7 @@ func (p *Member) reportLocked(r report, keepingUp int) {
 		r.Others = keepingUp // which does not include this peer
 		r.Deaf = time.Since(h.deaf) < repeatWindow
 	}
+	p.reviewRefusalLocked(&r)
 	h.ruling = p.ruleLocked(&r)
 	r.Overruled = h.ruling == overrule
 	r.Confirmed = h.out.Confirmed

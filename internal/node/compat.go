@@ -8,13 +8,7 @@ import "lateral/cache"
 // time, and so with one endpoint.
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
-	switch {
-	case !peers.Roster().DropsByAge(), peers.Supervisor().IsLeftToOrder(m.Name()):
-		return false
-	case m.order != nil: // a rewrite on another member could undo a write
-		return m.order.Acts()
-	}
-	return peers.Roster().Owns(writer)
+	return m.order == nil && peers.Roster().DropsByAge() && peers.Roster().Owns(writer)
 }
 
 // predatesViews reports whether the files were those of a member of the cluster under c582e3b.

@@ -105,7 +105,7 @@ func (n *Node) publishFlags(ctx context.Context) {
 	defer stop()
 	for o != nil && ctx.Err() == nil {
 		reviewed := o.Changed()
-		if o.HasViews() && o.Current() {
+		if o.Current() {
 			n.reviewFlags(uint64(o.Self()), o.Acts())
 		}
 		select {

@@ -31,7 +31,7 @@ func (e *endpoint) isRemoved() bool {
 }
 
 func (e *endpoint) isUnadmitted() bool {
-	return !e.order.HasViews() && !e.order.Current() && !e.mayFound()
+	return !e.order.HasViews() && !e.mayFound()
 }
 
 // listsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
@@ -126,7 +126,7 @@ func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, e
 	return h.Status(), nil
 }
 
-var errNoList = unchanged("this host has no list of hosts: it has not reached its cluster, or a host runs an earlier build")
+var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
 
 func (e *endpoint) remove(ctx context.Context, h order.HostState) error {
 	err := e.order.Remove(ctx, h.ID)

@@ -107,7 +107,7 @@ func (m *memoryEngine) CheckMemory() error {
 		m.n.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
-	if m.order != nil && m.order.HasViews() {
+	if m.order != nil {
 		return m.n.limiter.checkOrdered(m.Table().Role())
 	}
 	return m.n.limiter.check(m.digest != nil)

@@ -37,7 +37,7 @@ var errNoLease = errors.New("this host is no current copy")
 
 func (o tierOwner) AwaitCommit(ctx context.Context) error {
 	err := o.order.AwaitRead(ctx, o.order.UncommittedAny())
-	if err == nil && o.order.HasViews() && !o.order.Current() {
+	if err == nil && !o.order.Current() {
 		return errNoLease
 	}
 	return err

@@ -50,7 +50,7 @@ func (n *Node) openOrder() error {
 		Name: n.host + "/" + n.service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: orderedCopy{e}, Records: e.orderLog,
 		Spare: n.limiter.spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
-		HasIP: n.hasIP, MayFound: e.foundsViews, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
+		HasIP: n.hasIP, MayFound: e.foundsViews, Awaits: e.awaitedByFounder, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
 	if len(e.c.DnsPeers) > 0 {
@@ -77,6 +77,7 @@ func (n *Node) openOrder() error {
 		h.Backlog = n.takeBacklog()
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.FilesLag = func() bool { return store.Status().Lagging }
+		h.Newest, h.Merged = n.persistence.newestOrdered, e.hasMergedFiles()
 		h.Mark, h.Inexact = n.persistence.mark, n.persistence.afterMark
 		h.Lacking, h.Damaged = n.persistence.unused || e.lostAtRestart(), n.persistence.damaged
 	}
@@ -88,10 +89,6 @@ func (n *Node) openOrder() error {
 func (e *endpoint) lostAtRestart() bool {
 	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
 	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.disks) > 0 })
-}
-
-func (e *endpoint) foundsViews() bool {
-	return len(e.mesh.Supervisor().OrderedRegions()) > 0 && e.mayFound()
 }
 
 // hasIP reports whether an address is one of this machine's.

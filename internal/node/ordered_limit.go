@@ -28,12 +28,12 @@ func (o evictionOrder) Role() store.Role {
 	switch {
 	case o.files.restoresCopy.Load():
 		return store.Follower
-	case !o.HasViews():
-		return store.Independent
 	case o.Writing():
 		return store.Primary
+	case o.Follows():
+		return store.Follower
 	}
-	return store.Follower
+	return store.Independent // it is still loading, from its files or from peers with another mode
 }
 
 // Size is the least room that another copy must have. A host of about the same size may join a full cache, at the

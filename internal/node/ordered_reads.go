@@ -29,7 +29,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 			if err := x.n.awaitLoaded(order.WithRelay(ctx), x); err != nil {
 				return cache.Reply{}, err
 			}
-			if x.order.HasViews() && !x.LoadedNow() {
+			if !x.LoadedNow() {
 				return commands.Forward(ctx, x.order, x.Name(), &c)
 			}
 		}

@@ -21,13 +21,14 @@ import (
 
 // persistence keeps the node's local, replicated and ordered regions with Persist in files.
 type persistence struct {
-	store     *persist.Store // nil unless a region has Persist
-	found     bool           // there were files at the start
-	warnings  []diskWarning  // of the start
-	mark      string         // see order.Host
-	afterMark bool
-	unused    bool // the files have regions that were not restored
-	damaged   bool
+	store         *persist.Store // nil unless a region has Persist
+	found         bool           // there were files at the start
+	warnings      []diskWarning  // of the start
+	mark          string         // see order.Host
+	afterMark     bool
+	newestOrdered uint64 // the version time of the last change of an ordered region in the files
+	unused        bool   // the files have regions that were not restored
+	damaged       bool
 
 	restoresCopy atomic.Bool            // the ordered regions have a position in the log, and the view is not read yet
 	outdated     atomic.Pointer[string] // the warning of SetFilesAside

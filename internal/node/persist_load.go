@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/archive/flushed"
+	"lateral/internal/changelog"
 	"lateral/internal/converge"
 	"lateral/internal/health"
 	"lateral/internal/host"
@@ -35,6 +36,8 @@ type restoring struct {
 func (r restoring) Restore(kind byte, c *cache.Change) error {
 	if r.m.order != nil {
 		r.m.n.noteOrdered(&c.Element)
+		p := &r.m.n.persistence
+		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
 	}
 	if c.Op == cache.RemoveAll {
 		r.m.replayFlush(c.Element.Stamp)

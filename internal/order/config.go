@@ -82,6 +82,8 @@ type Host struct {
 	Inexact bool           // changes follow it
 	Lacking bool           // keys of the files have not been restored
 	Damaged bool
+	Newest  uint64 // the version time of the last change in the files, by which copies without a view are ranked
+	Merged  bool   // without a view: the files are from a time with another mode, in which the peers got their changes
 	Backlog string // what Order.WriteBacklog has written at the last stop
 
 	Record []byte                    // what Save has stored last; nil at the first start
@@ -92,7 +94,8 @@ type Host struct {
 	Resolved     func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
 	FilesLag     func() bool     // may be nil
 	MayFound     func() bool
-	Spare        func() int64 // bytes that the log may take beyond its limit; may be nil
+	Awaits       func() string // why no view may be founded yet, or ""; may be nil
+	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
 	Room         func() Room
 	LacksRoom    func() bool        // see Order.LacksRoom; may be nil
 	CommonAhead  func() int64       // see Order.CommonAhead; may be nil

@@ -21,10 +21,20 @@ func (o *Order) SetLoaded(loaded bool) {
 
 // describeFounder completes the input of a member without a view.
 func (o *Order) describeFounder(in *view.Input) {
-	in.Position = view.Position{Writes: uint64(o.host.Copy.Keys())}
+	in.Position = view.Position{Writes: uint64(o.host.Copy.Keys()), Time: o.host.Newest}
 	in.Unshared = o.restored
-	in.Loaded = o.loaded.Load() && o.find(o.mayBringView) == nil
-	in.Founder = !o.host.Witness && o.host.MayFound()
+	in.Loaded = o.loaded.Load() && o.awaited() == "" && o.find(o.mayBringView) == nil
+	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
+	joins := o.host.Merged && o.find(func(m *member) bool { return m.received.View != nil }) != nil
+	in.Founder = !o.host.Witness && o.host.MayFound() && !joins
+}
+
+// awaited says why a member without a view may not found one yet, or returns "".
+func (o *Order) awaited() string {
+	if o.host.Awaits == nil || o.HasViews() {
+		return ""
+	}
+	return o.host.Awaits()
 }
 
 // mayBringView reports whether a member's first heartbeat is still due. If its hello has named a view, that also holds

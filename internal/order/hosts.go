@@ -99,7 +99,7 @@ func (o *Order) Unready() string {
 	own := v.Host(o.views.self)
 	switch {
 	case v == nil:
-		return "this host has not reached its cluster yet"
+		return cmp.Or(o.awaited(), "this host has not reached its cluster yet")
 	case v.HasRemoved(o.views.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.views.out.Apart:

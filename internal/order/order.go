@@ -3,6 +3,7 @@
 package order
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -294,6 +295,7 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 	if st.Primary == "" && o.loaded.Load() && !o.vacant.IsZero() && time.Since(o.vacant) > o.config.Silence {
 		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
 	}
+	st.Problem = cmp.Or(o.awaited(), st.Problem)
 	if name := o.busyMember(); name != "" {
 		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
 	}

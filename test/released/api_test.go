@@ -36,7 +36,8 @@ func TestPublicAPI(t *testing.T) {
 		}
 		return string(out)
 	}
-	for _, r := range release.All {
+	// Each release has kept the API of those before it.
+	for _, r := range lab.Count([]release.Release{release.Latest()}, release.All) {
 		t.Run(r.Name, func(t *testing.T) {
 			source := r.Source(t)
 			exported := filepath.Join(t.TempDir(), "exported")

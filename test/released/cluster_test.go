@@ -35,6 +35,10 @@ type pair struct {
 
 func currentBuild(t *testing.T) build { return build{"current", program.Build(t), 0} }
 
+func releasedBuild(t *testing.T, r release.Release) build {
+	return build{r.Name, r.Program(t), ^r.Features}
+}
+
 // eachRelease runs a subtest for every release that has the features.
 func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
 	eachReleaseWithout(t, needs, 0, test)
@@ -51,7 +55,7 @@ func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*t
 		}
 		t.Run(r.Name, func(t *testing.T) {
 			t.Parallel()
-			test(t, pair{r, build{r.Name, r.Program(t), ^r.Features}, current})
+			test(t, pair{r, releasedBuild(t, r), current})
 		})
 	}
 }
@@ -78,15 +82,16 @@ type layout struct {
 
 // A cluster has one node on each host of a lab.
 type cluster struct {
-	t     *testing.T
-	nodes []*node
+	t       *testing.T
+	network *process.Cluster
+	nodes   []*node
 }
 
 // newCluster configures the nodes, but starts none.
 func newCluster(t *testing.T, l layout) *cluster {
 	network := process.New(t, process.Options{Hosts: l.hosts}) // each start names its program
 	key := secret.New().Text()
-	c := &cluster{t: t}
+	c := &cluster{t: t, network: network}
 	for _, h := range network.Hosts {
 		h.UseFile("s", "cache.ccf", "--host", h.Name)
 		n := &node{Host: h, layout: l}

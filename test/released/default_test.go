@@ -129,7 +129,7 @@ func databaseLedgers(t *testing.T, p pair) (ledgers []*ledger) {
 }
 
 func TestDefaultCluster(t *testing.T) {
-	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+	eachRelease(t, release.Views, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
 			c := newDefaultCluster(t, p.old, p.old)
 			for i, b := range []build{first, second} { // each stop passes the role on
@@ -191,7 +191,7 @@ func expireAndReuse(t *testing.T, n *node, all []*node) {
 }
 
 // TestDefaultFiles ends both hosts before the other build starts, so that the data comes from the files alone.
-// Under views the way back is a backup: the old build refuses the files, and leaves them whole.
+// A release without views then refuses the files, and leaves them whole.
 func TestDefaultFiles(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		for name, end := range map[string]func(*node){"stop": (*node).Stop, "crash": func(n *node) { n.Proc.Kill() }} {
@@ -205,7 +205,7 @@ func TestDefaultFiles(t *testing.T) {
 						end(n)
 					}
 					for _, n := range c.nodes {
-						if round == 1 {
+						if round == 1 && !p.Has(release.Views) {
 							n.checkRefusesFiles(p.old)
 						}
 					}

@@ -8,9 +8,11 @@
 //
 //	TestDefaultCluster  the two hosts of invite and join, with either build as the primary: transactions,
 //	                    scripts and TTLs from both hosts, and a crash of the primary
-//	TestDefaultFiles    either build opens the other's snapshot and log whole, after a stop and after a crash
+//	TestDefaultFiles    the release's snapshot and log open whole, after a stop and after a crash of all
 //	TestDefaultUpgrade  two and three hosts count while they are upgraded, rolled back before the last, and upgraded
-//	TestLateRelease     a host that is rolled back after the last serves nothing, and is reported
+//	TestLateRelease     a host that is rolled back to a release without views serves nothing, and is reported
+//	TestOlderPeer…      such a release exchanges no key of a database, while cache regions work
+//	TestStopOfAll       a host that was upgraded too early waits, and its files do not replace newer ones
 //	TestMixedMesh       both builds in one mesh, with and without a secret: replication, removals,
 //	                    invalidation, leases, remote gets, takes and messages, in both directions
 //	TestFill            an empty node of either build is filled by the other
@@ -19,10 +21,8 @@
 //	TestExactUpgrade    the same with an exact region, in which a lock is held
 //	TestExactPersist    an upgrade switches Persist on, all hosts crash, and are rolled back
 //	TestExactFiles      either build opens the other's Raft files whole
-//	TestOrderedMesh     the release replicates the ordered regions of two new nodes, which say that
-//	                    there is no single order; verify, why and doctor work on them
-//	TestOrderedUpgrade  an upgrade makes regions ordered, and a rollback replicated again
-//	TestGroupsInMesh    consumer groups are refused beside the release, which gets streams without them
+//	TestOrderedUpgrade  ordered regions are upgraded host by host, from older releases through 7ef80dee
+//	TestGroups…         consumer groups are refused in an exact region beside the release
 //	TestStateDirectory  either build waits for the members that the other has recorded
 //	TestDiskUpgrade     the release's disk files open whole
 //	TestDiskRollback    the release opens files that the working tree has written to
@@ -43,9 +43,9 @@
 // # What the released builds do with newer data
 //
 // While a node with a protocol below 8 is a member, the commands that create lifetimes of hash fields or
-// consumer groups fail in replicated, ordered and exact regions, and name that node. If it joins later:
+// consumer groups fail in replicated and exact regions, and name that node. If it joins later:
 //
-//   - In a replicated or ordered region it is sent the key without these fields and groups, and the
+//   - In a replicated region it is sent the key without these fields and groups, and the
 //     sender logs a warning. Protocol 5 is sent nothing of such a hash. The other nodes keep everything,
 //     the replicas count as different, and each comparison sends those keys again.
 //   - In an invalidated region a peer answers its get as a miss.
@@ -56,8 +56,7 @@
 //
 // Such a node is never left out, is sent large values and snapshots whole, goes on writing when a peer's
 // memory is full, and does not answer a node that it rejects. Only its modes are compared with those of
-// its peers. It counts the marks of a primary in lateral_unapplied_changes_total, though no data is
-// missing.
+// its peers.
 //
 // Beside 282077b, EXPIRE and its relatives rewrite the value and can overwrite a concurrent write, and a
 // hash that is removed and written again may get back a concurrently written field. That build creates
@@ -70,6 +69,6 @@
 //     every 30 s, so that it does not drop them for their age.
 //   - It may drop messages. PUBLISH does not count its subscribers, and it shares no scripts, cursors or clients.
 //     It runs no script of a restricted user.
-//   - The list of hosts is founded when the last host is upgraded; an absent node without Persist is waited for ten
-//     minutes. The followers then take a fresh copy.
+//   - It takes no part in ordered regions (mesh/compat_ordered.go). It ignores ACL rules and shared settings, and takes
+//     no keys above 64 MiB or messages above 1 MiB.
 package released

@@ -47,7 +47,7 @@ func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 // TestExtensionsInMesh has the release join two nodes that hold lifetimes, and leave again.
 func TestExtensionsInMesh(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
-		c := newCluster(t, layout{hosts: 2, regions: []region{plain, ordered}})
+		c := newCluster(t, layout{hosts: 2, regions: []region{plain}})
 		current, old := c.nodes[0], c.nodes[1]
 		current.start(p.current)
 		current.AwaitReady()
@@ -56,9 +56,7 @@ func TestExtensionsInMesh(t *testing.T) {
 		old.start(p.old)
 		c.awaitMesh()
 		current.Proc.WaitLine("is not sent hash fields with a lifetime", lab.Patience)
-		for _, r := range current.layout.regions {
-			awaitRefused(t, target{current, r.name, "h"}, old, setTimed, expireField)
-		}
+		awaitRefused(t, here, old, setTimed, expireField)
 
 		// The log has a field with a lifetime, and then one without.
 		must(t, here, command("HINCRBY", "timed", 0), command("HSET", "later", "1"))

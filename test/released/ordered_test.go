@@ -20,45 +20,6 @@ import (
 
 var orderedRegions = []region{database0, database1, ordered}
 
-const noOrder = "there is no single order of writes"
-
-// TestOrderedMesh has two new nodes, so that one of them forwards its writes, which the primary logs
-// between marks.
-func TestOrderedMesh(t *testing.T) {
-	eachReleaseWithout(t, 0, release.Ordered, func(t *testing.T, p pair) {
-		c := newCluster(t, layout{hosts: 3, regions: orderedRegions})
-		old, current := c.nodes[0], c.nodes[1:]
-		old.start(p.old)
-		for _, n := range current {
-			n.start(p.current)
-		}
-		c.awaitMesh()
-		for _, r := range orderedRegions {
-			l := newLedger(t, r, samplesOf(p.Release))
-			for _, n := range c.nodes {
-				l.write(n)
-				l.await(c.nodes...)
-			}
-			for _, n := range current {
-				transact(t, r, n, c.nodes)
-			}
-			count(t, r, current)
-		}
-		for _, n := range c.nodes {
-			n.awaitOutput("3 of 3 equal", "verify", database0.name)
-			n.awaitOutput("3 of 3 members have it", "why", database0.name, counterKey)
-			awaitEqual(t, n, database1)
-			awaitEqual(t, n, ordered)
-			n.checkNothingRefused()
-		}
-		for _, n := range current {
-			n.awaitNoOrder(old)
-		}
-		c.awaitMesh() // as the loop of a rolling upgrade does
-		old.awaitOutput("mesh complete", "mesh")
-	})
-}
-
 // transact runs a transaction with a script, and waits until all nodes have its writes.
 func transact(t *testing.T, r region, n *node, all []*node) {
 	t.Helper()
@@ -134,24 +95,9 @@ func (n *node) checkNothingRefused() {
 	}
 }
 
-// awaitNoOrder waits until mesh and doctor fail, and name the old node for each ordered region.
-func (n *node) awaitNoOrder(old *node) {
-	n.T.Helper()
-	cause := "replicate on " + old.member() + " (an earlier release, which has no Mode=ordered): " + noOrder
-	for _, name := range []string{"mesh", "doctor"} {
-		lab.Eventually(n.T, lab.Patience, func() error {
-			out, err := n.run(n.build, name)
-			words := strings.Join(strings.Fields(out), " ") // doctor wraps its lines
-			if err == nil || strings.Count(words, cause) != len(orderedRegions) {
-				return fmt.Errorf("lateral %s at %s ends with %v, and should print %q for each region:\n%s", name, n, err, cause, out)
-			}
-			return nil
-		})
-	}
-}
-
-// TestOrderedUpgrade replaces every process twice, as TestRollingUpgrade does. A release without ordered regions hands
-// only those with Acks over, so the databases are not written to on a node while it stops.
+// TestOrderedUpgrade replaces every process twice: those of a release with views by the working tree's build and back,
+// and those of an older one through the first release with views. A release without ordered regions hands only those
+// with Acks over, so the databases are not written to on a node while it stops.
 func TestOrderedUpgrade(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})
@@ -179,17 +125,22 @@ func TestOrderedUpgrade(t *testing.T) {
 				n.awaitOutput("mesh complete", "mesh", "--nodes", strconv.Itoa(len(c.nodes)))
 			}
 		}
-		replaceAll(p.current)
+		steps := []build{p.current, p.old}
+		if !p.Has(release.Views) {
+			steps = []build{releasedBuild(t, release.FirstWith(release.Views)), p.current}
+		}
+		replaceAll(steps[0])
 		for _, r := range orderedRegions {
 			count(t, r, c.nodes)
 		}
-		if p.Has(release.Ordered) { // such a release cannot return beside views; see TestDefaultUpgrade
-			return
-		}
-		replaceAll(p.old)
+		replaceAll(steps[1])
 		for _, l := range ledgers {
 			l.await(c.nodes...)
 			awaitAnswer(t, target{c.nodes[0], l.region, counterKey}, "150", command("GET"))
+		}
+		for _, n := range c.nodes {
+			n.awaitOutput("3 of 3 equal", "verify", database0.name)
+			n.awaitOutput("3 of 3 members have it", "why", database0.name, counterKey)
 		}
 	})
 }

@@ -76,8 +76,8 @@ func (c *cluster) awaitView() {
 }
 
 func TestDefaultUpgrade(t *testing.T) {
-	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
-		for _, turns := range [][]int{{0, 1}, {1, 0}, {1, 0, 2}} {
+	eachRelease(t, release.Views, func(t *testing.T, p pair) {
+		for _, turns := range lab.Count([][]int{{0, 1}, {1, 0, 2}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
 			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
 		}
 	})
@@ -90,22 +90,21 @@ func upgradeInTurn(t *testing.T, p pair, turns []int) {
 		l.write(c.nodes[1])
 	}
 	var counted tally
-	replace := func(i int, b build, settle func()) {
+	replace := func(i int, b build) {
 		counted.during(slices.Delete(slices.Clone(c.nodes), i, i+1), func() {
 			c.nodes[i].Stop()
 			c.nodes[i].start(b)
-			settle()
+			c.awaitView()
 		})
 		counted.check(c)
 	}
 	last := len(turns) - 1
 	for _, i := range turns[:last] {
-		replace(i, p.current, c.awaitMesh)
+		replace(i, p.current)
 	}
-	replace(turns[last], p.old, c.awaitMesh) // its absence must not begin the views
-	replace(turns[0], p.old, c.awaitMesh)
-	replace(turns[0], p.current, c.awaitMesh)
-	replace(turns[last], p.current, c.awaitView)
+	replace(turns[0], p.old)
+	replace(turns[0], p.current)
+	replace(turns[last], p.current)
 	for _, n := range c.nodes {
 		n.checkFiles(ledgers)
 		n.checkNothingRefused()
@@ -113,7 +112,7 @@ func upgradeInTurn(t *testing.T, p pair, turns []int) {
 }
 
 func TestLateRelease(t *testing.T) {
-	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
+	eachReleaseWithout(t, release.Invitations, release.Views, func(t *testing.T, p pair) {
 		c := newDefaultCluster(t, p.current, p.current)
 		c.awaitView()
 		late, staying := c.nodes[0], c.nodes[1]
@@ -121,15 +120,8 @@ func TestLateRelease(t *testing.T) {
 		counted.during(c.nodes, func() {})
 		late.Stop()
 		late.start(p.old)
-		for n, name := range map[*node]string{late: "ready", staying: "mesh"} {
-			lab.Eventually(t, lab.Patience, func() error {
-				_, err := n.run(n.build, name)
-				if !strings.Contains(fmt.Sprint(err), "too old for this cluster") {
-					return fmt.Errorf("lateral %s at %s ends with: %v", name, n, err)
-				}
-				return nil
-			})
-		}
+		late.awaitFailure("ready", bothWaysOut)
+		staying.awaitTooOld(late)
 		counted.during(c.nodes[1:], func() {})
 		for _, name := range []string{"GET", "INCR"} {
 			reply, err := late.resp[database0.name].Do(t.Context(), name, counterKey).Result()

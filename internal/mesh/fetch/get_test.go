@@ -206,7 +206,7 @@ func TestAnswerToOldPeer(t *testing.T) {
 		a.State.Lock()
 		a.State.KeepLocked(cache.Element{Key: "k", Attr: &attr, Stamp: cache.StampAt(now, 1), Accessed: now})
 		a.State.Unlock()
-		for host, version := range map[int]int{3: 6, 4: 7} {
+		for host, version := range map[int]int{3: 5, 4: 7} {
 			want := attr
 			if version < 7 {
 				want.MaxLife, want.LifeFrom, want.Written = 61*time.Second, 0, cache.Stamp{}

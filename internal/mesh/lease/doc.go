@@ -5,7 +5,7 @@
 //
 // # Leases and holds
 //
-// Frames of version 2. Except for the answers, only nodes with a strict region send them. A
+// Except for the answers, only nodes with a strict region send these frames. A
 // node asks each peer for a lease of at most a minute, four times per lease length. The lease
 // runs from the moment of the request by the clock of the holder; the granter counts it from
 // the moment of the grant, and 2 % longer, so that each clock may be 1 % off. Clock readings

@@ -92,7 +92,7 @@ func (s *Leases) sendHolds() {
 
 // appendHolds appends the locks and releases that the peer has not been sent yet.
 func (l *link) appendHolds(buf []byte) []byte {
-	if l.Version() < leaseVersion || !l.Receives() {
+	if !l.Receives() {
 		return buf
 	}
 	s := l.leases

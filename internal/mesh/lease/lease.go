@@ -49,8 +49,6 @@ func (f *member) why(now int64) string {
 		return "its link is down and it did not shut down cleanly, so it may be removing elements"
 	case f.link == nil:
 		return "it is known and was never linked, so it may be removing elements"
-	case f.link.Version() < leaseVersion:
-		return "its version does not support leases"
 	}
 	return "it has not answered for the length of a lease"
 }
@@ -148,7 +146,7 @@ func (s *Leases) renew(ctx context.Context) error {
 
 // ask makes the write loop request a lease.
 func (l *link) ask() {
-	if l.leases.want != 0 && l.leases.c.Receive && l.Version() >= leaseVersion {
+	if l.leases.want != 0 && l.leases.c.Receive {
 		l.askDue.Store(true)
 		l.Out.Wake()
 	}
@@ -236,6 +234,3 @@ func (s *Leases) restart() {
 	defer s.mu.Unlock()
 	s.leaving, s.joined = false, int64(s.mesh.Age())
 }
-
-// leaseVersion is the first version with leases and holds.
-const leaseVersion = 2

@@ -55,11 +55,11 @@ func New(m *mesh.Mesh, length time.Duration) *Leases {
 	})
 	s.linkOf = of
 	m.Handle(
-		mesh.Frame{Type: frameAsk, Name: "ask", Since: leaseVersion, Receive: mesh.With(of, (*link).receiveAsk)},
-		mesh.Frame{Type: frameLease, Name: "lease", Since: leaseVersion, Receive: mesh.With(of, (*link).receiveLease)},
-		mesh.Frame{Type: frameHold, Name: "hold", Since: leaseVersion, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
-		mesh.Frame{Type: frameHeld, Name: "held", Since: leaseVersion, Receive: mesh.With(of, (*link).receiveHeld)},
-		mesh.Frame{Type: frameRelease, Name: "release", Since: leaseVersion, Receive: mesh.With(of, (*link).receiveRelease)},
+		mesh.Frame{Type: frameAsk, Name: "ask", Receive: mesh.With(of, (*link).receiveAsk)},
+		mesh.Frame{Type: frameLease, Name: "lease", Receive: mesh.With(of, (*link).receiveLease)},
+		mesh.Frame{Type: frameHold, Name: "hold", Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
+		mesh.Frame{Type: frameHeld, Name: "held", Receive: mesh.With(of, (*link).receiveHeld)},
+		mesh.Frame{Type: frameRelease, Name: "release", Receive: mesh.With(of, (*link).receiveRelease)},
 	)
 	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })
 	m.On.LinkUp.Add(func(l *mesh.Link) { of(l).start() })

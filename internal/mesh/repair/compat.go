@@ -19,7 +19,7 @@ func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
 	for region, forgotten := range l.Forgot() {
 		_, restored := rp.reunion.stored.Coverages[region]
 		r, ok := rp.mesh.Held(region).(PersistentRegion)
-		if !ok || !restored || mesh.Guarded(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsReleased(region) {
+		if !ok || !restored || mesh.Guarded(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsOrdered(region) {
 			continue
 		}
 		rp.WithdrawCoverage(region)

@@ -32,6 +32,7 @@ type endpoint interface {
 // supervisor is what it uses of a mesh.Supervisor.
 type supervisor interface {
 	IsFilled(region string) bool
+	IsOrdered(region string) bool
 	IsReleased(region string) bool
 	IsLeftToOrder(region string) bool
 	Review()

@@ -277,6 +277,9 @@ func (p *peer) isReuniting(region string) bool {
 
 // awaitsFiles says which members a region waits for, or returns "". It is called with loads.mu.
 func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
+	if rp.supervisor.IsOrdered(region) { // the founding of the first view waits for them, and without a limit
+		return ""
+	}
 	u, peers := &rp.reunion, rp.peers(rp.roster.Linked())
 	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
 	_, restored := u.stored.Coverages[region]

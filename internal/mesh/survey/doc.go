@@ -5,7 +5,7 @@
 //
 // # Inspection
 //
-// Frames of version 4, for diagnosis by people: a look asks what a peer holds. A sum is
+// The frames are for diagnosis by people: a look asks what a peer holds. A sum is
 // answered with a sketch if it differs. find takes words decoded from a sketch and returns
 // their keys. keys returns what is known of each key. settle is answered once everything
 // written before at the peer is acknowledged by all its linked peers, or with an error after

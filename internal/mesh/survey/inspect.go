@@ -78,8 +78,8 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(
-		mesh.Frame{Type: frameLook, Name: "look", Since: inspectVersion, Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest},
-		mesh.Frame{Type: frameSaw, Name: "saw", Since: inspectVersion, Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
+		mesh.Frame{Type: frameLook, Name: "look", Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest},
+		mesh.Frame{Type: frameSaw, Name: "saw", Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
 	)
 	return in
 }
@@ -94,9 +94,6 @@ func (w *word) UnmarshalText(b []byte) error {
 	*w = word(n)
 	return err
 }
-
-// inspectVersion is the first version that answers inspection requests.
-const inspectVersion = 4
 
 const (
 	// maxPending is how many requests of one link are processed at once: each may pass over a
@@ -159,16 +156,12 @@ type Knower interface {
 }
 
 var (
-	errTooOld = errors.New("it speaks an older version of the protocol, which cannot be asked")
 	errGone   = errors.New("its link ended while it was asked")
 	errSilent = errors.New("it did not answer in time")
 )
 
 // inspect sends a request to one peer and waits for the response.
 func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*response, error) {
-	if l.Version() < inspectVersion {
-		return nil, errTooOld
-	}
 	ctx, cancel := context.WithTimeout(ctx, settlePatience+time.Second)
 	defer cancel()
 	answers := make(chan mesh.Response[*response], 1)
@@ -222,7 +215,7 @@ func (in *Inspector) History(ctx context.Context, l *mesh.Link, query []byte) ([
 	switch {
 	case err == nil:
 		return a.History, nil
-	case errors.Is(err, errTooOld), lacksHistory(err):
+	case lacksHistory(err):
 		return nil, errors.ErrUnsupported
 	}
 	return nil, err

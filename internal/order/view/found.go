@@ -7,10 +7,11 @@ import (
 	"slices"
 )
 
-// found makes the first view, unless a better founder is in sight.
+// found makes the first view, unless a better founder is in sight. The best has the newest files.
 func (m *Machine) found() {
 	better := func(p peer) bool {
-		return m.hears(&p) && p.Founder && cmp.Or(prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
+		newer := cmp.Compare(p.Position.Time, m.in.Position.Time)
+		return m.hears(&p) && p.Founder && cmp.Or(newer, prefer(m.self.Ephemeral, p.Ephemeral), cmp.Compare(m.self.Process, p.Process)) > 0
 	}
 	chosen := m.in.Founder && m.in.Loaded && !slices.ContainsFunc(m.peers, better)
 	if (chosen || m.in.Takeover) && m.in.Idle && !m.self.Witness {
@@ -23,12 +24,18 @@ func (m *Machine) firstView() *View {
 	return v.withEpoch(m.Host, Epoch{EpochID: EpochID{First: 1, Process: m.self.Process}, Start: m.in.Position})
 }
 
-// join takes the first view. Data from files without one counts as a branch.
+// join takes the view of a peer as the first. Keys from files are set aside, unless that view began with the same.
+// A view that began empty has no claim to replace them, so they become a history of their own.
 func (m *Machine) join(p *peer) {
+	own, first := m.in.Position, p.View.Epochs[0]
+	known := first.First == 1 // a view keeps only its latest epochs
+	// Keys expire meanwhile, so an equal copy may have fewer than the founder had.
+	same := known && first.Start.Time == own.Time && first.Start.Writes >= own.Writes
+	beganEmpty := known && first.Start == Position{}
 	switch {
-	case !m.in.Unshared || m.in.Position.Writes == 0:
+	case !m.in.Unshared || own.Writes == 0 || same:
 		m.install(p.View)
-	case m.in.Founder:
+	case beganEmpty && m.in.Founder:
 		m.install(m.firstView())
 	default:
 		m.giveWay(p)

@@ -57,7 +57,7 @@ func Record(op cache.Op, key string) []byte {
 
 // Hello is what a test may change of a Peer's hello.
 type Hello struct {
-	Version int // 1 unless changed
+	Version int // mesh.OldestVersion unless changed
 	Dial    int
 	State   coherence.Mode // of that region; "" if it has none
 }
@@ -78,7 +78,7 @@ func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hel
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := Hello{Version: 1, Dial: 1}
+	h := Hello{Version: mesh.OldestVersion, Dial: 1}
 	for _, e := range edit {
 		e(&h)
 	}

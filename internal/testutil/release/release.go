@@ -28,6 +28,8 @@ const (
 	Extensions
 	// Invitations are lateral invite and lateral join, and the package's default service.
 	Invitations
+	// Views are the list of hosts. Ordered regions link only with a release that has them.
+	Views
 )
 
 // A Release is a commit with which later builds stay compatible.
@@ -43,15 +45,21 @@ var All = []Release{
 	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | Lifetimes | Exact | Databases}, // mesh protocol 7
 	{Name: "c582e3b", Commit: "c582e3be86d2d70d7cc80759736019956625565d", // mesh protocol 8; snapshot, log and Raft files of version 1
 		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations},
+	{Name: "7ef80dee", Commit: "7ef80deed717f9a786a4a457dcb7a966725e140d", // mesh protocol 9; snapshot and log of version 2
+		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views},
 }
 
 // Latest returns the newest release.
 func Latest() Release { return All[len(All)-1] }
 
+// FirstWith returns the release that brought a feature.
+func FirstWith(f Feature) Release { return All[indexOfFirst(f)] }
+
 // LatestWithout returns the newest release that lacks a feature.
-func LatestWithout(f Feature) Release {
-	first := slices.IndexFunc(All, func(r Release) bool { return r.Has(f) })
-	return All[first-1]
+func LatestWithout(f Feature) Release { return All[indexOfFirst(f)-1] }
+
+func indexOfFirst(f Feature) int {
+	return slices.IndexFunc(All, func(r Release) bool { return r.Has(f) })
 }
 
 // Has reports whether the release has all of the features.

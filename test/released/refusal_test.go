@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// bothWaysOut ends what a node says about a peer that is too old for its ordered regions.
+const bothWaysOut = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
+
+// awaitTooOld waits until the log and a failing status name the ways to upgrade a peer.
+func (n *node) awaitTooOld(old *node) {
+	n.T.Helper()
+	n.Proc.WaitLine(bothWaysOut, lab.Patience)
+	n.awaitFailure("status", "the release of "+old.member())
+	n.awaitFailure("status", bothWaysOut)
+}
+
+// awaitFailure repeats a command of the node's own build until it fails and prints a text, however that is wrapped.
+func (n *node) awaitFailure(name, want string) {
+	n.T.Helper()
+	lab.Eventually(n.T, lab.Patience, func() error {
+		out, err := n.run(n.build, name)
+		if err == nil {
+			return fmt.Errorf("lateral %s at %s succeeds:\n%s", name, n, out)
+		}
+		if !strings.Contains(strings.Join(strings.Fields(err.Error()), " "), want) {
+			return fmt.Errorf("%q is missing: %w", want, err)
+		}
+		return nil
+	})
+}
+
+// TestOlderPeerIsRefused links two nodes that have each written a database of their own.
+func TestOlderPeerIsRefused(t *testing.T) {
+	eachReleaseWithout(t, 0, release.Views, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 2, regions: []region{database0, plain}})
+		current, old := c.nodes[0], c.nodes[1]
+		c.network.Partition(current.Host, old.Host)
+		current.start(p.current)
+		old.start(p.old)
+		own := func(n *node, key string) target { return target{n, database0.name, key} }
+		for _, n := range c.nodes {
+			n.AwaitReady()
+			must(t, own(n, "both"), command("SET", n.Name))
+			must(t, own(n, n.Name), command("SET", "before"))
+		}
+		c.network.Heal()
+		current.awaitTooOld(old)
+		must(t, own(current, "beside"), command("SET", "v"))
+		must(t, target{current, plain.name, "mark"}, command("SET", "v"))
+		lab.Eventually(t, lab.Patience, func() error { // beside a view the peer may hold its clients back
+			if len(old.ownKeys(plain)) == 0 {
+				return fmt.Errorf("%s lacks the key of the cache region", old)
+			}
+			return nil
+		})
+
+		for n, want := range map[*node][]string{current: {"beside", "both", current.Name}, old: {"both", old.Name}} {
+			if got := n.ownKeys(database0); !slices.Equal(got, want) {
+				t.Errorf("%s has the keys %q, want %q", n, got, want)
+			}
+			n.checkNothingRefused()
+		}
+		awaitAnswer(t, own(current, "both"), current.Name, command("GET"))
+
+		// Without a view the node founds none beside the peer, whose data is then in use.
+		current.Stop()
+		os.RemoveAll(current.Path("state"))
+		current.start(p.current)
+		current.awaitTooOld(old)
+		awaitAnswer(t, own(old, "both"), old.Name, command("GET"))
+		awaitAnswer(t, target{current, plain.name, "mark"}, "v", command("GET"))
+		cached := newLedger(t, plain, samplesOf(p.Release))
+		for _, n := range c.nodes {
+			cached.create(n)
+		}
+		cached.await(c.nodes...)
+		if got := current.ownKeys(database0); len(got) > 0 {
+			t.Errorf("%s has taken the keys %q", current, got)
+		}
+	})
+}
+
+// ownKeys returns the sorted keys that a node holds itself.
+func (n *node) ownKeys(r region) []string {
+	n.T.Helper()
+	listed, err := target{node: n, region: r.name}.http(cache.Command{Op: cache.Keys, Origin: cache.LocalOnly})
+	if err != nil {
+		n.T.Fatalf("%s, keys of %s: %v", n, r.name, err)
+	}
+	slices.Sort(listed.Keys)
+	return listed.Keys
+}
+
+// TestStopOfAll follows an operator who skips a release: the first upgraded host waits while the other goes on
+// serving, and so its files are outdated when all are stopped. It starts first, and must not win.
+func TestStopOfAll(t *testing.T) {
+	eachReleaseWithout(t, release.Invitations, release.Views, func(t *testing.T, p pair) {
+		c := newDefaultCluster(t, p.old, p.old)
+		early, late := c.nodes[0], c.nodes[1]
+		ledgers := databaseLedgers(t, p)
+		for _, l := range ledgers {
+			l.create(early)
+			l.await(c.nodes...)
+		}
+		early.Stop()
+		early.start(p.current)
+		early.awaitTooOld(late)
+		late.awaitPrimary()
+		for _, l := range ledgers {
+			l.write(late) // it removes some of the samples
+		}
+
+		early.Stop()
+		late.Stop()
+		early.start(p.current)
+		early.awaitFailure("status", late.Name+"/s, which may have newer data on disk; lateral takeover")
+		late.start(p.current)
+		c.awaitView()
+		for _, l := range ledgers {
+			l.check(late)
+			l.await(early)
+			l.write(early)
+			l.await(late)
+		}
+	})
+}
+
+// TestStopOfAllWithDiskTier has the only files in which the releases without Persist keep keys.
+func TestStopOfAllWithDiskTier(t *testing.T) {
+	eachReleaseWithout(t, 0, release.Views, func(t *testing.T, p pair) {
+		r := region{logged.name, logged.auxiliaries, append([]string{orderedMode}, logged.settings...)}
+		c := newCluster(t, layout{hosts: 2, regions: []region{r}})
+		c.startAll(p.old)
+		c.awaitMesh()
+		l := newLedger(t, r, samplesOf(p.Release))
+		l.write(c.nodes[0])
+		l.await(c.nodes...)
+		for _, n := range c.nodes {
+			n.Stop()
+		}
+		c.startAll(p.current)
+		c.awaitView()
+		l.await(c.nodes...)
+	})
+}
