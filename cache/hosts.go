@@ -37,6 +37,11 @@ const (
 	ObstacleNoMajority  = "no-majority"  // it reaches too few votes
 	ObstacleUnrelated   = "unrelated"    // its data has no history in common with the cluster's
 	ObstacleLacksWrites = "lacks-writes" // its files were behind, and missing hosts may have the rest
+
+	ObstacleFounding    = "founding"    // its invitation names it, and it waits for the other hosts of a new cluster
+	ObstacleNoState     = "no-state"    // it has lost its state directory, and waits for another host
+	ObstacleReinstalled = "reinstalled" // it was to begin a cluster, but another one misses a host at its address
+	ObstacleLeft        = "left"        // it is standalone after lateral leave, and has not been told to serve
 )
 
 var (

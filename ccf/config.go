@@ -237,9 +237,10 @@ type Lateral struct {
 	DrainTimeout      time.Duration `json:"drain_timeout_ns"` // of sessions, when the node stops
 
 	// This node among the hosts of the ordered regions.
-	TakeoverAfter time.Duration `json:"takeover_after_ns"`   // of two hosts, how long the other waits for a silent primary; negative is never
-	Witness       bool          `json:"witness,omitempty"`   // it votes, and holds no data
-	Ephemeral     bool          `json:"ephemeral,omitempty"` // it leaves the cluster by stopping
+	TakeoverAfter time.Duration `json:"takeover_after_ns"`        // of two hosts, how long the other waits for a silent primary; negative is never
+	Witness       bool          `json:"witness,omitempty"`        // it votes, and holds no data
+	Ephemeral     bool          `json:"ephemeral,omitempty"`      // it leaves the cluster by stopping
+	FoundingHosts int           `json:"founding_hosts,omitempty"` // so many hosts must be linked before a new cluster begins
 
 	// Which nodes may join. Relative paths have been joined with the
 	// directory of the ccf.

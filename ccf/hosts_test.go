@@ -19,7 +19,8 @@ func TestSettingsOfAHost(t *testing.T) {
 	if !slices.ContainsFunc(c.Effective(), func(s Setting) bool { return s.Value == "never" }) {
 		t.Error("never is shown as something else")
 	}
-	for _, text := range []string{"TakeoverAfter=0", "TakeoverAfter=-1", "TakeoverAfter=30", "LinkTimeout=never", "Witness=true\nStandalone=true"} {
+	for _, text := range []string{"TakeoverAfter=0", "TakeoverAfter=-1", "TakeoverAfter=30", "LinkTimeout=never", "Witness=true\nStandalone=true",
+		"FoundingHosts=3\nStandalone=true"} {
 		if _, err := Parse(Source{Name: "a.ccf", Data: []byte(text)}); err == nil {
 			t.Errorf("%q is accepted", text)
 		}

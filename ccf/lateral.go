@@ -35,6 +35,7 @@ func (r *reader) lateral(b *block) *Lateral {
 		AdvertiseHost:          b.text(s, "AdvertiseHost"),
 		DnsPeers:               b.list(s, "DnsPeers"),
 		InvitedBy:              b.list(s, "InvitedBy"),
+		FoundingHosts:          b.num(s, "FoundingHosts"),
 		Standalone:             b.bool(s, "Standalone"),
 		LogBytes:               look[int64](b, s, "LogBytes"),
 		Bridge:                 b.bool(s, "Bridge"),
@@ -163,6 +164,9 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 	}
 	if l.Witness {
 		r.tell(b, Error, "Witness", "Witness=true on a standalone node", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
+	}
+	if l.FoundingHosts > 1 {
+		r.tell(b, Error, "FoundingHosts", "several founding hosts on a standalone node", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
 	}
 	l.UdpDiscoveryEnabled = false
 	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])

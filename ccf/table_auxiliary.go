@@ -71,8 +71,9 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "Interface", tList, "", "Multicast interfaces; * is all, empty follows the routes.").shown("eth0"),
 	mine(scopeLateral, "AdvertiseHost", tString, "", "Address that peers dial; empty is the source address.").shown("10.0.0.1"),
 	mine(scopeLateral, "DnsPeers", tList, "", "Peers as name:port or SRV records, resolved periodically.").shown("peers.example.org:57462"),
-	mine(scopeLateral, "InvitedBy", tList, "", "Written by lateral join: a peer for the first link. Earlier data of this node is set aside.").
+	mine(scopeLateral, "InvitedBy", tList, "", "Written by lateral join: the peers for the first link. Earlier data of this node is set aside.").
 		shown("10.0.0.1:7462"),
+	mine(scopeLateral, "FoundingHosts", tInt, "0", "A new cluster with ordered regions begins only when so many hosts are linked, witnesses included."),
 	mine(scopeLateral, "Standalone", tBool, "false", "The node has no peers, and opens no port for them."),
 	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never. If it is set, a host that starts waits no longer either.").least(1000).of(never),
 	mine(scopeLateral, "Witness", tBool, "false", "This host only votes, and has no copy of the ordered and exact regions."),

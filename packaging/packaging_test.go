@@ -186,7 +186,7 @@ func TestUnitsAlike(t *testing.T) {
 		return strings.Join(settings(string(text)), "\n")
 	}
 	names := strings.NewReplacer("cache service %i", "cache", "ConditionPathExistsGlob=/etc/lateral/%i/*.ccf\n", "",
-		"--service %i --config /etc/lateral/%i ", "", "/%i/flags", "/flags", "%i", "lateral")
+		"--service %i --config /etc/lateral/%i ", "", "/%i/flags", "/flags", "/%i/.founder", "/.founder", "%i", "lateral")
 	for _, kind := range []string{".service", ".socket"} {
 		if got, want := read("lateral"+kind), names.Replace(read("lateral@"+kind)); got != want {
 			t.Errorf("lateral%s has\n%s\nwant\n%s", kind, got, want)

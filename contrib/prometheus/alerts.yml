@@ -119,6 +119,14 @@ groups:
           summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters"
           description: "It works, but another failure may stop it. Start the host again, or remove it with lateral forget."
 
+      - alert: LateralFoundersMissing
+        expr: lateral_health_problems{code="founders-missing"} > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Founders missing"
+          description: "lateral status has the details. Why it matters: one of them may have the cluster's data, so this host serves nothing. What to do: join or start them, and open the firewall between them. If the cluster runs at other addresses, paste a new line of lateral invite. To begin an empty cluster without them, on one host: lateral takeover."
+
       - alert: LateralFrontierStuck
         expr: lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0
         for: 10m
@@ -142,6 +150,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Files behind"
           description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+
+      - alert: LateralHostLeft
+        expr: lateral_health_problems{code="host-left"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host has left"
+          description: "lateral status has the details. Why it matters: clients that still use it would get an empty Redis, so it serves nothing. What to do: stop it, or give it a cluster with lateral join or lateral invite. To make it an empty server of its own: lateral takeover."
 
       - alert: LateralHostMissing
         expr: lateral_health_problems{code="host-missing"} > 0
@@ -167,6 +183,14 @@ groups:
           summary: "{{ $labels.instance }}: Host refused"
           description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it."
 
+      - alert: LateralHostReinstalled
+        expr: lateral_health_problems{code="host-reinstalled"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Host reinstalled"
+          description: "lateral status has the details. Why it matters: its clients would get another Redis than those of the other hosts, so it serves nothing. What to do: to rejoin, run lateral invite on a host of that cluster, and paste its line here. To begin a new cluster all the same: lateral takeover."
+
       - alert: LateralHostRemoved
         expr: lateral_health_problems{code="host-removed"} > 0
         for: 1m
@@ -181,7 +205,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Not admitted"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite. If the cluster is gone for good: lateral takeover."
 
       - alert: LateralHostUnrelated
         expr: lateral_health_problems{code="host-unrelated"} > 0
@@ -393,6 +417,14 @@ groups:
         annotations:
           summary: "{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale"
           description: "A link is down, and the region is served meanwhile (WhenLinkDown, StaleMax)."
+
+      - alert: LateralStateLost
+        expr: lateral_health_problems{code="state-lost"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: State lost"
+          description: "lateral status has the details. Why it matters: the other hosts may have the cluster's data, so this host serves nothing. What to do: start another host, or bring the state directory back. If no host has the data, begin an empty cluster on one of them: lateral takeover."
 
       - alert: LateralStrangers
         expr: lateral_endpoint_strangers > 0

@@ -58,6 +58,9 @@ func (*takeoverCmd) Help() string {
 when the missing hosts have ended: if they are merely cut off, there are two
 primaries, and the writes of one are set aside when they meet.
 
+It is needed after two of three hosts have crashed, and on one of two that starts
+while the other is off for good. On a host without data it begins an empty cluster.
+
 Exit status: 0 done; 1 --force is needed; 2 refused.
 
 Examples:

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/console"
 	"lateral/internal/health"
 	"lateral/internal/inspect"
+	"lateral/internal/invitation"
 	"lateral/web"
 )
 
@@ -26,8 +27,8 @@ type leaveCmd struct {
 func (*leaveCmd) Help() string {
 	return `The running server hands its role over, and is taken off the list of hosts. Then the
 cluster's lines go from its cache.ccf, cluster.secret is deleted, and the server is
-stopped. Its next start is that of an empty, standalone server, which can invite
-or join. Its copy of the data is set aside then; the last host keeps it.
+stopped. If it starts again, it sets its copy of the data aside, and serves nothing
+until lateral join, invite or takeover is run. The last host keeps and serves its data.
 
 A server without such a file, as in a container, runs on and serves nothing.
 
@@ -151,13 +152,20 @@ func release(ctx context.Context, s *console.Streams, m *member, last bool) erro
 	if err := writeConfig(m.path, m.sources[0].Data); err != nil {
 		return err
 	}
-	if err := os.Remove(m.secretPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+	for _, name := range []string{m.secretPath(), invitation.GrantFile(m.path)} {
+		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	s.Err.Printf("Took the cluster out of %s. The server starts standalone from now on.\n", m.path)
+	future := "If the server starts again, it serves nothing until lateral join, invite or takeover is run here."
+	if last {
+		future = "The server starts standalone from now on, with its keys."
+	}
+	s.Err.Printf("Took the cluster out of %s. %s\n", m.path, future)
 	if m.underSystemd() {
-		s.Err.Printf("Stopping %s; it stays off after a reboot.\n", packagedUnit)
-		return systemctl(ctx, "disable", "stop")
+		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", packagedUnit, packagedSocket)
+		// The socket comes first, or a client would start the service again.
+		return errors.Join(systemctl(ctx, packagedSocket, "disable", "stop"), systemctl(ctx, packagedUnit, "disable", "stop"))
 	}
 	return stop(ctx, s, inspect.Answer{Client: m.node, Status: m.status})
 }

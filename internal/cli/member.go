@@ -45,6 +45,7 @@ type member struct {
 	packaged    bool // it is that of lateral.service
 	named       bool // --config has chosen it
 	meshPort    int  // 0: that of the file
+	dropped     bool // its cluster has been taken out, so the file of secrets is outdated
 
 	node   *web.Client // nil if none runs
 	status cache.Status
@@ -54,7 +55,9 @@ const memberConfig = `# "lateral config reference" lists all keys. Give all host
 ` + invitation.Regions
 
 // clusterComment stands directly above ClusterName. By it, doctor knows that the first host needs no multicast.
-const clusterComment = "# The cluster of this host. \"lateral invite\" prints the line that adds another.\n"
+const clusterComment = invitation.EnteredComment + "\n"
+
+const grantText = "The next start of the server may begin a new cluster. It then removes or empties this file.\n"
 
 const secretFile = "cluster.secret"
 
@@ -186,6 +189,9 @@ func (m *member) secretPath() string {
 
 // secrets returns none if their file does not exist.
 func (m *member) secrets() ([]secret.Secret, error) {
+	if m.dropped {
+		return nil, nil
+	}
 	if text := m.endpoint.Lateral.ClusterSecret; text != "" {
 		return secret.Parse([]byte(text))
 	}
@@ -196,23 +202,10 @@ func (m *member) secrets() ([]secret.Secret, error) {
 	return list, err
 }
 
-// accepts returns an error if the host belongs to another cluster, and true if it belongs to that one.
-func (m *member) accepts(v invitation.Invitation) (already bool, err error) {
-	secrets, err := m.secrets()
-	if err != nil {
-		return false, err
-	}
-	name, shared := m.clusterName(), slices.Contains(secrets, v.Secret)
-	if (name != "" && name != v.Cluster) || (len(secrets) > 0 && !shared) {
-		return false, &console.Problem{Saw: fmt.Sprintf("this host has the name or secret of another cluster, %s", cmp.Or(name, "in "+m.secretPath())),
-			Why: "nothing was changed, since the hosts of that one would lose this one",
-			Do:  "to move it, run lateral leave while its server runs, and paste the line again"}
-	}
-	return shared && m.endpoint.Lateral.Secured(), nil
-}
-
 // enter adds what the files lack for the cluster of an invitation. No line of them is changed.
+// If the cluster is new to the files, the next start gets the right to found it.
 func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
+	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
 	if hosts := peersOf(&m.status); !l.Secured() && len(hosts) > 0 {
 		return false, &console.Problem{Saw: "the server is linked with " + strings.Join(hosts, ", ") + ", without a secret",
@@ -242,8 +235,13 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	if l := m.endpoint.Lateral; l.Standalone {
 		return false, &console.Problem{Saw: l.Where["Standalone"].String() + ": Standalone=true", Why: "the server would take no peer", Do: "remove that line"}
 	}
-	if len(secrets) == 0 { // first, so that no cache.ccf names a secret that is not there
-		err = m.writeSecret(v.Secret)
+	// cache.ccf comes last, so that it relies on no file that is not there.
+	isNew := len(secrets) == 0 || (lines != "" && !entered)
+	if isNew {
+		err = m.writeForServer(invitation.GrantFile(m.path), grantText)
+	}
+	if err == nil && len(secrets) == 0 {
+		err = m.writeForServer(m.secretPath(), secret.Text([]secret.Secret{v.Secret}, time.Now()))
 	}
 	if err == nil && lines != "" {
 		err = writeConfig(m.path, m.sources[0].Data)
@@ -254,13 +252,13 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 	return lines != "" || len(secrets) == 0, nil
 }
 
-func (m *member) writeSecret(s secret.Secret) error {
-	path := m.secretPath()
+// writeForServer makes a private file of the user that runs the server.
+func (m *member) writeForServer(path, text string) error {
 	// #nosec G301 -- the service may run as another user
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	err := vfs.ReplaceFile(vfs.OS{}, path, []byte(secret.Text([]secret.Secret{s}, time.Now())))
+	err := vfs.ReplaceFile(vfs.OS{}, path, []byte(text))
 	if err != nil || !m.packaged {
 		return err
 	}

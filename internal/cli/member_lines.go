@@ -13,12 +13,11 @@ import (
 
 // Changes of the lines in a member's cache.ccf. They are made in memory.
 
-// leftComment stands above the line that keeps a host alone after it has left. invite and join remove both.
-const leftComment = "# This host has left its cluster. \"lateral invite\" and \"lateral join\" remove the next line.\n"
+const leftComment = invitation.LeftComment + "\n"
 
 // clusterKeys are those that have no meaning outside a cluster.
 var clusterKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers", "TcpServers",
-	"Witness", "Ephemeral"}
+	"Witness", "Ephemeral", "FoundingHosts"}
 
 func (m *member) line(key, value string) string {
 	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"
@@ -53,14 +52,20 @@ func (m *member) setText(text, lines string) error {
 }
 
 func (m *member) makeStandalone() error {
-	keys := append([]string{"Standalone"}, clusterKeys...)
+	keys := []string{"Standalone"}
 	if m.endpoint.Lateral.UdpDiscoveryEnabled {
 		keys = append(keys, "UdpDiscoveryEnabled")
 	}
-	text := strings.ReplaceAll(m.without(keys...), clusterComment, "")
-	if err := m.setText(text, "\n"+leftComment+m.line("Standalone", "true")); err != nil {
+	return m.dropCluster("\n"+leftComment+m.line("Standalone", "true"), keys...)
+}
+
+// dropCluster puts lines in the place of those of the cluster, and of further keys.
+func (m *member) dropCluster(lines string, keys ...string) error {
+	text := strings.ReplaceAll(m.without(slices.Concat(clusterKeys, keys)...), clusterComment, "")
+	if err := m.setText(text, lines); err != nil {
 		return err
 	}
+	m.dropped = true
 	if m.clusterName() != "" {
 		return errors.New("its cluster is also named outside " + m.path)
 	}

@@ -23,6 +23,7 @@ import (
 
 const (
 	packagedUnit     = "lateral.service"
+	packagedSocket   = "lateral.socket"
 	packagedStateDir = "/var/lib/lateral/lateral"
 )
 
@@ -135,18 +136,54 @@ func hasSecret(st *cache.Status) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
 }
 
+// obstaclePatience is how long a node that has started may need to find the other hosts.
+const obstaclePatience = 3 * time.Second
+
+// restartUnit returns when the node is ready, or waits for other hosts. systemctl would then wait until the start times out.
 func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
 	s.Err.Printf("Restarting %s; it also starts after a reboot.\n", packagedUnit)
-	err := systemctl(ctx, "enable", "restart")
-	m.findNode(ctx)
-	return err
+	if err := systemctl(ctx, packagedUnit, "enable"); err != nil {
+		return err
+	}
+	restartCtx, cancel := context.WithCancel(ctx) // its end leaves the job of systemd running
+	defer cancel()
+	restarted := make(chan error, 1)
+	go func() { restarted <- systemctl(restartCtx, packagedUnit, "restart") }()
+	poll := time.NewTicker(200 * time.Millisecond)
+	defer poll.Stop()
+	old := m.status.Node
+	for unhindered := time.Now(); time.Since(unhindered) < obstaclePatience; {
+		select {
+		case err := <-restarted:
+			m.findNode(ctx)
+			return err
+		case <-poll.C:
+		}
+		st := m.currentStatus(ctx)
+		if st.Node == old || obstacleOf(&st) == "" {
+			unhindered = time.Now()
+		}
+	}
+	return nil
 }
 
-func systemctl(ctx context.Context, verbs ...string) error {
+// currentStatus is empty while no node answers.
+func (m *member) currentStatus(ctx context.Context) (st cache.Status) {
+	if m.node == nil {
+		m.findNode(ctx)
+		return m.status
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+	defer cancel()
+	st, _ = m.node.Status(ctx)
+	return st
+}
+
+func systemctl(ctx context.Context, unit string, verbs ...string) error {
 	for _, verb := range verbs {
-		out, err := exec.CommandContext(ctx, "systemctl", verb, packagedUnit).CombinedOutput()
+		out, err := exec.CommandContext(ctx, "systemctl", verb, unit).CombinedOutput()
 		if err != nil {
-			return &console.Problem{Saw: fmt.Sprintf("systemctl %s %s: %v", verb, packagedUnit, err), Why: strings.TrimSpace(string(out)), Err: err,
+			return &console.Problem{Saw: fmt.Sprintf("systemctl %s %s: %v", verb, unit, err), Why: strings.TrimSpace(string(out)), Err: err,
 				Do: "journalctl -u lateral -p warning says why; then run this command again"}
 		}
 	}

@@ -55,7 +55,8 @@ func TestTestClustersHaveTheDefaults(t *testing.T) {
 	}
 }
 
-// portableSettings leaves out the positions in files, the text of the secret, and the inviter's address.
+// portableSettings leaves out the positions in files, the text of the secret, the inviter's address, and what
+// join adds because no host answers.
 func portableSettings(t *testing.T, c *ccf.Config) string {
 	regions := append([]ccf.Region{c.Default, c.OnDemand[0]}, c.Regions...)
 	for i := range regions {
@@ -65,6 +66,7 @@ func portableSettings(t *testing.T, c *ccf.Config) string {
 	secured := l.Secured()
 	l.Where, l.ClusterSecret, l.ClusterSecretFile = nil, "", ""
 	clear(l.InvitedBy)
+	l.FoundingHosts = 0
 	text, err := json.Marshal([]any{regions, len(c.Auxiliaries), l, secured})
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -150,15 +151,29 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 	return addrs, maps.Clone(d.unresolved)
 }
 
-// AmongLinked reports whether some names of Config.DNS lead to this endpoint, and otherwise only to linked members.
-// IPv4 or IPv6 suffices, since a network may carry only one of them.
-func (d *Discoverer) AmongLinked(names []string) bool {
+// Behind reports whether a name of Config.DNS leads to this endpoint, and whether it leads to some node and all others
+// among them are linked. IPv4 or IPv6 suffices for that, since a network may carry only one of them.
+func (d *Discoverer) Behind(name string) (own, complete bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(d.unanswered, name) }) {
-		return false
+	unlinked := map[bool]int{} // by whether the address is of IPv6
+	for _, addr := range d.table.answers[name] {
+		isOwn := d.table.isOwnSeed(addr)
+		own = own || isOwn
+		missing := 0
+		if !isOwn && !d.table.linkedAt(addr) {
+			missing = 1
+		}
+		unlinked[strings.HasPrefix(addr, "[")] += missing
 	}
-	return d.table.amongLinked(names, false) || d.table.amongLinked(names, true)
+	return own, slices.Contains(slices.Collect(maps.Values(unlinked)), 0)
+}
+
+// LinkedAt reports whether there is a link with the member at an address.
+func (d *Discoverer) LinkedAt(addr string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.table.linkedAt(addr)
 }
 
 // Resolved returns the IP addresses of the names of Config.DNS. It returns none unless one of them leads to this

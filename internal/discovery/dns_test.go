@@ -150,24 +150,26 @@ func TestPartOfAnAnswer(t *testing.T) {
 	})
 }
 
-func TestAmongLinked(t *testing.T) {
+func TestBehind(t *testing.T) {
 	inBubble(t, func(b *bubble) {
-		n, name := &names{}, []string{"cache.example:7"}
+		n, name := &names{}, "cache.example:7"
 		n.set(nil, host(1), host(2), netip.MustParseAddr("2001:db8::2"))
-		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, name })
-		expect := func(want bool, when string) {
-			if l.AmongLinked(name) != want {
-				t.Errorf("%s: want %v", when, want)
+		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, []string{name} })
+		expect := func(wantOwn, wantComplete bool, when string) {
+			if own, complete := l.Behind(name); own != wantOwn || complete != wantComplete {
+				t.Errorf("%s: own %v, complete %v", when, own, complete)
 			}
 		}
 		passes(0)
 		l.Bind("10.0.0.2:7", anna+2)
 		l.Linked(anna+2, true)
-		expect(false, "the name leads only to another")
+		expect(false, false, "one address has not answered")
 		l.Bind("10.0.0.1:7", anna)
-		expect(true, "all of IPv4 has answered")
+		expect(true, true, "all of IPv4 has answered")
 		l.Linked(anna+2, false)
-		expect(false, "the other has no link")
+		expect(true, false, "the other has no link")
+		name = "unborn.example:7"
+		expect(false, false, "a name without an address")
 		end(l)
 	})
 }

@@ -4,7 +4,6 @@ package discovery
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -52,7 +51,8 @@ func (t *table) answered(name string, addrs []string) (changed bool) {
 	n := len(t.seeds)
 	t.seeds = slices.DeleteFunc(t.seeds, func(s *seed) bool { return s.source == DNS && s.name == name && !slices.Contains(addrs, s.addr) })
 	changed = len(t.seeds) != n
-	for _, a := range addrs[:min(len(addrs), maxAnswers)] {
+	t.answers[name] = addrs[:min(len(addrs), maxAnswers)]
+	for _, a := range t.answers[name] {
 		if t.planted(a) {
 			continue
 		}
@@ -69,17 +69,17 @@ func (t *table) answered(name string, addrs []string) (changed bool) {
 	return changed
 }
 
-func (t *table) amongLinked(names []string, ipv6 bool) (among bool) {
-	for _, s := range t.seeds {
-		if !slices.Contains(names, s.name) || strings.HasPrefix(s.addr, "[") != ipv6 {
-			continue
+func (t *table) isOwnSeed(addr string) bool {
+	return slices.ContainsFunc(t.seeds, func(s *seed) bool { return s.addr == addr && s.own })
+}
+
+func (t *table) linkedAt(addr string) bool {
+	for id := range t.links {
+		if e := t.members[id]; e != nil && e.has(addr) {
+			return true
 		}
-		if !s.own && !t.links[s.id] {
-			return false
-		}
-		among = among || s.own
 	}
-	return among
+	return false
 }
 
 func (t *table) planted(addr string) bool {

@@ -35,6 +35,7 @@ type table struct {
 	gone    map[cache.NodeID]departure // members that old packets and reports must not bring back
 	own     map[string]time.Time       // addresses that led to this endpoint, and when
 	seeds   []*seed                    // in the order of the configuration
+	answers map[string][]string        // the addresses of each DNS name; several names may share a seed
 
 	counts Counts
 	notes  []note // to be logged after the lock is released
@@ -71,6 +72,7 @@ func newTable(self Self, interval, timeout time.Duration) *table {
 		links:   map[cache.NodeID]bool{},
 		gone:    map[cache.NodeID]departure{},
 		own:     map[string]time.Time{},
+		answers: map[string][]string{},
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // Conditions is the table, in the order in which problems are listed. It must not change once a node runs.
 var Conditions = slices.Concat(securityConditions, javaConditions, settingConditions, configConditions, persistenceConditions, backupConditions,
-	hostConditions, regionConditions, exactConditions, memoryConditions, clientConditions, tierConditions, clockConditions, linkConditions, nodeConditions)
+	foundingConditions, hostConditions, regionConditions, exactConditions, memoryConditions, clientConditions, tierConditions, clockConditions, linkConditions, nodeConditions)
 
 // A Condition is something that can be wrong with a cluster.
 type Condition struct {

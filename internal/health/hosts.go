@@ -37,7 +37,7 @@ var hostConditions = []*Condition{
 		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute,
 		Sentence: "{node} has not reached the cluster that invited it",
 		Why:      obstacleWhy,
-		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite",
+		Remedy:   "start the other hosts, and open the firewall between them. If their addresses have changed, paste a new line of lateral invite. If the cluster is gone for good:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleUnadmitted), obstacle: true,
 	},
 	{

@@ -55,8 +55,8 @@ var ErrRefused = errors.New("it does not accept the invitation")
 // reachTime bounds a connection with its handshake.
 const reachTime = 3 * time.Second
 
-// Reach returns the first address at which a node proves that it has the secret.
-func (v Invitation) Reach(ctx context.Context) (string, error) {
+// Reach returns the addresses at which a node proves that it has the secret. If there are none, the error says why.
+func (v Invitation) Reach(ctx context.Context) (answering []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTime)
 	defer cancel()
 	ring := secret.NewRing(nil, v.Secret)
@@ -66,14 +66,30 @@ func (v Invitation) Reach(ctx context.Context) (string, error) {
 		dials.Go(func() { errs[i] = handshake(ctx, ring, address, func(net.Conn) {}) })
 	}
 	dials.Wait()
-	if i := slices.Index(errs, nil); i >= 0 {
-		return v.Addresses[i], nil
+	for i, address := range v.Addresses {
+		if errs[i] == nil {
+			answering = append(answering, address)
+		}
 	}
-	return "", errors.Join(errs...)
+	if len(answering) > 0 {
+		return answering, nil
+	}
+	return nil, errors.Join(errs...)
 }
 
-// Keys asks the node at an address for its number of keys. It returns -1 if that node has no copy, or gives no answer.
-func (v Invitation) Keys(ctx context.Context, address string) int64 {
+// Keys returns the number of keys of the first node that has some. It is -1 if none has a copy, or gives an answer.
+func (v Invitation) Keys(ctx context.Context, addresses []string) int64 {
+	most := int64(-1)
+	for _, address := range addresses {
+		most = max(most, v.keysAt(ctx, address))
+		if most > 0 {
+			break
+		}
+	}
+	return most
+}
+
+func (v Invitation) keysAt(ctx context.Context, address string) int64 {
 	ctx, cancel := context.WithTimeout(ctx, reachTime)
 	defer cancel()
 	keys := int64(-1)
@@ -97,7 +113,7 @@ func handshake(ctx context.Context, ring *secret.Ring, address string, use func(
 		use(conn)
 		conn.Close()
 		return nil
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, netconn.Interrupted(err): // as when that host restarts for its own lateral join
 		return fmt.Errorf("%s: %w", address, err)
 	}
 	return fmt.Errorf("%s: %w: %w", address, ErrRefused, err)

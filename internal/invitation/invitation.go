@@ -4,7 +4,7 @@
 //
 //	lateral://NAME:SECRET@HOST:PORT,HOST:PORT
 //
-// It has the cluster's name, its secret, and addresses of one of its nodes. Without addresses the
+// It has the cluster's name, its secret, and addresses of its hosts. Without addresses the
 // nodes find each other by multicast alone. An invitation is as private as the secret, and is valid
 // for as long as that is.
 package invitation

@@ -179,6 +179,7 @@ func (s *authenticator) refuse(addr netip.Addr, why error) {
 // its peer, or has found it by name, has a reason to open one.
 func (s *authenticator) refuseLink(addr netip.Addr, why error) {
 	s.refuse(addr, why)
+	s.e.noteForeignDial(addr, why)
 	if !mesh.Overloaded(why) {
 		s.e.reject(addr, why)
 	}

@@ -156,7 +156,7 @@ func (m *memoryEngine) unready() string {
 		}
 	}
 	if m.order != nil {
-		return cmp.Or(m.order.Unready(), m.stalledDisk())
+		return cmp.Or(m.n.orderedEndpoint().whyOrderUnready(), m.stalledDisk())
 	}
 	return m.stalledDisk()
 }

@@ -39,6 +39,9 @@ type membership struct {
 	Removed bool `json:"removed,omitempty"` // the host is off the list of hosts
 	Reset   bool `json:"reset,omitempty"`   // the next start sets the directory aside
 	Rejoins bool `json:"rejoins,omitempty"` // the host has been in the cluster under another identity
+
+	Founder   bool   `json:"founder,omitempty"`    // the directory has the right to found; see founding.go
+	DialledBy string `json:"dialled_by,omitempty"` // the address of a node with another secret that has ended that right
 }
 
 // A membershipRecorder writes the file.
@@ -118,6 +121,7 @@ func (n *Node) claimDataDir() error {
 		}
 	case was.Cluster == n.membership.Cluster:
 		n.membership, n.recorder.latest = was, was
+		n.recordClaim()
 		return nil
 	case c.Standalone && len(was.Peers) > 0:
 		return fmt.Errorf("the data in %s belongs to cluster %s, but this node is standalone and would serve it apart from %s: "+
@@ -127,10 +131,21 @@ func (n *Node) claimDataDir() error {
 		if err := n.setDataDirAside(); err != nil {
 			return err
 		}
+	case n.founding.origin == Granted && len(was.Peers) == 0:
+		if err := n.dropOwnView(); err != nil {
+			return err
+		}
+	default:
+		n.membership.Founder = !was.Views // the files have the data, but no view
 	}
 	n.membership.Views = true
-	n.updateMembership(func(m *membership) { *m = n.membership })
+	n.recordClaim()
 	return nil
+}
+
+func (n *Node) recordClaim() {
+	n.founding.acceptGrant(&n.membership)
+	n.updateMembership(func(m *membership) { *m = n.membership })
 }
 
 // setDataDirAside leaves a new directory locked. Merged with the cluster's, old data could replace its keys, or
@@ -169,7 +184,15 @@ func (n *Node) updateMembership(change func(*membership)) error {
 
 // Reset makes the next start that of a new host. See package lateral.
 func (n *Node) Reset(rejoin bool) error {
-	err := n.updateMembership(func(m *membership) { m.Reset, m.Rejoins = true, rejoin })
+	// The hosts of an unrelated history are in no list of this one, and may not dial it again.
+	peers := map[string][]string{}
+	if e := n.orderedEndpoint(); e != nil && rejoin {
+		peers = e.memberAddresses()
+	}
+	err := n.updateMembership(func(m *membership) {
+		maps.Copy(peers, m.Peers)
+		m.Reset, m.Rejoins, m.Peers = true, rejoin, peers
+	})
 	if err != nil {
 		n.updateMembership(func(m *membership) { m.Reset, m.Rejoins = false, n.membership.Rejoins })
 	}
@@ -187,28 +210,6 @@ func isOwnAddress(c *ccf.Lateral) func(string) bool {
 			return err == nil && p.Addr() == a.Addr()
 		})
 	}
-}
-
-// mayFound reports whether the node, if it has no view, may found the first one. An invitation says that the
-// cluster exists elsewhere, unless it leads to this node. The answer changes as names are resolved and dialled.
-func (e *endpoint) mayFound() bool {
-	switch {
-	case e.c.Witness, e.startMembership().Rejoins, e.lostView:
-		return false
-	case len(e.c.InvitedBy) == 0, e.startMembership().predatesViews():
-		return true
-	}
-	return e.isInviter()
-}
-
-// isInviter reports whether the invitation leads to this node. A name may stand for all containers of a
-// cluster. Each of the others may have the data, so all must be linked.
-func (e *endpoint) isInviter() bool {
-	if literal := e.invitedBy(); len(literal) > 0 {
-		led := e.mesh.Dialer().Led(literal[0])
-		return led == mesh.ToSelf || led == mesh.ToSelfOnly
-	}
-	return e.disc.AmongLinked(e.c.InvitedBy)
 }
 
 // invitedBy returns the addresses of the invitation. Its names are in DnsPeers.
@@ -267,19 +268,18 @@ func (e *endpoint) keepMembership(ctx context.Context) {
 
 // renew gives the record today's addresses, and drops the peers that have been forgotten.
 func (e *endpoint) renew(m *membership) {
+	if m.Reset {
+		return
+	}
 	m.Met = m.Met || e.linkings.Load() > 0
+	m.Founder = m.Founder && len(e.hosts()) < 2
 	if (m.Rejoins && !m.Met) || (e.lostView && !e.order.HasViews()) { // it has no other source of addresses yet
 		return
 	}
 	m.Removed = e.isRemoved()
 	known := map[string][]string{}
 	maps.Copy(known, m.Peers)
-	for _, peer := range e.disc.Members() {
-		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
-			known[peer.Host+"/"+peer.Service] = peer.Addrs
-			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
-		}
-	}
+	maps.Copy(known, e.memberAddresses())
 	m.Peers = map[string][]string{}
 	for _, peer := range e.storedMembers() {
 		m.Peers[peer.Name] = known[peer.Name]
@@ -294,6 +294,18 @@ func (e *endpoint) renew(m *membership) {
 	}
 	peers := m.Peers
 	e.recordedPeers.Store(&peers)
+}
+
+// memberAddresses returns those of the members that discovery knows, by both of the names that a record may have.
+func (e *endpoint) memberAddresses() map[string][]string {
+	known := map[string][]string{}
+	for _, peer := range e.disc.Members() {
+		if peer.ID != 0 && !peer.Stale && len(peer.Addrs) > 0 {
+			known[peer.Host+"/"+peer.Service] = peer.Addrs
+			known[repair.TwinName(peer.Host, peer.Service, peer.Addrs[0])] = peer.Addrs
+		}
+	}
+	return known
 }
 
 // keys is mesh.Config.Keys.

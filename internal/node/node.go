@@ -87,6 +87,7 @@ type Node struct {
 	dataLock    io.Closer  // nil unless a region has Persist
 	membership  membership // as it was at the start
 	recorder    membershipRecorder
+	founding    founding
 	roster      *roster // nil without stateDir or exact regions
 
 	stopping atomic.Bool // sessions are being handed over
@@ -113,6 +114,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.limiter.open(n.now)
 	n.copies.Region = n.copySource
 	n.limiter.adoptHeap(ctx)
+	n.founding.open(ctx)
 	n.openHolds()
 	n.regions.awake.Store(n.now())
 	n.regions.watched = make(chan struct{}, 1)

@@ -163,8 +163,8 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	st := e.order.Status()
 	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
 	st.Resetting = n.recorder.resetting.Load()
-	if e.isUnadmitted() {
-		st.Obstacle = cache.ObstacleUnadmitted
+	if obstacle, problem := e.whyUnadmitted(); obstacle != "" {
+		st.Obstacle, st.Problem = obstacle, problem
 	}
 	return &st
 }

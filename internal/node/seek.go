@@ -76,7 +76,9 @@ func (e *endpoint) sought() (list []string) {
 			list = append(list, h.Addrs...)
 		}
 	}
-	if len(list) > 0 || len(hosts) < 2 {
+	// A host that is alone because the others were removed misses none. They may have begun other clusters.
+	retired := len(hosts) == 1 && len(e.order.View().Removed) > 0
+	if len(list) > 0 || (len(hosts) < 2 && !retired) {
 		list = append(list, e.invitedBy()...)
 	}
 	if !e.listsAllMembers() {

@@ -22,11 +22,11 @@ func StoredKeys(ctx context.Context, dir string) int {
 }
 
 // CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
-// address is the one that has answered, if any, and force names the flag that overrides the refusal.
-func CheckJoin(ctx context.Context, v invitation.Invitation, address string, ownKeys func() int, force string) error {
+// answering are the addresses that have answered, and force names the flag that overrides the refusal.
+func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
 	state := "does not answer, and may be empty"
-	if address != "" {
-		switch theirs := v.Keys(ctx, address); {
+	if len(answering) > 0 {
+		switch theirs := v.Keys(ctx, answering); {
 		case theirs > 0:
 			return nil
 		case theirs == 0:
@@ -41,7 +41,7 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, address string, own
 	}
 	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
 		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
-		Do:  "to keep the keys, run lateral leave on the other host, lateral invite here, and paste that line there; to set them aside, add " + force}
+		Do:  "to keep the keys, run lateral invite here, and paste that line on the other host; to set them aside, add " + force}
 }
 
 // checkJoin is CheckJoin for the flag --join.
@@ -55,6 +55,6 @@ func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	if err != nil {
 		return err
 	}
-	address, _ := invited.Reach(ctx)
-	return CheckJoin(ctx, invited, address, func() int { return StoredKeys(ctx, dir) }, "--join-force")
+	answering, _ := invited.Reach(ctx)
+	return CheckJoin(ctx, invited, answering, func() int { return StoredKeys(ctx, dir) }, "--join-force")
 }

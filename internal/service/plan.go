@@ -128,6 +128,9 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
 	c, err := read(ccf.Options{Overrides: overrides})
 	settings := invitation.HostSettings(o.Witness, o.Ephemeral, o.TakeoverAfter)
+	if o.FoundingHosts > 0 {
+		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: fmt.Sprint(o.FoundingHosts)})
+	}
 	if err != nil || len(settings) == 0 {
 		return c, err
 	}

@@ -203,11 +203,16 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	v.heap.DataLimit = v.bounds.dataLimit
 	opened := paceHeap(&v.heap, maxMemory)
 	defer opened()
+	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
-	n, err := lateral.Open(node.WithHeap(context.Background(), &v.heap), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+	ctx := node.WithOrigin(node.WithHeap(context.Background(), &v.heap), origin)
+	n, err := lateral.Open(ctx, lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	if errors.Is(err, node.ErrStateDir) {
 		return nil, stateDirProblem(err)
+	}
+	if err == nil && origin == node.Granted {
+		v.spendGrant(grant)
 	}
 	v.opened = time.Now()
 	return n, err

@@ -27,6 +27,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"lateral/internal/node"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/respconn"
@@ -53,7 +54,8 @@ type Cluster struct {
 	Disks map[int]*memfs.Disk // a host without one gets an empty disk when it starts
 	Dir   func() string       // a real directory, below which host 1 has its RDB files in h1
 
-	wired int // the hosts up to this number have their delays
+	wired   int          // the hosts up to this number have their delays
+	started map[int]bool // the hosts that have spent their right to found
 }
 
 // Run runs a test in virtual time, once all hosts are ready and agree on the primary, if any.
@@ -80,7 +82,8 @@ func Run(t *testing.T, o Options, test func(c *Cluster)) {
 // New returns a cluster in which nothing runs yet. Outside of a synctest bubble it has real time,
 // which a test with real sockets or servers needs.
 func New(t testing.TB, o Options) *Cluster {
-	return &Cluster{Options: o, T: t, Net: memnet.New(), Nodes: map[int]*Node{}, Disks: map[int]*memfs.Disk{}, Dir: sync.OnceValue(t.TempDir)}
+	return &Cluster{Options: o, T: t, Net: memnet.New(), Nodes: map[int]*Node{}, Disks: map[int]*memfs.Disk{}, Dir: sync.OnceValue(t.TempDir),
+		started: map[int]bool{}}
 }
 
 // Addr returns the address of a host. Its network is reserved for documentation, because an invited
@@ -107,10 +110,22 @@ func (c *Cluster) Start(host int) {
 	}
 	settings, plan, err := c.Settings(host)
 	c.check(err)
-	n, err := c.Open(Machine{Addr: Addr(host), Disk: c.Disks[host], Suspended: c.suspensionOf(host)}, c.nodeConfig(host, settings))
+	machine := Machine{Addr: Addr(host), Disk: c.Disks[host], NoMulticast: c.Named > 0, Suspended: c.suspensionOf(host), Origin: c.originOf(host)}
+	n, err := c.Open(machine, c.nodeConfig(host, settings))
 	c.check(err)
-	c.Nodes[host] = n
+	c.Nodes[host], c.started[host] = n, true
 	c.serve(host, plan)
+}
+
+// originOf lets only the first start of a host found a cluster, as lateral invite and lateral join do.
+func (c *Cluster) originOf(host int) node.Origin {
+	switch {
+	case c.Uninvited:
+		return node.Unmanaged
+	case c.started[host]:
+		return node.Entered
+	}
+	return node.Granted
 }
 
 // Boot starts hosts at once, and waits until they are ready.

@@ -48,6 +48,12 @@ func (c *Cluster) PowerFail(hosts ...int) {
 	}
 }
 
+// Reinstall gives a host that is off an empty disk, and the files of a new lateral invite or lateral join.
+func (c *Cluster) Reinstall(host int) {
+	delete(c.Disks, host)
+	delete(c.started, host)
+}
+
 // Partition drops all packets between two hosts.
 func (c *Cluster) Partition(a, b int) { c.Net.Partition(Addr(a), Addr(b)) }
 

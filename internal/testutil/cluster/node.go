@@ -36,6 +36,8 @@ type Machine struct {
 	Discovery time.Duration
 	// Suspended is how much of the steps of its clock is time that has passed; nil is none.
 	Suspended func() time.Duration
+	// Origin is what lateral run would find out about the files of the node.
+	Origin node.Origin
 }
 
 // A Node is one run of a program that has a node.
@@ -66,7 +68,7 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	}
 	config.Network, config.Logger = env, n.logger
 	var err error
-	n.Node, err = lateral.Open(ctx, config)
+	n.Node, err = lateral.Open(node.WithOrigin(ctx, m.Origin), config)
 	if err != nil {
 		cancel()
 		return nil, err

@@ -22,6 +22,8 @@ type Options struct {
 
 	// Uninvited hosts have no cluster name and no secret, and find each other by multicast alone.
 	Uninvited bool
+	// Named gives all hosts one invitation, which names the hosts up to this number, in a network without multicast.
+	Named int
 
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map
@@ -65,8 +67,11 @@ func (o *Options) clusterKeys(host int) map[string]string {
 		return nil
 	}
 	v := invited
-	if host == 1 {
+	if host == 1 || o.Named > 0 {
 		v.Addresses = nil
+	}
+	for _, named := range UpTo(o.Named) {
+		v.Addresses = append(v.Addresses, netip.AddrPortFrom(Addr(named), invitation.DefaultPort).String())
 	}
 	return v.Overrides()
 }
