@@ -7,7 +7,9 @@ package main
 import (
 	"encoding/base64"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -102,6 +104,9 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 		if from := v.From.Secret; from.Name != "" {
 			v.Value = in.secret(from.Name, from.Key)
 		}
+		if from := v.From.ConfigMap; from.Name != "" {
+			v.Value = in.object("ConfigMap", from.Name).Data[from.Key]
+		}
 		p.env = append(p.env, v.Name+"="+v.Value)
 	}
 	for _, m := range spec.Mounts {
@@ -118,6 +123,18 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 // start runs pods, and waits until all of the installation pass their probes and are one cluster.
 func (in *installation) start(pods ...*statefulPod) {
 	in.t.Helper()
+	in.run(pods...)
+	for _, p := range in.pods {
+		for _, probe := range []probe{p.spec.StartupProbe, p.spec.LivenessProbe, p.spec.ReadinessProbe} {
+			p.retry(probe.Exec.Command[1:]...)
+		}
+		p.retry("mesh", "--nodes", fmt.Sprint(len(in.pods)))
+		p.retry("status")
+	}
+}
+
+func (in *installation) run(pods ...*statefulPod) {
+	in.t.Helper()
 	for _, p := range pods {
 		var err error
 		p.host = in.lab.AddHost()
@@ -128,13 +145,19 @@ func (in *installation) start(pods ...*statefulPod) {
 		p.proc = p.pod.start(p.im.entrypoint[0], p.spec.Args...)
 		in.dns.add(p.host.Addr)
 	}
-	for _, p := range in.pods {
-		for _, probe := range []probe{p.spec.StartupProbe, p.spec.LivenessProbe, p.spec.ReadinessProbe} {
-			p.retry(probe.Exec.Command[1:]...)
+}
+
+// awaitReason waits until a pod is unready for a reason.
+func (in *installation) awaitReason(p *statefulPod, reason string) {
+	in.t.Helper()
+	lab.Eventually(in.t, lab.Patience, func() error {
+		proc := p.pod.start(p.im.entrypoint[0], "ready")
+		err := proc.Wait(lab.Patience)
+		if said := strings.Join(proc.Lines(), "\n"); err == nil || !strings.Contains(said, reason) {
+			return fmt.Errorf("%s says %q", p.name, said)
 		}
-		p.retry("mesh", "--nodes", fmt.Sprint(len(in.pods)))
-		p.retry("status")
-	}
+		return nil
+	})
 }
 
 // delete stops pods in turn. Their addresses then answer nothing.
@@ -194,7 +217,9 @@ func TestChart(t *testing.T) {
 				t.Fatalf("%d pods, of which the Service selects %d", len(in.pods), len(in.served))
 			}
 			witnesses := in.pods[copies:]
-			in.start(in.pods...)
+			in.run(in.pods[0]) // DNS lists only this pod, as it does for one whose volume was lost
+			in.awaitReason(in.pods[0], "waiting for 2 of the 3 hosts")
+			in.start(in.pods[1:]...)
 			in.increment(nil)
 			if got := redis(in.client, "-h", in.pods[0].host.Addr.String(), "get", "n"); !strings.Contains(got, "NOAUTH") {
 				t.Errorf("without the password: %q", got)
@@ -220,6 +245,35 @@ func TestChart(t *testing.T) {
 			in.increment(nil)
 		})
 	}
+}
+
+// TestChartAfterTheLossOfAllPods brings back a pod without its volume first, and then only a majority.
+func TestChartAfterTheLossOfAllPods(t *testing.T) {
+	t.Parallel()
+	needHelm(t)
+	in := install(t, "three")
+	in.start(in.pods...)
+	in.increment(nil)
+
+	emptied := in.pods[0]
+	in.delete(in.pods...)
+	if err := os.RemoveAll(filepath.Join(emptied.root, stateDir)); err != nil {
+		t.Fatal(err)
+	}
+	emptied.mountVolume()
+	in.run(emptied)
+	in.awaitReason(emptied, "waiting for 2 of the 3 hosts")
+	in.start(in.pods[1:]...)
+	in.increment(nil)
+
+	pending := in.primary()
+	for _, p := range in.pods {
+		in.lose(p)
+	}
+	in.run(slices.DeleteFunc(slices.Clone(in.pods), func(p *statefulPod) bool { return p == pending })...)
+	in.increment(pending)
+	in.start(pending)
+	in.increment(nil)
 }
 
 // checkOptions wants the effects of testdata/values/witness.yaml.

@@ -83,7 +83,7 @@ func imageOf(t *testing.T) (im image) {
 type manifest struct {
 	Kind     string
 	Metadata struct{ Name string }
-	Data     map[string]string // of a Secret
+	Data     map[string]string // of a Secret or a ConfigMap
 	Spec     struct {
 		ClusterIP                string `yaml:"clusterIP"`
 		PublishNotReadyAddresses bool   `yaml:"publishNotReadyAddresses"`
@@ -121,7 +121,8 @@ type container struct {
 	Env []struct {
 		Name, Value string
 		From        struct {
-			Secret struct{ Name, Key string } `yaml:"secretKeyRef"`
+			Secret    struct{ Name, Key string } `yaml:"secretKeyRef"`
+			ConfigMap struct{ Name, Key string } `yaml:"configMapKeyRef"`
 		} `yaml:"valueFrom"`
 	}
 	Resources struct{ Limits struct{ Memory string } }

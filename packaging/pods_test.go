@@ -187,6 +187,46 @@ func TestPods(t *testing.T) {
 	pods[0].retry("put", "RespDB0", "4712", "bob")
 }
 
+// TestSidecarsOutliveTheirMajority loses the machine of two of three pods, with the primary or without.
+func TestSidecarsOutliveTheirMajority(t *testing.T) {
+	t.Parallel()
+	for name, survivor := range map[string]int{"the primary stays": 0, "a copy stays": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l, im, k := containerLab(t, 1), imageOf(t), manifests(t, "kubernetes.yaml")
+			beside, ns := sidecar(t, k), l.Hosts[0].Addr.String()
+			dns := serveDNS(t, l.Hosts[0], k["Service"].Metadata.Name)
+			dist, _ := versions(t)
+			invitation := newPod(t, l.Hosts[0], im, dist, ns).exec(inviteCommand(t, "kubernetes.yaml")...)
+			start := func() (*pod, *lab.Proc) {
+				p := newPod(t, l.AddHost(), im, dist, ns)
+				p.env = []string{beside.Env[0].Name + "=" + invitation}
+				dns.add(p.host.Addr)
+				return p, p.start(im.entrypoint[0], beside.Args...)
+			}
+			var pods [3]*pod
+			var procs [3]*lab.Proc
+			for i := range pods {
+				pods[i], procs[i] = start()
+				awaitReply(t, pods[i].host, "OK", "set", "session", "anna")
+			}
+			pods[survivor].retry("status")
+
+			for i, p := range pods {
+				if i != survivor {
+					p.host.CableOut()
+					procs[i].Kill()
+					dns.remove(p.host.Addr)
+				}
+			}
+			replacement, _ := start()
+			awaitReply(t, replacement.host, "anna", "get", "session")
+			awaitReply(t, pods[survivor].host, "OK", "set", "session", "berta")
+			replacement.retry("status")
+		})
+	}
+}
+
 // redis sends a command from a host, and returns what redis-cli prints.
 func redis(h *lab.Host, args ...string) string {
 	out, _ := h.Command("redis-cli", append([]string{"--no-auth-warning"}, args...)...).CombinedOutput()

@@ -148,7 +148,8 @@ func testDefaultService(t *testing.T, packages []string) {
 		"ports: tcp * 7462", "rebooted: active, before, after", "the other host is back with after",
 		"upgrade advises 1, runs 1.0.0", "removed: inactive, kept cache.ccf cluster.secret\n", "purged again: 0 left",
 		"joined: active, enabled, has after", "joined host: doctor 0, check 0",
-		"left: inactive, disabled, the other misses 0", "back: active, has after", "end")
+		"left: inactive, disabled, the other misses 0", "its socket: inactive, disabled, ping 1", "activated all the same: LOADING, status 1",
+		"back: active, has after", "first of two: join 0, again 0, ready 1", "founded: 0 bytes", "end")
 }
 
 func testInstances(t *testing.T, packages []string) {

@@ -13,6 +13,7 @@ x-lateral: &lateral
     LATERAL_JOIN: ${LATERAL_JOIN:?see the head of compose.yaml}
     LATERAL_REQUIREPASS: ${REDIS_PASSWORD:?see the head of compose.yaml}
     LATERAL_BIND: 0.0.0.0
+    LATERAL_FOUNDING_HOSTS: "2" # the name lists only the containers that run
   networks:
     default:
       aliases: [lateral]

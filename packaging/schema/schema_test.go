@@ -39,7 +39,7 @@ func render(values string, flags ...string) ([]byte, error) {
 
 // TestChart does the same with what Helm renders.
 func TestChart(t *testing.T) {
-	for values, kinds := range map[string]int{"three": 4, "witness": 5, "placed": 3} {
+	for values, kinds := range map[string]int{"three": 5, "witness": 6, "placed": 4} {
 		t.Run(values, func(t *testing.T) {
 			text, err := render(values)
 			if err != nil {

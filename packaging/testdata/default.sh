@@ -144,10 +144,29 @@ second_boot() {
 	wait_for lateral mesh --nodes 2
 	say "joined: $(active), $(enabled), has $(redis-cli get after)"
 	say "joined host: doctor $(status lateral doctor), check $(status lateral config check)"
+	systemctl stop lateral
+	systemctl enable --now lateral.socket
+	systemctl start lateral
 	lateral leave
 	say "left: $(active), $(enabled), the other misses $(status far lateral forget)"
+	say "its socket: $(systemctl is-active lateral.socket), $(systemctl is-enabled lateral.socket), ping $(status redis-cli -e ping)"
+	systemctl start lateral.socket
+	say "activated all the same: $(redis-cli set lock mine nx | cut -d' ' -f1), status $(status lateral status)"
+	systemctl stop lateral.socket lateral
 	lateral join - </root/invitation
 	say "back: $(active), has $(redis-cli get after)"
+	lateral leave
+	kill $far_pid
+	wait $far_pid
+
+	# Both hosts are new and get one line, this one first.
+	rm -r /var/lib/far
+	lateral invite --print --address 10.0.0.2,10.0.0.1 >/root/invitation
+	say "first of two: join $(status lateral join @/root/invitation), again $(status lateral join @/root/invitation), ready $(status lateral ready)"
+	start_far
+	wait_for redis-cli -e set both both
+	wait_for far_has both
+	say "founded: $(wc -c </etc/lateral/.founder) bytes of the grant are left"
 	kill $far_pid
 	wait $far_pid
 	say end

@@ -12,8 +12,9 @@ imagePullSecrets: []
 # the release's name if that contains "lateral".
 fullnameOverride: ""
 
-# The pods that hold the data. Two need the witness. After lowering the number, which is safe
-# by one at a time, run "lateral remove POD" in a pod that stays, and delete the other's volume.
+# The pods that hold the data. Two need the witness. A new cluster begins when all of them run.
+# After lowering the number, which is safe by one at a time, run "lateral remove POD" in a pod
+# that stays, and delete the other's volume.
 replicas: 3
 
 # A pod that votes and holds no data.

@@ -71,6 +71,7 @@ spec:
           env:
             - {name: LATERAL_JOIN, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: invitation}}}
             - {name: LATERAL_REQUIREPASS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
+            - {name: LATERAL_FOUNDING_HOSTS, valueFrom: {configMapKeyRef: {name: {{ $name }}, key: hosts}}}
             - {name: LATERAL_BIND, value: "* -::*"}
             {{- if eq .component "witness" }}
             - {name: LATERAL_WITNESS, value: "true"}
