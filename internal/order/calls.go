@@ -35,6 +35,8 @@ type attempt struct {
 	claim uint64
 	gaps  uint64 // following.gaps when it was sent
 	at    time.Time
+	// notBefore is an index in the log of that claim. The attempt has run after it, if at all.
+	notBefore uint64
 
 	parked   bool // by this member itself
 	ran      bool // its mark has been applied here
@@ -52,6 +54,10 @@ type calls struct {
 	logged   []loggedCall // by their index
 	orphans  []*Call      // some of sent: their link has ended, and no barrier is under way for them
 	buffer   []byte
+
+	settling    bool   // a barrier for a settlement is under way
+	ended       uint64 // counts attempts
+	confirmedAt time.Time
 }
 
 var (
@@ -59,7 +65,9 @@ var (
 	ErrWithdrawn = errors.New("the request was withdrawn")
 
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
-	errUnsuited    = errors.New("the primary cannot run this request; give its region the same mode on all hosts")
+	// errLogSkipped comes with the reply of a barrier whose place in the log this member does not wait for.
+	errLogSkipped = errors.New("the copy is being refilled")
+	errUnsuited   = errors.New("the primary cannot run this request; give its region the same mode on all hosts")
 )
 
 // Submit has the primary run a request once, and keeps the payload. The request leaves with the next
@@ -211,6 +219,9 @@ func (o *Order) send(c *Call, a attempt, single bool) {
 		return
 	}
 	c.link, c.gaps = a.to.link, o.following.gaps
+	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
+		c.notBefore = p.Index
+	}
 	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
 	if len(c.payload) > maxCopied {
@@ -256,13 +267,16 @@ func (o *Order) takeOwnReply(id uint64, s status, reply []byte) {
 }
 
 func (o *Order) takeRefusal(c *Call, s status, then *callbacks) {
-	switch s {
-	case statusNotRun:
+	switch {
+	case s == statusNotRun:
 		o.resend(c, then)
-	case statusUnsuited:
+	case s == statusUnsuited:
 		o.finish(c, nil, errUnsuited, then)
+	case c.to != nil && c.service.isPatient(): // a primary that stops does not know, but the next one does
+		o.orphan(c)
+		o.wake()
 	default:
-		o.finish(c, nil, errDeposed, then)
+		o.finish(c, nil, ErrDeposed, then)
 	}
 }
 
@@ -272,7 +286,7 @@ func (o *Order) resend(c *Call, then *callbacks) {
 		o.finish(c, nil, ErrWithdrawn, then)
 		return
 	}
-	delete(o.calls.sent, c.id)
+	o.endAttempt(c)
 	if now := time.Now(); c.parked || now.Sub(c.at) > o.config.LinkTimeout { // it has waited for an item
 		c.since = now
 	}
@@ -281,8 +295,13 @@ func (o *Order) resend(c *Call, then *callbacks) {
 }
 
 func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
-	delete(o.calls.sent, c.id)
+	o.endAttempt(c)
 	then.add(func() { c.done(reply, err) })
+}
+
+func (o *Order) endAttempt(c *Call) {
+	delete(o.calls.sent, c.id)
+	o.calls.ended++
 }
 
 // deliverAnswered delivers each reply once its changes have been applied here.
@@ -311,25 +330,33 @@ func (o *Order) orphanCalls(m *member) {
 	var orphans []*Call
 	for _, c := range o.calls.sent {
 		if c.link == m.link {
-			c.link = nil
 			orphans = append(orphans, c)
 		}
 	}
 	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) }) // blocked clients keep their order
 	for _, c := range orphans {
-		if c.service == barrier {
-			o.resend(c, nil)
-		} else {
-			o.calls.orphans = append(o.calls.orphans, c)
-		}
+		o.orphan(c)
 	}
+}
+
+// orphan gives up the wait for the reply message of a call.
+func (o *Order) orphan(c *Call) {
+	c.link = nil
+	if c.service == barrier {
+		o.resend(c, nil)
+		return
+	}
+	if f := &o.following; !c.ran && c.gaps == f.gaps && c.claim == f.appliedIn {
+		c.notBefore = max(c.notBefore, f.applied)
+	}
+	o.calls.orphans = append(o.calls.orphans, c)
 }
 
 func (o *Order) reviewCalls(now time.Time, then *callbacks) {
 	if orphans := o.calls.orphans; len(orphans) > 0 {
 		o.calls.orphans = nil
-		done := func(_ []byte, err error) { o.resolve(orphans, err) }
-		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
+		done := func(answer []byte, err error) { o.resolve(orphans, answer, err) }
+		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, payload: inquiryAbout(orphans), since: now, done: done})
 	}
 	o.abandonBarriers(then)
 	o.deliverAnswered(then)
@@ -358,33 +385,52 @@ func (o *Order) abandonBarriers(then *callbacks) {
 	}
 	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
 		if c.service == barrier {
-			o.finish(c, nil, errOutcomeLost, then)
+			o.finish(c, bytesOf(c.reply), errLogSkipped, then)
 		}
 		return c.service == barrier
 	})
 }
 
-// resolve decides on calls that have lost their link, when a later barrier has been answered.
-func (o *Order) resolve(orphans []*Call, barrierErr error) {
+// resolve decides on calls that have lost their link, when a later barrier has ended. answer is that of
+// the primary's ledger, and may be empty.
+func (o *Order) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	var then callbacks
 	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
-		if o.calls.sent[c.id] != c { // the Order is closed
-			continue
+		known := outcome{fate: fate(in.Byte()), reply: in.Text()}
+		if in.Bad != "" || known.fate == fateUnknown {
+			known = o.outcomeInLog(c, barrierErr)
 		}
-		missed := c.gaps != o.following.gaps
-		applied := c.ran && !missed
 		switch {
-		case barrierErr == nil && applied && c.hasReply:
-			o.finish(c, bytesOf(c.reply), nil, &then)
-		case barrierErr != nil, missed, applied:
-			o.finish(c, nil, errOutcomeLost, &then)
-		default: // also if it was answered, but no survivor has its changes
+		case o.calls.sent[c.id] != c: // the Order is closed
+		case !wasAnswered(barrierErr) && c.service.isPatient() && !o.isRemoved():
+			o.calls.orphans = append(o.calls.orphans, c)
+			o.wake()
+		case known.fate == fateNotRun: // also if it was answered, but no survivor has its changes
 			o.resend(c, &then)
+		case known.fate == fateAnswered:
+			o.finish(c, bytesOf(known.reply), nil, &then)
+		case known.fate == fateReplyLost && c.hasReply:
+			o.finish(c, bytesOf(c.reply), nil, &then)
+		default:
+			o.finish(c, nil, errOutcomeLost, &then)
 		}
 	}
+}
+
+// outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
+// a primary of 7ef80dee lacks, and one that has restarted meanwhile.
+func (o *Order) outcomeInLog(c *Call, barrierErr error) outcome {
+	switch {
+	case barrierErr != nil, c.gaps != o.following.gaps:
+		return outcome{}
+	case c.ran:
+		return outcome{fate: fateOfMarked(c.hasReply), reply: c.reply}
+	}
+	return outcome{fate: fateNotRun}
 }
 
 func (o *Order) failCalls(then *callbacks) {

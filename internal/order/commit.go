@@ -20,11 +20,15 @@ type commit struct {
 	origin   *member // which is not waited for, as it applies the log before it replies; may be nil
 	term     *Term
 	since    time.Time
+	patient  bool // it waits for longer than maxVacancy
+	late     bool // the copy had been given up before, so position is not one of the term's log
 	done     func(error)
 }
 
+// ErrDeposed ends a commit whose writes the next primary may lack. Span.Fate then tells which.
+var ErrDeposed = fmt.Errorf("%w: another node has become the primary meanwhile", cache.ErrInDoubt)
+
 var (
-	errDeposed       = fmt.Errorf("%w: another node has become the primary meanwhile", cache.ErrInDoubt)
 	errNoCopies      = fmt.Errorf("%w: the other hosts have not confirmed it within %v", cache.ErrInDoubt, maxVacancy)
 	errClosedInDoubt = fmt.Errorf("%w: %w", cache.ErrInDoubt, cache.ErrClosed)
 )
@@ -37,7 +41,7 @@ func (t *Term) Alone() bool {
 // Err returns an error if another member is known to have acted as the primary since the term began.
 func (t *Term) Err() error {
 	if t.doubted() {
-		return errDeposed
+		return ErrDeposed
 	}
 	return nil
 }
@@ -46,23 +50,34 @@ func (t *Term) doubted() bool { return t.doubts != t.order.doubts.Load() }
 
 // Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.
 // Any goroutine may call done, which must not block. The changes leave with the next Flush.
-func (t *Term) Commit(done func(error)) {
+func (t *Term) Commit(done func(error)) { t.commit(false, done) }
+
+// CommitPatiently is Commit without a limit of time. A Redis client that is disconnected has lost what it has
+// popped, whereas one that waits learns the outcome when the network is whole again.
+func (t *Term) CommitPatiently(done func(error)) { t.commit(true, done) }
+
+func (t *Term) commit(patient bool, done func(error)) {
 	o := t.order
 	var then callbacks
 	defer then.run()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.addCommit(commit{position: o.logEnd(), term: t, done: done}, &then)
+	o.addCommit(commit{position: o.logEnd(), term: t, patient: patient, done: done}, &then)
 	o.advanceLocked(&then)
 }
 
 // Await is Commit for a caller that can wait.
-func (t *Term) Await(ctx context.Context) error {
+func (t *Term) Await(ctx context.Context) error { return t.await(ctx, false) }
+
+// AwaitPatiently is CommitPatiently for such a caller.
+func (t *Term) AwaitPatiently(ctx context.Context) error { return t.await(ctx, true) }
+
+func (t *Term) await(ctx context.Context, patient bool) error {
 	if t.Alone() {
 		return nil
 	}
 	result := make(chan error, 1)
-	t.Commit(func(err error) { result <- err })
+	t.commit(patient, func(err error) { result <- err })
 	t.order.flushLog()
 	select {
 	case err := <-result:
@@ -78,8 +93,12 @@ func (o *Order) addCommit(c commit, then *callbacks) {
 		return
 	}
 	c.number, c.since = o.lastCommit.Add(1), time.Now()
+	c.late = c.term.doubted()
 	o.commits = append(o.commits, c)
 }
+
+// isRemoved reports whether this member will never have a primary again.
+func (o *Order) isRemoved() bool { return o.View().HasRemoved(o.views.self) }
 
 // A quorum is how far the members that are waited for have acknowledged.
 type quorum struct {
@@ -123,12 +142,12 @@ func (o *Order) advanceLocked(then *callbacks) {
 	}
 	o.commits = slices.DeleteFunc(o.commits, func(c commit) bool {
 		var err error
-		switch {
-		case c.term.doubted():
-			err = errDeposed
-		case leads && c.number <= o.writtenCommit && c.position <= q.without(c.origin):
-		case !leads && c.position <= o.log.Committed():
-		case o.reviewed.Sub(c.since) > maxVacancy:
+		switch inLog := !c.term.doubted(); {
+		case inLog && leads && c.number <= o.writtenCommit && c.position <= q.without(c.origin):
+		case inLog && !leads && c.position <= o.log.Committed():
+		case c.term.settled():
+			err = c.verdict()
+		case o.reviewed.Sub(c.since) > maxVacancy && (!c.patient || o.isRemoved()):
 			err = errNoCopies
 		default:
 			return false

@@ -52,6 +52,7 @@ func (o *Order) beginLead() {
 		o.log.Reset(v.Epochs[0].Start, false)
 	}
 	o.log.Continue(v.Epoch())
+	o.ledger.begin(logPlace{claim: v.Epoch().First})
 	o.marker.mark(o.log, true)
 	o.state.Claim, o.state.Refused = v.Epoch().First, ""
 	o.followers, o.flushed = map[cache.NodeID]*follower{}, 0

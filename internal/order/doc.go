@@ -39,7 +39,15 @@
 // The end mark of a group has the replies of its requests. An origin that has lost its link sends a
 // barrier to the next primary. When that is answered, the origin has all of the old log that counts:
 // a request has either left its mark, or had no effect and is sent again (calls.go). A refill brings no
-// marks, so after one the requests are in doubt. So are the writes under way on a primary that is refilled.
+// marks, so every copy keeps the outcomes until their origin confirms them, and the reply to the barrier has
+// them too (outcomes.go). A deposed primary learns from the view which of its own writes count (deposed.go).
+//
+// A request of a Redis client waits for that as long as it takes. It stays in doubt only in these cases:
+//
+//   - Its origin is refilled, and the primary has restarted or been refilled too, or is of 7ef80dee.
+//   - No mark has its reply: that exceeds 8 MiB, or depends on a tier, on other regions or on a minimum of replicas.
+//   - It ran on its own host, which was deposed, and a takeover has followed, or it has used more than
+//     ordered regions, or the successor's log ends among the writes that ran beside it.
 //
 // # Time
 //
@@ -70,6 +78,10 @@
 //	7 offer     subscription, size of the data: the log does not continue the receiver's copy
 //	8 ack       subscription, index, byte 1 if the copy is whole
 //	9 peer ack  first view and process of the epoch, index: from one follower to another
+//	10 confirm  the last id of a request, and the distances between the ids that still need their outcomes
+//
+// A barrier's payload has id, claim and an index for each request whose outcome it asks for: that has not run
+// up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.
 //
 // A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
 // 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go).

@@ -23,8 +23,9 @@ type following struct {
 	link         Link
 	busy         int // goroutines that are changing the copy
 
-	whole   bool // the copy is the primary's log up to applied
-	applied uint64
+	whole     bool // the copy is the primary's log up to applied
+	applied   uint64
+	appliedIn uint64 // the claim of the epoch whose log that is
 
 	epoch   view.EpochID   // of the subscription
 	awaited []cache.NodeID // see replica.Subscription.Awaited
@@ -121,7 +122,7 @@ func (o *Order) ReceiveLog(l Link, frame string) error {
 func (o *Order) noteApplied(then *callbacks) {
 	f := &o.following
 	first, advanced := !f.whole, f.applied != o.log.Index()
-	f.whole, f.applied = true, o.log.Index()
+	f.whole, f.applied, f.appliedIn = true, o.log.Index(), f.epoch.First
 	if first {
 		o.becomeWhole()
 	}
@@ -144,6 +145,7 @@ func (o *Order) ack() []byte {
 func (o *Order) becomeWhole() {
 	f := &o.following
 	o.marker.mark(o.log, true)
+	o.ledger.begin(logPlace{f.appliedIn, f.applied})
 	o.state.Refused = ""
 	o.wake()
 	if !f.unfinished {
@@ -222,6 +224,7 @@ func (o *Order) changeCopy(clear func() error) {
 	f.busy++
 	f.gaps++
 	o.doubts.Add(1)
+	o.wake() // commits now wait for a settlement
 	o.tasks.Go(func() {
 		err := clear()
 		o.mu.Lock()
@@ -240,6 +243,7 @@ func (o *Order) clearCopy() {
 	o.gate.Lock()
 	defer o.gate.Unlock()
 	o.log.Reset(view.Position{}, true)
+	o.ledger.reset()
 	o.ticks.reached.Store(0)
 	o.host.Copy.Clear()
 }

@@ -4,6 +4,7 @@ package order
 
 import (
 	"encoding/binary"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -31,8 +32,9 @@ type group struct {
 }
 
 type answer struct {
-	request *Request
-	reply   []byte
+	request   *Request
+	reply     []byte
+	hasEffect bool // else the request may as well run again
 }
 
 // The first byte of a mark.
@@ -41,9 +43,13 @@ const (
 	endMark   = replica.EndMark
 )
 
-// maxRecorded is the largest reply that an end mark includes. A request with a larger one is in doubt
-// if the primary is lost before it has answered.
-const maxRecorded = 1 << 20
+// The replies in an end mark go to every copy, so their size is bounded. A write with a larger reply is in doubt if
+// the link with the primary ends before that has arrived.
+const (
+	maxRecorded        = 1 << 20
+	maxRecordedOfWrite = 8 << 20
+	maxLongMark        = 32 << 20 // beyond it a mark takes only replies up to maxRecorded
+)
 
 // Gate returns the lock under which ordered regions are read and written: shared for one change, and
 // exclusively, between Begin and End, for several that belong together.
@@ -123,7 +129,7 @@ func (o *Order) closeGroup() (due bool) {
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
-		o.mark(g.endMark())
+		o.mark(o.recordAnswers())
 	}
 	g.marked = false
 	g.open.Store(false)
@@ -142,20 +148,36 @@ func (o *Order) closeGroup() (due bool) {
 	return answered
 }
 
-func (g *group) endMark() string {
+// recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.
+func (o *Order) recordAnswers() string {
+	g := &o.group
 	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
 	mark[0] = endMark
 	for _, a := range g.answers {
-		mark = binary.BigEndian.AppendUint64(mark, uint64(a.request.node))
-		mark = binary.AppendUvarint(mark, a.request.id)
-		if len(a.reply) > maxRecorded || !a.request.recordsReply() {
-			mark = append(mark, 0, 0)
+		included := a.request.recordsReply() && a.fitsAfter(len(mark))
+		if !included && !a.hasEffect {
 			continue
 		}
-		mark = binary.AppendUvarint(append(mark, 1), uint64(len(a.reply)))
-		mark = append(mark, a.reply...)
+		reply := ""
+		if included {
+			reply = stringOf(a.reply)
+		}
+		mark = binary.BigEndian.AppendUint64(mark, uint64(a.request.node))
+		mark = binary.AppendUvarint(mark, a.request.id)
+		mark = valuecodec.AppendText(append(mark, byte(bit(included))), reply)
+		if !a.request.Local() {
+			o.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
+		}
 	}
 	return string(mark)
+}
+
+// fitsAfter reports whether an end mark that has so many bytes takes the reply.
+func (a *answer) fitsAfter(bytes int) bool {
+	if len(a.reply) <= maxRecorded {
+		return true
+	}
+	return a.hasEffect && len(a.reply) <= maxRecordedOfWrite && bytes+len(a.reply) <= maxLongMark
 }
 
 func (o *Order) commitAnswers() {
@@ -170,7 +192,8 @@ func (o *Order) commitAnswers() {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		o.addCommit(commit{position: position, origin: origin, term: g.term, done: done}, &then)
+		patient := a.request.Local() && a.request.service.isPatient() // another origin inquires by itself
+		o.addCommit(commit{position: position, origin: origin, term: g.term, patient: patient, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0
@@ -195,19 +218,28 @@ func (o *Order) Apply(mark string, f func() error) error {
 	return err
 }
 
-// recordOutcomes notes which requests of this member have had an effect.
+// recordOutcomes notes which requests of this member have had an effect, and keeps the outcomes of others.
 func (o *Order) recordOutcomes(outcomes string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
 		node := cache.NodeID(r.Uint64())
-		c := o.calls.sent[r.Uvarint64()]
+		id := r.Uvarint64()
 		included := r.Byte() == 1
 		reply := r.Text()
 		o.noteOrigin(node)
-		if r.Bad != "" || node != o.config.Node || c == nil {
+		if r.Bad != "" {
+			return
+		}
+		if node != o.config.Node {
+			o.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)}) // the frame may be large
 			continue
 		}
+		c := o.calls.sent[id]
+		if c == nil {
+			continue
+		}
+		c.notBefore = o.log.Index() - 1
 		c.ran = !mutant.Off(mutant.RequestRunsOnce)
 		if included && !c.hasReply {
 			c.reply, c.hasReply = reply, true

@@ -27,6 +27,7 @@ type member struct {
 	clock          int64          // of its last heartbeat, until that has been passed on
 	clockAt        time.Time
 	acked          peerAck // the last that it has sent to this follower
+	confirmed      uint64  // calls.ended at the last confirmation on its link
 
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
@@ -68,7 +69,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 		o.members[m.id] = m
 	}
 	m.link, m.ordered = l, hello != nil
-	m.beaten = time.Time{}
+	m.beaten, m.confirmed = time.Time{}, 0
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
 	o.company.Store(true)

@@ -31,11 +31,12 @@ type Order struct {
 	end    context.CancelFunc
 	tasks  sync.WaitGroup
 
-	gate  gate.Gate
-	group group
-	queue queue
-	notes notes
-	ticks ticks
+	gate   gate.Gate
+	group  group
+	queue  queue
+	notes  notes
+	ticks  ticks
+	ledger ledger
 
 	term    atomic.Pointer[Term] // nil unless this member acts
 	writers atomic.Int64         // between Enter and Leave
@@ -43,6 +44,8 @@ type Order struct {
 	company atomic.Bool          // a member has a link, or has not been given up yet
 	loaded  atomic.Bool          // see SetLoaded
 	busy    atomic.Bool          // see PrimaryBusy
+
+	settlement atomic.Pointer[settlement] // the latest, or nil
 
 	leading     atomic.Bool   // it is the primary of the view
 	alone       atomic.Bool   // and has neither followers nor files
@@ -80,7 +83,7 @@ func New(c Config) *Order {
 	o.queue.poke = make(chan struct{}, 1)
 	o.queue.parked = map[requestKey]*Request{}
 	o.calls.sent = map[uint64]*Call{}
-	o.state.compatState = ownCompatState
+	o.state.compatState, o.state.Outcomes = ownCompatState, true
 	o.life, o.end = context.WithCancel(context.Background())
 	o.vacant = time.Now()
 	return o
@@ -150,7 +153,9 @@ func (o *Order) review() (next time.Duration) {
 	o.announce(now, true)
 	o.sendVotes()
 	o.advanceLocked(&then)
+	o.reviewSettlement(now)
 	o.reviewCalls(now, &then)
+	o.reviewOutcomes(now)
 	if invariant.Enabled {
 		o.checkRole()
 	}
@@ -238,6 +243,7 @@ const (
 	offerMessage
 	ackMessage
 	peerAckMessage
+	confirmMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -266,6 +272,8 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.receiveAck(m, &r, &then)
 	case peerAckMessage:
 		o.receivePeerAck(m, &r, &then)
+	case confirmMessage:
+		o.receiveConfirmation(m, &r)
 	case requestMessage:
 		o.takeRequest(m, &r)
 	case replyMessage:

@@ -32,6 +32,10 @@ const (
 	services
 )
 
+// isPatient reports whether a call that may have run waits for its outcome without a limit of time. The
+// callers of other services have an error for the doubt; see Term.CommitPatiently.
+func (s Service) isPatient() bool { return s == RESP }
+
 // A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Defer and Decline.
 type Handler func(r *Request)
 
@@ -47,12 +51,14 @@ type Request struct {
 
 	order *Order
 	requestKey
-	from     *member // nil: this member
-	node     cache.NodeID
-	claim    uint64
-	service  Service
-	withdraw func()        // of a request that is parked
-	after    func() []byte // see AnswerAfter
+	from      *member // nil: this member
+	node      cache.NodeID
+	claim     uint64
+	service   Service
+	began     uint64 // the index of the log before it ran
+	published bool
+	withdraw  func()        // of a request that is parked
+	after     func() []byte // see AnswerAfter
 }
 
 type requestKey struct {
@@ -71,10 +77,13 @@ const (
 )
 
 func statusOf(err error) status {
-	if err != nil {
-		return statusInDoubt
+	switch err {
+	case nil:
+		return statusDone
+	case errUndone: // a request is within one group, which a history has whole or not at all
+		return statusNotRun
 	}
-	return statusDone
+	return statusInDoubt
 }
 
 // Local reports whether the request is of this member.
@@ -89,11 +98,19 @@ func (r *Request) Answer(reply []byte) {
 		r.checkAnswer()
 	}
 	g := &r.order.group
-	g.answers = append(g.answers, answer{r, reply})
+	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.order.log.Index() != r.began})
 	g.bytes += len(reply)
 	if r.withdraw != nil {
 		delete(r.order.queue.parked, r.requestKey)
 	}
+}
+
+// Publishes puts the request into the log although it may write nothing, so that it does not run twice. It
+// returns the process that has its messages.
+func (r *Request) Publishes() cache.NodeID {
+	r.published = true
+	r.order.Changing()
+	return r.order.config.Node
 }
 
 // AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
@@ -243,6 +260,9 @@ func (o *Order) takeWithdrawal(from *member, in *valuecodec.Reader) {
 // bytesOf returns a view that must not be changed.
 func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
+// stringOf returns a view of bytes that never change.
+func stringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
 // A group ends after so many requests, or so much time. That bounds the wait of local clients at the gate, and lets
 // the followers apply one group while the next runs.
 const (
@@ -313,13 +333,14 @@ func (o *Order) runRequest(r *Request) {
 		r.Defer()
 		return
 	}
+	r.began = o.log.Index()
 	if r.service == emptyWrites {
 		o.Changing()
 		r.Answer(nil)
 		return
 	}
 	if r.service == barrier {
-		r.Answer(nil)
+		o.answerBarrier(r)
 		return
 	}
 	if r.service == RESP && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener

@@ -11,6 +11,7 @@ type State struct {
 	TooSmall bool   `json:"too_small,omitempty"` // see Room
 	Refused  string `json:"refused,omitempty"`   // why it takes no copy
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
+	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
 
 	// Of the primary; else zero.
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch

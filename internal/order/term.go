@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/order/view"
 )
 
 // A Term is a time in which this member acts as the primary.
 type Term struct {
 	order  *Order
 	claim  uint64
+	epoch  view.EpochID
 	doubts uint64 // Order.doubts at its beginning
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -71,7 +73,7 @@ const maxVacancy = 40 * time.Second
 var errNoPrimary = fmt.Errorf("%w: no node has become the primary within %v", cache.ErrLoading, maxVacancy)
 
 func (o *Order) beginTerm() {
-	t := &Term{order: o, claim: o.state.Claim, doubts: o.doubts.Load()}
+	t := &Term{order: o, claim: o.state.Claim, epoch: o.View().Epoch(), doubts: o.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	o.state.Acting, o.views.drained = true, false
 	o.term.Store(t)

@@ -177,6 +177,7 @@ func (o *Order) sendVotes() {
 
 // Ended is given a process that has provably ended.
 func (o *Order) Ended(process cache.NodeID) {
+	o.ledger.close(process)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if v := &o.views; v.machine != nil {

@@ -67,6 +67,7 @@ type client struct {
 	batch  batch
 	out    wire.Writer // replies that have not been handed to output
 	splice splice
+	held   *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
 	reading     readState
 	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget

@@ -159,25 +159,36 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 		c.session.MayWait()
 	}
 	c.trackReads(cmd, args)
+	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
 	from := c.run(cmd, args)
+	if held.kind != heldRead {
+		held.span = c.session.Turn.EndSpan()
+	}
 	if !cmd.Has(command.NoQueue) {
 		c.track.afterCommand()
 	}
 	if cmd.Has(command.Write | command.Atomic | command.NoQueue) {
 		c.session.ServeWaiters()
 	}
-	if waiter := c.session.TakeWaiter(); waiter != nil {
+	waiter := c.session.TakeWaiter()
+	if waiter != nil {
 		c.flushBeforeWait()
 		from = len(c.out.B)
 		c.awaitItem(waiter, cmd, args)
 		c.invalidateBlockedRead(cmd, args)
+		held.span = waiter.Span
 	}
-	if c.session.Turn.ReadsMayWait() {
+	ofPrimary := waiter != nil && waiter.Term != nil // its reply does not come from this copy, which may be in a refill
+	if !ofPrimary && c.session.Turn.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
 	if err := c.session.Finish(); err != nil {
 		c.out.Truncate(from)
 		c.fail(err)
+	}
+	if c.session.Turn.Uncommitted() {
+		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
+		c.commit.hold(cmd, held)
 	}
 	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
 }

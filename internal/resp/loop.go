@@ -286,6 +286,7 @@ func (p *polled) resume() callState {
 func (p *polled) answerReplied() (open bool) {
 	c := p.c
 	c.commit.ended(p.doubt)
+	p.doubt = nil
 	if c.sender.Pending() {
 		c.sender.Answer(p.reply, p.err)
 	}

@@ -74,6 +74,9 @@ func (c boundPath) attempt(b *redis.BoundRequest) {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
+	if c.session.Turn.Uncommitted() {
+		c.commit.add(heldReply{to: len(c.out.B), kind: heldOpaque})
+	}
 }
 
 // boundPoll is how often a bound pop is tried. It cannot wait at the primary, which sees only some of its keys.

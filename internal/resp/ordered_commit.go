@@ -54,9 +54,14 @@ func (c commitWait) leaveToLoop() bool {
 	return c.polled.awaited.Pending()
 }
 
-// ended follows a commit. After an error the replies are dropped, as they may be wrong.
+// ended follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
 func (c commitWait) ended(err error) {
-	if err != nil {
+	defer c.release()
+	if err == nil {
+		return
+	}
+	revised := c.revise(err)
+	if !revised {
 		c.out.Truncate(0)
 		forwardClient{c.client}.CloseInDoubt(err)
 	}

@@ -73,6 +73,24 @@ func (v *View) Contains(p Position) bool {
 	return false
 }
 
+// End returns the index up to which the primary's log continues that of an epoch. Unless exact, later records of
+// the epoch may have had an effect too: the files of a restart may have had them, or a fork has revoked their keys.
+func (v *View) End(of EpochID) (index uint64, exact bool) {
+	index, exact = math.MaxUint64, true
+	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
+		e := &v.Epochs[i]
+		if e.EpochID == of {
+			return index, exact
+		}
+		if e.First < of.First {
+			return 0, exact
+		}
+		index = min(index, e.Start.Index)
+		exact = exact && !e.Forced && !e.Lossy
+	}
+	return 0, false
+}
+
 // Earliest names a position by the epoch that wrote its last record.
 func (v *View) Earliest(p Position) Position {
 	for i := v.find(p.Epoch); i >= 0; i = v.parent(i) {

@@ -53,6 +53,8 @@ type Waiter struct {
 	Read
 	// Term is that in which a pop of an ordered region has blocked, and in which alone it is served; else nil.
 	Term *order.Term
+	// Span has the changes of such a pop, once it has been served.
+	Span order.Span
 
 	keys    []Key   // Read.Keys, resolved
 	regions Regions // that it reads or writes
@@ -191,7 +193,9 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 			continue
 		}
 		w.reply.BeginReply(!w.takes()) // then it can be repeated
+		w.session.Turn.BeginSpan()
 		answered, err := w.Try(w.session, &w.reply, w.Keys[slices.Index(w.keys, key)])
+		w.Span = w.session.Turn.EndSpan()
 		if refusal := w.reply.EndReply(); err == nil {
 			err = refusal
 		}

@@ -69,6 +69,9 @@ func (s *Session) acquire(access gate.Access, unlessBusy bool) error {
 		}
 		acquired = awaitGate(s, access, unlessBusy)
 	}
+	if unlessBusy { // the command begins only now, and what others have written meanwhile is not in its span
+		s.Turn.BeginSpan()
+	}
 	switch {
 	case !acquired:
 		return ErrScriptBusy

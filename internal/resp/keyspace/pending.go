@@ -55,6 +55,21 @@ func (t *Turn) UncommittedTerm() *order.Term {
 	return term
 }
 
+// BeginSpan precedes a command that may write.
+func (t *Turn) BeginSpan() {
+	if t.order != nil {
+		t.span = order.Span{From: t.order.Index()}
+	}
+}
+
+// EndSpan follows it. The span has no term if the session does not have the turn.
+func (t *Turn) EndSpan() order.Span {
+	if t.held != nil {
+		t.span.Term, t.span.To = t.held, t.order.Index()
+	}
+	return t.span
+}
+
 // A Commit is what the replies of a session wait for. After an error they must not be sent.
 type Commit struct {
 	order   *order.Order
@@ -88,15 +103,15 @@ func (t *Turn) TakeQuorate() bool {
 // Pending reports whether there is anything to wait for.
 func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 
-// Notify calls done as order.Term.Commit does.
+// Notify calls done as order.Term.CommitPatiently does.
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
 		c.order.CommitRead(c.ticket, done)
 	case c.ticket == 0 && !c.quorate:
-		c.term.Commit(done)
+		c.term.CommitPatiently(done)
 	default:
-		c.term.Commit(func(err error) { c.afterWrites(err, done) })
+		c.term.CommitPatiently(func(err error) { c.afterWrites(err, done) })
 	}
 }
 
@@ -114,7 +129,7 @@ func (c Commit) afterWrites(err error, done func(error)) {
 // Await is Notify for a caller that can wait.
 func (c Commit) Await(ctx context.Context) (err error) {
 	if c.term != nil {
-		err = c.term.Await(ctx)
+		err = c.term.AwaitPatiently(ctx)
 	}
 	if err == nil && c.quorate {
 		err = c.order.ConfirmReplicas()

@@ -18,6 +18,7 @@ type Turn struct {
 	uncommitted *order.Term // the first in which the session has run a command since its last commit
 	ticket      uint64      // the largest of what it has read without the turn, and may not show yet; see NoteRead
 	quorate     bool        // it has written under a minimum of replicas
+	span        order.Span  // of the current command; see BeginSpan
 }
 
 // errNoTurn refuses a write that no caller has expected to reach an ordered region.
