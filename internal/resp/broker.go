@@ -6,7 +6,9 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 
+	"lateral/cache"
 	"lateral/internal/mesh/bus"
 	"lateral/internal/order"
 	"lateral/internal/resp/command"
@@ -25,11 +27,13 @@ type broker struct {
 	open *heldMessages // that takes further messages, or nil
 	last *heldMessages // nil if all have been released
 
+	losses atomic.Uint64 // how often the subscribers of this node have missed messages
 }
 
 // heldMessages wait for one commit.
 type heldMessages struct {
 	term     *order.Term // nil if they only wait for earlier ones
+	losses   uint64      // broker.losses at its beginning
 	list     []message
 	released chan struct{}
 	receipt  bus.Receipt // valid after that
@@ -83,7 +87,7 @@ func (b *broker) add(m message, term *order.Term) (bus.Receipt, *heldMessages) {
 	}
 	if b.open == nil || (term != nil && term != b.open.term) {
 		b.server.config.Bus.Holding()
-		b.open = &heldMessages{term: term, released: make(chan struct{})}
+		b.open = &heldMessages{term: term, losses: b.losses.Load(), released: make(chan struct{})}
 		go b.release(b.open, b.last)
 		b.last = b.open
 	}
@@ -113,14 +117,21 @@ func (b *broker) release(h, earlier *heldMessages) {
 		s.config.Order.AwaitWhole()
 		if err := h.term.Await(context.Background()); err != nil { // the writes may count or not
 			h.list = nil
-			s.disconnectSubscribers("this host")
 			s.config.Bus.ReportLoss()
+			b.missed("this host")
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	overtaken := len(h.list) > 0 && h.losses != b.losses.Load() // their publishers may have gone on through other nodes
+	if overtaken {
+		s.disconnectSubscribers("this host")
+	}
 	for _, m := range h.list {
-		h.receipt.Add(b.sendLocked(m))
+		if !overtaken {
+			s.subscribers.deliver(subscriptionKind(m.topic.Kind), m.topic.Name, m.text)
+		}
+		h.receipt.Add(s.config.Bus.Publish(m.topic, m.text, command.MatchGlob))
 	}
 	h.list = nil
 	if b.last == h {
@@ -128,16 +139,43 @@ func (b *broker) release(h, earlier *heldMessages) {
 	}
 }
 
-// await returns when the messages so far are queued for their subscribers on all linked nodes.
-func (b *broker) await(ctx context.Context) {
+// missed is called when messages of a host may not have reached the subscribers of this node.
+func (b *broker) missed(host string) {
+	b.losses.Add(1)
+	b.server.disconnectSubscribers(host)
+}
+
+// awaitHeld returns when the messages that wait for a commit at present have been sent or dropped.
+func (b *broker) awaitHeld(ctx context.Context) {
 	b.mu.Lock()
 	held := b.last
 	b.mu.Unlock()
 	if held != nil {
 		held.await(ctx)
 	}
+}
+
+// settle returns when no message of another node can overtake those so far.
+func (b *broker) settle(ctx context.Context) {
+	b.awaitHeld(ctx)
+	b.server.config.Bus.Settle(ctx)
+}
+
+// awaitForwarded is settle on the node that has run a request with messages, which may have been deposed since.
+func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	peers := b.server.config.Bus
-	peers.Await(ctx, peers.Unacknowledged())
+	switch node {
+	case 0: // a primary of 7ef80dee
+		peers.Ask(ctx, b.server.primaryProcess(), verbDrain, "")
+	case peers.Node():
+		b.settle(ctx)
+	default:
+		lost := peers.Drain(ctx, node, verbDrain)
+		if lost {
+			b.missed("the primary")
+			peers.Settle(ctx)
+		}
+	}
 }
 
 func (h *heldMessages) await(ctx context.Context) bus.Receipt {
@@ -149,9 +187,11 @@ func (h *heldMessages) await(ctx context.Context) bus.Receipt {
 	}
 }
 
-// drain is await at the stop.
+// drain waits at the stop until the messages so far are queued for their subscribers on all linked nodes.
 func (b *broker) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), receiptTime)
 	defer cancel()
-	b.await(ctx)
+	b.awaitHeld(ctx)
+	peers := b.server.config.Bus
+	peers.Await(ctx, peers.Unacknowledged())
 }

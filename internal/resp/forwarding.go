@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/forward"
 	"lateral/internal/sleep"
@@ -99,7 +100,15 @@ func (f forwardClient) GiveUp(cause error)                        { f.c.giveUp(c
 func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.unlocked(wait) }
 
-func (f forwardClient) NotePublished() { f.c.peers.forwarded = true }
+func (f forwardClient) NotePublished(by cache.NodeID) {
+	f.c.peers.forwarded, f.c.peers.publisher = true, by
+}
+
+func (f forwardClient) AwaitPublished() {
+	if f.c.peers.forwarded {
+		f.c.peers.await(f.c)
+	}
+}
 
 func (f forwardClient) Failed(name []byte) {
 	s := f.c.server

@@ -199,12 +199,14 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), ownCopy)
 	}
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
+		awaitOwnMessages(c)
 		c.sender.Add(c.server.primary, cmd, args)
 		c.sender.Flush()
 		return false
 	}
 	ready = c.session.Turn.Take()
 	if !ready {
+		awaitOwnMessages(c)
 		c.bound.send(cmd, args)
 	}
 	return ready

@@ -54,14 +54,17 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
-	if c.peers.forwarded || c.peers.published() {
-		awaitMessagesBefore(c, cmd)
+	if c.peers.forwarded { // the next message may leave from this node
+		c.peers.await(c)
 	}
 	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
 	if !admitted {
 		return true
 	}
 	isPrimary := !c.sender.Pending() && c.session.Turn.Take() // pending commands come first
+	if !isPrimary && cmd.Has(command.Script|command.Executes) {
+		awaitOwnMessages(c)
+	}
 	refusal := c.checkReplicas(cmd, args)
 	switch {
 	case refusal != nil:
@@ -167,13 +170,15 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 	}
 }
 
-// awaitMessagesBefore keeps the order of a client's messages if the next may leave from another node than the last.
-func awaitMessagesBefore(c *client, cmd *command.Command) {
-	elsewhere := c.peers.published()
-	if c.server.config.Order.Acts() {
-		elsewhere = c.peers.forwarded
-	}
-	if elsewhere && cmd.Has(command.Script|command.Executes) {
+// awaitOwnMessages precedes a request whose messages leave from the primary, and must not overtake those that have
+// left from this node. They may be of another connection, as a publisher may use a pool.
+func awaitOwnMessages(c *client) {
+	if c.peers.published() {
 		c.peers.await(c)
+	}
+	if peers := c.server.config.Bus; peers.Unsettled() {
+		c.session.MayWait()
+		c.session.Turn.Leave()
+		peers.Settle(c.session.Context())
 	}
 }

@@ -36,7 +36,7 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 	s.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
 }
 
-func (s peerServer) Missed(peer string) { s.disconnectSubscribers(peer) }
+func (s peerServer) Missed(peer string) { s.broker.missed(peer) }
 
 func (s peerServer) Greet(send func(verb, text string)) {
 	if p := s.paused.Load(); p != nil && time.Now().Before(p.until) {
@@ -55,7 +55,12 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 		s.scripts.Apply(command.ScriptChange(change), text)
 	case verb == verbDrain:
 		go func() {
-			s.broker.await(context.Background())
+			s.broker.settle(context.Background())
+			reply("")
+		}()
+	case verb == bus.VerbFlush:
+		go func() {
+			s.broker.awaitHeld(context.Background())
 			reply("")
 		}()
 	case verb == verbArchive:
@@ -114,6 +119,7 @@ type peerWait struct {
 	messages  bus.Receipt
 	held      []*heldMessages // by this node's broker
 	forwarded bool            // messages of the primary's
+	publisher cache.NodeID    // that primary, or 0 if it has not named itself
 }
 
 func (w *peerWait) note(r bus.Receipt) { w.receipt.Add(r) }
@@ -135,7 +141,7 @@ func (w *peerWait) await(c *client) {
 	c.session.MayWait()
 	c.session.Turn.Leave()
 	if w.forwarded {
-		s.config.Bus.Ask(ctx, s.primaryProcess(), verbDrain, "")
+		s.broker.awaitForwarded(ctx, w.publisher)
 	}
 	for _, held := range w.held {
 		w.messages.Add(held.await(ctx))

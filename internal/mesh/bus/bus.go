@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"lateral/cache"
 	"lateral/internal/mesh"
@@ -34,6 +35,9 @@ type Config struct {
 type Bus struct {
 	config Config
 	meshes []*mesh.Mesh
+
+	owings  atomic.Uint64 // how often a peer has come to be owed messages; changed under mu
+	settled atomic.Uint64 // owings at the last Settle
 
 	mu        sync.Mutex // guards what follows, and the peers; no other lock is taken under it
 	server    Server
@@ -136,13 +140,17 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	return receipt
 }
 
-// ReportLoss has the peers call Server.Missed. As a message it outlasts a break of the link.
+// lossTopic is that of the message by which a peer calls Server.Missed. As a message it outlasts a break of the link.
+var lossTopic = Topic{Kind: Everything}
+
+// ReportLoss has the peers call Server.Missed. The caller tells its own subscribers next.
 func (b *Bus) ReportLoss() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
-		b.sendMessage(p, Topic{Kind: Everything}, "")
+		b.sendMessage(p, lossTopic, "")
 	}
+	b.fenceAll()
 }
 
 func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
@@ -150,6 +158,9 @@ func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	p.published++
 	if !p.linked() {
 		p.keep(r)
+		if t != lossTopic {
+			b.owe(p)
+		}
 		return receipt
 	}
 	p.links[0].CountMessages(0, 1, 0)

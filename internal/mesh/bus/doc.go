@@ -8,7 +8,8 @@
 // answer a client. So a subscription counts on all nodes once it is confirmed, and a message goes only where it is wanted.
 //
 // Messages are numbered, and a link that returns at once continues where the last one ended. After a longer break, or
-// a gap in the numbers, the Server is told that its subscribers may have missed some.
+// a gap in the numbers, the Server is told that its subscribers may have missed some. So it is before a message
+// that may have overtaken an earlier one of its publisher, which has left from another node (overtaking.go).
 //
 // # Format
 //

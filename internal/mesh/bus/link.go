@@ -107,7 +107,7 @@ func (l *link) handle(r *record) error {
 	if r.kind < openRecord || r.kind > holdingRecord || (needsTopic && !isTopic) {
 		return mesh.ProtocolErrorf("an unknown record of the bus")
 	}
-	server, news := l.note(r, topic)
+	server, news, fenced := l.note(r, topic)
 	if r.kind == messageRecord && topic.Kind == Everything {
 		r.kind = openRecord // both mean a gap
 	}
@@ -124,7 +124,11 @@ func (l *link) handle(r *record) error {
 	case servingRecord:
 		server.Greet(func(verb, text string) { l.send(record{kind: requestRecord, name: verb, body: text}) })
 	case messageRecord:
-		server.Deliver(topic, r.body)
+		if fenced {
+			server.Missed(l.peer.host)
+		} else {
+			server.Deliver(topic, r.body)
+		}
 	case requestRecord:
 		server.Handle(r.name, r.body, func(text string) {
 			if id != 0 {
@@ -141,13 +145,14 @@ func (l *link) send(r record) {
 	l.bus.send(l.peer, r)
 }
 
-// note updates the state of the peer, and reports whether the record is news to the Server.
-func (l *link) note(r *record, topic Topic) (_ Server, news bool) {
+// note updates the state of the peer, and reports whether the record is news to the Server, and
+// whether a message may have been overtaken.
+func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 	b, p := l.bus, l.peer
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p.from != l && r.kind != openRecord { // the peer has moved to another link
-		return nil, false
+		return nil, false, false
 	}
 	news = true
 	switch r.kind {
@@ -160,6 +165,9 @@ func (l *link) note(r *record, topic Topic) (_ Server, news bool) {
 		p.theirStream = strings.Clone(r.name)
 		news = restarted || r.number > p.received
 		l.message, p.received = r.number, max(p.received, r.number)
+		if news {
+			b.fenceAll()
+		}
 	case subscribersRecord:
 		topic.Name = strings.Clone(topic.Name)
 		p.subscribers.set(topic, int(min(r.number, math.MaxInt32)))
@@ -169,16 +177,28 @@ func (l *link) note(r *record, topic Topic) (_ Server, news bool) {
 		p.complete = true
 	case servingRecord:
 		p.serves = true
+		b.askToFlush(p)
 	case messageRecord:
 		l.message++
 		news = l.message > p.received
 		p.received = max(p.received, l.message)
+		if news && topic.Kind == Everything {
+			b.fenceAll()
+		}
+	case requestRecord:
+		if r.name == verbOvertakes {
+			b.noteOvertaking(r.body)
+			news = false
+		}
 	case replyRecord:
+		if r.number == p.fence {
+			p.fence = 0
+		}
 		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
 			delete(q.awaited, p.node)
 			q.replies = append(q.replies, Reply{p.host, strings.Clone(r.body)})
 			b.wake()
 		}
 	}
-	return b.server, news
+	return b.server, news, p.fence != 0
 }

@@ -42,15 +42,21 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
+	left        bool   // its last link has ended with a goodbye
+	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
+
+	// These are false while it is linked.
+	owed     bool // it has not acknowledged a message for which the publisher has been answered
+	forsaken bool // it was owed some, and is sent a gap in their place
 
 	absence *absence // nil while it is linked, and after the grace period
 }
 
 // An absence is the grace period after the end of a peer's last link.
 type absence struct {
-	link    *link
-	backlog int
-	left    bool
+	link     *link
+	backlog  int
+	reported bool // by the mesh, so peer.left is valid
 }
 
 func (p *peer) linked() bool { return len(p.links) > 0 }
@@ -64,7 +70,7 @@ func isControl(r record) bool { return r.kind != messageRecord }
 // keep queues a message for the next link, if there is room.
 func (p *peer) keep(r record) {
 	a := p.absence
-	if a == nil {
+	if a == nil || p.forsaken {
 		return
 	}
 	p.queue = append(p.queue, r)
@@ -105,6 +111,7 @@ func (b *Bus) linkUp(l *link) {
 		b.peers = append(b.peers, p)
 	}
 	l.peer, p.links, p.absence = p, append(p.links, l), nil
+	p.left, p.owed, p.forsaken = false, false, false
 	if len(p.links) == 1 {
 		b.open(p)
 	}
@@ -133,6 +140,7 @@ func (b *Bus) open(p *peer) {
 		head = append(head, record{kind: servingRecord})
 	}
 	p.queue, p.encoder = append(head, p.queue...), encoder{}
+	b.askToFlush(p)
 	p.links[0].Out.Wake()
 }
 
@@ -164,6 +172,9 @@ func (b *Bus) linkEnding(l *link) {
 		b.open(p)
 		return
 	}
+	if len(p.queue) > 0 {
+		b.owe(p)
+	}
 	a := &absence{link: l}
 	p.absence = a
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
@@ -175,7 +186,8 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Member() == u.Member {
-			p.absence.left = u.Left
+			p.left, p.absence.reported = u.Left, true
+			b.wake()
 		}
 	}
 }
@@ -197,7 +209,11 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	p.dropQueue()
 	p.absence = nil
 	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
-	harmless := !publishes || a.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	harmless := !publishes || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	if !harmless {
+		b.fenceAll()
+	}
+	b.wake()
 	server := b.server
 	b.mu.Unlock()
 	if !harmless && server != nil {

@@ -79,7 +79,8 @@ func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User),
 
 func (o *origin) Track(*command.Command, [][]byte) {}
 func (o *origin) Returned(forward.Unit)            { o.returned++ }
-func (o *origin) NotePublished()                   {}
+func (o *origin) NotePublished(cache.NodeID)       {}
+func (o *origin) AwaitPublished()                  {}
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }
 func (o *origin) CloseInDoubt(error)               { o.closing = true }

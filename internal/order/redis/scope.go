@@ -377,5 +377,7 @@ func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 }
 
 func (s *scope) Publish(args [][]byte, shard bool) (receivers int, err error) {
-	return s.config.Publish(s.session, args, shard, s.NotePublished)
+	return s.config.Publish(s.session, args, shard, s.notePublished)
 }
+
+func (s *scope) notePublished() { s.NotePublished(s.request.Publishes()) }

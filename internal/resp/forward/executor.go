@@ -8,6 +8,8 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -209,10 +211,18 @@ func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.o
 // isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.
 func isPublished(args [][]byte) bool { return len(args) == 1 }
 
-// NotePublished has the origin wait for the messages that this member publishes.
-func (c *Caller) NotePublished() {
+// publishedWord is followed by the member in such a mark, unless that is of 7ef80dee.
+const publishedWord = "PUBLISHED "
+
+func publisherOf(mark [][]byte) cache.NodeID {
+	node, _ := strconv.ParseUint(strings.TrimPrefix(string(mark[0]), publishedWord), 10, 64)
+	return cache.NodeID(node)
+}
+
+// NotePublished has the origin wait for the messages that this member, which is by, publishes.
+func (c *Caller) NotePublished(by cache.NodeID) {
 	if !slices.ContainsFunc(c.outcome.publish, isPublished) {
-		c.PublishAtOrigin([][]byte{[]byte("PUBLISHED")})
+		c.PublishAtOrigin([][]byte{strconv.AppendUint([]byte(publishedWord), uint64(by), 10)})
 	}
 }
 

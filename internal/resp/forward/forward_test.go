@@ -84,7 +84,8 @@ func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User),
 func (o *origin) Track(*command.Command, [][]byte)   {}
 func (o *origin) Failed([]byte)                      {}
 func (o *origin) Resumed(*command.Command, [][]byte) {}
-func (o *origin) NotePublished()                     {}
+func (o *origin) NotePublished(cache.NodeID)         {}
+func (o *origin) AwaitPublished()                    {}
 func (o *origin) SendReplies()                       {}
 func (o *origin) Abandoned() bool                    { return false }
 func (o *origin) Returned(forward.Unit)              {}

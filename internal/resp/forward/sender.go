@@ -31,8 +31,10 @@ type Client interface {
 	Failed(name []byte)
 	// Returned answers a unit that the other member cannot run without more of this one.
 	Returned(u Unit)
-	// NotePublished is called for a unit whose messages the other member is still delivering.
-	NotePublished()
+	// NotePublished is called for a unit whose messages a member is still delivering; by is 0 if that has
+	// not named itself. AwaitPublished waits for them, since the next call may go to another member.
+	NotePublished(by cache.NodeID)
+	AwaitPublished()
 	// SendReplies sends what has been written so far.
 	SendReplies()
 
@@ -244,6 +246,7 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	ks := s.runner.Session
 	ks.MayWait()
 	ks.Turn.Leave()
+	s.client.AwaitPublished()
 	target.NoteWrite(ks)
 	request, slow := s.encode(target, units)
 	return target.Call(ks.Context(), request, slow)
@@ -320,7 +323,7 @@ func (s *Sender) conclude(target Target, o *outcome) {
 	for _, args := range o.publish {
 		s.reportDenial(args)
 		if isPublished(args) {
-			s.client.NotePublished()
+			s.client.NotePublished(publisherOf(args))
 		}
 		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
 			s.runner.Run(cmd, s.out, args)

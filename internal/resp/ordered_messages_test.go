@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+// followNumbers reads until the message 0, or until it is disconnected. The numbers must rise, and only a
+// disconnection excuses a gap.
+func followNumbers(c *cluster.Cluster, host int, subscriber *respconn.Conn) {
+	for previous, gap := 0, ""; ; {
+		var n int
+		reply, err := subscriber.TryReceive()
+		fmt.Sscanf(reply, "[message c %d]", &n)
+		switch {
+		case errors.Is(err, os.ErrDeadlineExceeded):
+			c.T.Errorf("a subscriber on h%d has stayed connected, and got nothing after %d", host, previous)
+			return
+		case err != nil:
+			return
+		case n == 0 && gap != "":
+			c.T.Errorf("a subscriber on h%d has stayed connected, and got %s", host, gap)
+			return
+		case n == 0:
+			return
+		case n <= previous:
+			c.T.Errorf("a subscriber on h%d got %d after %d", host, n, previous)
+		case n > previous+1 && previous > 0:
+			gap = fmt.Sprint(n, " after ", previous)
+		}
+		previous = n
+	}
+}
+
+// publishNumbers takes turns between the ways that a message can take.
+func publishNumbers(conn *respconn.Conn, stop *atomic.Bool) {
+	for n := 1; !stop.Load(); n++ {
+		publish := fmt.Sprint("PUBLISH c ", n)
+		ways := [][]string{{publish}, {"MULTI", "INCR n", publish, "EXEC"}, {"INCR n", publish},
+			{fmt.Sprintf(`EVAL "return redis.call('publish', 'c', %d)" 0`, n)}}
+		reply := conn.Try(ways[n%len(ways)]...)
+		if reply == "" {
+			conn.T.Errorf("the publisher of message %d is disconnected", n)
+			return
+		}
+		if n > 20 {
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+	conn.Try("PUBLISH c 0")
+}
+
+// The fault begins at each step of the first messages, whose publisher is on host 3.
+func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
+	faults := map[string]func(c *cluster.Cluster){
+		"the primary is cut off": func(c *cluster.Cluster) { c.Isolate(1) },
+		"the primary is deaf":    func(c *cluster.Cluster) { deafen(c, 1) },
+		"a follower is cut off":  func(c *cluster.Cluster) { c.Isolate(2) },
+		"its host is cut off":    func(c *cluster.Cluster) { c.Isolate(3) },
+		"the followers lose their link": func(c *cluster.Cluster) {
+			time.Sleep(2 * time.Second)
+			c.Net.Cut(cluster.Addr(2), cluster.Addr(3))
+			c.Partition(2, 3)
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for step := 0; step < 24; step += lab.Count(3, 1) {
+				cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+					var clients sync.WaitGroup
+					var stop atomic.Bool
+					for _, host := range c.Running() {
+						subscriber := subscriberAt(c, host)
+						clients.Go(func() { followNumbers(c, host, subscriber) })
+					}
+					publisher := c.Client(3)
+					clients.Go(func() { publishNumbers(publisher, &stop) })
+					healing := time.After(3 * time.Second)
+					time.Sleep(time.Duration(step)*cluster.Hop + cluster.Hop/2)
+					fault(c)
+					<-healing
+					c.Heal()
+					time.Sleep(5 * time.Second)
+					stop.Store(true)
+					clients.Wait()
+				})
+			}
+		})
+	}
+}
+
+// The primary holds message 1 for a commit that only the publisher's host learns of.
+func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		publisher, earlier := c.Client(3), subscriberAt(c, 2)
+		publisher.Run("INCR n", "MULTI", "INCR n", "PUBLISH c 1")
+		c.Block(2, 1)
+		publisher.Send("EXEC")
+		time.Sleep(moment)
+		c.Isolate(1)
+		expectReplies(publisher, "[#2 #1]")
+		expectDisconnected(earlier)
+
+		time.Sleep(5 * time.Second)
+		var subscribers sync.WaitGroup
+		for _, host := range c.Running() {
+			subscriber := subscriberAt(c, host)
+			subscribers.Go(func() { followNumbers(c, host, subscriber) })
+		}
+		publisher.Run("PUBLISH c 2")
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		publisher.Run("PUBLISH c 0")
+		subscribers.Wait()
+
+		last := subscriberAt(c, 2)
+		c.Client(1).Run("PUBLISH c again")
+		expectMessage(last, "again")
+	})
+}
+
+func TestSubscribersOutlastAHandover(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		subscriber, publisher := subscriberAt(c, 2), c.Client(3)
+		var stop atomic.Bool
+		var publishing sync.WaitGroup
+		publishing.Go(func() { publishNumbers(publisher, &stop) })
+		c.Restart(1)
+		stop.Store(true)
+		publishing.Wait()
+		for n := 1; ; n++ {
+			got := subscriber.Receive()
+			if got == "[message c 0]" {
+				return
+			}
+			if got != fmt.Sprintf("[message c %d]", n) {
+				t.Fatalf("got %s in place of message %d", got, n)
+			}
+		}
+	})
+}
