@@ -133,11 +133,13 @@ step_mutants() {
   none "skipped" "$(results mutants | grep ^skip)"
 }
 
-# Schedules from seeds that are new at each run, and the saved plans with 20 seeds each. A failure prints how to repeat it.
+# Schedules and walks of the rules from seeds that are new at each run, and the saved plans with 20 seeds each.
+# A failure prints how to repeat it.
 step_simulation() {
   local status=0
   named internal/testutil/sim TestSchedules -from new -rounds 3600 || status=1
   named internal/testutil/sim TestRegressions -rounds 20 || status=1
+  named internal/order/view TestRandomWalks -first-walk "$SRANDOM" -walks 2000 || status=1
   return $status
 }
 

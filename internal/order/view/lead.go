@@ -17,7 +17,9 @@ func (m *Machine) lead(out *Output) {
 	if !unfit {
 		m.fitAt = m.now
 	}
-	blocked := sealed && (m.attempts > 2 || m.cannotVote()) // the ballot may be one that only its rival can complete
+	// The ballot may be one that only a rival or a former delegate can complete.
+	m.delegated = m.delegated || m.delegate() != 0
+	blocked := (sealed && m.cannotVote()) || ((sealed || m.delegated) && m.attempts > 2)
 	switch {
 	case blocked, m.resigns():
 		m.over = true

@@ -5,7 +5,6 @@ package view
 import (
 	"cmp"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"time"
 )
@@ -123,6 +122,7 @@ type viewState struct {
 	free        bool  // as of the last step: it may do so
 	ableSince   Time  // since when it could win a ballot; 0 if it cannot
 	proposal    *View // of this process; it may be decided at any later time
+	delegated   bool  // another host has been asked to campaign for that
 	attempts    int
 	retryAt     Time
 }
@@ -246,6 +246,7 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	case m.renews(p):
 	case m.free && m.isReleased():
 		m.sealed = true
+		m.awaitTurn(p.ID)
 	default:
 		return false
 	}
@@ -253,9 +254,20 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 	return true
 }
 
+// awaitTurn has the voters of a ballot that does not get through campaign in the order of the list. Perhaps only one
+// of them can win, and with timers of their own it could meet another at each of its attempts.
+func (m *Machine) awaitTurn(after HostID) {
+	if m.attempts <= 2 {
+		return
+	}
+	ring := slices.DeleteFunc(m.View.Voters(), func(id HostID) bool { return id != after && !m.isFree(m.View.Host(id)) })
+	turns := len(ring) | 1 // odd, so that two which have campaigned together wait for different times
+	distance := (slices.Index(ring, m.Host) - slices.Index(ring, after) + turns) % turns
+	m.retryAt = m.now + m.config.Lease/16*time.Duration(distance*min(m.attempts+1, 8))
+}
+
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
 // The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
-// They also vary, or the host with the longest log could meet a faster one at each of its attempts.
 func (m *Machine) campaign(out *Output, proposal *View) {
 	if m.Abstains() && m.retryAt != 0 { // the last attempt has not left this host yet
 		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
@@ -266,9 +278,6 @@ func (m *Machine) campaign(out *Output, proposal *View) {
 	m.attempts++
 	place := slices.Index(m.View.Voters(), m.Host)
 	eighths := min(m.attempts+1, 8) + place*min(m.attempts, 2)
-	if m.attempts > 2 {
-		eighths += 2 * int(rand.NewPCG(uint64(m.self.Process), uint64(m.attempts)).Uint64()%3)
-	}
 	m.retryAt = m.now + m.config.Lease/8*time.Duration(eighths)
 	m.Voted = true
 	out.Campaign, out.Proposal = true, proposal

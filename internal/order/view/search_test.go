@@ -92,6 +92,21 @@ func TestRandomWalks(t *testing.T) {
 	}
 }
 
+// The disk of the primary returns at any moment of the ballot that it has left to another voter.
+func TestSearchWhileADelegateCampaigns(t *testing.T) {
+	w := newWorld("ddde")
+	for _, step := range []string{"hang 0", "kill 3", "slow 2 1", "slow 1 2"} {
+		w.play(step)
+	}
+	for end := w.now + lease; w.now < end; w.next() {
+		for _, other := range []string{"crash 1", "crash 2"} {
+			branch := w.clone()
+			branch.play(other)
+			search(t, branch, 0)
+		}
+	}
+}
+
 // The votes grow from two to three while the primary is killed. The third host may be the only one to know of it.
 func TestSearchWhileAHostReturns(t *testing.T) {
 	w := newWorld("ddd")

@@ -185,15 +185,17 @@ func (w *world) end(i int, proof bool) {
 	if h.hung != nil {
 		h.record, h.stored, h.ballotOf = h.hung.record, h.hung.ballot, h.hung.record.View.ID()
 	}
+	losesWrites := h.full != nil || h.ephemeral
 	if h.full != nil {
 		h.log, h.epoch = h.full.log, h.full.epoch
-		w.forked = w.forked || !slices.ContainsFunc(w.hosts, func(h host) bool { return strings.HasPrefix(h.log, w.answered) })
 	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
 	h.hung, h.full, h.votes, h.founder = nil, nil, nil, false
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
+	isKept := slices.ContainsFunc(w.hosts, func(h host) bool { return strings.HasPrefix(h.log, w.answered) })
+	w.forked = w.forked || (losesWrites && !isKept)
 }
 
 func (h *host) openBallot() *ballot.Ballot {
@@ -337,12 +339,15 @@ func (w *world) campaign(i int) {
 
 func (w *world) beginEpoch(h *host) {
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
-	if h.out.Leads {
-		h.epoch = h.machine.View.Epoch()
-		longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
-		restarted := h.machine.View.Epochs[len(h.machine.View.Epochs)-1].Lossy
-		timed := longSilence && (!restarted || w.config.TakeoverAtStart)
+	v := h.machine.View
+	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
+	timed := longSilence && (!v.Epochs[len(v.Epochs)-1].Lossy || w.config.TakeoverAtStart)
+	switch {
+	case h.out.Leads:
+		h.epoch = v.Epoch()
 		w.forked, h.takeover = w.forked || timed || h.takeover, false
+	case h.stopping: // it may have taken over for another copy
+		w.forked = w.forked || timed
 	}
 }
 
