@@ -72,7 +72,7 @@ func TestChild(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		t.Fatal(err)
 	}
-	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour} {
+	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour, survivalFlavour} {
 		Run(t, plansOf(flavour, 1)[0], nil) // what is made once in a process is made now
 	}
 	out := json.NewEncoder(os.Stdout)
@@ -94,6 +94,9 @@ func TestChild(t *testing.T) {
 		sum.Slowest = max(sum.Slowest, r.Settled)
 		for k, n := range p.Faults() {
 			sum.Faults[k] += n
+		}
+		for _, event := range r.Events {
+			sum.Faults[event]++
 		}
 		if len(r.Broken) > 0 || o.Traces {
 			out.Encode(report{Seed: seed, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History})

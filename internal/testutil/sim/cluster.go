@@ -41,6 +41,7 @@ type cluster struct {
 	ops     []*Op
 	source  source
 	broken  []string       // what is wrong, in words
+	events  []string       // see count
 	working sync.WaitGroup // nodes that end
 	acting  sync.WaitGroup // applications
 	trace   trace
@@ -57,6 +58,8 @@ type host struct {
 	now  *life        // who runs there; nil: nobody
 
 	idle atomic.Int64 // until when its clients send nothing
+
+	invitedBy []string // the addresses in its invitation, in flavour survival
 
 	files string // where the node's disk is; "": it has none yet
 	kept  []kept // what that has to have at the next start
@@ -132,7 +135,7 @@ func newCluster(p *Plan, log *slog.Logger) *cluster {
 	c.net.Seed(p.Seed + 1)
 	for i := 1; i <= MaxNodes; i++ {
 		c.hosts[i].addr = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
-		if p.isDefault() {
+		if p.isInvited() {
 			c.hosts[i].addr = defaultAddr(i)
 		}
 		c.net.Host(c.hosts[i].addr)
@@ -209,7 +212,7 @@ func (c *cluster) start(n int) error {
 	if c.at(n) != nil {
 		return fmt.Errorf("node %d runs already", n)
 	}
-	cfg, err := c.p.config(n, func(host int) bool { return c.at(host) != nil })
+	cfg, err := c.config(n)
 	if err != nil {
 		return err
 	}
@@ -221,15 +224,18 @@ func (c *cluster) start(n int) error {
 	c.started++
 	c.mu.Unlock()
 	l := &life{number: number, host: n, began: c.now(), seen: map[string]*sight{}, gone: make(chan struct{}),
-		out: &outlet{host: c.net.Host(h.addr).Process(), slow: &h.slow, multicast: c.p.Set.Multicast}}
+		out: &outlet{Resolver: c.net, host: c.net.Host(h.addr).Process(), slow: &h.slow, multicast: c.p.Set.Multicast}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
 	config := lateral.Config{Service: "sim", Host: fmt.Sprint("h", n), CCF: cfg, Network: l.out, Now: h.wallClock, Logger: c.log.With("node", l)}
 	if c.p.hasStateDir() {
 		config.Network, config.StateDir = outletWithDisk{l.out, c.power.disks[n].Mount()}, stateDir
 	}
-	if c.p.isDefault() {
+	if c.p.isInvited() {
 		config.MaxMemory, config.Now = defaultMemory, ticking(h.wallClock, c.p.Set.Tick)
+	}
+	if c.p.Set.FullMemory {
+		config.MaxMemory = smallMemory
 	}
 	l.node, err = lateral.Open(ctx, config)
 	if err != nil {
@@ -237,7 +243,7 @@ func (c *cluster) start(n int) error {
 		return err
 	}
 	l.member = l.id()
-	if c.p.isOrdered() || c.p.persists() {
+	if c.p.isOrdered() || c.p.persists() || c.p.isSurvival() {
 		if err := c.serveRESP(l); err != nil {
 			return errors.Join(err, l.node.Close())
 		}

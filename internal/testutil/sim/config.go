@@ -66,11 +66,27 @@ var baseConfig = sync.OnceValues(func() (*ccf.Config, error) {
 	return ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(ccfText)})
 })
 
-// config is what node n is opened from. runs reports whether a host has a node.
-func (p *Plan) config(n int, runs func(host int) bool) (*ccf.Config, error) {
-	if p.isDefault() {
-		return invitedConfig(n > 1, p.isWitness(n))
+// config is what node n is opened from.
+func (c *cluster) config(n int) (*ccf.Config, error) {
+	keys := map[string]string{}
+	if c.p.isWitness(n) {
+		keys[invitation.Endpoint+"Witness"] = "true"
 	}
+	switch {
+	case c.p.isDefault():
+		return invitedConfig(defaultInviters(n > 1), keys)
+	case c.p.isSurvival():
+		keys["jcs.default.cacheattributes.PersistWait"] = shortPersistWait.String()
+		if c.p.Set.Takeover != "" {
+			keys[invitation.Endpoint+"TakeoverAfter"] = c.p.Set.Takeover
+		}
+		return invitedConfig(c.hosts[n].invitedBy, keys)
+	}
+	return c.p.listedConfig(n, func(host int) bool { return c.at(host) != nil })
+}
+
+// listedConfig is that of a node that lists its peers. runs reports whether a host has a node.
+func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error) {
 	base, err := baseConfig()
 	if p.onDisk(n) {
 		base, err = diskConfig()

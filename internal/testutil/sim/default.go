@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"maps"
 	"net/netip"
 	"sync"
 	"time"
@@ -26,7 +27,12 @@ const (
 
 func (p *Plan) isDefault() bool { return p.Flavour == defaultFlavour }
 
-func (p *Plan) hasStateDir() bool { return p.persists() || (p.isOrdered() && !p.Set.Stateless) }
+// isInvited reports whether the hosts are what lateral invite and lateral join make.
+func (p *Plan) isInvited() bool { return p.isDefault() || p.isSurvival() }
+
+func (p *Plan) hasStateDir() bool {
+	return p.persists() || p.isInvited() || (p.isOrdered() && !p.Set.Stateless)
+}
 
 // defaultAddr is reserved for documentation, because an invited node skips the addresses of the real machine.
 func defaultAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{198, 51, 100, byte(host)}) }
@@ -35,17 +41,23 @@ var defaultInvitation = invitation.New("sim", []string{netip.AddrPortFrom(defaul
 
 // DefaultConfig returns the settings of the host that has invited, or of one that has joined, with the
 // databases 0 and 1. A test of package cli compares them with what the commands and lateral run make.
-func DefaultConfig(joined bool) (*ccf.Config, error) { return invitedConfig(joined, false) }
+func DefaultConfig(joined bool) (*ccf.Config, error) {
+	return invitedConfig(defaultInviters(joined), nil)
+}
 
-func invitedConfig(joined, witness bool) (*ccf.Config, error) {
+func defaultInviters(joined bool) []string {
+	if joined {
+		return defaultInvitation.Addresses
+	}
+	return nil
+}
+
+// invitedConfig returns the settings of a host whose invitation has some addresses, with further keys.
+func invitedConfig(addresses []string, more map[string]string) (*ccf.Config, error) {
 	v := defaultInvitation
-	if !joined {
-		v.Addresses = nil
-	}
+	v.Addresses = addresses
 	keys := v.Overrides()
-	if witness {
-		keys[invitation.Endpoint+"Witness"] = "true"
-	}
+	maps.Copy(keys, more)
 	c, err := ccf.Options{Overrides: keys}.Parse(ccf.Source{Name: "cache.ccf", Data: []byte(invitation.Regions)})
 	if err != nil {
 		return nil, err

@@ -84,7 +84,7 @@
 //   - If two hosts are cut for longer than TakeoverAfter, the history with more writes stays linearizable, and of
 //     the other only the log-outs remain (ordered_diverge.go).
 //
-// Of the cluster that lateral invite and lateral join make (flavour default, over half of all schedules): mostly two
+// Of the cluster that lateral invite and lateral join make (flavour default, nearly half of all schedules): mostly two
 // hosts with the product's own settings, TLS and simulated disks, with and without multicast. Clocks differ a little,
 // and advance while a command runs. It has the same judges, and all troubles that are shorter than TakeoverAfter.
 // Its clients do more (default_clients.go, default_keys.go):
@@ -94,6 +94,16 @@
 //   - A transaction or script sees one instant, so a rate limiter never lacks its TTL.
 //   - A key ends when its TTL does. One that is renewed in its last moments, or renamed, has its value and its
 //     TTL on every host as soon as that is answered, and at the end.
+//
+// Of invited clusters whose circumstances are drawn independently of each other (flavour survival, survival.go): the
+// order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss, hosts that join, leave
+// or are removed, full memory and a password.
+//
+//   - What status says that the cluster survives is made to happen: the loss of hosts, a split, or a restart of all
+//     (judge_survival.go).
+//   - A connected majority with a current copy comes to serve without an operator (judge_progress.go).
+//   - An answered write is kept, unless no rule could have prevented its loss (judge_kept.go). No client is served
+//     without the password.
 //
 // Of regions with Persist on 1, 2, 3 or 5 hosts with simulated disks (flavours power and power-ordered). Hosts stop,
 // are killed or lose power, singly and all, also while they read their files, merge them or write a snapshot. They
@@ -132,8 +142,8 @@
 // # Not imitated
 //
 // Peers of older versions, the event loops of the RESP server, and processes that stop without their host.
-// Only flavour default has TLS and multicast; in the others every node lists its peers. The seeded build has cheap
-// stand-ins for the elliptic curves of TLS (overlay_test.go).
+// Only the flavours default and survival have TLS and multicast; in the others every node lists its peers. The seeded
+// build has cheap stand-ins for the elliptic curves of TLS (overlay_test.go).
 //
 // # Running it
 //

@@ -72,8 +72,9 @@ func TestGateRunsDefaultCluster(t *testing.T) {
 			pairs++
 		}
 	}
-	if defaults := counts[defaultFlavour]; 2*defaults < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
-		t.Error("want every flavour, the default cluster in half of the schedules, and two hosts in two thirds of those")
+	defaults := counts[defaultFlavour]
+	if 2*(defaults+counts[survivalFlavour]) < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
+		t.Error("want every flavour, an invited cluster in half of the schedules, and two hosts in two thirds of flavour default")
 	}
 	t.Logf("%d schedules, %d with two default hosts: %v", rounds, pairs, counts)
 }

@@ -63,12 +63,12 @@ func (c *cluster) staysAway(l *life, at time.Duration) bool {
 }
 
 // mayBeLost reports whether a loss before a view may have taken a change.
-func (ch *change) mayBeLost(v *view, losses []period) bool {
+func (ch *change) mayBeLost(v *dataView, losses []period) bool {
 	return slices.ContainsFunc(losses, func(p period) bool { return p.from <= ch.ended && ch.began <= p.to && p.to <= v.ended })
 }
 
 // binds reports whether a view has to show a change.
-func (ch *change) binds(v *view, losses []period) bool {
+func (ch *change) binds(v *dataView, losses []period) bool {
 	return ch != nil && ch.effective && ch.ended < v.began && !ch.mayBeLost(v, losses)
 }
 

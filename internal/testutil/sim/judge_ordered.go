@@ -160,7 +160,7 @@ func (c *cluster) judgeLinearizable(final map[string]cache.Element) {
 
 // primariesDiffer says why the nodes do not agree on one primary, or returns "".
 func (c *cluster) primariesDiffer(nodes []*life) string {
-	if !c.p.isOrdered() && !c.p.has("KeptOrd") {
+	if !c.p.isOrdered() && !c.p.has("KeptOrd") && !c.p.isSurvival() {
 		return ""
 	}
 	names := map[string]bool{}

@@ -77,7 +77,7 @@ func (c *cluster) judgePower() {
 		c.judgeHistory()
 		return
 	}
-	views := slices.DeleteFunc(slices.Clone(c.power.views), func(v *view) bool { return !c.isComplete(v) })
+	views := slices.DeleteFunc(slices.Clone(c.power.views), func(v *dataView) bool { return !c.isComplete(v) })
 	for _, it := range c.power.items {
 		c.judgeItem(it, views)
 	}
@@ -87,7 +87,7 @@ func (c *cluster) judgePower() {
 }
 
 // isComplete reports whether a view has to show all that has been kept.
-func (c *cluster) isComplete(v *view) bool {
+func (c *cluster) isComplete(v *dataView) bool {
 	if v.began > c.p.End+mergeTime {
 		return true
 	}
@@ -152,11 +152,11 @@ func (c *cluster) keptSince(ch *change) time.Duration {
 	return since
 }
 
-func isDue(since time.Duration, v *view) bool { return since < v.began-spreadTime }
+func isDue(since time.Duration, v *dataView) bool { return since < v.began-spreadTime }
 
-func (ch *change) mayPrecede(v *view) bool { return ch != nil && ch.began <= v.ended }
+func (ch *change) mayPrecede(v *dataView) bool { return ch != nil && ch.began <= v.ended }
 
-func (c *cluster) judgeItem(it *item, views []*view) {
+func (c *cluster) judgeItem(it *item, views []*dataView) {
 	for _, v := range c.power.views {
 		if _, known := it.written.held[v.life]; !known && v.words[it.name] {
 			it.written.held[v.life] = v.ended
@@ -197,7 +197,7 @@ func (c *cluster) isFilledBySmallPeer(ch *change) bool {
 	return small && (blind || ch.life.power.warned != 0)
 }
 
-func (v *view) partsOf(it *item) (found int) {
+func (v *dataView) partsOf(it *item) (found int) {
 	for _, part := range it.parts {
 		if v.words[part] {
 			found++
@@ -207,7 +207,7 @@ func (v *view) partsOf(it *item) (found int) {
 }
 
 // counts reports whether the counter of a host is in a range, without its end.
-func (v *view) counts(host, from, to int) bool {
+func (v *dataView) counts(host, from, to int) bool {
 	for number := from; number < to; number++ {
 		if v.words[counterWord(host, number)] {
 			return true
@@ -217,7 +217,7 @@ func (v *view) counts(host, from, to int) bool {
 }
 
 // isOver reports whether the lifetime of an item may have ended, and whether it must have.
-func (it *item) isOver(v *view, prolonged bool) (may, must bool) {
+func (it *item) isOver(v *dataView, prolonged bool) (may, must bool) {
 	lifetime := it.lifetime
 	if lifetime == 0 {
 		lifetime = longLife
@@ -228,7 +228,7 @@ func (it *item) isOver(v *view, prolonged bool) (may, must bool) {
 }
 
 // isOverruled reports whether a change has been on a stranded host only, which has come back to a node that went on.
-func (c *cluster) isOverruled(ch *change, v *view) bool {
+func (c *cluster) isOverruled(ch *change, v *dataView) bool {
 	writer := ch.life
 	if writer.power.stranded == 0 || ch.began < writer.power.stranded || v.life == writer {
 		return false
@@ -248,7 +248,7 @@ func (c *cluster) isOverruled(ch *change, v *view) bool {
 }
 
 // judgeCounter wants no view to show an older value than one that has been kept.
-func (c *cluster) judgeCounter(host int, changes []*change, views []*view) {
+func (c *cluster) judgeCounter(host int, changes []*change, views []*dataView) {
 	for number, ch := range changes {
 		since := c.keptSince(ch)
 		for _, v := range views {

@@ -26,7 +26,8 @@ var flavours = []struct {
 	share int // of the seeds
 	make  func(*maker)
 }{
-	{defaultFlavour, 215, (*maker).defaultCluster},
+	{defaultFlavour, 170, (*maker).defaultCluster},
+	{survivalFlavour, 45, (*maker).survival},
 	{orderedFlavour, 4, (*maker).ordered},
 	{cutsFlavour, 4, (*maker).orderedCuts},
 	{powerFlavour, 2, (*maker).power},

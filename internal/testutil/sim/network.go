@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"lateral/beacon"
+	"lateral/internal/discovery"
 	"lateral/internal/testutil/memnet"
 )
 
 // outlet is the network of one process for as long as that lives.
 type outlet struct {
+	discovery.Resolver
 	host *memnet.Host
 	dead atomic.Bool
 	slow *atomic.Int64 // ns before each read, of the machine

@@ -80,6 +80,9 @@ func isError(reply string) bool {
 func (o *call) answered() bool { return o.err == nil && !o.refused() }
 
 func (o *call) String() string {
+	if o.kind == note && o.life == nil {
+		return fmt.Sprint(o.began, " ", o.request)
+	}
 	outcome := o.reply
 	if o.err != nil {
 		outcome = o.err.Error()

@@ -50,7 +50,7 @@ func (c *cluster) serveRESP(l *life) error {
 		return &keyspace.Memory{Region: b.DirectMemory(), Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
 	server, err := resp.New(resp.Config{Map: databases, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
-		OnDemand: onDemand, Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
+		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ type respConn struct {
 }
 
 func (c *cluster) dialRESP(l *life) (*respConn, error) {
-	addr := c.hosts[l.host].addr
+	addr := l.out.Addr()
 	conn, err := c.net.Host(addr).Dial(c.ctx(), netip.AddrPortFrom(addr, respPort).String())
 	if err != nil {
 		return nil, err

@@ -59,6 +59,11 @@ type Settings struct {
 	Multicast bool          // the network passes it
 	Tick      time.Duration // by which each reading advances a wall clock
 	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
+
+	// Of flavour survival, beside Witness, Takeover, Sync and Multicast.
+	Named      bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
+	Password   bool `json:",omitempty"`
+	FullMemory bool `json:",omitempty"` // keys with a TTL are evicted for each write
 }
 
 // DefaultSettings are what a story starts from.
@@ -94,7 +99,7 @@ func DefaultSettings() Settings {
 //	clock ROLE TIME         its wall clock is off by so much
 //	diverge ROLE FOR        two hosts are cut for longer than TakeoverAfter, and this one writes more
 //	outage HOW APART GAP    all hosts end by stop, exit or crash, APART after each other, and are started GAP later
-//	dwindle HOW             all hosts but one end in turn by stop, exit or silence, and then return
+//	dwindle HOW             as many hosts as the cluster can spare end in turn by stop, exit or silence, and then return
 //	await                   waits until the cluster has recovered from all of that
 //	slow N TIME             node N waits so long before each read; 0s ends it
 //	skew N TIME             the wall clock of node N is off by so much
@@ -107,6 +112,18 @@ func DefaultSettings() Settings {
 //	damage N                a byte in one of its files is inverted
 //	erase N                 it gets an empty disk
 //	clone M N               it gets a copy of the disk of M
+//	assemble                in flavour survival, like the next eleven: waits for the new cluster, and sets it up
+//	down WHO HOW            a running host ends by stop, exit or crash. WHO is primary, lossy, all or an index
+//	up INDEX DISK ADDRESS   a host that is off starts with its own, an old or an empty disk, at the same or a new address
+//	spoil WHO HOW, mend     its disk becomes full, hanging or failing; all disks are good again
+//	lossy WHO PERCENT       it loses packets, until heal
+//	isolate WHO             it is cut off, until heal
+//	join, leave WHO, expel INDEX   the list of hosts changes, the last by lateral remove
+//	probe read|write        a client tries each host
+//	progress                a majority with a current copy has to serve
+//	lose WHO HOW            as many hosts fail as status allows, among them this one
+//	split WHO TIME          it is parted from the others, perhaps with some more, if status allows that
+//	restart HOW APART ADDRESS   all hosts end and start in any order, if status allows that
 //	own N                   the floating address moves to the host of node N; its connections end
 //	spread                  the floating address leads each dial to another host
 //	behind N M              node N, before its start, is in a container on the host of node M: others see M's
@@ -145,7 +162,9 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3},
 	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0},
-	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2}}
+	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
+	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
+	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
 
 func parseStep(words []string) (Step, error) {
 	background := len(words) > 0 && words[0] == "go"

@@ -27,8 +27,8 @@ type change struct {
 	held      map[*life]time.Duration // since when
 }
 
-// A view is all that a node has answered to one transaction of reads.
-type view struct {
+// A dataView is all that a node has answered to one transaction of reads.
+type dataView struct {
 	*call
 	words map[string]bool
 }
@@ -245,7 +245,7 @@ func counterWord(host, number int) string { return fmt.Sprintf("r%d=%d", host, n
 
 func (u *user) view() {
 	u.c.noteWarnings(u.life)
-	v := &view{call: u.send(viewRequests...), words: map[string]bool{}}
+	v := &dataView{call: u.send(viewRequests...), words: map[string]bool{}}
 	if !v.answered() {
 		return
 	}

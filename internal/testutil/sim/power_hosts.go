@@ -34,7 +34,7 @@ type powerRun struct {
 	lacking  [MaxNodes + 1]bool   // its files are damaged, gone or another host's, and have not been filled
 	blind    []period             // in which a host with such files may have taken them for the cluster's
 	items    []*item
-	views    []*view
+	views    []*dataView
 	counters [MaxNodes + 1][]*change
 }
 

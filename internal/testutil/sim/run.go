@@ -23,6 +23,7 @@ type Result struct {
 	Settled time.Duration
 	Ops     int
 	History []string // what applications did
+	Events  []string // for the statistics of a series
 }
 
 // trace sums up a run.
@@ -45,32 +46,15 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 	synctest.Test(t, func(*testing.T) {
 		c := newCluster(p, log)
 		defer c.close()
-		if p.isOrdered() {
-			c.acting.Go(c.supervise)
-		}
-		for _, s := range p.Steps {
-			time.Sleep(s.At - c.now())
-			c.notice()
-			if err := c.step(s); err != nil {
-				c.breaks("step %q: %v", s, err)
-			}
-		}
-		time.Sleep(p.End - c.now())
-		if p.isOrdered() {
-			c.endOrdered()
-		}
-		c.calm()
-		c.acting.Wait()
-		c.working.Wait()
-		r.Settled = c.settle()
-		if p.persists() {
-			c.judgePower()
+		if p.isSurvival() {
+			newSurvivalRun(c).play()
 		} else {
-			c.judge()
+			r.Settled = c.play()
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		r.Broken, r.Trace, r.Ops = c.broken, c.trace.sum, len(c.ops)+len(c.ordered.calls)
+		r.Events = c.events
 		if len(r.Broken) > 0 {
 			for _, o := range c.ops {
 				r.History = append(r.History, o.String())
@@ -84,6 +68,35 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 		}
 	})
 	return r
+}
+
+// play carries out the steps and judges the outcome. It returns how long the nodes took to agree.
+func (c *cluster) play() (settled time.Duration) {
+	p := c.p
+	if p.isOrdered() {
+		c.acting.Go(c.supervise)
+	}
+	for _, s := range p.Steps {
+		time.Sleep(s.At - c.now())
+		c.notice()
+		if err := c.step(s); err != nil {
+			c.breaks("step %q: %v", s, err)
+		}
+	}
+	time.Sleep(p.End - c.now())
+	if p.isOrdered() {
+		c.endOrdered()
+	}
+	c.calm()
+	c.acting.Wait()
+	c.working.Wait()
+	settled = c.settle()
+	if p.persists() {
+		c.judgePower()
+	} else {
+		c.judge()
+	}
+	return settled
 }
 
 func (c *cluster) step(s Step) error {

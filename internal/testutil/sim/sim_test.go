@@ -18,7 +18,7 @@ import (
 var (
 	roundsFlag   = flag.Uint64("rounds", 0, "run this many schedules with the seeded runtime, in one process per core")
 	seedFlag     = flag.String("seed", "", "run one schedule and print all of it (4711), or a range and print those that fail (1-99)")
-	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as locks")
+	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as survival")
 	fromFlag     = flag.String("from", "1", "with -rounds: the first seed, or new to draw one")
 	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
 	durationFlag = flag.Duration("duration", 0, "with -rounds: stop after this time, however many schedules have run")

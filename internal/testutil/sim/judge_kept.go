@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/order/view"
+	"lateral/internal/persist"
+)
+
+// Which answered writes a cluster of flavour survival has to keep. The simulator follows what each host holds in
+// memory and on disk, and excuses a loss only where no rule could have prevented it.
+
+// noticeTime is by when the hosts have noticed a fault, and have acted on it.
+const noticeTime = pauseForSilence + time.Second
+
+// A copyState is what the simulator knows of the data of a host.
+type copyState struct {
+	holds  time.Duration   // it has the writes that were answered up to then: in memory, or while it is off in its files
+	loaded time.Duration   // the same of the files with which its present process began
+	seen   []time.Duration // when its present process was seen to be current
+	behind period          // in which its disk may not have kept up; zero if it always has
+	epoch  view.EpochID    // the last that it was seen to lead
+
+	// Until it is current again:
+	lacking  bool          // its disk has not kept up with its last process
+	old      bool          // its disk is a backup
+	unaware  bool          // its files may lack writes, and it had no chance to note that
+	patience time.Duration // for which an unaware host waits for the other current copies
+}
+
+// An excuse lets the writes be lost that were answered in a period, without its beginning.
+type excuse struct {
+	period
+	forks bool // two hosts may serve apart; the period ends when the cluster is whole again
+}
+
+// watch observes the hosts until the run is over.
+func (s *survivalRun) watch() {
+	for !s.ordered.over.Load() {
+		time.Sleep(100 * time.Millisecond)
+		s.observe()
+	}
+}
+
+// observe notes what the hosts hold, and wants no two primaries.
+func (s *survivalRun) observe() {
+	s.state.Lock()
+	defer s.state.Unlock()
+	alive := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) == h.life })
+	for _, h := range alive {
+		if v := h.life.order().View(); h.life.order().Acts() && v.Epoch() != h.epoch {
+			h.epoch = v.Epoch()
+			s.excuseNewPrimary(h, v)
+		}
+	}
+	var primaries []*site
+	for _, h := range alive {
+		s.observeHost(h)
+		if h.life.isPrimary() {
+			primaries = append(primaries, h)
+		}
+	}
+	if len(primaries) > 1 && !s.mayFork() && !s.hasBroken() {
+		s.breaks("one primary: %v serve at %v", primaries, s.now())
+	}
+	s.observeVotes()
+}
+
+func (s *survivalRun) observeHost(h *site) {
+	o := h.life.order()
+	if v := o.View(); v != nil && (s.newest == nil || v.Number > s.newest.Number) {
+		s.newest = v
+	}
+	h.id = o.Self()
+	if o.Current() {
+		h.holds, h.seen = s.now(), append(h.seen, s.now())
+	}
+	admitted := o.Current() || (s.p.isWitness(h.number) && o.Unready() == "")
+	if admitted {
+		h.moved, h.lacking, h.old, h.unaware = false, false, false, false
+	}
+}
+
+func (s *survivalRun) mayFork() bool {
+	return slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.forks && e.to == never })
+}
+
+// endForks is called when the cluster is whole.
+func (s *survivalRun) endForks() {
+	for i := range s.excuses {
+		s.excuses[i].to = min(s.excuses[i].to, s.now())
+	}
+}
+
+// excuseNewPrimary allows for the three ways in which a primary may begin without a host that has more: by a
+// backup that nothing exposes, by TakeoverAfter, and by files whose gap their host cannot know of.
+func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
+	near := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
+	reached := s.whereLocked(func(h *site) bool { return h == primary || (slices.Contains(near, h) && h.loss+primary.loss == 0) })
+	age := s.now() - primary.life.began
+	switch best := mostHeld(reached); {
+	case len(reached) == len(s.whereLocked(func(h *site) bool { return !h.left })):
+	case slices.ContainsFunc(near, func(h *site) bool { return h.old }):
+		s.excuse(excuse{period{best, never}, true}, "a backup is taken for the cluster's state")
+	case v.IsPair() && v.Epoch().Forced && len(primary.seen) > 0 && age >= s.p.takeoverAfter():
+		s.excuse(excuse{period{best, never}, true}, "one of two hosts takes over")
+	case primary.unaware && age >= primary.patience:
+		s.excuse(excuse{period: period{best, s.now()}}, "the primary cannot know what its files lack")
+	}
+}
+
+func mostHeld(hosts []*site) (most time.Duration) {
+	for _, h := range hosts {
+		most = max(most, h.holds)
+	}
+	return most
+}
+
+// excuseUnheld gives up the writes that no host has any more.
+func (s *survivalRun) excuseUnheld() {
+	held := mostHeld(s.whereLocked(func(h *site) bool { return !h.left && !s.isRemoved(h) }))
+	if slices.ContainsFunc(s.writes, func(o *call) bool { return o.answered() && o.ended > held }) {
+		s.excuse(excuse{period: period{held, s.now()}}, "no host has them")
+	}
+}
+
+func (s *survivalRun) excuse(e excuse, why string) {
+	s.excuses = append(s.excuses, e)
+	s.note(fmt.Sprintf("writes after %v may be lost: %s", e.from, why))
+}
+
+// noteDiskFault begins the period in which the files of a host are behind, once its disk has refused something.
+func (s *survivalRun) noteDiskFault(h *site) {
+	first := s.power.disks[h.number].FirstFault()
+	if first.IsZero() {
+		return
+	}
+	if !h.behind.has(first.Sub(s.began)) {
+		h.behind.from = first.Sub(s.began)
+	}
+	h.behind.to = never
+}
+
+// noteEnd reduces what a host holds to what its files are sure to have. A stop has been without an error.
+func (s *survivalRun) noteEnd(h *site, how string) {
+	s.state.Lock()
+	defer s.state.Unlock()
+	s.noteDiskFault(h)
+	synced, behind := s.now()-persist.MaxBehind, h.behind.has(s.now())
+	switch {
+	case how == "stop" && h.trouble == "", how != "crash" && !behind:
+		return
+	case behind:
+		synced = h.behind.from - persist.MaxBehind
+		noted := h.trouble == fullDisk && s.now() > h.behind.from+noticeTime
+		h.lacking, h.unaware, h.patience = true, !noted, 0
+	case len(h.seen) > 0:
+		h.unaware, h.patience = true, 0
+		if h.life.order().Replicas() > 0 {
+			h.patience = shortPersistWait
+		}
+	}
+	if len(h.seen) > 0 {
+		count, _ := slices.BinarySearch(h.seen, synced)
+		h.holds = h.loaded
+		if count > 0 {
+			h.holds = h.seen[count-1]
+		}
+	}
+	s.excuseUnheld()
+}
+
+// kept returns the writes that were answered before a time, and that nothing allows to be lost.
+func (s *survivalRun) kept(before time.Duration) []*call {
+	return slices.DeleteFunc(slices.Clone(s.writes), func(o *call) bool {
+		excused := slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.from < o.ended && o.began <= e.to })
+		return !o.answered() || o.ended >= before || excused
+	})
+}
+
+// judgeLog wants a read to have all writes that must be kept, once and in their order, and none that was refused.
+func (s *survivalRun) judgeLog(read *call) {
+	entries := strings.Fields(read.reply)
+	for _, o := range s.writes {
+		at := slices.Index(entries, o.arg)
+		if at >= 0 && (o.refused() || slices.Contains(entries[at+1:], o.arg)) {
+			s.breaks("once: [%s] has [%s] too often", read, o)
+		}
+	}
+	kept := s.kept(read.began)
+	for _, o := range slices.Concat(s.promised, kept) {
+		if o.ended < read.began && !slices.Contains(entries, o.arg) {
+			judge := map[bool]string{false: "history", true: "survival"}[slices.Contains(s.promised, o)]
+			s.breaks("%s: [%s] has lost [%s]", judge, read, o)
+			return
+		}
+	}
+	slices.SortFunc(kept, func(a, b *call) int { return cmp.Compare(slices.Index(entries, a.arg), slices.Index(entries, b.arg)) })
+	for i, o := range kept {
+		if slices.ContainsFunc(kept[i+1:], func(later *call) bool { return later.ended < o.began }) {
+			s.breaks("order: [%s] has [%s] before an earlier write", read, o)
+		}
+	}
+}

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/persist"
+)
+
+const (
+	password = "open-sesame"
+	// smallMemory is the limit of the hosts whose memory is full.
+	smallMemory = 1 << 20
+	// fillerSize is that of the values that fill it. They have a TTL, and so are evicted.
+	fillerSize = 24 << 10
+)
+
+// A prober is the client of one node. On request it appends an entry to the list log, and reads that list.
+type prober struct {
+	application
+	requests chan bool     // whether to write; has room for one
+	served   time.Duration // when the last probe began that has written and read; survivalRun.state guards it
+}
+
+// attend starts the client of a node, or returns nil for a witness.
+func (s *survivalRun) attend(l *life) *prober {
+	if s.p.isWitness(l.host) {
+		return nil
+	}
+	p := &prober{application: application{c: s.cluster, life: l, name: l.String()}, requests: make(chan bool, 1)}
+	s.acting.Go(func() {
+		for {
+			select {
+			case writes := <-p.requests:
+				s.probeOnce(p, writes)
+			case <-l.gone:
+				return
+			}
+		}
+	})
+	return p
+}
+
+// probe does not wait. A client whose command is being held sends the next one afterwards.
+func (s *survivalRun) probe(hosts []*site, writes bool) {
+	for _, h := range hosts {
+		if h.client != nil && len(h.client.requests) == 0 {
+			h.client.requests <- writes
+		}
+	}
+}
+
+func (s *survivalRun) probeOnce(p *prober, writes bool) {
+	defer p.hangUp()
+	began := s.now()
+	s.logIn(&p.application)
+	written := writes && s.write(p)
+	o := p.send(&call{object: "log", kind: read}, "LRANGE log 0 -1")
+	if !o.answered() {
+		return
+	}
+	s.observe()
+	s.change(func() {
+		s.judgeLog(o)
+		if written {
+			p.served = began
+		}
+	})
+}
+
+// logIn first tries a command without the password, which no host may answer.
+func (s *survivalRun) logIn(a *application) {
+	var locked bool
+	s.change(func() { locked = s.locked })
+	if !locked {
+		return
+	}
+	o := a.send(&call{kind: read}, "LLEN log")
+	if o.answered() {
+		s.breaks("password: a client without it is served: %s", o)
+	}
+	a.send(&call{kind: read}, "AUTH "+password)
+}
+
+func (s *survivalRun) write(p *prober) (answered bool) {
+	id := p.unique()
+	o := p.send(&call{object: "log", kind: push, arg: id}, "RPUSH log "+id)
+	s.observe()
+	s.change(func() { s.writes = append(s.writes, o) })
+	if s.p.Set.FullMemory && o.answered() {
+		p.send(&call{kind: update}, filler(id))
+	}
+	return o.answered()
+}
+
+func filler(key string) string {
+	return fmt.Sprint("SET ", key, " ", strings.Repeat("x", fillerSize), " EX 86400")
+}
+
+// assemble waits for the new cluster, gives it its password and its first data, and makes a backup of each disk.
+func (s *survivalRun) assemble() {
+	why := s.await(progressTime, s.degraded)
+	if why != "" {
+		s.breaks("founding: at %v %s", s.now(), why)
+		return
+	}
+	a := &application{c: s.cluster, life: s.at(1)}
+	defer a.hangUp()
+	if s.p.Set.FullMemory {
+		s.fillMemory(a)
+	}
+	if s.p.Set.Password {
+		a.require("CONFIG SET requirepass " + password)
+		s.change(func() { s.locked = true })
+	}
+	s.demandService("founding", s.running(), recovered)
+	written := s.now()
+	time.Sleep(persist.MaxBehind + time.Millisecond)
+	if !slices.ContainsFunc(s.p.Steps, func(step Step) bool { return slices.Contains(step.Args, "old") }) {
+		return
+	}
+	for _, h := range s.running() {
+		s.change(func() {
+			h.backup, h.backedUp = s.power.disks[h.number].Clone(), copyState{holds: written, old: true}
+		})
+	}
+}
+
+func (s *survivalRun) fillMemory(a *application) {
+	const count = smallMemory * 2 / 3 / fillerSize
+	var requests []string
+	for i := range count {
+		requests = append(requests, filler(fmt.Sprint("filler", i)))
+	}
+	for batch := range slices.Chunk(requests, 2) { // a longer pipeline would exceed the memory for clients
+		a.require(batch...)
+	}
+	o := a.send(&call{kind: read}, "DBSIZE")
+	if countOf(o.reply) >= count {
+		s.breaks("the memory is not full: %s", o)
+	}
+}
+
+// demandService wants each of some hosts to answer a new write and a read within a time.
+func (s *survivalRun) demandService(judge string, hosts []*site, limit time.Duration) {
+	began := s.now()
+	why := s.await(limit, func() string {
+		waiting := s.where(func(h *site) bool {
+			return slices.Contains(hosts, h) && h.client != nil && h.client.served < began && !s.isRemoved(h)
+		})
+		if len(waiting) == 0 {
+			return ""
+		}
+		s.probe(waiting, true)
+		return fmt.Sprint(waiting)
+	})
+	if why != "" {
+		s.breaks("%s: from %v to %v %s did not serve\n%s", judge, began, s.now(), why, s.describe())
+	}
+}
+
+// describe says what each running host knows.
+func (s *survivalRun) describe() string {
+	var lines []string
+	for _, h := range s.running() {
+		line := fmt.Sprintf("\t%s: %q;", h.life, h.life.order().Unready())
+		if v := h.life.order().View(); v != nil {
+			line += fmt.Sprintf(" view %d of %s:", v.Number, v.Host(v.Primary).Name)
+			for _, listed := range v.Hosts {
+				line += fmt.Sprintf(" %s (current %t, votes %t)", listed.Name, listed.Current, listed.Votes)
+			}
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n")
+}

@@ -1,0 +1,289 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"lateral/internal/invitation"
+	"lateral/internal/order/view"
+	"lateral/internal/testutil/memfs"
+)
+
+// The troubles of a disk.
+const (
+	fullDisk    = "full"
+	hangingDisk = "hanging"
+	failingDisk = "failing"
+)
+
+const (
+	// peersName lists all hosts that exist at their latest addresses, as the headless service of the chart does.
+	peersName = "peers.sim.test"
+	// stopTimeout is when a service manager kills a process that does not stop.
+	stopTimeout = 15 * time.Second
+)
+
+// A site is a host with its circumstances. Only steps change the fields of the first group, under
+// survivalRun.state. That guards the others.
+type site struct {
+	number  int
+	life    *life   // the latest; nil before the first
+	client  *prober // of that life; nil on a witness
+	left    bool    // it has left the cluster for good
+	dark    bool    // its power is off, so that its address does not answer
+	side    int     // it reaches the hosts with the same one
+	loss    float64 // of its packets
+	trouble string  // of its disk
+	backup  *memfs.Disk
+	stopped sync.WaitGroup
+
+	stopping bool
+	id       view.HostID // 0 while its disk has none
+	moved    bool        // it has a new address, and has not been admitted with it
+	copyState
+	backedUp copyState
+}
+
+func (h *site) runs() bool { return h.life != nil && !h.life.leaving.Load() }
+
+func (h *site) String() string { return fmt.Sprint("h", h.number) }
+
+// canStore reports whether the disk takes a vote, as a full one does.
+func (h *site) canStore() bool { return h.trouble == "" || h.trouble == fullDisk }
+
+// addSite makes a host, with the invitation that it keeps.
+func (s *survivalRun) addSite() *site {
+	h := &site{number: len(s.sites)}
+	var inviters []string
+	for _, o := range s.where(func(o *site) bool { return !o.left }) {
+		inviters = append(inviters, netip.AddrPortFrom(s.hosts[o.number].addr, invitation.DefaultPort).String())
+	}
+	if s.p.Set.Named {
+		inviters = []string{fmt.Sprint(peersName, ":", invitation.DefaultPort)}
+	}
+	s.hosts[h.number].invitedBy = inviters
+	s.setDisk(h.number, memfs.New())
+	s.change(func() { s.sites = append(s.sites, h) })
+	s.wire()
+	return h
+}
+
+// wire gives the network and DNS the state of the sites.
+func (s *survivalRun) wire() {
+	var listed []netip.Addr
+	for _, h := range s.sites[1:] {
+		from := s.hosts[h.number].addr
+		if !h.left {
+			listed = append(listed, from)
+		}
+		for _, old := range s.retired {
+			s.net.Partition(from, old)
+		}
+		for _, o := range s.sites[1:h.number] {
+			s.wirePair(h, o)
+		}
+	}
+	s.net.Name(peersName, listed...)
+}
+
+func (s *survivalRun) wirePair(h, o *site) {
+	a, b := s.hosts[h.number].addr, s.hosts[o.number].addr
+	s.net.SetDelay(a, b, s.delays[h.number][o.number])
+	s.net.SetDelay(b, a, s.delays[o.number][h.number])
+	s.net.SetPacketLoss(a, b, max(h.loss, o.loss))
+	s.net.SetPacketLoss(b, a, max(h.loss, o.loss))
+	if h.dark || o.dark || h.side != o.side {
+		s.net.Partition(a, b)
+	} else {
+		s.net.Heal(a, b)
+	}
+}
+
+// rewire makes a change that may harm the network.
+func (s *survivalRun) rewire(change func()) {
+	s.change(change)
+	s.harmed = s.now()
+	s.wire()
+}
+
+func (s *survivalRun) heal() {
+	s.endLoss()
+	s.change(func() {
+		for _, h := range s.sites[1:] {
+			h.side = 0
+		}
+	})
+	s.wire()
+}
+
+// endLoss leaves the packets that are being repeated, which may hold a link up until it times out.
+func (s *survivalRun) endLoss() {
+	for _, h := range s.where(func(h *site) bool { return h.loss > 0 }) {
+		s.rewire(func() { h.loss = 0 })
+		s.harmed += DefaultSettings().LinkTimeout
+	}
+}
+
+func (s *survivalRun) boot(h *site) {
+	s.change(func() { h.dark = false })
+	s.wire()
+	if err := s.start(h.number); err != nil {
+		s.breaks("start %d: %v", h.number, err)
+		return
+	}
+	l := s.at(h.number)
+	id, client := l.order().Self(), s.attend(l)
+	s.change(func() {
+		h.life, h.client, h.id = l, client, id
+		h.loaded, h.seen = h.holds, nil
+	})
+}
+
+// up starts a host that has ended. A restart cures its disk, unless that is full.
+func (s *survivalRun) up(h *site, disk, address string) {
+	h.stopped.Wait()
+	<-h.life.gone
+	s.note(fmt.Sprint("up of ", h))
+	hasOthers := len(s.where(func(o *site) bool { return o != h && s.isListed(o) && !s.p.isWitness(o.number) })) > 0
+	switch {
+	case disk == "old" && h.backup != nil:
+		s.replaceDisk(h, h.backup, h.backedUp)
+	case disk == "empty" && hasOthers: // else there is no cluster left
+		s.replaceDisk(h, memfs.New(), copyState{})
+	case !h.canStore():
+		s.cure(h)
+	}
+	if address == "new" {
+		s.retired = append(s.retired, s.hosts[h.number].addr)
+		s.hosts[h.number].addr = netip.AddrFrom4([4]byte{198, 18, byte(len(s.retired)), byte(h.number)})
+		s.change(func() { h.moved = !s.p.Set.Named })
+	}
+	s.boot(h)
+}
+
+func (s *survivalRun) replaceDisk(h *site, disk *memfs.Disk, state copyState) {
+	s.setDisk(h.number, disk)
+	s.change(func() {
+		h.trouble, h.backup, h.copyState = "", nil, state
+		s.excuseUnheld()
+	})
+}
+
+// down ends the node of a host. It does not wait for a stop.
+func (s *survivalRun) down(h *site, how string) {
+	l := h.life
+	s.observe()
+	l.leaving.Store(true)
+	s.harmed = s.now()
+	if how == "stop" {
+		s.change(func() { h.stopping = true })
+		h.stopped.Go(func() { s.stop(h) })
+		return
+	}
+	if how == "crash" {
+		s.rewire(func() { h.dark = true })
+	}
+	s.noteEnd(h, how)
+	s.endService(l, how)
+	if how == "crash" {
+		s.failPower(l)
+	}
+}
+
+func (s *survivalRun) stop(h *site) {
+	l, disk := h.life, s.power.disks[h.number]
+	kill := time.AfterFunc(stopTimeout, disk.Kill)
+	s.endService(l, "stop")
+	<-l.gone
+	inTime := kill.Stop()
+	if inTime && l.closed == nil {
+		s.noteEnd(h, "stop")
+	} else {
+		s.noteEnd(h, "exit")
+	}
+	disk.Kill() // a write may still hang
+	s.observe()
+	s.change(func() { h.stopping = false })
+}
+
+func (s *survivalRun) spoil(h *site, trouble string) {
+	if h.trouble != "" {
+		return
+	}
+	s.change(func() { h.trouble = trouble })
+	switch disk := s.power.disks[h.number]; trouble {
+	case fullDisk:
+		disk.SetCapacity(1) // so that it stays full when the node removes a file
+	case hangingDisk:
+		disk.Hang()
+	default:
+		disk.SetFailure(syscall.EIO)
+	}
+}
+
+func (s *survivalRun) mend() {
+	for _, h := range s.where(func(h *site) bool { return h.trouble != "" }) {
+		s.cure(h)
+	}
+}
+
+func (s *survivalRun) cure(h *site) {
+	disk := s.power.disks[h.number]
+	s.change(func() {
+		s.noteDiskFault(h)
+		h.trouble = ""
+		if h.behind.to == never {
+			h.behind.to = s.now() + cureTime
+		}
+	})
+	disk.Repair()
+}
+
+// leave is lateral leave. A host that is refused stays.
+func (s *survivalRun) leave(h *site) {
+	if h.trouble == hangingDisk { // the command would hang too
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx(), stopTimeout)
+	defer cancel()
+	err := h.life.node.Leave(ctx)
+	s.note(fmt.Sprint("leave: ", err))
+	s.observe()
+	if removed := s.where(s.isRemoved); slices.Contains(removed, h) {
+		s.retire(h)
+	}
+}
+
+// retire ends a host for good.
+func (s *survivalRun) retire(h *site) {
+	if h.runs() {
+		s.down(h, "stop")
+	}
+	h.stopped.Wait()
+	s.rewire(func() { h.left = true })
+}
+
+// expel is lateral remove on the primary, of a host that is off if there is one. That host may return.
+func (s *survivalRun) expel(index int) {
+	primary := pickOf(s.named("primary"), 0)
+	h := pickOf(s.off(), index)
+	if h == nil {
+		h = pickOf(s.running(), index)
+	}
+	if primary == nil || h == primary {
+		return
+	}
+	_, err := primary.life.node.RemoveHost(s.ctx(), h.String())
+	s.note(fmt.Sprint("removal of ", h, ": ", err))
+	s.harmed = s.now()
+}
+
+func (s *survivalRun) isListed(h *site) bool  { return h.id != 0 && s.newest.Host(h.id).ID != 0 }
+func (s *survivalRun) isRemoved(h *site) bool { return s.newest.HasRemoved(h.id) }

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/order/view"
+)
+
+// A survivalRun carries out a plan of flavour survival.
+type survivalRun struct {
+	*cluster
+	random  *rand.Rand                                // for the steps only
+	delays  [MaxNodes + 1][MaxNodes + 1]time.Duration // between hosts, whatever their addresses
+	retired []netip.Addr                              // addresses that hosts have given up
+	harmed  time.Duration                             // when the last fault began
+
+	state      sync.Mutex // guards what follows; it is taken before cluster.mu
+	sites      []*site    // by the number of the host, from 1
+	newest     *view.View // of all that any host has had
+	handedOver bool       // hosts have stopped without leaving a majority, and not all have their votes back
+	writes     []*call    // in the order of their ends
+	excuses    []excuse
+	promised   []*call // writes that status has promised to keep, whatever excuses there are
+	locked     bool    // the password is set
+}
+
+// play carries out the steps, and then has the cluster recover.
+func (s *survivalRun) play() {
+	s.acting.Go(s.watch)
+	last := time.Duration(0)
+	for _, step := range s.p.Steps {
+		time.Sleep(step.At - last)
+		last = step.At
+		s.observe()
+		s.note(step.String())
+		s.do(step)
+		if s.hasBroken() {
+			break
+		}
+	}
+	if !s.hasBroken() {
+		s.judgeRecovery()
+	}
+	s.ordered.over.Store(true)
+	for _, h := range s.running() {
+		s.down(h, "exit")
+	}
+	s.awaitStops()
+	s.acting.Wait()
+}
+
+func newSurvivalRun(c *cluster) *survivalRun {
+	s := &survivalRun{cluster: c, random: rand.New(rand.NewPCG(c.p.Seed, 0x5a17e)), sites: []*site{nil}}
+	for a := range s.delays {
+		for b := range s.delays {
+			s.delays[a][b] = 100*time.Microsecond + time.Duration(s.random.Int64N(int64(maxDelay))).Round(10*time.Microsecond)
+		}
+	}
+	for range c.p.Nodes {
+		s.addSite()
+	}
+	return s
+}
+
+func (s *survivalRun) do(step Step) {
+	switch step.Verb {
+	case "start":
+		s.boot(s.site(step.node(0)))
+	case "assemble":
+		s.assemble()
+	case "probe":
+		s.probe(s.running(), step.Args[0] == "write")
+	case "up":
+		if h := pickOf(s.off(), step.number(0)); h != nil {
+			s.up(h, step.Args[1], step.Args[2])
+		}
+	case "mend":
+		s.mend()
+	case "heal":
+		s.heal()
+	case "join":
+		s.boot(s.addSite())
+	case "expel":
+		s.expel(step.number(0))
+	case "progress":
+		s.judgeProgress()
+	case "restart":
+		s.tryRestart(step.Args[0], step.time(1), step.Args[2])
+	default:
+		for _, h := range s.named(step.Args[0]) {
+			s.doTo(h, step)
+		}
+	}
+}
+
+// doTo carries out a step that names a host that runs.
+func (s *survivalRun) doTo(h *site, step Step) {
+	s.note(fmt.Sprint(step.Verb, " of ", h.life))
+	switch step.Verb {
+	case "down":
+		s.down(h, step.Args[1])
+	case "spoil":
+		s.spoil(h, step.Args[1])
+	case "lossy":
+		s.rewire(func() { h.loss = float64(step.number(1)) / 100 })
+	case "isolate":
+		s.rewire(func() { h.side, h.loss = h.number, 0 })
+	case "leave":
+		s.leave(h)
+	case "lose":
+		s.tryLoss(h, step.Args[1])
+	case "split":
+		s.trySplit(h, step.time(1))
+	default:
+		s.breaks("no step %q", step)
+	}
+}
+
+// named returns the running hosts that a word means. Without a host in such a role, the first stands in.
+func (s *survivalRun) named(word string) []*site {
+	hosts := s.running()
+	if word == "all" || len(hosts) == 0 {
+		return s.shuffle(hosts)
+	}
+	i := countOf(word)
+	switch word {
+	case "primary":
+		i = slices.IndexFunc(hosts, func(h *site) bool { return h.life.order().Acts() })
+	case "lossy":
+		i = slices.IndexFunc(hosts, func(h *site) bool { return h.loss > 0 })
+	}
+	return []*site{pickOf(hosts, max(i, 0))}
+}
+
+func pickOf(hosts []*site, index int) *site {
+	if len(hosts) == 0 {
+		return nil
+	}
+	return hosts[index%len(hosts)]
+}
+
+func (s *survivalRun) shuffle(hosts []*site) []*site {
+	s.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts
+}
+
+// change applies a function to the guarded state.
+func (s *survivalRun) change(f func()) {
+	s.state.Lock()
+	defer s.state.Unlock()
+	f()
+}
+
+// where returns the hosts that pass a test, which may read the guarded state.
+func (s *survivalRun) where(test func(*site) bool) []*site {
+	s.state.Lock()
+	defer s.state.Unlock()
+	return s.whereLocked(test)
+}
+
+func (s *survivalRun) whereLocked(test func(*site) bool) []*site {
+	return slices.DeleteFunc(slices.Clone(s.sites[1:]), func(h *site) bool { return !test(h) })
+}
+
+func (s *survivalRun) site(n int) *site {
+	return s.where(func(h *site) bool { return h.number == n })[0]
+}
+
+func (s *survivalRun) running() []*site { return s.where((*site).runs) }
+
+// off returns the hosts that can be started, perhaps after the end of their stop.
+func (s *survivalRun) off() []*site {
+	return s.where(func(h *site) bool { return !h.runs() && !h.left })
+}
+
+// await polls until a function has no objection, and returns the last one if time runs out.
+func (s *survivalRun) await(limit time.Duration, objection func() string) string {
+	end := s.now() + limit
+	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		why := objection()
+		if why == "" || s.now() >= end {
+			return why
+		}
+		time.Sleep(pause)
+	}
+}
+
+func (c *cluster) hasBroken() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.broken) > 0
+}
