@@ -90,9 +90,10 @@ func (m *Machine) hasData() bool {
 	return m.View.Host(m.Host).Current && !m.self.Witness && !m.in.Partial && m.Fork == nil
 }
 
-// isCandidate reports whether this host could propose a primary. With bad links it first lets another try.
+// isCandidate reports whether this host could propose a primary. One that has resigned with bad links first lets
+// another try. Other hosts do not, since one that has the longest log would then need a refill.
 func (m *Machine) isCandidate() bool {
-	if m.now-m.quorumSince < 2*m.config.Lease && m.hasWorseLinks() {
+	if m.View.Primary == m.Host && m.now-m.quorumSince < 2*m.config.Lease && m.hasWorseLinks() {
 		return false
 	}
 	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy())
