@@ -72,11 +72,12 @@ func TestFourHundredDays(t *testing.T) {
 				c.writeLasting(c.lastHost())
 				var early, late footprint
 				for ; c.day() <= 400; c.today.Add(1) {
+					if c.day()%5 == 0 {
+						time.Sleep(housekeepingPass)
+					}
 					if event := story.on[c.day()]; event != nil {
 						event(c)
-					}
-					if c.day()%5 == 0 { // after a start too, since the replay of a log brings its tombstones back
-						time.Sleep(housekeepingPass)
+						time.Sleep(housekeepingPass) // the replay of a log brings its tombstones back
 					}
 					c.workDay()
 					if c.day()%40 == 0 || c.day() == 364 || c.day() == 365 {
