@@ -41,9 +41,10 @@ var securityConditions = []*Condition{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "refused: {subject} ({value} times)",
 		Why:      "either a misconfigured member or an unauthorized host",
-		Remedy:   "if it is a member: give it the same ClusterSecretFile (lateral keygen --show prints fingerprints) or a valid certificate of the same CA, and check its clock",
-		Find:     EachNode(findStrangers),
-		Delay:    10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
+		Remedy: "if it is a member: give the one without the data the invitation or ClusterSecretFile of the other (lateral keygen --show prints fingerprints), " +
+			"or a valid certificate of the same CA, and check the clocks",
+		Find:  EachNode(findStrangers),
+		Delay: 10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
 			"{{ $labels.instance }} refuses {{ $value }} neighbours",
 			"They have a different secret, or do not belong to this cluster. lateral doctor names them."},
 	},

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mutant"
+	"lateral/secret"
 )
 
 const (
@@ -28,9 +30,14 @@ const (
 // two sides do not have the same secret or certificates. The zero value is ready.
 type rejections struct {
 	mu      sync.Mutex // guards what follows
-	byAddr  map[netip.Addr]cache.Stranger
+	byAddr  map[netip.Addr]rejection
 	atStart bool // one was met before the node could serve
 	started bool // the start is over, and no rejection holds the node back any more
+}
+
+type rejection struct {
+	cache.Stranger
+	advice string
 }
 
 // reject notes a member that this endpoint rejects or that rejects it. With a nil reason the
@@ -45,9 +52,9 @@ func (e *endpoint) reject(addr netip.Addr, why error) {
 		return
 	}
 	if r.byAddr == nil || len(r.byAddr) >= maxRejected {
-		r.byAddr = map[netip.Addr]cache.Stranger{} // those that remain are heard again
+		r.byAddr = map[netip.Addr]rejection{} // those that remain are heard again
 	}
-	r.byAddr[addr] = cache.Stranger{Addr: addr.String(), Why: why.Error(), Last: time.Now()}
+	r.byAddr[addr] = rejection{cache.Stranger{Addr: addr.String(), Why: why.Error(), Last: time.Now()}, adviceFor(why)}
 	if !r.started && time.Since(e.n.started) < lateAnswerTime {
 		r.atStart = true
 	}
@@ -76,7 +83,7 @@ func (e *endpoint) rejected() (why string, served bool) {
 	defer r.mu.Unlock()
 	// Members announce themselves at least once in AnnounceInterval, and a packet may be lost.
 	recent := max(3*e.c.AnnounceInterval, rejectedHold)
-	var first cache.Stranger
+	var first rejection
 	for _, s := range r.byAddr {
 		if time.Since(s.Last) < recent && (first.Addr == "" || s.Addr < first.Addr) {
 			first = s
@@ -91,8 +98,19 @@ func (e *endpoint) rejected() (why string, served bool) {
 		return "", false
 	}
 	return fmt.Sprintf("alone beside members of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
-		e.cluster(), first, addingAdvice), !holds
+		e.cluster(), first.Stranger, first.advice), !holds
 }
+
+func adviceFor(rejection error) string {
+	if _, foreign := errors.AsType[*secret.Other](rejection); foreign {
+		return rejoiningAdvice
+	}
+	return addingAdvice
+}
+
+// rejoiningAdvice is read on both hosts, and neither knows which of them has the secret that the operator wants.
+const rejoiningAdvice = "if one of the two was reinstalled or has missed a change of the secret, " +
+	"run lateral invite on the one that has the data, and paste its line on the other"
 
 // addingAdvice follows every advice to set a secret, as a restart with nothing but the secret
 // cuts a node off from the others.
