@@ -17,7 +17,8 @@ func (e *endpoint) awaitedByFounder() string {
 	if refusal := e.mesh.Roster().Refusal(); refusal != "" {
 		return refusal
 	}
-	if e.orderedFiles() == nil || !e.n.persistence.found {
+	// No host can reach a standalone node, such as the one that reads a directory for lateral restore.
+	if e.c.Standalone || e.orderedFiles() == nil || !e.n.persistence.found {
 		return ""
 	}
 	var absent []string
