@@ -101,7 +101,7 @@ func (c *cluster) poorService(o *call) string {
 		return "no answer on a healthy host"
 	case o.refused() && !strings.HasPrefix(o.reply, "-LOADING") && !strings.HasPrefix(o.reply, "-EXECABORT"):
 		return "an error that clients do not retry"
-	case o.refused() && o.ended-o.began < pauseForSilence:
+	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed: // there it has run, and is known to be undone
 		return "refused without a wait"
 	case o.object == "idle" && !sick && pause == 0 && took > 0:
 		return "a read was not local"

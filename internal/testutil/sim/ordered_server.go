@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral"
+	"lateral/cache"
 	"lateral/internal/node"
 	"lateral/internal/order"
 	"lateral/internal/resp"
@@ -23,6 +24,15 @@ import (
 const respPort = 6379
 
 func (l *life) order() *order.Order { return node.OfNode(l.node).Order() }
+
+// primary returns the process that the node takes for the primary, and whether it is that itself.
+func (l *life) primary() (process cache.NodeID, leads bool) {
+	o := l.order()
+	if o == nil {
+		return 0, false
+	}
+	return o.View().Epoch().Process, o.Acts()
+}
 
 // serveRESP gives a node the RESP listener that the service would.
 func (c *cluster) serveRESP(l *life) error {
