@@ -41,6 +41,13 @@ func TestSurvivalCountsOnlyVotesThatCanBeCast(t *testing.T) {
 	}
 }
 
+func TestHostWithoutAClusterPromisesNothing(t *testing.T) {
+	s := survivalOf(new(ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft})), []Host{{OnDisk: true}})
+	if s.Restart || s.Hosts != 0 || len(s.Text) != 1 {
+		t.Errorf("%+v", s)
+	}
+}
+
 func TestEachLossOfWritesIsListed(t *testing.T) {
 	n := ofOrder(cache.OrderStatus{Partitions: []cache.Partition{
 		{Loser: "b/s", Changed: 1, Files: []string{"x"}}, {Loser: "b/s", Changed: 2, Ended: time.Unix(9, 0)}}})

@@ -38,6 +38,8 @@ func survivalOf(n *cache.Status, hosts []Host) Survival {
 	}
 	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool { return h.OnDisk && h.Role != "witness" && h.State != cache.HostBehind })
 	switch {
+	case listed && n.Order.Obstacle != "" && votesOf(n.Order).all == 0: // it belongs to no cluster
+		s.Restart = false
 	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
 	case listed && !votesOf(n.Order).areStored():
