@@ -14,6 +14,8 @@ import (
 var _ = func(a cache.Acks) int { return int(a) }
 var _ func(cache.Acks) string = cache.Acks.String
 
+const _ = cache.AdviceOther
+const _ = cache.AdviceRecover
 const _ cache.Acks = cache.AllAcks
 const _ cache.Dependency = cache.Appends
 const _ cache.Origin = cache.Application
@@ -30,7 +32,11 @@ var _ = func(a cache.Auxiliary, b interface {
 }) {
 	a, b = b, a
 }
+var _ = func(x *cache.BackupStatus) (time.Duration, int, time.Time, string, int, int64, string, bool) {
+	return x.Every, x.Keep, x.Last, x.File, x.Keys, x.Bytes, x.Error, x.Overdue
+}
 var _ = func(x *cache.Behind) (int64, int64) { return x.Millis, x.Heard }
+var _ = func(x *cache.Cause) (string, string) { return x.Code, x.Subject }
 var _ = func(x *cache.Change) (cache.Op, string, cache.Element, uint64, cache.Stamp, bool) {
 	return x.Op, x.Region, x.Element, x.Hash, x.Replaced, x.More
 }
@@ -49,8 +55,8 @@ var _ func(*cache.Clock) uint64 = (*cache.Clock).Skewed
 var _ = func(x *cache.Collision) (string, string, uint64, time.Time) { return x.Kind, x.Prefix, x.Count, x.Last }
 var _ func(cache.Collision) string = cache.Collision.Action
 var _ func(cache.Collision) string = cache.Collision.Effect
-var _ = func(x *cache.Command) (cache.Op, cache.Origin, cache.Dependency, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, *cache.Attributes, uint64, uint64, bool, cache.Stamp, int64, cache.State) {
-	return x.Op, x.Origin, x.Depends, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.SeenAttr, x.SeenGeneration, x.Caller, x.More, x.Replaced, x.Accessed, x.State
+var _ = func(x *cache.Command) (cache.Op, cache.Origin, cache.Dependency, string, string, string, cache.Value, string, *cache.Attributes, cache.Stamp, uint64, cache.Acks, cache.Token, *cache.Stamp, *cache.Attributes, uint64, uint64, bool, bool, int64, cache.Stamp, int64, cache.State) {
+	return x.Op, x.Origin, x.Depends, x.Region, x.Key, x.Pattern, x.Value, x.Whole, x.Attr, x.Stamp, x.Hash, x.Acks, x.Token, x.Seen, x.SeenAttr, x.SeenGeneration, x.Caller, x.More, x.Checked, x.Now, x.Replaced, x.Accessed, x.State
 }
 
 const _ = cache.Crossed
@@ -107,11 +113,13 @@ const _ cache.Sameness = cache.Equal
 
 var _ *error = &cache.ErrClosed
 var _ *error = &cache.ErrFull
+var _ *error = &cache.ErrHostsUnchanged
 var _ *error = &cache.ErrInDoubt
 var _ *error = &cache.ErrKey
 var _ *error = &cache.ErrLoading
 var _ *error = &cache.ErrMemory
 var _ *error = &cache.ErrModeChange
+var _ *error = &cache.ErrNoHost
 var _ *error = &cache.ErrNoMajority
 var _ *error = &cache.ErrNoMember
 var _ *error = &cache.ErrNoRegion
@@ -126,6 +134,7 @@ var _ *error = &cache.ErrTag
 var _ *error = &cache.ErrToken
 var _ *error = &cache.ErrTooLarge
 var _ *error = &cache.ErrUnsettled
+var _ *error = &cache.ErrWitness
 var _ = func(x *cache.Event) (cache.EventKind, cache.Op, cache.Element, bool, cache.Origin, uint64) {
 	return x.Kind, x.Op, x.Element, x.Found, x.Origin, x.Caller
 }
@@ -138,8 +147,8 @@ var _ = func(x *cache.ExactDisk) (string, int64, string, string) { return x.Dir,
 var _ = func(x *cache.ExactMember) (string, string, bool, bool, uint64) {
 	return x.Name, x.Role, x.Witness, x.Reachable, x.Lag
 }
-var _ = func(x *cache.ExactStatus) (string, string, uint64, uint64, []cache.ExactMember, int, int, string, bool, string, []string, *cache.ExactDisk) {
-	return x.Group, x.Leader, x.Term, x.Applied, x.Members, x.SurvivesVoters, x.SurvivesHosts, x.Problem, x.Joining, x.Pending, x.Warnings, x.Disk
+var _ = func(x *cache.ExactStatus) (string, string, uint64, uint64, []cache.ExactMember, int, int, string, string, bool, string, []string, *cache.ExactDisk) {
+	return x.Group, x.Leader, x.Term, x.Applied, x.Members, x.SurvivesVoters, x.SurvivesHosts, x.Problem, x.Advice, x.Joining, x.Pending, x.Warnings, x.Disk
 }
 
 const _ cache.Op = cache.Expire
@@ -183,6 +192,21 @@ var _ = func(x *cache.Holding) (string, bool, string, string, cache.Known) {
 }
 var _ func(*cache.Holding) cache.Stamp = (*cache.Holding).Newest
 var _ func(*cache.Holding) bool = (*cache.Holding).Removed
+
+const _ = cache.HostBehind
+const _ = cache.HostCurrent
+
+var _ = func(x *cache.HostDifference) (string, cache.Party, cache.Setting, cache.Setting) {
+	return x.Name, x.Peer, x.Here, x.There
+}
+
+const _ = cache.HostMissing
+const _ = cache.HostRefused
+
+var _ = func(x *cache.HostStatus) (string, string, []string, string, bool, bool, bool, bool, bool) {
+	return x.ID, x.Name, x.Addrs, x.State, x.Self, x.Primary, x.Witness, x.Ephemeral, x.Votes
+}
+var _ func(*cache.HostStatus) string = (*cache.HostStatus).Role
 
 const _ = cache.InTurn
 const _ cache.Dependency = cache.Increments
@@ -269,8 +293,8 @@ const _ = cache.MaxValue
 var _ = func(x *cache.Member) (string, string, string, string, string, []string, int, string, string, time.Time, bool, bool, string) {
 	return x.ID, x.Host, x.Service, x.Endpoint, x.Addr, x.Also, x.PID, x.Node, x.Source, x.Heard, x.Stale, x.Receive, x.Role
 }
-var _ = func(x *cache.MemoryStatus) (int64, int64, int64, int64, int64, int64, int64, int64, []cache.RegionMemory, string, bool, bool, string, uint64, uint64, uint64) {
-	return x.Limit, x.DataLimit, x.LogLimit, x.ClientLimit, x.Data, x.Tombstones, x.Overhead, x.Log, x.Regions, x.Policy, x.Full, x.Refusing, x.Peer, x.Evictions, x.SessionEvictions, x.Refusals
+var _ = func(x *cache.MemoryStatus) (int64, int64, int64, int64, int64, int64, int64, int64, []cache.RegionMemory, string, bool, bool, bool, string, uint64, uint64, uint64) {
+	return x.Limit, x.DataLimit, x.LogLimit, x.ClientLimit, x.Data, x.Tombstones, x.Overhead, x.Log, x.Regions, x.Policy, x.Full, x.Refusing, x.RefusedLately, x.Peer, x.Evictions, x.SessionEvictions, x.Refusals
 }
 var _ func(*cache.MemoryStatus) int64 = (*cache.MemoryStatus).Used
 
@@ -298,10 +322,17 @@ var _ = func(x *cache.ObservedNode) (string, string, string, bool, time.Time, []
 var _ = func(x *cache.ObservedRegion) (string, uint64, uint64, uint64, uint64, uint64, float64, time.Time) {
 	return x.Region, x.Puts, x.Removes, x.Clears, x.Questions, x.Bytes, x.PerSecond, x.Last
 }
+
+const _ = cache.ObstacleNoMajority
+const _ = cache.ObstacleOutdated
+const _ = cache.ObstacleRefused
+const _ = cache.ObstacleRemoved
+const _ = cache.ObstacleUnadmitted
+
 var _ = func(a cache.Op) uint8 { return uint8(a) }
 var _ func(cache.Op) string = cache.Op.String
-var _ = func(x *cache.OrderStatus) (string, string, bool, string, []cache.Partition) {
-	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Partitions
+var _ = func(x *cache.OrderStatus) (string, string, bool, string, uint64, []cache.HostStatus, int, int, time.Duration, string, string, bool, []cache.Partition) {
+	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.View, x.Hosts, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions
 }
 var _ func(*cache.OrderStatus) string = (*cache.OrderStatus).PrimaryText
 var _ func(string) string = cache.OrderedLine
@@ -312,15 +343,16 @@ const _ = cache.OwnLife
 var _ func(string) (cache.Acks, error) = cache.ParseAcks
 var _ func(string) (cache.Stamp, error) = cache.ParseStamp
 var _ func(string) (cache.Token, error) = cache.ParseToken
-var _ = func(x *cache.Partition) (string, time.Time, time.Time, int, []string) {
-	return x.With, x.Began, x.Ended, x.Collisions, x.Keys
+var _ = func(x *cache.Partition) (string, time.Time, time.Time, int, []string, string, int, []string, int, bool) {
+	return x.With, x.Began, x.Ended, x.Collisions, x.Keys, x.Loser, x.Changed, x.Files, x.Revoked, x.Acknowledged
 }
+var _ func(*cache.Partition) string = (*cache.Partition).Outcome
 var _ func(*cache.Partition) string = (*cache.Partition).Summary
 var _ = func(x *cache.Party) (string, string, string, string, int) {
 	return x.Host, x.Service, x.Endpoint, x.Addr, x.PID
 }
-var _ = func(x *cache.PersistenceStatus) (string, []string, int64, time.Duration, uint64, time.Time, []string, []string, []string) {
-	return x.Dir, x.Regions, x.Bytes, x.Behind, x.Snapshots, x.LastSnapshot, x.Problems, x.Warnings, x.Missing
+var _ = func(x *cache.PersistenceStatus) (string, []string, int64, time.Duration, uint64, time.Time, []string, []string, []string, map[string]cache.Cause) {
+	return x.Dir, x.Regions, x.Bytes, x.Behind, x.Snapshots, x.LastSnapshot, x.Problems, x.Warnings, x.Missing, x.Causes
 }
 var _ func(string) string = cache.PlainKey
 
@@ -349,8 +381,8 @@ const _ cache.Acks = cache.RegionAcks
 
 var _ = func(x *cache.RegionLag) (uint64, uint64, int64) { return x.Changes, x.Bytes, x.Millis }
 var _ = func(x *cache.RegionMemory) (string, int64, int64) { return x.Region, x.Data, x.Tombstones }
-var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
-	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
+var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
+	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.Full, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
 }
 var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time, []cache.VerifyMember, []cache.Difference, int, bool, bool, bool, []cache.Dispute, int, []string, []string) {
 	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why, x.Settings
@@ -378,8 +410,8 @@ var _ = func(x *cache.Row) (string, time.Time, []string, map[string]string) {
 }
 var _ = func(x *cache.Said) (string, string, string, time.Time) { return x.Node, x.ID, x.Value, x.At }
 var _ = func(a cache.Sameness) string { return string(a) }
-var _ = func(x *cache.Security) ([]string, string, string, string, string, []cache.Stranger, bool) {
-	return x.Secrets, x.CertFile, x.Ends, x.Java, x.Open, x.Strangers, x.Optional
+var _ = func(x *cache.Security) ([]string, string, string, bool, string, string, []cache.Stranger, bool) {
+	return x.Secrets, x.CertFile, x.Ends, x.Expired, x.Java, x.Open, x.Strangers, x.Optional
 }
 
 const _ = cache.Separator
@@ -391,8 +423,8 @@ var _ = func(x *cache.SettingDifference) (string, string, cache.Setting, cache.S
 var _ = func(x *cache.Sibling) (string, string, string, bool) {
 	return x.Endpoint, x.Cluster, x.Group, x.Receive
 }
-var _ = func(x *cache.SilentMember) (string, string, string, bool, int) {
-	return x.Endpoint, x.Name, x.ID, x.Strict, x.Dropped
+var _ = func(x *cache.SilentMember) (string, string, string, bool, bool, int) {
+	return x.Endpoint, x.Name, x.ID, x.Listed, x.Strict, x.Dropped
 }
 var _ func(string) (cache.Op, string, bool) = cache.SplitFloor
 var _ func(string) (string, string, bool) = cache.SplitGroup
@@ -415,8 +447,8 @@ var _ = func(a cache.State) uint8 { return uint8(a) }
 var _ = func(x *cache.Stats) (uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
 	return x.Hits, x.AuxHits, x.Misses, x.Expired, x.Puts, x.Removes, x.Evictions, x.Shrunk, x.Received, x.Stale, x.Overwrites, x.Filtered, x.Skewed, x.Gaps, x.GapDrops, x.Fills, x.RejectedFills, x.Bypassed, x.Unleased, x.Collisions, x.SyncIn, x.SyncOut, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut, x.SyncLastBytes
 }
-var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus) {
-	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Memory, x.Order, x.Persistence
+var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, map[string]string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus, []cache.HostDifference, *cache.BackupStatus) {
+	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Databases, x.Memory, x.Order, x.Persistence, x.Differences, x.Backup
 }
 var _ func(*cache.Status) []string = (*cache.Status).Alone
 var _ func(*cache.Status) *cache.PersistenceStatus = (*cache.Status).OnDisk

@@ -17,8 +17,12 @@ var _ = func(x *ccf.Auxiliary) (string, cache.Kind, string, string, *ccf.Lateral
 	return x.Name, x.Kind, x.Factory, x.Generation, x.Lateral, x.Disk, x.Remote, x.Other, x.Serializer, x.Key, x.Cipher, x.Where
 }
 var _ func(...ccf.Service) []ccf.Finding = ccf.CheckHost
-var _ = func(x *ccf.Config) ([]string, ccf.Region, []ccf.Region, []ccf.Auxiliary, []ccf.Finding, *int64, []ccf.Region, []ccf.Database) {
-	return x.Files, x.Default, x.Regions, x.Auxiliaries, x.Findings, x.MaxMemory, x.OnDemand, x.Databases
+
+const _ = ccf.CodeLateralDiffers
+const _ = ccf.CodeUnreadablePeer
+
+var _ = func(x *ccf.Config) ([]string, ccf.Region, []ccf.Region, []ccf.Auxiliary, []ccf.Finding, *int64, []ccf.Region, []ccf.Database, map[string]cache.Setting) {
+	return x.Files, x.Default, x.Regions, x.Auxiliaries, x.Findings, x.MaxMemory, x.OnDemand, x.Databases, x.Directives
 }
 var _ func(*ccf.Config, string) (ccf.Auxiliary, bool) = (*ccf.Config).Auxiliary
 var _ func(*ccf.Config) []ccf.Finding = (*ccf.Config).DatabaseFindings
@@ -42,16 +46,16 @@ const _ ccf.Severity = ccf.Error
 var _ = func(a ccf.Errors) []ccf.Finding { return []ccf.Finding(a) }
 var _ func(ccf.Errors) string = ccf.Errors.Error
 var _ func(ccf.Errors) []error = ccf.Errors.Unwrap
-var _ = func(x *ccf.Finding) (string, int, string, ccf.Severity, string, string, string) {
-	return x.File, x.Line, x.Key, x.Severity, x.Saw, x.Why, x.Do
+var _ = func(x *ccf.Finding) (string, int, string, ccf.Severity, string, string, string, string) {
+	return x.File, x.Line, x.Key, x.Severity, x.Saw, x.Why, x.Do, x.Code
 }
 var _ func(ccf.Finding) string = ccf.Finding.Error
 var _ func(ccf.Finding) string = ccf.Finding.String
 var _ = func(x *ccf.KeyDoc) (string, string, string, string, []string, string, string, string, bool, []ccf.Spelling) {
 	return x.Scope, x.Key, x.Name, x.Type, x.Words, x.Default, x.Doc, x.Status, x.Own, x.Spelled
 }
-var _ = func(x *ccf.Lateral) ([]string, int, string, bool, bool, bool, bool, bool, bool, time.Duration, time.Duration, int, bool, netip.Addr, int, int, string, []string, string, []string, []string, bool, int64, bool, bool, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, string, string, string, string, string, bool, bool, []netip.Prefix, map[string]ccf.Pos) {
-	return x.TcpServers, x.TcpListenerPort, x.TcpListenerHost, x.Receive, x.AllowGet, x.PutOnlyMode, x.AllowPut, x.IssueRemoveOnPut, x.FilterRemoveByHashCode, x.SocketTimeOut, x.OpenTimeOut, x.ZombieQueueMaxSize, x.UdpDiscoveryEnabled, x.UdpDiscoveryAddr, x.UdpDiscoveryPort, x.UdpTTL, x.ClusterName, x.Interface, x.AdvertiseHost, x.DnsPeers, x.InvitedBy, x.Standalone, x.LogBytes, x.Bridge, x.ListenOnly, x.HeartbeatInterval, x.LinkTimeout, x.MaxClockSkew, x.AnnounceInterval, x.MemberTimeout, x.DrainTimeout, x.ClusterSecretFile, x.ClusterSecret, x.CertFile, x.KeyFile, x.CAFile, x.AllowUnauthenticatedPeers, x.AllowUnauthenticatedJCS, x.AllowJCSFrom, x.Where
+var _ = func(x *ccf.Lateral) ([]string, int, string, bool, bool, bool, bool, bool, bool, time.Duration, time.Duration, int, bool, netip.Addr, int, int, string, []string, string, []string, []string, bool, int64, bool, bool, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, time.Duration, bool, bool, string, string, string, string, string, bool, bool, []netip.Prefix, map[string]ccf.Pos) {
+	return x.TcpServers, x.TcpListenerPort, x.TcpListenerHost, x.Receive, x.AllowGet, x.PutOnlyMode, x.AllowPut, x.IssueRemoveOnPut, x.FilterRemoveByHashCode, x.SocketTimeOut, x.OpenTimeOut, x.ZombieQueueMaxSize, x.UdpDiscoveryEnabled, x.UdpDiscoveryAddr, x.UdpDiscoveryPort, x.UdpTTL, x.ClusterName, x.Interface, x.AdvertiseHost, x.DnsPeers, x.InvitedBy, x.Standalone, x.LogBytes, x.Bridge, x.ListenOnly, x.HeartbeatInterval, x.LinkTimeout, x.MaxClockSkew, x.AnnounceInterval, x.MemberTimeout, x.DrainTimeout, x.TakeoverAfter, x.Witness, x.Ephemeral, x.ClusterSecretFile, x.ClusterSecret, x.CertFile, x.KeyFile, x.CAFile, x.AllowUnauthenticatedPeers, x.AllowUnauthenticatedJCS, x.AllowJCSFrom, x.Where
 }
 var _ func(*ccf.Lateral) string = (*ccf.Lateral).Group
 var _ func(*ccf.Lateral) bool = (*ccf.Lateral).Secured
@@ -80,8 +84,8 @@ var _ func() []ccf.KeyDoc = ccf.Reference
 var _ = func(x *ccf.Region) (string, []string, string, int, int64, int, time.Duration, string, time.Duration, string, string, bool, time.Duration, int, bool, bool, bool, time.Duration, string, bool, time.Duration, time.Duration, int, int, bool, bool, bool, bool, cache.Attributes, ccf.Pos) {
 	return x.Name, x.Auxiliaries, x.Mode, x.MaxObjects, x.MaxBytes, x.Acks, x.AckTimeout, x.WhenLinkDown, x.StaleMax, x.RespMap, x.RespNotify, x.Persist, x.PersistWait, x.Founders, x.LocalReads, x.Witness, x.Strict, x.Lease, x.Policy, x.UseShrinker, x.ShrinkerInterval, x.MaxMemoryIdle, x.MaxSpoolPerRun, x.SpoolChunk, x.DiskUpdate, x.UseLateral, x.UseRemote, x.UseDisk, x.Attr, x.Where
 }
-var _ = func(x *ccf.Remote) ([]string, string, bool, bool, time.Duration, int, string, string, string, bool, string, string, string, int, string, int64, int64, time.Duration, time.Duration, time.Duration, map[string]ccf.Pos) {
-	return x.Servers, x.MasterName, x.GetOnly, x.WriteThrough, x.GetTimeout, x.ZombieQueueMaxSize, x.UserName, x.PasswordFile, x.SentinelPasswordFile, x.UseTLS, x.CAFile, x.CertFile, x.KeyFile, x.Database, x.KeyPrefix, x.MaxValueBytes, x.MaxQueuedBytes, x.HeartbeatInterval, x.LinkTimeout, x.DrainTimeout, x.Where
+var _ = func(x *ccf.Remote) ([]string, string, bool, bool, bool, time.Duration, int, string, string, string, bool, string, string, string, int, string, int64, int64, time.Duration, time.Duration, time.Duration, map[string]ccf.Pos) {
+	return x.Servers, x.MasterName, x.GetOnly, x.WriteThrough, x.Backing, x.GetTimeout, x.ZombieQueueMaxSize, x.UserName, x.PasswordFile, x.SentinelPasswordFile, x.UseTLS, x.CAFile, x.CertFile, x.KeyFile, x.Database, x.KeyPrefix, x.MaxValueBytes, x.MaxQueuedBytes, x.HeartbeatInterval, x.LinkTimeout, x.DrainTimeout, x.Where
 }
 var _ = func(x *ccf.Service) (string, *ccf.Config) { return x.Name, x.Config }
 var _ = func(x *ccf.Setting) (string, string, string, string) { return x.Key, x.Value, x.Source, x.Doc }

@@ -34,8 +34,8 @@ var _ = func(a lateral.Codec[string], b interface {
 	a, b = b, a
 }
 var _ *string = &lateral.Commit
-var _ = func(x *lateral.Config) (string, string, []lateral.RegionConfig, string, string, string, []string, string, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time, string, int64) {
-	return x.Service, x.Host, x.Regions, x.Join, x.Cluster, x.Secret, x.Peers, x.Listen, x.Files, x.CCF, x.Network, x.Logger, x.Now, x.StateDir, x.MaxMemory
+var _ = func(x *lateral.Config) (string, string, []lateral.RegionConfig, string, string, string, []string, string, bool, bool, time.Duration, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time, string, int64) {
+	return x.Service, x.Host, x.Regions, x.Join, x.Cluster, x.Secret, x.Peers, x.Listen, x.Witness, x.Ephemeral, x.TakeoverAfter, x.Files, x.CCF, x.Network, x.Logger, x.Now, x.StateDir, x.MaxMemory
 }
 var _ *error = &lateral.ErrJava
 var _ *error = &lateral.ErrLockLost
@@ -53,6 +53,9 @@ var _ func(*lateral.History, string) = (*lateral.History).Mark
 var _ func(*lateral.History, time.Duration, uint64) = (*lateral.History).Observe
 var _ func(*lateral.History, cache.Partition) = (*lateral.History).Partition
 var _ func(*lateral.History, context.Context) = (*lateral.History).Run
+var _ func(*lateral.History) []string = (*lateral.History).Sampled
+var _ func(*lateral.History, func(*cache.Status) []cache.Reason) = (*lateral.History).UseReasons
+var _ func(*lateral.History, func() *cache.RespStatus) = (*lateral.History).WatchRedis
 var _ func(*lateral.Node, string, lateral.Codec[string]) (*lateral.Region[string], error) = lateral.In[string]
 var _ func(cache.MeshStatus, int) error = lateral.Incomplete
 var _ func() lateral.Codec[string] = lateral.JSON[string]
@@ -73,6 +76,7 @@ var _ = func(a lateral.Network, b interface {
 
 type _ = lateral.Node
 
+var _ func(*lateral.Node) ([]cache.Partition, error) = (*lateral.Node).Acknowledge
 var _ func(*lateral.Node, context.Context, cache.Command) ([]cache.JavaHeld, error) = (*lateral.Node).AskJava
 var _ func(*lateral.Node, string) (cache.Attributes, error) = (*lateral.Node).Attributes
 var _ func(*lateral.Node, context.Context) = (*lateral.Node).AwaitSuccessors
@@ -85,18 +89,22 @@ var _ func(*lateral.Node, context.Context, string, string) (cache.Explanation, e
 var _ func(*lateral.Node, string) ([]cache.SilentMember, error) = (*lateral.Node).Forget
 var _ func(*lateral.Node, string) bool = (*lateral.Node).HasRegion
 var _ func(*lateral.Node) *lateral.History = (*lateral.Node).History
+var _ func(*lateral.Node, context.Context) error = (*lateral.Node).Leave
 var _ func(*lateral.Node) int64 = (*lateral.Node).MaxMemory
 var _ func(*lateral.Node) cache.MemoryStatus = (*lateral.Node).Memory
 var _ func(*lateral.Node) cache.MeshStatus = (*lateral.Node).Mesh
 var _ func(*lateral.Node) uint64 = (*lateral.Node).Progress
 var _ func(*lateral.Node) error = (*lateral.Node).Ready
 var _ func(*lateral.Node, context.Context, string, bool) (string, error) = (*lateral.Node).Recover
+var _ func(*lateral.Node, context.Context, string) (cache.HostStatus, error) = (*lateral.Node).RemoveHost
+var _ func(*lateral.Node, bool) error = (*lateral.Node).Reset
 var _ func(*lateral.Node, int64) = (*lateral.Node).SetMaxMemory
 var _ func(*lateral.Node, int64) = (*lateral.Node).SetMemoryOverhead
 var _ func(*lateral.Node) []cache.SilentMember = (*lateral.Node).Silent
 var _ func(*lateral.Node) cache.Status = (*lateral.Node).Status
 var _ func(*lateral.Node, string) (*lateral.Store, error) = (*lateral.Node).Store
 var _ func(*lateral.Node, context.Context) []cache.Survey = (*lateral.Node).Survey
+var _ func(*lateral.Node, context.Context, bool) (string, error) = (*lateral.Node).Takeover
 var _ func(*lateral.Node, context.Context, string, bool) (cache.Verification, error) = (*lateral.Node).Verify
 var _ func(*lateral.Node, context.Context, int) error = (*lateral.Node).WaitComplete
 var _ func(*lateral.Node, context.Context) error = (*lateral.Node).WaitReady
@@ -149,10 +157,12 @@ var _ func(*lateral.Store) *cache.Attributes = (*lateral.Store).Attributes
 var _ func(*lateral.Store, context.Context) error = (*lateral.Store).Await
 var _ func(*lateral.Store, context.Context) error = (*lateral.Store).AwaitLoaded
 var _ func(*lateral.Store, context.Context, int64) error = (*lateral.Store).AwaitSince
+var _ func(*lateral.Store, cache.Command) error = (*lateral.Store).Check
 var _ func(*lateral.Store) error = (*lateral.Store).CheckMemory
 var _ func(*lateral.Store, context.Context, cache.Command) (cache.Reply, error) = (*lateral.Store).Do
 var _ func(*lateral.Store) int = (*lateral.Store).Expiring
 var _ func(*lateral.Store) (int, uint64) = (*lateral.Store).FieldStats
+var _ func(*lateral.Store) int64 = (*lateral.Store).Freeze
 var _ func(*lateral.Store, string) uint64 = (*lateral.Store).Generation
 var _ func(*lateral.Store, int64, string) (cache.Element, bool) = (*lateral.Store).Get
 var _ func(*lateral.Store) (uint64, uint64) = (*lateral.Store).Gone
@@ -167,6 +177,7 @@ var _ func(*lateral.Store, string) uint64 = (*lateral.Store).Removals
 var _ func(*lateral.Store, uint64, int) []string = (*lateral.Store).Sample
 var _ func(*lateral.Store, uint64, int) ([]string, uint64) = (*lateral.Store).Scan
 var _ func(*lateral.Store) = (*lateral.Store).Tell
+var _ func(*lateral.Store) = (*lateral.Store).Thaw
 var _ func(*lateral.Store) *lateral.Store = (*lateral.Store).Unencoded
 var _ func(*lateral.Store) bool = (*lateral.Store).Waits
 var _ func(*lateral.Store, []string) = (*lateral.Store).Warm

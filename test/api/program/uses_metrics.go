@@ -26,8 +26,8 @@ type _ = metrics.Collector
 
 var _ func(*metrics.Collector, chan<- prometheus.Metric) = (*metrics.Collector).Collect
 var _ func(*metrics.Collector, chan<- *prometheus.Desc) = (*metrics.Collector).Describe
-var _ = func(x *metrics.Config) (func() cache.Status, func(cache.Status) cache.MeshStatus, func(*cache.Status) []cache.Reason) {
-	return x.Status, x.Mesh, x.Reasons
+var _ = func(x *metrics.Config) (func() cache.Status, func(cache.Status) cache.MeshStatus, func(*cache.Status) []cache.Reason, func() []string, func() bool) {
+	return x.Status, x.Mesh, x.Reasons, x.Sampled, x.Healthy
 }
 
 const _ metrics.Kind = metrics.Counter

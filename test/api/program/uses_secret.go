@@ -85,6 +85,7 @@ type _ = secret.Ring
 var _ func(*secret.Ring, context.Context, net.Conn) (net.Conn, error) = (*secret.Ring).Client
 var _ func(*secret.Ring) []string = (*secret.Ring).Fingerprints
 var _ func(*secret.Ring, []byte, string) ([]byte, error) = (*secret.Ring).Open
+var _ func(*secret.Ring, []byte) []byte = (*secret.Ring).OpenUndated
 var _ func(*secret.Ring) (bool, error) = (*secret.Ring).Reload
 var _ func(*secret.Ring, context.Context, *slog.Logger) error = (*secret.Ring).Run
 var _ func(*secret.Ring, []byte, []byte) []byte = (*secret.Ring).Seal

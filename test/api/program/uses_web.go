@@ -33,24 +33,34 @@ const _ = web.CellSelf
 const _ = web.CellUp
 
 var _ = func(x *web.Client) (string, string) { return x.Service, x.Socket }
+var _ func(*web.Client, context.Context) ([]cache.Partition, error) = (*web.Client).Acknowledge
 var _ func(*web.Client, context.Context) error = (*web.Client).Alive
 var _ func(*web.Client, context.Context, string, string, bool) ([]web.JavaHeld, error) = (*web.Client).AskJava
 var _ func(*web.Client) = (*web.Client).Close
+var _ func(*web.Client, context.Context) (web.ClusterStatus, error) = (*web.Client).Cluster
 var _ func(*web.Client, context.Context, string, any) error = (*web.Client).Dashboard
 var _ func(*web.Client, context.Context, cache.Command) (cache.Reply, error) = (*web.Client).Do
 var _ func(*web.Client, context.Context, string, string) (cache.Explanation, error) = (*web.Client).Explain
 var _ func(*web.Client, context.Context, string) ([]cache.SilentMember, error) = (*web.Client).Forget
+var _ func(*web.Client, context.Context) error = (*web.Client).Leave
 var _ func(*web.Client, context.Context) (web.LogLevel, error) = (*web.Client).LogLevel
 var _ func(*web.Client, context.Context) (web.Ready, error) = (*web.Client).Ready
 var _ func(*web.Client, context.Context, string, bool) (web.Recovery, error) = (*web.Client).Recover
+var _ func(*web.Client, context.Context, string) (cache.HostStatus, error) = (*web.Client).RemoveHost
+var _ func(*web.Client, context.Context, bool) error = (*web.Client).Reset
 var _ func(*web.Client, context.Context, string) (web.LogLevel, error) = (*web.Client).SetLogLevel
 var _ func(*web.Client, context.Context) ([]cache.SilentMember, error) = (*web.Client).Silent
 var _ func(*web.Client, context.Context) (cache.Status, error) = (*web.Client).Status
 var _ func(*web.Client, context.Context) ([]cache.Survey, error) = (*web.Client).Survey
+var _ func(*web.Client, context.Context, bool) (web.Takeover, error) = (*web.Client).Takeover
 var _ func(*web.Client, context.Context, string, bool) (cache.Verification, error) = (*web.Client).Verify
 var _ = func(x *web.ClientView) (uint64, string, string, string, string, string, string, int, int64, int64) {
 	return x.ID, x.Addr, x.Name, x.User, x.Library, x.Flags, x.Command, x.Database, x.Age, x.Idle
 }
+var _ = func(x *web.ClusterStatus) (time.Time, bool, string, any, any, any, any, any, any) {
+	return x.Now, x.Healthy, x.Summary, x.Hosts, x.Databases, x.Backup, x.Survives, x.Problems, x.Warnings
+}
+var _ func(*web.ClusterStatus, bool) = (*web.ClusterStatus).Require
 var _ = func(x *web.Contents) (string, int, []string, [][]string) { return x.Type, x.Members, x.Columns, x.Rows }
 var _ = func(x *web.Dashboard) (func(context.Context) web.View, func(string, int) (cache.Watcher, error), func(cache.Value) (string, bool), func(*http.Request) bool, any, *web.Browser, func(int) web.RedisClients, func(context.Context) (string, error)) {
 	return x.Look, x.Watch, x.Tree, x.Writes, x.History, x.Browser, x.Clients, x.Diagnose
@@ -81,8 +91,8 @@ var _ = func(x *web.FeedEvent) (time.Time, string, string, string, web.Name, boo
 }
 var _ func(web.FeedEvent) string = web.FeedEvent.String
 var _ = func(x *web.Folder) (web.Listed, int) { return x.Listed, x.Keys }
-var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Level, *web.Dashboard) {
-	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Level, x.Dashboard
+var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func() ([]cache.Partition, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Hosts, web.Level, *web.Dashboard) {
+	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Acknowledge, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Hosts, x.Level, x.Dashboard
 }
 var _ func(*web.Front) http.Handler = (*web.Front).Admin
 var _ func(*web.Front) http.Handler = (*web.Front).Handler
@@ -99,6 +109,14 @@ var _ = func(x *web.Hello) (bool, []string, int, bool, bool, bool) {
 	return x.Writes, x.Feed, x.More, x.History, x.Diagnose, x.Tree
 }
 var _ = func(x *web.HostView) (string, []web.ServiceView) { return x.Name, x.Services }
+var _ = func(a web.Hosts, b interface {
+	Leave(ctx context.Context) error
+	RemoveHost(ctx context.Context, name string) (cache.HostStatus, error)
+	Reset(rejoin bool) error
+	Takeover(ctx context.Context, confirm bool) (risk string, err error)
+}) {
+	a, b = b, a
+}
 var _ = func(x *web.JavaHeld) (string, string, string, []web.Key, []web.Element, string) {
 	return x.Addr, x.Generation, x.ID, x.Keys, x.Elements, x.Error
 }
@@ -145,8 +163,8 @@ var _ = func(x *web.Recovery) (bool, string) { return x.Recovered, x.Risk }
 var _ = func(x *web.RedisClients) (bool, int, []web.ClientView, []web.SlowCommand) {
 	return x.Served, x.Total, x.Clients, x.Slow
 }
-var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string, *cache.ExactStatus, *[]string) {
-	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble, x.Exact, x.Databases
+var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, uint64, uint64, uint64, uint64, int, int, int64, int64, uint64, time.Duration, time.Duration, string, string, bool, bool, *cache.ExactStatus, string, *[]string) {
+	return x.Region, x.Service, x.Here, x.Mode, x.Elements, x.MaxObjects, x.Bytes, x.Hits, x.Gets, x.Evictions, x.Expired, x.Disks, x.OnDisk, x.DiskBytes, x.Lag, x.Changes, x.StaleMost, x.StaleNow, x.Unready, x.Trouble, x.Remarkable, x.Persists, x.Exact, x.Recovery, x.Databases
 }
 var _ = func(x *web.Relay) (string, string, string, bool) { return x.Dir, x.Service, x.Token, x.Writes }
 var _ func(web.Relay, *slog.Logger) http.Handler = web.Relay.Handler
@@ -165,11 +183,12 @@ var _ = func(x *web.SlowCommand) (int64, time.Time, time.Duration, []string, str
 
 const _ = web.SystemDir
 
+var _ = func(x *web.Takeover) (bool, string) { return x.Done, x.Risk }
 var _ = func(x *web.TreeLevel) ([]web.Folder, []web.Listed, int, int, string) {
 	return x.Folders, x.Keys, x.Omitted, x.Scanned, x.Next
 }
-var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string, *cache.OrderStatus, bool, bool) {
-	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable, x.Order, x.SettingsDiffer, x.Standalone
+var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string, *cache.OrderStatus, bool, bool, bool) {
+	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable, x.Order, x.SettingsDiffer, x.Standalone, x.Redis
 }
 var _ func(*web.View, *cache.Status) = (*web.View).AddJava
 var _ func(*web.View, *cache.Status) = (*web.View).AddOrder
@@ -181,4 +200,4 @@ const _ = web.WarnNote
 const _ = web.WarnRemark
 const _ = web.WarnSecret
 
-var _ = func(x *web.Warning) (string, string) { return x.Kind, x.Text }
+var _ = func(x *web.Warning) (string, string, string) { return x.Kind, x.Text, x.ID }
