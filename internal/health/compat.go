@@ -3,9 +3,11 @@
 package health
 
 import (
+	"slices"
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/coherence"
 )
 
 // This file classifies what released builds report in words only.
@@ -41,4 +43,42 @@ func releasedWarningCause(p *cache.PersistenceStatus, warning string) cache.Caus
 func refusedForClock(reason string) (finding string, ok bool) {
 	finding, _, ok = strings.Cut(reason, " (MaxClockSkew)")
 	return finding, ok
+}
+
+// TooOld ends the reason for a missing link with a peer that is refused the ordered regions. It travels as a sentence
+// of at most 200 bytes, because a host of c582e3b shows it to its own operator.
+const TooOld = "too old for this cluster's databases: " + upgradeWays
+
+const upgradeWays = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
+
+// isTooOld reports whether a problem is such a missing link, or a listed host that is missing for that reason.
+func (p *Problem) isTooOld() bool {
+	isMissing := p.Code == Down || p.Code == HostMissing
+	return isMissing && slices.ContainsFunc(p.Details, func(reason string) bool { return strings.HasSuffix(reason, TooOld) })
+}
+
+// adviseUpgrade gives a refused peer the one remedy that helps. It drops what the refusal causes: the peer seems not
+// to keep up, and its databases differ, which no repair can mend.
+func (s *Status) adviseUpgrade() {
+	var refused []string
+	for i, p := range s.Problems {
+		if p.isTooOld() {
+			refused = append(refused, p.Subject)
+			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", upgradeWays
+		}
+	}
+	if len(refused) == 0 {
+		return
+	}
+	isEffect := func(p Problem) bool {
+		isOrdered := func(d Database) bool { return d.Region == p.Subject && d.Mode == coherence.Ordered.String() }
+		switch p.Code {
+		case Excluded:
+			return slices.Contains(refused, p.Subject)
+		case Differ:
+			return slices.ContainsFunc(s.Databases, isOrdered)
+		}
+		return false
+	}
+	s.Problems, s.Warnings = slices.DeleteFunc(s.Problems, isEffect), slices.DeleteFunc(s.Warnings, isEffect)
 }

@@ -28,6 +28,7 @@ func Judge(n *cache.Status, reports ...Report) Status {
 		s.Backup = later(s.Backup, r.Backup)
 	}
 	s.dropEffects()
+	s.adviseUpgrade()
 	s.translate(VocabularyOf(*n))
 	s.Require(cluster.Links().Complete)
 	return s

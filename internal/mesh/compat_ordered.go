@@ -8,13 +8,11 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
+	"lateral/internal/health"
 )
 
 // A build before viewVersion takes no part in a region that is ordered here, whichever mode it gives that region.
 // The link stays for the other regions, but no change or element of such a region passes it in either direction.
-
-// tooOld is why such a peer is refused. It must fit maxCause, as a peer of c582e3b shows it to its own operator.
-const tooOld = "too old for this cluster's databases: upgrade through 7ef80dee, or stop all hosts and upgrade them together"
 
 // predatesViews reports whether the sender of a hello is such a build.
 func (h *hello) predatesViews() bool { return h.Version < viewVersion }
@@ -32,7 +30,7 @@ func (p *Member) refusalLocked() string {
 	if !p.isRefusedLocked() {
 		return ""
 	}
-	return fmt.Sprintf("the release of %s is %s", p.known.name(), tooOld)
+	return fmt.Sprintf("the release of %s is %s", p.known.name(), health.TooOld)
 }
 
 // Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".
@@ -57,10 +55,10 @@ func (p *Member) reviewRefusalLocked(r *report) {
 	}
 	if !p.health.refused {
 		p.health.refused = true
-		p.m.c.Logger.Error("the release of a peer is "+tooOld, "peer", p.known.name(), "protocol", p.known.Version)
+		p.m.c.Logger.Error("the release of a peer is "+health.TooOld, "peer", p.known.name(), "protocol", p.known.Version)
 	}
 	if p.m.supervisor.released.Load() {
-		r.Excluded, r.Others = "this release is "+tooOld, maxMembers
+		r.Excluded, r.Others = "this release is "+health.TooOld, maxMembers
 	}
 }
 

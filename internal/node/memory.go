@@ -181,9 +181,9 @@ func (m *memoryEngine) Writable() bool {
 	return !m.n.closed.Load() && m.observed == "" && !m.handingOver()
 }
 
-// Outdated ignores the peers of a region that is not replicated, which are sent no values.
+// Outdated ignores the peers of a region that is ordered or not replicated, since the older ones are sent no values.
 func (m *memoryEngine) Outdated() string {
-	if m.digest == nil {
+	if m.digest == nil || m.order != nil {
 		return ""
 	}
 	for _, e := range m.endpoints {

@@ -24,7 +24,7 @@ func (n *node) awaitTooOld(old *node) {
 	n.T.Helper()
 	n.Proc.WaitLine(bothWaysOut, lab.Patience)
 	n.awaitFailure("status", "the release of "+old.member())
-	n.awaitFailure("status", bothWaysOut)
+	n.awaitFailure("status", "do "+bothWaysOut)
 }
 
 // awaitFailure repeats a command of the node's own build until it fails and prints a text, however that is wrapped.
@@ -58,7 +58,7 @@ func TestOlderPeerIsRefused(t *testing.T) {
 		}
 		c.network.Heal()
 		current.awaitTooOld(old)
-		must(t, own(current, "beside"), command("SET", "v"))
+		must(t, own(current, "beside"), setTimed) // an older peer could not hold that
 		must(t, target{current, plain.name, "mark"}, command("SET", "v"))
 		lab.Eventually(t, lab.Patience, func() error { // beside a view the peer may hold its clients back
 			if len(old.ownKeys(plain)) == 0 {
