@@ -2,7 +2,7 @@
 # a commit: by real time, random input or a new advisory.
 
 # These two lanes run side by side, because their processes spend much of the time waiting.
-full_first=(processes exhaustive)
+full_first=(processes exhaustive upgrades)
 full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
 # These follow one at a time, because they measure memory or rely on timing.
 full_foreground=(queues large bytes capacity valkey tier peers)
@@ -37,7 +37,7 @@ step_queues() {
   local status=0
   real_processes
   named test/exact TestQueues TestMemoryOfAJoin || status=1
-  named test/acceptance TestJobQueues TestQueuesThroughBlips TestQueuesReturnLargeResults || status=1
+  named test/acceptance TestJobQueues TestQueuesThroughUpgrade TestQueuesThroughBlips TestQueuesReturnLargeResults || status=1
   return $status
 }
 
@@ -80,6 +80,13 @@ step_systemd() { real_processes; runner=with_race named packaging TestSystemd Te
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }
+
+# The tests of step released, with the releases and variants that the gate leaves out.
+step_upgrades() {
+  real_processes
+  go_tool apidiff
+  LATERAL_EXHAUSTIVE=1 gotest ./test/released
+}
 
 # The other modules: clients, an example, the comparison of disk libraries, and the test of the schemas.
 step_modules() {

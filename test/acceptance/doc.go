@@ -21,6 +21,8 @@
 //
 // TestQueuesThroughBlips runs BullMQ and Sidekiq on two hosts, through cuts of 1 to 20 seconds.
 //
+// TestQueuesThroughUpgrade runs asynq while the latest release is upgraded host by host.
+//
 // TestJobQueues runs the programs in directory queues on two such hosts. It needs the libraries that
 // ".ci/run full install" provides. For 10,000 jobs each:
 //

@@ -87,12 +87,19 @@ func queuePaths(t *testing.T) (packages, source string) {
 	return packages, filepath.Join(lab.Root(t), "test/acceptance/queues")
 }
 
-func jobQueues(t *testing.T) []jobQueue {
-	packages, source := queuePaths(t)
-	asynq := filepath.Join(t.TempDir(), "asynq")
-	if out, err := exec.Command("go", "build", "-C", source+"/asynq", "-o", asynq, ".").CombinedOutput(); err != nil {
+// asynqQueue is the one library that needs only Go modules.
+func asynqQueue(t *testing.T) jobQueue {
+	source, program := filepath.Join(lab.Root(t), "test/acceptance/queues/asynq"), filepath.Join(t.TempDir(), "asynq")
+	out, err := exec.Command("go", "build", "-C", source, "-o", program, ".").CombinedOutput()
+	if err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
+	return jobQueue{name: "asynq", command: []string{program}, fast: true,
+		reserved: `hashes('asynq:{default}:t:', call('LRANGE', 'asynq:{default}:active', 0, -1), 'msg')`}
+}
+
+func jobQueues(t *testing.T) []jobQueue {
+	packages, source := queuePaths(t)
 	python := func(dir, name string) []string {
 		return []string{"PYTHONPATH=" + filepath.Join(packages, dir), "python3", "-B", source + "/jobs.py", name}
 	}
@@ -106,8 +113,7 @@ func jobQueues(t *testing.T) []jobQueue {
 			reserved: `hashes('bull:jobs:', call('LRANGE', 'bull:jobs:active', 0, -1), 'data')`},
 		{name: "bee-queue", command: node("bee-queue"),
 			reserved: `fields('bq:jobs:jobs', call('LRANGE', 'bq:jobs:active', 0, -1))`},
-		{name: "asynq", command: []string{asynq}, fast: true,
-			reserved: `hashes('asynq:{default}:t:', call('LRANGE', 'asynq:{default}:active', 0, -1), 'msg')`},
+		asynqQueue(t),
 		// Celery reserves a job only after it has popped it, and gives the reservation up before it runs it.
 		{name: "celery", command: python("py", "celery"), reserved: `call('HVALS', 'unacked')`, unreserved: 2},
 		{name: "huey", command: python("py", "huey"), fast: true, reserved: `{}`, unreserved: 1},

@@ -34,6 +34,8 @@
 // TestPersistBesideRelease restarts a node with Persist beside a release that has removed keys meanwhile.
 // TestPersistFormat opens a snapshot and a log of format version 1 from testdata.
 //
+// LATERAL_EXHAUSTIVE=1 adds the oldest releases to TestOrderedUpgrade and TestPublicAPI, and further variants.
+//
 // The tests judge by data that is read back. They wait for conditions and never for a time, and
 // the services' timeouts are long, so the verdict does not depend on the machine's speed.
 //

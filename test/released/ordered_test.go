@@ -99,7 +99,7 @@ func (n *node) checkNothingRefused() {
 // and those of an older one through the first release with views. A release without ordered regions hands only those
 // with Acks over, so the databases are not written to on a node while it stops.
 func TestOrderedUpgrade(t *testing.T) {
-	eachRelease(t, 0, func(t *testing.T, p pair) {
+	eachRelease(t, lab.Count(release.Ordered, 0), func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})
 		c.startAll(p.old)
 		c.awaitMesh()

@@ -5,35 +5,42 @@
 package released
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // TestRollingUpgrade replaces every process twice, so whatever is there at the end has passed
 // from the release to the working tree's build and back.
 func TestRollingUpgrade(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
-		withAndWithoutSecret(t, func(t *testing.T, secured bool) {
-			c := newCluster(t, layout{hosts: 3, secured: secured, regions: []region{plain, redundant}})
-			c.startAll(p.old)
-			c.awaitMesh()
-			cached := newLedger(t, plain, samplesOf(p.Release))
-			acked := newLedger(t, redundant, samplesOf(p.Release))
-			cached.write(c.nodes[0])
-			acked.write(c.nodes[0])
-			cached.await(c.nodes...)
-			for _, b := range []build{p.current, p.old} {
-				for _, n := range c.nodes {
-					c.restart(n, b, acked, c.awaitMesh)
-					cached.await(n)
-					acked.await(n)
-					acked.write(n)
-				}
-				cached.await(c.nodes...)
-				acked.await(c.nodes...)
-			}
-		})
+		for _, secured := range lab.Count([]bool{true}, []bool{true, false}) { // TestMixedMesh always has both
+			t.Run(fmt.Sprint("secret=", secured), func(t *testing.T) { upgradeAndRollBack(t, p, secured) })
+		}
 	})
+}
+
+func upgradeAndRollBack(t *testing.T, p pair, secured bool) {
+	c := newCluster(t, layout{hosts: 3, secured: secured, regions: []region{plain, redundant}})
+	c.startAll(p.old)
+	c.awaitMesh()
+	cached := newLedger(t, plain, samplesOf(p.Release))
+	acked := newLedger(t, redundant, samplesOf(p.Release))
+	cached.write(c.nodes[0])
+	acked.write(c.nodes[0])
+	cached.await(c.nodes...)
+	for _, b := range []build{p.current, p.old} {
+		for _, n := range c.nodes {
+			c.restart(n, b, acked, c.awaitMesh)
+			cached.await(n)
+			acked.await(n)
+			acked.write(n)
+		}
+		cached.await(c.nodes...)
+		acked.await(c.nodes...)
+	}
 }
 
 // restart replaces the process of a node. There are writes while it stops, while it is down and
