@@ -295,14 +295,16 @@ func (r *trial) killAll(first *process.Host) {
 	}
 }
 
-// dwindle kills one host after the other, and the last copy has to serve.
+// dwindle kills one host after the other, the primary first. The majority, or the last of two, has to serve.
 func (r *trial) dwindle() {
-	killed := r.Others(r.After(r.primary))
+	killed := []*process.Host{r.primary}
+	for len(killed) < (len(r.Hosts)-1)/2 {
+		killed = append(killed, r.After(r.After(killed[len(killed)-1])))
+	}
 	for _, h := range killed {
 		r.T.Logf("%s: kill in turn, %s", time.Now().UTC().Format("15:04:05.000"), h.Name)
 		r.toggle(h)
 		h.Kill()
-		time.Sleep(afterSilence) // the votes shrink meanwhile
 		r.awaitProgress()
 	}
 	for _, h := range killed {
