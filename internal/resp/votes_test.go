@@ -195,13 +195,17 @@ func TestHangingDiskCastsNoVote(t *testing.T) {
 }
 
 func TestSlowDisksStillElect(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
-		for _, disk := range c.Disks {
-			disk.SetDelay(400 * time.Millisecond)
-		}
-		c.Kill(1)
-		c.Client(2).Expect("#1", "INCR", "n")
-	})
+	const ms = time.Millisecond
+	for _, delays := range [][2]time.Duration{{150 * ms, 150 * ms}, {400 * ms, 400 * ms}, {0, 600 * ms}, {600 * ms, 0}} {
+		t.Run(fmt.Sprint(delays), func(t *testing.T) {
+			cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+				c.Disks[2].SetDelay(delays[0])
+				c.Disks[3].SetDelay(delays[1])
+				c.Kill(1)
+				c.Client(2).Expect("#1", "INCR", "n")
+			})
+		})
+	}
 }
 
 func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {

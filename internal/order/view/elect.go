@@ -53,6 +53,7 @@ func (m *Machine) elect(out *Output) {
 	if !quorum {
 		m.quorumSince = m.now
 	}
+	m.awaitDisks()
 	if quorum && m.isCandidate() {
 		m.ableSince = cmp.Or(m.ableSince, m.now)
 	} else {

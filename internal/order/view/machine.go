@@ -266,6 +266,21 @@ func (m *Machine) awaitTurn(after HostID) {
 	m.retryAt = m.now + m.config.Lease/16*time.Duration(distance*min(m.attempts+1, 8))
 }
 
+// awaitDisks puts the next campaign off while the ballot needs a voter that is storing its part.
+func (m *Machine) awaitDisks() {
+	isPrompt := func(h Host) bool {
+		if h.ID == m.Host {
+			return !m.Abstains()
+		}
+		return m.isFree(h) && !m.occupant(h.ID).Storing
+	}
+	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Storing })
+	if storing && m.retryAt != 0 && !m.View.hasMajority(isPrompt) {
+		place := slices.Index(m.View.Voters(), m.Host)
+		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4*time.Duration(2+place))
+	}
+}
+
 // campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
 // The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
 func (m *Machine) campaign(out *Output, proposal *View) {

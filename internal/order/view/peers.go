@@ -44,6 +44,7 @@ type Status struct {
 
 	Spared     bool   `json:"spared,omitempty"` // by a primary: the receiver, which stops, may end
 	Delegate   HostID `json:"delegate,omitempty"`
+	Storing    bool   `json:"storing,omitempty"` // see Machine.Abstains
 	CannotVote bool   `json:"cannot_vote,omitempty"`
 	Behind     bool   `json:"behind,omitempty"` // see Record
 	Apart      bool   `json:"apart,omitempty"`  // see Output
@@ -166,7 +167,8 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	h.Status = Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
 		Able: m.ableSince != 0, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
-		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), CannotVote: m.cannotVote(), Behind: m.Behind, Apart: m.standsApart(),
+		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
+		Behind: m.Behind, Apart: m.standsApart(),
 	}
 	if h.Delegate != 0 && h.Delegate == p.ID {
 		h.Proposal = m.proposal

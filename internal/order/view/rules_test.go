@@ -169,9 +169,19 @@ func TestEachHostCampaignsAloneSometimes(t *testing.T) {
 		for i, h := range w.hosts {
 			var out Output
 			h.machine.now = w.now
+			for j := range h.machine.peers {
+				h.machine.peers[j].heard, h.machine.peers[j].Free = w.now, true
+			}
 			h.machine.campaign(&out, nil)
 			if out.Campaign {
 				campaigning = append(campaigning, i)
+			}
+		}
+		for _, from := range campaigning {
+			for i, h := range w.hosts {
+				if i != from {
+					h.machine.awaitTurn(w.hosts[from].machine.Host)
+				}
 			}
 		}
 		if len(campaigning) == 1 {
