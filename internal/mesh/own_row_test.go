@@ -30,22 +30,17 @@ func nextRow(t *testing.T, in *input) (f rowFrame, size int) {
 	}
 }
 
-// A peer older than version 5 is sent the details of each member, a newer one only ids, and
-// the details on request.
+// A peer is sent only ids, and the details of a member on request.
 func TestRowsByID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		a, b := two(t, n)
-		old, in := greet(t, n, 3, a, func(h *hello) { h.Version = 4 })
-		if f, _ := nextRow(t, in); !f.Whole || len(f.Up) != 2 || len(f.IDs) != 0 || f.Up[0].Addr == "" {
-			t.Errorf("an old peer is sent %+v", f)
-		}
-		late, in := greet(t, n, 4, a, func(h *hello) { h.Version = OldestVersion })
+		c, in := greet(t, n, 3, a)
 		f, _ := nextRow(t, in)
-		if ids := nodesOf(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 3 {
-			t.Errorf("a newer one is sent %+v", f)
+		if ids := nodesOf(f.IDs); !f.Whole || len(f.Up) != 0 || len(ids) != 2 {
+			t.Errorf("it is sent %+v", f)
 		}
-		late.Write(appendJSON(nil, frameRow, rowFrame{Who: bytesOf([]cache.NodeID{2, 99, 2})}))
+		c.Write(appendJSON(nil, frameRow, rowFrame{Who: bytesOf([]cache.NodeID{2, 99, 2})}))
 		for {
 			if f, _ = nextRow(t, in); len(f.Up) > 0 {
 				break
@@ -54,8 +49,7 @@ func TestRowsByID(t *testing.T) {
 		if len(f.Up) != 1 || f.Up[0].ID != 2 || f.Up[0].Addr == "" || f.Up[0].Host != b.c.Host || f.Whole {
 			t.Errorf("asked about 2 it sends %+v", f)
 		}
-		old.Close()
-		late.Close()
+		c.Close()
 		a.close()
 		b.close()
 	})
@@ -69,7 +63,7 @@ func TestAskedWho(t *testing.T) {
 		a, b := two(t, n)
 		a.book.fixed = append(a.book.fixed, Peer{ID: 7, Addrs: []string{"10.0.0.7:1"}})
 		a.book.Learn(Peer{ID: 7, Addrs: []string{"10.0.0.7:1"}})
-		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = OldestVersion })
+		c, in := greet(t, n, 3, a)
 		nextRow(t, in)
 		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{1, 2, 7, 8})}))
 		for {
@@ -128,7 +122,7 @@ func TestRelearn(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1, func(c *Config) { c.LinkTimeout = time.Minute })
 		a.run()
-		c, in := greet(t, n, 3, a, func(h *hello) { h.Version = OldestVersion })
+		c, in := greet(t, n, 3, a)
 		nextRow(t, in)
 		c.Write(appendJSON(nil, frameRow, rowFrame{Whole: true, IDs: bytesOf([]cache.NodeID{8})}))
 		for asked := 0; asked < 2; {

@@ -160,11 +160,12 @@ func TestRowsFit(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		defer a.c.Listener.Close()
-		to := &Link{conn: void{}}            // of version 0, which is sent all details
+		to := &Link{conn: void{}}
 		name := strings.Repeat("<", MaxName) // six bytes each in JSON
 		for i := range 300 {
 			l := a.newLink(void{}, false, a.hello(void{}, 0), &hello{identity: identity{ID: id(1000 + i), Host: name, Service: name, Endpoint: name, Advertise: name, Port: 5}}, nil)
 			a.roster.ensure(cache.NodeID(1000 + i)).active = l
+			to.asked = append(to.asked, cache.NodeID(1000+i))
 		}
 		var told uint64
 		frame := func() *rowFrame {

@@ -94,7 +94,7 @@ func TestRoundIsTriedAgain(t *testing.T) {
 		a.Keep(a.State, "k")
 		a.Start()
 		c := meshtest.Greet(t, n, 2, a)
-		c.Write(meshtest.Frame(meshtest.Changes, uint64(1)))
+		c.Write(meshtest.Frame(meshtest.Replay, uint64(1)))
 		var asked []time.Time
 		var ended bool
 		began := time.Now()

@@ -156,6 +156,7 @@ func TestSyncAmongWriters(t *testing.T) {
 // speak answers a station's sync frames until the round has ended, and returns the requests.
 func speak(t *testing.T, n *memnet.Net, s *station, answer func(write func([]byte), ft mesh.FrameType, sc *mesh.Payload)) {
 	c := meshtest.Greet(t, n, 2, s)
+	c.Write(meshtest.Frame(meshtest.Replay, uint64(1)))
 	for {
 		ft, p, err := c.Next()
 		if err != nil {

@@ -80,7 +80,12 @@ func TestHistory(t *testing.T) {
 		if got, err := a.History(t.Context(), a.Member(2).Link(), []byte("5")); string(got) != "[5,2]" {
 			t.Errorf("%s, %v", got, err)
 		}
-		meshtest.Greet(t, n, 3, a)
+		old := meshtest.Greet(t, n, 3, a)
+		synctest.Wait()
+		go func() { // an earlier release takes the request for one about a region
+			number := old.Await(t, frameLook)[:8]
+			old.Write(meshtest.Frame(frameSaw, number, []byte(`{"error":"it has no region \"\""}`)))
+		}()
 		if _, err := a.History(t.Context(), a.Member(103).Link(), nil); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("of an old peer: %v", err)
 		}

@@ -26,6 +26,7 @@ const (
 	Changes     mesh.FrameType = 4
 	Beat        mesh.FrameType = 6
 	Reckon      mesh.FrameType = 37
+	Replay      mesh.FrameType = 39
 )
 
 // Most is the largest number of a frame.

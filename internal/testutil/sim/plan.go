@@ -113,16 +113,16 @@ func DefaultSettings() Settings {
 //	erase N                 it gets an empty disk
 //	clone M N               it gets a copy of the disk of M
 //	assemble                in flavour survival, like the next eleven: waits for the new cluster, and sets it up
-//	down WHO HOW            a running host ends by stop, exit or crash. WHO is primary, lossy, all or an index
+//	down HOST HOW           a running host ends by stop, exit or crash. HOST is primary, lossy, all or an index
 //	up INDEX DISK ADDRESS   a host that is off starts with its own, an old or an empty disk, at the same or a new address
-//	spoil WHO HOW, mend     its disk becomes full, hanging or failing; all disks are good again
-//	lossy WHO PERCENT       it loses packets, until heal
-//	isolate WHO             it is cut off, until heal
-//	join, leave WHO, expel INDEX   the list of hosts changes, the last by lateral remove
+//	spoil HOST HOW, mend    its disk becomes full, hanging or failing; all disks are good again
+//	lossy HOST PERCENT      it loses packets, until heal
+//	isolate HOST            it is cut off, until heal
+//	join, leave HOST, expel INDEX   the list of hosts changes, the last by lateral remove
 //	probe read|write        a client tries each host
 //	progress                a majority with a current copy has to serve
-//	lose WHO HOW            as many hosts fail as status allows, among them this one
-//	split WHO TIME          it is parted from the others, perhaps with some more, if status allows that
+//	lose HOST HOW           as many hosts fail as status allows, among them this one
+//	split HOST TIME         it is parted from the others, perhaps with some more, if status allows that
 //	restart HOW APART ADDRESS   all hosts end and start in any order, if status allows that
 //	own N                   the floating address moves to the host of node N; its connections end
 //	spread                  the floating address leads each dial to another host
