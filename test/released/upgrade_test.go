@@ -77,7 +77,8 @@ func (c *cluster) awaitView() {
 
 func TestDefaultUpgrade(t *testing.T) {
 	eachRelease(t, release.Views, func(t *testing.T, p pair) {
-		for _, turns := range lab.Count([][]int{{0, 1}, {1, 0, 2}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
+		// Of three hosts, one of 7ef80dee waits half a LinkTimeout at its stop for its vote to be taken, which is a minute here.
+		for _, turns := range lab.Count([][]int{{0, 1}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
 			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
 		}
 	})
