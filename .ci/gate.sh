@@ -58,6 +58,7 @@ step_race() {
     OrderedRefillBesideWrites SlowLinkHoldsCommandsAndLeavesNoneInDoubt MergeAtReopening PipelineBeforeAnswers CollisionsAreReported
     ClockBehindLastLife FilesHoldOneMoment ModeIsChangedHostByHost RemovalsAreForgotten StartBesideRejectedMembers FiveHostsSurviveAnyTwo
     OrderedBurstCostsNoCopy OrderedModeChangesInTurn FlushIsUndoneAfterAnyStop VotersAgree Schedules
+    OutcomesReachAHostThatWasCutOff PrimaryWithAnotherSecretIsNotDead SlowDisksStillElect EmptyFirstHostWaitsForItsCluster FoundersWaitForAllNamedHosts
     StatusNamesTheFaultyHost SurvivalHolds Links Examples 'Scripts$/^(hosts|status|errors|help|doctor|preflight|config|habits|bench)'
   )
   seeded

@@ -94,6 +94,7 @@ func TestRandomWalks(t *testing.T) {
 
 // The disk of the primary returns at any moment of the ballot that it has left to another voter.
 func TestSearchWhileADelegateCampaigns(t *testing.T) {
+	lab.Sequential(t)
 	w := newWorld("ddde")
 	for _, step := range []string{"hang 0", "kill 3", "slow 2 1", "slow 1 2"} {
 		w.play(step)
