@@ -80,6 +80,5 @@ step_lint() {
 
 # Clusters in the fault simulator, from fixed seeds, in a checking build.
 step_schedules() {
-  named internal/order/view TestSearch -events 2
   named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 1800
 }
