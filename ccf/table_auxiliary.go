@@ -75,7 +75,7 @@ var lateralKeys = []*key{
 		shown("10.0.0.1:7462"),
 	mine(scopeLateral, "FoundingHosts", tInt, "0", "A new cluster with ordered regions begins only when so many hosts are linked, witnesses included."),
 	mine(scopeLateral, "Standalone", tBool, "false", "The node has no peers, and opens no port for them."),
-	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never. If it is set, a host that starts waits no longer either.").least(1000).of(never),
+	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never. If set, it also limits the wait of a host that starts alone.").least(1000).of(never),
 	mine(scopeLateral, "Witness", tBool, "false", "This host only votes, and has no copy of the ordered and exact regions."),
 	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster by stopping, as one without Persist does. For autoscaling."),
 	mine(scopeLateral, "LogBytes", tSize, "64M", "Buffer for unsent changes; a peer that falls behind it is resynced.").least(64 << 10),

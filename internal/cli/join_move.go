@@ -15,7 +15,7 @@ import (
 )
 
 // What join does on a host whose files have another name or secret than the invitation. Either of the two
-// clusters may be the one with the data, so no advice here gives that of this host up.
+// clusters may be the one with the data, so no message here advises discarding this host's keys.
 
 // A kinship is how the files of a host relate to an invitation.
 type kinship int
