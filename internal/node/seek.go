@@ -70,15 +70,13 @@ func (e *endpoint) probe(ctx context.Context, address string, answers chan<- str
 
 // sought returns the addresses at which a missing host may be, and which the mesh does not dial by itself.
 func (e *endpoint) sought() (list []string) {
-	hosts := e.hosts()
-	for _, h := range hosts {
-		if !h.Linked {
-			list = append(list, h.Addrs...)
-		}
+	hosts, missing := e.hosts(), e.missingHosts()
+	for _, h := range missing {
+		list = append(list, h.Addrs...) // none for a founder, until it has admitted a second host
 	}
 	// A host that is alone because the others were removed misses none. They may have begun other clusters.
 	retired := len(hosts) == 1 && len(e.order.View().Removed) > 0
-	if len(list) > 0 || (len(hosts) < 2 && !retired) {
+	if len(missing) > 0 || (len(hosts) < 2 && !retired) {
 		list = append(list, e.invitedBy()...)
 	}
 	if !e.listsAllMembers() {
