@@ -43,8 +43,9 @@ func (l *Link) takeMemberSet(s *Payload) error {
 // which its data is reliable.
 
 // rejoinPause is the least time between two rejoins. One rejoin is enough, unless members that
-// take each other for dead keep being told so.
-const rejoinPause = 10 * time.Second
+// take each other for dead keep being told so. A firewall that rejects now and then has that
+// effect too, and the clients of a database wait meanwhile.
+const rejoinPause = 2 * time.Second
 
 // An Absence describes what a node had when others stopped counting it.
 type Absence struct {
