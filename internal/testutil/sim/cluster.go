@@ -17,6 +17,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/node"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -237,7 +238,7 @@ func (c *cluster) start(n int) error {
 	if c.p.Set.FullMemory {
 		config.MaxMemory = smallMemory
 	}
-	l.node, err = lateral.Open(ctx, config)
+	l.node, err = lateral.Open(node.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
 		stop()
 		return err
@@ -260,6 +261,19 @@ func (c *cluster) start(n int) error {
 	c.mu.Unlock()
 	c.judgeRestored(l, kept)
 	return nil
+}
+
+// originOf lets only the first start of an invited host found a cluster, as lateral invite and lateral join do.
+func (c *cluster) originOf(host int) node.Origin {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case !c.p.isInvited():
+		return node.Unmanaged
+	case slices.ContainsFunc(c.lives, func(l *life) bool { return l.host == host }):
+		return node.Entered
+	}
+	return node.Granted
 }
 
 // end has the node of a host leave the way that how says. It does not wait: a
