@@ -24,7 +24,7 @@ type HostStatus struct {
 const (
 	HostCurrent = "current" // it has every acknowledged write, or is a witness
 	HostBehind  = "behind"  // it is linked, and catches up
-	HostMissing = "missing" // there is no link with it
+	HostMissing = "missing" // there is no link with it, or that is silent
 	HostRefused = "refused" // it is not admitted, because it cannot hold the data
 )
 

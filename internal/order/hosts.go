@@ -22,6 +22,7 @@ type HostState struct {
 	Primary    bool
 	Listed     bool          // else it is joining, or is this host after its removal
 	Linked     bool          // true of Self
+	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
 	Restarted  bool          // the view lists an earlier process of it
 	CannotVote bool          // see view.Output
 	Refused    string        // why it takes no copy
@@ -37,7 +38,7 @@ func (o *Order) Hosts() (list []HostState) {
 		return nil
 	}
 	for _, h := range v.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == v.Primary})
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == v.Primary, Silent: o.views.machine.Misses(h.ID)})
 	}
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })

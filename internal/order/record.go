@@ -142,7 +142,7 @@ func (r *recorder) close(patience time.Duration) {
 	r.store(r.latest, patience)
 }
 
-// FilesClosed follows Run, if the files have taken every change. A slow disk may have caught up only then.
+// FilesClosed follows Run, if the files have taken every change. A disk that was slow or full may have caught up only then.
 func (o *Order) FilesClosed() {
 	r := &o.views.recorder
 	if r.latest.Behind && r.latest.View.IsCurrent(o.config.Node) {

@@ -16,7 +16,7 @@ func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
 		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote}
 	switch {
-	case !h.Linked:
+	case !h.Linked, h.Silent:
 		st.State = cache.HostMissing
 	case h.Refused != "" && !h.Listed: // the cluster does not count on it
 		st.State = cache.HostRefused

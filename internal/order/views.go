@@ -149,6 +149,9 @@ func (o *Order) receiveVote(from *member, text string) error {
 	}
 	defer o.wake()
 	err = v.ensureBallot().Receive(message)
+	if v.ballot.IsOpen() {
+		v.machine.Undecided(v.now())
+	}
 	if err != nil || len(v.ballot.Decided()) == 0 {
 		return err
 	}

@@ -139,18 +139,16 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 	}
 }
 
-func TestSlowDiskThatCatchesUpHoldsNoStart(t *testing.T) {
+func TestDiskThatHasRoomAgainAtTheStopHoldsNoStart(t *testing.T) {
 	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
 		c.Stop(2)
-		c.Disks[1].SetDelay(time.Second)
-		for range 20 {
-			c.Client(1).Run("INCR n")
-			time.Sleep(300 * time.Millisecond)
-		}
+		c.Disks[1].SetCapacity(c.Disks[1].Used())
+		c.Client(1).Run(slices.Repeat([]string{"INCR n"}, 1000)...)
+		time.Sleep(time.Minute)
+		c.Disks[1].SetCapacity(0)
 		c.Stop(1)
-		c.Disks[1].SetDelay(0)
 		c.Boot(1)
-		c.Client(1).Expect("20", "GET", "n")
+		c.Client(1).Expect("1000", "GET", "n")
 	})
 }
 

@@ -170,6 +170,15 @@ func (b *Ballot) propose() {
 	b.proposal = nil
 }
 
+// IsOpen reports whether another voter has won this term, and has completed it without a value. This voter then has
+// the winner's log, with which it could win the next.
+func (b *Ballot) IsOpen() bool {
+	status := b.raft.BasicStatus()
+	last := len(b.state.Entries) - 1
+	isComplete := last >= 0 && b.state.Entries[last].Term == b.state.Term && status.GetCommit() == uint64(firstIndex+last)
+	return status.RaftState == raft.StateFollower && isComplete && len(b.decided) == 0
+}
+
 // State returns another pointer after each change.
 func (b *Ballot) State() *State { return b.state }
 

@@ -129,7 +129,7 @@ func (m *Machine) isEligible() bool {
 		case !h.Current || h.ID == m.Host:
 			return false
 		case p != nil:
-			return h.Votes && !p.CannotVote && m.outranks(p)
+			return h.Votes && !p.CannotVote && m.compareData(p) > 0
 		case h.Ephemeral:
 			return m.isAsking()
 		}
@@ -137,12 +137,17 @@ func (m *Machine) isEligible() bool {
 	})
 }
 
+// compareData is positive if a peer is surer to have all answered writes, or has the longer log.
+func (m *Machine) compareData(p *peer) int {
+	v := m.View
+	return cmp.Or(prefer(v.IsCurrent(p.Process), v.IsCurrent(m.self.Process)), v.comparePositions(p.Position, m.position()))
+}
+
 // outranks reports whether a peer would be the better primary. With the longest log no copy needs a refill.
 func (m *Machine) outranks(p *peer) bool {
 	v := m.View
 	return cmp.Or(
-		prefer(v.IsCurrent(p.Process), v.IsCurrent(m.self.Process)),
-		v.comparePositions(p.Position, m.position()),
+		m.compareData(p),
 		prefer(m.isLeaving(), p.Stopping),
 		prefer(p.Preferred, m.in.Preferred),
 		prefer(m.self.Ephemeral, p.Ephemeral),
@@ -160,9 +165,14 @@ func (v *View) seniority(id HostID) int {
 	return len(v.Hosts) - i
 }
 
-// isBest reports whether this host is to campaign. It waits briefly for those that are not yet free.
+// isBest reports whether this host is to campaign. It waits briefly for those that are not yet free, and for a lease
+// for a better candidate, whose links may be too bad for a ballot.
 func (m *Machine) isBest() bool {
-	patient := m.now-m.ableSince < m.config.Lease/8
+	waited := m.now - m.ableSince
+	if waited >= m.config.Lease {
+		return true
+	}
+	patient := waited < m.config.Lease/8
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
 		p := m.occupant(h.ID)
 		if p == nil || !h.Current || !h.Votes {

@@ -50,7 +50,7 @@ func (m *Machine) meet(p *peer) (rival bool) {
 	case p.View.HasRemoved(m.Host), ahead && !contested:
 		m.install(p.View)
 	case m.isLoyal(): // the primary decides
-	case ahead && !hasMore:
+	case ahead && (!hasMore || p.View.Epoch().Process == m.self.Process):
 		m.install(p.View)
 	case p == primary && !behind, m.losesTo(p):
 		m.giveWay(p)
@@ -97,7 +97,11 @@ func (m *Machine) losesTo(p *peer) bool {
 	if !p.View.Host(p.ID).Current || p.Position.Epoch == (EpochID{}) {
 		return false
 	}
-	return cmp.Or(cmp.Compare(p.Position.Writes, m.in.Position.Writes), p.View.Epoch().compare(m.View.Epoch())) > 0
+	own := m.in.Position.Writes
+	if !m.View.Host(m.Host).Current { // its primary has more, also before it has learned of its role
+		own = max(own, m.View.start().Writes)
+	}
+	return cmp.Or(cmp.Compare(p.Position.Writes, own), p.View.Epoch().compare(m.View.Epoch())) > 0
 }
 
 func (m *Machine) giveWay(p *peer) {

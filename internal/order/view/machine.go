@@ -92,14 +92,15 @@ type Machine struct {
 	self   Identity
 	peers  []peer
 
-	now        Time
-	in         Input   // of the last step
-	awake      Time    // since when the process has run without a pause
-	voidBefore Time    // see Suspended
-	savedAt    Time    // when the Record was last known to be on disk
-	refusedAt  Time    // when a listed host last refused this one
-	apart      bool    // see meetUnrelated
-	abandoned  EpochID // the last that it has led; a host of that branch may bring it back
+	now          Time
+	in           Input   // of the last step
+	awake        Time    // since when the process has run without a pause
+	voidBefore   Time    // see Suspended
+	savedAt      Time    // when the Record was last known to be on disk
+	refusedAt    Time    // when a listed host last refused this one
+	apart        bool    // see meetUnrelated
+	founderSince Time    // see found
+	abandoned    EpochID // the last that it has led; a host of that branch may bring it back
 
 	epochState
 	viewState
@@ -216,6 +217,15 @@ func (m *Machine) position() Position {
 func (m *Machine) Decided(now Time, v *View) {
 	m.advance(now)
 	m.install(v)
+}
+
+// Undecided is called when a voter without a proposal has won the ballot, and has found none to complete. The
+// candidate could only have lost for its shorter log, so it need not wait for its turn.
+func (m *Machine) Undecided(now Time) {
+	m.advance(now)
+	if m.proposal != nil && m.ableSince != 0 && m.isBest() {
+		m.retryAt = now
+	}
 }
 
 // install counts as a promise, since the primary may still have a lease from the earlier voters.

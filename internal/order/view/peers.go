@@ -191,6 +191,11 @@ func (m *Machine) hears(p *peer) bool {
 	return p != nil && p.heard != 0 && !p.ended && m.now-p.heard < m.config.Lease
 }
 
+// Misses reports whether a voter has been silent for a lease. Only voters are sure to send each other heartbeats.
+func (m *Machine) Misses(id HostID) bool {
+	return id != m.Host && m.View.Host(id).Votes && m.View.Host(m.Host).Votes && m.occupant(id) == nil
+}
+
 // agrees reports whether a peer that runs has this view.
 func (m *Machine) agrees(p *peer) bool { return m.hears(p) && p.View.ID() == m.View.ID() }
 

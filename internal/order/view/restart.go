@@ -32,8 +32,15 @@ func (m *Machine) lacksWrites() bool {
 
 // awaitsFullerCopy reports whether a host that has, or may have, more writes than this one is not ready to lead.
 func (m *Machine) awaitsFullerCopy() bool {
-	expected := func(h Host) bool { return !h.Witness && !h.Ephemeral && !m.isPresent(h) && !m.givesUp(h) }
-	if m.lacksWrites() && slices.ContainsFunc(m.View.Hosts, expected) {
+	// The power has failed just after a change of the primary, so a host that was left out may have the last writes.
+	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
+	expected := func(h Host) bool {
+		if h.Witness || h.Ephemeral || m.isPresent(h) || m.givesUp(h) {
+			return false
+		}
+		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience)
+	}
+	if slices.ContainsFunc(m.View.Hosts, expected) {
 		return true
 	}
 	p := m.fullerCopy()

@@ -66,6 +66,9 @@ func (v *View) Epoch() EpochID {
 	return v.Epochs[len(v.Epochs)-1].EpochID
 }
 
+// start returns the position with which the primary began.
+func (v *View) start() Position { return v.Epochs[len(v.Epochs)-1].Start }
+
 func (v *View) hosts() []Host {
 	if v == nil {
 		return nil

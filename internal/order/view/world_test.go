@@ -228,6 +228,9 @@ func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
 			}
 		}
 	}
+	if b.IsOpen() {
+		h.machine.Undecided(w.time())
+	}
 	if value := b.Decided(); len(value) > 0 {
 		next := new(View)
 		json.Unmarshal(value, next)
