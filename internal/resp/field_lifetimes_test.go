@@ -242,8 +242,10 @@ func TestFieldLifetimesOutlastAPowerFailure(t *testing.T) {
 			c.PowerFail(1, 2)
 			time.Sleep(time.Minute)
 			c.Boot(1, 2)
-			dialogue(c.Client(1), "SELECT "+database+" -> OK", "DBSIZE -> #2", "HGETALL reborn -> [b 2]",
+			dialogue(c.Client(1), "SELECT "+database+" -> OK", "EXISTS only -> #0", "HGETALL reborn -> [b 2]",
 				"HPEXPIRETIME h FIELDS 3 short prolonged persisted -> [#-2 #4000000000000 #-1]")
+			time.Sleep(time.Second) // as in Redis, DBSIZE counts an expired key until the primary has removed it
+			dialogue(c.Client(1), "SELECT "+database+" -> OK", "DBSIZE -> #2")
 		})
 	}
 }
