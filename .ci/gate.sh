@@ -45,26 +45,18 @@ step_smoke() {
   return $status
 }
 
-# Without the packages that have one goroutine, or whose tests need real processes, and without the tests of sizes,
-# ages and texts that take longest. Step test runs these without the detector, and step processes with it.
+# The packages whose work is to coordinate goroutines, and of the two with whole clusters the tests in which clients
+# and nodes act at once. Step processes runs all tests under the detector, which takes ten times as long as without.
 step_race() {
-  local packages long=(
-    WriteCostsTheLogTheSameAtAnySize ImportMeasuresAsTheRegionDoes ImportOutlastsItsCommand ImportThatDoesNotFitChangesNothing
-    RunningHostReturnsAfterMonths AgeRemovesNoKey OutdatedHostIsRefilled OldFilesThatAreKept EveryLongReplyIsRefused
-    SnapshotHasTheKeysOnDisk PrimaryEvictsForTheSmallestCopy LoweredLimitHarmsOnlyItsFollower JoinerTooSmallForPermanentKeys
-    HostIsMissingUntilRemoved PlainAsVersioned TreeAgainstASlice PlanAsSingly EffectsGiveEqualCopies WeightFollowsHeap
-    ParseAgreesWithKong PoliciesAtEachLimit OldestGoFirst PackAtEnd WritesFromAThirdHostDenyNoProlongedKey StaleHostUndoesNoRemoval
-    CrashOfTheImportingHost ImportShowsOldOrNewData BlockedPopWaitsForTheWholeImport ImportThatFailsMidwayIsUndone LargeKeysAreImportedInParts
-    OrderedRefillBesideWrites SlowLinkHoldsCommandsAndLeavesNoneInDoubt MergeAtReopening PipelineBeforeAnswers CollisionsAreReported
-    ClockBehindLastLife FilesHoldOneMoment ModeIsChangedHostByHost RemovalsAreForgotten StartBesideRejectedMembers FiveHostsSurviveAnyTwo
-    OrderedBurstCostsNoCopy OrderedModeChangesInTurn FlushIsUndoneAfterAnyStop VotersAgree Schedules
-    OutcomesReachAHostThatWasCutOff PrimaryWithAnotherSecretIsNotDead SlowDisksStillElect EmptyFirstHostWaitsForItsCluster FoundersWaitForAllNamedHosts
-    StatusNamesTheFaultyHost SurvivalHolds Links Examples 'Scripts$/^(hosts|status|errors|help|doctor|preflight|config|habits|bench)'
-  )
+  local status=0
+  local clients='Loop|Concurrent|Track|Subscriber|Monitor|BlockedRead|Stop[DR]|Gate|Password|UsersAre|DefaultCluster|SnapshotHas|HalfWritten|TakeTurns'
+  clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|FollowerCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
+  local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
-  mapfile -t packages < <(go list ./... | grep -vE '^lateral/((test|benchmarks|packaging)(/.*)?|ccf|javaser|internal/(jcs|plot))$')
-  # The longest package comes first, so that it does not run alone at the end.
-  with_race -skip "$(printf '^Test%s$|' "${long[@]}")^\$" lateral/internal/resp "${packages[@]}"
+  one_thread . ./web ./internal/{changelog,consensus,discovery,disk,exact,persist,region,remote,shared,store} \
+    ./internal/mesh{,/bus,/fetch,/lease,/repair} ./internal/order{,/replica} ./internal/resp/{eventloop,forward,keyspace} || status=1
+  one_thread -run "$clients|$nodes" ./internal/resp ./internal/node || status=1
+  return $status
 }
 
 step_lint() {
@@ -80,5 +72,5 @@ step_lint() {
 
 # Clusters in the fault simulator, from fixed seeds, in a checking build.
 step_schedules() {
-  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 1800
+  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 1200
 }

@@ -11,19 +11,24 @@ gotest() {
   return $status
 }
 
-# with_race ARGUMENT... is gotest under the race detector. Only the test binaries need cgo, not
-# the programs that they build.
+# Only the test binaries need cgo, not the programs that they build.
+race_flags=(-race -exec 'env CGO_ENABLED=0')
+
+# one_thread ARGUMENT... is gotest under the race detector, on one thread. All timers of a synctest bubble share one
+# context of the detector (runtime/time.go), which two threads corrupt now and then. It finds races by the order of
+# synchronisation, for which goroutines need not run at the same instant.
+one_thread() { CGO_ENABLED=1 gotest "${race_flags[@]}" -cpu 1 "$@"; }
+
+# with_race ARGUMENT... does so on all cores, for tests with real processes. A package in which the detector has
+# crashed gets one more run on one thread, if nothing else has failed.
 with_race() {
-  local flags=(-race -exec 'env CGO_ENABLED=0') crashed
-  CGO_ENABLED=1 gotest "${flags[@]}" "$@" && return
-  # All timers of a synctest bubble share one context of the race detector (runtime/time.go),
-  # which rarely crashes on the system stack. Such a package gets one more run, on one thread,
-  # if nothing else has failed.
-  crashed=$(packages_with 'goroutine 0 .*idle, synctest bubble')
+  local crashed
+  CGO_ENABLED=1 gotest "${race_flags[@]}" "$@" && return
+  crashed=$(packages_with '(goroutine 0 .*idle, synctest bubble|ThreadSanitizer: CHECK failed)')
   [ -n "$crashed" ] || return
   [ "$crashed" = "$(packages_with '"Action":"fail"')" ] || return
   none "failed before the crash" "$(results "$step" | grep ^fail)" || return
-  CGO_ENABLED=1 gotest "${flags[@]}" -cpu 1 $crashed
+  one_thread $crashed
 }
 
 packages_with() { sed -nE "/$1/"'s/.*"Package":"([^"]*)".*/\1/p' "$logs/$step.last" | sort -u; }

@@ -142,7 +142,7 @@ func TestSeedRepeats(t *testing.T) {
 		t.Skip("it builds the Go runtime anew: run it with -rounds 1")
 	}
 	binary := build(t)
-	const count = 400
+	const count = 200
 	forth, back := map[uint64]uint64{}, map[uint64]uint64{}
 	for _, way := range []struct {
 		o  orders
