@@ -38,7 +38,7 @@ func survivalOf(n *cache.Status, hosts []Host) Survival {
 	}
 	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool { return h.OnDisk && h.Role != "witness" && h.State != cache.HostBehind })
 	switch {
-	case listed && n.Order.Obstacle != "" && votesOf(n.Order).all == 0: // it belongs to no cluster
+	case listed && primaryOf(n.Order) == "": // its own files may be outdated, and it knows nothing of the others'
 		s.Restart = false
 	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
@@ -84,22 +84,28 @@ func (v votes) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1
 
 func (v votes) areStored() bool { return v.unstored == 0 || v.spare() >= 0 }
 
+// primaryOf returns the name of the primary that a host follows, or "".
+func primaryOf(o *cache.OrderStatus) string {
+	i := slices.IndexFunc(o.Hosts, func(h cache.HostStatus) bool { return h.Primary && h.State == cache.HostCurrent })
+	if i < 0 || o.Obstacle != "" {
+		return ""
+	}
+	return o.Hosts[i].Name
+}
+
 // orderSurvives follows the rules of package order/view.
 func orderSurvives(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
-	copies, primary := 0, ""
+	copies, primary := 0, primaryOf(o)
 	for _, h := range o.Hosts {
 		if h.State == cache.HostCurrent && !h.Witness {
 			copies++
-		}
-		if h.State == cache.HostCurrent && h.Primary {
-			primary = h.Name
 		}
 	}
 	s := Survival{Split: o.TakeoverAfter == 0}
 	var text string
 	switch spare := min(copies-1, votes.spare()); {
-	case o.Obstacle != "" || primary == "":
+	case primary == "":
 		text = "This host follows no primary, so it cannot tell which failures the others survive."
 	case len(o.Hosts) == 1:
 		text = "It does not survive the loss of this host; lateral invite adds another."
