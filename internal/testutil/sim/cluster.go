@@ -58,7 +58,8 @@ type host struct {
 	skew atomic.Int64 // ns that its wall clock is ahead
 	now  *life        // who runs there; nil: nobody
 
-	idle atomic.Int64 // until when its clients send nothing
+	idle   atomic.Int64               // until when its clients send nothing
+	harmed [MaxNodes + 1]atomic.Int64 // when its link with each host was last in trouble
 
 	invitedBy []string // the addresses in its invitation, in flavour survival
 

@@ -78,6 +78,7 @@ func (c *cluster) strike(s Step) {
 		c.swapDisk(l, others, s)
 	case "break":
 		defer c.begin(trouble{pause: pauseForExit})()
+		c.noteHarm(l.host, others[0].host)
 		c.net.Cut(c.hosts[l.host].addr, c.hosts[others[0].host].addr)
 	case "lag":
 		c.lag(l, others, s)
@@ -127,6 +128,7 @@ func (c *cluster) blockHost(n int, block bool) {
 		case block:
 			c.net.Partition(c.hosts[n].addr, c.hosts[other].addr)
 		default:
+			c.noteHarm(n, other)
 			c.net.Heal(c.hosts[n].addr, c.hosts[other].addr)
 		}
 	}
@@ -135,6 +137,7 @@ func (c *cluster) blockHost(n int, block bool) {
 // along calls a function for the ways into a host, out of it, or both.
 func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *host)) {
 	for _, o := range others {
+		c.noteHarm(l.host, o.host)
 		if ways != "out" {
 			do(&c.hosts[o.host], &c.hosts[l.host])
 		}
@@ -163,7 +166,7 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 	case len(others) == 1:
 	case s.Args[1] == "one":
 		others = others[:1]
-		sick = cutFromPrimary(l, others[0])
+		sick = c.cutFromPrimary(l, others[0])
 	case s.Args[1] == "most" && len(others) > 3:
 		side, others = append(side, others[0]), others[1:]
 		sick = side
@@ -191,15 +194,31 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 	c.excite()
 }
 
-// cutFromPrimary returns the node that loses its primary with one link, if there is one.
-func cutFromPrimary(a, b *life) []*life {
-	switch {
-	case a.order().Acts():
-		return []*life{b}
-	case b.order().Acts():
-		return []*life{a}
+// linkMemory is for how long the trouble of a link counts against a primary.
+const linkMemory = 10 * time.Second
+
+// cutFromPrimary returns the node that loses its primary with one link, if there is one. A primary that has just had
+// trouble with another link too may be taken for the faulty host, and hand over.
+func (c *cluster) cutFromPrimary(a, b *life) []*life {
+	if b.order().Acts() {
+		a, b = b, a
 	}
-	return nil
+	if !a.order().Acts() {
+		return nil
+	}
+	for _, third := range c.alive() {
+		harmed := time.Duration(c.hosts[a.host].harmed[third.host].Load())
+		if third != b && harmed > 0 && c.now() < harmed+linkMemory {
+			return []*life{a, b}
+		}
+	}
+	return []*life{b}
+}
+
+// noteHarm records that the link between two hosts has been in trouble up to now.
+func (c *cluster) noteHarm(a, b int) {
+	c.hosts[a].harmed[b].Store(int64(c.now()))
+	c.hosts[b].harmed[a].Store(int64(c.now()))
 }
 
 // flap has ways drop or reject packets, and pass them in between.
