@@ -149,9 +149,6 @@ func (o *Order) receiveVote(from *member, text string) error {
 	}
 	defer o.wake()
 	err = v.ensureBallot().Receive(message)
-	if v.ballot.IsOpen() {
-		v.machine.Undecided(v.now())
-	}
 	if err != nil || len(v.ballot.Decided()) == 0 {
 		return err
 	}
@@ -209,7 +206,7 @@ func (o *Order) stepViews() view.Output {
 			v.takeover = false
 		}
 		if out.Campaign {
-			v.campaign(out.Proposal)
+			v.campaign(out.After, out.Proposal)
 		}
 		r := o.record()
 		startsEmpty := out.Leads && in.Partial
@@ -233,12 +230,12 @@ func (o *Order) stepViews() view.Output {
 	}
 }
 
-func (v *views) campaign(proposal *view.View) {
+func (v *views) campaign(after uint64, proposal *view.View) {
 	var value []byte
 	if proposal != nil {
 		value, _ = json.Marshal(proposal)
 	}
-	v.ensureBallot().Campaign(value)
+	v.ensureBallot().Campaign(after, value)
 }
 
 func (o *Order) input() view.Input {
@@ -246,6 +243,9 @@ func (o *Order) input() view.Input {
 	in := view.Input{Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Moved, in.Vacated = o.reviewAddresses()
 	in.Unsaved = !v.recorder.isSaved()
+	if v.hasBallot() {
+		in.Ballot = v.ballot.State().Progress()
+	}
 	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
 	in.Preferred = o.queue.handlers[RESP].Load() != nil
 	in.Idle = o.isIdle() && !v.out.Follows

@@ -81,7 +81,7 @@ var importRules = map[string]struct {
 	"internal/gate":                   {nil, "a lock does not know what it guards"},
 	"internal/slab":                   {nil, "memory does not know what it holds"},
 	"internal/invariant":              {nil, "every package may check itself"},
-	"internal/order/view":             {[]string{"cache"}, "the rules have no clock, lock, socket or file"},
+	"internal/order/view":             {[]string{"cache", "internal/order/ballot"}, "the rules have no clock, lock, socket or file"},
 	"internal/order/ballot":           {nil, "it agrees on bytes"},
 	"internal/order/replica":          {[]string{"cache", "internal/changelog", "internal/order/view", "internal/valuecodec"}, "it is handed frames and a copy, and knows neither links nor regions"},
 	"internal/order":                  {[]string{"internal/changelog", "internal/order/ballot", "internal/order/replica", "internal/order/view", "internal/gate", "cache", "internal/valuecodec"}, "it is handed peers and links, and knows no command"},

@@ -25,6 +25,30 @@ type State struct {
 	Entries []Entry `json:"entries,omitempty"`
 }
 
+// Progress is what voters need to know of each other in order not to campaign in vain.
+type Progress struct {
+	Term     uint64 `json:"term,omitempty"`
+	LastTerm uint64 `json:"last_term,omitempty"` // of the last entry
+	Entries  int    `json:"entries,omitempty"`
+}
+
+// Progress returns that of a voter. s is nil if that has not voted yet.
+func (s *State) Progress() (p Progress) {
+	if s == nil {
+		return p
+	}
+	p.Term, p.Entries = s.Term, len(s.Entries)
+	if p.Entries > 0 {
+		p.LastTerm = s.Entries[p.Entries-1].Term
+	}
+	return p
+}
+
+// CompareLogs is positive if p has the later log. A voter refuses a candidate whose log is earlier than its own.
+func (p Progress) CompareLogs(other Progress) int {
+	return cmp.Or(cmp.Compare(p.LastTerm, other.LastTerm), cmp.Compare(p.Entries, other.Entries))
+}
+
 // An Entry is one of Raft's log.
 type Entry struct {
 	Term  uint64 `json:"term"`
@@ -106,9 +130,12 @@ func must(err error) {
 	}
 }
 
-// Campaign begins a new term, which also makes up for lost messages. The value is proposed unless the log
-// has one already. It may be nil.
-func (b *Ballot) Campaign(value []byte) {
+// Campaign begins a term after its own and a given one, which also makes up for lost messages. The value is proposed
+// unless the log has one already. It may be nil.
+func (b *Ballot) Campaign(after uint64, value []byte) {
+	if after > b.state.Term {
+		b.state = &State{Term: after, Entries: b.state.Entries}
+	}
 	b.restart()
 	b.proposal = value
 	must(b.raft.Campaign())
@@ -168,15 +195,6 @@ func (b *Ballot) propose() {
 	}
 	must(b.raft.Propose(b.proposal))
 	b.proposal = nil
-}
-
-// IsOpen reports whether another voter has won this term, and has completed it without a value. This voter then has
-// the winner's log, with which it could win the next.
-func (b *Ballot) IsOpen() bool {
-	status := b.raft.BasicStatus()
-	last := len(b.state.Entries) - 1
-	isComplete := last >= 0 && b.state.Entries[last].Term == b.state.Term && status.GetCommit() == uint64(firstIndex+last)
-	return status.RaftState == raft.StateFollower && isComplete && len(b.decided) == 0
 }
 
 // State returns another pointer after each change.

@@ -37,7 +37,7 @@ func TestVotersAgree(t *testing.T) {
 		for step := range 80 {
 			switch i, choice := r.IntN(3), r.IntN(12); {
 			case choice == 0 || len(queue) == 0:
-				ballots[i].Campaign(fmt.Append(nil, step))
+				ballots[i].Campaign(r.Uint64N(8), fmt.Append(nil, step))
 				collect(ballots[i])
 			case choice == 1:
 				ballots[i] = New(voters[i], voters, ballots[i].State())
@@ -48,7 +48,7 @@ func TestVotersAgree(t *testing.T) {
 			}
 		}
 		for i := range 6 {
-			ballots[i%3].Campaign([]byte("last"))
+			ballots[i%3].Campaign(0, []byte("last"))
 			for collect(ballots[i%3]); len(queue) > 0; {
 				deliver(0)
 			}
@@ -61,7 +61,7 @@ func TestVotersAgree(t *testing.T) {
 
 func FuzzMessage(f *testing.F) {
 	candidate := New(2, voters, nil)
-	candidate.Campaign([]byte("x"))
+	candidate.Campaign(0, []byte("x"))
 	f.Add(candidate.TakeMessages()[0].Encode())
 	f.Fuzz(func(t *testing.T, text []byte) {
 		m, err := Decode(text)

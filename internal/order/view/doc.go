@@ -7,7 +7,7 @@
 //
 // The voters of view n decide view n+1, in one ballot (package ballot). A write is answered when all
 // current copies have it, and only a current copy becomes the primary. So no vote is taken on a write,
-// and no clock is needed to keep one.
+// and no clock is needed to keep one. Of the voters that could win a ballot, one campaigns (campaign.go).
 //
 // # Votes
 //

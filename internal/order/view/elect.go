@@ -54,11 +54,7 @@ func (m *Machine) elect(out *Output) {
 		m.quorumSince = m.now
 	}
 	m.awaitDisks()
-	if quorum && m.isCandidate() {
-		m.ableSince = cmp.Or(m.ableSince, m.now)
-	} else {
-		m.ableSince = 0
-	}
+	m.reviewClaim(quorum)
 	switch {
 	case m.takesOver():
 		*out = Output{}
@@ -66,16 +62,10 @@ func (m *Machine) elect(out *Output) {
 		if m.leads() {
 			m.Fork = nil
 		}
-	case !quorum || len(m.View.Voters()) == 1:
-	case m.ableSince != 0 && m.isBest():
-		if m.proposal.Epoch().First != m.View.Number+1 {
-			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // a candidate repeats sooner than the other voters
+	case len(m.View.Voters()) > 1 && m.hasBestClaim():
+		if m.claim == toPropose && m.proposal.Epoch().First != m.View.Number+1 {
+			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // earlier attempts were for another value
 		}
-		m.sealed = true
-		m.campaign(out, m.proposal)
-	case m.Voted && m.retryAt == 0: // its part of the ballot may keep the candidate from winning
-		m.retryAt, m.attempts = m.now+m.config.Lease/4, 4
-	case m.Voted:
 		m.sealed = true
 		m.campaign(out, m.proposal)
 	}
@@ -163,23 +153,6 @@ func (v *View) seniority(id HostID) int {
 		return 0
 	}
 	return len(v.Hosts) - i
-}
-
-// isBest reports whether this host is to campaign. It waits briefly for those that are not yet free, and for a lease
-// for a better candidate, whose links may be too bad for a ballot.
-func (m *Machine) isBest() bool {
-	waited := m.now - m.ableSince
-	if waited >= m.config.Lease {
-		return true
-	}
-	patient := waited < m.config.Lease/8
-	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
-		p := m.occupant(h.ID)
-		if p == nil || !h.Current || !h.Votes {
-			return false
-		}
-		return (patient && !p.Free) || (m.outranks(p) && (patient || p.Able))
-	})
 }
 
 // ownView returns the next view with this host, or a better copy, as the primary. No lease of the present one is left.

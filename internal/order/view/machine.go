@@ -5,8 +5,9 @@ package view
 import (
 	"cmp"
 	"math"
-	"slices"
 	"time"
+
+	"lateral/internal/order/ballot"
 )
 
 // Time is that of a monotonic clock of one process. It is positive, and grows from call to call.
@@ -49,7 +50,8 @@ type Input struct {
 	Stopping  bool
 	Preferred bool // it can run requests that some hosts cannot
 
-	Vacated []HostID // the platform has taken their addresses back
+	Ballot  ballot.Progress // in that of the present view
+	Vacated []HostID        // the platform has taken their addresses back
 
 	// Of a primary.
 	InSync  []Process // the writes wait for them, and they have all earlier ones
@@ -82,6 +84,7 @@ type Output struct {
 
 	// Campaign starts or repeats the ballot. Without a Proposal it completes that of another host.
 	Campaign bool
+	After    uint64 // the latest term of another voter
 	Proposal *View
 }
 
@@ -121,7 +124,8 @@ type viewState struct {
 	promised    Time  // until when this host elects no other primary
 	sealed      bool  // it has voted for another, and takes no further log
 	free        bool  // as of the last step: it may do so
-	ableSince   Time  // since when it could win a ballot; 0 if it cannot
+	claim       claim // likewise
+	claimSince  Time
 	proposal    *View // of this process; it may be decided at any later time
 	delegated   bool  // another host has been asked to campaign for that
 	attempts    int
@@ -219,15 +223,6 @@ func (m *Machine) Decided(now Time, v *View) {
 	m.install(v)
 }
 
-// Undecided is called when a voter without a proposal has won the ballot, and has found none to complete. The
-// candidate could only have lost for its shorter log, so it need not wait for its turn.
-func (m *Machine) Undecided(now Time) {
-	m.advance(now)
-	if m.proposal != nil && m.ableSince != 0 && m.isBest() {
-		m.retryAt = now
-	}
-}
-
 // install counts as a promise, since the primary may still have a lease from the earlier voters.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
@@ -236,74 +231,6 @@ func (m *Machine) install(v *View) {
 			m.abandoned = m.View.Epoch()
 		}
 	}
-	m.View, m.Voted = v, false
+	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
 	m.beginView()
-}
-
-// Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.
-func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
-	m.advance(now)
-	p := m.peer(from)
-	if p == nil || of != m.View.ID() || !m.counts(p.Identity, p.Moved) || !m.counts(m.self, m.in.Moved) {
-		return false
-	}
-	switch {
-	case !request:
-		m.retryAt = max(m.retryAt, now+m.config.Lease/4) // a ballot that gets on is not interrupted
-		return m.Voted
-	case m.cannotVote():
-		return false
-	case m.renews(p):
-	case m.free && m.isReleased():
-		m.sealed = true
-		m.awaitTurn(p.ID)
-	default:
-		return false
-	}
-	m.Voted = true
-	return true
-}
-
-// awaitTurn has the voters of a ballot that does not get through campaign in the order of the list. Perhaps only one
-// of them can win, and with timers of their own it could meet another at each of its attempts.
-func (m *Machine) awaitTurn(after HostID) {
-	if m.attempts <= 2 {
-		return
-	}
-	ring := slices.DeleteFunc(m.View.Voters(), func(id HostID) bool { return id != after && !m.isFree(m.View.Host(id)) })
-	turns := len(ring) | 1 // odd, so that two which have campaigned together wait for different times
-	distance := (slices.Index(ring, m.Host) - slices.Index(ring, after) + turns) % turns
-	m.retryAt = m.now + m.config.Lease/16*time.Duration(distance*min(m.attempts+1, 8))
-}
-
-// awaitDisks puts the next campaign off while the ballot needs a voter that is storing its part.
-func (m *Machine) awaitDisks() {
-	isPrompt := func(h Host) bool {
-		if h.ID == m.Host {
-			return !m.Abstains()
-		}
-		return m.isFree(h) && !m.occupant(h.ID).Storing
-	}
-	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Storing })
-	if storing && m.retryAt != 0 && !m.View.hasMajority(isPrompt) {
-		place := slices.Index(m.View.Voters(), m.Host)
-		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4*time.Duration(2+place))
-	}
-}
-
-// campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
-// The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
-func (m *Machine) campaign(out *Output, proposal *View) {
-	if m.Abstains() && m.retryAt != 0 { // the last attempt has not left this host yet
-		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
-	}
-	if m.now < m.retryAt {
-		return
-	}
-	m.attempts++
-	place := slices.Index(m.View.Voters(), m.Host)
-	eighths := min(m.attempts+1, 8) + place*min(m.attempts, 2)
-	m.retryAt = m.now + m.config.Lease/8*time.Duration(eighths)
-	m.Voted = true
-	out.Campaign, out.Proposal = true, proposal
 }

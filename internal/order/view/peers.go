@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"lateral/internal/order/ballot"
 )
 
 // A Heartbeat is all that one host sends another, apart from ballots. Each replaces the earlier ones.
@@ -34,8 +36,9 @@ type Status struct {
 	Leased    bool `json:"leased,omitempty"`
 	Over      bool `json:"over,omitempty"`
 	Sealed    bool `json:"sealed,omitempty"`
-	Free      bool `json:"free,omitempty"` // it would elect another primary, and its position stands still
-	Able      bool `json:"able,omitempty"` // it could win that ballot
+	Free      bool `json:"free,omitempty"`      // it would elect another primary, and its position stands still
+	Able      bool `json:"able,omitempty"`      // it could win that ballot, as a candidate
+	Completes bool `json:"completes,omitempty"` // it could win it, but is no candidate
 	Founder   bool `json:"founder,omitempty"`
 	Moved     bool `json:"moved,omitempty"`
 	Stopping  bool `json:"stopping,omitempty"`
@@ -48,6 +51,8 @@ type Status struct {
 	CannotVote bool   `json:"cannot_vote,omitempty"`
 	Behind     bool   `json:"behind,omitempty"` // see Record
 	Apart      bool   `json:"apart,omitempty"`  // see Output
+
+	Ballot ballot.Progress `json:"ballot,omitzero"` // only while it is free
 }
 
 // A peer is another process.
@@ -166,9 +171,12 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo}
 	h.Status = Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
-		Able: m.ableSince != 0, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
+		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
 		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Apart: m.standsApart(),
+		Behind: m.Behind, Apart: m.standsApart(), Completes: m.claim == toComplete,
+	}
+	if m.free {
+		h.Ballot = m.in.Ballot
 	}
 	if h.Delegate != 0 && h.Delegate == p.ID {
 		h.Proposal = m.proposal

@@ -69,6 +69,7 @@ type host struct {
 	ballot   *ballot.Ballot
 	ballotOf ID
 	stored   *ballot.State
+	progress ballot.Progress
 	steps    []func(*ballot.Ballot)
 	votes    []message // until they may be sent
 }
@@ -185,6 +186,7 @@ func (w *world) end(i int, proof bool) {
 	if h.hung != nil {
 		h.record, h.stored, h.ballotOf = h.hung.record, h.hung.ballot, h.hung.record.View.ID()
 	}
+	h.progress = h.stored.Progress()
 	losesWrites := h.full != nil || h.ephemeral
 	if h.full != nil {
 		h.log, h.epoch = h.full.log, h.full.epoch
@@ -200,7 +202,7 @@ func (w *world) end(i int, proof bool) {
 
 func (h *host) openBallot() *ballot.Ballot {
 	if id := h.machine.View.ID(); id != h.ballotOf {
-		h.ballot, h.ballotOf, h.stored, h.steps = nil, id, nil, nil
+		h.ballot, h.ballotOf, h.stored, h.steps, h.progress = nil, id, nil, nil, ballot.Progress{}
 	}
 	if h.ballot == nil {
 		var voters []uint64
@@ -228,9 +230,7 @@ func (w *world) stepBallot(i int, step func(*ballot.Ballot)) {
 			}
 		}
 	}
-	if b.IsOpen() {
-		h.machine.Undecided(w.time())
-	}
+	h.progress = b.State().Progress()
 	if value := b.Decided(); len(value) > 0 {
 		next := new(View)
 		json.Unmarshal(value, next)
@@ -258,6 +258,9 @@ func (h *host) input() Input {
 	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
 		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover,
 		Behind: h.full != nil, Unsaved: h.isUnsaved(), Vacated: h.vacated}
+	if h.ballotOf == h.machine.View.ID() {
+		in.Ballot = h.progress
+	}
 	in.Drained = in.Idle && h.committed() == len(h.log)
 	for p, acked := range h.acked {
 		if acked == len(h.log) {
@@ -337,7 +340,8 @@ func (w *world) campaign(i int) {
 	if p := w.hosts[i].out.Proposal; p != nil {
 		value, _ = json.Marshal(p)
 	}
-	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(value) })
+	after := w.hosts[i].out.After
+	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(after, value) })
 }
 
 func (w *world) beginEpoch(h *host) {

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"slices"
+	"time"
+)
+
+// Voters that campaign at the same time defeat each other, and one whose log of the ballot is too early cannot win
+// at all. So each announces that log and its claim, and only the best of those that can win campaigns. The others
+// follow after a lease, because the links of the best may be too bad for a ballot.
+
+// A claim is the reason of a voter to campaign, if it can win.
+type claim int
+
+const (
+	noClaim claim = iota
+	// toComplete is that of a voter that only has its part of the ballot. A win decides the value in its log, or else
+	// gives a candidate that log.
+	toComplete
+	// toPropose is that of a candidate.
+	toPropose
+)
+
+// reviewClaim is given whether a majority with this host is free to elect.
+func (m *Machine) reviewClaim(quorum bool) {
+	votesFor := func(h Host) bool {
+		return m.isFree(h) && (h.ID == m.Host || m.occupant(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
+	}
+	next := noClaim
+	switch {
+	case !quorum || !m.View.hasMajority(votesFor):
+	case m.isCandidate():
+		next = toPropose
+	case m.Voted:
+		next = toComplete
+	}
+	if next != m.claim {
+		m.claim, m.claimSince = next, m.now
+	}
+}
+
+// hasBestClaim reports whether this host is to campaign. It waits briefly for claims that are yet to be announced.
+func (m *Machine) hasBestClaim() bool {
+	waited := m.now - m.claimSince
+	patient := waited < m.config.Lease/8
+	precedes := func(h Host) bool {
+		p := m.occupant(h.ID)
+		switch {
+		case p == nil || !h.Votes:
+			return false
+		case m.claim == toComplete:
+			senior := m.View.seniority(h.ID) > m.View.seniority(m.Host)
+			return patient || p.Able || (p.Completes && senior)
+		}
+		return h.Current && ((patient && !p.Free) || (m.outranks(p) && (patient || p.Able)))
+	}
+	return m.claim != noClaim && (waited >= m.config.Lease || !slices.ContainsFunc(m.View.Hosts, precedes))
+}
+
+// Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.
+func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
+	m.advance(now)
+	p := m.peer(from)
+	if p == nil || of != m.View.ID() || !m.counts(p.Identity, p.Moved) || !m.counts(m.self, m.in.Moved) {
+		return false
+	}
+	switch {
+	case !request:
+		m.retryAt = max(m.retryAt, now+m.config.Lease/4) // a ballot that gets on is not interrupted
+		return m.Voted
+	case m.cannotVote():
+		return false
+	case m.renews(p):
+	case m.free && m.isReleased():
+		m.sealed = true
+		m.retryAt = max(m.retryAt, now+m.config.Lease/8)
+	default:
+		return false
+	}
+	m.Voted = true
+	return true
+}
+
+// awaitDisks puts the next campaign off while the ballot needs a voter that is storing its part.
+func (m *Machine) awaitDisks() {
+	isPrompt := func(h Host) bool {
+		if h.ID == m.Host {
+			return !m.Abstains()
+		}
+		return m.isFree(h) && !m.occupant(h.ID).Storing
+	}
+	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Storing })
+	if storing && m.retryAt != 0 && !m.View.hasMajority(isPrompt) {
+		place := slices.Index(m.View.Voters(), m.Host)
+		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4*time.Duration(2+place))
+	}
+}
+
+// campaign repeats a ballot ever more slowly, and at another pace on each host, so that one gets through.
+// The paces come to differ by a heartbeat: steps may be that far apart, and would round a smaller difference away.
+func (m *Machine) campaign(out *Output, proposal *View) {
+	if m.Abstains() && m.retryAt != 0 { // the last attempt has not left this host yet
+		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
+	}
+	if m.now < m.retryAt {
+		return
+	}
+	m.attempts++
+	place := slices.Index(m.View.Voters(), m.Host)
+	eighths := min(m.attempts+1, 8) + place*min(m.attempts, 2)
+	m.retryAt = m.now + m.config.Lease/8*time.Duration(eighths)
+	m.Voted = true
+	out.Campaign, out.Proposal = true, proposal
+	for i := range m.peers {
+		if p := &m.peers[i]; m.agrees(p) {
+			out.After = max(out.After, p.Ballot.Term)
+		}
+	}
+}
