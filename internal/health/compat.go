@@ -51,6 +51,8 @@ const TooOld = "too old for this cluster's databases: " + upgradeWays
 
 const upgradeWays = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
 
+const withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
+
 // isTooOld reports whether a problem is such a missing link, or a listed host that is missing for that reason.
 func (p *Problem) isTooOld() bool {
 	isMissing := p.Code == Down || p.Code == HostMissing
@@ -64,7 +66,7 @@ func (s *Status) adviseUpgrade() {
 	for i, p := range s.Problems {
 		if p.isTooOld() {
 			refused = append(refused, p.Subject)
-			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", upgradeWays
+			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", upgradeWays+withoutFiles
 		}
 	}
 	if len(refused) == 0 {

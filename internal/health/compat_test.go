@@ -24,7 +24,7 @@ func TestRefusedPeerHasOneRemedy(t *testing.T) {
 	for _, p := range s.Problems {
 		got = append(got, p.Subject+": "+p.Remedy)
 	}
-	want := []string{"old/s: " + upgradeWays, "gone/s: restart", "slow/s: ", "Pages: "}
+	want := []string{"old/s: " + upgradeWays + withoutFiles, "gone/s: restart", "slow/s: ", "Pages: "}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
