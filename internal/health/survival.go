@@ -15,7 +15,8 @@ import (
 // survivalOf returns what the weakest of a node's regions survives.
 func survivalOf(n *cache.Status, hosts []Host) Survival {
 	s := Survival{Hosts: math.MaxInt, Split: true}
-	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Obstacle != "")
+	// Only c582e3b has a primary without a list of hosts, and its ordered regions merge.
+	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
 	if listed {
 		s.limitTo(orderSurvives(n.Order))
 	}
