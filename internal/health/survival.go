@@ -37,7 +37,10 @@ func survivalOf(n *cache.Status, hosts []Host) Survival {
 		s.Hosts = otherHostsWith(n, "")
 		s.Text = []string{"Regions that only cache survive the loss of any other host."}
 	}
-	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool { return h.OnDisk && h.Role != "witness" && h.State != cache.HostBehind })
+	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool {
+		outsider := listed && h.Role == "peer" // such as a removed host, whose files are outdated
+		return h.OnDisk && !outsider && h.Role != "witness" && h.State != cache.HostBehind && h.State != cache.HostRefused
+	})
 	switch {
 	case listed && primaryOf(n.Order) == "": // its own files may be outdated, and it knows nothing of the others'
 		s.Restart = false
