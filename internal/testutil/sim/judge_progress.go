@@ -25,7 +25,8 @@ func (s *survivalRun) ableOn(side int, v *view.View) []*site {
 	return s.whereLocked(func(h *site) bool { return h.side == side && h.isAble() && v.Host(h.id).ID != 0 })
 }
 
-// observeVotes notes when stops may have handed the votes to a minority, and when these have grown back.
+// observeVotes notes when stops may have handed the votes to a minority, and when these have grown back. The only
+// voter cannot share its vote while its disk stores nothing, since it would start alone beside the others.
 func (s *survivalRun) observeVotes() {
 	if s.newest == nil {
 		return
@@ -34,6 +35,8 @@ func (s *survivalRun) observeVotes() {
 	if len(stopping) == 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
 		s.handedOver = false
 	}
+	keepsVote := func(h *site) bool { return !h.canStore() && slices.Equal(s.newest.Voters(), []view.HostID{h.id}) }
+	s.handedOver = s.handedOver || len(s.whereLocked(keepsVote)) > 0
 	for _, h := range stopping {
 		isNew := func(o *site) bool { return s.now() < o.life.began+pauseForExit } // the primary may not know of it yet
 		staying := slices.DeleteFunc(s.ableOn(h.side, s.newest), isNew)

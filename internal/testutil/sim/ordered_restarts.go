@@ -129,7 +129,7 @@ func (c *cluster) outage(how string, apart, gap time.Duration) {
 		time.Sleep(wait)
 	}
 	time.Sleep(time.Millisecond)
-	defer c.begin(trouble{sick: starts})()
+	defer c.begin(trouble{pause: usualWrite, sick: starts})() // the first reads wait until the copies confirm the new primary
 	for _, l := range c.shuffled() {
 		c.note(fmt.Sprint(how, " of ", l))
 		c.endService(l, how)
