@@ -45,8 +45,8 @@
 //
 // A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
 // becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
-// are known to be behind, it waits for the others without a limit. A copy that turns up later with more writes still
-// becomes the primary, unless a write has been made without them (restart.go).
+// are known to be behind, by its own note or another voter's, it waits for the others without a limit. A copy that
+// turns up later with more writes still becomes the primary, unless a write has been made without them (restart.go).
 //
 // A process with another name or address may be a clone, and counts only if the original cannot (peers.go).
 //

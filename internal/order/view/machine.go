@@ -36,6 +36,8 @@ type Record struct {
 	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
 	// Behind says that its files lack writes for which the view counts on it.
 	Behind bool `json:"behind,omitempty"`
+	// Lagging says so of other processes, whose disks do not take that note. More of them leave no majority that can vote.
+	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 }
 
 // An Input is the state of a host apart from its Machine.
@@ -179,6 +181,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		return out
 	}
 	m.noticeEnd()
+	m.noteLagging()
 	m.noteFiles()
 	if m.leads() {
 		m.lead(&out)

@@ -50,6 +50,7 @@ type Status struct {
 	Storing    bool   `json:"storing,omitempty"` // see Machine.Abstains
 	CannotVote bool   `json:"cannot_vote,omitempty"`
 	Behind     bool   `json:"behind,omitempty"` // see Record
+	Lags       bool   `json:"lags,omitempty"`   // the receiver's host is in the sender's Record.Lagging
 	Apart      bool   `json:"apart,omitempty"`  // see Output
 
 	Ballot ballot.Progress `json:"ballot,omitzero"` // only while it is free
@@ -182,6 +183,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		h.Proposal = m.proposal
 	}
 	receiver := m.View.Host(p.ID)
+	h.Lags = receiver.Current && slices.Contains(m.Lagging[:], receiver.Process)
 	if receiver.Current && receiver.Votes && len(m.View.Hosts) > 2 {
 		h.Steady = m.steadyLinks()
 	}

@@ -15,10 +15,27 @@ func (m *Machine) isRestarted() bool {
 // noteFiles keeps Record.Behind. What an earlier process has noted holds until this one is listed.
 func (m *Machine) noteFiles() {
 	if m.isRestarted() {
-		m.Behind = m.Behind || m.in.Damaged
+		told := slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Lags })
+		m.Behind = m.Behind || m.in.Damaged || told
 	} else {
 		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
 	}
+}
+
+// noteLagging keeps Record.Lagging. A host whose disk has hung thus learns of its gap from the majority that it needs.
+func (m *Machine) noteLagging() {
+	var lagging []Process
+	for _, h := range m.View.Hosts {
+		lags := slices.Contains(m.Lagging[:], h.Process)
+		if p := m.peer(h.Process); m.hears(p) {
+			lags = p.Behind && (lags || p.CannotVote)
+		}
+		if lags && h.Current {
+			lagging = append(lagging, h.Process)
+		}
+	}
+	clear(m.Lagging[:])
+	copy(m.Lagging[:], lagging)
 }
 
 // lacksWrites reports whether this host has restarted from files that were behind, and no whole copy is here.
