@@ -160,6 +160,9 @@ func (c *cluster) degraded() string {
 		}
 	}
 	for _, l := range lives {
+		if why := l.order().Unready(); why != "" { // a witness that is not listed yet
+			return fmt.Sprint(l, " says: ", why)
+		}
 		if links := len(l.node.Status().Endpoints[0].Links); links != len(lives)-1 {
 			return fmt.Sprintf("%s has %d links", l, links)
 		}
