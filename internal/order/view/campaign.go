@@ -113,9 +113,23 @@ func (m *Machine) campaign(out *Output, proposal *View) {
 	m.retryAt = m.now + m.config.Lease/8*time.Duration(eighths)
 	m.Voted = true
 	out.Campaign, out.Proposal = true, proposal
+}
+
+// latestTerm returns that of the other voters. A primary does not campaign beyond it, since that would interrupt an
+// election that is nearly over.
+func (m *Machine) latestTerm() (term uint64) {
 	for i := range m.peers {
 		if p := &m.peers[i]; m.agrees(p) {
-			out.After = max(out.After, p.Ballot.Term)
+			term = max(term, p.Ballot.Term)
 		}
 	}
+	return term
+}
+
+// isOutvoted reports whether too many voters have announced a later log for this host to win.
+func (m *Machine) isOutvoted() bool {
+	return !m.View.hasMajority(func(h Host) bool {
+		p := m.occupant(h.ID)
+		return !m.agrees(p) || p.Ballot.CompareLogs(m.in.Ballot) <= 0
+	})
 }

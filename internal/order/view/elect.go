@@ -67,6 +67,7 @@ func (m *Machine) elect(out *Output) {
 			m.proposal, m.retryAt, m.attempts = m.ownView(false), 0, 0 // earlier attempts were for another value
 		}
 		m.sealed = true
+		out.After = m.latestTerm()
 		m.campaign(out, m.proposal)
 	}
 }

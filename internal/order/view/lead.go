@@ -19,7 +19,7 @@ func (m *Machine) lead(out *Output) {
 	}
 	// The ballot may be one that only a rival or a former delegate can complete.
 	m.delegated = m.delegated || m.delegate() != 0
-	blocked := (sealed && m.cannotVote()) || ((sealed || m.delegated) && m.attempts > 2)
+	blocked := (sealed && (m.cannotVote() || m.isOutvoted())) || ((sealed || m.delegated) && m.attempts > 2)
 	switch {
 	case blocked, m.resigns():
 		m.over = true
