@@ -57,6 +57,9 @@ func (s *survivalRun) observe() {
 		if v := h.life.order().View(); h.life.order().Acts() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
 			s.excuseNewPrimary(h, v)
+			if !s.mayFork() { // the views of a history that a backup has replaced may have larger numbers
+				s.newest = v
+			}
 		}
 	}
 	var primaries []*site
