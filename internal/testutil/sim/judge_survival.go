@@ -129,7 +129,8 @@ func (s *survivalRun) tryLoss(first *site, how string) {
 // trySplit parts the hosts in two, and has clients write on both sides. A host has said that no write is lost by that.
 func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	_, found := boldest(s.ask(), func(p promise) int { return rating(p.Split) })
-	if !found {
+	unexposed := s.where(func(h *site) bool { return h.runs() && h.old }) // no host can know that it is a backup
+	if !found || len(unexposed) > 0 {
 		return
 	}
 	s.count("judged split")
