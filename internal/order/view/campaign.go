@@ -89,7 +89,8 @@ func (m *Machine) awaitDisks() {
 		if h.ID == m.Host {
 			return !m.Abstains()
 		}
-		return m.isFree(h) && !m.occupant(h.ID).Storing
+		takesPart := m.isFree(h) || (!m.free && m.canVote(h)) // a ballot that keeps the primary needs no free voters
+		return takesPart && !m.occupant(h.ID).Storing
 	}
 	storing := m.Abstains() || slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Storing })
 	if storing && m.retryAt != 0 && !m.View.hasMajority(isPrompt) {
