@@ -61,7 +61,7 @@ step_tier() { real_processes; gotest ./test/acceptance -run '^TestBeyondMemory$'
 # Data goes from Redis and Valkey to Lateral and back.
 step_transfer() { real_processes; with_race ./test/transfer; }
 
-step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit|TestChart|TestRelease)$'; }
+step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit|TestChart.*|TestRelease)$'; }
 
 # What needs Helm: the chart's lint, the schemas of Kubernetes and compose, the pods as processes, and the files of a release.
 step_chart() {
@@ -73,7 +73,7 @@ step_chart() {
   (unoptimized k8s.io/... sigs.k8s.io/...
     go -C packaging/schema test -count=1 ./...) # the test cache does not see files above a module
   real_processes
-  runner=with_race named packaging TestChart TestRelease
+  runner=with_race named packaging TestChart TestChartAfterTheLossOfAllPods TestRelease
 }
 
 step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }

@@ -77,7 +77,7 @@ func checkKinds(t *testing.T, text []byte, kinds int) {
 		}
 		into, known := map[string]any{
 			"v1 Secret": &corev1.Secret{}, "v1 Service": &corev1.Service{}, "apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{},
-			"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
+			"v1 ConfigMap": &corev1.ConfigMap{}, "networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{}, "policy/v1 PodDisruptionBudget": &policyv1.PodDisruptionBudget{},
 		}[head.APIVersion+" "+head.Kind]
 		if !known {
 			t.Errorf("document %d: this test does not know %q", i, head)
