@@ -146,7 +146,9 @@ func TestDiskThatHasRoomAgainAtTheStopHoldsNoStart(t *testing.T) {
 		c.Client(1).Run(slices.Repeat([]string{"INCR n"}, 1000)...)
 		time.Sleep(time.Minute)
 		c.Disks[1].SetCapacity(0)
+		c.Disks[1].SetDelay(time.Second) // so that it catches up only while the files are closed
 		c.Stop(1)
+		c.Disks[1].SetDelay(0)
 		c.Boot(1)
 		c.Client(1).Expect("1000", "GET", "n")
 	})
