@@ -32,7 +32,8 @@ func (s *survivalRun) observeVotes() {
 		return
 	}
 	stopping := s.whereLocked(func(h *site) bool { return h.stopping })
-	if len(stopping) == 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
+	serving := s.whereLocked(func(h *site) bool { return h.runs() && h.life.isPrimary() }) // else a ballot may still hold that view
+	if len(stopping) == 0 && len(serving) > 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
 		s.handedOver = false
 	}
 	keepsVote := func(h *site) bool { return !h.canStore() && slices.Equal(s.newest.Voters(), []view.HostID{h.id}) }
