@@ -75,3 +75,24 @@ func FuzzMessage(f *testing.F) {
 		}
 	})
 }
+
+func TestCampaignBeginsAfterTheTermOfOtherVoters(t *testing.T) {
+	voter, candidate := New(2, voters, &State{Term: 20, Vote: 2}), New(1, voters, nil)
+	candidate.Campaign(voter.State().Progress().Term, []byte("x"))
+	for range 4 {
+		for _, pair := range [][2]*Ballot{{candidate, voter}, {voter, candidate}} {
+			for _, m := range pair[0].TakeMessages() {
+				if m.To() != pair[1].self {
+					continue
+				}
+				err := pair[1].Receive(m)
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+	if got := string(candidate.Decided()); got != "x" {
+		t.Errorf("the first campaign decided %q, want x", got)
+	}
+}

@@ -178,7 +178,7 @@ func TestMostHostsCampaignAloneSometimes(t *testing.T) {
 			alone[campaigning[0]] = true
 		}
 	}
-	if len(alone) < 3 {
+	if len(alone) < 4 {
 		t.Errorf("of five hosts, only these had a step to themselves: %v", alone)
 	}
 }
