@@ -44,7 +44,7 @@ func (s *State) Progress() (p Progress) {
 	return p
 }
 
-// CompareLogs is positive if p has the later log. A voter refuses a candidate whose log is earlier than its own.
+// CompareLogs is positive if p has the later log. Raft grants no vote to a candidate with an earlier log.
 func (p Progress) CompareLogs(other Progress) int {
 	return cmp.Or(cmp.Compare(p.LastTerm, other.LastTerm), cmp.Compare(p.Entries, other.Entries))
 }

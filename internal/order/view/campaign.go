@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Voters that campaign at the same time defeat each other, and one whose log of the ballot is too early cannot win
-// at all. So each announces that log and its claim, and only the best of those that can win campaigns. The others
-// follow after a lease, because the links of the best may be too bad for a ballot.
+// Concurrent campaigns split the vote, and a campaign with an outdated ballot log always fails. So heartbeats carry each
+// voter's log position and claim, and only the voter with the best claim campaigns. The others start after one
+// lease, because its links may lose the messages of the ballot.
 
 // A claim is the reason of a voter to campaign, if it can win.
 type claim int

@@ -36,7 +36,8 @@ type Record struct {
 	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
 	// Behind says that its files lack writes for which the view counts on it.
 	Behind bool `json:"behind,omitempty"`
-	// Lagging says so of other processes, whose disks do not take that note. More of them leave no majority that can vote.
+	// Lagging lists the peers whose files are behind and whose disks cannot store Behind. With more such peers than
+	// this array holds, no majority can store a vote.
 	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 }
 
@@ -126,7 +127,7 @@ type viewState struct {
 	promised    Time  // until when this host elects no other primary
 	sealed      bool  // it has voted for another, and takes no further log
 	free        bool  // as of the last step: it may do so
-	claim       claim // likewise
+	claim       claim // as of the last step
 	claimSince  Time
 	proposal    *View // of this process; it may be decided at any later time
 	delegated   bool  // another host has been asked to campaign for that

@@ -22,7 +22,7 @@ func (m *Machine) noteFiles() {
 	}
 }
 
-// noteLagging keeps Record.Lagging. A host whose disk has hung thus learns of its gap from the majority that it needs.
+// noteLagging keeps Record.Lagging. After a restart, such a peer receives its entry in the heartbeats of the voters.
 func (m *Machine) noteLagging() {
 	var lagging []Process
 	for _, h := range m.View.Hosts {
