@@ -44,11 +44,14 @@ func (e *endpoint) mayDial(ctx context.Context, addr string) error {
 		}
 	}
 	err := e.prober.Probe(ctx, addr)
-	expectsJava := e.java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
-	if errors.Is(err, link.ErrUnspoken) && !expectsJava {
+	if errors.Is(err, link.ErrUnspoken) && !e.expectsJava() {
 		return errMute
 	}
 	return err
+}
+
+func (e *endpoint) expectsJava() bool {
+	return e.java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
 }
 
 // errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.

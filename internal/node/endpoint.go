@@ -74,6 +74,7 @@ func clusterOf(c *ccf.Lateral) string { return cmp.Or(c.ClusterName, "default") 
 // openEndpoint opens the sockets of a lateral auxiliary.
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.network.Dial}}
+	e.prober.ExpectsJava = e.expectsJava
 	var err error
 	e.auth, err = e.openAuthenticator()
 	if err != nil {

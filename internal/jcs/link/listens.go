@@ -52,6 +52,8 @@ const (
 	// streamPause is the pause before a JCS 1.3 or 2 node is probed again although the
 	// configuration names the classes of a later generation: the node logs each attempt.
 	streamPause = time.Minute
+	// muteTime is how long an unanswered probe counts where no Java node is expected.
+	muteTime = 2 * time.Second
 )
 
 // ErrJava is returned by Probe for the address of a Java node: this package dials it, not the
@@ -123,6 +125,9 @@ func framed(ctx context.Context, conn net.Conn) (is bool, err error) {
 // probed repeatedly.
 type Prober struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// ExpectsJava may be nil, which stands for true. Without Java nodes, a probe is repeated after muteTime: its
+	// connection may have been reset at the other end only, and would then never end.
+	ExpectsJava func() bool
 
 	mu      sync.Mutex // guards what follows
 	held    map[string]net.Conn
@@ -162,6 +167,9 @@ func (p *Prober) hold(addr string, conn net.Conn) {
 		p.held = map[string]net.Conn{}
 	}
 	p.held[addr] = conn
+	if p.ExpectsJava != nil && !p.ExpectsJava() {
+		conn.SetReadDeadline(time.Now().Add(muteTime))
+	}
 	p.reading.Go(func() {
 		conn.Read(make([]byte, 1)) // the late answer of a Lateral node, or the end
 		conn.Close()
