@@ -44,7 +44,7 @@
 // version beside its own adds their join, and then deletes the versions that it has read. A collection
 // that was emptied is a removal with the tombstones as its value.
 //
-// The hash expires with its newest version: after the lifetime of the element, or after
+// The hash expires with its newest version: after the lifetime of the element but no sooner than a second, or after
 // 292 years if it is eternal; after a removal when no older version can arrive any more.
 // A range tombstone is a field "prefix STAMP NAME" ("all", "group", "tag") of the region's hash;
 // versions that are not newer are not served, and deleted in the background.

@@ -26,6 +26,11 @@ type address struct {
 }
 
 func newAddress(t *testing.T, to string) *address {
+	return newFilter(t, to, func(server io.Writer) io.Writer { return server })
+}
+
+// newFilter passes the requests of each connection through a writer.
+func newFilter(t *testing.T, to string, filter func(server io.Writer) io.Writer) *address {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +50,7 @@ func newAddress(t *testing.T, to string) *address {
 					in.Close()
 					return
 				}
-				all.Go(func() { io.Copy(out, in); out.Close() })
+				all.Go(func() { io.Copy(filter(out), in); out.Close() })
 				io.Copy(in, out)
 				in.Close()
 			})

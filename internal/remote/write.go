@@ -20,6 +20,9 @@ const (
 	chunkBytes = 1 << 20 // bytes per request, which holds a copy of each collection
 	retry      = 100 * time.Millisecond
 	retryMost  = time.Second
+	// minExpiry gives the writer of a short-lived version the time to find a newer one by another node, and to restore
+	// its expiry. Readers judge lifetimes themselves.
+	minExpiry = time.Second
 )
 
 // writes writes the queue until ctx ends.
@@ -101,6 +104,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		e := &part[i]
 		r := res[perElement*i : perElement*(i+1)]
 		err := cmp.Or(r[0].Error(), r[1].Error())
+		added := err == nil
 		dispensable := !t.Backs() || e.State != cache.Live
 		if isKind(err, "WRONGTYPE") || (isKind(err, "OOM") && dispensable) {
 			if isKind(err, "OOM") {
@@ -111,6 +115,11 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		if err != nil {
 			refused = err
 			t.s.failed(err)
+			left = append(left, *e)
+			continue
+		}
+		exists, _ := r[1].AsBool()
+		if added && !exists { // the expiry of an older version came between HSET and PEXPIRE
 			left = append(left, *e)
 			continue
 		}
@@ -188,7 +197,11 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, names []string, now 
 
 // expiring sets the expiry of a key relative to now: the server's clock may differ.
 func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
-	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, 1)).Build()
+	least := minExpiry.Milliseconds()
+	if t.Backs() { // it has one writer
+		least = 1
+	}
+	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, least)).Build()
 }
 
 // wrote updates the counters, and records that the next invalidation of the key is caused by
