@@ -48,6 +48,7 @@ import (
 // The methods may be called concurrently.
 type Frontier struct {
 	stable atomic.Uint64
+	direct atomic.Uint64 // see Direct
 
 	mu        sync.Mutex // guards the fields below
 	self      cache.NodeID
@@ -173,6 +174,7 @@ func (f *Frontier) Withdraw() {
 	defer f.mu.Unlock()
 	f.withdrawn = true
 	f.stable.Store(0)
+	f.direct.Store(0)
 }
 
 // Vouched is Died for any id, member or not, of which an operator has declared that the

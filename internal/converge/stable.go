@@ -15,6 +15,11 @@ import (
 // no such time is known. Only Withdraw lowers it, and costs one atomic load.
 func (f *Frontier) Stable() uint64 { return f.stable.Load() }
 
+// Direct returns the part of S that all members have reported to this node themselves, and so behind their changes.
+// A member that S has passed by the word of another (Told) may still send a change that it made before it had a
+// removal from that time.
+func (f *Frontier) Direct() uint64 { return f.direct.Load() }
+
 // F returns this node's F, and the version of the set (Set) over which it is computed.
 func (f *Frontier) F() (frontier, version uint64) {
 	f.mu.Lock()
@@ -122,7 +127,9 @@ func (f *Frontier) settle() {
 	if f.now().listed > 0 {
 		f.unlist()
 	}
-	f.reach(f.everywhere())
+	s := f.everywhere()
+	f.direct.Store(max(s, f.direct.Load()))
+	f.reach(s)
 }
 
 // everywhere returns S for the current members. Unlike S itself it decreases when a new one

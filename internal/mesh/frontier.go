@@ -44,6 +44,9 @@ func (m *Mesh) Stable() uint64 {
 	return Guarded(m.frontier.Stable())
 }
 
+// Direct is converge.Frontier.Direct.
+func (m *Mesh) Direct() uint64 { return m.frontier.Direct() }
+
 // Had reports whether a change with this version has been on this node: if its element is
 // missing, it was removed or evicted. For writers that this node was never linked with, that
 // is known only up to the frontier.
@@ -101,7 +104,12 @@ func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	}
 	t, f := &w.fronts, l.m.frontier
 	set, frontier, everywhere, version := f.Set()
-	if l.Out.lending() {
+	settled := w.settled(nextRead)
+	hasBacklog := settled == 0 && nextRead != 0 && nextRead < t.at
+	switch {
+	case hasBacklog: // it may have a lifetime for a value that F shows as removed
+		frontier, everywhere = 0, 0
+	case l.Out.lending():
 		frontier, everywhere = t.f, t.everywhere
 	}
 	if t.version != version {
@@ -110,7 +118,7 @@ func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	}
 	t.f, t.everywhere = frontier, everywhere
 	buf = AppendHeader(buf, frameFront, 24)
-	buf = binary.BigEndian.AppendUint64(buf, w.settled(nextRead))
+	buf = binary.BigEndian.AppendUint64(buf, settled)
 	buf = binary.BigEndian.AppendUint64(buf, frontier)
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }

@@ -133,10 +133,10 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		meshes = append(meshes, e.mesh)
 	}
 	if len(meshes) == 1 {
-		s.Stable = meshes[0].Stable
+		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}
 	if m.order != nil {
-		s.Stable = m.endpoints[0].orderedStable
+		s.Stable, s.Direct = m.endpoints[0].orderedStable, nil
 	}
 	s.Had = func(at cache.Stamp) bool {
 		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })

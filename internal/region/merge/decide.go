@@ -45,6 +45,11 @@ func (d *Decision) set(action Action, stamp cache.Stamp) {
 // DecidePut merges a peer's put with what its key holds, into a zero decision. Each step either
 // decides, or leaves in c the version that the next one decides on.
 func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
+	if l.mayOutliveRemoval(c, w) {
+		l.refusals.stale.Add(1)
+		l.RequestResync()
+		return
+	}
 	l.collisions.find(c, w)
 	if store.IsCollection(&c.Value) || store.IsCollection(&w.Prev.Value) {
 		done := l.mergeCollection(c, w, d)

@@ -65,6 +65,23 @@ func (l *Layer) decide(op cache.Op, s cache.Stamp, attr *cache.Attributes) Actio
 	return d.Action
 }
 
+// The key was removed at -20 s, and its tombstone is purged. A peer prolongs a value from -30 s.
+func TestLifetimeUndoesNoPurgedRemoval(t *testing.T) {
+	for reported, want := range map[int64]Action{-25: Ignore, -15: StoreValue} {
+		l := newLayer()
+		l.peers.Stable = func() uint64 { return at(-15, 0).Time }
+		l.peers.Direct = func() uint64 { return at(reported, 0).Time }
+		l.hold("p:k", cache.Tombstone, at(-20, 2))
+		l.Settle()
+		prolonged := cache.DefaultAttributes
+		prolonged.LifeFrom = at(-10, 3).Time
+		got := l.decide(cache.Put, at(-30, 3), &prolonged)
+		if compares := l.ResyncDue(); got != want || compares != (want == Ignore) {
+			t.Errorf("the peer has reported %d s: action %d, want %d; a comparison is due: %v", reported, got, want, compares)
+		}
+	}
+}
+
 func TestDecisions(t *testing.T) {
 	held := at(-20, 2)
 	older, newer := at(-30, 3), at(-10, 3)

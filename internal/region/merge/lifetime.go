@@ -56,6 +56,18 @@ func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (do
 	return true
 }
 
+// mayOutliveRemoval reports whether a peer's log brings a new lifetime for a value whose tombstone may be purged here.
+// The peer may have got the removal after it logged the change. A comparison brings the value if the peer still has it.
+func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
+	if w.Found || c.Origin != cache.FromLateral || l.peers.Direct == nil {
+		return false
+	}
+	if c.Attr == nil || c.Attr.LifeFrom <= c.Stamp.Time {
+		return false
+	}
+	return max(c.Stamp.Time, l.peers.Direct()) < min(l.forgot.Load(), l.Stable())
+}
+
 // mergesLifetimes reports whether a put and the element that it meets each have a replicated
 // lifetime. Collections merge theirs in joinCollections.
 func (l *Layer) mergesLifetimes(c *cache.Command, w *store.Write) bool {

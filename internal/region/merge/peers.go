@@ -23,6 +23,9 @@ type Peers struct {
 	// removals need not be remembered. nil is always 0.
 	Stable func() uint64
 
+	// Direct returns the part of the stable time that each node has reported itself, behind its changes. nil is all.
+	Direct func() uint64
+
 	// Had reports whether what was written with a stamp has been here. It is asked
 	// about what a peer holds and this node does not, where the removal may be
 	// forgotten (see Layer.resurrects). nil is always.
