@@ -8,7 +8,7 @@ import (
 )
 
 // Concurrent campaigns split the vote, and a campaign with an outdated ballot log always fails. So heartbeats carry each
-// voter's log position and claim, and only the voter with the best claim campaigns. The others start after one
+// voter's log position and claim, and only the voter with the best claim campaigns. The others start in turn after one
 // lease, because its links may lose the messages of the ballot.
 
 // A claim is the reason of a voter to campaign, if it can win.
@@ -56,7 +56,14 @@ func (m *Machine) hasBestClaim() bool {
 		}
 		return h.Current && ((patient && !p.Free) || (m.outranks(p) && (patient || p.Able)))
 	}
-	return m.claim != noClaim && (waited >= m.config.Lease || !slices.ContainsFunc(m.View.Hosts, precedes))
+	before := 0
+	for _, h := range m.View.Hosts {
+		if precedes(h) {
+			before++
+		}
+	}
+	turn := m.config.Lease + m.config.Lease/8*time.Duration(before-1)
+	return m.claim != noClaim && (before == 0 || waited >= turn)
 }
 
 // Vote reports whether a message of the ballot may be passed to it. request says that the sender campaigns.

@@ -237,4 +237,17 @@ func (m *Machine) install(v *View) {
 	}
 	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
 	m.beginView()
+	if m.primaryFellSilent() {
+		m.promised = m.now + m.config.Lease/8
+	}
+}
+
+// primaryFellSilent reports whether the view's primary is new, and has not been heard for a lease, as after a crash
+// during its ballot. It has no lease from earlier voters, and with more than two it gets none without a promise.
+func (m *Machine) primaryFellSilent() bool {
+	v := m.View
+	if v.Epoch().First != v.Number || len(v.Voters()) <= 2 || v.Primary == m.Host {
+		return false
+	}
+	return m.silence(v.Primary) >= m.config.Lease
 }
