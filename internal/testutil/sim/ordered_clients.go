@@ -62,7 +62,7 @@ type call struct {
 	waits        time.Duration // that it asks for
 	retries      time.Duration // of all attempts but the longest
 	ready        bool          // its node had been ready before
-	deposed      bool          // its node was the primary when it began, and knows of another at its end
+	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
 
@@ -160,7 +160,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	primary, led := a.life.primary()
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
-	o.deposed = led && successor != primary
+	o.deposed = (led || o.kind == read) && successor != primary
 	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()
