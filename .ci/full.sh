@@ -133,7 +133,7 @@ step_advisories() {
 
 step_cross() { GOGC=400 go run .ci/typecheck.go darwin/arm64 windows/amd64 linux/arm64; }
 
-# Each rule that has a switch in internal/mutant is turned off in turn, and a test must notice.
+# Each rule that has a switch in internal/testutil/mutant is turned off in turn, and a test must notice.
 step_mutants() {
   real_processes
   gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/consensus

@@ -5,8 +5,6 @@ package cache
 import (
 	"cmp"
 	"time"
-
-	"lateral/internal/mutant"
 )
 
 // A Form says how the bytes of a value are to be interpreted.
@@ -214,9 +212,7 @@ func (e *Element) LaterLife(o *Element) bool {
 	}
 	order := cmp.Compare(e.LifeTime(), o.LifeTime())
 	if order == 0 && e.Attr.LifeFrom == 0 && o.Attr.LifeFrom == 0 {
-		if !mutant.Off(mutant.SimultaneousWritesKeepLifetimes) {
-			order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
-		}
+		order = e.Stamp.Compare(o.Stamp) // two writes of the same instant: each lifetime stays with its value
 	}
 	return cmp.Or(order, cmp.Compare(e.Attr.longest(), o.Attr.longest())) > 0
 }

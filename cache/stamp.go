@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
-
-	"lateral/internal/mutant"
 )
 
 // NodeID identifies one incarnation of a process, or of one of its endpoints: it is drawn at
@@ -106,9 +104,6 @@ func (c *Clock) Observe(nowMs int64, s Stamp) bool {
 	if s.UnixMilli()-nowMs > limit.Milliseconds() {
 		c.skewed.Add(1)
 		return false
-	}
-	if mutant.Off(mutant.ClockFollowsStamps) {
-		return true
 	}
 	for s.Time > last && !c.last.CompareAndSwap(last, s.Time) {
 		last = c.last.Load()

@@ -9,7 +9,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -107,7 +106,7 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if floor.Before(n.floor) {
 		floor = n.floor
 	}
-	if n.ended(floor) && !mutant.Off(mutant.HashRemovalTakesConcurrentFields) {
+	if n.ended(floor) {
 		value = older.Value
 		if value.Form == cache.FormHash {
 			value = o.value()

@@ -7,8 +7,6 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
-
-	"lateral/internal/mutant"
 )
 
 // An operator can confirm at any member that an unreachable one has ended for good. Beacons carry
@@ -59,7 +57,7 @@ func (m *member) hasEnded(id uint64) bool {
 	if slices.Contains(m.forgotten, id) {
 		return true
 	}
-	succeeds := func(p *peer) bool { return p.Ended == id && p.group == 0 && !mutant.Off(mutant.SuccessorHealsPair) }
+	succeeds := func(p *peer) bool { return p.Ended == id && p.group == 0 }
 	return m.forgettable(id) && m.find(succeeds) != nil
 }
 
@@ -70,7 +68,7 @@ func (m *member) survivesPartner() bool {
 	if !m.votes(m.id) || !slices.ContainsFunc(voters, m.hasEnded) {
 		return false
 	}
-	if len(voters) != 2 && !mutant.Off(mutant.ForgetRecoversPairsOnly) {
+	if len(voters) != 2 {
 		return false
 	}
 	if slices.ContainsFunc(m.unapplied(), m.mayBypass) {
@@ -85,7 +83,7 @@ func (m *member) survivesPartner() bool {
 
 // mayBypass reports whether an entry, if it was committed, allows a majority without this member.
 func (m *member) mayBypass(e *pb.Entry) bool {
-	if !isConfChange(e) || mutant.Off(mutant.ReplacedSurvivorWaits) {
+	if !isConfChange(e) {
 		return false
 	}
 	change := &pb.ConfChange{}

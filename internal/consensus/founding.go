@@ -10,7 +10,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // found starts the first group when enough processes are linked, none of them is in a group, and
@@ -33,7 +32,7 @@ func (m *member) found() {
 		return
 	}
 	agreed := !slices.ContainsFunc(ids, func(id uint64) bool { return m.peer(id).View != view })
-	if agreed || mutant.Off(mutant.FoundersAgreeOnSet) {
+	if agreed {
 		m.start(view, ids)
 		m.founder = true
 	}
@@ -50,7 +49,7 @@ func (m *member) candidates() []*peer {
 // founders returns the sorted ids with which a group may be founded now, or nil.
 func (m *member) founders() (ids []uint64) {
 	all := m.candidates()
-	if len(all) <= len(m.linked) && !mutant.Off(mutant.NoFoundingBesideMember) {
+	if len(all) <= len(m.linked) {
 		return nil
 	}
 	if why, _ := m.obstacle(all); why != "" || m.failure != nil || m.leaving {
@@ -70,31 +69,20 @@ func (m *member) obstacle(all []*peer) (why, advice string) {
 	}
 	needsCompany := m.Founders == 0 && !m.Standalone
 	if needsCompany && m.Remember == nil { // without a record, two of three members could restart and found a group
-		if !mutant.Off(mutant.PairNeedsRecord) {
-			need = max(need, minVoters)
-		}
+		need = max(need, minVoters)
 	}
 	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
 		return slices.ContainsFunc(all, func(p *peer) bool { return p.name() == name })
 	})
-	if mutant.Off(mutant.FoundingWaitsForFormerMembers) {
-		absent = nil
-	}
 	// Two services on one host discover each other even if multicast between hosts is blocked.
 	twoHosts := slices.ContainsFunc(all, func(p *peer) bool { return p.Host != m.Host })
-	if mutant.Off(mutant.OneHostFoundsNoPair) {
-		twoHosts = true
-	}
 	tooFew := len(all) < need
-	if mutant.Off(mutant.FoundingNeedsAllFounders) {
-		tooFew = len(all) <= need/2
-	}
 	switch {
 	case tooFew:
 		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need), cache.AdviceOther
 	case m.Founders == 0 && len(absent) > 0:
 		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", ")), cache.AdviceRecover
-	case m.unlinked != "" && !mutant.Off(mutant.NoFoundingBesideUnlinked):
+	case m.unlinked != "":
 		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked), cache.AdviceRecover
 	case needsCompany && len(all) < minVoters && !twoHosts:
 		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one", cache.AdviceOther
@@ -113,11 +101,11 @@ func (m *member) remember() {
 		return
 	}
 	var names []string
-	complete := m.connected() || mutant.Off(mutant.OnlyWorkingGroupForgets)
+	complete := m.connected()
 	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
 		if name, ok := m.knownName(id); ok {
 			names = append(names, name)
-		} else if !mutant.Off(mutant.UnknownMemberIsNotForgotten) {
+		} else {
 			complete = false
 		}
 	}
@@ -126,7 +114,7 @@ func (m *member) remember() {
 			names = append(names, p.name())
 		}
 	}
-	if !complete || mutant.Off(mutant.DepartedMembersAreForgotten) {
+	if !complete {
 		names = append(names, m.Former...)
 	}
 	slices.Sort(names)

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A member that leaves takes no new requests, waits for the answers to the others, and then
@@ -64,7 +63,7 @@ func (m *member) beginDeparture() {
 	if !m.serves() && len(m.requests.unsent) > 0 && m.ticks-m.served > patienceTicks {
 		m.refuse(len(m.requests.unsent))
 	}
-	if len(m.requests.sent)+len(m.requests.unsent) > 0 && !mutant.Off(mutant.LeaverAwaitsItsAnswers) {
+	if len(m.requests.sent)+len(m.requests.unsent) > 0 {
 		return
 	}
 	m.leaving, d.announcedAt, d.advancedAt, d.voters = true, m.ticks, m.ticks, m.conf.GetVoters()
@@ -106,9 +105,6 @@ func (m *member) depart() {
 func (m *member) released() bool {
 	if m.raft == nil {
 		return false
-	}
-	if mutant.Off(mutant.LearnerLeavesOnceRemoved) && !m.votes(m.id) {
-		return true
 	}
 	_, last := m.last()
 	return !m.inGroup(m.id) && last == m.applied || slices.ContainsFunc(m.peers, m.dismissedBy)
@@ -180,7 +176,7 @@ func (m *member) isLast() bool {
 
 // stopsTogether reports whether all voters with a copy have a disk, and leave or are unreachable.
 func (m *member) stopsTogether() bool {
-	if m.store == nil || mutant.Off(mutant.JointStopKeepsVoters) {
+	if m.store == nil {
 		return false
 	}
 	return !slices.ContainsFunc(m.peers, func(p *peer) bool {
@@ -207,7 +203,7 @@ func (m *member) handoverAdvances() (advances bool) {
 		}
 		gap := m.applied - min(p.Applied, m.applied)
 		if p.Received > s.received || gap < s.gap {
-			advances = !mutant.Off(mutant.LeaverWaitsForProgress) || advances
+			advances = true
 		}
 		s.received, s.gap = max(s.received, p.Received), min(s.gap, gap)
 	}

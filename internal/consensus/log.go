@@ -10,8 +10,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
-
-	"lateral/internal/mutant"
 )
 
 // storage is the log. It makes snapshots on demand and keeps none.
@@ -61,9 +59,6 @@ func (m *member) last() (term, index uint64) {
 // no leader to do so. Otherwise candidates could wait for the vote of a member that knows of its
 // demotion: it refuses them if its log is longer, and cannot be elected itself.
 func (m *member) learnCommits() {
-	if mutant.Off(mutant.CommitsSpreadWithoutLeader) {
-		return
-	}
 	for _, p := range m.peers {
 		st := m.raft.BasicStatus()
 		if st.Lead != 0 || p.group != m.group || p.Applied <= st.GetCommit() {
@@ -107,7 +102,7 @@ func hasEffects(e *pb.Entry) bool {
 const entryOverhead = 160
 
 func (m *member) apply(e *pb.Entry) error {
-	if e.GetTerm() > m.appliedTerm && !mutant.Off(mutant.FailoverRepeatsRequests) {
+	if e.GetTerm() > m.appliedTerm {
 		m.repeatSent()
 	}
 	if isConfChange(e) { // Raft may ask for a snapshot within this call, so conf and applied change after it
@@ -194,7 +189,7 @@ func (s *storage) keptAfter(oldest segment) (bytes int) {
 // followerNeeds reports whether the leader has entries up to an index with which a member is
 // catching up, or will once it has its snapshot.
 func (m *member) followerNeeds(index uint64) (needs bool) {
-	if !m.leads() || mutant.Off(mutant.LogIsKeptForJoiner) {
+	if !m.leads() {
 		return false
 	}
 	first := m.first()

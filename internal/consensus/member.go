@@ -13,7 +13,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A Machine is the replicated state. Times are those of the group's clock, in ms.
@@ -308,10 +307,7 @@ func (m *member) tick() {
 
 // abandons reports whether this member gives up a group that has neither data nor a leader.
 func (m *member) abandons() bool {
-	if mutant.Off(mutant.EmptyGroupIsAbandoned) {
-		return false
-	}
-	if m.hasData && !mutant.Off(mutant.DataIsNeverAbandoned) {
+	if m.hasData {
 		return false
 	}
 	return m.ticks-m.leaderHeard > abandonTicks

@@ -5,8 +5,10 @@ package consensus
 import (
 	"testing"
 
-	"lateral/internal/mutant/mutanttest"
+	"lateral/internal/testutil/mutant"
 )
 
 // TestMutants switches each rule of this package off in turn and requires a test to fail.
-func TestMutants(t *testing.T) { mutanttest.Run(t, mutanttest.Raft) }
+func TestMutants(t *testing.T) {
+	mutant.Run(t, func(pkg string) bool { return pkg == "internal/consensus" })
+}

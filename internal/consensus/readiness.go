@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"lateral/internal/mutant"
 )
 
 // Lag is measured in time, since a number of entries says nothing without their size and the
@@ -30,7 +28,7 @@ type lag struct {
 }
 
 func (m *member) caughtUp() bool {
-	return m.current || m.leads() || mutant.Off(mutant.LaggingMemberHoldsRequests) && m.applied > 0
+	return m.current || m.leads()
 }
 
 // measureLag is called at each tick.
@@ -113,7 +111,7 @@ func (m *member) unready() string {
 		return "this member falls behind, as " + m.diskProblem()
 	case m.failure != nil, m.newerLeader() != nil, m.joining(), m.expectsMembers():
 		return m.problem()
-	case m.serves() && !m.admitted && !mutant.Off(mutant.ReadyMemberVotes):
+	case m.serves() && !m.admitted:
 		return "this member has caught up and does not vote yet"
 	}
 	return ""

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"lateral/internal/mutant"
 )
 
 // rival returns a member of another working group. No request is accepted while there is one.
@@ -22,7 +20,7 @@ func (m *member) rival() *peer {
 // for any with data, and of two without for the one with the smaller id. No acknowledged write is
 // lost, as a majority has it in its log and stays.
 func (m *member) givesWay() bool {
-	if m.written && !mutant.Off(mutant.WrittenGroupNeverGivesWay) {
+	if m.written {
 		return false
 	}
 	other := m.find(func(p *peer) bool {
@@ -35,7 +33,7 @@ func (m *member) givesWay() bool {
 	if other == nil {
 		return false
 	}
-	return mutant.Off(mutant.WrittenGroupNeverGivesWay) || m.find(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
+	return m.find(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
 }
 
 // holdsWrites reports whether a peer's copy may have been written to.
@@ -71,9 +69,7 @@ func (m *member) reset() {
 func (m *member) renew() {
 	m.failSent("this member has left its group")
 	m.requests.queue, m.requests.proposed = nil, proposal{}
-	if !mutant.Off(mutant.EmptiedMemberGetsNewID) {
-		m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.process()+1))
-	}
+	m.id = uint64(m.Addr)<<incarnationBits | uint64(uint16(m.process()+1))
 	m.replica = replica{served: m.served}
 }
 
@@ -144,7 +140,7 @@ func (m *member) recover() {
 // applyTail applies the entries that are not known to be committed: the lost leader may have answered them.
 func (m *member) applyTail() {
 	for _, e := range m.unapplied() {
-		if !isBatch(e) || mutant.Off(mutant.RecoveryKeepsLogTail) {
+		if !isBatch(e) {
 			continue
 		}
 		now, _, err := m.applyBatch(e)

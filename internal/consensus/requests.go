@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A call is a request at its origin.
@@ -92,10 +91,10 @@ func (m *member) connected() bool {
 	if m.executor() == 0 || m.blocked != "" {
 		return false
 	}
-	if m.appliedTerm != m.term && !mutant.Off(mutant.RequestsWaitForAppliedTerm) {
+	if m.appliedTerm != m.term {
 		return false
 	}
-	return m.rival() == nil || mutant.Off(mutant.RivalGroupsStop)
+	return m.rival() == nil
 }
 
 // forward sends requests to the leader, or refuses them if none is to be expected soon.
@@ -126,9 +125,7 @@ func (m *member) forward() {
 		case <-c.gone:
 		default:
 			r.attempts++
-			if c.attempt == 0 || !mutant.Off(mutant.AttemptHasOwnNumber) {
-				c.attempt = r.attempts
-			}
+			c.attempt = r.attempts
 			r.sent = append(r.sent, c)
 			items = append(items, item{m.id, m.term, c.attempt, c.request})
 			size += len(c.request)
@@ -174,12 +171,8 @@ func (m *member) expireRequests() {
 }
 
 func (m *member) failSent(why string) {
-	outcome := cache.ErrInDoubt
-	if mutant.Off(mutant.SentRequestIsNeverRefused) {
-		outcome = cache.ErrNoMajority
-	}
 	for _, c := range m.requests.sent {
-		c.giveUp(fmt.Errorf("%w: %s", outcome, why))
+		c.giveUp(fmt.Errorf("%w: %s", cache.ErrInDoubt, why))
 	}
 	m.requests.sent = nil
 }
@@ -272,9 +265,6 @@ func (m *member) lead() bool {
 	// two in flight, which is no faster on loopback.
 	_, last := m.last()
 	pending := last != m.applied
-	if mutant.Off(mutant.BatchSeesWholeLog) {
-		pending = last > m.applied+1
-	}
 	if pending {
 		return false
 	}
@@ -289,9 +279,6 @@ func (m *member) lead() bool {
 		due = !m.Witness && m.Machine.Due(m.now())
 	}
 	r.queue = slices.DeleteFunc(r.queue, func(q item) bool {
-		if mutant.Off(mutant.RequestIsBoundToTerm) {
-			return m.Witness
-		}
 		return q.term != m.term || m.Witness
 	})
 	if len(r.queue) == 0 && !due {
@@ -309,7 +296,7 @@ func (m *member) lead() bool {
 }
 
 func (m *member) execute() {
-	if m.clock == 0 || mutant.Off(mutant.OnlyFirstLeaderReadsWallClock) {
+	if m.clock == 0 {
 		m.setClock(m.Wall())
 	}
 	m.clockDue = false
@@ -322,7 +309,7 @@ func (m *member) execute() {
 		var wrote bool
 		q.data, wrote = batch.Execute(q.data)
 		inEntry := wrote || (q.origin != m.id && len(q.data) < m.loggedReads)
-		if inEntry && !mutant.Off(mutant.WriteRepliesAreLogged) {
+		if inEntry {
 			logged = append(logged, q)
 		} else {
 			reads = append(reads, q)
@@ -335,9 +322,6 @@ func (m *member) execute() {
 	r.proposed = proposal{m.term, m.applied + 1, n, reads, m.awaited(r.queue[:n]), m.deciding()}
 	r.reached = r.reached[:0]
 	r.queue, r.moved = slices.Delete(r.queue, 0, n), max(r.moved, len(r.queue))
-	if mutant.Off(mutant.ReadsWaitForCommit) {
-		m.reply(reads)
-	}
 	entry := binary.AppendUvarint(make([]byte, 0, 16+itemsSize(logged)+len(batch.Effects())), uint64(now))
 	must(m.raft.Propose(append(appendItems(entry, logged), batch.Effects()...)))
 	clear(logged)

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"lateral/internal/mutant"
 	"lateral/internal/raftlog"
 	"lateral/internal/vfs"
 )
@@ -109,7 +108,7 @@ func (m *member) open() error {
 		loader.Commit()
 		m.resume(&n, state)
 	}
-	if state.Damage != nil && !mutant.Off(mutant.DamagedMemberGetsNewID) {
+	if state.Damage != nil {
 		m.salvage(state.Damage)
 	}
 	return nil
@@ -138,9 +137,6 @@ func (m *member) resume(n *note, state *raftlog.State) {
 
 	if state.Clock != 0 {
 		passed := max(m.Wall()-state.Wall-1, 0) // both are rounded down
-		if mutant.Off(mutant.DowntimeCounts) {
-			passed = 0
-		}
 		m.setClock(state.Clock + passed)
 		m.lastBatch, m.loaded, m.clockDue = m.clock, state.LastIndex(), true
 	}

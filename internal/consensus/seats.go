@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/raftlog"
 )
 
@@ -68,7 +67,7 @@ func (p *peer) seated() bool { return p.id == p.wants() }
 func (p *peer) unseat() { p.id = uint64(p.addr()) << incarnationBits }
 
 func (m *member) hasOldFiles(p *peer) bool {
-	return p.Revision < m.seats[p.wants()].Revision && !mutant.Off(mutant.OutdatedCopyIsRefused)
+	return p.Revision < m.seats[p.wants()].Revision
 }
 
 // assignSeat follows each beacon.
@@ -80,7 +79,7 @@ func (m *member) assignSeat(p *peer) {
 	}
 	p.unseat()
 	holder := m.peer(id)
-	taken := id == m.id || (m.reachable(holder) && !mutant.Off(mutant.SeatHasOneHolder))
+	taken := id == m.id || m.reachable(holder)
 	if taken || m.hasOldFiles(p) {
 		return
 	}
@@ -145,7 +144,7 @@ func (m *member) guardSeat() {
 // yieldsTo reports whether another process has this member's seat, and the better right to it. Of
 // two that hold it, the one of the earlier generation is the original.
 func (m *member) yieldsTo(p *peer) bool {
-	if p.wants() != m.id || mutant.Off(mutant.CopyYieldsToOriginal) {
+	if p.wants() != m.id {
 		return false
 	}
 	claims, durable := m.claim != nil, m.store.durable
@@ -234,7 +233,7 @@ func (m *member) diagnoseClaim() (why, advice string) {
 	case m.find(accepts) == nil:
 		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
 			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
-	case unsure >= len(voters)/2 && !m.samePlace() && !mutant.Off(mutant.MovedMemberExcludesHolder):
+	case unsure >= len(voters)/2 && !m.samePlace():
 		return fmt.Sprintf("this member's files were written under another name, path or address, so it waits for %s, "+
 			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"lateral/internal/mutant"
 )
 
 // An arrival is the last transfer that a member has seen. The new state is built beside the
@@ -41,7 +39,7 @@ func (m *member) receivePart(from uint64, p *part) {
 	if from == m.leader {
 		m.postponeElection()
 	}
-	due := p.number == a.next || mutant.Off(mutant.SnapshotPartsInOrder)
+	due := p.number == a.next
 	if due && p.kind != partProbe && a.loader != nil {
 		if err := m.takePart(p); err != nil {
 			m.fail(fmt.Errorf("a snapshot cannot be read: %w", err))
@@ -124,10 +122,6 @@ func (m *member) restore(s *pb.Snapshot) error {
 	m.conf = meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
 	m.log.segments, m.log.open = nil, 0
-	if mutant.Off(mutant.SnapshotLeavesRequestsInDoubt) {
-		m.repeatSent()
-		return nil
-	}
 	m.failSent("this member fell behind and was sent a snapshot")
 	return nil
 }

@@ -11,8 +11,6 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
-
-	"lateral/internal/mutant"
 )
 
 // A snapshot travels in numbered parts, which the leader encodes as the receiver acknowledges
@@ -83,7 +81,7 @@ func (m *member) sendSnapshot(out *pb.Message) {
 		t.failed = true
 		return
 	}
-	if !p.Witness || mutant.Off(mutant.WitnessGetsNoState) {
+	if !p.Witness {
 		t.source = m.Machine.Snapshot()
 	}
 	if m.speaks(p, versionParts) {
@@ -177,7 +175,7 @@ func (m *member) receiveReceipt(from uint64, r *part) {
 		m.raft.ReportSnapshot(t.to, raft.SnapshotFinish)
 		return
 	}
-	if r.kind == receiptMissing && r.round == t.round && !mutant.Off(mutant.LostSnapshotIsResent) {
+	if r.kind == receiptMissing && r.round == t.round {
 		t.round++
 		for i := range t.flight {
 			m.sendPart(t, i)

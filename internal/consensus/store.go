@@ -12,7 +12,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"lateral/internal/mutant"
 	"lateral/internal/raftlog"
 )
 
@@ -72,7 +71,7 @@ type onDisk struct {
 func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 	mustSync := len(rd.Entries) > 0
 	if !raft.IsEmptyHardState(rd.HardState) {
-		voted := raft.MustSync(rd.HardState, m.hard, 0) && !mutant.Off(mutant.VotesAreDurable)
+		voted := raft.MustSync(rd.HardState, m.hard, 0)
 		mustSync, m.hard = mustSync || voted, rd.HardState
 	}
 	restored := !raft.IsEmptySnap(rd.Snapshot)
@@ -113,7 +112,7 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 func (m *member) hold(messages []*pb.Message) {
 	s := m.store
 	i := len(s.held) - 1
-	if i < 0 || s.held[i].raft != m.raft || mutant.Off(mutant.MessagesWaitForTheDisk) {
+	if i < 0 || s.held[i].raft != m.raft {
 		m.deliver(messages)
 		return
 	}
@@ -364,7 +363,7 @@ func (m *member) hasMajority(matches func(*peer) bool) bool {
 // escapeDisk passes the leadership on while this member's disk holds up the group. A leader applies
 // only what is on its own disk, and so never gets to review.
 func (m *member) escapeDisk() {
-	if m.diskProblem() == "" || m.ticks < m.transferAt || mutant.Off(mutant.LeaderWithBadDiskHandsOver) {
+	if m.diskProblem() == "" || m.ticks < m.transferAt {
 		return
 	}
 	sound := func(p *peer) bool { return p.id != m.id && p.Disk == "" }

@@ -9,8 +9,6 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
-
-	"lateral/internal/mutant"
 )
 
 // Among three voters package raft sends eight messages for an entry, and a follower learns of the
@@ -35,9 +33,6 @@ func (m *member) postRaft(out *pb.Message) {
 			m.requests.reached = append(m.requests.reached, to)
 		}
 		decides := slices.Contains(own.deciding, to)
-		if mutant.Off(mutant.EarlyCommitGoesToVoters) {
-			decides = own.deciding != nil
-		}
 		if decides && out.GetIndex()+uint64(len(out.Entries)) == own.index {
 			if len(out.Entries) == 0 && out.GetCommit() == own.index { // the notice of a commit that it knows
 				return
@@ -79,21 +74,19 @@ func (m *message) extend(next *message) bool {
 	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to {
 		return false
 	}
-	if a.GetTerm() != b.GetTerm() && !mutant.Off(mutant.AppendsJoinWithinTerm) {
+	if a.GetTerm() != b.GetTerm() {
 		return false
 	}
 	end := a.GetIndex() + uint64(len(a.Entries))
 	if end > b.GetIndex() {
 		return false
 	}
-	if end < b.GetIndex() && !mutant.Off(mutant.AppendsJoinWithoutGap) {
+	if end < b.GetIndex() {
 		return false
 	}
 	if !m.extended { // the slice is part of Raft's log
 		m.extended = true
-		if !mutant.Off(mutant.JoiningLeavesLogAlone) {
-			a.Entries = slices.Clip(a.Entries)
-		}
+		a.Entries = slices.Clip(a.Entries)
 	}
 	if a.Entries, m.lazy = append(a.Entries, b.Entries...), next.lazy; b.GetCommit() > a.GetCommit() {
 		a.Commit = b.Commit
@@ -106,13 +99,10 @@ func (m *message) extend(next *message) bool {
 // reads the commit index only of an append that it accepts. So the append can announce the commit,
 // unless the leader's own copy has yet to reach a disk.
 func (m *member) deciding() []uint64 {
-	if m.store != nil && !mutant.Off(mutant.EarlyCommitNeedsNoDisk) {
+	if m.store != nil {
 		return nil
 	}
 	most := 3
-	if mutant.Off(mutant.EarlyCommitNeedsThreeVoters) {
-		most = 5
-	}
 	if voters := m.conf.GetVoters(); len(voters) <= most && m.votes(m.id) {
 		return voters
 	}

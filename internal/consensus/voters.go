@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
-
-	"lateral/internal/mutant"
 )
 
 const (
@@ -85,7 +83,7 @@ func (m *member) goesFirst(id uint64, replaced bool) bool {
 	if replaced || len(m.conf.GetVoters()) > minVoters || p != nil && p.Leaving {
 		return true
 	}
-	return (slices.Contains(m.forgotten, id) || m.voterLeaves()) && !mutant.Off(mutant.DeadVotersGoFirst)
+	return slices.Contains(m.forgotten, id) || m.voterLeaves()
 }
 
 func (m *member) voterLeaves() bool {
@@ -102,7 +100,7 @@ func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok
 	// answered since the reason for this step arose.
 	since := max(m.ticks-answerTicks, p.leavingSince)
 	proven := func(o *peer) bool {
-		return m.reachable(o) && (o.id == m.id || o.answered > since && m.keepsUp(o) || mutant.Off(mutant.RemainingVotersHaveAnswered))
+		return m.reachable(o) && (o.id == m.id || o.answered > since && m.keepsUp(o))
 	}
 	if !m.keepsMajorityWithout(id, proven) {
 		return 0, false
@@ -158,7 +156,7 @@ func (m *member) staysBehind(p *peer) bool {
 }
 
 func (m *member) wantedVoters() []uint64 {
-	return m.chooseVoters(func(p *peer) bool { return m.keepsUp(p) || mutant.Off(mutant.NewcomerLearnsBeforeVoting) })
+	return m.chooseVoters(func(p *peer) bool { return m.keepsUp(p) })
 }
 
 // spareLearners returns those that have caught up and are not needed as voters. That is open
@@ -204,7 +202,7 @@ func (m *member) chooseVoters(promotable func(*peer) bool) []uint64 {
 	var spread, others []uint64
 	for i, p := range fit {
 		sharesHost := slices.ContainsFunc(fit[:i], func(o *peer) bool { return o.Host == p.Host })
-		if sharesHost && !mutant.Off(mutant.VotersSpreadOverHosts) {
+		if sharesHost {
 			others = append(others, p.id)
 		} else {
 			spread = append(spread, p.id)

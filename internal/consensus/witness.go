@@ -10,8 +10,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
-
-	"lateral/internal/mutant"
 )
 
 // A witness is an ordinary Raft member with an empty state machine. It keeps the end of the log,
@@ -47,9 +45,6 @@ func (m *member) executor() uint64 {
 // handOver is for a leading witness that cannot commit, and so never gets to review: the majority
 // may need a voter that only a member with a copy can send a snapshot.
 func (m *member) handOver() {
-	if mutant.Off(mutant.StuckWitnessHandsOver) {
-		return
-	}
 	_, last := m.last()
 	if !m.Witness || last == m.applied || m.ticks < m.transferAt {
 		return
@@ -68,9 +63,6 @@ func (m *member) handOver() {
 
 // keepsFor reports whether a witness has entries up to an index with which a voter can catch up.
 func (m *member) keepsFor(index uint64) bool {
-	if mutant.Off(mutant.WitnessKeepsEntriesForVoter) {
-		return false
-	}
 	return m.Witness && slices.ContainsFunc(m.peers, func(p *peer) bool {
 		return !p.Witness && m.votes(p.id) && p.LastIndex < index && p.LastIndex+1 >= m.first()
 	})
@@ -84,14 +76,8 @@ func (m *member) witnessAhead() *peer {
 
 // outlived reports whether all other members have restarted around a witness, so that no copy is left.
 func (m *member) outlived() bool {
-	if mutant.Off(mutant.WitnessOutlivesNoGroup) {
-		return false
-	}
 	return m.Witness && m.ticks-m.leaderHeard > abandonTicks && !slices.ContainsFunc(m.peers, func(p *peer) bool {
 		hasCopy := !p.Witness && (p.group == m.group || m.inGroup(p.id))
-		if mutant.Off(mutant.WitnessWaitsForCutOffCopies) {
-			return hasCopy && m.reachable(p)
-		}
 		return hasCopy && (m.reachable(p) || !m.restarted(p))
 	})
 }
@@ -99,9 +85,6 @@ func (m *member) outlived() bool {
 // lastAndOnlyWitness leaves at most one witness among candidates for voters, as the last: every
 // majority must have a copy. It returns nil if none has a copy.
 func lastAndOnlyWitness(fit []*peer) []*peer {
-	if mutant.Off(mutant.OneWitnessVotes) {
-		return fit
-	}
 	var witness *peer
 	fit = slices.DeleteFunc(fit, func(p *peer) bool {
 		if p.Witness {

@@ -2,10 +2,7 @@
 
 package converge
 
-import (
-	"lateral/cache"
-	"lateral/internal/mutant"
-)
+import "lateral/cache"
 
 // A Replica is one node's copy of a replicated region.
 type Replica interface {
@@ -32,7 +29,7 @@ type Entry struct {
 func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
 	merges := ok && (e.Value.Form == cache.FormCollection || e.Value.Form == cache.FormHash)
-	if merges && !mutant.Off(mutant.CollectionsSyncBothWays) {
+	if merges {
 		return true
 	}
 	if s, ok := mine[theirs.Key]; ok {

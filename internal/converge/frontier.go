@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A Frontier is what one endpoint knows of how far the members of its mesh have received each
@@ -149,10 +148,6 @@ func (f *Frontier) meet(id cache.NodeID) *member {
 // Unlinked records that the link with a member has ended, and that all changes received by it
 // have been applied.
 func (f *Frontier) Unlinked(id cache.NodeID) {
-	if mutant.Off(mutant.SilentMemberCounts) {
-		f.change(id, func(m *member) { m.linked, m.Receives, m.heard = false, false, 1<<62 })
-		return
-	}
 	f.change(id, func(m *member) { m.linked = false; f.depart(m) })
 }
 
@@ -190,10 +185,6 @@ func (f *Frontier) Vouched(id cache.NodeID) {
 
 // Heard records that everything a member wrote up to t has been applied here.
 func (f *Frontier) Heard(id cache.NodeID, t uint64) {
-	if mutant.Off(mutant.GapFreezesFrontier) {
-		f.change(id, func(m *member) { m.heard = max(m.heard, t) })
-		return
-	}
 	f.change(id, func(m *member) {
 		if m.gap == 0 {
 			m.heard = max(m.heard, t)

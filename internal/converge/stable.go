@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // Stable returns S: everything that was written up to then is replicated to all members; 0 if
@@ -34,9 +33,6 @@ func (f *Frontier) Set() (set []Member, frontier, everywhere, version uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	set = f.now().set
-	if mutant.Off(mutant.EverywhereMeansCurrentMembers) {
-		return set, f.minHeard(), f.stable.Load(), f.version
-	}
 	return set, f.minHeard(), f.everywhere(), f.version
 }
 
@@ -137,7 +133,7 @@ func (f *Frontier) settle() {
 func (f *Frontier) everywhere() uint64 {
 	s := f.minHeard()
 	for _, m := range f.now().all {
-		if m.waitedFor() && !mutant.Off(mutant.TombstoneWaitsForAllMembers) {
+		if m.waitedFor() {
 			s = min(s, m.told)
 		}
 	}
@@ -156,9 +152,6 @@ func (f *Frontier) reach(s uint64) {
 // that it requests a round of syncs with each other member, beginning after nothing more could
 // arrive at either end.
 func (f *Frontier) handedOver(d *member) bool {
-	if mutant.Off(mutant.EndedMemberCountsUntilSynced) {
-		return true
-	}
 	all := true
 	for id, m := range f.members {
 		if m.Standing != Counting { // its process has ended too, and has its own rounds
@@ -272,7 +265,7 @@ func (f *Frontier) covers(m *member) bool {
 		return true
 	}
 	for id := range f.members {
-		if _, ok := m.set[id]; !ok && !mutant.Off(mutant.FrontierNeedsAllMembers) {
+		if _, ok := m.set[id]; !ok {
 			return false
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store/collection"
 )
 
@@ -121,9 +120,6 @@ func Open(c Config) *Disk {
 	err := os.MkdirAll(c.Dir, 0o700)
 	if err == nil {
 		untrusted := c.Trust == TrustAlone && !d.last.Alone
-		if mutant.Off(mutant.OnlyLastDiskIsTrusted) {
-			untrusted = false
-		}
 		err = d.open(c.Clear || c.Trust == TrustNone, untrusted)
 	}
 	d.last = state{Life: d.life}

@@ -12,7 +12,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/commandcodec"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -79,7 +78,7 @@ func (tx *Tx) importPart(request string) error {
 	switch {
 	case r.Bad != "":
 		return commandcodec.ReadError(&r)
-	case first && (mark != nil || tx.state.last == 0 || mutant.Off(mutant.ImportSparesRegionInUse)):
+	case first && (mark != nil || tx.state.last == 0):
 		tx.logRemoval(cache.RemoveAll, "")
 		tx.state.removeMany(cache.RemoveAll, "")
 	case mark == nil || mark.Value.Bytes != attempt:

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A Write is a change of this endpoint's log that waits for acknowledgements. An acknowledgement
@@ -50,7 +49,7 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 		news := s.ackers.Next() // before counting, so that no acknowledgement is missed in between
 		t := w.count()
 		switch {
-		case t.have >= t.need, mutant.Off(mutant.PutWaitsForAcks):
+		case t.have >= t.need:
 			return nil
 		case t.have+len(t.late) < t.need:
 			return fmt.Errorf("%w: stored locally; replicas required: %d, connected: %d (region %s)", cache.ErrNotReplicated, t.need, t.have+len(t.late), w.Region)

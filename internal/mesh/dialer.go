@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A Dialer decides when to dial each peer (pursue.go, pace.go), and remembers how each dial has ended.
@@ -98,7 +97,7 @@ func (d *Dialer) dialledSinceLink(member Peer) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.roster.Find(member.ID)
-	if p == nil || mutant.Off(mutant.RefusalIsNewerThanLink) {
+	if p == nil {
 		return true
 	}
 	p.mu.Lock()

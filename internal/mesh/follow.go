@@ -10,7 +10,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -59,12 +58,6 @@ func (w *Writer) follow(r resume, buf []byte) (*changelog.Cursor, []byte) {
 	}
 	if r.met {
 		from := r.read + 1
-		if mutant.Off(mutant.LinkResumesAtPeerPosition) {
-			from = log.Next()
-		}
-		if mutant.Off(mutant.ReceiverSkipsDuplicates) {
-			from = st.First // so that there are duplicates
-		}
 		if cur, err := log.Cursor(from); err == nil {
 			l.m.counters.resumes.Add(1)
 			l.peer.ack(r.read)
@@ -110,9 +103,7 @@ func (l *Link) takeReplay(s *Payload) error {
 	l.peer.replayed.Store(next)
 	l.peer.met.Store(true)
 	l.m.frontier.Gap(l.peer.id)
-	if !mutant.Off(mutant.SyncAtFirstMeeting) {
-		l.RequestRound()
-	}
+	l.RequestRound()
 	return nil
 }
 
@@ -242,9 +233,6 @@ func (l *Link) applyChanges(s *Payload) error {
 	seq := s.Uint64()
 	p := l.peer
 	misplaced := seq == 0 || seq > p.received.Load()+1
-	if mutant.Off(mutant.LinkResumesAtPeerPosition) {
-		misplaced = false
-	}
 	if s.Bad != "" || misplaced {
 		return fmt.Errorf("%w: changes from number %d on, expected %d", ErrProtocol, seq, p.received.Load()+1)
 	}
@@ -305,7 +293,7 @@ func (l *Link) applyBatch(seq uint64) error {
 	b.warm()
 	for i := range b.n {
 		c, r := &b.changes[i], b.regions[i]
-		if seq <= p.received.Load() && !mutant.Off(mutant.ReceiverSkipsDuplicates) {
+		if seq <= p.received.Load() {
 			seq++
 			continue // received on the previous link
 		}
@@ -417,15 +405,10 @@ func (l *Link) gap(s *Payload) error {
 	if !l.m.c.Receive {
 		return nil
 	}
-	dropped := 0
-	if !mutant.Off(mutant.GapEmptiesInvalidated) {
-		dropped = l.m.DropStale()
-	}
+	dropped := l.m.DropStale()
 	l.m.c.Logger.Info("changes of a peer were missed; resyncing and emptying invalidated regions",
 		"peer", l.Name(), "dropped", dropped)
-	if !mutant.Off(mutant.SyncAfterGap) {
-		l.RequestRound()
-	}
+	l.RequestRound()
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
-	"lateral/internal/mutant"
 )
 
 // A Clock gives the versions of a node's changes. *cache.Clock is one.
@@ -220,9 +219,6 @@ func (m *Mesh) awaitUnmet() {
 func (w *Writer) wantRound() {
 	l := w.l
 	l.m.awaitUnmet()
-	if mutant.Off(mutant.SyncAtFirstMeeting) || mutant.Off(mutant.SyncAfterGap) {
-		return // this round would make up for the missing sync
-	}
 	t := &w.fronts
 	if l.m.frontier.Wants(l.peer.id, t.asked) {
 		t.asked = l.m.frontier.Round()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A Share is a region to hand over before a node shuts down.
@@ -168,9 +167,6 @@ func (h *handover) holds(l *Link, s *Share) bool {
 	if !h.s.c.Receive { // it holds only its own changes, and syncs with no peer
 		return hasLog
 	}
-	if mutant.Off(mutant.StopHandsOverReceived) {
-		return hasCopy && hasLog
-	}
 	// A comparison also covers what only this node has received from a writer that has ended.
 	if h.rounds[l] == 0 {
 		h.rounds[l] = l.RequestRound()
@@ -193,7 +189,7 @@ func (h *handover) unlinked(s *Share) (names []string) {
 
 // awaits reports whether a member that has not ended is worth waiting for.
 func (h *handover) awaits(p *Member, s *Share, stale bool) bool {
-	heir := h.isHeir(p) && !mutant.Off(mutant.StopHandsOverReceived)
+	heir := h.isHeir(p)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

@@ -13,7 +13,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
-	"lateral/internal/mutant"
 )
 
 // Leases is what membership depends on of package lease.
@@ -100,7 +99,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 	by = map[cache.NodeID]Peer{}
 	set, _, _, _ := m.frontier.Set()
 	for _, o := range set {
-		if o.Standing == converge.Counting && !mutant.Off(mutant.StrictCountsMembersOfPeers) {
+		if o.Standing == converge.Counting {
 			by[o.ID] = Peer{Receive: o.Receives}
 		}
 	}
@@ -171,9 +170,6 @@ func (m *Mesh) supersede(known []Peer) {
 		}
 	}
 	m.mu.Unlock()
-	if mutant.Off(mutant.SilentExitEmptiesInvalidated) {
-		return
-	}
 	for _, p := range lost {
 		dropped := m.DropStale()
 		if dropped > 0 {

@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/mutant"
 )
 
 // Name returns host/service.endpoint.
@@ -201,9 +200,6 @@ func (p *Member) lostTo() uint64 {
 // hasLocked reports whether the peer has applied a change. For changes between two gaps it
 // returns false until a sync has followed, which is safe.
 func (p *Member) hasLocked(change uint64) bool {
-	if mutant.Off(mutant.AckExcludesGap) {
-		return p.acked.Load() >= change
-	}
 	skipped := p.lost.from <= change && change < p.lost.to
 	synced := p.m.c.Receive && change < p.healed
 	return p.acked.Load() >= change && (!skipped || synced)

@@ -10,7 +10,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/changelog"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -172,10 +171,8 @@ func (l *Link) takePriority(s *Payload) error {
 			bound = l.m.bind(name)
 		}
 		l.peer.writtenAhead.Store(changelog.TimeOf(&c.Element))
-		if !mutant.Off(mutant.PriorityChangesAreApplied) {
-			if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
-				return err
-			}
+		if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
+			return err
 		}
 	}
 	if err := s.Err(); err != nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // RegionsChanged makes every link announce the regions created since its hello (a region may
@@ -181,7 +180,7 @@ func (s *Supervisor) advanceLoad(r Region, now time.Time) string {
 	}
 	if d.stage == filled {
 		name := s.unconfirmed(now)
-		if name != "" && !s.IsLeftToOrder(r.Name()) && !mutant.Off(mutant.LoadedNodeAsksPeers) {
+		if name != "" && !s.IsLeftToOrder(r.Name()) {
 			return "catching up with " + name
 		}
 		d.stage = loaded

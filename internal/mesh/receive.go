@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/rawsock"
 )
 
@@ -174,7 +173,7 @@ func (l *Link) takeGoaway(s *Payload) error {
 		l.peer.mu.Unlock()
 	}
 	missed := g.Leaving && g.Unread
-	if missed && !mutant.Off(mutant.UnsentChangesEmptyInvalidated) {
+	if missed {
 		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
 			"peer", l.Name(), "dropped", l.m.DropStale())
 	}
@@ -187,10 +186,6 @@ func (l *Link) takeGoaway(s *Payload) error {
 // takeAck records how far the peer has applied this node's log.
 func (l *Link) takeAck(s *Payload) error {
 	applied, last := s.Uint64(), l.m.c.Log.Next()-1
-	if mutant.Off(mutant.AckCoversOnlyApplied) {
-		l.peer.ack(max(applied, last))
-		return nil
-	}
 	l.peer.ack(min(applied, last))
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // An address says where to dial a member, not which member it is. So another process at the
@@ -171,9 +170,6 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			continue
 		}
 		ok := seated
-		if mutant.Off(mutant.AddressIsNoIdentity) && len(t.addrs) > 0 {
-			ok = seated || m.dialer.ledElsewhere(t.addrs[0], p.ID)
-		}
 		if !ok {
 			by, ok = m.replaced(&t, byName[t.name()])
 		}

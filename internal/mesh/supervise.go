@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/internal/mutant"
 	"lateral/internal/sleep"
 )
 
@@ -155,7 +154,7 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	leased := linked && s.AwaitsLinked()
 	periodic := leased || linked && s.monitored.Load()
 	paused := s.pauses.note(wall, periodic)
-	if paused && s.AwaitsLinked() && !mutant.Off(mutant.PausedNodeAsksPeers) {
+	if paused && s.AwaitsLinked() {
 		s.resuming = now
 		s.ask(now, s.reviewed)
 	}
@@ -173,7 +172,7 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	case s.holding != "" || !s.resuming.IsZero():
 		s.setGates(0)
 		return reviewSoon
-	case leased && !mutant.Off(mutant.PausedNodeAsksPeers):
+	case leased:
 		s.setGates(wall.Add(maxPause).UnixMilli())
 	default:
 		s.setGates(Always)
@@ -189,9 +188,6 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 
 // hold records why clients are held back, and logs the beginning and the end.
 func (s *Supervisor) hold(why string) {
-	if mutant.Off(mutant.ExcludedNodeHoldsClients) {
-		return
-	}
 	switch {
 	case why != "" && s.holding == "":
 		s.c.Logger.Warn("holding clients back until this node has caught up", "because", why)
@@ -239,7 +235,7 @@ func (s *Supervisor) reviewPeers(peers []*Member, now time.Time) (holding string
 		p.reportLocked(common, keepingUp)
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.holdsUsLocked(now))
-		if holding != "" && !mutant.Off(mutant.ExcludedNodeHoldsClients) {
+		if holding != "" {
 			s.setGates(0) // before the report leaves, which confirms the exclusion
 		}
 		p.mu.Unlock()

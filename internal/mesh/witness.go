@@ -2,11 +2,7 @@
 
 package mesh
 
-import (
-	"time"
-
-	"lateral/internal/mutant"
-)
+import "time"
 
 // Of a node and the peer that it excludes, the one with more other peers that keep up is the
 // healthy one (ruleLocked). But an idle peer keeps up however bad the link is. So while there is an
@@ -50,7 +46,7 @@ func (p *Member) testLocked(now time.Time, disputed bool) {
 func (p *Member) vouchesLocked(now time.Time) bool {
 	w := &p.health.witness
 	sound := now.Sub(w.failed) >= probation && now.Sub(w.broken) >= repeatWindow
-	return p.keepsUpLocked() && (sound || mutant.Off(mutant.OnlySoundLinksVouch))
+	return p.keepsUpLocked() && sound
 }
 
 // objectLocked excludes a peer in return if both ends are equally well with others, and the peer

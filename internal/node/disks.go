@@ -20,7 +20,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/coherence"
 	"lateral/internal/disk"
-	"lateral/internal/mutant"
 	"lateral/internal/region"
 )
 
@@ -175,9 +174,6 @@ func (e *endpoint) accompanied() bool {
 // doubt drops what was restored from a disk if a peer has forgotten removals
 // that are newer.
 func (m *memoryEngine) doubt(d *regionDisk, forgot uint64) {
-	if mutant.Off(mutant.ForgottenRemovalsDropRestored) {
-		return
-	}
 	life := d.life.Load()
 	if life == nil || forgot == 0 || forgot+cache.StampAt(clocks.Milliseconds(), 0).Time <= life.Until {
 		return

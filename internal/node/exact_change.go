@@ -12,7 +12,6 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 )
 
 // A region is changed to or from Mode=exact host by host. Meanwhile only the nodes with the old
@@ -46,9 +45,6 @@ const (
 )
 
 func (x *exactEngine) modeRefusal() string {
-	if mutant.Off(mutant.OneModeIsServed) {
-		return ""
-	}
 	c := &x.change
 	if c.leaving.Load() {
 		return "its contents are being handed over to nodes with Mode=replicate"
@@ -115,7 +111,7 @@ func (x *exactEngine) carry() *memoryEngine {
 	if carrier := c.carrier.Load(); carrier != nil || c.inForce.Load() {
 		return carrier
 	}
-	if x.witness || mutant.Off(mutant.ModeChangeCarriesContents) {
+	if x.witness {
 		return nil
 	}
 	if x.state.InUse() || len(x.e.mesh.Holders(x.name).InForce) > 0 { // the group's contents are served

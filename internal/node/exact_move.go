@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
-	"lateral/internal/mutant"
 	"lateral/internal/store/collection"
 )
 
@@ -51,7 +50,7 @@ func (x *exactEngine) importFrom(ctx context.Context, carrier *memoryEngine) err
 func (n *Node) exportExact() error {
 	var errs []error
 	for _, x := range n.regions.groups() {
-		if !x.change.inForce.Load() || mutant.Off(mutant.ModeChangeCarriesContents) {
+		if !x.change.inForce.Load() {
 			continue
 		}
 		if h := x.e.mesh.Holders(x.name); h.Replica && !h.Copy {

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/changelog"
 	"lateral/internal/eviction"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -244,9 +243,6 @@ func (n *Node) overflowed() (names string) {
 // stopsWrites reports whether a node with a limit has to refuse writes for a peer's sake. Where the
 // limits are equal, its own decides: that is current, and a report is not.
 func stopsWrites(peer mesh.Memory, limit int64) bool {
-	if mutant.Off(mutant.FullPeerStopsWrites) {
-		return false
-	}
 	pressure := store.Pressure(peer.Pressure)
 	smaller := limit == 0 || peer.Limit < limit
 	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)

@@ -13,7 +13,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/order"
 )
 
@@ -29,7 +28,7 @@ const loadPoll = 10 * time.Millisecond
 
 // awaitLoaded is Region.AwaitLoaded.
 func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
-	if e.LoadedNow() || mutant.Off(mutant.CallsWaitForLoad) {
+	if e.LoadedNow() {
 		return nil
 	}
 	if n.isWitnessed(e) {
@@ -163,9 +162,6 @@ func (m *memoryEngine) unready() string {
 
 // modeRefusal is one half of the rules at modeChange.
 func (m *memoryEngine) modeRefusal() string {
-	if mutant.Off(mutant.OneModeIsServed) {
-		return ""
-	}
 	for _, e := range m.endpoints {
 		if names := e.mesh.Holders(m.Name()).InForce; len(names) > 0 {
 			return fmt.Sprintf("it has Mode=%s here, but is served with Mode=exact by %s; give all nodes the same mode",

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/coherence"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/region"
 	"lateral/internal/region/merge"
 )
@@ -189,9 +188,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order, e.orderLog, n}, false
 			}
 			if m.session && !e.c.ListenOnly {
-				if !mutant.Off(mutant.SessionMissAsksPeers) {
-					to.AllowGet, to.PutOnlyMode = true, false
-				}
+				to.AllowGet, to.PutOnlyMode = true, false
 			}
 		default:
 			continue // a kind that is not offered; config check says so

@@ -21,7 +21,6 @@ import (
 	"lateral/internal/archive"
 	"lateral/internal/archive/flushed"
 	"lateral/internal/bulk"
-	"lateral/internal/mutant"
 	"lateral/internal/region"
 	"lateral/internal/shared"
 	"lateral/internal/vfs"
@@ -259,9 +258,7 @@ func (n *Node) Close() error {
 	var leaveErr error
 	if !n.stopping.Swap(true) {
 		leaveErr = errors.Join(n.leaveExact(), n.leaveOrder())
-		if !mutant.Off(mutant.StopHandsOverSessions) {
-			left = n.drain()
-		}
+		left = n.drain()
 		n.stop()
 	}
 	<-n.done

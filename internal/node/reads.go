@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region"
 	"lateral/internal/store/collection"
 )
@@ -42,9 +41,6 @@ func (m *memoryEngine) bypassAt(now int64) bool {
 		return true
 	}
 	m.dropLost()
-	if mutant.Off(mutant.OutageBypassesMemory) {
-		return false
-	}
 	for _, d := range m.outage.doubts {
 		if since, ok := d.Since(); ok && time.Since(since) >= m.outage.staleMax {
 			return true
@@ -144,7 +140,7 @@ func (m *memoryEngine) fetchAndFill(ctx context.Context, key string, t region.Ti
 		return cache.Element{}, false, nil
 	}
 	expired := ok && !e.Stamp.IsZero() && e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), m.n.now(), m.n.now())
-	if expired && !mutant.Off(mutant.FetchedElementIsUnexpired) {
+	if expired {
 		return cache.Element{}, false, nil // it ended while the other peers were waited for
 	}
 	if ok && collection.Over(&e.Value, m.n.now()) {

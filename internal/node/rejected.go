@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/secret"
 )
 
@@ -90,7 +89,7 @@ func (e *endpoint) rejected() (why string, served bool) {
 		}
 	}
 	age := time.Since(e.n.started)
-	holds := first.Addr != "" && r.atStart && age < rejectedHold && !mutant.Off(mutant.RejectedNodeIsNotReady)
+	holds := first.Addr != "" && r.atStart && age < rejectedHold
 	if !holds && age >= answerTime {
 		r.atStart, r.started = false, true
 	}

@@ -13,7 +13,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/coherence"
 	"lateral/internal/mesh/lease"
-	"lateral/internal/mutant"
 )
 
 // strict is what a region with Strict=true has besides: its memory is served only under leases
@@ -63,9 +62,6 @@ func (s *strict) take() leaseEnd {
 // stopped in between for any time, and a lease that came since says nothing of
 // what was read before.
 func (s *strict) good(l leaseEnd) bool {
-	if mutant.Off(mutant.StrictReadNeedsLease) {
-		return true
-	}
 	return leaseEnd(time.Since(s.started)) < l
 }
 
@@ -116,9 +112,6 @@ func (m *memoryEngine) flightKey(key string, load bool) flightKey {
 // settle waits until no member serves what was removed.
 func (s *strict) settle(ctx context.Context) error {
 	for _, m := range s.leases {
-		if mutant.Off(mutant.StrictRemovalWaitsForPeers) {
-			return ctx.Err()
-		}
 		if err := m.Settle(ctx); err != nil {
 			return err
 		}
@@ -140,9 +133,6 @@ func (m *memoryEngine) hold(ctx context.Context, key string) (release func(), er
 		for _, f := range undo {
 			f()
 		}
-	}
-	if mutant.Off(mutant.StrictKeyIsHeldEverywhere) {
-		return release, nil
 	}
 	for _, peers := range m.strict.leases {
 		r, err := peers.Hold(ctx, m.Name(), key)

@@ -12,7 +12,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/coherence"
 	"lateral/internal/mesh/lease"
-	"lateral/internal/mutant"
 	"lateral/internal/store/collection"
 )
 
@@ -51,9 +50,6 @@ func (m *memoryEngine) Vote(t lease.Ballot) lease.Vote {
 	now := time.Now()
 	old, ok := v.of[t.Key]
 	binds := ok && old.id != t.ID && now.Before(old.until)
-	if mutant.Off(mutant.VoteBinds) {
-		binds = false
-	}
 	switch {
 	case binds && old.done && t.Version.Compare(old.version) <= 0:
 		return lease.Gone

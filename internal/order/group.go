@@ -11,7 +11,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/gate"
 	"lateral/internal/invariant"
-	"lateral/internal/mutant"
 	"lateral/internal/order/replica"
 	"lateral/internal/valuecodec"
 )
@@ -93,7 +92,7 @@ func (o *Order) Changing() {
 	}
 	g.partial.Store(true)
 	needed := o.writers.Load() > 0 // a writer may outlast its term, and the group then has none
-	g.marked = needed && !mutant.Off(mutant.GroupIsAppliedWhole)
+	g.marked = needed
 	if g.marked {
 		o.mark(beginMark)
 	}
@@ -240,7 +239,7 @@ func (o *Order) recordOutcomes(outcomes string) {
 			continue
 		}
 		c.notBefore = o.log.Index() - 1
-		c.ran = !mutant.Off(mutant.RequestRunsOnce)
+		c.ran = true
 		if included && !c.hasReply {
 			c.reply, c.hasReply = reply, true
 			o.noteLogged(c)

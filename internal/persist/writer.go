@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"lateral/internal/invariant"
-	"lateral/internal/mutant"
 )
 
 const (
@@ -159,7 +158,7 @@ func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 func (w *writer) sync() (ok bool) {
 	b := w.pending
 	end, err := w.log.writeBlock(b.head.encode(), b.records.chunks)
-	if err == nil && !mutant.Off(mutant.LogIsSynced) {
+	if err == nil {
 		err = w.log.Sync()
 	}
 	w.progress.Add(1)

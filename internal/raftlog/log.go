@@ -7,8 +7,6 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
-
-	"lateral/internal/mutant"
 )
 
 // A Log is the files of one member. One goroutine at a time may call Write or Close.
@@ -76,7 +74,7 @@ func (l *Log) append(t *tail, updates []Update) error {
 	}
 	t.add(record)
 	err := t.write(int(min(4*t.offset, maxSpare)))
-	if err == nil && !mutant.Off(mutant.RaftLogIsSynced) {
+	if err == nil {
 		err = t.file.Sync()
 	}
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 
-	"lateral/internal/mutant"
 	"lateral/internal/vfs"
 )
 
@@ -186,7 +185,7 @@ func (l *Log) resume(t *tail, n name, r *recordReader) error {
 	if read, err := r.file.ReadAt(rest, t.offset); read < len(rest) {
 		return err
 	}
-	if t.goesOnIn(rest) && !mutant.Off(mutant.RaftLogDamageIsNoTornTail) {
+	if t.goesOnIn(rest) {
 		return r.damaged("record %d, at byte %d, fails its checksum", t.records+1, t.offset)
 	}
 	if n.suffix == damaged {
@@ -197,7 +196,7 @@ func (l *Log) resume(t *tail, n name, r *recordReader) error {
 	}
 	l.tail = t
 	// A process that was killed may have left records that are not durable.
-	if err := t.file.Truncate(t.offset); err != nil || mutant.Off(mutant.RaftLogIsSyncedWhenOpened) {
+	if err := t.file.Truncate(t.offset); err != nil {
 		return err
 	}
 	return t.file.Sync()

@@ -4,7 +4,6 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
@@ -64,7 +63,7 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 // replacedUpTo returns the range tombstone of a flat hash that replaces what a key holds. It is the
 // present, so that it also voids a lifetime that was set after the last write.
 func (r *Region) replacedUpTo(edit *collection.Edit, w *store.Write) cache.Stamp {
-	if !edit.Replaces() || mutant.Off(mutant.ReplacementVoidsLifetimes) {
+	if !edit.Replaces() {
 		return w.Prev.Stamp
 	}
 	return r.clock.Next(w.Now)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 )
@@ -93,11 +92,11 @@ func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t 
 	if r.Held(c.Key) {
 		return false
 	}
-	if r.invalid.void(hash, t) && !mutant.Off(mutant.FillNeedsTicket) {
+	if r.invalid.void(hash, t) {
 		return false
 	}
 	tooSoon := foreign(c) && merge.FromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
-	if tooSoon && !mutant.Off(mutant.PeerFillNeedsQuietTime) {
+	if tooSoon {
 		return false
 	}
 	return version == 0 || r.versions.raise(now, c.Key, version)

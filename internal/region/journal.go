@@ -6,7 +6,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/borrow"
 	"lateral/internal/changelog"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -104,7 +103,7 @@ func (j *journal) stored(rec *store.Record) {
 func (j *journal) dropped(key string) { j.removed(key, cache.Stamp{}) }
 
 func (j *journal) removed(key string, upTo cache.Stamp) {
-	if j != nil && !mutant.Off(mutant.JournalHasEvictions) {
+	if j != nil {
 		j.to.Append(recordDropped, cache.Change{Op: cache.Remove, Element: cache.Element{Key: key, Stamp: upTo}})
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 )
@@ -71,9 +70,6 @@ func (r *Region) tableConfig() store.Config {
 		p = store.ByFrequency
 	case "stamp":
 		p = store.ByStamp
-		if mutant.Off(mutant.BoundKeepsLargestStamps) {
-			p = store.ByAccess
-		}
 	case "fifo":
 		p = store.ByArrival
 	case "mru":

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 )
@@ -35,9 +34,6 @@ func (r *Region) onChosen(key string, stamp cache.Stamp, heat int64) {
 }
 
 func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
-	if mutant.Off(mutant.EvictionReachesPeers) {
-		return
-	}
 	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
 		return // a removal would take the element from that peer's disk, too
 	}
@@ -56,7 +52,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 	if !merge.FromPeer(c.Origin) || !r.mode.Replicated() {
 		return nil
 	}
-	if !r.mem.Budget().OverCeiling(c.Origin == cache.FromSync) || mutant.Off(mutant.FullNodeRefusesPeers) {
+	if !r.mem.Budget().OverCeiling(c.Origin == cache.FromSync) {
 		return nil
 	}
 	if r.mem.Rule().Takes(c.Attr != nil && store.IsVolatile(c.Attr)) {

@@ -5,7 +5,6 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 )
@@ -69,7 +68,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if c.Op == cache.PutIfAbsent && w.Live {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
-	if r.conflicts(c, &w) && !mutant.Off(mutant.PutChecksCondition) {
+	if r.conflicts(c, &w) {
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
 	if foreign(c) {

@@ -4,7 +4,6 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -47,7 +46,7 @@ func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {
 	if c.Op == cache.PutIfAbsent {
 		return true
 	}
-	if !r.mode.Replicated() || !merge.FromPeer(c.Origin) || mutant.Off(mutant.ChangeMergesWithDiskCopy) {
+	if !r.mode.Replicated() || !merge.FromPeer(c.Origin) {
 		return false
 	}
 	return collection.KindOf(&c.Value) != collection.None

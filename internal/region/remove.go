@@ -5,7 +5,6 @@ package region
 import (
 	"lateral/cache"
 	"lateral/internal/invariant"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -33,7 +32,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	var w store.Write
 	r.beginCommand(&w, now, c, hash)
 	prev := &w.Prev
-	if r.conflicts(c, &w) && !mutant.Off(mutant.RemovalChecksCondition) {
+	if r.conflicts(c, &w) {
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}
 	}
 	// Loads in progress are outdated even if nothing is removed here.

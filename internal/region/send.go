@@ -7,7 +7,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/coherence"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -109,9 +108,6 @@ func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.De
 func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s cache.Stamp) {
 	for i := range x.bindings {
 		b := &x.bindings[i]
-		if mutant.Off(mutant.DiskGetsEveryRemoval) && b.Kind == cache.Disk {
-			continue
-		}
 		switch {
 		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Gates) == TheRemoval:
 			ch := x.removal(op, key, s)

@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region/merge"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
@@ -104,7 +103,7 @@ func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 	case c.Seen == nil:
 		return false
 	case !w.Live && c.SeenGeneration != 0:
-		return r.invalid.generation(w.Hash) != c.SeenGeneration && !mutant.Off(mutant.WriteChecksGeneration)
+		return r.invalid.generation(w.Hash) != c.SeenGeneration
 	case !w.Live:
 		return !c.Seen.IsZero()
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store/collection"
 )
 
@@ -95,7 +94,7 @@ func resolve(versions []cache.Element) (e cache.Element) {
 // join merges two versions. If the newer one lacks nothing it is returned as it is. Otherwise the
 // result has a slightly larger stamp, which follows from its members, so that all nodes make the same.
 func join(older, newer cache.Element) cache.Element {
-	if !hasMembers(&newer) || mutant.Off(mutant.RemoteTierMergesMembers) {
+	if !hasMembers(&newer) {
 		return newer
 	}
 	ours, err := collection.VersionOf(newer.Value, newer.Stamp)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 const (
@@ -133,7 +132,7 @@ func (t *Tier) keepEndLocked(old cache.Element) {
 		delete(t.queue.ends, old.Key)
 		return
 	}
-	if liveWithMembers(&old) || old.Stamp == note.Stamp || mutant.Off(mutant.QueuedRemovalEndsMembers) {
+	if liveWithMembers(&old) || old.Stamp == note.Stamp {
 		return
 	}
 	if !hasMembers(&old) {

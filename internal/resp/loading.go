@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/order"
 	"lateral/internal/order/redis"
 	"lateral/internal/resp/command"
@@ -54,7 +53,7 @@ func (s *Server) whyLoading() error {
 
 // awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
 func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) bool {
-	if !c.needsData(cmd) || mutant.Off(mutant.CommandWaitsForLoad) {
+	if !c.needsData(cmd) {
 		return true
 	}
 	databaseLoaded := !c.sender.Refuses(c.server.primary) && !c.server.relays() && c.session.CheckLoaded()
@@ -224,7 +223,7 @@ func (s *Server) logLoading(why error) {
 func (s *Server) followLoading() {
 	for _, r := range s.space.Regions() {
 		unloaded := r.BecameUnloaded()
-		if unloaded && !mutant.Off(mutant.UnloadedRegionClearsClientCaches) {
+		if unloaded {
 			s.tracking.invalidateRegion(r)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"time"
 
-	"lateral/internal/mutant"
 	"lateral/internal/sleep"
 )
 
@@ -33,9 +32,6 @@ var longAgo = time.Unix(1, 0)
 // the commands of all clients.
 func (s *Server) drain(cancel context.CancelFunc) {
 	s.awaitDepartures()
-	if mutant.Off(mutant.StopDeliversReplies) {
-		s.closeClients()
-	}
 	overdue := time.AfterFunc(batchTime, func() { s.overdue.Store(true) })
 	defer overdue.Stop()
 	cutOff := time.AfterFunc(deliverTime, func() {

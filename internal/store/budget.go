@@ -5,8 +5,6 @@ package store
 import (
 	"sync"
 	"sync/atomic"
-
-	"lateral/internal/mutant"
 )
 
 // A Budget bounds the heap that the tables of a node take together. Whichever goroutine finds it
@@ -149,7 +147,7 @@ func (b *Budget) SendReads(wanted bool) {
 	b.readsWanted = now
 	b.paced.Store(true)
 	sent := b.sendsReads.Swap(true)
-	if sent || mutant.Off(mutant.EarlyReadsCount) {
+	if sent {
 		return
 	}
 	for _, t := range *b.tables.Load() {
@@ -237,9 +235,6 @@ func (b *Budget) evict() (fits bool) {
 
 func (b *Budget) evictLocked(now int64) (fits bool) {
 	first, second := caches, sessions
-	if mutant.Off(mutant.CachesAreEvictedBeforeSessions) {
-		first, second = second, first
-	}
 	margin := min(b.limit.Load()/1024, maxMargin)
 	for more := true; more && b.exceeded(margin); {
 		more = b.evictOne(now, first)

@@ -7,7 +7,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/invariant"
-	"lateral/internal/mutant"
 )
 
 // Evict evicts until the table is within its bounds, and the node within its Budget.
@@ -216,7 +215,7 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 		return
 	}
 	keeps := !e.Stamp().Before(stamp) || !t.evictable(e) || t.usedUnknown(e, now, heat)
-	if !keeps || mutant.Off(mutant.EvictionSparesNewerUse) {
+	if !keeps {
 		t.Decide(func() { t.evictForBudget(s, slot) })
 	} else if t.hooks.Spared != nil {
 		t.hooks.Spared()

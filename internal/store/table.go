@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/invariant"
-	"lateral/internal/mutant"
 )
 
 const (
@@ -394,9 +393,6 @@ func (t *Table) tooManyTombstones() bool {
 // full reports whether there are more elements than allowed.
 func (t *Table) full() bool {
 	n := t.elements.Load()
-	if mutant.Off(mutant.TombstonesHaveOwnBound) {
-		n += t.dead.Load()
-	}
 	if t.maxObjects >= 0 && n > int64(t.maxObjects) {
 		return true
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // touchesPerIdle is how often per idle time peers are sent an access to an element in constant use.
@@ -74,7 +73,7 @@ func (t *Table) recordRead(e *Entry, now int64) {
 		return
 	}
 	swapped := atomic.CompareAndSwapUint64(&e.accessed, old, accessed)
-	if !swapped || !e.shared || t.hooks.Touched == nil || mutant.Off(mutant.ReadsReachEvictingPeer) {
+	if !swapped || !e.shared || t.hooks.Touched == nil {
 		return
 	}
 	forEviction := due && bits == readBits

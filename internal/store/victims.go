@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/eviction"
-	"lateral/internal/mutant"
 )
 
 // A Budget chooses its victims by sampling, as Redis does: of some random elements that may be
@@ -197,9 +196,6 @@ func (b *Budget) sourcesOf(c class) []source {
 
 // countSpared returns how many of the first sources fit into sparedPart. The largest is never among them.
 func countSpared(sources []source, limit int64) (n int) {
-	if mutant.Off(mutant.SmallRegionsAreSpared) {
-		return 0
-	}
 	room := limit / sparedPart
 	for ; n < len(sources)-1 && sources[n].bytes <= room; n++ {
 		room -= sources[n].bytes

@@ -6,7 +6,6 @@ import (
 	"cmp"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // At its own bounds a region evicts the elements with a lifetime first, each group in the order of
@@ -22,7 +21,7 @@ const permanentRank = 1 << 62
 
 // sparesPermanent reports whether the elements with a lifetime go first.
 func (t *Table) sparesPermanent() bool {
-	if t.hasCopies || t.policy == ByMRU || mutant.Off(mutant.BoundEvictsVolatileFirst) {
+	if t.hasCopies || t.policy == ByMRU {
 		return false
 	}
 	return !t.overflowed.Load()

@@ -22,7 +22,7 @@ import (
 
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
-// internal/mutant, internal/invariant and internal/borrow, which check nothing in normal
+// internal/invariant and internal/borrow, which check nothing in normal
 // builds, and internal/coherence, which only names the modes.
 var importRules = map[string]struct {
 	may []string
@@ -150,8 +150,7 @@ var importRules = map[string]struct {
 	"internal/history":                {[]string{"internal/textfmt", "internal/health", "cache", "internal/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
 	"internal/borrow":                 {nil, "every package may import it"},
 	"internal/coherence":              {nil, "every package may import it"},
-	"internal/mutant":                 {nil, "every package may import it"},
-	"internal/mutant/mutanttest":      {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
+	"internal/testutil/mutant":        {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":       {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
 	"internal/testutil/ordertest":     {[]string{"internal/changelog", "internal/order"}, "it is an order without a node"},
 	"internal/testutil/auxtest":       {[]string{"cache"}, "it tests tiers by their interface"},
@@ -166,7 +165,7 @@ var importRules = map[string]struct {
 }
 
 // universal lists the packages that every package may import.
-var universal = []string{"internal/borrow", "internal/coherence", "internal/invariant", "internal/mutant"}
+var universal = []string{"internal/borrow", "internal/coherence", "internal/invariant"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{
@@ -259,7 +258,7 @@ func TestDirection(t *testing.T) {
 func TestForbiddenImports(t *testing.T) {
 	inRoot(t)
 	for _, p := range packages(t) {
-		if within(p.dir(), "benchmarks", "examples", "test", "lateraltest", "internal/testutil", "internal/host/hosttest", "internal/mutant/mutanttest") {
+		if within(p.dir(), "benchmarks", "examples", "test", "lateraltest", "internal/testutil", "internal/host/hosttest") {
 			continue
 		}
 		for _, imp := range p.Imports {

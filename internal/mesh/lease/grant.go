@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 )
 
 // asked is a peer's request for a lease.
@@ -55,7 +54,7 @@ func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
 		return buf
 	case w.NextChange() <= s.fence:
 		return buf // there are more changes to send; the write loop comes back at once
-	case !mutant.Off(mutant.LeaseFollowsMemberSet) && !w.SentMemberSet():
+	case !w.SentMemberSet():
 		return buf // the peer must first know the members that this node counts
 	}
 	for n := range s.holds {

@@ -2,10 +2,7 @@
 
 package lease
 
-import (
-	"lateral/cache"
-	"lateral/internal/mutant"
-)
+import "lateral/cache"
 
 // refreshMembers updates which nodes count as members without ever having had a link:
 // those that the directory reports, and those that linked peers count (see Leases).
@@ -65,9 +62,6 @@ func (s *Leases) dropDeadMembers() {
 }
 
 func (s *Leases) ended() (dead []cache.NodeID) {
-	if mutant.Off(mutant.EndedMemberEmptiesMemory) {
-		return nil
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, e := range s.members {

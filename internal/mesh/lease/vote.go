@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -84,9 +83,6 @@ type Tally struct {
 
 // Need is the majority, which two ballots cannot both have.
 func (t *Tally) Need() int {
-	if mutant.Off(mutant.TakeNeedsMajority) {
-		return 1
-	}
 	return t.Of/2 + 1
 }
 

@@ -12,7 +12,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -195,7 +194,7 @@ func (s *syncer) receiveNext(o *asking) error {
 	if !first {
 		o.open--
 	}
-	if first && o.unfound > 0 && s.repairs() && !mutant.Off(mutant.RepairIncludesBusyCollections) {
+	if first && o.unfound > 0 && s.repairs() {
 		o.addBusyCollections(o.began.Add(-s.rp.c.LinkTimeout))
 	}
 	if first && o.unfound > 0 {

@@ -12,7 +12,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -104,7 +103,7 @@ func (rp *Repairer) Follow(member *mesh.Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	state := p.State()
-	if !state.Intact && !mutant.Off(mutant.CoverageEndsAtGap) {
+	if !state.Intact {
 		return
 	}
 	cs := &rp.coverages
@@ -316,7 +315,7 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	if theirs.basis.drops != cs.drops[region] {
 		return // what the round has brought may have been dropped since
 	}
-	if theirs.lossy && persists && !mutant.Off(mutant.SmallPeerPassesNoCoverage) {
+	if theirs.lossy && persists {
 		// This node would take what the peer has evicted for removed; see denierFor.
 		maps.DeleteFunc(gained.Writers, func(writer cache.NodeID, time uint64) bool { return own.Writers[writer] < min(time, theirs.Evicted) })
 		gained.Evicted = 0
@@ -324,9 +323,7 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	if gained.Writers[node] == theirs.Writers[node] {
 		p.coverages.bases[region] = theirs.basis
 	}
-	if !mutant.Off(mutant.CoverageIsInherited) {
-		own.Merge(&gained)
-	}
+	own.Merge(&gained)
 	delete(cs.withdrawn, region)
 }
 

@@ -8,7 +8,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/valuecodec"
 )
 
@@ -37,7 +36,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	merged := hasBothRounds(p.State(), name)
 	p.mu.Unlock()
 	persistent, ok := r.(PersistentRegion)
-	if merged || theirs == nil || !ok || mutant.Off(mutant.RestoredRemovalIsDenied) {
+	if merged || theirs == nil || !ok {
 		return nil
 	}
 	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) { // a peer without files may pass on what a third has restored

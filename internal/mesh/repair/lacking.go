@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 )
 
 // The files of a host that has been off for long do not name the members that have joined since, and these
@@ -56,7 +55,7 @@ func readLacking(s *mesh.Payload) (list []StoredMember) {
 // serves does so only if the peer's data is new to it, or if it lacks members itself.
 func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	r, u := rp.mesh.Held(region), &rp.reunion
-	if r == nil || len(theirs.lacking) == 0 || mutant.Off(mutant.PeersNameLackingMembers) {
+	if r == nil || len(theirs.lacking) == 0 {
 		return
 	}
 	own := rp.coveragesOf(r)[region]

@@ -11,7 +11,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 )
 
 // readyPatience is how long a region without a full copy waits for peers that are known but
@@ -116,7 +115,7 @@ func (rp *Repairer) lastHope(region string, d *load) time.Time {
 // expected names a member that discovery knows and that may have a region, but has no link.
 func (rp *Repairer) expected(region string, age time.Duration) string {
 	unidentified := ""
-	if rp.own.Unidentified != nil && !mutant.Off(mutant.LoadAwaitsSilentAddress) {
+	if rp.own.Unidentified != nil {
 		unidentified = rp.own.Unidentified() // first, as an address moves from there to the directory
 	}
 	for _, p := range rp.c.Directory.Peers() {

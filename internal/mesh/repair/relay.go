@@ -8,7 +8,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 	"lateral/internal/sleep"
 )
 
@@ -40,7 +39,7 @@ func (r *relay) run(ctx context.Context) error {
 }
 
 func (r *relay) wake() {
-	if !r.receives || mutant.Off(mutant.ThirdMemberRelays) {
+	if !r.receives {
 		return
 	}
 	select {

@@ -13,7 +13,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/converge"
-	"lateral/internal/mutant"
 )
 
 // A node that keeps regions in files also records the members that do. After a restart its regions answer no
@@ -99,7 +98,7 @@ func (rp *Repairer) Restore(s Stored) {
 			member.Until = s.End.UnixMilli()
 		}
 		u.add(member)
-		if !member.Missing && !mutant.Off(mutant.RestoredNodeAwaitsMembers) {
+		if !member.Missing {
 			u.awaited[member.Name] = true
 		}
 	}
@@ -254,7 +253,7 @@ func (p *peer) isRunning(region string) bool {
 	if state := p.State(); state.Version < coverageVersion {
 		return state.Began < p.rp.reunion.stored.End.UnixMilli()
 	}
-	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy && !mutant.Off(mutant.SmallPeerEndsNoWait) {
+	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy {
 		return false
 	}
 	_, restored := p.rp.reunion.stored.Coverages[region]

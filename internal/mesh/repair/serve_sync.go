@@ -10,7 +10,6 @@ import (
 
 	"lateral/internal/converge"
 	"lateral/internal/mesh"
-	"lateral/internal/mutant"
 )
 
 // serveSync is the loop of a link that answers the peer's syncs and runs this side's rounds:
@@ -33,7 +32,7 @@ func (l *link) serveSync(ctx context.Context) {
 		case <-patience.C:
 			s.outOfPatience()
 		case <-next.C:
-			if l.HasSmallerID() && !mutant.Off(mutant.PeriodicSync) {
+			if l.HasSmallerID() {
 				l.RequestRound()
 			}
 			next.Reset(every/2 + rand.N(every))

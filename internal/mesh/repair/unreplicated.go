@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 )
 
 // A running cluster is the truth, so a node that returns to one gives up some of what it has restored.
@@ -21,7 +20,7 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 	if !ok || !restored || s.Clean || (!theirs.serving && !theirs.lossy) {
 		return
 	}
-	if rp.supervisor.IsFilled(region) || !s.wasOutlivedBy(l, theirs) || mutant.Off(mutant.RunningClusterIsTheTruth) {
+	if rp.supervisor.IsFilled(region) || !s.wasOutlivedBy(l, theirs) {
 		return
 	}
 	if theirs.lacks(rp.storedName()) {

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -33,9 +32,6 @@ func (l *Layer) compare(c *cache.Command, current cache.Stamp) store.Verdict {
 	peer := FromPeer(c.Origin)
 	if !current.Before(c.Stamp) {
 		return store.Drop
-	}
-	if mutant.Off(mutant.RangeTombstoneRefusesOlder) {
-		return store.Keep
 	}
 	fate := l.ranges.verdictOn(c.Key, TagsOf(c), c.Stamp)
 	if fate == store.Tombstone && !peer {

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
@@ -193,9 +192,6 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 	switch {
 	case delta == nil: // the incoming version is a removal
 		rec.Attr = current.Attr
-		if mutant.Off(mutant.KeyRemovalCutsOlderMembers) {
-			return rec, next, nil
-		}
 		return rec, next.Cut(incoming.Written()), nil
 	case next == nil: // the current one is
 		rec.Attr = l.attrs.ForCollection(incoming, false)

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
@@ -39,7 +38,7 @@ func (l *Layer) mayBeProlonged(rec *store.Record) bool {
 
 // isExpiry reports whether an element is the tombstone of a collection that may have been prolonged.
 func isExpiry(e *cache.Element) bool {
-	if e.State != cache.Tombstone || mutant.Off(mutant.ProlongedCollectionOutlivesExpiry) {
+	if e.State != cache.Tombstone {
 		return false
 	}
 	written := e.Written()

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 	"lateral/internal/store/collection"
 )
@@ -46,8 +45,6 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 		return denial, false
 	case kind == collection.Hash && !found && lasting: // the removal of a hash takes its later fields too
 		return l.denyKey(e), true
-	case mutant.Off(mutant.DenialTakesMembers):
-		return denial, false
 	}
 	if e.Attr.LifeFrom == 0 {
 		e.Attr = l.attrs.ForCollection(e, false)
@@ -67,9 +64,6 @@ func (l *Layer) denyKey(e *cache.Element) cache.Change {
 
 // mayHaveExpired reports whether a peer has prolonged the life of an element without this node's knowledge.
 func mayHaveExpired(e *cache.Element, known int64) bool {
-	if mutant.Off(mutant.DenialSparesProlonged) {
-		return false
-	}
 	a := e.Attr
 	if a.Eternal {
 		return a.LifeFrom > cache.OwnLife && e.LifeBegan() > known

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -27,10 +26,6 @@ func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (do
 	}
 	prev := &w.Prev
 	incoming := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
-	if mutant.Off(mutant.LifetimeCarriesNoValue) && incoming.LaterLife(&prev.Element) {
-		c.Stamp = Successor(prev.Stamp)
-		return false
-	}
 	if prev.Stamp.Before(c.Stamp) {
 		if !restarts(c.Attr, prev.Attr) && w.Live {
 			c.Attr = incoming.JoinLife(&prev.Element)
@@ -41,7 +36,7 @@ func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (do
 	if olderValue && restarts(prev.Attr, c.Attr) {
 		return false
 	}
-	wins := incoming.LaterLife(&prev.Element) && !mutant.Off(mutant.LaterLifetimeWins)
+	wins := incoming.LaterLife(&prev.Element)
 	if wins {
 		wins = l.clock.Observe(w.Now, cache.Stamp{Time: incoming.LifeTime()})
 	}

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -53,11 +52,9 @@ func (l *Layer) hasOlderInRange(op cache.Op, name string, stamp cache.Stamp) (fo
 // AddRange records a removal of many, and reports whether it is newer than those that
 // cover its range. Over maxRangeTombstones it evicts the older half.
 func (l *Layer) AddRange(op cache.Op, name string, stamp cache.Stamp) bool {
-	if !mutant.Off(mutant.RemovalLeavesRangeTombstone) {
-		added := l.ranges.add(op, name, stamp, l.digest)
-		if !added {
-			return false
-		}
+	added := l.ranges.add(op, name, stamp, l.digest)
+	if !added {
+		return false
 	}
 	if median, tooMany := l.ranges.median(); tooMany {
 		l.ranges.drop(median, l.digest)

@@ -5,7 +5,6 @@ package merge
 import (
 	"sync"
 
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -15,11 +14,8 @@ func (l *Layer) MayBeOutdated(rec *store.Record) bool {
 	if l == nil || rec.Stamp.Time > l.unseen.Load() {
 		return false // nothing newer has left memory early: the usual case
 	}
-	if mutant.Off(mutant.EvictedVersionIsSpooled) {
-		return true
-	}
 	// A successor that was evicted is on the disk, which keeps the larger stamp.
-	return rec.Stamp.Time < l.expired.of(l.table.Hash(rec.Key)) && !mutant.Off(mutant.LateVersionIsNotSpooled)
+	return rec.Stamp.Time < l.expired.of(l.table.Hash(rec.Key))
 }
 
 // maxExpiredVersions is the size of each generation of expiredVersions.

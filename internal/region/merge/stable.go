@@ -4,7 +4,6 @@ package merge
 
 import (
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/store"
 )
 
@@ -108,18 +107,12 @@ func (l *Layer) RequestResync() { l.resyncDue.Store(true) }
 // trace of it. The peer then gets a tombstone with the next larger stamp, which deletes no other
 // version.
 func (l *Layer) resurrects(c *cache.Command, found bool) bool {
-	if mutant.Off(mutant.EvictedTombstoneHolds) {
-		return false
-	}
 	at := l.evictedRemoval.Load()
 	if found || !FromPeer(c.Origin) {
 		return false
 	}
 	if c.Stamp.Time > at || at <= l.Stable() {
 		return false
-	}
-	if mutant.Off(mutant.UnseenElementIsAdmitted) {
-		return true
 	}
 	return l.peers.Had == nil || l.peers.Had(c.Stamp)
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/resp/command"
 	"lateral/internal/resp/keyspace"
 )
@@ -55,7 +54,7 @@ func (l *leader) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (t
 // mayRepeat reports whether a command has failed for lack of a majority, and without an effect.
 func mayRepeat(cmd *command.Command, err error) bool {
 	if errors.Is(err, cache.ErrInDoubt) {
-		return !cmd.Has(command.Write) || mutant.Off(mutant.PopInDoubtIsNotRepeated)
+		return !cmd.Has(command.Write)
 	}
 	return errors.Is(err, cache.ErrNoMajority)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 
 	"lateral/cache"
-	"lateral/internal/mutant"
 	"lateral/internal/region"
 	"lateral/internal/resp/wire"
 	"lateral/internal/store/collection"
@@ -129,7 +128,7 @@ func readTiered(s *Session, k Key) (r reading) {
 		return r
 	}
 	fetched := s.fetched[k]
-	if fetched.generation == r.generation || mutant.Off(mutant.CommandRereadsTiers) {
+	if fetched.generation == r.generation {
 		e := &fetched.element
 		if e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), s.now, s.now) { // it has ended since
 			return r

@@ -2,10 +2,7 @@
 
 package collection
 
-import (
-	"lateral/cache"
-	"lateral/internal/mutant"
-)
+import "lateral/cache"
 
 // Merge returns the collection with a delta of its kind applied. now is the time of the
 // node's clock (cache.Stamp.Time); tombstones are kept until that is stable. With 0 none are
@@ -72,7 +69,7 @@ func (c *Collection) applyMembers(d *Delta, now uint64) {
 			c.put(m)
 		default:
 			c.remove(m.Name)
-			if now != 0 && !mutant.Off(mutant.RemovedMemberLeavesTombstone) {
+			if now != 0 {
 				c.removed[0].add(c.owner, c.kind, &m, now)
 			}
 		}
@@ -95,9 +92,6 @@ func (h *header) endedBy(removal cache.Stamp) bool { return h.kind == Hash && !r
 func (c *Collection) outdates(m *Member, removed bool) bool {
 	if m.stamp.Time <= c.newest { // most writes are newer than all members, and need no lookup
 		if old, found := c.find(m.Name); found {
-			if mutant.Off(mutant.LaterMemberChangeWins) {
-				return false
-			}
 			return !m.supersedes(&old, removed)
 		}
 	}

@@ -15,19 +15,19 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/mutant"
+	"lateral/internal/testutil/mutant"
 )
 
 // orders are what a child process is to run.
 type orders struct {
 	From, Step, Count uint64
-	Until             time.Time   // not longer; zero: to the end
-	Stop              bool        // at the first that is broken
-	Traces            bool        // tell of every run
-	Logs              bool        // print what the nodes log
-	Flavour           string      // of these only, if not ""
-	Without           mutant.Rule // the rule that is off, in a binary with the tag mutants
-	Saved             *Plan       // if not nil, seeds draw only the order of goroutines and what clients send
+	Until             time.Time // not longer; zero: to the end
+	Stop              bool      // at the first that is broken
+	Traces            bool      // tell of every run
+	Logs              bool      // print what the nodes log
+	Flavour           string    // of these only, if not ""
+	Without           string    // the rule that is off, in a binary with the switches
+	Saved             *Plan     // if not nil, seeds draw only the order of goroutines and what clients send
 }
 
 func (o *orders) plan(seed uint64) *Plan {
@@ -142,7 +142,7 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	defer os.RemoveAll(disks) // a child that is stopped leaves its files
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
 	// A collection during a run would reorder goroutines, so only TestChild starts one.
-	cmd.Env = append(os.Environ(), childEnv+"="+string(b), mutant.Env+"="+string(o.Without),
+	cmd.Env = append(os.Environ(), childEnv+"="+string(b), mutant.Env+"="+o.Without,
 		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1,tlsmlkem=0", "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
 	if err != nil {

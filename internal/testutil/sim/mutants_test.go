@@ -4,10 +4,11 @@ package sim
 
 import (
 	"os"
+	"slices"
 	"testing"
 
-	"lateral/internal/mutant/mutanttest"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/mutant"
 )
 
 const (
@@ -23,26 +24,31 @@ func TestMutants(t *testing.T) {
 	lab.Long(t)
 	binary := "" // built by the first subtest, since -run may select none
 	dir := t.TempDir()
-	for _, m := range mutanttest.Schedules {
-		t.Run(string(m.Rule), func(t *testing.T) {
+	for _, m := range scheduledRules(t) {
+		t.Run(m.Name, func(t *testing.T) {
 			knownFlavour(t, m.Flavour)
 			if binary == "" {
-				binary = buildIn(t, dir, "mutants")
+				binary = buildIn(t, dir, mutant.Sources(t))
 			}
 			catchMutant(t, binary, m)
 		})
 	}
 }
 
-func catchMutant(t *testing.T, binary string, m mutanttest.Schedule) {
+// scheduledRules returns the rules without which a saved plan breaks a promise.
+func scheduledRules(t *testing.T) []mutant.Rule {
+	return slices.DeleteFunc(mutant.Rules(t), func(r mutant.Rule) bool { return r.Package != "" })
+}
+
+func catchMutant(t *testing.T, binary string, m mutant.Rule) {
 	var attempts []orders
-	file := planFile(m.Rule)
+	file := planFile(m.Name)
 	if _, err := os.Stat(file); err == nil {
 		saved := loadPlan(t, file)
 		attempts = []orders{{Saved: saved, From: saved.Seed, Count: 1}, {Saved: saved, From: saved.Seed + 1, Count: replays}}
 	}
 	for _, o := range append(attempts, orders{From: 1, Count: searchSeeds, Flavour: m.Flavour}) {
-		o.Without = m.Rule
+		o.Without = m.Name
 		caught, ok := firstBroken(t, binary, o)
 		if !ok {
 			continue
@@ -76,5 +82,8 @@ func firstBroken(t *testing.T, binary string, o orders) (first report, found boo
 	return first, found
 }
 
-// TestMutantsProven does the same for the rules that tests of other packages are to catch.
-func TestMutantsProven(t *testing.T) { mutanttest.Run(t, mutanttest.Proofs) }
+// TestMutantsProven does the same for the rules that tests of other packages are to catch. What goes wrong without them
+// takes a coincidence that only one schedule in many thousands has, and that a test with a fixed order of events always has.
+func TestMutantsProven(t *testing.T) {
+	mutant.Run(t, func(pkg string) bool { return pkg != "internal/consensus" })
+}

@@ -3,8 +3,7 @@
 package sim
 
 import (
-	"encoding/json"
-	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"lateral/internal/testutil/lab"
 )
 
 // An edit replaces a text, of which there must be one, in a file of Go's standard
@@ -176,8 +177,8 @@ func goroot(t testing.TB) string {
 	return strings.TrimSpace(string(out))
 }
 
-// overlay writes the edited files and says in JSON what they stand for.
-func overlay(t testing.TB, dir string, edits []edit) string {
+// edited returns the edited files of Go by their paths.
+func edited(t testing.TB, edits []edit) map[string]string {
 	texts := map[string]string{}
 	for _, e := range edits {
 		at := filepath.Join(goroot(t), "src", e.file)
@@ -194,28 +195,14 @@ func overlay(t testing.TB, dir string, edits []edit) string {
 		}
 		texts[at] = strings.Replace(text, e.old, e.new, 1)
 	}
-	var o struct{ Replace map[string]string }
-	o.Replace = map[string]string{}
-	for at, text := range texts {
-		to := filepath.Join(dir, fmt.Sprintf("%d_%s", len(o.Replace), filepath.Base(at)))
-		if err := os.WriteFile(to, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		o.Replace[at] = to
-	}
-	b, _ := json.Marshal(o)
-	name := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(name, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return name
+	return texts
 }
 
 // build makes the test binary of this package with the runtime that draws from
 // the seed, and with the invariants. A binary that has that runtime uses itself.
 func build(t testing.TB) (binary string) {
 	if !seeded {
-		return buildIn(t, t.TempDir(), "invariants")
+		return buildIn(t, t.TempDir(), nil, "invariants")
 	}
 	binary, err := os.Executable()
 	if err != nil {
@@ -224,10 +211,12 @@ func build(t testing.TB) (binary string) {
 	return binary
 }
 
-// buildIn is build into a given directory, with more build tags.
-func buildIn(t testing.TB, dir string, tags ...string) (binary string) {
+// buildIn is build into a given directory, with more files for the overlay, and more build tags.
+func buildIn(t testing.TB, dir string, more map[string]string, tags ...string) (binary string) {
+	texts := edited(t, slices.Concat(seeding, cheapCurves))
+	maps.Copy(texts, more)
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", overlay(t, dir, slices.Concat(seeding, cheapCurves)), "-o", binary, ".")
+	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", lab.Overlay(t, dir, texts), "-o", binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

@@ -11,15 +11,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"lateral/internal/mutant"
-	"lateral/internal/mutant/mutanttest"
 )
 
 // A saved plan is a line of JSON with all but its steps, and then a line for each step: its time and its words.
 
-func planFile(rule mutant.Rule) string {
-	return filepath.Join("testdata", "mutants", string(rule)+".plan")
+func planFile(rule string) string {
+	return filepath.Join("testdata", "mutants", rule+".plan")
 }
 
 func savePlan(t *testing.T, file string, p *Plan) {
@@ -77,13 +74,14 @@ func TestPlanIsSavedWhole(t *testing.T) {
 }
 
 func TestEachMutantHasPlan(t *testing.T) {
-	for _, m := range mutanttest.Schedules {
-		if p := loadPlan(t, planFile(m.Rule)); len(p.Steps) == 0 {
-			t.Errorf("the plan of %s has no steps", m.Rule)
+	rules := scheduledRules(t)
+	for _, m := range rules {
+		if p := loadPlan(t, planFile(m.Name)); len(p.Steps) == 0 {
+			t.Errorf("the plan of %s has no steps", m.Name)
 		}
 	}
 	files, err := filepath.Glob(planFile("*"))
-	if err != nil || len(files) != len(mutanttest.Schedules) {
-		t.Errorf("%d plans for %d rules: %v", len(files), len(mutanttest.Schedules), err)
+	if err != nil || len(files) != len(rules) {
+		t.Errorf("%d plans for %d rules: %v", len(files), len(rules), err)
 	}
 }
