@@ -73,6 +73,9 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
+	if v.Verdict == cache.Equal && m.order != nil && m.order.Current() {
+		e.compareContent(ctx, &v)
+	}
 	if v.Verdict == cache.Different {
 		v.Settings = e.n.differingSettings(m.Name())
 	}

@@ -308,7 +308,7 @@ func (o *Order) endAttempt(c *Call) {
 func (o *Order) deliverAnswered(then *callbacks) {
 	f := &o.following
 	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
-		if (c.position > 0 || c.service == barrier) && (!f.whole || f.applied < c.position) {
+		if (c.position > 0 || c.service == barrier) && (!f.whole || o.deliverable() < c.position) {
 			return false
 		}
 		o.finish(c, bytesOf(c.reply), nil, then)

@@ -135,15 +135,16 @@ func (q *quorum) without(m *member) uint64 {
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
 func (o *Order) advanceLocked(then *callbacks) {
-	q, leads := o.quorum(), o.leading.Load()
+	q, leads, durable := o.quorum(), o.leading.Load(), o.durable()
+	shown := min(o.flushed, durable.index)
 	o.log.Pin(q.least)
 	if leads {
-		o.log.Commit(min(q.least, o.flushed))
+		o.log.Commit(min(q.least, shown))
 	}
 	o.commits = slices.DeleteFunc(o.commits, func(c commit) bool {
 		var err error
 		switch inLog := !c.term.doubted(); {
-		case inLog && leads && c.number <= o.writtenCommit && c.position <= q.without(c.origin):
+		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
 		case inLog && !leads && c.position <= o.log.Committed():
 		case c.term.settled():
 			err = c.verdict()
@@ -158,7 +159,7 @@ func (o *Order) advanceLocked(then *callbacks) {
 	})
 	o.advanceReads(then)
 	for _, f := range o.followers {
-		if f.feed != nil && f.notified < min(q.without(f.member), o.flushed) {
+		if f.feed != nil && f.notified < min(q.without(f.member), shown) {
 			then.add(f.member.link.Wake)
 		}
 	}

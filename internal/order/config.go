@@ -126,6 +126,12 @@ type Copy interface {
 	Limit(bytes int64, host string)
 	Export(to *replica.Refill) error
 
+	// Regions returns their names, and must not block.
+	Regions() []string
+	// Image is called under the gate. It fixes the content of a region, and calls also at that moment. sum must then be
+	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
+	Image(region string, now int64, also func()) (sum func() Sum)
+
 	// A refill has the steps Fits, SetAside after a fork, Clear, Restore and Apply, and Filled.
 	Fits(size int64) error
 	SetAside(Fork) error
@@ -136,4 +142,5 @@ type Copy interface {
 type Files interface {
 	Mark(mark []byte)
 	WriteOut()
+	Sync(context.Context) error
 }

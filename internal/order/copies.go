@@ -56,6 +56,7 @@ func (o *Order) beginLead() {
 	o.marker.mark(o.log, true)
 	o.state.Claim, o.state.Refused = v.Epoch().First, ""
 	o.followers, o.flushed = map[cache.NodeID]*follower{}, 0
+	o.resetSyncs()
 	o.leading.Store(true)
 }
 
@@ -65,6 +66,7 @@ func (o *Order) endLead() {
 		f.unsubscribe()
 	}
 	o.followers, o.state.Claim = nil, 0
+	o.resetSyncs()
 	o.leading.Store(false)
 	o.alone.Store(false)
 	o.host.Copy.Limit(0, "")
@@ -310,7 +312,7 @@ func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
 	}
 	q := o.quorum()
 	feed, upTo := f.feed, o.flushed
-	committed := min(q.without(f.member), upTo)
+	committed := min(q.without(f.member), upTo, o.durable().index)
 	f.notified = committed
 	awaited := o.appendAwaited(make([]cache.NodeID, 0, 8), f)
 	o.mu.Unlock()

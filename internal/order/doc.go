@@ -49,6 +49,11 @@
 //   - It ran on its own host, which was deposed, and a takeover has followed, or it has used more than
 //     ordered regions, or the successor's log ends among the writes that ran beside it.
 //
+// # Disks
+//
+// An answered write is in the files of all current copies, and is synced within a second. SyncAlways has it synced
+// before it is answered, and AwaitSynced when a client asks (syncs.go).
+//
 // # Time
 //
 // Only the primary's clock ends a lifetime. Its heartbeats place that clock in its log (logtime.go), and a
@@ -61,6 +66,7 @@
 //   - When the primary changes, the blocked clients of each other node keep their order, but the nodes
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
+//   - A primary whose content differs from that of most copies also hands over only to such a host.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
 //   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
 //     first, lateral mesh reports that there is no single order.
@@ -79,12 +85,15 @@
 //	8 ack       subscription, index, byte 1 if the copy is whole
 //	9 peer ack  first view and process of the epoch, index: from one follower to another
 //	10 confirm  the last id of a request, and the distances between the ids that still need their outcomes
+//	11 synced   first view of the epoch, index: the answer to State.AsksSync
+//	12 sum      id of a comparison, keys, uint64 hash, byte 1 if they are known
 //
 // A barrier's payload has id, claim and an index for each request whose outcome it asks for: that has not run
 // up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.
 //
 // A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
-// 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go).
+// 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go); or
+// 4 (compare), uint64 process of the primary, id, its time, and the region up to the end (compare.go).
 //
 // # Locks
 //

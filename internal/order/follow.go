@@ -25,6 +25,7 @@ type following struct {
 
 	whole     bool // the copy is the primary's log up to applied
 	applied   uint64
+	acked     uint64 // the last that the primary was sent
 	appliedIn uint64 // the claim of the epoch whose log that is
 
 	epoch   view.EpochID   // of the subscription
@@ -64,6 +65,7 @@ func (o *Order) unsubscribe() {
 	f := &o.following
 	if f.subscription != nil {
 		o.sendSubscribe(subscribe{})
+		o.resetSyncs()
 	}
 	f.subscription, f.link, f.whole = nil, nil, false
 	o.calls.logged = nil
@@ -121,15 +123,22 @@ func (o *Order) ReceiveLog(l Link, frame string) error {
 
 func (o *Order) noteApplied(then *callbacks) {
 	f := &o.following
-	first, advanced := !f.whole, f.applied != o.log.Index()
+	first := !f.whole
 	f.whole, f.applied, f.appliedIn = true, o.log.Index(), f.epoch.First
 	if first {
 		o.becomeWhole()
 	}
 	f.awaited = f.subscription.Awaited()
+	o.beginSync()
 	o.commitByPeers(then)
+	o.acknowledge(first, then)
+}
+
+// acknowledge tells the origins and the primary how far this whole copy has come, if that is news.
+func (o *Order) acknowledge(first bool, then *callbacks) {
+	f := &o.following
 	o.ackToOrigins(then)
-	if first || advanced {
+	if first || o.stored() > f.acked {
 		link, ack := f.link, o.ack()
 		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait
 	}
@@ -137,8 +146,9 @@ func (o *Order) noteApplied(then *callbacks) {
 
 func (o *Order) ack() []byte {
 	f := &o.following
+	f.acked = o.stored()
 	ack := binary.AppendUvarint(append(make([]byte, 0, 16), ackMessage), f.id)
-	return append(binary.AppendUvarint(ack, f.applied), byte(bit(!f.unfinished)))
+	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.unfinished)))
 }
 
 // becomeWhole follows the first frame of a subscription, or the last of a refill.

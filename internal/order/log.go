@@ -61,6 +61,7 @@ func (o *Order) flushLog() {
 		}
 	}
 	o.flushed, o.writtenCommit = max(o.flushed, end), max(o.writtenCommit, commits)
+	o.beginSync()
 	o.advanceLocked(&then)
 }
 

@@ -19,15 +19,16 @@ type member struct {
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
-	process        cache.NodeID
-	addrs          []string
-	localIP        string
-	sent, received view.Heartbeat // the last on its link
-	unanswered     bool           // it is to get a heartbeat at once
-	clock          int64          // of its last heartbeat, until that has been passed on
-	clockAt        time.Time
-	acked          peerAck // the last that it has sent to this follower
-	confirmed      uint64  // calls.ended at the last confirmation on its link
+	process              cache.NodeID
+	addrs                []string
+	localIP              string
+	sent, received       view.Heartbeat // the last on its link
+	unanswered           bool           // it is to get a heartbeat at once
+	clock                int64          // of its last heartbeat, until that has been passed on
+	clockAt              time.Time
+	acked                peerAck   // the last that it has sent to this follower
+	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last that it was sent
+	confirmed            uint64    // calls.ended at the last confirmation on its link
 
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
@@ -70,6 +71,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten, m.confirmed = time.Time{}, 0
+	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
 	o.company.Store(true)

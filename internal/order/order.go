@@ -66,6 +66,8 @@ type Order struct {
 	views         views
 	restored      bool // the copy has begun with keys from files
 	following     following
+	syncs         syncs
+	comparisons   comparisons
 	followers     map[cache.NodeID]*follower // by process; nil unless it leads
 	allPresent    time.Time                  // when no host was absent last
 	flushed       uint64                     // the end of the log that is in the files, and may be sent
@@ -82,8 +84,9 @@ func New(c Config) *Order {
 	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}}
 	o.queue.poke = make(chan struct{}, 1)
 	o.queue.parked = map[requestKey]*Request{}
+	o.comparisons.turn = make(chan struct{}, 1)
 	o.calls.sent = map[uint64]*Call{}
-	o.state.compatState, o.state.Outcomes = ownCompatState, true
+	o.state.compatState, o.state.Outcomes, o.state.Compares = ownCompatState, true, true
 	o.life, o.end = context.WithCancel(context.Background())
 	o.vacant = time.Now()
 	return o
@@ -150,12 +153,14 @@ func (o *Order) review() (next time.Duration) {
 	o.reviewRole()
 	now = time.Now() // the disk may have taken its time
 	o.reviewTick()
+	o.reviewSyncs(&then)
 	o.announce(now, true)
 	o.sendVotes()
 	o.advanceLocked(&then)
 	o.reviewSettlement(now)
 	o.reviewCalls(now, &then)
 	o.reviewOutcomes(now)
+	o.reviewComparisons(now)
 	if invariant.Enabled {
 		o.checkRole()
 	}
@@ -244,6 +249,8 @@ const (
 	ackMessage
 	peerAckMessage
 	confirmMessage
+	syncedMessage
+	sumMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -274,6 +281,10 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.receivePeerAck(m, &r, &then)
 	case confirmMessage:
 		o.receiveConfirmation(m, &r)
+	case syncedMessage:
+		o.receiveSynced(m, &r)
+	case sumMessage:
+		o.receiveSum(m, &r)
 	case requestMessage:
 		o.takeRequest(m, &r)
 	case replyMessage:

@@ -26,8 +26,12 @@ type peerAck struct {
 // A loggedCall is an attempt whose reply has come in the end mark at an index, and in no message yet.
 type loggedCall struct{ id, index uint64 }
 
-// appendAwaited lists the followers that writes wait for, but for one.
+// appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
+// primary's disk, of which only its replies tell.
 func (o *Order) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
+	if o.state.Syncs {
+		return list
+	}
 	for process, f := range o.followers {
 		if f != except && f.awaited() {
 			list = append(list, process)
@@ -69,7 +73,7 @@ func (o *Order) ackToOrigins(then *callbacks) {
 			continue
 		}
 		ack := binary.AppendUvarint(append(make([]byte, 0, 32), peerAckMessage), f.epoch.First)
-		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), f.applied)
+		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), o.stored())
 		link := m.link
 		then.add(func() { link.Send(ack, true) })
 	}

@@ -29,6 +29,7 @@ const (
 	Revocations                // the deletions of a history that was given up; see package fork
 	Batches                    // writes of an import
 	emptyWrites                // a group without changes; see Order.Barrier
+	comparison                 // the name of a region; see Order.Compare
 	services
 )
 
@@ -337,6 +338,10 @@ func (o *Order) runRequest(r *Request) {
 	if r.service == emptyWrites {
 		o.Changing()
 		r.Answer(nil)
+		return
+	}
+	if r.service == comparison {
+		o.answerComparison(r)
 		return
 	}
 	if r.service == barrier {

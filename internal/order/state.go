@@ -13,6 +13,10 @@ type State struct {
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
 	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
 
+	Compares bool      `json:"compares,omitempty"` // it answers the mark of a comparison, which 7ef80dee does not
+	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
+	AsksSync syncPoint `json:"asks_sync,omitzero"` // what it last wanted all disks to sync
+
 	// Of the primary; else zero.
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
 	Acting bool   `json:"acting,omitempty"` // it runs writes

@@ -247,7 +247,8 @@ func (o *Order) input() view.Input {
 		in.Ballot = v.ballot.State().Progress()
 	}
 	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
-	in.Preferred = o.queue.handlers[RESP].Load() != nil
+	o.syncs.lagging = in.Behind
+	in.Preferred = o.queue.handlers[RESP].Load() != nil && o.comparisons.outvoted == ""
 	in.Idle = o.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
 	if o.leading.Load() {

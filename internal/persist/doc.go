@@ -22,6 +22,8 @@
 // to them does not queue behind a sync, and what a power failure does to them is no damage. A start appends to the
 // log those of their blocks that continue it without a gap.
 //
+// Sync has the next block written at once, and waits for it (sync.go).
+//
 // During a refill the log gets only the records of the other regions. The next log then has provisional records
 // and marks of the ordered ones, which count once the snapshot of that log has its name (refill.go).
 //

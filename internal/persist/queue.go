@@ -57,7 +57,8 @@ type queue struct {
 	open      bool      // a transaction is under way
 	opened    point     // where it began
 	ended     chan struct{}
-	atEnd     batch // what was queued at the boundary that take waits for
+	progress  chan struct{} // closed by anchor; nil unless Sync waits
+	atEnd     batch         // what was queued at the boundary that take waits for
 
 	latest  marking // of the regions; that of end stays behind during a refill
 	refill  refillStage
@@ -311,11 +312,15 @@ func (q *queue) start() point {
 	return q.synced
 }
 
-// anchor says that the files that count have a block of this stream.
+// anchor follows each block of this stream that has reached the files that count.
 func (q *queue) anchor() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.anchored = q.accepting
+	if q.progress != nil {
+		close(q.progress)
+		q.progress = nil
+	}
 }
 
 // oldest returns the time of the oldest record that is queued or was dropped, and whether it was dropped.

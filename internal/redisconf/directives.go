@@ -25,14 +25,14 @@ import (
 // The directives are those of Redis 6 to 8 and of Valkey 9, and those of package retention.
 var (
 	// Applied are the directives with an equivalent and one value.
-	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
+	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendfsync appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
 		databases hide-user-data-from-log lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
 		unixsocket unixsocketgroup unixsocketperm backup-every keep-flushed`)
 
 	// examined have one value, which decides whether they are refused or reported.
-	examined = strings.Fields(`appenddirname appendfilename appendfsync cluster-enabled dbfilename daemonize enable-debug-command
+	examined = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
@@ -144,7 +144,7 @@ func (r *reader) set(l Line) (err error) {
 		r.LogLevel = cmp.Or(logLevels[value], value)
 	case "log-format":
 		r.LogFormat = logFormats[value]
-	case "acl-pubsub-default":
+	case "acl-pubsub-default", "appendfsync":
 		r.Options[l.Name] = value
 	case retention.BackupsName, retention.FlushedName:
 		r.Options[l.Name], err = value, retention.Check(l.Name, value)

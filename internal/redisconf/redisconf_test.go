@@ -61,6 +61,7 @@ func TestValues(t *testing.T) {
 		{"timeout 30", func(s *Settings) any { return s.IdleTimeout }, 30 * time.Second},
 		{"lua-time-limit 200", func(s *Settings) any { return s.Options["busy-reply-threshold"] }, "200"},
 		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
+		{"appendfsync ALWAYS", func(s *Settings) any { return s.Options }, map[string]string{"appendfsync": "always"}},
 		{"min-slaves-to-write 1", func(s *Settings) any { return s.Options }, map[string]string{"min-replicas-to-write": "1"}},
 		{"client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit pubsub 1gb 0 0", func(s *Settings) any { return s.Options },
 			map[string]string{"client-output-buffer-limit": "normal 0 0 0 pubsub 1gb 0 0"}},
@@ -194,8 +195,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 }
 
 func TestDifferencesAreWarnings(t *testing.T) {
-	for _, text := range []string{"appendonly yes\nappendfsync always",
-		"databases 5000", "tls-cert-file c", "maxmemory 1mb"} {
+	for _, text := range []string{"databases 5000", "tls-cert-file c", "maxmemory 1mb"} {
 		if found := mustLoad(t, text).Findings; len(found) != 1 || found[0].Severity != ccf.Warning {
 			t.Errorf("%q: %v", text, found)
 		}

@@ -239,9 +239,6 @@ const maxDatabases = 4000
 // reportDifferences names the lines that promise something about data which does not hold here.
 func (r *reader) reportDifferences() {
 	warn := func(name, saw, do string) { r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, saw, "", do)) }
-	if r.is("appendfsync", "always") && r.is("appendonly", "yes") {
-		warn("appendfsync", "the disk is synced every second", "add a host with lateral invite: a write is then answered once both have it")
-	}
 	if r.Databases > maxDatabases {
 		r.Databases = maxDatabases
 		warn("databases", fmt.Sprint("there are ", maxDatabases, " databases"), "map higher numbers to regions, with --resp-map or RespMap in a cache.ccf")

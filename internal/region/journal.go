@@ -48,6 +48,9 @@ type journal struct {
 	merge  *merge.Layer // nil unless the region has local versions beside shared ones
 }
 
+// HasJournal reports whether the region is kept in files.
+func (r *Region) HasJournal() bool { return r.journal != nil }
+
 // written records what a write on the general path is about to store.
 func (j *journal) written(w *store.Write, rec *store.Record) {
 	if j == nil {

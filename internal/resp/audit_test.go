@@ -56,7 +56,7 @@ var auditData = map[string]string{
 var notAudited = map[string]string{
 	"pfdebug":     "internal to Redis, and refused",
 	"pfselftest":  "internal to Redis, and refused",
-	"waitaof":     "it is about Redis's log, and refused",
+	"waitaof":     "it is about disks, and has tests of its own",
 	"object|freq": "both refuse it under their policy of eviction",
 	"migrate":     "it needs a second server, and has tests of its own",
 	"restore":     "it needs a payload, and has tests of its own",

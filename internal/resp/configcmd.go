@@ -33,6 +33,7 @@ type options struct {
 	minReplicas atomic.Int64
 	maxLag      atomic.Int64           // in seconds
 	classes     atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
+	appendFsync atomic.Pointer[string]
 	backupEvery atomic.Pointer[string] // set by New
 	keepFlushed atomic.Pointer[string] // set by New
 }
@@ -42,6 +43,7 @@ func (o *options) init(c *Config) {
 	o.idleSeconds.Store(int64(c.IdleTimeout / time.Second))
 	o.trackedKeys.Store(int64(c.TrackedKeys))
 	o.maxLag.Store(defaultMaxLag)
+	o.appendFsync.Store(new("everysec"))
 }
 
 func (o *options) notifyClasses() string { return *o.classes.Load() }
@@ -66,6 +68,7 @@ var setters = map[string]setter{
 		s.options.trackedKeys.Store(n)
 		s.tracking.shrink()
 	}),
+	"appendfsync":               appendFsyncSetter,
 	"busy-reply-threshold":      busySetter,
 	"acllog-max-len":            denialsSetter,
 	"acl-pubsub-default":        channelDefaultSetter,
@@ -99,6 +102,24 @@ func (o *options) replicasToWrite() int {
 		return 0
 	}
 	return int(o.minReplicas.Load())
+}
+
+// appendFsyncSetter takes "no" for "everysec", which costs a client nothing.
+func appendFsyncSetter(s *Server, value string) (func(), error) {
+	value = strings.ToLower(value)
+	if !slices.Contains([]string{"everysec", "always", "no"}, value) {
+		return nil, errors.New("argument(s) must be one of the following: everysec, always, no")
+	}
+	return func() {
+		s.options.appendFsync.Store(&value)
+		always := value == "always"
+		if s.config.Order != nil {
+			s.config.Order.SyncAlways(always)
+		}
+		if always && !s.space.Regions().AllSyncable() {
+			s.log.Warn("appendfsync always has no effect on databases that are not on disk, or whose Mode is not ordered")
+		}
+	}, nil
 }
 
 func numberSetter(least, most int64, set func(s *Server, n int64)) setter {
@@ -146,7 +167,7 @@ var errUnchangeable = errors.New("lateral does not let clients change it")
 
 // equivalents say how a service gets what an option of Redis sets.
 var equivalents = []struct{ options, instead string }{
-	{"save appendonly appendfsync", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; backup-every writes RDB files regularly"},
+	{"save appendonly", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; backup-every writes RDB files regularly"},
 	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
 	{"port bind unixsocket unixsocketperm tls-port protected-mode databases", "start the service with the flag of this name"},
 	{"loglevel", "run lateral loglevel"},
@@ -207,7 +228,7 @@ func (s *Server) reportedOptions() map[string]string {
 		appendOnly = "yes"
 	}
 	all := map[string]string{
-		"appendfsync":                "everysec",
+		"appendfsync":                *s.options.appendFsync.Load(),
 		"appendonly":                 appendOnly,
 		"busy-reply-threshold":       busyThreshold,
 		"client-output-buffer-limit": s.outputLimits.Load().String(),

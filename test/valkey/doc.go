@@ -16,7 +16,7 @@
 //
 //	1,761  Pass
 //	  188  Need FUNCTION
-//	   21  Need other missing commands: SWAPDB, WAITAOF …
+//	   21  Need other missing commands: SWAPDB …
 //	   11  Need settings that CONFIG lacks or cannot change
 //	   13  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
 //	    8  Read missing fields of INFO or CLIENT LIST

@@ -14,10 +14,11 @@ import (
 	"lateral/internal/order/view"
 )
 
-// The first byte of a mark. Marks enclose changes that are applied together.
+// The first byte of a mark. The first two enclose changes that are applied together.
 const (
-	BeginMark = 1
-	EndMark   = 2
+	BeginMark   = 1
+	EndMark     = 2
+	CompareMark = 4 // outside a group; see Target.Compare
 )
 
 // A Log is the position of this host's copy, and the latest records before it. Its methods may be called concurrently.

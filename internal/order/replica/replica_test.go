@@ -63,6 +63,8 @@ func (s *store) Restore(_ byte, c *cache.Change) error {
 	return nil
 }
 
+func (*store) Compare(string) {}
+
 func (*store) ReadNote(string) (string, uint64, bool) { return "", 0, false }
 
 func (s *store) subscribe(t *testing.T) Emit {

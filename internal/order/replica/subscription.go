@@ -27,6 +27,8 @@ type Target interface {
 	Apply(changes []Change, endMark string) error
 	// Restore stores a record of a refill in place of what its key holds.
 	Restore(kind byte, c *cache.Change) error
+	// Compare is given a CompareMark when all changes before it have been applied.
+	Compare(mark string)
 	// ReadNote decodes a mark that names the caller of a key's next change.
 	ReadNote(mark string) (key string, caller uint64, isNote bool)
 }
@@ -173,6 +175,12 @@ func (s *Subscription) stage(c *cache.Change) (err error) {
 	if isMark(mark, BeginMark) && !s.open {
 		err = s.applyStaged("")
 		s.open = true
+	}
+	if isMark(mark, CompareMark) && !s.open {
+		err = s.applyStaged("")
+		if err == nil {
+			s.target.Compare(mark)
+		}
 	}
 	s.staged = append(s.staged, Change{*c, s.callerOf(c, mark)})
 	switch {

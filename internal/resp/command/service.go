@@ -24,6 +24,8 @@ var serviceCommands = []Command{
 		Summary: "the clock of this host"},
 	{Name: "WAIT", Arity: 3, Control: runWait,
 		Usage: "numreplicas timeout", Summary: "how many peers hold what this client has written"},
+	{Name: "WAITAOF", Arity: 4, Control: runWaitAOF,
+		Usage: "numlocal numreplicas timeout", Summary: "how many hosts have synced it to disk"},
 }
 
 var watchCommands = []Command{
@@ -86,14 +88,53 @@ func runTime(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 const maxReplicas = 1 << 20
 
 func runWait(r *Runner, w *wire.Writer, args [][]byte) error {
-	want, err := ParseInt(args[1])
+	want, err := parseReplicas(args[1])
 	if err != nil {
 		return err
 	}
-	if want < 0 || want > maxReplicas {
-		return errPositive
+	return waitFor(r, args[2], func(ctx context.Context) error {
+		w.Int(int64(r.Session.Acknowledged(ctx, want)))
+		return nil
+	})
+}
+
+const errNumLocal = wire.Error("ERR value is out of range, value must between 0 and 1")
+
+func runWaitAOF(r *Runner, w *wire.Writer, args [][]byte) error {
+	local, err := ParseInt(args[1])
+	if err != nil {
+		return err
 	}
-	timeout, err := ParseMilliseconds(args[2])
+	if local < 0 || local > 1 {
+		return errNumLocal
+	}
+	want, err := parseReplicas(args[2])
+	if err != nil {
+		return err
+	}
+	return waitFor(r, args[3], func(ctx context.Context) error {
+		own, others, err := r.Session.Synced(ctx, int(local), want)
+		if err != nil {
+			return err
+		}
+		w.Array(2)
+		w.Int(int64(own))
+		w.Int(int64(others))
+		return nil
+	})
+}
+
+func parseReplicas(word []byte) (int, error) {
+	n, err := ParseInt(word)
+	if err == nil && (n < 0 || n > maxReplicas) {
+		return 0, errPositive
+	}
+	return int(n), err
+}
+
+// waitFor calls wait with a context that ends at a timeout in milliseconds, or by CLIENT UNBLOCK.
+func waitFor(r *Runner, milliseconds []byte, wait func(context.Context) error) error {
+	timeout, err := ParseMilliseconds(milliseconds)
 	if err != nil {
 		return err
 	}
@@ -108,11 +149,11 @@ func runWait(r *Runner, w *wire.Writer, args [][]byte) error {
 	}
 	ctx, done := r.Host.Interruptible(ctx)
 	defer done()
-	w.Int(int64(r.Session.Acknowledged(ctx, int(want))))
+	err = wait(ctx)
 	if context.Cause(ctx) == ErrUnblocked {
 		return ErrUnblocked
 	}
-	return nil
+	return err
 }
 
 func runWatch(r *Runner, w *wire.Writer, args [][]byte) error { return r.Host.Watch(w, args[1:]) }

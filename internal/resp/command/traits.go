@@ -39,9 +39,9 @@ var furtherCategories = []struct {
 	name     string
 	commands nameList
 }{
-	{"connection", "auth client command echo hello ping quit readonly readwrite reset select wait"},
+	{"connection", "auth client command echo hello ping quit readonly readwrite reset select wait waitaof"},
 	{"admin", "lastsave role"},
-	{"blocking", "wait"},
+	{"blocking", "wait waitaof"},
 	{"set", "sort sort_ro"},
 	{"sortedset", "sort sort_ro"},
 	{"string", "lateral.set lateral.tree lateral.type"},

@@ -4,6 +4,7 @@ package keyspace
 
 import (
 	"context"
+	"slices"
 
 	"lateral/internal/resp/wire"
 )
@@ -111,6 +112,45 @@ func (s *Session) Acknowledged(ctx context.Context, want int) int {
 		fewest = min(fewest, r.Acked(ctx, want))
 	}
 	return fewest
+}
+
+// The refusals of Synced. The first has the words of Redis.
+const (
+	errNoLocalFiles  = wire.Error("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
+	errSyncUnordered = wire.Error("ERR WAITAOF needs databases with Mode=ordered")
+)
+
+func (r *Region) persists() bool { return r.memory != nil && r.memory.HasJournal() }
+
+// AllSyncable reports whether the order can sync the changes of all regions to this host's disk.
+func (rs Regions) AllSyncable() bool {
+	return !slices.ContainsFunc(rs, func(r *Region) bool { return !r.Ordered || !r.persists() })
+}
+
+// Synced waits until all that the session has written is synced to the disks of this host, if own is 1, and of so
+// many others, or until ctx ends. It returns the same two numbers for where that is so.
+func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers int, err error) {
+	regions := s.writes.ever
+	if len(regions) == 0 {
+		regions = Regions{s.selected.db.Base}
+	}
+	switch {
+	case regions.AllSyncable():
+	case own > 0 && !slices.ContainsFunc(regions, (*Region).persists):
+		return 0, 0, errNoLocalFiles
+	case !regions.Ordered():
+		return 0, 0, errSyncUnordered
+	case own > 0:
+		return 0, 0, errNoLocalFiles
+	}
+	if s.Transaction().Active() { // its writes are not in the log yet
+		return 0, 0, nil
+	}
+	isOwn, onOthers := s.Turn.order.AwaitSynced(ctx, own > 0, others)
+	if isOwn && regions.AllSyncable() {
+		onOwn = 1
+	}
+	return onOwn, onOthers, nil
 }
 
 // SettleEvents returns when the events of the session's writes have been handled. It is called

@@ -111,6 +111,8 @@ func (m *maker) defaultCluster() {
 		Tick:      []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
 		Multicast: m.chance(50),
 		Sweeps:    m.chance(10),
+		Always:    m.chance(25),
+		Compares:  m.chance(30),
 	}, 76, 12, 11, 1)
 	if m.chance(25) {
 		m.add(0, "skew", m.node(), m.roughly(0, maxSkew))

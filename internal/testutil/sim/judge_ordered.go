@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,6 +39,28 @@ func (c *cluster) judgeOrdered() {
 	for _, o := range c.ordered.calls {
 		if why := c.poorService(o); why != "" {
 			c.breaks("availability: %s: %s", why, o)
+		}
+	}
+}
+
+// compareCopies wants equal content on all current copies, whatever happens meanwhile.
+func (c *cluster) compareCopies() {
+	const pause = 150 * time.Millisecond
+	for round := 0; !c.ordered.over.Load(); round++ {
+		time.Sleep(pause)
+		lives := c.copies()
+		if len(lives) == 0 {
+			continue
+		}
+		l, region := lives[round%len(lives)], c.p.Set.Regions[round/len(lives)%len(c.p.Set.Regions)]
+		if l.order() == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
+		result, _ := l.order().Compare(ctx, region)
+		cancel()
+		if len(result.Differing) > 0 {
+			c.breaks("equal content: %s differs on %v at %v", region, result.Differing, c.now())
 		}
 	}
 }

@@ -120,10 +120,11 @@ func (c *cluster) shuffled() []*life {
 }
 
 // outage ends all hosts under load, so that the data has to come from their files. A power failure of all may take
-// the writes of the last second, so clients pause before that. Flavour power-ordered has it under load.
+// the writes of the last second, so clients pause before that, unless every write is synced. Flavour power-ordered has
+// it under load.
 func (c *cluster) outage(how string, apart, gap time.Duration) {
 	starts := c.shuffled()
-	if how == "crash" {
+	if how == "crash" && !c.p.Set.Always {
 		wait := usualWrite + persist.MaxBehind
 		c.ordered.quiet.Store(int64(c.now() + wait + time.Duration(len(starts))*apart + 2*time.Millisecond))
 		time.Sleep(wait)

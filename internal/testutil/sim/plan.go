@@ -62,6 +62,8 @@ type Settings struct {
 
 	// Of flavour survival, beside Witness, Takeover, Sync and Multicast.
 	Named      bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
+	Compares   bool `json:",omitempty"` // the content of the copies is compared all the time
+	Always     bool `json:",omitempty"` // appendfsync always
 	Password   bool `json:",omitempty"`
 	FullMemory bool `json:",omitempty"` // keys with a TTL are evicted for each write
 }
