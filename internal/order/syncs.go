@@ -45,6 +45,7 @@ func (o *Order) SyncAlways(always bool) {
 	defer o.mu.Unlock()
 	if o.syncs.always != always {
 		o.syncs.always = always
+		o.state.Syncs = o.state.Syncs || (always && o.host.Files != nil) // the next write may come before the review
 		o.wake()
 	}
 }
