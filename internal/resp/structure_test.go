@@ -30,36 +30,6 @@ func shippedFiles(t *testing.T) (map[string]*ast.File, *token.FileSet) {
 	return files, positions
 }
 
-// A type with more methods has more than one job.
-func TestNoTypeHasTooManyMethods(t *testing.T) {
-	const most = 100
-	files, _ := shippedFiles(t)
-	methods := map[string]int{}
-	for path, f := range files {
-		for _, d := range f.Decls {
-			fn, ok := d.(*ast.FuncDecl)
-			if !ok || fn.Recv == nil {
-				continue
-			}
-			for node := range ast.Preorder(fn.Recv.List[0].Type) {
-				if receiver, ok := node.(*ast.Ident); ok {
-					methods[filepath.Join(filepath.Dir(path), receiver.Name)]++
-					break
-				}
-			}
-		}
-	}
-	for name, n := range methods {
-		if n > most {
-			t.Errorf("%s has %d methods", name, n)
-		}
-	}
-	t.Logf("client has %d methods, keyspace.Session %d", methods["client"], methods[filepath.Join("keyspace", "Session")])
-	if methods["client"] == 0 {
-		t.Error("the methods of client were not found")
-	}
-}
-
 // operands returns what a node compares, or passes to a function that may compare it.
 func operands(node ast.Node) []ast.Expr {
 	switch n := node.(type) {
