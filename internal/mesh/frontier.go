@@ -33,8 +33,16 @@ type fronts struct {
 	version    uint64 // of the member set
 	f          uint64
 	everywhere uint64
-	t, at      uint64 // everything up to t is in our log before number at; sent once the peer has been sent all of that
+	pending    front  // it is sent once the peer has been sent the log before number at
+	at         uint64 // 0 before the first
 	asked      uint64 // the last frontier round for which a sync was requested
+}
+
+// A front is the state of this node at one moment.
+type front struct {
+	settled       uint64 // everything that it has written up to this time is in its log
+	f, everywhere uint64
+	version       uint64 // of the member set over which those two were computed
 }
 
 // Stable returns the version time up to which every change is replicated to all members, or 0
@@ -103,13 +111,14 @@ func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	}
 	t, f := &w.fronts, l.m.frontier
 	set, frontier, everywhere, version := f.Set()
-	settled := w.settled(nextRead)
-	hasBacklog := settled == 0 && nextRead != 0 && nextRead < t.at
+	due := w.dueFront(front{f: frontier, everywhere: everywhere, version: version}, nextRead)
 	switch {
-	case hasBacklog: // it may have a lifetime for a value that F shows as removed
+	case due.version != version:
 		frontier, everywhere = 0, 0
 	case l.Out.lending():
 		frontier, everywhere = t.f, t.everywhere
+	default:
+		frontier, everywhere = due.f, due.everywhere
 	}
 	if t.version != version {
 		t.version = version
@@ -117,31 +126,28 @@ func (w *Writer) front(buf []byte, nextRead uint64) []byte {
 	}
 	t.f, t.everywhere = frontier, everywhere
 	buf = AppendHeader(buf, frameFront, 24)
-	buf = binary.BigEndian.AppendUint64(buf, settled)
+	buf = binary.BigEndian.AppendUint64(buf, due.settled)
 	buf = binary.BigEndian.AppendUint64(buf, frontier)
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }
 
-// settled returns the time up to which the peer has been sent everything that this node wrote,
-// or 0 if that has not advanced.
-func (w *Writer) settled(nextRead uint64) (t uint64) {
-	l := w.l
-	s := &w.fronts
-	if l.m.c.Clock == nil || nextRead == 0 {
-		return 0
+// dueFront returns the latest front of which the peer has been sent all earlier changes, or zero if that is no news.
+// F must not overtake them either: one may prolong a value that F shows as removed.
+func (w *Writer) dueFront(present front, nextRead uint64) (due front) {
+	l, s := w.l, &w.fronts
+	if l.m.c.Clock == nil || !l.peerHello.Receive {
+		return present
 	}
-	if s.at != 0 && nextRead < s.at {
-		return 0
+	if nextRead == 0 || nextRead < s.at {
+		return front{}
 	}
-	if s.at != 0 {
-		t = s.t
-	}
-	s.t = l.m.c.Clock.Settled(l.m.c.Now().UnixMilli())
-	s.at = l.m.c.Log.Next()
+	due = s.pending
+	present.settled = l.m.c.Clock.Settled(l.m.c.Now().UnixMilli())
+	s.pending, s.at = present, l.m.c.Log.Next()
 	if nextRead >= s.at {
-		t = s.t
+		return present
 	}
-	return t
+	return due
 }
 
 func appendMemberSet(buf []byte, set []converge.Member) []byte {
