@@ -139,7 +139,7 @@ var intended = []struct {
 }
 
 // newerCommands are those that Redis 7.0 does not list.
-var newerCommands = strings.Fields(`delifeq msetex hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat
+var newerCommands = strings.Fields(`waitaof delifeq msetex hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat
 	hpexpiretime hpttl hsetex httl`)
 
 var (
