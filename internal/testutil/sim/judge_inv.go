@@ -3,8 +3,10 @@
 package sim
 
 import (
+	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -35,6 +37,23 @@ func (p *Plan) delay() (d time.Duration) {
 		}
 	}
 	return d
+}
+
+// queueing is how long a packet may wait behind the plan's long values on the way with the least bandwidth.
+func (p *Plan) queueing() time.Duration {
+	bytes, least := 0, math.MaxInt
+	for _, s := range p.Steps {
+		for _, word := range s.Args {
+			_, count, _ := strings.Cut(word, "*")
+			n, _ := strconv.Atoi(count) // 0 unless it is a long value
+			bytes += n
+		}
+		if s.Verb == "rate" && s.Args[2] != "0" {
+			rate, _ := strconv.Atoi(s.Args[2])
+			least = min(least, rate)
+		}
+	}
+	return time.Duration(bytes) * time.Second / time.Duration(least)
 }
 
 // judgeServed judges a value that an invalidated region answered with; c.mu is

@@ -135,7 +135,7 @@ func (c *cluster) stayers(l *life) (n int) {
 			continue
 		}
 		began := max(o.began, l.began)
-		found := began+100*time.Millisecond+20*c.p.delay() < l.ended && c.p.whole() && !c.p.Set.OneSeed
+		found := began+100*time.Millisecond+20*c.p.delay()+c.p.queueing() < l.ended && c.p.whole() && !c.p.Set.OneSeed
 		forgotten := c.p.cut(o.host, l.host, began, l.left) && l.left-began > c.p.Set.Member
 		if found || c.hadMet(o, l, l.ended) && !forgotten {
 			n++
