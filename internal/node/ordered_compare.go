@@ -34,11 +34,11 @@ func (c orderedCopy) Image(region string, now int64, also func()) (sum func() or
 }
 
 // holdsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
-// if this host has evicted by itself, or if nodes without the order write.
+// or if nodes without the order write.
 func (c orderedCopy) holdsOnlyTheLog(m *memoryEngine) bool {
 	hasTiers := len(m.disks) > 0 || len(m.tiers) > 0
 	otherWriters := c.java != nil || c.mesh.MirrorsOrdered() || len(m.endpoints) > 1
-	return !hasTiers && !otherWriters && m.Evicted() == 0
+	return !hasTiers && !otherWriters
 }
 
 // A sumSink is the store.Sink of a comparison.
@@ -70,6 +70,8 @@ func (e *endpoint) compareContent(ctx context.Context, v *cache.RegionVerdict) {
 	switch {
 	case err != nil:
 		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())
+	case len(result.Equal) == 0 && len(v.Members) > 1:
+		v.Why = append(v.Why, "only versions were compared, and not the content")
 	case len(result.Differing) > 0:
 		v.Verdict = cache.Different
 		v.Why = append(v.Why, fmt.Sprintf("the content on %s differs from that on %s, and is being replaced; verify again when all hosts are current",

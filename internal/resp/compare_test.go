@@ -87,6 +87,26 @@ func TestFlippedByteIsFoundAndMended(t *testing.T) {
 	}
 }
 
+func TestFullCachesAreCompared(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("CONFIG SET maxmemory-policy allkeys-lru maxmemory-db0 1mb")
+		for i := range 300 {
+			client.Do("SET", fmt.Sprint(i), strings.Repeat("x", 10_000))
+		}
+		client.Expect("nil", "GET", "0")
+		c.Restart(2)
+		c.Client(2).Run("SET string sample")
+		if v := verdictOn(c, 2); v.Verdict != cache.Equal || len(v.Why) > 0 {
+			t.Errorf("%s, %q", v.Verdict, v.Why)
+		}
+		flipByte(c, 2, "string")
+		if v := verdictOn(c, 2); v.Verdict != cache.Different {
+			t.Errorf("after the flip: %s, %q", v.Verdict, v.Why)
+		}
+	})
+}
+
 func TestOutvotedPrimaryIsRefilled(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		primary := c.AwaitPrimary()
@@ -126,11 +146,12 @@ func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 		client := c.Client(3)
 		writing.Go(func() {
 			for i := range 200 {
-				client.Run(fmt.Sprint("SET brief", i, " v PX 3"), fmt.Sprint("HSET hash f", i, " v"), fmt.Sprint("HPEXPIRE hash 3 FIELDS 1 f", i),
+				client.Run(fmt.Sprint("SET brief", i, " v PX ", 1+10*i), fmt.Sprint("HSET hash f", i, " v"), fmt.Sprint("HPEXPIRE hash 3 FIELDS 1 f", i),
 					"INCR counter", "APPEND string x", "XAUTOCLAIM stream g d 0 0", "LMOVE list list LEFT RIGHT")
 			}
 		})
 		for range 100 {
+			time.Sleep(30 * time.Millisecond) // each host removes expired keys at its own time
 			result, err := node.OfNode(c.Nodes[2].Node).Order().Compare(c.T.Context(), database0)
 			if err != nil || len(result.Equal) != 3 {
 				t.Errorf("%+v, %v", result, err)
