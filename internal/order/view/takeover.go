@@ -40,9 +40,10 @@ func (m *Machine) takeoverAfter() Time {
 	return padded(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
 }
 
-// isStranded reports whether a ballot needs hosts that will not come back, and no host here has more.
+// isStranded reports whether a ballot needs hosts that will not come back, and no host here has more
+// or still hears the primary.
 func (m *Machine) isStranded() bool {
-	better := func(p peer) bool { return m.agrees(&p) && !p.Witness && (!p.Free || m.outranks(&p)) }
+	better := func(p peer) bool { return m.agrees(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
 	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
 }
 
