@@ -50,8 +50,10 @@ type Status struct {
 	Storing    bool   `json:"storing,omitempty"` // see Machine.Abstains
 	CannotVote bool   `json:"cannot_vote,omitempty"`
 	Behind     bool   `json:"behind,omitempty"` // see Record
-	Lags       bool   `json:"lags,omitempty"`   // the receiver's host is in the sender's Record.Lagging
 	Apart      bool   `json:"apart,omitempty"`  // see Output
+
+	// Lagging is that of the Record. It names processes, as the first heartbeat of a link leaves before the receiver's host is known.
+	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 
 	Ballot ballot.Progress `json:"ballot,omitzero"` // only while it is free
 }
@@ -174,7 +176,7 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
 		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
 		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Apart: m.standsApart(), Completes: m.claim == toComplete,
+		Behind: m.Behind, Lagging: m.Lagging, Apart: m.standsApart(), Completes: m.claim == toComplete,
 	}
 	if m.free {
 		h.Ballot = m.in.Ballot
@@ -183,7 +185,6 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		h.Proposal = m.proposal
 	}
 	receiver := m.View.Host(p.ID)
-	h.Lags = receiver.Current && slices.Contains(m.Lagging[:], receiver.Process)
 	if receiver.Current && receiver.Votes && len(m.View.Hosts) > 2 {
 		h.Steady = m.steadyLinks()
 	}

@@ -15,7 +15,8 @@ func (m *Machine) isRestarted() bool {
 // noteFiles keeps Record.Behind. What an earlier process has noted holds until this one is listed.
 func (m *Machine) noteFiles() {
 	if m.isRestarted() {
-		told := slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && p.Lags })
+		earlier := m.View.Host(m.Host).Process
+		told := slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && slices.Contains(p.Lagging[:], earlier) })
 		m.Behind = m.Behind || m.in.Damaged || told
 	} else {
 		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
