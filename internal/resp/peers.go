@@ -116,15 +116,20 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 // a publisher from outrunning a link.
 type peerWait struct {
 	receipt   bus.Receipt // of subscriptions, scripts and requests
+	sentAt    time.Time   // of the last of those
 	messages  bus.Receipt
 	held      []*heldMessages // by this node's broker
 	forwarded bool            // messages of the primary's
 	publisher cache.NodeID    // that primary, or 0 if it has not named itself
 }
 
-func (w *peerWait) note(r bus.Receipt) { w.receipt.Add(r) }
-func (w *peerWait) pending() bool      { return w.forwarded || w.published() || w.receipt != bus.Receipt{} }
-func (w *peerWait) published() bool    { return len(w.held) > 0 || w.messages != bus.Receipt{} }
+func (w *peerWait) note(r bus.Receipt) {
+	w.receipt.Add(r)
+	w.sentAt = time.Now()
+}
+
+func (w *peerWait) pending() bool   { return w.forwarded || w.published() || w.receipt != bus.Receipt{} }
+func (w *peerWait) published() bool { return len(w.held) > 0 || w.messages != bus.Receipt{} }
 
 func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
 	w.messages.Add(receipt)
@@ -151,7 +156,7 @@ func (w *peerWait) await(c *client) {
 	}
 	s.config.Bus.Await(ctx, w.messages)
 	if w.receipt != (bus.Receipt{}) {
-		ctx, cancel := context.WithTimeout(ctx, receiptTime)
+		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTime)) // a failover may have taken that time already
 		defer cancel()
 		s.config.Bus.Await(ctx, w.receipt)
 	}
