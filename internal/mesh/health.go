@@ -112,7 +112,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 	if err := s.JSON(&list); err != nil {
 		return err
 	}
-	l.peer.learnLoaded(list, l.heardLoaded)
+	late := l.peer.learnLoaded(list, l.heardLoaded)
 	compare := false
 	for _, r := range list {
 		if r.Empty || (l.m.supervisor.IsOrdered(r.Name) && !l.peer.Replicates(r.Name)) {
@@ -120,7 +120,7 @@ func (l *Link) takeLoaded(s *Payload) error {
 		}
 		compare = l.m.repairs.NoteDonor(r.Name, l.peer) || compare
 	}
-	if compare && l.heardLoaded {
+	if compare && late {
 		l.RequestRound()
 	}
 	l.heardLoaded = true
@@ -130,9 +130,10 @@ func (l *Link) takeLoaded(s *Payload) error {
 
 // learnLoaded adds to the peer's loaded regions. With late they were not loaded when the link
 // came up, so a round that has begun may have met an incomplete copy.
-func (p *Member) learnLoaded(list []loadedRegion, late bool) {
+func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	late = repeated || p.rounds.done > 0 // a link that resumes begins no round by itself
 	h := &p.health
 	if h.loaded == nil {
 		h.loaded = map[string]uint64{}
@@ -146,6 +147,7 @@ func (p *Member) learnLoaded(list []loadedRegion, late bool) {
 			h.loaded[r.Name] = p.rounds.begun + 1
 		}
 	}
+	return late
 }
 
 // hasCopyLocked reports whether the peer has a full copy of a region.
