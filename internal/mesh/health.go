@@ -128,8 +128,8 @@ func (l *Link) takeLoaded(s *Payload) error {
 	return nil
 }
 
-// learnLoaded adds to the peer's loaded regions. With late they were not loaded when the link
-// came up, so a round that has begun may have met an incomplete copy.
+// learnLoaded adds to the peer's loaded regions. repeated says that the link has brought such a list before. They are
+// late if a round that has begun may have met an incomplete copy.
 func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
