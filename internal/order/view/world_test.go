@@ -102,7 +102,7 @@ type message struct {
 func newWorld(kinds string) *world {
 	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
 	for i, kind := range kinds {
-		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w', kind == 'e'
+		w.hosts[i].witness, w.hosts[i].ephemeral = kind == 'w' || kind == 'v', kind == 'e' || kind == 'v'
 		w.hosts[i].founder = i == 0
 		w.start(i)
 		w.run(lease)
