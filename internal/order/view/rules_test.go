@@ -52,6 +52,10 @@ func (w *world) play(step string) {
 		if got := len(w.hosts[max(w.primary(), 0)].record.View.Voters()); fmt.Sprint(got) != want {
 			w.fail("%d hosts vote, and not %s", got, want)
 		}
+	case what == "leaders":
+		if got := len(slices.DeleteFunc(slices.Clone(w.hosts), func(h host) bool { return !h.out.Leads })); fmt.Sprint(got) != want {
+			w.fail("%d hosts lead, and not %s", got, want)
+		}
 	case what == "whole":
 		if h := w.hosts[max(w.primary(), 0)]; !strings.HasPrefix(h.log, w.answered) {
 			w.fail("the primary has %d writes of %d", len(h.log), len(w.answered))

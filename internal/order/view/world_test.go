@@ -98,7 +98,7 @@ type message struct {
 	of            ID
 }
 
-// newWorld has a host for each letter: d with data, w a witness, e ephemeral.
+// newWorld has a host for each letter: d with data, w a witness, e ephemeral, v both.
 func newWorld(kinds string) *world {
 	w := &world{now: time.Second, hosts: make([]host, len(kinds)), config: settings}
 	for i, kind := range kinds {
