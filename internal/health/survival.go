@@ -106,7 +106,7 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 			copies++
 		}
 	}
-	s := Survival{Split: o.TakeoverAfter == 0}
+	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0} // without a list, it does not know the time
 	var text string
 	switch spare := min(copies-1, votes.spare()); {
 	case primary == "":
@@ -131,7 +131,7 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 	}
 	s.Text = []string{text}
 	switch {
-	case !s.Split:
+	case o.TakeoverAfter != 0:
 		s.Text = append(s.Text, fmt.Sprintf("A network split of over %v costs the writes of one side; a witness or third host prevents that.", o.TakeoverAfter))
 	case len(o.Hosts) > 1:
 		s.Text = append(s.Text, "It survives a network split: at most one side goes on.")
