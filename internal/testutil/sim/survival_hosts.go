@@ -61,18 +61,22 @@ func (h *site) canStore() bool { return h.trouble == "" || h.trouble == fullDisk
 // addSite makes a host, with the invitation that it keeps.
 func (s *survivalRun) addSite() *site {
 	h := &site{number: len(s.sites)}
+	s.invite(h)
+	s.setDisk(h.number, memfs.New())
+	s.change(func() { s.sites = append(s.sites, h) })
+	s.wire()
+	return h
+}
+
+func (s *survivalRun) invite(h *site) {
 	var inviters []string
-	for _, o := range s.where(func(o *site) bool { return !o.left }) {
+	for _, o := range s.where(func(o *site) bool { return !o.left && o != h }) {
 		inviters = append(inviters, netip.AddrPortFrom(s.hosts[o.number].addr, invitation.DefaultPort).String())
 	}
 	if s.p.Set.Named {
 		inviters = []string{fmt.Sprint(peersName, ":", invitation.DefaultPort)}
 	}
 	s.hosts[h.number].invitedBy = inviters
-	s.setDisk(h.number, memfs.New())
-	s.change(func() { s.sites = append(s.sites, h) })
-	s.wire()
-	return h
 }
 
 // wire gives the network and DNS the state of the sites.
@@ -156,6 +160,9 @@ func (s *survivalRun) up(h *site, disk, address string) {
 	case disk == "old" && h.backup != nil:
 		s.replaceDisk(h, h.backup, h.backedUp)
 	case disk == "empty" && hasOthers: // else there is no cluster left
+		if s.isRemoved(h) { // no host dials it any more, and its old invitation may name none that is left
+			s.invite(h)
+		}
 		s.replaceDisk(h, memfs.New(), copyState{})
 	case !h.canStore():
 		s.cure(h)
