@@ -92,7 +92,7 @@ func (c *cluster) due(w, read *Op) bool {
 		return true
 	}
 	linked := w.region() == "Ses" && c.p.Set.Acks == "linked" && !own
-	prompt := linked && !c.p.sick(w.life) && (len(c.p.Sick) > 0 || !c.leftOut(w, w.call))
+	prompt := linked && !c.p.sick(w.life) && (len(c.p.Sick) > 0 || !c.leftOut(w, w.life, w.call))
 	if !c.handedOn(w, read.ret) && !(prompt && c.p.Available) {
 		return false
 	}
@@ -107,16 +107,18 @@ func (c *cluster) due(w, read *Op) bool {
 	case len(c.p.Sick) == 2: // a third host passes it on
 		return overdue
 	}
-	told := c.p.Nodes > 2 && prompt && !c.leftOut(w, read.call) // of two hosts, either may go on
+	// A sick host that blames the writer is overruled and left out at once, and hears of that over the same bad link.
+	unaware := c.leftOut(w, w.life, read.call) || c.leftOut(w, read.life, read.call)
+	told := c.p.Nodes > 2 && prompt && !unaware // of two hosts, either may go on
 	return (overdue || told) && !c.p.cut(w.life.host, read.life.host, read.call, read.ret)
 }
 
 // leftOut reports whether a write may have returned without a peer that does not know it at some
-// time: the peer had let this write or an earlier one wait for its whole timeout, not long before.
-func (c *cluster) leftOut(w *Op, at time.Duration) bool {
+// time: this write or an earlier one of a node had waited for its whole timeout, not long before.
+func (c *cluster) leftOut(w *Op, node *life, at time.Duration) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		late := o.region() == "Ses" && o.writes() && o.ret-o.call >= c.p.Set.AckTimeout
-		return o.life == w.life && late && o.call <= w.call && at < o.ret+c.p.Set.LinkTimeout+reconnect
+		return o.life == node && late && o.call <= w.call && at < o.ret+c.p.Set.LinkTimeout+reconnect
 	})
 }
 
