@@ -12,14 +12,20 @@ import (
 // once the same one survives on both.
 func (m *Mesh) adopt(l *Link) error {
 	p := m.roster.ensure(cache.NodeID(l.peerHello.ID))
+	// A link that loses does not wait for its turn: the adoption under way may wait for the peer, and the peer for this link.
+	refused := m.isDuplicate(l, p.Link())
+	if refused {
+		return errDuplicate
+	}
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	old := p.Link()
+	refused = m.isDuplicate(l, old)
+	if refused {
+		return errDuplicate
+	}
 	if old != nil {
 		m.counters.duplicates.Add(1)
-		if !old.ended() && !mayReplace(l, old) {
-			return errDuplicate
-		}
 		old.goaway(goaway{Reason: errDuplicate.Error(), Duplicate: true})
 		<-old.done // its last change is applied before the new link's resume is sent
 	}
@@ -56,6 +62,15 @@ func (m *Mesh) adopt(l *Link) error {
 	p.set(l)
 	l.moreDue.Store(true) // a region may have been created, or put in force, since the hello
 	return nil
+}
+
+// isDuplicate reports whether a new link loses to the present one, which may be nil, and counts that.
+func (m *Mesh) isDuplicate(l, old *Link) bool {
+	loses := old != nil && !old.ended() && !mayReplace(l, old)
+	if loses {
+		m.counters.duplicates.Add(1)
+	}
+	return loses
 }
 
 // A Meeting says how a new link relates to earlier links with the same peer.
