@@ -95,7 +95,7 @@ var hostConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "hosts-unsaved", Level: Failure, Topic: TopicLoss, Headline: "Hosts not saved", Fault: true, Delay: time.Minute,
+		Code: hostsUnsaved, Level: Failure, Topic: TopicLoss, Headline: "Hosts not saved", Fault: true, Delay: time.Minute,
 		Sentence: "{node} cannot write the list of hosts: {value}",
 		Why:      "a change of the primary or of the hosts depends on that file",
 		Remedy:   "make room in its state directory, or repair the disk",

@@ -16,7 +16,7 @@ import (
 func Judge(n *cache.Status, reports ...Report) Status {
 	cluster := Of(*n)
 	s := Status{Now: n.Now.UTC(), Hosts: hostsOf(n, reports), Databases: databasesOf(n), Problems: []Problem{}, Warnings: []Problem{}}
-	s.Survives = survivalOf(n, s.Hosts)
+	s.Survives = survivalOf(n, s.Hosts, reports...)
 	var seen Report
 	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative && c.Code != Down }) {
 		seen.Add(p, 0)

@@ -12,8 +12,14 @@ import (
 	"lateral/internal/textfmt"
 )
 
+const hostsUnsaved = "hosts-unsaved"
+
+func lacksSavedHosts(r Report) bool {
+	return HasCode(r.Problems, hostsUnsaved) || HasCode(r.Warnings, hostsUnsaved)
+}
+
 // survivalOf returns what the weakest of a node's regions survives.
-func survivalOf(n *cache.Status, hosts []Host) Survival {
+func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	s := Survival{Hosts: math.MaxInt, Split: true}
 	// Only c582e3b has a primary without a list of hosts, and its ordered regions merge.
 	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
@@ -49,6 +55,9 @@ func survivalOf(n *cache.Status, hosts []Host) Survival {
 	case listed && !votesOf(n.Order).areStored():
 		s.Restart = false
 		s.Text = append(s.Text, "After a restart of all hosts, clients wait for lateral takeover: too few hosts can store a vote.")
+	case listed && votesOf(n.Order).all <= 2 && slices.ContainsFunc(reports, lacksSavedHosts): // an older list may let that host start alone
+		s.Restart = false
+		s.Text = append(s.Text, "A restart of all hosts may lose writes: one of them cannot write the list of hosts.")
 	default:
 		s.Text = append(s.Text, "It survives a restart of all hosts.")
 	}
