@@ -37,7 +37,10 @@ func (o *Order) reviewPlace() {
 		}
 	}
 	machine := o.views.machine
-	listed := machine.View.Host(machine.Host).Process == o.config.Node
+	entry := machine.View.Host(machine.Host)
+	// The view may know of a move that this host's disk has not taken.
+	succeeds := p.moved && entry.Name == here.Name && hasIP(entry.Addrs, here.IP) && !hasIP(entry.Addrs, p.own.IP)
+	listed := entry.Process == o.config.Node || succeeds
 	if listed && (here.IP != "" || p.moved || p.own.Name == "") {
 		p.own = here
 	}
