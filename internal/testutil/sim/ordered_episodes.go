@@ -45,6 +45,8 @@ type episode struct {
 
 // orderedRun is the state of a plan with ordered regions. cluster.mu guards what is not atomic.
 type orderedRun struct {
+	clockSteps atomic.Int64 // numbers their keys: a random name would now and then share its slot in the log with the idle key
+
 	episodes []*episode
 	open     *episode // the last one, unless it is over
 	calls    []*call

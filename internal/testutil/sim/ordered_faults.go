@@ -250,7 +250,7 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 func (c *cluster) stepClock(l *life, off time.Duration) {
 	a := &application{c: c, life: c.copies()[0]}
 	defer a.hangUp()
-	key, ttl := fmt.Sprint("clock", c.now()), maxStep/10
+	key, ttl := fmt.Sprint("clock", c.ordered.clockSteps.Add(1)), maxStep/10
 	if c.p.does("outage") || c.p.count("end") > 1 {
 		ttl = 10 * maxStep
 	}
