@@ -52,6 +52,10 @@ type Status struct {
 	Behind     bool   `json:"behind,omitempty"` // see Record
 	Apart      bool   `json:"apart,omitempty"`  // see Output
 
+	// Predecessor is the listed process of a receiver that has moved, if the sender has proof of its end. Without that
+	// the receiver would withhold a vote on which the sender counts.
+	Predecessor Process `json:"predecessor,omitempty"`
+
 	// Lagging is that of the Record. It names processes, as the first heartbeat of a link leaves before the receiver's host is known.
 	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 
@@ -185,6 +189,9 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		h.Proposal = m.proposal
 	}
 	receiver := m.View.Host(p.ID)
+	if earlier := m.peer(receiver.Process); p.Moved && earlier != nil && earlier.ended {
+		h.Predecessor = receiver.Process
+	}
 	if receiver.Current && receiver.Votes && len(m.View.Hosts) > 2 {
 		h.Steady = m.steadyLinks()
 	}
@@ -252,7 +259,8 @@ func (m *Machine) hasEnded(h Host) bool {
 	if p := m.occupant(h.ID); p != nil {
 		return p.Process != h.Process && !p.Moved
 	}
-	return h.ID == m.Host && h.Process != m.self.Process && !m.in.Moved
+	proves := func(p peer) bool { return p.Predecessor == h.Process }
+	return h.ID == m.Host && h.Process != m.self.Process && (!m.in.Moved || slices.ContainsFunc(m.peers, proves))
 }
 
 // counts reports whether a process has the vote of its host.
