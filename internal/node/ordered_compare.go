@@ -64,17 +64,27 @@ func (s *sumSink) Add(e *cache.Element) {
 
 func (*sumSink) Flush() error { return nil }
 
-// compareContent adds the comparison of content to the verdict on an ordered region whose versions are equal.
+// compareContent compares the content of an ordered region after its versions were found equal, and updates the verdict.
 func (e *endpoint) compareContent(ctx context.Context, v *cache.RegionVerdict) {
 	result, err := e.order.Compare(ctx, v.Region)
 	switch {
 	case err != nil:
 		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())
-	case len(result.Equal) == 0 && len(v.Members) > 1:
-		v.Why = append(v.Why, "only versions were compared, and not the content")
 	case len(result.Differing) > 0:
 		v.Verdict = cache.Different
 		v.Why = append(v.Why, fmt.Sprintf("the content on %s differs from that on %s, and is being replaced; verify again when all hosts are current",
 			strings.Join(result.Differing, ", "), strings.Join(result.Equal, ", ")))
+	case max(len(result.Equal), 1) < e.dataHosts():
+		v.Why = append(v.Why, fmt.Sprintf("the content was compared on %d of %d hosts, and only versions on the others", len(result.Equal), e.dataHosts()))
 	}
+}
+
+// dataHosts counts the listed hosts that are not witnesses.
+func (e *endpoint) dataHosts() (n int) {
+	for _, h := range e.order.View().Hosts {
+		if !h.Witness {
+			n++
+		}
+	}
+	return n
 }
