@@ -66,7 +66,7 @@
 //   - When the primary changes, the blocked clients of each other node keep their order, but the nodes
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
-//   - A primary whose content differs from that of most copies also hands over only to such a host.
+//   - The same holds for the handover after a comparison has found the primary to differ from most copies.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
 //   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
 //     first, lateral mesh reports that there is no single order.

@@ -13,8 +13,8 @@ import (
 // The files get each change before it is answered, but they are synced only a few times a second. Two things make a
 // host sync at once: SyncAlways, and a member that asks for it on behalf of AwaitSynced.
 //
-// With SyncAlways the primary and its followers sync side by side. A follower acknowledges what it has synced, so one
-// whose disk stalls is left out like any slow copy. A primary whose disk stalls commits what a follower has synced.
+// With SyncAlways the primary and its followers sync side by side. A follower acknowledges what it has synced, so after
+// a stall of its disk it is left out like any slow copy. If the primary's disk stalls, it commits what a follower has synced.
 // Writes stop only if no disk takes them.
 
 // syncs is the progress of this host's disk in the log of the present epoch. Order.mu guards it.

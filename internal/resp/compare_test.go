@@ -21,7 +21,7 @@ import (
 
 const database0 = "RespDB0"
 
-// samples has the word "sample" in a key of each type whose memory a test can reach, and in a hash that is too large to be held flat.
+// samples has the word "sample" in a key of each type but streams, and in a hash that is too large to be held flat.
 var samples = []string{"SET string sample", "HSET hash f sample", "RPUSH list a sample", "SADD set sample b", "ZADD zset 1 sample",
 	"HSET large " + strings.Repeat("f", 70_000) + " sample"}
 

@@ -36,7 +36,7 @@ type Record struct {
 	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
 	// Behind says that its files lack writes for which the view counts on it.
 	Behind bool `json:"behind,omitempty"`
-	// Lagging lists the peers whose files are behind and whose disks cannot store Behind. With more such peers than
+	// Lagging lists the peers that have reported Behind and cannot store it on disk. With more such peers than
 	// this array holds, no majority can store a vote.
 	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 }

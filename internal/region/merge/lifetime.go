@@ -51,7 +51,7 @@ func (l *Layer) mergeLifetime(c *cache.Command, w *store.Write, d *Decision) (do
 	return true
 }
 
-// mayOutliveRemoval reports whether a peer's log brings a new lifetime for a value whose tombstone may be purged here.
+// mayOutliveRemoval reports whether a peer's log brings a new lifetime for a value that this node may have removed and purged.
 // The peer may have got the removal after it logged the change. A comparison brings the value if the peer still has it.
 func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
 	if w.Found || c.Origin != cache.FromLateral || l.peers.Direct == nil {

@@ -17,7 +17,7 @@
 // The second line names the test that fails without the rule, with any flags. "schedule FLAVOUR" in its place says that
 // a saved plan of package sim does; the flavour, if any, narrows the search for a new plan.
 //
-// Each line "file" begins a hunk, whose lines are marked as in a diff. Its unmarked and removed lines must stand once
+// Each line "file" begins a hunk, with lines marked as in a diff. Its unmarked and removed lines must stand once
 // in the file. Indentation and blank lines do not count. OFF is true while the rule is off.
 //
 // These commands run all mutants, and one:

@@ -16,7 +16,7 @@ import (
 // and some rules matter only for some of them, as when the node with the larger id dials.
 const maxTries = 25
 
-// Run has a subtest for each rule whose test is in a selected package. It requires that test to pass with all rules
+// Run has a subtest for each rule with a test in a selected package. It requires that test to pass with all rules
 // on, and to fail with this one off. It builds one binary per package. It skips unless the run is full.
 func Run(t *testing.T, selects func(pkg string) bool) {
 	lab.Long(t)
