@@ -5,7 +5,7 @@ package lateral
 import (
 	"context"
 
-	"lateral/internal/node"
+	"lateral/internal/app/node"
 )
 
 // Channels carry messages between the fronts of linked nodes: at most once, in the order of

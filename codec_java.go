@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
-	"lateral/internal/jcs"
-	"lateral/internal/store/collection"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/storage/collection"
 )
 
 // Java is the codec of what Java nodes understand: Put takes a string, []byte,

@@ -11,7 +11,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/jcs"
+	"lateral/internal/cluster/jcs"
 	"lateral/javaser"
 	"lateral/lateraltest"
 )

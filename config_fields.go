@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral/ccf"
-	"lateral/internal/invitation"
+	"lateral/internal/cluster/invitation"
 )
 
 // The fields of Config become keys of a cache.ccf, so that both have the same rules and defaults.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/exact"
-	"lateral/internal/node"
+	"lateral/internal/app/node"
+	"lateral/internal/regions/exact"
 )
 
 // ErrLockLost says that a lock has expired or was removed; another caller may hold it.

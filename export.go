@@ -6,8 +6,8 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/region"
-	"lateral/internal/store/collection"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/collection"
 )
 
 // Inside a node a collection is a tree. Programs get bytes, as for every other value.

@@ -2,7 +2,7 @@
 
 package lateral
 
-import "lateral/internal/history"
+import "lateral/internal/ops/history"
 
 // A History holds the last day of a node's measurements and events, for web.Dashboard. Its
 // method Mark(text string) adds an event to the plots; the other methods serve the dashboard

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
-	"lateral/internal/region"
+	"lateral/internal/regions/region"
 )
 
 // GetOrLoad returns the value of a key, from memory, else from the region's

@@ -7,7 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/node"
+	"lateral/internal/app/node"
 )
 
 // A Node is one service's member of the cluster. Its methods may be called by

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/jcs"
-	"lateral/internal/node"
-	"lateral/internal/store"
-	"lateral/internal/store/collection"
+	"lateral/internal/app/node"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
 // A Region is a named cache of values of one type, on one node. It may be used

@@ -6,8 +6,8 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/node"
-	"lateral/internal/store/collection"
+	"lateral/internal/app/node"
+	"lateral/internal/storage/collection"
 )
 
 // A Store is a region as a front needs it that reads before it writes, scans

@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/node"
+	"lateral/internal/app/node"
 )
 
 // A token names a write, for reads elsewhere that are to see it: a session

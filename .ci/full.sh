@@ -15,8 +15,8 @@ step_processes() {
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes|capacity|hitrate)|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
   with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
-    lateral/test/acceptance lateral/test/exact lateral/internal/resp "${packages[@]}"
-  none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/doctor|internal/host) ')"
+    lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
+  none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }
 
 step_browser() { real_processes; with_race ./test/dashboard; }
@@ -114,7 +114,7 @@ step_gosec() {
     go_tool gosec)
   # Without GOSECGOVERSION it runs "go list" for each statement.
   GOSECGOVERSION=$toolchain GOGC=400 "$tools/bin/gosec" -quiet -severity medium -confidence medium -exclude=G115,G204,G304,G401,G402,G404,G407,G505 \
-    ./secret ./web ./internal/resp/... ./internal/node ./internal/mesh/... ./internal/order/... ./internal/history ./internal/netconn ./internal/rawsock ./internal/discovery ./beacon ./internal/jcs/... ./javaser ./internal/remote ./internal/changelog ./internal/converge ./internal/store/collection ./internal/consensus ./internal/exact ./internal/textenc ./ccf ./cmd/lateral ./internal/cli/... ./internal/service ./internal/inspect ./internal/ccffiles .
+    ./secret ./web ./internal/redis/... ./internal/transfer/{backup,restore} ./internal/app/node ./internal/cluster/mesh/... ./internal/regions/{fetch,lease,repair,jcs/link} ./internal/db/order/... ./internal/ops/history ./internal/cluster/netconn ./internal/cluster/rawsock ./internal/cluster/discovery ./beacon ./internal/cluster/jcs/... ./javaser ./internal/storage/remote ./internal/storage/changelog ./internal/cluster/converge ./internal/storage/collection ./internal/regions/exact/consensus ./internal/regions/exact ./internal/base/textenc ./ccf ./cmd/lateral ./internal/app/cli/... ./internal/app/service ./internal/ops/inspect ./internal/app/ccffiles .
 }
 
 # Known vulnerabilities, and retracted versions, of what the packages are built from.
@@ -136,7 +136,7 @@ step_cross() { GOGC=400 go run .ci/typecheck.go darwin/arm64 windows/amd64 linux
 # Each rule that has a switch in internal/testutil/mutant is turned off in turn, and a test must notice.
 step_mutants() {
   real_processes
-  gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/consensus
+  gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/regions/exact/consensus
   none "skipped" "$(results mutants | grep ^skip)"
 }
 
@@ -146,7 +146,7 @@ step_simulation() {
   local status=0
   named internal/testutil/sim TestSchedules -from new -rounds 3600 || status=1
   named internal/testutil/sim TestRegressions -rounds 20 || status=1
-  named internal/order/view TestRandomWalks -first-walk "$SRANDOM" -walks 2000 || status=1
+  named internal/db/order/view TestRandomWalks -first-walk "$SRANDOM" -walks 2000 || status=1
   return $status
 }
 

@@ -38,9 +38,9 @@ step_smoke() {
   real_processes
   seeded
   named test/acceptance TestPage TestInvalidate TestReplicate || status=1
-  named internal/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
-  named internal/resp/command TestScenariosAsRedis || status=1
-  named internal/resp/script TestProgramsAsRedis TestCasesAsRedis || status=1
+  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
+  named internal/redis/command TestScenariosAsRedis || status=1
+  named internal/redis/script TestProgramsAsRedis TestCasesAsRedis || status=1
   subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1
   return $status
 }
@@ -53,9 +53,10 @@ step_race() {
   clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|FollowerCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
   local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
-  one_thread . ./web ./internal/{changelog,consensus,discovery,disk,exact,persist,region,remote,shared,store} \
-    ./internal/mesh{,/bus,/fetch,/lease,/repair} ./internal/order{,/replica} ./internal/resp/{eventloop,forward,keyspace} || status=1
-  one_thread -run "$clients|$nodes" ./internal/resp ./internal/node || status=1
+  one_thread . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
+    ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db/{order,order/replica,shared} \
+    ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
+  one_thread -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
   return $status
 }
 

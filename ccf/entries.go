@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 // A sheet is the keys of all files of a service, merged: each key once, in

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"lateral/internal/coherence"
+	"lateral/internal/base/coherence"
 )
 
 // A Service is one process of a host with its Config.

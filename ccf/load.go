@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 // Limits. A cache.ccf of Open-Xchange has 300 lines of 80 characters.

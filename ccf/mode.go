@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/coherence"
+	"lateral/internal/base/coherence"
 )
 
 // The values of Region.Mode.

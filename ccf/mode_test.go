@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/coherence"
+	"lateral/internal/base/coherence"
 )
 
 // report returns the errors and warnings of a Config.

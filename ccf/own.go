@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 const notGuessed = "Lateral does not guess what was meant"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 // A short key is an attribute without its prefix, such as MaxBytes. It stands for the key of

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/coherence"
+	"lateral/internal/base/coherence"
 )
 
 // A gen is a set of JCS generations. A file speaks one of them, told by the

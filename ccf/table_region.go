@@ -2,7 +2,7 @@
 
 package ccf
 
-import "lateral/internal/coherence"
+import "lateral/internal/base/coherence"
 
 // topKeys are the skeleton of a file. place knows their shape; here is their
 // meaning.

@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 // This file recognises typing and pasting errors, so that a finding names the

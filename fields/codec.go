@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/valuecodec"
+	"lateral/internal/base/valuecodec"
 )
 
 const (

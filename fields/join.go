@@ -9,7 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
-	"lateral/internal/valuecodec"
+	"lateral/internal/base/valuecodec"
 )
 
 // Merge is the region.Join of regions that hold hashes. What is no hash – a text, or

@@ -92,7 +92,7 @@ func streams(name string, b []byte) (out [][]byte) {
 // and writes it again, byte for byte.
 func TestCaptures(t *testing.T) {
 	read := 0
-	for _, path := range append(files(t, "../internal/jcs/testdata/wire/*/*.hex"), files(t, "../internal/jcs/testdata/golden/*/*.hex")...) {
+	for _, path := range append(files(t, "../internal/cluster/jcs/testdata/wire/*/*.hex"), files(t, "../internal/cluster/jcs/testdata/golden/*/*.hex")...) {
 		for i, s := range streams(path, readHex(t, path)) {
 			list, err := decodeAll(bytes.NewReader(s), Limits{})
 			if err != nil {

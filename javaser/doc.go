@@ -37,7 +37,7 @@
 //
 // What the bytes leave open, the writer has decided as Java's does: the same
 // tree gives the same bytes. That holds for all captures of real nodes in
-// internal/jcs/testdata. What Java never writes is normalized: a long string or block
+// internal/cluster/jcs/testdata. What Java never writes is normalized: a long string or block
 // that fits a short one, another spelling of a character, a boolean other than
 // 0 and 1, and an object that an exception cut, of which nothing remains.
 //

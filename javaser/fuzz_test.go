@@ -21,7 +21,7 @@ func FuzzDecode(f *testing.F) {
 	for _, s := range []*hostile.Stream{hostile.Handles(200), hostile.Nested(60), hostile.Tower(60, 50), hostile.Shared(50, 100), hostile.SetBomb(20), hostile.Collisions(20)} {
 		f.Add(s.Bytes())
 	}
-	for _, path := range append(files(f, "testdata/java/*.hex"), files(f, "../internal/jcs/testdata/wire/*/put_hashmap.c2s.hex")...) {
+	for _, path := range append(files(f, "testdata/java/*.hex"), files(f, "../internal/cluster/jcs/testdata/wire/*/put_hashmap.c2s.hex")...) {
 		if s := readHex(f, path); len(s) < 1<<16 {
 			f.Add(s)
 		}

@@ -19,7 +19,7 @@ var update = flag.Bool("update", false, "write testdata/trees.txt anew")
 // TestTree prints what Java wrote. trees.txt was read by a person.
 func TestTree(t *testing.T) {
 	var out strings.Builder
-	list := append(files(t, "testdata/java/*.hex"), "../internal/jcs/testdata/wire/jcs-1.3/put_custom_class.c2s.hex")
+	list := append(files(t, "testdata/java/*.hex"), "../internal/cluster/jcs/testdata/wire/jcs-1.3/put_custom_class.c2s.hex")
 	for _, path := range list {
 		if slices.Contains([]string{"strings.hex", "deep.hex", "hashes.hex", "exception.hex"}, filepath.Base(path)) {
 			continue // long

@@ -12,9 +12,9 @@ import (
 
 	"lateral"
 	"lateral/ccf"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/vfs"
 )
 
 // MaxNodes of a cluster.

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // Config configures a Collector.

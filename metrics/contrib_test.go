@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 )
 

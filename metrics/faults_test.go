@@ -17,7 +17,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"

@@ -4,7 +4,7 @@ package metrics
 
 import (
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // A condition is the number of problems with one code.

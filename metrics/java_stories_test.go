@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/jcs"
+	"lateral/internal/cluster/jcs"
 	"lateral/javaser"
 )
 

@@ -18,7 +18,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/ccf/stock"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/memnet"
 )
 

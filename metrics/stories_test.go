@@ -19,12 +19,12 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/jcs"
-	"lateral/internal/mesh"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/vfs"
 	"lateral/secret"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/internal/netconn"
+	"lateral/internal/cluster/netconn"
 )
 
 // Rights are the rights of a client of an API.

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/netconn"
+	"lateral/internal/cluster/netconn"
 )
 
 func wordFile(t *testing.T, word string) string {

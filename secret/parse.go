@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/internal/textenc"
+	"lateral/internal/base/textenc"
 )
 
 // The limits of a file.

@@ -17,8 +17,8 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
-	"lateral/internal/health"
-	"lateral/internal/history"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
 )
 
 // Limits of what a page shows.

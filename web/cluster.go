@@ -6,7 +6,7 @@ import (
 	"context"
 	"net/http"
 
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // ClusterStatus is the verdict on a cluster, with its hosts, databases and problems. Its JSON form is a stable interface.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // The JSON that the dashboard receives. The Go types of the same names, in packages web,
-// cache, internal/health and internal/history, document the fields.
+// cache, internal/ops/health and internal/ops/history, document the fields.
 
 interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean, tree?: boolean }
 interface View {

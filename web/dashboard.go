@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/health"
-	"lateral/internal/history"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
 )
 
 // A Dashboard is the web page for people, with the functions that it needs beside those of

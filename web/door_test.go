@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/netconn"
+	"lateral/internal/cluster/netconn"
 	"lateral/secret"
 )
 

@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"strconv"
 
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 )
 
 // health answers with the overview. With the parameter view, its tiles agree with the last View, which the

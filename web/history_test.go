@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 	"lateral/secret"
 )
 

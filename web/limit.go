@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/http"
 
-	"lateral/internal/netconn"
+	"lateral/internal/cluster/netconn"
 )
 
 // Limits of TCP connections. A browser has six, a stream among them. Beyond the limits the

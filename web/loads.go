@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 )
 
 // addLoads adds what the nodes report of themselves: their rows of the table of hosts, and the lags that

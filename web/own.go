@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // NodeView is what one node can show of the cluster, for programs that embed one: the members

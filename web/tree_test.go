@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 )
 
 // browsing returns the handler of a node with n keys, each of which has its name as its value for a minute.

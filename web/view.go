@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 )
 
 // MaxGrid is the largest number of members of a group that is drawn as a matrix; of a larger

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // watched adds the requests of monitoring systems and load balancers.

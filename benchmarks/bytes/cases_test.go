@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/resp/command"
+	"lateral/internal/redis/command"
 	"lateral/internal/testutil/respconn"
 )
 

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/respclient"
+	"lateral/internal/transfer/respclient"
 )
 
 // noise is the source of values, which Redis must not be able to compress.

@@ -15,9 +15,9 @@ import (
 	"testing/fstest"
 	"time"
 
-	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/transfer/respclient"
 )
 
 func TestWorstHostStandsBesideBestServer(t *testing.T) {

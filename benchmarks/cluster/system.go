@@ -23,7 +23,7 @@ import (
 
 	"lateral/benchmarks/internal/meter"
 	"lateral/benchmarks/internal/peer"
-	"lateral/internal/respclient"
+	"lateral/internal/transfer/respclient"
 )
 
 // patience bounds every wait.

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"lateral/benchmarks/internal/meter"
-	"lateral/internal/plot"
+	"lateral/internal/app/cli/bench/plot"
 )
 
 // titles name the plots, and the rows of the page.

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/benchmarks/internal/meter"
-	"lateral/internal/plot"
+	"lateral/internal/app/cli/bench/plot"
 )
 
 // A cell is one figure of one round. JSON has no infinity: it says "never"; what

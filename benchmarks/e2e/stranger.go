@@ -12,7 +12,7 @@ import (
 	"log"
 	"net"
 
-	"lateral/internal/mesh"
+	"lateral/internal/cluster/mesh"
 )
 
 // link opens a link to a node as its peer would, asks for its log, and then

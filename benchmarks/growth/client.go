@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"lateral/internal/resp/wire"
+	"lateral/internal/redis/wire"
 )
 
 // A thinClient discards replies as it reads them, so that a long one costs it little beside the server.

@@ -15,7 +15,7 @@ import (
 
 	"lateral/benchmarks/internal/meter"
 	"lateral/benchmarks/internal/peer"
-	"lateral/internal/respclient"
+	"lateral/internal/transfer/respclient"
 )
 
 // A server is a process that listens at a Unix socket.

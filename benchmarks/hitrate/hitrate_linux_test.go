@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/store"
+	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"

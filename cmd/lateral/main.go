@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command lateral runs and inspects services of a clustered cache that
-// assembles itself. Its commands are in internal/cli, the service that
-// lateral run runs is in internal/service.
+// assembles itself. Its commands are in internal/app/cli, the service that
+// lateral run runs is in internal/app/service.
 package main
 
 import (
 	"os"
 	"time"
 
-	"lateral/internal/cli"
+	"lateral/internal/app/cli"
 )
 
 // wall is the clock of the node that lateral run starts; nil is that of the

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Alerts for Lateral. How to set them up: docs/reference/metrics.md.
-# Generated from internal/health by make generate.
+# Generated from internal/ops/health by make generate.
 # Tried with: promtool test rules contrib/prometheus/alerts_test.yml
 # The job is called lateral; severity: critical pages, warning is for
 # the day, info is for a dashboard.

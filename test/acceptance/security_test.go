@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/discovery"
+	"lateral/internal/cluster/discovery"
 	"lateral/internal/testutil/lab"
 	"lateral/secret"
 )

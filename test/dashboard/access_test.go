@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/cli/loopback"
+	"lateral/internal/app/cli/loopback"
 	"lateral/internal/testutil/lab"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"lateral/cache"
-	"lateral/internal/cli/loopback"
-	"lateral/internal/jcs"
+	"lateral/internal/app/cli/loopback"
+	"lateral/internal/cluster/jcs"
 )
 
 var listenerHost = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.\w+\.attributes\.)TcpListenerHost=.*$`)

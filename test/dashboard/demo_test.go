@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/transfer/respclient"
 )
 
 // A terminal is a command of lateral that a user has started, with its input and the lines of its output.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/cli/loopback"
+	"lateral/internal/app/cli/loopback"
 	"lateral/internal/testutil/lab"
 	"lateral/test/interop/jdk"
 	"lateral/web"

@@ -17,8 +17,8 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf/stock"
-	"lateral/internal/ccffiles"
-	"lateral/internal/cli/loopback"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/loopback"
 	"lateral/secret"
 	"lateral/web"
 )
@@ -39,7 +39,7 @@ type live struct {
 // newLive starts both stock services on each of some hosts, of a network of
 // 127.NET.0.0/16 that other runs of this test do not have, and returns when
 // their mesh is complete. The ports are the stock ones, so no other package may use
-// NET: the scripts of internal/cli have 78.
+// NET: the scripts of internal/app/cli have 78.
 func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	t.Helper()
 	if runtime.GOOS != "linux" {

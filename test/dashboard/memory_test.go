@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"lateral/cache"
-	"lateral/internal/cli/loopback"
+	"lateral/internal/app/cli/loopback"
 	"lateral/internal/testutil/lab"
 )
 

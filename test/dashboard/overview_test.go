@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/sleep"
+	"lateral/internal/base/sleep"
 	"lateral/internal/testutil/lab"
 	"lateral/web"
 )

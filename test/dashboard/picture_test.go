@@ -25,8 +25,8 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/respclient"
-	"lateral/internal/sleep"
+	"lateral/internal/base/sleep"
+	"lateral/internal/transfer/respclient"
 )
 
 // small returns a picture of text and areas in 256 colours, which takes a third

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 	"lateral/web"
 )
 

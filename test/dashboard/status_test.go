@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/internal/respclient"
+	"lateral/internal/transfer/respclient"
 )
 
 const healthy = judged + `.startsWith("✓ Healthy")`

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/doctor"
+	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
 	"lateral/secret"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/history"
+	"lateral/internal/ops/history"
 	"lateral/internal/testutil/lab"
 	"lateral/web"
 )

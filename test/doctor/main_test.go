@@ -5,7 +5,7 @@ package doctor
 import (
 	"testing"
 
-	"lateral/internal/cli"
+	"lateral/internal/app/cli"
 	"lateral/internal/testutil/program"
 )
 

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/internal/doctor"
+	"lateral/internal/ops/doctor"
 )
 
 var rewrite = flag.Bool("update", false, "write what the doctor prints into testdata/findings.txt and docs/reference/doctor.md")

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/doctor"
+	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"lateral/internal/doctor"
+	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
 	"lateral/secret"
 )

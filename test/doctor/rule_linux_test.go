@@ -16,7 +16,7 @@ import (
 var trapsElsewhere = map[string]string{
 	"jcs-nodes": "../interop/traps_test.go", "jcs-address": "../interop/traps_test.go", "jcs-listener": "../interop/traps_test.go", "jcs-regions": "../interop/traps_test.go",
 	"members": "cluster_linux_test.go", "multicast": "cluster_linux_test.go", "tcp": "cluster_linux_test.go",
-	"services": "../../internal/cli/testdata/doctor.txtar", // no fault: it lists what was not checked
+	"services": "../../internal/app/cli/testdata/doctor.txtar", // no fault: it lists what was not checked
 	"clocks":   "cluster_linux_test.go", "mtu": "cluster_linux_test.go",
 	"exact": "../exact/cluster_test.go", "health": "health_linux_test.go", "memory": "health_linux_test.go",
 	"persistence": "persistence_linux_test.go",
@@ -29,7 +29,7 @@ var checkNames = regexp.MustCompile(`Check\{Name: "([a-z-]+)"|\{Name: "(jcs-[a-z
 // the way that the check is for.
 func TestEachCheckHasATrap(t *testing.T) {
 	var names []string
-	for _, dir := range []string{"../../internal/doctor", "../../internal/cli/doctor"} {
+	for _, dir := range []string{"../../internal/ops/doctor", "../../internal/app/cli/doctor"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		must(t, err)
 		for _, file := range files {
@@ -46,11 +46,11 @@ func TestEachCheckHasATrap(t *testing.T) {
 	if len(names) < 30 {
 		t.Fatalf("only %d checks: %q", len(names), names)
 	}
-	list, err := os.ReadFile("../../internal/doctor/doc.go")
+	list, err := os.ReadFile("../../internal/ops/doctor/doc.go")
 	must(t, err)
 	for _, name := range names {
 		if !regexp.MustCompile(`(?m)^//.*\b` + name + `\b`).Match(list) {
-			t.Errorf("internal/doctor/doc.go does not list %s", name)
+			t.Errorf("internal/ops/doctor/doc.go does not list %s", name)
 		}
 		if slices.ContainsFunc(traps, func(x trap) bool { return x.check == name }) {
 			continue

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/inspect"
+	"lateral/internal/ops/inspect"
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"

@@ -10,8 +10,8 @@
 // crashes, slow hosts and broken links of limited bandwidth. There no client of a healthy host may get an
 // error, and no stop may succeed after a loss. For long runs:
 //
-//	go test ./internal/consensus -timeout 0 -run 'Schedules|Operations' -rounds 100000
-//	LATERAL_FULL=1 go test ./internal/consensus -run TestMutants
+//	go test ./internal/regions/exact/consensus -timeout 0 -run 'Schedules|Operations' -rounds 100000
+//	LATERAL_FULL=1 go test ./internal/regions/exact/consensus -run TestMutants
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test ./test/exact -timeout 0 -run TestKillAll
 //	LATERAL_FULL=1 go test ./test/exact -v -run TestMemoryOfAJoin -join-mb 300
 //

@@ -14,7 +14,7 @@ import (
 )
 
 // engineNames lists the identifiers by which code could find out which engine a region has, with
-// the files of internal/node that may use them. The root package may use none.
+// the files of internal/app/node that may use them. The root package may use none.
 var engineNames = map[string][]string{
 	"exactEngine":  {"exact*.go", "regions.go"},
 	"groups":       {"exact*.go", "regions.go"},
@@ -32,7 +32,7 @@ func engineTests(name string, f *ast.File) (found []finding) {
 		case *ast.Ident:
 			files, restricted := engineNames[n.Name]
 			matches := func(pattern string) bool {
-				ok, _ := path.Match("internal/node/"+pattern, name)
+				ok, _ := path.Match("internal/app/node/"+pattern, name)
 				return ok
 			}
 			if restricted && !slices.ContainsFunc(files, matches) {
@@ -70,11 +70,11 @@ func TestCallersDoNotAskForTheEngine(t *testing.T) {
 	inRoot(t)
 	sources(t, func(name string, f *ast.File, fset *token.FileSet) {
 		name = filepath.ToSlash(name)
-		if dir := path.Dir(name); (dir != "." && dir != "internal/node") || strings.HasSuffix(name, "_test.go") {
+		if dir := path.Dir(name); (dir != "." && dir != "internal/app/node") || strings.HasSuffix(name, "_test.go") {
 			return
 		}
 		for _, one := range engineTests(name, f) {
-			t.Errorf("%s: %s; add a method to the interface in internal/node/engine.go", fset.Position(one.at), one.why)
+			t.Errorf("%s: %s; add a method to the interface in internal/app/node/engine.go", fset.Position(one.at), one.why)
 		}
 	})
 }
@@ -95,7 +95,7 @@ func TestEngineTestsAreFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := len(engineTests("internal/node/reads.go", f)) > 0; got != want {
+		if got := len(engineTests("internal/app/node/reads.go", f)) > 0; got != want {
 			t.Errorf("%s: found %t, want %t", statement, got, want)
 		}
 	}

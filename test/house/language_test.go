@@ -24,10 +24,10 @@ var people = regexp.MustCompile(`(?i)\b(users?|people|operators?|readers?|develo
 // people there or were written before this rule. The numbers only go down.
 var personal = map[string]int{
 	"httpsession":           1,
-	"internal/doctor":       2,
-	"internal/host":         4,
-	"internal/mesh":         2,
-	"internal/resp":         1,
+	"internal/ops/doctor":   2,
+	"internal/ops/host":     4,
+	"internal/cluster/mesh": 2,
+	"internal/redis/resp":   1,
 	"internal/testutil/sim": 23,
 	"scsstore":              1,
 	"test/clients":          1,

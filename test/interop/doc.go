@@ -8,10 +8,10 @@
 //
 //	LATERAL_FULL=1 go test ./test/interop -run Goldens -update
 //
-// has java/Capture.java write internal/jcs/testdata/golden, and javaser/testdata/Golden.java
+// has java/Capture.java write internal/cluster/jcs/testdata/golden, and javaser/testdata/Golden.java
 // its streams, anew; without -update the same tests want them to be what Java
 // sends, but for ids, times and ports. JCS 1.3.3.5 and 4, which are no
-// artifacts, are in internal/jcs/testdata/wire (its README says where from).
+// artifacts, are in internal/cluster/jcs/testdata/wire (its README says where from).
 //
 // Three measures are asked for by name, since they take the machine or minutes:
 //

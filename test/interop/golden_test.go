@@ -18,7 +18,7 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/jcs"
+	"lateral/internal/cluster/jcs"
 	"lateral/javaser"
 	"lateral/test/interop/jdk"
 )
@@ -26,13 +26,13 @@ import (
 var update = flag.Bool("update", false, "write the golden files of jcs and javaser anew, from what real Java nodes send")
 
 // TestGoldens has java/Capture.java write down what real nodes send and answer,
-// and wants what is in internal/jcs/testdata/golden, but for what differs each time.
+// and wants what is in internal/cluster/jcs/testdata/golden, but for what differs each time.
 func TestGoldens(t *testing.T) {
 	if !inside(t) {
 		return
 	}
 	each(t, func(t *testing.T, g generation) {
-		golden := filepath.Join("../../internal/jcs/testdata/golden", "jcs-"+g.name)
+		golden := filepath.Join("../../internal/cluster/jcs/testdata/golden", "jcs-"+g.name)
 		fresh := capture(t, g)
 		if *update {
 			put := exec.Command("sh", "-c", `rm -rf "$2" && mkdir -p "$2" && cp "$1"/* "$2"`, "", fresh, golden)

@@ -16,7 +16,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/jcs"
+	"lateral/internal/cluster/jcs"
 	"lateral/internal/testutil/lab"
 	"lateral/javaser"
 )

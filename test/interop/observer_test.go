@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/doctor"
-	"lateral/internal/jcs"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/ops/doctor"
 	"lateral/internal/testutil/lab"
 )
 

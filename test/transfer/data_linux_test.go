@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/respclient"
+	"lateral/internal/transfer/respclient"
 )
 
 // A writer makes random writes of every type. Many fail, as a pop of an empty list does.

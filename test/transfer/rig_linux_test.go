@@ -17,10 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/program"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/transfer/respclient"
 )
 
 const patience = time.Minute

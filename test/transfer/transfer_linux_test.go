@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/internal/respclient"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
+	"lateral/internal/transfer/respclient"
 )
 
 const caughtUp = "caught up: move"

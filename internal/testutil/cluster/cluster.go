@@ -27,7 +27,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/node"
+	"lateral/internal/app/node"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/respconn"

@@ -17,13 +17,13 @@ import (
 
 	"lateral"
 	"lateral/beacon"
-	"lateral/internal/node"
-	"lateral/internal/resp"
-	"lateral/internal/resp/keyspace"
-	"lateral/internal/service/databases"
+	"lateral/internal/app/node"
+	"lateral/internal/app/service/databases"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/vfs"
 )
 
 // A Machine is what a node runs on.

@@ -10,9 +10,9 @@ import (
 
 	"lateral"
 	"lateral/ccf"
-	"lateral/internal/invitation"
-	"lateral/internal/resp"
-	"lateral/internal/service/databases"
+	"lateral/internal/app/service/databases"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/redis/resp"
 )
 
 // Options say how a cluster differs from that of invite and join.

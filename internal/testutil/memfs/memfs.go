@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/internal/vfs"
+	"lateral/internal/storage/vfs"
 )
 
 // A Disk outlasts the processes that use it. Its methods may be called concurrently.

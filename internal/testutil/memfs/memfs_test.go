@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/vfs"
+	"lateral/internal/storage/vfs"
 )
 
 func TestHangHoldsWrites(t *testing.T) {

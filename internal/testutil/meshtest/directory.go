@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"lateral/cache"
-	"lateral/internal/mesh"
+	"lateral/internal/cluster/mesh"
 )
 
 // A Directory is a mesh.Directory of what the test and the links report.

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
-	"lateral/internal/coherence"
-	"lateral/internal/mesh"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
-	"lateral/internal/valuecodec"
 )
 
 // Frames of package mesh that a Peer may need.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/changelog"
-	"lateral/internal/mesh"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest/fake"
 )

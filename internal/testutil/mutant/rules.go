@@ -7,8 +7,8 @@
 // environment variable LATERAL_MUTANT then names the rule that is off. A rule is a paragraph:
 //
 //	rule TakeNeedsMajority: Take needs the votes of a majority.
-//	test internal/node TestTakePartitioned
-//	file internal/mesh/lease/vote.go
+//	test internal/app/node TestTakePartitioned
+//	file internal/regions/lease/vote.go
 //	  func (t *Tally) Need() int {
 //	+ if OFF {
 //	+ 	return 1
@@ -22,7 +22,7 @@
 //
 // These commands run all mutants, and one:
 //
-//	LATERAL_FULL=1 go test ./internal/testutil/sim ./internal/consensus -run '^TestMutants'
+//	LATERAL_FULL=1 go test ./internal/testutil/sim ./internal/regions/exact/consensus -run '^TestMutants'
 //	LATERAL_FULL=1 go test ./internal/testutil/sim -run TestMutants/VoteBinds
 package mutant
 

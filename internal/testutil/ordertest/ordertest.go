@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/internal/changelog"
-	"lateral/internal/order"
+	"lateral/internal/db/order"
+	"lateral/internal/storage/changelog"
 )
 
 // New returns a lone member that is not running yet. It becomes the primary after Order.SetLoaded.

@@ -7,10 +7,10 @@ import (
 	"log/slog"
 	"time"
 
-	"lateral/internal/borrow"
-	"lateral/internal/resp/command"
-	"lateral/internal/resp/keyspace"
-	"lateral/internal/resp/wire"
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
 )
 
 // A Client runs commands in a session. It is the least that a connection does: it has no

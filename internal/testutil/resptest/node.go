@@ -13,8 +13,8 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/node"
-	"lateral/internal/resp/keyspace"
+	"lateral/internal/app/node"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/testutil/memnet"
 )
 

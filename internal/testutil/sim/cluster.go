@@ -17,7 +17,7 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/node"
+	"lateral/internal/app/node"
 	"lateral/internal/testutil/memnet"
 )
 

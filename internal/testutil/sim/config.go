@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/invitation"
+	"lateral/internal/cluster/invitation"
 )
 
 // ccfText has a region of each kind; what a plan sets is filled in afterwards,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/ccf"
-	"lateral/internal/invitation"
+	"lateral/internal/cluster/invitation"
 )
 
 // Plans for the cluster that lateral invite and lateral join make. Host 1 has invited the others.

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"log/slog"
 
-	"lateral/internal/region"
-	"lateral/internal/store/collection"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/collection"
 )
 
 // A divergenceJudge reads the nodes' log for a follower that could not repeat a change. That one is refilled, so

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/order/view"
-	"lateral/internal/persist"
+	"lateral/internal/db/order/view"
+	"lateral/internal/storage/persist"
 )
 
 // Which answered writes a cluster of flavour survival has to keep. The simulator follows what each host holds in

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/internal/order/view"
+	"lateral/internal/db/order/view"
 )
 
 // A connected majority of the listed hosts that has a current copy comes to serve without an operator. Of a view

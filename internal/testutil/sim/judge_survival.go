@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/health"
+	"lateral/internal/ops/health"
 )
 
 // The sentence of lateral status on what the cluster survives is judged by making that happen.

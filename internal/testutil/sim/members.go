@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/store/collection"
+	"lateral/internal/storage/collection"
 )
 
 // Collections that several nodes write to at once. A key "c:TYPE" has that type; "c:any" is

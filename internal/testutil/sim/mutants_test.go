@@ -85,5 +85,5 @@ func firstBroken(t *testing.T, binary string, o orders) (first report, found boo
 // TestMutantsProven does the same for the rules that tests of other packages are to catch. What goes wrong without them
 // takes a coincidence that only one schedule in many thousands has, and that a test with a fixed order of events always has.
 func TestMutantsProven(t *testing.T) {
-	mutant.Run(t, func(pkg string) bool { return pkg != "internal/consensus" })
+	mutant.Run(t, func(pkg string) bool { return pkg != "internal/regions/exact/consensus" })
 }

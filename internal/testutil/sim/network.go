@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"lateral/beacon"
-	"lateral/internal/discovery"
+	"lateral/internal/cluster/discovery"
 	"lateral/internal/testutil/memnet"
 )
 

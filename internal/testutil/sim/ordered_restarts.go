@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/persist"
+	"lateral/internal/storage/persist"
 	"lateral/internal/testutil/memfs"
 )
 

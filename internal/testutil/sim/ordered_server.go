@@ -14,10 +14,10 @@ import (
 
 	"lateral"
 	"lateral/cache"
-	"lateral/internal/node"
-	"lateral/internal/order"
-	"lateral/internal/resp"
-	"lateral/internal/resp/keyspace"
+	"lateral/internal/app/node"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
 )
 

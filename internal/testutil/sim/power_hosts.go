@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"lateral/ccf"
-	"lateral/internal/persist"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
-	"lateral/internal/vfs"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/persist"
+	"lateral/internal/storage/persist"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"lateral/internal/invitation"
-	"lateral/internal/order/view"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/db/order/view"
 	"lateral/internal/testutil/memfs"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/order/view"
+	"lateral/internal/db/order/view"
 )
 
 // A survivalRun carries out a plan of flavour survival.

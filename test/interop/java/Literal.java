@@ -5,7 +5,7 @@ import java.math.BigDecimal;
 import java.util.*;
 import java.util.stream.Collectors;
 
-/** The keys and values that Capture puts, and how its index spells them. Both are known to internal/jcs/golden_test.go. */
+/** The keys and values that Capture puts, and how its index spells them. Both are known to internal/cluster/jcs/golden_test.go. */
 final class Literal {
     private Literal() {
     }

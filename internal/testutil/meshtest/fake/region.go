@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"lateral/cache"
-	"lateral/internal/coherence"
-	"lateral/internal/converge"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/converge"
 )
 
 // A Region is a minimal region. With a digest it keeps the newer version.

@@ -6,7 +6,7 @@ package main
 import (
 	"os"
 
-	"lateral/internal/cli"
+	"lateral/internal/app/cli"
 	"lateral/internal/testutil/program"
 )
 

@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package ccffiles finds the cache.ccf files of services among files and
+// directories that are named on a command line.
+package ccffiles
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+)
+
+// mainFile is the file that has jcs.default. A service reads it first.
+const mainFile = "cache.ccf"
+
+// Expand replaces each directory by its *.ccf files.
+func Expand(paths []string) ([]string, error) {
+	var out []string
+	for _, p := range paths {
+		st, err := os.Stat(p)
+		if err != nil {
+			return nil, &console.Problem{Saw: err.Error(), Do: "check the path; a directory stands for all *.ccf in it", Err: err}
+		}
+		if !st.IsDir() {
+			out = append(out, p)
+			continue
+		}
+		files := In(p)
+		if len(files) == 0 {
+			return nil, &console.Problem{Saw: "directory " + p + " has no *.ccf file", Do: "name the file, or the directory that has it"}
+		}
+		out = append(out, files...)
+	}
+	return out, nil
+}
+
+// In returns the *.ccf files of a directory, cache.ccf first.
+func In(dir string) []string {
+	entries, _ := os.ReadDir(dir) // the caller reports a directory without files
+	var files []string
+	for _, e := range entries {
+		if !e.IsDir() && strings.HasSuffix(e.Name(), ".ccf") && !strings.HasPrefix(e.Name(), ".") {
+			files = append(files, filepath.Join(dir, e.Name()))
+		}
+	}
+	slices.SortFunc(files, compareFiles)
+	return files
+}
+
+// compareFiles orders the files of a directory.
+func compareFiles(a, b string) int {
+	switch x, y := filepath.Base(a) == mainFile, filepath.Base(b) == mainFile; {
+	case x && !y:
+		return -1
+	case y && !x:
+		return 1
+	}
+	return strings.Compare(a, b)
+}
+
+// A Set is the files of one service.
+type Set struct {
+	Service string
+	Files   []string
+}
+
+// Sets groups files by service. A directory with ccf files is one service, a
+// directory of such directories is several, and a file belongs to the service
+// of its directory.
+func Sets(paths []string) ([]Set, error) {
+	var out []Set
+	add := func(name string, files ...string) {
+		i := slices.IndexFunc(out, func(s Set) bool { return s.Service == name })
+		if i < 0 {
+			out = append(out, Set{Service: name})
+			i = len(out) - 1
+		}
+		for _, f := range files {
+			if !slices.Contains(out[i].Files, f) {
+				out[i].Files = append(out[i].Files, f)
+			}
+		}
+	}
+	for _, p := range paths {
+		st, err := os.Stat(p)
+		if err != nil {
+			return nil, &console.Problem{Saw: err.Error(), Do: "check the path; a directory is a service, its *.ccf are its files", Err: err}
+		}
+		if !st.IsDir() {
+			add(dirName(filepath.Dir(p)), p)
+			continue
+		}
+		files := In(p)
+		if len(files) > 0 {
+			add(dirName(p), files...)
+		}
+		subs, _ := os.ReadDir(p)
+		for _, d := range subs {
+			if sub := In(filepath.Join(p, d.Name())); d.IsDir() && len(sub) > 0 {
+				add(d.Name(), sub...)
+				files = sub
+			}
+		}
+		if len(files) == 0 {
+			return nil, &console.Problem{Saw: "neither " + p + " nor a directory in it has a *.ccf file", Do: "name the files, or a directory such as /opt/open-xchange/etc"}
+		}
+	}
+	for _, s := range out {
+		slices.SortStableFunc(s.Files, func(a, b string) int {
+			if filepath.Dir(a) != filepath.Dir(b) {
+				return 0
+			}
+			return compareFiles(a, b)
+		})
+	}
+	return out, nil
+}
+
+func dirName(dir string) string {
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return dir
+	}
+	return filepath.Base(abs)
+}
+
+// Named parses arguments of the form NAME=FILE,FILE.
+func Named(args []string) ([]Set, error) {
+	var out []Set
+	for _, a := range args {
+		name, list, ok := strings.Cut(a, "=")
+		if !ok || name == "" || list == "" {
+			return nil, &console.Problem{Saw: fmt.Sprintf("--service %s", a), Do: "write --service NAME=FILE,FILE or --service NAME=DIR"}
+		}
+		files, err := Expand(strings.Split(list, ","))
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, Set{name, files})
+	}
+	return out, nil
+}
+
+// Properties is the flag that stands for Java's system properties.
+type Properties struct {
+	Define map[string]string `short:"D" mapsep:"none" placeholder:"NAME=VALUE" help:"Define a variable of the ccf, or override a jcs.* key, as java -D does. May be repeated."`
+}
+
+// Load reads the files of one service.
+func (p Properties) Load(files ...string) (*ccf.Config, error) {
+	return ccf.Options{Overrides: p.Define}.Load(files...)
+}
+
+// Position is the place in a file that sets an attribute of an auxiliary, or
+// that declares the auxiliary if none does.
+func Position(a ccf.Auxiliary, key string) ccf.Pos {
+	if p, ok := a.Lateral.Where[key]; ok {
+		return p
+	}
+	return a.Where
+}

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+)
+
+type acknowledgeCmd struct {
+	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
+	JSON    bool   `name:"json" help:"Print JSON."`
+	inspect.Locator
+}
+
+func (*acknowledgeCmd) Help() string {
+	return `If two hosts have both taken writes during a partition, the data of one is kept,
+and what the other has changed goes to an RDB file. All hosts show an alert
+until this command is run on one of them. It removes no file.
+
+Exit status: 0 done or nothing to acknowledge, 2 error.
+
+Examples:
+
+  lateral acknowledge
+  lateral acknowledge --json`
+}
+
+func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
+	clients, err := c.Services(c.Service)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+	defer cancel()
+	all := []cache.Partition{}
+	for _, client := range clients {
+		defer client.Close()
+		ended, err := client.Acknowledge(ctx)
+		if err != nil {
+			return err
+		}
+		all = append(all, ended...)
+	}
+	if c.JSON {
+		return s.Out.JSON(all)
+	}
+	s.Use(c.Vocabulary(ctx, c.Service))
+	if len(all) == 0 {
+		s.Out.Printf("nothing to acknowledge\n")
+	}
+	for _, p := range all {
+		s.Out.Printf("acknowledged: %s\n", console.Printable(p.Outcome()))
+	}
+	return nil
+}

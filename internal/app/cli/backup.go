@@ -1,0 +1,241 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+type backupCmd struct {
+	File               string `arg:"" optional:"" help:"File to write or replace; - is standard output. Default: a new one beside the regular backups."`
+	For                string `placeholder:"SERVER" enum:",redis6,redis7,redis7.4,redis8,valkey8,valkey9" default:"" help:"The server that is to load it: redis6, redis7, redis7.4, redis8, valkey8 or valkey9. Default: the lowest version of the format that holds the data."`
+	DropFieldLifetimes bool   `help:"Write hashes without the lifetimes of their fields."`
+	PrefixDB           int    `name:"prefix-db" placeholder:"N" help:"Database for the keys with a mapped prefix; default 0."`
+	inspect.Selector
+}
+
+func (*backupCmd) Help() string {
+	return `Writes all databases as they were at one moment, while clients go on. Redis,
+Valkey and lateral restore load the file. Only its owner can read it, and it
+replaces an older one only when it is complete. For regular backups on all hosts:
+lateral config set backup-every 1d
+
+Redis and Valkey store the lifetimes of hash fields differently. If there are
+any, the file is for Redis 7.4 or later, unless --for says otherwise.
+
+Examples:
+
+  lateral backup
+  lateral backup dump.rdb
+  lateral backup dump.rdb --for valkey9
+  lateral backup dump.rdb --for redis7 --drop-field-lifetimes`
+}
+
+var backupVersions = map[string]rdb.Version{
+	"redis6": rdb.Redis6, "redis7": rdb.Redis7, "redis7.4": rdb.Redis74, "redis8": rdb.Redis74,
+	"valkey8": rdb.Valkey8, "valkey9": rdb.Valkey9,
+}
+
+// A backupResult is what --json prints.
+type backupResult struct {
+	File  string `json:"file"`
+	Bytes int64  `json:"bytes"`
+	backup.Summary
+}
+
+func (c *backupCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.File == "-" && s.Out.Terminal {
+		return &console.Problem{Saw: "standard output is a terminal", Do: "name a file, or redirect the output"}
+	}
+	raw, err := c.DialRESP(ctx)
+	if err != nil {
+		return err
+	}
+	conn := respclient.New(raw, 0)
+	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)()
+	if c.File == "" {
+		return c.archive(ctx, conn, s)
+	}
+	result, err := c.receive(conn, s)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return errors.New("interrupted; there is no new backup")
+	case err != nil:
+		return err
+	}
+	c.announce(ctx, result)
+	out := s.Out
+	if c.File == "-" {
+		out = s.Err
+	}
+	if c.JSON {
+		return out.JSON(result)
+	}
+	for _, note := range result.Notes {
+		s.Err.Printf("note: %s\n", console.Escape(note))
+	}
+	out.Printf("wrote %s to %s (%s, RDB version %d); it loads in %s\n",
+		console.Count(result.Keys, "key"), c.File, console.Bytes(result.Bytes), result.Version, result.Version.Servers())
+	return nil
+}
+
+// archive has the service write the file, where lateral restore finds it.
+func (c *backupCmd) archive(ctx context.Context, conn *respclient.Conn, s *console.Streams) error {
+	if c.For != "" || c.DropFieldLifetimes || c.PrefixDB != 0 {
+		return &console.Problem{Saw: "--for, --drop-field-lifetimes and --prefix-db need a file", Do: "name one"}
+	}
+	answer, err := recall.Ask(conn, archive.Request{Action: archive.BackUp})
+	if err != nil && ctx.Err() != nil {
+		return errors.New("interrupted; the service completes the backup")
+	}
+	if err != nil {
+		return fmt.Errorf("no backup: %w", err)
+	}
+	var made archive.Record
+	if err := json.Unmarshal([]byte(answer), &made); err != nil {
+		return err
+	}
+	if c.JSON {
+		return s.Out.JSON(made)
+	}
+	s.Out.Printf("wrote %s to %s (%s)\nto bring it back: lateral restore %s\n", console.Count(made.Keys, "key"), made.File, console.Bytes(made.Bytes), made.Name)
+	return nil
+}
+
+// announce makes a file the last backup in the service's status. The file is good even if that fails.
+func (c *backupCmd) announce(ctx context.Context, r backupResult) {
+	raw, err := c.DialRESP(ctx)
+	if err != nil {
+		return
+	}
+	conn := respclient.New(raw, inspect.Timeout)
+	defer conn.Close()
+	made := archive.Record{Keys: r.Keys, Bytes: r.Bytes}
+	if r.File != "-" {
+		made.File, _ = filepath.Abs(r.File)
+	}
+	recall.Ask(conn, archive.Request{Action: archive.Note, Record: made})
+}
+
+func (c *backupCmd) receive(conn *respclient.Conn, s *console.Streams) (r backupResult, err error) {
+	options, _ := json.Marshal(backup.Options{Version: backupVersions[c.For], DropFieldLifetimes: c.DropFieldLifetimes, PrefixDatabase: c.PrefixDB})
+	reply, err := conn.Do("LATERAL.BACKUP", string(options))
+	if err != nil {
+		problem := &console.Problem{Saw: "no backup: " + strings.TrimPrefix(err.Error(), "ERR "), Err: err}
+		if strings.HasSuffix(err.Error(), rdb.ErrFieldLifetimes.Error()) {
+			problem.Do = "choose --for redis7.4 or --for valkey9, or add --drop-field-lifetimes"
+		}
+		return r, problem
+	}
+	r.File = c.File
+	if err := json.Unmarshal([]byte(reply.Text), &r.Summary); err != nil {
+		return r, err
+	}
+	meter := newMeter(s.Err)
+	defer meter.End()
+	write := func(to io.Writer) error { return r.copyChecked(to, conn, meter) }
+	if c.File == "-" {
+		err = write(s.Out)
+	} else {
+		err = replaceFile(c.File, write)
+	}
+	return r, err
+}
+
+// replaceFile is backup.WriteFile, which must not take the place of a device or a pipe.
+func replaceFile(path string, write func(io.Writer) error) error {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return &console.Problem{Saw: path + " is not a regular file", Do: "name a file, or - for standard output"}
+	}
+	err := backup.WriteFile(path, write)
+	failed, ok := errors.AsType[*fs.PathError](err)
+	if !ok || failed.Op != "open" {
+		return err
+	}
+	dir := filepath.Dir(path) // the error names a temporary file in it
+	if errors.Is(err, fs.ErrNotExist) {
+		return &console.Problem{Saw: "no backup: there is no directory " + dir, Do: "make it, or name a file elsewhere", Err: err}
+	}
+	return &console.Problem{Saw: fmt.Sprintf("no backup: directory %s: %v", dir, failed.Err), Do: "name a file elsewhere", Err: err}
+}
+
+// copyChecked copies a file, and decodes it on the way: a backup that does not load is found out now.
+func (r *backupResult) copyChecked(to io.Writer, from io.Reader, meter *meter) error {
+	copied := &checkedWriter{Writer: to}
+	file := rdb.NewReader(io.TeeReader(from, copied))
+	for keys := 0; ; keys++ {
+		err := file.Skip()
+		r.Bytes = file.Offset()
+		switch {
+		case copied.err != nil:
+			return copied.err
+		case err == io.EOF && keys == r.Keys:
+			return nil
+		case err != nil:
+			return fmt.Errorf("the backup has %d of %d keys: %w", keys, r.Keys, err)
+		case meter.due():
+			meter.Say(fmt.Sprintf("writing: %d of %d keys, %s", keys, r.Keys, console.Bytes(r.Bytes)))
+		}
+	}
+}
+
+// A checkedWriter keeps its first error, which a reader that has got enough bytes would drop.
+type checkedWriter struct {
+	io.Writer
+	err error
+}
+
+func (w *checkedWriter) Write(b []byte) (n int, err error) {
+	if w.err == nil {
+		n, w.err = w.Writer.Write(b)
+	}
+	return n, w.err
+}
+
+// A meter is a Progress that does not flood a log.
+type meter struct {
+	console.Progress
+	shown time.Time
+}
+
+func newMeter(s *console.Screen) *meter {
+	return &meter{Progress: console.Progress{Screen: s}, shown: time.Now()}
+}
+
+// due reports whether it is time for another line.
+func (m *meter) due() bool {
+	interval := 5 * time.Second
+	if m.Terminal {
+		interval = 100 * time.Millisecond
+	}
+	if time.Since(m.shown) < interval {
+		return false
+	}
+	m.shown = time.Now()
+	return true
+}
+
+// announce prints a line that stays.
+func (m *meter) announce(text string) {
+	m.End()
+	m.Progress = console.Progress{Screen: m.Screen}
+	m.Printf("%s\n", console.Escape(text))
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package bench measures a cluster: throughput, propagation, recovery, and what
+// a failure loses.
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/app/console"
+)
+
+func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
+	if err := c.check(); err != nil {
+		return err
+	}
+	var page *os.File // created first, so that no measurement is lost if that fails
+	if c.HTML != "" {
+		if page, err = os.Create(c.HTML); err != nil {
+			return &console.Problem{Saw: "--html: " + err.Error(), Do: "name a file in an existing directory", Err: err}
+		}
+		defer func() { err = errors.Join(err, page.Close()) }()
+	}
+	runtime.LockOSThread() // the kernel kills child processes when the thread that started them ends
+	b := &measurement{Cmd: c, p: &console.Progress{Screen: s.Err}}
+	b.cluster, err = c.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.cluster.close()) }()
+	b.report = report{Machine: machine(), Began: time.Now().UTC().Truncate(time.Second), Own: c.Region == "", Region: b.cluster.region, Mode: b.cluster.mode.String(),
+		Size: c.Size, Keys: c.Keys, Writers: c.Writers, OK: true}
+	for _, m := range b.cluster.members {
+		b.report.Services = append(b.report.Services, m.Service)
+	}
+	if err := b.all(ctx); err != nil {
+		return err
+	}
+	if page != nil {
+		if _, err := page.WriteString(b.report.page()); err != nil {
+			return err
+		}
+	}
+	if c.JSON {
+		err = s.Out.JSON(b.report)
+	} else {
+		printReport(s.Out, &b.report)
+	}
+	if err == nil && !b.report.OK {
+		return console.No
+	}
+	return err
+}
+
+// all runs the parts until ctx ends.
+func (b *measurement) all(ctx context.Context) error {
+	defer b.p.End()
+	runs := map[string]func(context.Context) error{"throughput": b.throughput, "propagation": b.propagation, "recovery": b.recovery, "failover": b.failover}
+	for _, part := range parts {
+		switch {
+		case len(b.Part) > 0 && !slices.Contains(b.Part, part):
+			continue
+		case b.Region != "" && kills(part):
+			b.report.Left = append(b.report.Left, part+": it kills a service, and bench did not start these")
+			continue
+		case len(b.cluster.members) < 2 && part != "throughput":
+			b.report.Left = append(b.report.Left, part+": no other service of this host has the region")
+			continue
+		}
+		err := runs[part](ctx)
+		if ctx.Err() != nil {
+			b.report.Interrupted, b.report.OK = true, false
+			b.report.Left = append(b.report.Left, "what follows "+part+", and the rest of it: interrupted")
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", part, err)
+		}
+	}
+	return nil
+}
+
+// machine describes the hardware and its load: results mean nothing without
+// them.
+func machine() string {
+	cpu := "?"
+	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
+		for line := range strings.Lines(string(text)) {
+			if name, v, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
+				cpu = strings.TrimSpace(v)
+				break
+			}
+		}
+	}
+	load := ""
+	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
+		load = ", load " + strings.Fields(string(text))[0] + " before"
+	}
+	return fmt.Sprintf("%s, %d cores, %s/%s%s", cpu, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, load)
+}

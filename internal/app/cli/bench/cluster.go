@@ -1,0 +1,238 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/console"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+// A cluster is the services that are measured. All have the region, and writes
+// go to the first.
+type cluster struct {
+	region  string
+	mode    coherence.Mode
+	prefix  string // of all keys; it ends in ':', so that one removal covers all
+	members []*web.Client
+	procs   []*loopback.Proc // of the members, if they were started here
+	dir     string
+}
+
+// setupTimeout bounds each phase that is not measured: start, preparation,
+// cleanup.
+const setupTimeout = 30 * time.Second
+
+func (c *Cmd) open(ctx context.Context) (*cluster, error) {
+	if c.Region != "" {
+		return c.running(ctx)
+	}
+	return c.own(ctx)
+}
+
+// running finds the services of this host that have the region.
+func (c *Cmd) running(ctx context.Context) (*cluster, error) {
+	cs, err := c.Services("")
+	if err != nil {
+		return nil, err
+	}
+	b := &cluster{region: c.Region, prefix: "lateral-bench-" + strconv.Itoa(os.Getpid()) + ":"}
+	for _, h := range inspect.Ask(ctx, cs) {
+		if h.Err != nil {
+			return nil, h.Err
+		}
+		for _, r := range h.Status.Regions {
+			if r.Region != c.Region {
+				continue
+			}
+			b.mode = coherence.Mode(r.Mode)
+			b.members = append(b.members, h.Client)
+			if h.Client.Service == c.Service { // writes go to the first
+				last := len(b.members) - 1
+				b.members[0], b.members[last] = b.members[last], b.members[0]
+			}
+		}
+	}
+	if len(b.members) == 0 {
+		return nil, &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions; without --region a cluster is started"}
+	}
+	if c.Service != "" && b.members[0].Service != c.Service {
+		return nil, &console.Problem{Saw: fmt.Sprintf("service %s has no region %s, or does not run", c.Service, c.Region), Do: "choose one of: " + inspect.Names(b.members)}
+	}
+	return b, nil
+}
+
+// own starts a cluster with a name of its own, so that no other service joins
+// it.
+func (c *Cmd) own(ctx context.Context) (b *cluster, err error) {
+	b = &cluster{region: "Bench", mode: coherence.Replicate, prefix: "bench:"}
+	if b.dir, err = os.MkdirTemp(loopback.ShortTemp(), "lateral-bench-"); err != nil {
+		return nil, err
+	}
+	made := b
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, made.close())
+		}
+	}()
+	ports, err := freePorts(c.Nodes)
+	if err != nil {
+		return nil, err
+	}
+	host := &loopback.Host{Name: "bench", Dir: b.dir, Runtime: b.dir}
+	for i, port := range ports {
+		p := &loopback.Proc{Host: host, Service: "node" + strconv.Itoa(i+1)}
+		dir := filepath.Join(b.dir, p.Service)
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			return nil, err
+		}
+		if err := os.WriteFile(filepath.Join(dir, "cache.ccf"), []byte(clusterFile(filepath.Base(b.dir), port, 2*c.Keys)), 0o600); err != nil {
+			return nil, err
+		}
+		b.procs, b.members = append(b.procs, p), append(b.members, p.Client())
+		if err := p.Start(); err != nil {
+			return nil, err
+		}
+	}
+	return b, b.complete(ctx)
+}
+
+// clusterFile is the cache.ccf of a service. The region has room for the keys
+// of all parts.
+func clusterFile(cluster string, port, room int) string {
+	const a = "jcs.auxiliary.LTCP.attributes"
+	return fmt.Sprintf(`jcs.default=
+jcs.region.Bench=LTCP
+jcs.region.Bench.cacheattributes.MaxObjects=%d
+jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
+%[2]s=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
+%[2]s.TcpListenerPort=%[5]d
+%[2]s.TcpListenerHost=127.0.0.1
+%[2]s.UdpDiscoveryAddr=224.0.0.1
+%[2]s.UdpDiscoveryPort=16783
+%[2]s.UdpDiscoveryEnabled=true
+%[2]s.Interface=%[3]s
+%[2]s.ClusterName=%[4]s
+`, max(room, 100_000)+1_000_000, a, loopback.LoopbackName(), cluster, port)
+}
+
+// freePorts finds unused ports. They are fixed, so a service that was killed
+// comes back with its address.
+func freePorts(n int) (ports []int, err error) {
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+	}
+	return ports, nil
+}
+
+// complete waits until the mesh is complete.
+func (b *cluster) complete(ctx context.Context) error {
+	var r *inspect.Report
+	t, ok := loopback.Until(ctx, setupTimeout, 5*time.Millisecond, func() bool {
+		r = inspect.Survey(ctx, b.members, len(b.members))
+		return r.Complete && r.AllReady() && len(r.Services) == len(b.members) || b.ended() != ""
+	})
+	if ctx.Err() != nil {
+		return &console.Problem{Saw: "interrupted before the cluster was complete: nothing was measured", Err: ctx.Err()}
+	}
+	if gone := b.ended(); gone != "" {
+		return &console.Problem{Saw: gone, Do: "run lateral run with its cache.ccf for details; lateral doctor checks this machine"}
+	}
+	if !ok {
+		return &console.Problem{Saw: fmt.Sprintf("the cluster was not complete after %s: %s", loopback.Round(t), r.Summary()), Do: "lateral doctor checks this machine"}
+	}
+	return nil
+}
+
+// ended describes a process that has ended by itself, or returns "".
+func (b *cluster) ended() string {
+	for _, p := range b.procs {
+		if p.Cmd != nil && !p.Running() {
+			return p.Name() + " has ended:\n" + p.Tail()
+		}
+	}
+	return ""
+}
+
+// key returns a key that no application uses.
+func (b *cluster) key(kind string, i int) string {
+	return b.prefix + kind + strconv.Itoa(i)
+}
+
+// put stores a value at a member. In a region that invalidates it is an update,
+// which removes the value elsewhere.
+func (b *cluster) put(ctx context.Context, at *web.Client, key, value string, acks cache.Acks) error {
+	op := cache.Put
+	if b.mode.Invalidated() {
+		op = cache.Update
+	}
+	_, err := at.Do(ctx, cache.Command{Op: op, Region: b.region, Key: key, Value: cache.Value{Bytes: value}, Acks: acks})
+	return err
+}
+
+// hold stores a value in the memory of one member, for later invalidation.
+func (b *cluster) hold(ctx context.Context, at *web.Client, key, value string) error {
+	_, err := at.Do(ctx, cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: b.region, Key: key, Value: cache.Value{Bytes: value}})
+	return err
+}
+
+// held returns the value in the memory of a member, or "".
+func (b *cluster) held(ctx context.Context, at *web.Client, key string) (string, error) {
+	rep, err := at.Do(ctx, cache.Command{Op: cache.Get, Origin: cache.LocalOnly, Region: b.region, Key: key})
+	return rep.Element.Value.Bytes, err
+}
+
+// arrived reports whether a put has reached a member.
+func (b *cluster) arrived(ctx context.Context, at *web.Client, key, value string) (bool, error) {
+	is, err := b.held(ctx, at, key)
+	if b.mode.Invalidated() {
+		return is == "", err
+	}
+	return is == value, err
+}
+
+// close removes the keys from running services, or ends the processes that were
+// started.
+func (b *cluster) close() error {
+	if len(b.procs) == 0 && len(b.members) > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), setupTimeout)
+		defer cancel()
+		_, err := b.members[0].Do(ctx, cache.Command{Op: cache.Remove, Region: b.region, Key: b.prefix})
+		if err != nil {
+			err = &console.Problem{Saw: "the benchmark's keys could not be removed: " + err.Error(), Do: fmt.Sprintf("lateral rm %s %s", b.region, b.prefix), Err: err}
+		}
+		return err
+	}
+	for _, p := range b.procs {
+		if p.Running() {
+			p.Kill() // a shutdown would take time to hand elements over
+		}
+	}
+	for _, m := range b.members {
+		m.Close()
+	}
+	return os.RemoveAll(b.dir)
+}
+
+// padded fills a value up to its size.
+func padded(head string, size int) string {
+	return head + " " + strings.Repeat("x", max(0, size-len(head)-1))
+}

@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/console"
+	"lateral/web"
+)
+
+// A measurement is a run of the command.
+type measurement struct {
+	*Cmd
+	cluster *cluster
+	p       *console.Progress
+	report  report
+}
+
+// say shows progress on a terminal.
+func (b *measurement) say(format string, args ...any) {
+	if b.p.Terminal {
+		b.p.Say(fmt.Sprintf(format, args...))
+	}
+}
+
+type lastPut struct{ key, value string }
+
+// rateSlices is the number of points in the plot of a rate.
+const rateSlices = 50
+
+func (b *measurement) throughput(ctx context.Context) error {
+	c, writer := b.cluster, b.cluster.members[0]
+	run := &throughputRun{SliceTime: b.Duration.Seconds() / rateSlices}
+	counts := make([]atomic.Int64, rateSlices)
+	last := make([]map[string]string, b.Writers) // of each writer: keys with their last values
+	final := make([]lastPut, b.Writers)
+	began := time.Now()
+	end, cancel := context.WithDeadline(ctx, began.Add(b.Duration))
+	defer cancel()
+	errs := make([]error, b.Writers)
+	var puts atomic.Int64
+	var wg sync.WaitGroup
+	for w := range b.Writers {
+		last[w] = map[string]string{}
+		wg.Go(func() {
+			for i := w; end.Err() == nil; i += b.Writers {
+				// A key has one writer: of two values the later put is the last.
+				key, value := c.key("t", i%b.Writers+b.Writers*((i/b.Writers)%max(1, b.Keys/b.Writers))), padded(strconv.Itoa(i), b.Size)
+				if err := c.put(ctx, writer, key, value, cache.NoAcks); err != nil {
+					errs[w] = err
+					cancel() // stops the other writers
+					return
+				}
+				last[w][key], final[w] = value, lastPut{key, value}
+				puts.Add(1)
+				counts[min(int(float64(time.Since(began))/float64(b.Duration)*rateSlices), rateSlices-1)].Add(1)
+			}
+		})
+	}
+	b.watch(end, func() {
+		b.say("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
+	})
+	wg.Wait()
+	final = slices.DeleteFunc(final, func(p lastPut) bool { return p.key == "" }) // writers without a put
+	run.Puts, run.Seconds = int(puts.Load()), time.Since(began).Seconds()
+	run.Rate = float64(run.Puts) / run.Seconds
+	for i := range counts {
+		run.PerSlice = append(run.PerSlice, float64(counts[i].Load())/run.SliceTime)
+	}
+	b.report.Throughput = run
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	// Changes of a service arrive in order, so the last put of each writer is enough.
+	giveUp := time.Now().Add(setupTimeout)
+	for _, peer := range b.cluster.members[1:] {
+		for w := range final {
+			if _, err := b.await(ctx, peer, final[w].key, final[w].value, giveUp); err != nil {
+				return err
+			}
+		}
+	}
+	all := time.Since(began)
+	if err := b.compare(ctx, run, last); err != nil {
+		return err
+	}
+	if run.Lost == 0 {
+		run.Arrived, run.Behind = float64(run.Puts)/all.Seconds(), all.Seconds()-run.Seconds
+	}
+	b.report.OK = b.report.OK && run.Lost == 0
+	return nil
+}
+
+// compare looks for the last value of every key at each other service.
+func (b *measurement) compare(ctx context.Context, run *throughputRun, last []map[string]string) error {
+	var lost, seen atomic.Int64
+	errs := make([]error, len(last))
+	for _, m := range last {
+		run.Keys += len(m)
+	}
+	var wg sync.WaitGroup
+	for w, m := range last {
+		wg.Go(func() {
+			for key, value := range m {
+				for _, peer := range b.cluster.members[1:] {
+					ok, err := b.cluster.arrived(ctx, peer, key, value)
+					if err != nil {
+						errs[w] = err
+						return
+					}
+					if !ok {
+						lost.Add(1)
+						break
+					}
+				}
+				seen.Add(1)
+			}
+		})
+	}
+	done, cancel := context.WithCancel(ctx)
+	go func() { wg.Wait(); cancel() }()
+	b.watch(done, func() { b.say("throughput: %d of %d keys compared", seen.Load(), run.Keys) })
+	wg.Wait()
+	run.Lost = int(lost.Load())
+	return errors.Join(errs...)
+}
+
+// await polls a member until a put has reached it. It returns false if that has
+// not happened by the time giveUp.
+func (b *measurement) await(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
+	for {
+		ok, err := b.cluster.arrived(ctx, at, key, value)
+		if ok || err != nil || time.Now().After(giveUp) {
+			return ok, err
+		}
+		time.Sleep(50 * time.Microsecond)
+	}
+}
+
+// watch calls show ten times per second until the context ends.
+func (b *measurement) watch(ctx context.Context, show func()) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			show()
+		}
+	}
+}
+
+func (b *measurement) propagation(ctx context.Context) error {
+	c, writer, peers := b.cluster, b.cluster.members[0], b.cluster.members[1:]
+	run := &propagationRun{Rate: b.Rate, Peers: len(peers)}
+	b.report.Propagation = run
+	var put, first, all []time.Duration
+	defer func() { run.Put, run.First, run.All = percentilesOf(put), percentilesOf(first), percentilesOf(all) }()
+	until := time.Now().Add(b.Duration)
+	next := time.Now()
+	for i := 0; time.Now().Before(until); i++ {
+		key, value := c.key("p", i%b.Keys), padded("p"+strconv.Itoa(i), b.Size)
+		if c.mode.Invalidated() {
+			for _, p := range peers {
+				if err := c.hold(ctx, p, key, "old"); err != nil {
+					return err
+				}
+			}
+		}
+		next = next.Add(time.Second / time.Duration(b.Rate))
+		time.Sleep(time.Until(next)) // a late put does not shorten the pause before the next
+		seen, returned, err := b.travel(ctx, writer, peers, key, value)
+		if err != nil {
+			return err
+		}
+		if len(seen) < len(peers) {
+			run.Late++
+			b.report.OK = false
+			continue
+		}
+		put, first, all = append(put, returned), append(first, seen[0]), append(all, seen[len(seen)-1])
+		if i%20 == 0 {
+			b.say("propagation: %d puts, %s left", i+1, time.Until(until).Round(100*time.Millisecond))
+		}
+	}
+	return nil
+}
+
+// travel puts once. It returns the times after which each other service had the
+// value, in ascending order, and the duration of the put.
+func (b *measurement) travel(ctx context.Context, writer *web.Client, peers []*web.Client, key, value string) (seen []time.Duration, returned time.Duration, err error) {
+	began := time.Now()
+	at, errs := make([]time.Duration, len(peers)), make([]error, len(peers))
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		wg.Go(func() {
+			ok, err := b.await(ctx, p, key, value, began.Add(loopback.ReachTimeout))
+			if errs[i] = err; ok {
+				at[i] = time.Since(began)
+			}
+		})
+	}
+	err = b.cluster.put(ctx, writer, key, value, cache.NoAcks)
+	returned = time.Since(began)
+	wg.Wait()
+	for _, d := range at {
+		if d > 0 {
+			seen = append(seen, d)
+		}
+	}
+	slices.Sort(seen)
+	return seen, returned, errors.Join(err, errors.Join(errs...))
+}

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package cli is the command line of lateral: a file for each command, with its
+// help and examples, or for several commands on one topic. Commands ask running
+// services by their sockets (internal/ops/inspect) and print with internal/app/console.
+//
+// The exit status of a command is 0 for yes, 1 for no (a mesh is incomplete, a
+// key is missing, there are warnings), and 2 if it could not be carried out.
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"lateral/internal/app/cli/bench"
+	"lateral/internal/app/cli/demo"
+	"lateral/internal/app/cli/doctor"
+	"lateral/internal/app/console"
+)
+
+// A command has no subcommands. Its fields hold its flags and arguments when Run is called.
+type command interface {
+	Run(context.Context, *console.Streams) error
+}
+
+// commands is the command line. The order is that of the help.
+type commands struct {
+	Run    runCmd    `cmd:"" group:"start" help:"Run the server of this host, in the foreground."`
+	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
+	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
+	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its server."`
+	Stop   stopCmd   `cmd:"" group:"start" help:"Stop the server of this host, and wait until it has ended."`
+	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
+	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
+
+	Status    statusCmd    `cmd:"" group:"watch" help:"Show hosts, databases and problems; its exit status is the one to monitor."`
+	Dashboard dashboardCmd `cmd:"" group:"watch" help:"Serve the dashboard on a loopback port, and print its address."`
+	Top       topCmd       `cmd:"" group:"watch" help:"Show regions and links, refreshed continuously."`
+	Stats     statsCmd     `cmd:"" group:"watch" help:"Show regions and endpoints: sizes, hits, lag."`
+	Mesh      meshCmd      `cmd:"" group:"watch" help:"Show every link of every service on this host, and what is missing."`
+	Ready     readyCmd     `cmd:"" group:"watch" help:"Check whether local services are ready for traffic."`
+	Verify    verifyCmd    `cmd:"" group:"watch" help:"Compare the replicas of regions on all nodes."`
+	Why       whyCmd       `cmd:"" group:"watch" help:"Explain the state of a key on every node."`
+
+	Backup  backupCmd  `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
+	Restore restoreCmd `cmd:"" group:"data" help:"List backups and flushed data, or bring one back."`
+	Import  importCmd  `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
+	Get     getCmd     `cmd:"" group:"data" help:"Print the value of a key."`
+	Put     putCmd     `cmd:"" group:"data" help:"Store a value."`
+	Rm      rmCmd      `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
+	Keys    keysCmd    `cmd:"" group:"data" help:"List the keys of a database or region."`
+	Take    takeCmd    `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
+	Touch   touchCmd   `cmd:"" group:"data" help:"Reset the idle time of a key."`
+	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a database or region."`
+
+	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
+	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings."`
+	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
+	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
+	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
+	Takeover takeoverCmd `cmd:"" group:"operate" help:"Let this host go on without the missing ones."`
+	Forget   forgetCmd   `cmd:"" group:"operate" help:"List missing hosts and peers, or remove one from the cluster."`
+	Recover  recoverCmd  `cmd:"" group:"operate" help:"Let an exact region go on after the loss of its majority."`
+	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
+	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
+
+	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"End the alert about writes that were given up after a partition."`
+
+	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
+	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for the completion script."`
+	Man        manCmd        `cmd:"" group:"other" help:"Print the manual page."`
+	Version    versionCmd    `cmd:"" group:"other" help:"Print the version."`
+}
+
+// newParser returns the parser of the command line, from which help, manual
+// page and completion are made, too.
+func newParser(cli *commands) *kong.Kong {
+	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(printHelp),
+		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}))
+	declareVariables(parser)
+	return parser
+}
+
+const (
+	tagline     = "Lateral is one Redis for all your hosts, with no server in the middle."
+	description = `lateral run serves Redis clients at 127.0.0.1:6379, and lateral invite adds a host. It also runs the
+cluster of a cache.ccf (JCS). To see one at work: lateral demo --redis`
+)
+
+var commandGroups = kong.Groups{
+	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Configure and repair:", "other": "Other:",
+}
+
+// printHelp begins the help of the program with what it is.
+func printHelp(options kong.HelpOptions, c *kong.Context) error {
+	if c.Selected() == nil {
+		fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
+	}
+	return kong.DefaultHelpPrinter(options, c)
+}
+
+// everydayCommands are all that a cluster of Redis databases needs. A problem names any other that mends it.
+var everydayCommands = []string{"run", "invite", "join", "leave", "stop", "status", "dashboard", "backup", "restore", "import", "config", "remove"}
+
+// printShortHelp lists the everydayCommands.
+func printShortHelp(s *console.Screen, parser *kong.Kong) {
+	s.Printf("%s\n\nUsage: lateral <command>\n\n%s\n\n", tagline, description)
+	t := &console.Table{}
+	for _, command := range parser.Model.Children {
+		if slices.Contains(everydayCommands, command.Name) {
+			t.Add(command.Name, command.Help)
+		}
+	}
+	s.Table("  ", t)
+	s.Printf("\n\"lateral <command> --help\" explains a command, and \"lateral help --all\" lists all of them.\n")
+}
+
+// Main carries out the command line of this process and returns its exit
+// status. now is the clock of lateral run; nil is that of the machine.
+func Main(now func() time.Time) int {
+	var cli commands
+	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
+	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
+	parser, args := newParser(&cli), os.Args[1:]
+	switch strings.Join(normalize(args), " ") {
+	case "":
+		printShortHelp(s.Out, parser)
+		return 2
+	case "--help", "-h":
+		printShortHelp(s.Out, parser)
+		return 0
+	case "--all --help", "--help --all", "all --help":
+		args = []string{"--help"}
+	}
+	line, err := parseLine(parser, args, os.Getenv)
+	if err != nil {
+		s.Err.Problem(usage(line, err))
+		return 2
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err = line.Selected().Target.Addr().Interface().(command).Run(ctx, &s)
+	stop()
+	return s.Finish(err)
+}

@@ -1,0 +1,291 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+)
+
+type completionCmd struct {
+	Shell string `arg:"" enum:"bash,zsh,fish" help:"bash, zsh or fish."`
+}
+
+func (*completionCmd) Help() string {
+	return `The script completes commands, flags, their values, and the names of local
+services and regions. The .deb and .rpm packages install it for all users.
+
+Examples:
+
+  lateral completion bash > /etc/bash_completion.d/lateral
+  lateral completion zsh > "${fpath[1]}/_lateral"
+  lateral completion fish > ~/.config/fish/completions/lateral.fish`
+}
+
+func (c *completionCmd) Run(_ context.Context, s *console.Streams) error {
+	s.Out.Printf("%s", scripts[c.Shell])
+	return nil
+}
+
+// scripts pass the words typed so far to lateral complete, so no script
+// contains a copy of the command table. Each line of the answer is a candidate,
+// a tab and its meaning; the line ":files" asks the shell for file names.
+// A generator of static scripts such as king would need a shell command in a tag
+// for every value that running services supply, such as the names of regions.
+var scripts = map[string]string{
+	// bash splits --flag=value into three words, and replaces only the last one by a
+	// candidate; lateral complete takes that into account.
+	"bash": `# bash completion for lateral
+_lateral() {
+	local cur=${COMP_WORDS[COMP_CWORD]} line
+	COMPREPLY=()
+	[[ $cur == = ]] && cur=
+	while IFS= read -r line; do
+		if [[ $line == :files ]]; then
+			compopt -o filenames 2>/dev/null
+			while IFS= read -r line; do COMPREPLY+=("$line"); done < <(compgen -f -- "$cur")
+		else
+			COMPREPLY+=("${line%%$'\t'*}")
+		fi
+	done < <("${COMP_WORDS[0]}" complete -- "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+	[[ ${#COMPREPLY[@]} == 1 && ${COMPREPLY[0]} == --*= ]] && compopt -o nospace 2>/dev/null
+	return 0
+}
+complete -F _lateral lateral
+`,
+	"zsh": `#compdef lateral
+_lateral() {
+	local line word
+	local -a told stay
+	for line in "${(@f)$("${words[1]}" complete -- "${(@)words[2,CURRENT]}" 2>/dev/null)}"; do
+		word=${line%%$'\t'*}
+		case $line in
+		'') ;;
+		:files) _files ;;
+		--*=$'\t'*) stay+=("${word//:/\\:}:${line#*$'\t'}") ;;
+		*) told+=("${word//:/\\:}:${line#*$'\t'}") ;;
+		esac
+	done
+	(( ${#told} )) && _describe lateral told
+	(( ${#stay} )) && _describe lateral stay -S ''
+	return 0
+}
+if [[ $funcstack[1] == _lateral ]]; then _lateral "$@"; else compdef _lateral lateral; fi
+`,
+	"fish": `# fish completion for lateral
+function __lateral_complete
+	set -l words (commandline -opc) (commandline -ct)
+	for line in ($words[1] complete -- $words[2..] 2>/dev/null)
+		if test "$line" = :files
+			__fish_complete_path (string replace -r '^--[^=]*=' '' -- $words[-1])
+		else
+			echo $line
+		end
+	end
+end
+complete -c lateral -f -a '(__lateral_complete)'
+`,
+}
+
+// completeCmd is called by the scripts. The help does not list it.
+type completeCmd struct {
+	Words []string `arg:"" optional:""`
+	inspect.Locator
+}
+
+// completeWait bounds requests to services while a user waits for the
+// completion.
+const completeWait = time.Second
+
+func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
+	words := c.Words
+	if len(words) == 0 {
+		words = []string{""}
+	}
+	t := &typed{node: newParser(&commands{}).Model.Node, words: words, here: func() ([]string, []string) { return c.here(ctx, words) }}
+	for _, o := range t.offers() {
+		s.Out.Printf("%s\n", o)
+	}
+	return nil
+}
+
+// here returns the names of the services and regions of this host.
+func (c *completeCmd) here(ctx context.Context, words []string) (services, regions []string) {
+	p := c.Locator
+	for i, w := range words {
+		if dir, ok := strings.CutPrefix(w, "--runtime-dir="); ok {
+			p.RuntimeDir = dir
+		} else if w == "--runtime-dir" && i+1 < len(words) {
+			p.RuntimeDir = words[i+1]
+		}
+	}
+	cs, err := p.Services("")
+	if err != nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, completeWait)
+	defer cancel()
+	for _, h := range inspect.Ask(ctx, cs) {
+		h.Client.Close()
+		services = append(services, h.Client.Service)
+		vocabulary := health.VocabularyOf(h.Status)
+		for _, r := range h.Status.Regions {
+			regions = append(regions, vocabulary.Text(r.Region))
+		}
+	}
+	slices.Sort(regions)
+	return services, slices.Compact(regions)
+}
+
+// offer is a candidate with its meaning, as scripts read it.
+func offer(word, meaning string) string {
+	return fmt.Sprintf("%s\t%s", word, strings.ReplaceAll(meaning, "\n", " "))
+}
+
+// typed is an incomplete command line: the words behind the program's name. The
+// last one, which may be empty, is to be completed.
+type typed struct {
+	node  *kong.Node // the command parsed so far
+	words []string
+	here  func() (services, regions []string)
+
+	flag *kong.Flag // its value comes next
+	args int        // number of arguments so far
+}
+
+// offers returns the answer to a script; see scripts.
+func (t *typed) offers() []string {
+	last := t.words[len(t.words)-1]
+	for _, w := range t.words[:len(t.words)-1] {
+		if !t.step(w) {
+			return nil
+		}
+	}
+	name, value, assigned := strings.Cut(last, "=")
+	switch {
+	case t.flag != nil:
+		return t.values(t.flag.Value, "", strings.TrimPrefix(last, "=")) // bash: "=" is a word
+	case strings.HasPrefix(last, "--") && assigned:
+		if f := t.find(name); f != nil && !f.IsBool() {
+			return t.values(f.Value, name+"=", value)
+		}
+		return nil
+	case strings.HasPrefix(last, "-"):
+		return t.flags(last)
+	case len(t.node.Children) > 0:
+		return t.commands(last)
+	case len(t.node.Positional) == 0:
+		return nil
+	}
+	i := min(t.args, len(t.node.Positional)-1)
+	if p := t.node.Positional[i]; i == t.args || p.IsCumulative() {
+		return t.values(p, "", last)
+	}
+	return nil
+}
+
+// step parses a complete word, and reports whether it is valid.
+func (t *typed) step(w string) bool {
+	switch {
+	case t.flag != nil:
+		if w != "=" {
+			t.flag = nil
+		}
+	case strings.HasPrefix(w, "-") && w != "-":
+		name, _, assigned := strings.Cut(w, "=")
+		f := t.find(name)
+		if f == nil {
+			return false
+		}
+		if !assigned && !f.IsBool() {
+			t.flag = f
+		}
+	case len(t.node.Children) > 0:
+		for _, c := range t.node.Children {
+			if c.Name == w {
+				t.node = c
+				return true
+			}
+		}
+		return false
+	default:
+		t.args++
+	}
+	return true
+}
+
+// known returns the flags of the command and of its parents.
+func (t *typed) known() (out []*kong.Flag) {
+	for _, group := range t.node.AllFlags(true) {
+		out = append(out, group...)
+	}
+	return out
+}
+
+func (t *typed) find(name string) *kong.Flag {
+	for _, f := range t.known() {
+		if "--"+f.Name == name || f.Short != 0 && "-"+string(f.Short) == name {
+			return f
+		}
+	}
+	return nil
+}
+
+func (t *typed) flags(start string) (out []string) {
+	for _, f := range t.known() {
+		name := "--" + f.Name
+		given := slices.ContainsFunc(t.words[:len(t.words)-1], func(w string) bool { return w == name || strings.HasPrefix(w, name+"=") })
+		if given && !f.IsCumulative() || !strings.HasPrefix(name, start) {
+			continue
+		}
+		if !f.IsBool() {
+			name += "="
+		}
+		out = append(out, offer(name, f.Help))
+	}
+	return out
+}
+
+func (t *typed) commands(start string) (out []string) {
+	for _, c := range t.node.Children {
+		if !c.Hidden && strings.HasPrefix(c.Name, start) {
+			out = append(out, offer(c.Name, c.Help))
+		}
+	}
+	return out
+}
+
+// values returns the possible values of a flag or an argument, as far as they
+// are known: words of a list, files, services or regions.
+func (t *typed) values(v *kong.Value, before, start string) (out []string) {
+	var list []string
+	kind := v.Name
+	if v.Flag != nil && (v.Flag.PlaceHolder == "FILE" || v.Flag.PlaceHolder == "DIR") {
+		kind = "file"
+	}
+	switch {
+	case v.Enum != "":
+		list = v.EnumSlice()
+	case kind == "file":
+		return []string{":files"}
+	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run": // a new service needs a new name
+		list, _ = t.here()
+	case kind == "region", kind == "database":
+		_, list = t.here()
+	}
+	for _, w := range list {
+		if w != "" && strings.HasPrefix(w, start) {
+			out = append(out, offer(before+w, ""))
+		}
+	}
+	return out
+}

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+)
+
+type referenceCmd struct {
+	JSON     bool `name:"json" xor:"form" help:"Print JSON."`
+	Markdown bool `xor:"form" help:"Print tables: docs/jcs/configuration.md."`
+}
+
+func (*referenceCmd) Help() string {
+	return `Prints every key with its default and meaning, as a valid cache.ccf.
+
+Examples:
+
+  lateral config reference
+  lateral config reference > cache.ccf
+  lateral config reference --markdown > docs/jcs/configuration.md
+  lateral config reference --json | jq '.[] | select(.own).key'`
+}
+
+func (c *referenceCmd) Run(_ context.Context, s *console.Streams) error {
+	if c.JSON {
+		return s.Out.JSON(ccf.Reference())
+	}
+	if c.Markdown {
+		s.Out.Printf("%s", configuration(ccf.Reference()))
+		return nil
+	}
+	return ccf.WriteReference(s.Out)
+}
+
+//go:embed config_reference.txt
+var configurationHead string
+
+// configuration is the reference as docs/jcs/configuration.md.
+func configuration(list []ccf.KeyDoc) string {
+	var scopes []string
+	used, ignored := map[string][]ccf.KeyDoc{}, map[string][]string{}
+	for _, k := range list {
+		if k.Scope == "Indexed disk" || k.Scope == "Block disk" { // their keys have one prefix
+			k.Scope = "Disk"
+		}
+		if !slices.Contains(scopes, k.Scope) {
+			scopes = append(scopes, k.Scope)
+		}
+		listed := func(other ccf.KeyDoc) bool { return other.Key == k.Key }
+		switch {
+		case slices.ContainsFunc(used[k.Scope], listed):
+		case k.Status == "honoured":
+			used[k.Scope] = append(used[k.Scope], k)
+		default:
+			ignored[k.Scope] = append(ignored[k.Scope], "`"+k.Name+"`")
+		}
+	}
+	var b strings.Builder
+	b.WriteString(configurationHead)
+	var names []string
+	for _, scope := range scopes {
+		if len(used[scope]) > 0 {
+			writeKeys(&b, used[scope])
+			names = append(names, ignored[scope]...)
+		}
+	}
+	slices.Sort(names)
+	fmt.Fprintf(&b, "\n## Accepted and ignored\n\nAll keys of thread and scheduler pools, of the file and JDBC disk caches, and of JCS's remote cache and its server. Also %s.\n\n"+
+		"`lateral config reference` lists each with its reason; with `--markdown` it generates this page.\n", strings.Join(slices.Compact(names), ", "))
+	return b.String()
+}
+
+// writeKeys writes the table of one scope.
+func writeKeys(b *strings.Builder, keys []ccf.KeyDoc) {
+	fmt.Fprintf(b, "\n## %s\n\n", keys[0].Scope)
+	prefix := strings.TrimSuffix(keys[0].Key, keys[0].Name)
+	if rest, ok := strings.CutPrefix(prefix, "jcs.default"); ok {
+		prefix += "` or `jcs.region.NAME" + rest
+	}
+	if prefix != "" {
+		fmt.Fprintf(b, "Prefix: `%s`\n\n", prefix)
+	}
+	b.WriteString("| key | default | meaning |\n|---|---|---|\n")
+	for _, k := range keys {
+		name := "`" + k.Name + "`"
+		if k.Own {
+			name = "**" + name + "**"
+		}
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, k.Default, cellText(meaning(k)))
+	}
+}
+
+// meaning is the description of a key with its values and its names in other
+// generations of JCS.
+func meaning(k ccf.KeyDoc) string {
+	text := k.Doc
+	if len(k.Words) > 0 && !strings.Contains(text, k.Words[0]) {
+		text += " One of " + strings.Join(k.Words, ", ") + "."
+	}
+	for _, sp := range k.Spelled {
+		if sp.Name != k.Name {
+			text += fmt.Sprintf(" JCS %s: `%s`.", strings.Join(sp.Generations, ", "), sp.Name)
+		}
+	}
+	return text
+}
+
+// cellText escapes a text for a cell of a Markdown table.
+func cellText(s string) string {
+	return strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;").Replace(s)
+}

@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"lateral/ccf"
+)
+
+// TestConfiguration: docs/jcs/configuration.md is what the program prints. With
+// -update it is written.
+func TestConfiguration(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(root, "docs", "jcs", "configuration.md")
+	want := configuration(ccf.Reference())
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Error("docs/jcs/configuration.md is another: go test ./internal/app/cli -run TestConfiguration -update")
+	}
+}

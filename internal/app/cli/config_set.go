@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/respclient"
+)
+
+// A runningService selects the service that a config command reads or changes.
+type runningService struct {
+	inspect.Locator
+	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
+}
+
+// ask sends LATERAL.CONFIG, and returns the settings in force after it.
+func (r *runningService) ask(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
+	raw, err := (&inspect.Selector{Locator: r.Locator, Service: r.Service}).DialRESP(ctx)
+	if err != nil {
+		return nil, err
+	}
+	conn := respclient.New(raw, time.Minute)
+	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)()
+	reply, err := conn.Do(append([]string{"LATERAL.CONFIG"}, words...)...)
+	if respclient.Is(err, "ERR unknown command") {
+		return nil, &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
+	}
+	if err != nil {
+		return nil, &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral config show lists the settings", Err: err}
+	}
+	err = json.Unmarshal([]byte(reply.Text), &settings)
+	return settings, err
+}
+
+func (r *runningService) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
+	settings, err := r.ask(ctx, append([]string{verb, name}, value...)...)
+	if err != nil {
+		return err
+	}
+	if now, listed := settings[strings.ToLower(name)]; listed {
+		s.Out.Printf("%s=%s  # %s\n", name, console.Escape(now.Value), console.Escape(now.Where))
+		return nil
+	}
+	s.Out.Printf("%s is %s on all hosts\n", name, verb)
+	return nil
+}
+
+type setCmd struct {
+	Name  string `arg:"" help:"As for CONFIG SET."`
+	Value string `arg:"" help:"The value; - reads it from standard input, where other users cannot see it."`
+	runningService
+}
+
+func (*setCmd) Help() string {
+	return `Does what CONFIG SET does, and needs no password. The value counts on all hosts,
+in place of their flags, and is kept. Only maxmemory and maxclients belong to this
+host, and last until it restarts.
+
+Examples:
+
+  lateral config set maxmemory-policy allkeys-lru
+  lateral config set requirepass -
+  lateral config set -- slowlog-log-slower-than -1`
+}
+
+func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Value == "-" {
+		line, _ := bufio.NewReader(s.In).ReadString('\n')
+		c.Value = strings.TrimPrefix(strings.TrimRight(line, "\r\n"), "\ufeff")
+		if c.Value == "" { // it would remove a password
+			return &console.Problem{Saw: "standard input has no value", Do: `write "" for the empty one`}
+		}
+	}
+	return c.change(ctx, s, "set", c.Name, c.Value)
+}
+
+type unsetCmd struct {
+	Name string `arg:"" help:"A setting, or users for all that ACL commands and requirepass have changed."`
+	runningService
+}
+
+func (*unsetCmd) Help() string {
+	return `Removes the cluster's value, so that each host's flags count again, or the default.
+
+Examples:
+
+  lateral config unset maxmemory-policy
+  lateral config unset users`
+}
+
+func (c *unsetCmd) Run(ctx context.Context, s *console.Streams) error {
+	return c.change(ctx, s, "unset", c.Name)
+}

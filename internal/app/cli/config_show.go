@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"maps"
+	"os"
+	"slices"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/ops/inspect"
+)
+
+// configuration returns that of the named files, else that of the running service, else that of the next start.
+func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.Config, error) {
+	finder := preflight.Finder{Parse: RunOptions, Properties: c.Properties, Locator: c.Locator}
+	if len(c.Paths) > 0 {
+		return c.ofFiles()
+	}
+	running, err := c.Services(c.Service)
+	if err != nil {
+		s.Err.Printf("%s, so these are the values of the next start, without those of the cluster\n", console.ProblemOf(err).Saw)
+		return c.ofNextStart(finder.Default())
+	}
+	if len(running) > 1 {
+		return nil, &console.Problem{Saw: "several services run: " + inspect.Names(running), Do: "choose one with --service"}
+	}
+	defer running[0].Close()
+	st, err := running[0].Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg := finder.Running(&st, st.Files).Config
+	cfg.Directives = nil
+	if _, err := os.Stat(inspect.RESPSocket(c.Dir(), st.Service)); err != nil {
+		return cfg, nil // it serves no Redis clients
+	}
+	cfg.Directives, err = c.ask(ctx, "show")
+	return cfg, err
+}
+
+func (c *showCmd) ofNextStart(services []preflight.Service) (*ccf.Config, error) {
+	services = slices.DeleteFunc(services, func(v preflight.Service) bool { return c.Service != "" && v.Name != c.Service })
+	if len(services) != 1 {
+		return nil, &console.Problem{Saw: console.Count(len(services), "service") + " would start here", Do: "choose one with --service, or name its files"}
+	}
+	if failures := slices.DeleteFunc(check(services).Findings, func(f ccf.Finding) bool { return f.Severity != ccf.Error }); len(failures) > 0 {
+		return services[0].Config, ccf.Errors(failures)
+	}
+	return services[0].Config, nil
+}
+
+func (c *showCmd) ofFiles() (*ccf.Config, error) {
+	if slices.ContainsFunc(c.Paths, preflight.HasRedisFile) {
+		plan, err := (&service.Options{Config: c.Paths, Properties: c.Properties}).Resolve()
+		if plan == nil {
+			return nil, err
+		}
+		return plan.Config, err
+	}
+	files, err := ccffiles.Expand(c.Paths)
+	if err != nil {
+		return nil, err
+	}
+	return c.Load(files...)
+}
+
+// settingsOf returns those with Redis's names, and then the keys of the ccf.
+func settingsOf(cfg *ccf.Config) (list []ccf.Setting) {
+	for _, name := range slices.Sorted(maps.Keys(cfg.Directives)) {
+		list = append(list, ccf.Setting{Key: name, Value: cfg.Directives[name].Value, Source: cfg.Directives[name].Where})
+	}
+	return append(list, cfg.Effective()...)
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"lateral/internal/app/cli/loopback"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+// serveDashboards serves an empty dashboard on the sockets of some services.
+func serveDashboards(t *testing.T, services ...string) (dir string) {
+	dir, err := os.MkdirTemp(loopback.ShortTemp(), "d")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	var serving sync.WaitGroup
+	t.Cleanup(serving.Wait)
+	for _, name := range services {
+		all, err := web.Listen(dir, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { all.Close() })
+		view, err := web.ListenView(dir, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		front := &web.Front{Dashboard: &web.Dashboard{}}
+		serving.Go(func() { front.ServeView(t.Context(), view, slog.New(slog.DiscardHandler)) })
+	}
+	return dir
+}
+
+// TestDashboardCommand: the printed token opens the dashboard of the default service, until the command ends.
+func TestDashboardCommand(t *testing.T) {
+	c := dashboardCmd{Port: new(uint16), Locator: inspect.Locator{RuntimeDir: serveDashboards(t, "admin", "lateral")}}
+	printed, ended := make(chan string, 16), make(chan error, 1)
+	out := &console.Screen{Writer: writer(func(p []byte) { printed <- string(p) })}
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	go func() { ended <- c.Run(ctx, &console.Streams{Out: out}) }()
+	text := ""
+	for !strings.Contains(text, "ssh -N -L") {
+		select {
+		case more := <-printed:
+			text += more
+		case err := <-ended:
+			t.Fatal(err)
+		}
+	}
+	m := regexp.MustCompile(`(?s)^Dashboard of lateral, read-only.* http://(127\.0\.0\.1:\d+)/#token=(\w{26})\n.*--service: admin\n`).FindStringSubmatch(text)
+	if m == nil {
+		t.Fatal(text)
+	}
+	for token, want := range map[string]int{m[2]: http.StatusOK, "guessed": http.StatusUnauthorized} {
+		r, _ := http.NewRequestWithContext(ctx, "GET", "http://"+m[1]+"/dashboard/clients", nil)
+		r.Header.Set("Authorization", "Bearer "+token)
+		res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		if res.StatusCode != want {
+			t.Errorf("with %s: %s", token, res.Status)
+		}
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}
+
+// TestDashboardRefusals: a port that was asked for is not replaced, as a tunnel may lead to it.
+func TestDashboardRefusals(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	port := uint16(taken.Addr().(*net.TCPAddr).Port)
+	c := dashboardCmd{Port: &port, Locator: inspect.Locator{RuntimeDir: serveDashboards(t, "web")}}
+	var problem *console.Problem
+	if err := c.Run(t.Context(), &console.Streams{}); !errors.As(err, &problem) || !strings.Contains(problem.Do, "--port") {
+		t.Errorf("a port that is taken: %v", err)
+	}
+	c.Service = "other"
+	if err := c.Run(t.Context(), &console.Streams{}); !errors.Is(err, inspect.ErrNoService) {
+		t.Errorf("a service that does not run: %v", err)
+	}
+}

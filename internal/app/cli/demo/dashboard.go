@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package demo
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"lateral/internal/app/cli/loopback"
+	"lateral/web"
+)
+
+// dashboardAddr is the address of the dashboard. If it is taken, another port is used.
+const dashboardAddr = "127.0.0.1:57480"
+
+// serveDashboard serves the dashboard of the first of two nodes that runs to browsers of this machine.
+// It needs no token, as it shows only what the Redis ports give to every user.
+func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error) {
+	ln, err := net.Listen("tcp", dashboardAddr)
+	if err != nil {
+		ln, err = net.Listen("tcp", "127.0.0.1:0")
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	log := slog.New(slog.DiscardHandler)
+	first, second := web.Showcase(nodes[0].Socket(), log), web.Showcase(nodes[1].Socket(), log)
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		conn, err := net.Dial("unix", nodes[0].Socket())
+		if err != nil {
+			second.ServeHTTP(w, r)
+			return
+		}
+		conn.Close()
+		first.ServeHTTP(w, r)
+	})
+	s := &http.Server{Handler: handler, ReadHeaderTimeout: 5 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		s.Serve(ln)
+	}()
+	return "http://" + ln.Addr().String() + "/", func() { s.Close(); <-ended }, nil
+}
+
+// showShop serves the dashboard, and runs the shop's clients on the ports, until stop is called.
+func showShop(ctx context.Context, nodes []*loopback.Proc, ports []int, more ...func(context.Context)) (url string, stop func(), err error) {
+	url, stopDashboard, err := serveDashboard(nodes)
+	if err != nil {
+		return "", nil, err
+	}
+	var clients sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	for _, port := range ports {
+		clients.Go(func() { runShop(ctx, redisAddr(port)) })
+	}
+	for _, client := range more {
+		clients.Go(func() { client(ctx) })
+	}
+	return url, func() {
+		cancel()
+		clients.Wait()
+		stopDashboard()
+	}, nil
+}

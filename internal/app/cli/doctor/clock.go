@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
+)
+
+// clocks reports wrong clocks, with the command that sets this host's.
+func clocks(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: "clock", Run: func(context.Context) (all []doctor.Finding) {
+		for _, p := range problems("clock", running...) {
+			f := doctor.OfProblem(p)
+			if !p.Elsewhere {
+				f.Run = setClock()
+			}
+			all = append(all, f)
+		}
+		skews := health.Skews(running)
+		if len(all) > 0 || len(skews) == 0 {
+			return all
+		}
+		var worst time.Duration
+		for _, skew := range skews {
+			worst = max(worst, skew.Abs())
+		}
+		return []doctor.Finding{{Saw: fmt.Sprintf("clocks: %s within %v of this host's", console.Count(len(skews), "other host"), worst.Round(time.Millisecond))}}
+	}}
+}
+
+// setClock is the command that sets the clock of this machine, if it has a
+// program for that.
+func setClock() []string {
+	for _, c := range []struct{ program, command string }{{"chronyc", "chronyc makestep"}, {"timedatectl", "timedatectl set-ntp true"}} {
+		if _, err := exec.LookPath(c.program); err == nil {
+			return []string{c.command}
+		}
+	}
+	return nil
+}

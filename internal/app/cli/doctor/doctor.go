@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package doctor is the command lateral doctor. It tells internal/ops/doctor what
+// the files and the running services of this host need, and adds the checks for
+// which services are asked or members are discovered.
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/host"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type Cmd struct {
+	Config  []string      `placeholder:"FILE" sep:"none" help:"A cache.ccf or a directory; files of one directory are one service. Default: the running services and those of the package, else what lateral run would use."`
+	Timeout time.Duration `default:"3s" help:"Timeout for the checks, which run concurrently."`
+	Listen  time.Duration `default:"1500ms" help:"How long to listen for peers if no running node knows them. They announce themselves every 10 s."`
+	Cluster bool          `help:"Test multicast and TCP between all nodes, through a running one."`
+	JSON    bool          `name:"json" help:"Print JSON."`
+	ccffiles.Properties
+	inspect.Locator
+
+	Parse preflight.Parser `kong:"-"`
+}
+
+// dialTime is the time for connecting to discovered members.
+const dialTime = 1500 * time.Millisecond
+
+func (*Cmd) Help() string {
+	return `Checks what a cluster needs from this host: interfaces, multicast routes and
+delivery, reachability of peers, ports, packet filter, name resolution, file
+limits, disk space, the state directory, disk and remote tiers, the cluster secret,
+Java nodes and the configuration. It changes nothing and uses only the configured
+interfaces. Of a packaged service it also checks the flags file, and what the user
+lateral may read and write.
+
+Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
+a command that fixes it now, "do:" has manual steps and how to make the fix
+permanent. Findings that only follow from another are hidden.
+
+With --cluster all nodes test each other, which takes a few seconds. Tables show
+multicast, TCP, maximum packet size and clock offset for each pair and direction.
+
+Most checks work without root; the others say so.
+Exit status: 0 no problems, 1 warnings, 2 failures.
+
+Examples:
+
+  lateral doctor
+  lateral doctor --config /opt/open-xchange/etc/groupware --config /opt/open-xchange/etc/admindaemon
+  lateral doctor --cluster
+  lateral doctor --json | jq -r '.findings[] | select(.severity != "ok" and .because == null) | .run[]?'`
+}
+
+func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Cluster {
+		return c.survey(ctx, s)
+	}
+	running := c.running(ctx)
+	list, unseen, err := c.services(running)
+	if err != nil {
+		return err
+	}
+	services := preflight.Configs(list)
+	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTime), Config: unseen,
+		Standalone: allStandalone(services), NoJava: !concernsJava(running, services)}
+	for _, f := range ccf.CheckHost(services...) {
+		if f.Severity != ccf.Note {
+			o.Config = append(o.Config, fileFinding(f, services))
+		}
+	}
+	for _, v := range list {
+		o.Config = append(o.Config, startFindings(v.Flags)...)
+		addListeners(&o, v)
+		for _, a := range v.Config.Auxiliaries {
+			if a.Lateral != nil && !a.Lateral.Standalone {
+				addAuxiliary(&o, v.Name, a, running)
+			}
+		}
+	}
+	for _, st := range running {
+		o.OwnPIDs = append(o.OwnPIDs, st.PID)
+	}
+	if len(o.Groups) > 0 && wantMembers(services) {
+		o.Neighbours = findNeighbours(running, services, c.Listen)
+	}
+	dir, err := filepath.Abs(c.Dir())
+	if err != nil {
+		return err
+	}
+	o.Places = append(o.Places, doctor.Place{Path: dir, For: "sockets of services", Need: 1 << 20})
+	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(running, list),
+		remoteTier(running, services), persistence(running, list...))
+	if len(running) == 0 && len(c.Config) == 0 {
+		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir), list))
+	}
+	if len(running) > 0 {
+		o.Checks = append(o.Checks, memory(running, host.RAM()))
+		o.Checks = append(o.Checks, clocks(running), regionsAlike(running, services), peersMoved(running, services, host.SystemLookup))
+		o.Last = append(o.Last, links(running), exactRegions(running), c.health(running))
+	}
+	if len(o.Groups) > 0 {
+		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)
+	}
+	r := doctor.Run(ctx, o)
+	if c.JSON {
+		err = s.Out.JSON(r)
+	} else {
+		err = r.In(health.VocabularyOf(running...)).Write(s.Out, s.Out.Colours)
+	}
+	if err != nil {
+		return err
+	}
+	return console.Exit(r.ExitCode)
+}
+
+// survey has the members of the running services' groups test each other.
+func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
+	cs, err := c.Services("")
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(parent, inspect.MembersTimeout)
+	defer cancel()
+	found := make([][]cache.Survey, len(cs))
+	errs := make([]error, len(cs))
+	var all sync.WaitGroup
+	for i, client := range cs {
+		all.Go(func() {
+			defer client.Close()
+			found[i], errs[i] = client.Survey(ctx)
+		})
+	}
+	all.Wait()
+	surveys := slices.Concat(found...)
+	if err := errors.Join(errs...); err != nil && len(surveys) == 0 {
+		return err
+	}
+	r := doctor.Cluster(surveys)
+	running := c.running(parent)
+	if list, _, _ := c.services(running); len(list) > 0 && !needMulticast(list) {
+		r = r.WithoutMulticast()
+	}
+	if c.JSON {
+		err = s.Out.JSON(r)
+	} else {
+		var tables strings.Builder
+		err = doctor.WriteTable(&tables, r.Surveys)
+		s.Use(health.VocabularyOf(running...))
+		s.Out.Printf("%s", tables.String())
+		err = errors.Join(err, r.In(s.Out.Vocabulary).Write(s.Out, s.Out.Colours))
+	}
+	if err != nil {
+		return err
+	}
+	return console.Exit(r.ExitCode)
+}
+
+// running returns the status of the services of this host that answer.
+func (c *Cmd) running(ctx context.Context) (out []cache.Status) {
+	cs, err := c.Services("")
+	if err != nil {
+		return nil // that no service runs is no fault of the host
+	}
+	for _, h := range inspect.Ask(ctx, cs) {
+		h.Client.Close()
+		if h.Err == nil {
+			out = append(out, h.Status)
+		}
+	}
+	return out
+}
+
+// fileFinding makes a finding of the doctor of one about a ccf file.
+func fileFinding(f ccf.Finding, services []ccf.Service) doctor.Finding {
+	d := doctor.Finding{Severity: doctor.Warning, Saw: ccf.Pos{File: f.File, Line: f.Line}.String() + ": ", Why: f.Why, Do: f.Do}
+	if f.Key != "" {
+		d.Saw += f.Key + ": "
+	}
+	d.Saw += f.Saw
+	if f.Severity == ccf.Error {
+		d.Severity = doctor.Failure
+	}
+	for _, v := range services {
+		for _, r := range v.Config.Regions {
+			if f.Key == "jcs.region."+r.Name && r.Where == (ccf.Pos{File: f.File, Line: f.Line}) && f.Code == ccf.CodeLateralDiffers {
+				if c := setBelow(f.Key, r.Where, "elementattributes.IsLateral", fmt.Sprint(!r.Attr.Lateral)); c != "" {
+					d.Run = []string{c}
+				}
+			}
+		}
+		for _, a := range v.Config.Auxiliaries {
+			if a.Lateral == nil || !a.Lateral.UdpDiscoveryEnabled || len(a.Lateral.TcpServers) == 0 {
+				continue
+			}
+			if p, ok := a.Lateral.Where["TcpServers"]; ok && p.File == f.File && p.Line == f.Line && f.Severity == ccf.Warning {
+				if c := commentOut(a, "TcpServers"); c != "" {
+					d.Run = []string{c}
+				}
+			}
+		}
+	}
+	return d
+}
+
+// addAuxiliary adds what an auxiliary needs of the host: peers, a discovery
+// group, a port.
+func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []cache.Status) {
+	l := a.Lateral
+	runs := slices.ContainsFunc(running, func(st cache.Status) bool { return st.Service == service })
+	lists := [][]string{l.TcpServers, l.DnsPeers}
+	if !hasLinks(running, service) { // the inviting host is needed for the first link only
+		lists = append(lists, l.InvitedBy)
+	}
+	for i, list := range lists {
+		for _, p := range list {
+			name, port, err := net.SplitHostPort(p)
+			n, errPort := strconv.ParseUint(port, 10, 16)
+			if err != nil || errPort != nil {
+				continue // the name of an SRV record
+			}
+			at := ccffiles.Position(a, []string{"TcpServers", "DnsPeers", "InvitedBy"}[i])
+			o.Peers = append(o.Peers, doctor.Peer{Host: name, Port: uint16(n), At: at.String(), Service: service})
+		}
+	}
+	if l.UdpDiscoveryEnabled && !linksByAddress(a) {
+		o.Groups = append(o.Groups, doctor.Group{Addr: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)),
+			Interfaces: l.Interface, At: ccffiles.Position(a, "UdpDiscoveryAddr").String(), Service: service, Cluster: l.ClusterName, TTL: l.UdpTTL, Running: runs,
+			Set: func(key, value string) string { return setValue(a, key, value) }})
+	}
+	if l.Receive {
+		addr, _ := netip.ParseAddr(l.TcpListenerHost) // zero: all addresses
+		o.Ports = append(o.Ports, doctor.Port{Addr: addr, Port: uint16(l.TcpListenerPort),
+			At: ccffiles.Position(a, "TcpListenerPort").String(), Service: service, Free: commentOut(a, "TcpListenerHost")})
+	}
+}
+
+// runningFiles returns the files of running services. A service may have been
+// started with relative names in a directory that is not readable: that is a
+// finding, as its files are not checked.
+func runningFiles(running []cache.Status) (out []ccffiles.Set, unseen []doctor.Finding) {
+	for _, st := range running {
+		files := slices.Clone(st.Files)
+		for i, f := range files {
+			if filepath.IsAbs(f) {
+				continue
+			}
+			dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", st.PID))
+			if err != nil {
+				unseen = append(unseen, doctor.Finding{Severity: doctor.Warning,
+					Saw: fmt.Sprintf("service %s was given %s, relative to a working directory that is not accessible (%v)", st.Service, strings.Join(st.Files, ", "), err),
+					Why: "its configuration is not checked against this host",
+					Do:  "lateral doctor --config FILE, with an absolute path; or start the service with absolute paths"})
+				files = nil
+				break
+			}
+			files[i] = filepath.Join(dir, f)
+		}
+		if len(files) > 0 {
+			out = append(out, ccffiles.Set{Service: st.Service, Files: files})
+		}
+	}
+	return out, unseen
+}

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/beacon"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/cluster/discovery"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/host"
+)
+
+// javaNodes finds Java nodes: in the status of running services, or by
+// discovery if none runs.
+func javaNodes(running []cache.Status, services []ccf.Service) doctor.JCS {
+	if len(running) > 0 {
+		return doctor.JCS{Heard: func(context.Context) ([]doctor.JavaNode, error) { return knownJava(running), nil }}
+	}
+	return doctor.JCS{Heard: func(ctx context.Context) ([]doctor.JavaNode, error) { return listenForJava(ctx, services) }}
+}
+
+// wantMembers reports whether any service expects other members. One with
+// ListenOnly does not.
+func wantMembers(services []ccf.Service) bool {
+	return slices.ContainsFunc(services, func(v ccf.Service) bool {
+		return slices.ContainsFunc(v.Config.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.ListenOnly })
+	})
+}
+
+// knownJava returns the Java nodes that running services have discovered, each
+// as the first service reports it.
+func knownJava(running []cache.Status) (out []doctor.JavaNode) {
+	seen := map[string]bool{}
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, n := range e.JavaNodes {
+				key := n.ID + " " + n.Generation + " " + e.Group
+				if n.Lateral || n.Observer || seen[key] {
+					continue
+				}
+				seen[key] = true
+				out = append(out, javaNode(n, e.Group))
+				linkedWith(&out[len(out)-1], st.Service, &e, n)
+			}
+		}
+	}
+	return out
+}
+
+func javaNode(n cache.JavaNode, group string) doctor.JavaNode {
+	d := doctor.JavaNode{Generation: n.Generation, ID: n.ID, Group: group, Regions: n.Regions, First: n.First, Last: n.Heard}
+	d.Source, _ = netip.ParseAddr(n.Source)
+	d.Dialled, _ = netip.ParseAddrPort(n.Addr) // zero if it cannot be dialled
+	if h, p, err := net.SplitHostPort(n.Announced); err == nil {
+		d.Host = h
+		d.Port, _ = strconv.Atoi(p)
+	}
+	return d
+}
+
+// linkedWith adds the links of a service with a node. JCS 1.3 has different ids
+// in datagrams and on connections; there the host has to match.
+func linkedWith(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n cache.JavaNode) {
+	d.Service = service
+	shared := false
+	for _, m := range e.Members {
+		if m.Source == "self" && m.Receive {
+			d.Wanted = true
+			d.Ours = ours(m.Addr, d.Source)
+		}
+	}
+	for _, l := range e.Links {
+		switch {
+		case l.Protocol == "mesh":
+		case l.Direction == "out" && l.Remote == n.Addr:
+			d.Out, shared = true, shared || len(l.Regions) > 0
+		case l.Direction == "in" && l.Protocol == n.Generation && (l.PeerID == n.ID || n.Generation == "jcs-1.3" && l.To.Host == n.Source):
+			d.In = true
+		}
+	}
+	d.Down = e.JavaDown[n.Addr]
+	d.Wanted = d.Wanted && (shared || e.ListenOnly && d.Down != "")
+}
+
+// ours is the address by which a node reaches an endpoint. If the endpoint
+// listens on all addresses, it is the source address of packets to that node.
+func ours(listens string, to netip.Addr) netip.AddrPort {
+	a, err := netip.ParseAddrPort(listens)
+	if err != nil || !a.Addr().IsUnspecified() {
+		return a
+	}
+	r, err := host.RouteTo(to)
+	if err != nil || !r.Source.IsValid() {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(r.Source, a.Port())
+}
+
+// Java nodes answer within milliseconds. They are asked repeatedly, which shows
+// whether two nodes that announce the same port are both alive.
+const (
+	javaTimeout        = 1500 * time.Millisecond
+	firstAnswerTimeout = 500 * time.Millisecond // without an answer until then there is no Java node
+)
+
+// listenForJava discovers the Java nodes of each group, as an observer without
+// regions does. It does not join.
+func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNode, error) {
+	ctx, cancel := context.WithTimeout(ctx, javaTimeout)
+	defer cancel()
+	quiet := slog.New(slog.DiscardHandler)
+	var mu sync.Mutex // guards found
+	found := map[string]*doctor.JavaNode{}
+	g, ctx := errgroup.WithContext(ctx)
+	done := map[string]bool{}
+	for _, v := range services {
+		for _, a := range v.Config.Auxiliaries {
+			l := a.Lateral
+			if l == nil || l.Group() == "" || l.Secured() && !l.AllowUnauthenticatedJCS || done[l.Group()+" "+a.Generation] {
+				continue
+			}
+			done[l.Group()+" "+a.Generation] = true
+			ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
+			if err != nil {
+				continue // a finding about the files says so
+			}
+			conn, err := openGroup(l, quiet)
+			if err != nil {
+				cancel()
+				g.Wait()
+				return nil, err
+			}
+			d := discovery.New(discovery.Config{Observe: true, Conn: conn, Log: quiet, Also: javaQuestion(a, &ser), Alien: func(from beacon.Source, b []byte) {
+				mu.Lock()
+				defer mu.Unlock()
+				javaPacket(found, l.Group(), from, b, &ser)
+			}, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Cluster: "doctor", Endpoint: a.Name}})
+			g.Go(func() error { return conn.Run(ctx) })
+			g.Go(func() error { return d.Run(ctx) })
+			g.Go(func() error { askAll(ctx, d); return nil })
+		}
+	}
+	early := time.AfterFunc(firstAnswerTimeout, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(found) == 0 {
+			cancel()
+		}
+	})
+	defer early.Stop()
+	<-ctx.Done()
+	err := g.Wait()
+	var out []doctor.JavaNode
+	for _, n := range found {
+		out = append(out, *n)
+	}
+	slices.SortFunc(out, func(a, b doctor.JavaNode) int { return a.Source.Compare(b.Source) })
+	return out, err
+}
+
+// askAll repeats the request. Nodes that answer twice are alive.
+func askAll(ctx context.Context, d *discovery.Discoverer) {
+	tick := time.NewTicker(javaTimeout / 5)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			d.Solicit()
+		}
+	}
+}
+
+// javaQuestion encodes REQUEST for the JCS generation of the ccf. Java nodes
+// only answer if it names a region, whichever that is.
+func javaQuestion(a ccf.Auxiliary, ser *jcs.Serializer) func(k discovery.Kind) (front, alone [][]byte) {
+	gens := map[string][]*jcs.Generation{"2": {jcs.JCS2}, "3": {jcs.JCS3}, "4": {jcs.JCS4}}[a.Generation]
+	if gens == nil {
+		gens = []*jcs.Generation{jcs.JCS133, jcs.JCS13}
+	}
+	requester := jcs.ObserverID()
+	return func(k discovery.Kind) (front, alone [][]byte) {
+		if k != discovery.Solicit {
+			return nil, nil
+		}
+		for _, g := range gens {
+			p := jcs.Packet{Gen: g, Kind: jcs.Request, Host: a.Lateral.UdpDiscoveryAddr.String(), Port: a.Lateral.UdpDiscoveryPort, Requester: requester, Regions: []string{"lateral.doctor"}}
+			if b, err := p.Encode(ser); err == nil {
+				alone = append(alone, b)
+			}
+		}
+		return nil, alone
+	}
+}
+
+// javaPacket adds the sender of an announcement to the nodes.
+func javaPacket(found map[string]*doctor.JavaNode, group string, from beacon.Source, b []byte, ser *jcs.Serializer) {
+	p, _, err := jcs.DecodePacket(b, ser)
+	if err != nil || jcs.IsLateral(p.Requester) || p.Kind != jcs.Passive || len(found) >= maxJavaNodes {
+		return
+	}
+	key := strconv.FormatInt(p.Requester, 16) + " " + group
+	n := found[key]
+	if n == nil {
+		n = &doctor.JavaNode{First: time.Now(), ID: strconv.FormatUint(uint64(p.Requester), 16), Group: group}
+		found[key] = n
+	}
+	n.Generation, n.Source, n.Host, n.Port, n.Regions, n.Last = p.Gen.Family, from.Addr.Addr().Unmap(), p.Host, p.Port, slices.Sorted(slices.Values(p.Regions)), time.Now()
+	at := n.Source
+	if h, err := netip.ParseAddr(p.Host); err == nil && p.Gen.Family == jcs.JCS13.Family {
+		at = h.Unmap()
+	}
+	n.Dialled = netip.AddrPortFrom(at, uint16(p.Port))
+}
+
+// maxJavaNodes bounds the memory that unauthenticated senders can take.
+const maxJavaNodes = 512

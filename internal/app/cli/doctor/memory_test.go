@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/ops/doctor"
+)
+
+func TestMemoryCheck(t *testing.T) {
+	roomy := cache.MemoryStatus{Limit: 1 << 30, Policy: "volatile-lru", Data: 1 << 20, Regions: []cache.RegionMemory{{Region: "Jobs", Data: 1 << 20}}}
+	full, refusing := roomy, roomy
+	full.Full, refusing.Refusing = true, true
+	found := memory([]cache.Status{{Memory: roomy}, {Memory: full}, {}, {Memory: refusing}}, 2<<30).Run(t.Context())
+	if len(found) != 4 {
+		t.Fatalf("%+v", found)
+	}
+	if found[0].Severity != doctor.Ok || found[1].Severity != doctor.Warning || found[2].Severity != doctor.Failure {
+		t.Errorf("%+v", found)
+	}
+	if !strings.Contains(found[1].Why, "Jobs 1.0 MiB") || !strings.Contains(found[3].Saw, "add up to 3.0 GiB") {
+		t.Errorf("%+v", found)
+	}
+}

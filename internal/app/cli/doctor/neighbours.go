@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/beacon"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/cluster/discovery"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/host"
+	"lateral/secret"
+)
+
+// findNeighbours finds other members: in the status of running services, or by
+// discovery if none runs.
+func findNeighbours(running []cache.Status, services []ccf.Service, most time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
+	if len(running) > 0 {
+		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }
+	}
+	return func(ctx context.Context) ([]doctor.Neighbour, error) { return listen(ctx, services, most) }
+}
+
+// knownMembers returns the members that running services have discovered by
+// multicast.
+func knownMembers(running []cache.Status, services []ccf.Service) (out []doctor.Neighbour) {
+	seen := map[string]bool{}
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, m := range e.Members {
+				if m.Source != discovery.Multicast || m.Stale || seen[m.ID] {
+					continue
+				}
+				seen[m.ID] = true
+				addr, _ := netip.ParseAddrPort(m.Addr) // zero if it cannot be dialled
+				out = append(out, doctor.Neighbour{Name: m.Host + " " + m.Service, Addr: addr, Group: e.Group, ThisHost: m.Host == st.Host, HeardFrom: linkedFrom(e, m.ID)})
+			}
+			for addr, cluster := range e.Others {
+				n := doctor.Neighbour{Group: e.Group, Cluster: cluster, Join: joining(services, e.Group, cluster)}
+				n.HeardFrom, _ = netip.ParseAddr(addr)
+				out = append(out, n)
+			}
+		}
+	}
+	return out
+}
+
+// linkedFrom is the remote address of the link with a member; zero if there is
+// none.
+func linkedFrom(e cache.EndpointStatus, id string) netip.Addr {
+	for _, l := range e.Links {
+		if a, err := netip.ParseAddrPort(l.Remote); err == nil && l.PeerID == id {
+			return a.Addr().Unmap()
+		}
+	}
+	return netip.Addr{}
+}
+
+// All members have answered if one on another host has, and no new one did for
+// quietTime. leastTime is enough for two requests.
+const (
+	leastTime = 400 * time.Millisecond
+	quietTime = 200 * time.Millisecond
+)
+
+// listen discovers the members of each group. Members answer the first request
+// within 50 ms; three more follow within 1.5 s. It does not join: others do not
+// count an endpoint that does not receive.
+func listen(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	quiet := slog.New(slog.DiscardHandler)
+	name, _ := os.Hostname() // "" matches no host
+	var listeners []listener
+	g, ctx := errgroup.WithContext(ctx)
+	done := map[string]bool{}
+	for _, v := range services {
+		for _, a := range v.Config.Auxiliaries {
+			l := a.Lateral
+			if l == nil || l.Group() == "" {
+				continue
+			}
+			key := fmt.Sprint(l.Group(), l.ClusterName, l.Interface)
+			if done[key] {
+				continue
+			}
+			done[key] = true
+			ring, err := ringOf(l)
+			if err != nil {
+				cancel()
+				g.Wait()
+				return nil, err // members would refuse a request without it, and report an unauthenticated peer
+			}
+			conn, err := openGroup(l, quiet)
+			if err != nil {
+				cancel()
+				g.Wait()
+				return nil, err
+			}
+			x := listener{l: l, refused: &refusals{why: map[netip.Addr]string{}}}
+			x.Discoverer = discovery.New(discovery.Config{Ring: ring, Refuse: x.refused.add, Conn: conn, Log: quiet, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Node: cache.NodeID(rand.Uint64() | 1),
+				Cluster: cmp.Or(l.ClusterName, "default"), Host: name, Service: "doctor", Endpoint: a.Name, PID: os.Getpid()}})
+			listeners = append(listeners, x)
+			g.Go(func() error { return conn.Run(ctx) })
+			g.Go(func() error { return x.Run(ctx) })
+		}
+	}
+	waitForAll(ctx, listeners, name)
+	cancel()
+	var out []doctor.Neighbour
+	for _, x := range listeners {
+		for _, n := range x.neighbours(name, services) {
+			if !slices.Contains(out, n) { // two listeners may find the same
+				out = append(out, n)
+			}
+		}
+	}
+	return out, g.Wait()
+}
+
+// ringOf opens the cluster secret of an endpoint; nil if it has none.
+func ringOf(l *ccf.Lateral) (*secret.Ring, error) {
+	if l.ClusterSecret != "" {
+		list, err := secret.Parse([]byte(l.ClusterSecret))
+		if err != nil {
+			return nil, err
+		}
+		return secret.NewRing(nil, list...), nil
+	}
+	if l.ClusterSecretFile == "" {
+		return nil, nil
+	}
+	return fileUser(preflight.Service{}, nil).OpenRing(l.ClusterSecretFile, nil)
+}
+
+// waitForAll returns when all members have probably answered, or when ctx ends.
+func waitForAll(ctx context.Context, listeners []listener, self string) {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	begin := time.Now()
+	last, known := begin, 0
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			n, alone := 0, false
+			for _, x := range listeners {
+				all := x.Members()
+				n += len(all)
+				alone = alone || !slices.ContainsFunc(all, func(m discovery.Member) bool { return m.Host != self })
+			}
+			if n != known {
+				known, last = n, now
+			}
+			if !alone && now.Sub(begin) >= leastTime && now.Sub(last) >= quietTime {
+				return
+			}
+		}
+	}
+}
+
+// A listener discovers the members of one cluster in one group.
+type listener struct {
+	*discovery.Discoverer
+	l       *ccf.Lateral
+	refused *refusals
+}
+
+// refusals are the unauthenticated peers, with the reason.
+type refusals struct {
+	mu  sync.Mutex // guards why
+	why map[netip.Addr]string
+}
+
+// maxRefusals bounds the memory that unauthenticated peers can take.
+const maxRefusals = 64
+
+func (r *refusals) add(addr netip.Addr, why error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.why) < maxRefusals {
+		r.why[addr.Unmap()] = why.Error()
+	}
+}
+
+// neighbours returns the members, the members of other clusters in the group,
+// and unauthenticated peers.
+func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor.Neighbour) {
+	group := x.l.Group()
+	for _, m := range x.Members() {
+		n := doctor.Neighbour{Name: m.Host + " " + m.Service, Group: group, ThisHost: m.Host == self}
+		if len(m.Addrs) > 0 {
+			n.Addr, _ = netip.ParseAddrPort(m.Addrs[0]) // zero if it is a name
+		}
+		out = append(out, n)
+	}
+	for addr, cluster := range x.Foreigners() {
+		out = append(out, doctor.Neighbour{Group: group, HeardFrom: addr.Unmap(), Cluster: cluster, Join: joining(services, group, cluster)})
+	}
+	x.refused.mu.Lock()
+	defer x.refused.mu.Unlock()
+	for addr, why := range x.refused.why {
+		fix := "if it is a member: give it ClusterSecretFile, the file that this host has"
+		if f := x.l.ClusterSecretFile; f != "" {
+			fix = fmt.Sprintf("if it is a member, give both the same file; if that of %s is right:\n    scp %s:%s %s", addr, addr, f, f)
+		}
+		out = append(out, doctor.Neighbour{Group: group, HeardFrom: addr, Refused: why, Fix: fix})
+	}
+	slices.SortFunc(out, func(a, b doctor.Neighbour) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), a.Addr.Compare(b.Addr), a.HeardFrom.Compare(b.HeardFrom))
+	})
+	return out
+}
+
+// openGroup joins the multicast group as a service with these settings does.
+func openGroup(l *ccf.Lateral, log *slog.Logger) (*beacon.Beacon, error) {
+	source, _ := netip.ParseAddr(l.TcpListenerHost) // invalid for the address of the interface
+	return beacon.Open(beacon.Config{Group: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)), Interfaces: l.Interface,
+		Source: source, TTL: l.UdpTTL, Log: log, RouteTo: func(g netip.Addr) (string, error) {
+			r, err := host.RouteTo(g)
+			return r.Interface, err
+		}})
+}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"runtime"
+
+	"lateral/cache"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/storage/vfs"
+)
+
+// logRoom is how much the log of a busy service grows beyond the size of its data before a snapshot replaces it.
+const logRoom = 64 << 20
+
+// persistence checks the state directories of running services, and of those with known flags.
+func persistence(running []cache.Status, services ...preflight.Service) doctor.Check {
+	return doctor.Check{Name: "persistence", Run: func(context.Context) (out []doctor.Finding) {
+		for _, v := range services {
+			out = append(out, startFindings(v.State)...)
+		}
+		for i := range running {
+			st := &running[i]
+			found := findingsOf("persistence", *st)
+			if st.Persistence != nil {
+				found = append(found, directoryFindings(st.Service, st.Persistence)...)
+			}
+			if st.Persistence != nil && len(found) == 0 {
+				found = []doctor.Finding{{Saw: st.Service + ": " + inspect.PersistenceText(st.Persistence, st.Now)}}
+			}
+			out = append(out, found...)
+		}
+		return out
+	}}
+}
+
+// directoryFindings are about the mode and the free space of the directory, if this user can see it.
+func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor.Finding) {
+	info, err := os.Stat(p.Dir)
+	if err != nil {
+		return nil
+	}
+	if mode := info.Mode().Perm(); mode&0o077 != 0 && runtime.GOOS != "windows" {
+		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has the mode %04o", service, p.Dir, mode),
+			Why: "other users may be able to read or replace the data, sessions too", Run: []string{"chmod 700 " + quoted(p.Dir)},
+			Do: "find out what has changed the mode; the service resets it at each start"})
+	}
+	need := 2*p.Bytes + logRoom
+	if free, known := freeBytes(p.Dir); known && free < uint64(need) {
+		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has %s free", service, p.Dir, console.Bytes(int64(free))),
+			Why: fmt.Sprintf("the log and the next snapshot may need %s; on a full disk changes stay in memory only", console.Bytes(need)),
+			Do:  "see what fills the file system: df -h " + quoted(p.Dir) + "\nor choose another with --state-dir"})
+	}
+	return out
+}
+
+// freeBytes is the disk space that is free for users other than root.
+func freeBytes(dir string) (n uint64, known bool) {
+	free, err := vfs.OS{}.Free(dir)
+	return uint64(free), err == nil && free != vfs.Unlimited
+}

@@ -1,0 +1,110 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
+)
+
+// regionsAlike checks that linked members have the same settings for the regions that they
+// share, and that these take writes. Exact regions that refuse commands have their own check.
+func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
+	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
+		out := otherModes(running, services)
+		for _, p := range problems("regions", running...) {
+			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
+			switch {
+			case p.Because != "":
+			case p.Key == health.ModeKey && i >= 0 && !p.Elsewhere:
+				out[i].Details = append(out[i].Details, p.Text)
+			default:
+				out = append(out, doctor.OfProblem(p))
+			}
+		}
+		shared, remarks := sharedRegions(running)
+		switch {
+		case len(out) > 0 || shared == 0:
+		case len(remarks) > 0:
+			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d shared regions differ in nothing that changes answers", shared), Details: remarks})
+		default:
+			out = append(out, doctor.Finding{Saw: "all linked members have the same settings for " + console.Count(shared, "shared region")})
+		}
+		return out
+	}}
+}
+
+// sharedRegions counts the regions that linked peers have too, and lists the differences that
+// change no answer.
+func sharedRegions(running []cache.Status) (n int, remarks []string) {
+	shared := map[string]bool{}
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, l := range e.Links {
+				if l.Protocol != "mesh" {
+					continue
+				}
+				for _, name := range l.Regions {
+					shared[name] = true
+				}
+			}
+		}
+	}
+	return len(shared), health.Remarks(running...)
+}
+
+// otherModes finds the regions that are replicated on one side of a link and invalidated on the
+// other, for which there is a command.
+func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Finding) {
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, r := range st.Regions {
+				theirs := map[string][]string{} // mode → members
+				for _, l := range e.Links {
+					mode := l.Differ[r.Region]
+					bothReplicated := coherence.Mode(mode).Replicated() && coherence.Mode(r.Mode).Replicated()
+					if mode != "" && r.Exact == nil && !bothReplicated {
+						theirs[mode] = append(theirs[mode], l.To.Host+"/"+l.To.Service)
+					}
+				}
+				for _, mode := range slices.Sorted(maps.Keys(theirs)) {
+					out = append(out, unlike(st.Service, r.Region, r.Mode, mode, theirs[mode], services))
+				}
+			}
+		}
+	}
+	return out
+}
+
+// unlike is the finding for one region. The command adopts the settings of the
+// others, although these may be the wrong ones.
+func unlike(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
+	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
+		Saw: fmt.Sprintf("region %s is %s in %s, and %s in %s", region, mine, service, theirs, strings.Join(who, ", ")),
+		Why: "members treat this region differently, so copies can be wrong",
+		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
+	for _, v := range services {
+		for _, r := range v.Config.Regions {
+			if v.Name != service || r.Name != region {
+				continue
+			}
+			if r.Attr.Lateral != (coherence.Mode(theirs).Replicated()) {
+				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(coherence.Mode(theirs).Replicated())); c != "" {
+					f.Run = []string{c}
+					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
+				}
+			}
+		}
+	}
+	return f
+}

@@ -1,0 +1,41 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/health"
+)
+
+// noService says what was checked because no service answers and no files
+// are named. It is no fault of the host if none runs.
+func noService(why error, checked []preflight.Service) doctor.Check {
+	var names []string
+	for _, v := range checked {
+		names = append(names, v.Name+" ("+cmp.Or(strings.Join(v.Files, ", "), "no cache.ccf")+")")
+	}
+	return doctor.Check{Name: "services", Run: func(context.Context) []doctor.Finding {
+		p := console.ProblemOf(why)
+		return []doctor.Finding{{Saw: "checked what would start here, " + strings.Join(names, " and ") + ": no files are named, and " + p.Saw,
+			Details: []string{"lateral doctor --config FILE checks other files", p.Why}}}
+	}}
+}
+
+// links checks that the mesh is complete. It comes last, so that causes such as
+// an unreachable member or a wrong clock are reported first.
+func links(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: "links", DependsOn: []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", "clock", "peers"},
+		Run: func(context.Context) []doctor.Finding {
+			if found := findingsOf("links", running...); len(found) > 0 {
+				return found
+			}
+			return []doctor.Finding{{Saw: health.LinksUp(health.Of(running...).Links())}}
+		}}
+}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/doctor"
+	"lateral/secret"
+)
+
+// security checks the secrets and certificates of the services, and reports the
+// peers that they refused.
+func security(running []cache.Status, list []preflight.Service) doctor.Check {
+	services := preflight.Configs(list)
+	return doctor.Check{Name: "security", Run: func(context.Context) (out []doctor.Finding) {
+		proven := 0
+		for _, v := range list {
+			if len(v.Secrets) > 0 {
+				out = append(out, startFindings(v.Secrets)...)
+				continue
+			}
+			for _, a := range v.Config.Auxiliaries {
+				if a.Lateral == nil || a.Lateral.Standalone {
+					continue
+				}
+				f := checkEndpoint(a, fileUser(v, running))
+				if f == nil {
+					proven++
+					continue
+				}
+				out = append(out, *f)
+			}
+		}
+		for _, st := range running {
+			for _, e := range st.Endpoints {
+				if e.Security.Optional && !saysOptional(services, st.Service, e.Endpoint) {
+					out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s %s runs with AllowUnauthenticatedPeers=true, which its files do not have", st.Service, e.Endpoint),
+						Why: "anyone can join it without the secret", Do: "restart the service"})
+				}
+			}
+		}
+		out = append(out, findingsOf("security", running...)...)
+		if len(out) == 0 && proven > 0 {
+			out = append(out, doctor.Finding{Saw: "peers are authenticated on " + console.Count(proven, "port") + "; none was refused"})
+		}
+		return out
+	}}
+}
+
+// saysOptional reports whether the files of a service allow peers without the secret.
+func saysOptional(services []ccf.Service, service, endpoint string) bool {
+	return slices.ContainsFunc(services, func(v ccf.Service) bool {
+		a, _ := v.Config.Auxiliary(endpoint)
+		return v.Name == service && a.Lateral != nil && a.Lateral.AllowUnauthenticatedPeers
+	})
+}
+
+// makePrivate is the command that removes the access of others to a file of
+// secrets, if that is why it is refused. It does not change the owner, as the
+// right one is not known here.
+func makePrivate(path string, err error) []string {
+	if st, statErr := os.Stat(path); statErr == nil && errors.Is(err, secret.ErrLoose) && st.Mode().Perm()&0o077 != 0 {
+		return []string{"chmod 600 " + quoted(path)}
+	}
+	return nil
+}
+
+// fileUser is the user for whom the files of a service must be readable and
+// private: that of its unit or its process. If it does not run, it is the present user, or
+// the owner of each file if that is root.
+func fileUser(v preflight.Service, running []cache.Status) secret.User {
+	if v.Account != nil {
+		return secret.User(v.Account.UID)
+	}
+	for _, st := range running {
+		if st.Service == v.Name {
+			return secret.UserOf(fmt.Sprintf("/proc/%d", st.PID))
+		}
+	}
+	if me := secret.Me(); me != 0 {
+		return me
+	}
+	return secret.Owner
+}
+
+// checkEndpoint checks the files of one endpoint. It returns nil if they are
+// fine.
+func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
+	l := a.Lateral
+	at := ccffiles.Position(a, "ClusterSecretFile").String() + ": "
+	if l.ClusterSecretFile != "" {
+		if _, err := user.Read(l.ClusterSecretFile); err != nil {
+			return &doctor.Finding{Severity: doctor.Failure, Saw: at + err.Error(), Why: "the service does not start with it",
+				Do: "follow the message; lateral keygen creates a secret file", Run: makePrivate(l.ClusterSecretFile, err)}
+		}
+	}
+	if l.CertFile != "" {
+		p, err := user.OpenPKI(l.CertFile, l.KeyFile, l.CAFile, nil)
+		if err == nil && time.Until(p.Ends()) < 7*24*time.Hour {
+			return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s is valid only until %s", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
+				Why: "from then on no new links are made with this node", Do: "replace the certificate and its key; they are reloaded automatically"}
+		}
+		if err != nil {
+			return &doctor.Finding{Severity: doctor.Failure, Saw: ccffiles.Position(a, "CertFile").String() + ": " + err.Error(), Why: "the service does not start with it", Do: "follow the message", Run: makePrivate(l.KeyFile, err)}
+		}
+	}
+	if l.Secured() && l.AllowUnauthenticatedPeers {
+		return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
+			Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
+			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
+	}
+	host, err := netip.ParseAddr(l.TcpListenerHost)
+	if l.Secured() || !l.Receive || err == nil && host.IsLoopback() {
+		return nil
+	}
+	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
+		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
+		Do: "run lateral keygen, copy the file to all nodes, and name it in their cache.ccf:\n" +
+			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
+			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/jcs/security.md)"}
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/ops/doctor"
+	"lateral/secret"
+)
+
+// TestWhatIsChecked: multicast is checked where a node depends on it, and the host's name where Java may announce it.
+func TestWhatIsChecked(t *testing.T) {
+	t.Parallel()
+	const key = "\njcs.auxiliary.LTCP.attributes."
+	const mode = "jcs.default.cacheattributes.Mode=ordered"
+	const classes = "jcs.default=LTCP\njcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\n" +
+		"jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes" + key + "TcpListenerPort=7462"
+	named := key + "ClusterName=shop" + key + "ClusterSecret=" + secret.New().Text()
+	invites := "\n# \"lateral invite\" prints the line" + named
+	invited := named + key + "InvitedBy=10.0.0.1:7462"
+	linked := []cache.Status{{Service: "s", Endpoints: []cache.EndpointStatus{{Links: make([]cache.LinkStatus, 1)}}}}
+	for name, c := range map[string]struct {
+		text          string
+		running       []cache.Status
+		groups, peers int
+		java          bool
+	}{
+		"init":               {mode, nil, 1, 0, false},
+		"by hand":            {mode + named, nil, 1, 0, false},
+		"invite":             {mode + invites, nil, 0, 0, false},
+		"join":               {mode + invited, nil, 0, 1, false},
+		"join, linked":       {mode + invited, linked, 0, 0, false},
+		"the classes of JCS": {classes + named, nil, 1, 0, true},
+	} {
+		file := filepath.Join(t.TempDir(), "cache.ccf")
+		if err := os.WriteFile(file, []byte(c.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		config, err := ccf.Load(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := ccf.Service{Name: "s", Config: config}
+		var o doctor.Options
+		addAuxiliary(&o, v.Name, config.Auxiliaries[0], c.running)
+		java := concernsJava(c.running, []ccf.Service{v})
+		if len(o.Groups) != c.groups || len(o.Peers) != c.peers || java != c.java {
+			t.Errorf("%s: %d groups, %d peers, Java %v", name, len(o.Groups), len(o.Peers), java)
+		}
+	}
+}

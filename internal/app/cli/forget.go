@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/inspect"
+)
+
+type forgetCmd struct {
+	Member  string `arg:"" optional:"" name:"peer" help:"HOST, HOST/SERVICE, HOST/SERVICE.ENDPOINT or an id from the list."`
+	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
+	JSON    bool   `name:"json" help:"Print JSON."`
+	inspect.Locator
+}
+
+func (*forgetCmd) Help() string {
+	return `An unreachable peer may still be running behind a partition, so tombstones
+are kept for it and strict regions bypass memory. Without PEER, lists the
+unreachable peers. With PEER, declares to the whole cluster that this node
+has ended. If it is in fact alive, it rejoins as a new node.
+
+A host of ordered regions, such as Redis databases, is listed also after a clean
+shutdown. It is forgotten as by lateral remove, and so stays out.
+
+Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
+
+Examples:
+
+  lateral forget
+  lateral forget app3/groupware
+  lateral forget 3aecd3ef91dad6d3 --json`
+}
+
+// A silence is an unreachable member as a service of this host sees it.
+type silence struct {
+	Service string `json:"service"`
+	cache.SilentMember
+}
+
+func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
+	s.Use(c.Vocabulary(ctx, c.Service))
+	list, err := c.ask(ctx)
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		err = s.Out.JSON(list)
+	} else {
+		c.show(s.Out, list)
+	}
+	if err == nil && c.Member == "" && len(list) > 0 {
+		return console.No
+	}
+	return err
+}
+
+// ask sends the request to every service. It is no error if one does not know
+// the member and another does.
+func (c *forgetCmd) ask(ctx context.Context) ([]silence, error) {
+	cs, err := c.Services(c.Service)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	list := []silence{}
+	var unknown error
+	for _, client := range cs {
+		defer client.Close()
+		var found []cache.SilentMember
+		if c.Member == "" {
+			found, err = client.Silent(ctx)
+		} else {
+			found, err = client.Forget(ctx, c.Member)
+		}
+		if errors.Is(err, cache.ErrNoMember) {
+			unknown, err = err, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range found {
+			list = append(list, silence{client.Service, f})
+		}
+	}
+	if len(list) == 0 && unknown != nil {
+		return nil, unknown
+	}
+	return list, nil
+}
+
+func (c *forgetCmd) show(out *console.Screen, list []silence) {
+	if len(list) == 0 {
+		out.Printf("no unreachable peers\n")
+		return
+	}
+	t := &console.Table{Head: []string{"node", "endpoint", "peer", "id", "effect"}}
+	if c.Member != "" {
+		t.Head[4] = "forgotten"
+	}
+	for _, x := range list {
+		text := "tombstones are kept"
+		switch {
+		case x.Listed && c.Member != "":
+			text = "removed from the list of hosts"
+		case x.Listed:
+			text = "the host is missing"
+		case c.Member != "":
+			text = fmt.Sprintf("%d elements dropped", x.Dropped)
+		case x.ID == "":
+			text = "the data on its disk is missing"
+		case x.Strict:
+			text += ", strict regions bypass memory"
+		}
+		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), console.OrDash(x.ID), text)
+	}
+	if out.Vocabulary == textfmt.Redis {
+		t.Head[0] = "service"
+		t.Drop(1)
+	}
+	out.Table("", t)
+	if c.Member == "" {
+		out.Printf("once its machine is gone for good: lateral forget PEER\n")
+	}
+}

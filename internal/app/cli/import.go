@@ -1,0 +1,329 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/rdb"
+)
+
+type importCmd struct {
+	Source       string `arg:"" help:"An RDB file, - for standard input, a data directory that was set aside, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
+	Once         bool   `help:"Copy a snapshot of the server, and do not follow it."`
+	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
+	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
+	Evict        bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
+	PasswordFile string `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
+	CA           string `name:"ca" placeholder:"FILE" help:"Authorities (PEM) of the server's certificate; default the system's."`
+	Cert         string `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
+	Key          string `placeholder:"FILE" help:"Its key; default the file of --cert."`
+	TempDir      string `placeholder:"DIR" help:"Where a snapshot and the writes after it wait; default $$TMPDIR."`
+	inspect.Selector
+}
+
+func (*importCmd) Help() string {
+	return `The whole source is checked first: damage, a module's type, an append-only file
+or too little room on any host leave the cluster as it is. Databases that are
+not empty need --merge or --flush. Their clients wait while the keys are stored,
+and so see the old data or the new.
+
+A server is then followed as by a replica. When the command says "caught up",
+move the applications to Lateral, and then press Ctrl-C: it applies the server's
+last writes and ends.
+
+Exit status: 0 all was copied; 2 not, and the message says why.
+
+Examples:
+
+  lateral import dump.rdb
+  lateral import redis://10.0.0.5:6379
+  lateral import rediss://admin@cache.example --password-file password --once`
+}
+
+func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	view := &importView{meter: newMeter(s.Err)}
+	result, err := c.run(ctx, s, view)
+	view.End()
+	if err != nil {
+		return importProblem(err, result.Changed)
+	}
+	if c.JSON {
+		return s.Out.JSON(result)
+	}
+	s.Out.Printf("imported %s", console.Count(result.Keys, "key"))
+	if result.Expired > 0 {
+		s.Out.Printf(" (%d more had expired)", result.Expired)
+	}
+	if result.Commands > 0 {
+		s.Out.Printf(", and %s after them", console.Count(result.Commands, "write"))
+	}
+	s.Out.Printf("\n")
+	if since := time.Since(result.LastWrite); since < 5*time.Second {
+		s.Err.Printf("note: the source was written to %v ago; what it takes from now on is not copied\n", since.Round(100*time.Millisecond))
+	}
+	return nil
+}
+
+func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
+	config := importer.Config{Evict: c.Evict, TempDir: c.TempDir, Progress: view.show, Note: view.note}
+	if c.Merge {
+		config.Existing = importer.Merge
+	} else if c.Flush {
+		config.Existing = importer.Flush
+	}
+	if isAddress(c.Source) {
+		c.Source = "redis://" + c.Source
+	}
+	var file *os.File
+	var server *importer.Source
+	switch {
+	case strings.Contains(c.Source, "://"):
+		server, err = c.server(view.note)
+	case len(service.DataFiles(c.Source)) > 0:
+		file, err = c.export(ctx, config.Note)
+	default:
+		file, err = c.open(s.In)
+	}
+	if file != nil {
+		defer file.Close()
+	}
+	if file != nil && err == nil {
+		err = checkKind(file, c.Source)
+	}
+	if err == nil {
+		config.Target, err = c.DialRESP(ctx)
+	}
+	switch {
+	case err != nil:
+		return r, err
+	case file != nil:
+		return importer.File(ctx, config, file)
+	case c.Once:
+		return importer.Copy(ctx, config, server)
+	}
+	return importer.Follow(ctx, config, server)
+}
+
+// open returns the source as a file that can be read twice.
+func (c *importCmd) open(in io.Reader) (*os.File, error) {
+	if c.Source != "-" {
+		f, err := os.Open(c.Source)
+		if err != nil {
+			return nil, err
+		}
+		info, err := f.Stat()
+		if err == nil && info.Mode().IsRegular() {
+			return f, nil
+		}
+		defer f.Close()
+		if err == nil && info.IsDir() {
+			return nil, directoryProblem(f)
+		}
+		in = f
+	}
+	f, err := os.CreateTemp(c.TempDir, "lateral-import")
+	if err != nil {
+		return nil, err
+	}
+	os.Remove(f.Name())
+	if _, err := io.Copy(f, in); err != nil {
+		return f, &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
+	}
+	return f, nil
+}
+
+// export returns the databases of a data directory as an RDB file.
+func (c *importCmd) export(ctx context.Context, note func(string)) (*os.File, error) {
+	f, err := os.CreateTemp(c.TempDir, "lateral-import")
+	if err != nil {
+		return nil, err
+	}
+	os.Remove(f.Name())
+	return f, exportDirectory(ctx, &c.Selector, service.Export{Dir: c.Source, TempDir: c.TempDir}, f, note)
+}
+
+// exportDirectory takes the mapping of databases from the running services.
+func exportDirectory(ctx context.Context, services *inspect.Selector, x service.Export, to io.Writer, note func(string)) error {
+	running, err := services.Services(services.Service)
+	if err != nil {
+		return err
+	}
+	for _, a := range inspect.Ask(ctx, running) {
+		a.Client.Close()
+		if p := a.Status.Persistence; p != nil && sameFile(p.Dir, x.Dir) {
+			return &console.Problem{Saw: x.Dir + " is in use by service " + a.Status.Service, Do: "import a file of lateral backup"}
+		}
+		files, _ := filesOf(a)
+		if config, _ := ccf.Load(files...); config != nil {
+			x.Regions = append(x.Regions, config.Regions...)
+		}
+	}
+	summary, err := x.WriteRDB(ctx, to)
+	for _, text := range summary.Notes {
+		note(text)
+	}
+	return err
+}
+
+// isAddress reports whether a source is HOST:PORT, and no file.
+func isAddress(source string) bool {
+	_, port, _ := net.SplitHostPort(source)
+	_, malformed := strconv.ParseUint(port, 10, 16)
+	_, err := os.Stat(source)
+	return malformed == nil && !strings.Contains(source, "/") && err != nil
+}
+
+func (c *importCmd) server(note func(string)) (*importer.Source, error) {
+	const form = "write redis://[USER@]HOST[:PORT], or rediss:// for TLS"
+	u, err := url.Parse(c.Source)
+	if err != nil || u.Hostname() == "" { // the error would show a password
+		return nil, &console.Problem{Saw: "the source is not a valid URL", Do: form}
+	}
+	database := strings.Trim(u.Path, "/")
+	if strings.Trim(database, "0123456789") != "" || u.RawQuery != "" {
+		return nil, &console.Problem{Saw: "the URL has more than a server", Why: "all databases are copied", Do: form}
+	}
+	if database != "" {
+		note("all databases are copied, not only database " + database)
+	}
+	from := &importer.Source{Address: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")), User: u.User.Username()}
+	inURL, _ := u.User.Password()
+	from.Password = cmp.Or(inURL, os.Getenv("REDISCLI_AUTH"))
+	if c.PasswordFile != "" {
+		text, err := os.ReadFile(c.PasswordFile)
+		if err != nil {
+			return nil, fmt.Errorf("--password-file: %w", err)
+		}
+		line, _, _ := strings.Cut(string(text), "\n")
+		from.Password = strings.TrimSuffix(line, "\r")
+	}
+	switch {
+	case u.Scheme == "rediss" || u.Scheme == "valkeys":
+		from.TLS, err = c.tlsConfig()
+	case u.Scheme != "redis" && u.Scheme != "valkey":
+		err = &console.Problem{Saw: "the URL has the unknown scheme " + u.Scheme, Do: form}
+	case c.CA != "" || c.Cert != "":
+		err = &console.Problem{Saw: "--ca and --cert are for TLS, which " + u.Scheme + ":// does not use", Do: form}
+	}
+	return from, err
+}
+
+func (c *importCmd) tlsConfig() (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.CA != "" {
+		pem, err := os.ReadFile(c.CA)
+		if err != nil {
+			return nil, fmt.Errorf("--ca: %w", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		found := config.RootCAs.AppendCertsFromPEM(pem)
+		if !found {
+			return nil, fmt.Errorf("--ca: %s has no certificate in PEM", c.CA)
+		}
+	}
+	if c.Cert != "" {
+		pair, err := tls.LoadX509KeyPair(c.Cert, cmp.Or(c.Key, c.Cert))
+		if err != nil {
+			return nil, fmt.Errorf("--cert: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+func importProblem(err error, changed bool) error {
+	if p, ok := errors.AsType[*console.Problem](err); ok {
+		return p
+	}
+	p := &console.Problem{Saw: err.Error(), Why: "nothing was changed", Err: err}
+	if changed {
+		p.Why = "the import has ended, and the service may lack keys or writes of the source"
+	}
+	if advised, ok := errors.AsType[*importer.Error](err); ok {
+		p.Do = advised.Do
+	} else if errors.Is(err, rdb.ErrAppendOnly) {
+		p.Do = appendOnlyRemedy
+	} else if errors.Is(err, rdb.ErrUnsupported) || errors.Is(err, rdb.ErrTooLarge) {
+		p.Do = "remove such keys from the source, or from a copy of it"
+	}
+	return p
+}
+
+// An importView shows the progress of an import.
+type importView struct {
+	*meter
+	phase importer.Phase
+}
+
+var phaseAnnouncements = map[importer.Phase]string{
+	importer.CaughtUp:     "caught up: move the applications to Lateral, and then press Ctrl-C",
+	importer.CatchingUp:   "applying the writes of the source; do not move the applications yet",
+	importer.Disconnected: "the connection with the source is lost; trying again",
+	importer.Draining:     "applying the last writes of the source",
+}
+
+func (v *importView) note(text string) { v.announce("note: " + text) }
+
+func (v *importView) show(p importer.Progress) {
+	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {
+		v.announce(text)
+	}
+	v.phase = p.Phase
+	if v.due() {
+		v.Say(progressText(p))
+	}
+}
+
+func progressText(p importer.Progress) string {
+	writes := console.Count(p.Commands, "write")
+	switch p.Phase {
+	case importer.Receiving:
+		if p.Done == 0 {
+			return "waiting for the source's snapshot"
+		}
+		return "receiving the snapshot: " + console.Bytes(p.Done)
+	case importer.Scanning:
+		return fmt.Sprintf("reading: %d of about %d keys", p.Done, p.Total)
+	case importer.Checking:
+		return fmt.Sprintf("checking: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
+	case importer.Sending:
+		return fmt.Sprintf("sending: %s of %s", console.Bytes(p.Done), console.Bytes(p.Total))
+	case importer.Measuring:
+		return fmt.Sprintf("measuring: %d of %d keys", p.Done, p.Total)
+	case importer.Waiting:
+		return "waiting for another import"
+	case importer.Saving:
+		return "saving the present keys"
+	case importer.Undoing:
+		return fmt.Sprintf("putting the previous keys back: %d", p.Done)
+	case importer.Loading:
+		return fmt.Sprintf("loading: %d of %d keys", p.Done, p.Total)
+	case importer.CatchingUp, importer.Draining:
+		return fmt.Sprintf("%s applied; at least %s behind", writes, console.Bytes(max(p.Total-p.Done, 0)))
+	}
+	if p.LastWrite.IsZero() {
+		return writes + " applied"
+	}
+	return fmt.Sprintf("%s applied, the last at %s", writes, p.LastWrite.Format(time.TimeOnly))
+}

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/ops/host"
+)
+
+type inviteCmd struct {
+	Address []string `placeholder:"HOST[:PORT]" help:"Where other hosts reach this one; default its own addresses. A DNS name may stand for all hosts."`
+	Name    string   `placeholder:"NAME" help:"Name of a new cluster; default a random one."`
+	Print   bool     `help:"Only print the invitation to a new cluster of the hosts in --address, for lateral join, LATERAL_JOIN or lateral.Config.Join. Nothing is written."`
+	memberFlags
+}
+
+func (*inviteCmd) Help() string {
+	return `Prints a line that makes another host a part of this one's cluster. The first time,
+it makes the cluster: it writes a name to cache.ccf and a secret to cluster.secret,
+and restarts the local server, which keeps its data. Later, and on any host of the
+cluster, it only prints the line. The line names all hosts but the ephemeral ones,
+and has the secret, so keep it private.
+
+The exit status is 1 if the first time is on a reinstalled host, which its cluster
+still misses. Such a host needs lateral join.
+
+With the package, run it with sudo: the files are in /etc/lateral. Otherwise they
+are ./cache.ccf if that exists, or in ~/.config/lateral, where lateral run looks.
+
+Examples:
+
+  lateral invite
+  lateral invite --name shop --address 10.0.0.1
+  lateral invite | ssh web2 lateral join -
+  lateral invite --print --address 10.0.0.1,10.0.0.2,10.0.0.3
+  lateral invite --print --address lateral-peers`
+}
+
+func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Name != "" {
+		if err := invitation.CheckName(c.Name); err != nil {
+			return &console.Problem{Saw: "--name: " + err.Error(), Do: "choose a name such as shop", Err: err}
+		}
+	}
+	if c.Print {
+		addresses, err := c.addresses(cmp.Or(c.MeshPort, invitation.DefaultPort), "")
+		if err == nil {
+			s.Out.Printf("%s\n", invitation.New(c.Name, addresses).Text())
+		}
+		return err
+	}
+	m, err := c.openMember(ctx)
+	if err != nil {
+		return err
+	}
+	v, err := c.invitationOf(m)
+	if err != nil {
+		return err
+	}
+	changed, err := m.enter(v, nil)
+	if err != nil {
+		return err
+	}
+	if changed {
+		s.Err.Printf("Made the cluster %s: wrote %s and %s.\n", v.Cluster, m.path, m.secretPath())
+	}
+	runs, err := m.activate(ctx, s, changed)
+	if err != nil {
+		return err
+	}
+	if runs && isReinstalled(ctx, s, m) {
+		return console.No
+	}
+	if m.customized {
+		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
+	}
+	s.Err.Printf("Allow TCP port %d between the hosts. Then paste this on each other host; it has the cluster's secret:\n\n", m.port())
+	if m.packaged { // sudo logs its arguments
+		s.Out.Printf("echo %s | sudo lateral join -\n", shellWord(v.Text()))
+	} else {
+		s.Out.Printf("lateral join %s\n", shellWord(v.Text()))
+	}
+	return nil
+}
+
+// foundingPatience is how long invite waits for a node to found its cluster.
+const foundingPatience = 10 * time.Second
+
+// isReinstalled reports whether the node does not begin its cluster because of an earlier one, and says so.
+func isReinstalled(ctx context.Context, s *console.Streams, m *member) bool {
+	st, _ := m.await(ctx, foundingPatience, func(st *cache.Status) bool { return st.Order == nil || st.Order.View > 0 || st.Order.Obstacle != "" })
+	if obstacleOf(st) != cache.ObstacleReinstalled {
+		return false
+	}
+	s.Err.Problem(&console.Problem{Saw: st.Order.Problem, Why: "this host serves nothing, since its clients would get another Redis than those of the other hosts",
+		Do: "to rejoin, run lateral invite on that host, and paste its line here; to begin a new cluster all the same, run lateral takeover"})
+	return true
+}
+
+// invitationOf returns the invitation to the cluster of a host, with a new name and secret where it has none.
+func (c *inviteCmd) invitationOf(m *member) (v invitation.Invitation, err error) {
+	own, err := c.ownAddresses(m)
+	if err != nil {
+		return v, err
+	}
+	secrets, err := m.secrets()
+	if err != nil {
+		return v, err
+	}
+	name := m.clusterName()
+	if name != "" && c.Name != "" && name != c.Name {
+		return v, &console.Problem{Saw: fmt.Sprintf("--name %s, but %s makes this host a part of cluster %s", c.Name, m.path, name), Do: "leave out --name"}
+	}
+	v = invitation.New(cmp.Or(name, c.Name), m.withLastingHosts(own))
+	if len(secrets) > 0 {
+		v.Secret = secrets[0]
+	}
+	return v, invitation.CheckName(v.Cluster)
+}
+
+func (c *inviteCmd) ownAddresses(m *member) ([]string, error) {
+	l := m.endpoint.Lateral
+	return c.addresses(m.port(), cmp.Or(l.AdvertiseHost, boundHost(l.TcpListenerHost)))
+}
+
+// withLastingHosts adds an address of each other host that is not ephemeral, so that the invitation outlasts this one.
+// Without a list of hosts, those of the host's own invitation stand in.
+func (m *member) withLastingHosts(own []string) []string {
+	others := m.endpoint.Lateral.InvitedBy
+	if o := m.status.Order; o != nil && len(o.Hosts) > 0 {
+		others = nil
+		for _, h := range o.Hosts {
+			if !h.Self && !h.Ephemeral && h.State != cache.HostRefused && len(h.Addrs) > 0 {
+				others = append(others, h.Addrs[0])
+			}
+		}
+	}
+	list := slices.Clone(own)
+	for _, address := range others {
+		_, unfit := invitation.Addresses([]string{address}, 0) // as a link-local one is
+		if unfit == nil && !slices.Contains(list, address) {
+			list = append(list, address)
+		}
+	}
+	return list[:min(len(list), invitation.MaxAddresses)]
+}
+
+// boundHost returns "" for all addresses.
+func boundHost(listener string) string {
+	if ip, err := netip.ParseAddr(listener); err == nil && ip.IsUnspecified() {
+		return ""
+	}
+	return listener
+}
+
+func (c *inviteCmd) addresses(port int, configured string) ([]string, error) {
+	named := c.Address
+	if len(named) == 0 && configured != "" {
+		named = []string{configured}
+	}
+	if len(named) > 0 {
+		list, err := invitation.Addresses(named, port)
+		if err != nil {
+			return nil, &console.Problem{Saw: "--address: " + err.Error(), Do: "write an address or a name, such as 10.0.0.1 or web1:7462", Err: err}
+		}
+		return list, nil
+	}
+	if c.Print { // the cluster may run anywhere
+		return nil, nil
+	}
+	interfaces, err := host.Interfaces()
+	if err != nil {
+		return nil, err
+	}
+	if own := invitation.OwnAddresses(interfaces, port); len(own) > 0 {
+		return own, nil
+	}
+	return nil, &console.Problem{Saw: "this host has no address that others could reach", Do: "bring its network up, or name an address with --address"}
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/secret"
+)
+
+type keygenCmd struct {
+	File string `arg:"" optional:"" default:"cluster.secret" help:"File of the cluster's secrets."`
+	Add  bool   `xor:"step" help:"Add a new secret: accepted, but not yet active."`
+	Turn bool   `xor:"step" help:"Make the newest secret the active one; older ones stay valid."`
+	Drop bool   `xor:"step" help:"Remove all secrets but the active one."`
+	Show bool   `xor:"step" help:"Print the fingerprints of the file's secrets."`
+}
+
+func (*keygenCmd) Help() string {
+	return `For a new cluster, lateral invite makes the secret and takes it to the other hosts.
+
+keygen writes a new 256-bit secret to FILE, readable by its owner only; in
+/etc/lateral, root gives it to the user lateral. An existing file is not
+overwritten. Running nodes reload the file when it changes. Copy it to every host,
+and name it in cache.ccf:
+
+  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=FILE
+
+To add a secret to a running cluster without losing its data, restart host by
+host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
+
+Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
+nodes after each (docs/reference/security.md). The last step reconnects links.
+
+Examples:
+
+  lateral keygen /etc/lateral/cluster.secret
+  lateral keygen --add /etc/lateral/cluster.secret
+  lateral keygen --turn /etc/lateral/cluster.secret
+  lateral keygen --drop /etc/lateral/cluster.secret`
+}
+
+const addingSteps = `Copy it to every host and name it in cache.ccf:
+  jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s
+If the cluster is running, keep its data this way (docs/jcs/security.md):
+  1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
+  2. remove that line, and restart host by host again.
+`
+
+func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
+	if !c.Add && !c.Turn && !c.Drop && !c.Show {
+		k, err := secret.Create(c.File, time.Now())
+		if errors.Is(err, fs.ErrExist) {
+			return &console.Problem{Saw: c.File + " already exists", Why: "nodes that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
+		}
+		if err != nil {
+			return err
+		}
+		s.Out.Printf("%s: a new cluster secret, fingerprint %s\n", c.File, k.Fingerprint())
+		s.Err.Printf(addingSteps, absolute(c.File))
+		return giveToService(c.File)
+	}
+	user := secret.Me()
+	if user == 0 { // the file belongs to the user of the services, and stays with that user
+		user = secret.Owner
+	}
+	list, err := user.Read(c.File)
+	if err != nil {
+		return err
+	}
+	last := len(list) - 1
+	switch {
+	case c.Show:
+		printSecrets(s.Out, c.File, list)
+		return nil
+	case c.Add:
+		list = append(list, secret.New())
+	case last == 0:
+		return &console.Problem{Saw: c.File + " has one secret", Why: "there is no other secret to activate or drop", Do: "begin with: lateral keygen --add " + c.File}
+	case c.Turn:
+		list = append([]secret.Secret{list[last]}, list[:last]...)
+	default:
+		list = list[:1]
+	}
+	if err := secret.Replace(c.File, list, time.Now()); err != nil {
+		return fmt.Errorf("%s is unchanged: %w", c.File, err)
+	}
+	printSecrets(s.Out, c.File, list)
+	return nil
+}
+
+func absolute(path string) string {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return path
+	}
+	return abs
+}
+
+// giveToService makes the user of the packaged services the owner of a file that root has made in their directory.
+func giveToService(path string) error {
+	owner := preflight.OwnerFor(absolute(path))
+	if owner == nil || os.Geteuid() != 0 {
+		return nil
+	}
+	if err := os.Lchown(path, owner.UID, owner.GID); err != nil {
+		return &console.Problem{Saw: err.Error(), Why: "the service cannot read the secret", Do: "chown " + owner.Name + " " + path, Err: err}
+	}
+	return nil
+}
+
+// printSecrets prints the fingerprints of secrets. The first one is sent to
+// peers.
+func printSecrets(s *console.Screen, file string, list []secret.Secret) {
+	for i, k := range list {
+		role := "sends"
+		if i > 0 {
+			role = "valid"
+		}
+		s.Printf("%s: %s %s\n", file, k.Fingerprint(), role)
+	}
+}

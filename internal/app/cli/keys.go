@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type keysCmd struct {
+	Region  string `arg:"" name:"database" help:"Number of a database, or name of a region."`
+	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
+	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
+	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
+	Values  bool   `help:"With --java: the values, too."`
+	Raw     bool   `help:"Do not escape control characters on a terminal."`
+	inspect.Selector
+}
+
+func (*keysCmd) Help() string {
+	return `Prints the keys that this service has in memory or on disk, sorted, one per line;
+keys of a group as group/key. A pattern without a literal prefix reads the whole
+disk file.
+
+--java also queries the Java nodes that share the region. Their answers are not
+cached; with --values the query counts as an access there. If a node does not
+answer, it is named and the exit status is 2. JCS before 1.3.3 cannot list keys.
+
+Examples:
+
+  lateral keys User
+  lateral keys User --pattern '424242:.*'
+  lateral keys ConfigJump --group hosts
+  lateral keys User --java
+  lateral keys User --pattern 'user:.*' --java --values --json`
+}
+
+func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
+	if c.Java {
+		return c.everywhere(ctx, s)
+	}
+	if c.Values {
+		return &console.Problem{Saw: "--values without --java", Do: "lateral get REGION KEY prints the value of one key; of Java nodes: lateral keys REGION --java --values"}
+	}
+	rep, err := c.Do(ctx, cache.Command{Op: cache.Keys, Region: c.Region, Pattern: c.Pattern})
+	if err != nil {
+		return err
+	}
+	shown := []web.Key{}
+	var lines []string
+	for _, k := range rep.Keys {
+		group, name, grouped := cache.SplitGroup(k)
+		switch {
+		case c.Group == "":
+			lines = append(lines, cache.KeyText(k))
+		case grouped && group == c.Group:
+			lines = append(lines, name)
+		default:
+			continue
+		}
+		shown = append(shown, web.KeyOf(k))
+	}
+	if c.JSON {
+		return s.Out.JSON(web.Keys{Region: c.Region, Keys: shown})
+	}
+	slices.Sort(lines)
+	w := bufio.NewWriter(s.Out)
+	for _, l := range lines {
+		if !c.Raw {
+			l = s.Out.Text(l)
+		}
+		w.WriteString(l + "\n")
+	}
+	return w.Flush()
+}
+
+// heldEverywhere is the JSON of lateral keys --java.
+type heldEverywhere struct {
+	Region string         `json:"region"`
+	Keys   []web.Key      `json:"keys"` // held by the service itself
+	Java   []web.JavaHeld `json:"java"`
+}
+
+// everywhere prints the keys of this service and of Java nodes.
+func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
+	node, region, err := c.Pick(ctx, c.Region)
+	if err != nil {
+		return err
+	}
+	client := node.Client
+	defer client.Close()
+	c.Region = region
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	java, err := client.AskJava(ctx, c.Region, c.Pattern, c.Values)
+	if err != nil {
+		return err
+	}
+	own, err := client.Do(ctx, cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: c.Region, Pattern: c.Pattern})
+	if err != nil {
+		return err
+	}
+	all := heldEverywhere{Region: c.Region, Keys: []web.Key{}, Java: java}
+	for _, k := range own.Keys {
+		all.Keys = append(all.Keys, web.KeyOf(k))
+	}
+	if c.JSON {
+		err = s.Out.JSON(all)
+	} else {
+		printHolders(s.Out, client.Service, &all, c.Values)
+	}
+	if err == nil && slices.ContainsFunc(java, func(h web.JavaHeld) bool { return h.Error != "" }) {
+		err = console.Exit(2)
+	}
+	return err
+}
+
+func printHolders(s *console.Screen, service string, all *heldEverywhere, values bool) {
+	held := map[string][]string{}
+	for _, k := range all.Keys {
+		held[keyLine(k)] = append(held[keyLine(k)], service)
+	}
+	texts := map[string]map[string]string{} // key → node → value
+	for _, h := range all.Java {
+		for i, k := range h.Keys {
+			held[keyLine(k)] = append(held[keyLine(k)], h.Addr)
+			if values && i < len(h.Elements) {
+				if texts[keyLine(k)] == nil {
+					texts[keyLine(k)] = map[string]string{}
+				}
+				texts[keyLine(k)][h.Addr] = brief(h.Elements[i])
+			}
+		}
+	}
+	t := &console.Table{Head: []string{"key", "held by"}}
+	if values {
+		t.Head = append(t.Head, "value")
+	}
+	for _, k := range slices.Sorted(maps.Keys(held)) {
+		if !values {
+			t.Add(k, strings.Join(held[k], ", "))
+			continue
+		}
+		for _, node := range held[k] {
+			t.Add(k, node, texts[k][node])
+		}
+	}
+	s.Table("", t)
+	if len(all.Java) == 0 {
+		s.Printf("no Java node shares the region; lateral mesh shows those that are known\n")
+	}
+	for _, h := range all.Java {
+		if h.Error != "" {
+			s.Printf("%s\n", s.Paint(console.Yellow, fmt.Sprintf("%s (%s) could not be asked: %s", h.Addr, h.Generation, h.Error)))
+		}
+	}
+}
+
+func keyLine(k web.Key) string {
+	if k.Group != "" {
+		return console.Printable(k.Group + "/" + k.Key)
+	}
+	return console.Printable(k.Key)
+}
+
+// brief is a value in one short line.
+func brief(e web.Element) string {
+	v, err := e.Content()
+	if err != nil {
+		return err.Error()
+	}
+	text, _, more := strings.Cut(jcs.Tree(v), "\n")
+	if r := []rune(text); len(r) > 60 {
+		text, more = string(r[:60]), true
+	}
+	if more {
+		text += " …"
+	}
+	return console.Printable(text)
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type leaveCmd struct {
+	Force   bool   `help:"Leave even if the other hosts cannot agree to it; they then need lateral remove."`
+	Service string `placeholder:"NAME" help:"The service that leaves, if several run on this host."`
+	inspect.Locator
+}
+
+func (*leaveCmd) Help() string {
+	return `The running server hands its role over, and is taken off the list of hosts. Then the
+cluster's lines go from its cache.ccf, cluster.secret is deleted, and the server is
+stopped. If it starts again, it sets its copy of the data aside, and serves nothing
+until lateral join, invite or takeover is run. The last host keeps and serves its data.
+
+A server without such a file, as in a container, runs on and serves nothing.
+
+Examples:
+
+  lateral leave
+  lateral leave --force`
+}
+
+func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
+	selector := inspect.Selector{Locator: c.Locator, Service: c.Service}
+	node, err := selector.PickHost(ctx)
+	if errors.Is(err, inspect.ErrNoService) {
+		return &console.Problem{Saw: "the server of this host does not run, or is another user's", Why: "it has to tell the other hosts", Err: err,
+			Do: "start it, or use sudo; or run lateral remove on another host"}
+	}
+	if err != nil {
+		return err
+	}
+	defer node.Client.Close()
+	if inspect.AllStandalone([]cache.Status{node.Status}) {
+		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its server"}
+	}
+	last := len(node.Status.Order.Hosts) == 1 && node.Status.Order.IsPrimary
+	if !last && hasOnlyCopy(node.Status.Order) {
+		return &console.Problem{Saw: "no other host in reach has the latest writes", Why: "they would leave with this one; nothing was changed",
+			Do: "start another host and wait until it is ready; or run lateral remove for all others, and this one keeps the data"}
+	}
+	if region := exactRegionNeeding(&node.Status); region != "" && !last && !c.Force {
+		return &console.Problem{Saw: "exact region " + console.Escape(region) + " cannot be handed over to the other hosts",
+			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
+			Do:  "start its other hosts, and wait until lateral status shows them; to leave all the same, add --force"}
+	}
+	s.Use(health.VocabularyOf(node.Status))
+	files, unfit := c.standaloneFiles(node)
+	if last && unfit != nil {
+		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}
+	}
+	c.Force = c.Force && unfit == nil // else nothing would keep the host out
+	if !last {
+		if err := c.leave(ctx, s, node); err != nil {
+			return err
+		}
+	}
+	if unfit != nil {
+		s.Err.Printf("The server runs on and serves nothing, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
+		return nil
+	}
+	return release(ctx, s, files, last)
+}
+
+func hasOnlyCopy(st *cache.OrderStatus) bool {
+	return st.IsPrimary && !slices.ContainsFunc(st.Hosts, func(h cache.HostStatus) bool { return h.State == cache.HostCurrent && !h.Primary && !h.Witness })
+}
+
+// exactRegionNeeding returns an exact region that would not go on after the node has stopped, or "".
+func exactRegionNeeding(st *cache.Status) string {
+	inherits := func(m cache.ExactMember) bool {
+		return m.Name != st.Host+"/"+st.Service && m.Reachable && !m.Witness && m.Role != "outside"
+	}
+	for _, r := range st.Regions {
+		x := r.Exact
+		if x != nil && x.Group != "" && (x.Problem != "" || !slices.ContainsFunc(x.Members, inherits)) {
+			return r.Region
+		}
+	}
+	return ""
+}
+
+func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.Answer) error {
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	err := node.Client.Leave(ctx)
+	failure, refused := errors.AsType[*web.Failure](err)
+	switch {
+	case err == nil:
+		s.Out.Printf("%s has left the cluster\n", console.Escape(node.Status.Host))
+	case !refused:
+		return err
+	case c.Force:
+		s.Err.Printf("The other hosts still list this one. On one of them, run: lateral remove %s\n", shellWord(node.Status.Host))
+	default:
+		return &console.Problem{Saw: failure.Saw, Do: "lateral status shows the hosts; to leave without their agreement, add --force", Err: err}
+	}
+	return nil
+}
+
+// standaloneFiles returns the files of a node as they are after it has left, or why they cannot be made so.
+func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*member, error) {
+	if len(node.Status.Files) == 0 {
+		return nil, errors.New("its cluster is named by a flag or a variable")
+	}
+	files, err := filesOf(node)
+	if err != nil {
+		return nil, err
+	}
+	flags := memberFlags{Config: files[0], Locator: c.Locator}
+	f, err := os.OpenFile(flags.Config, os.O_WRONLY, 0)
+	if err != nil {
+		return nil, fmt.Errorf("its file cannot be changed: %w", err)
+	}
+	f.Close()
+	m, err := flags.readMember(files)
+	if err != nil {
+		return nil, err
+	}
+	m.node, m.status = node.Client, node.Status
+	if hasSecret(&m.status) && !m.endpoint.Lateral.Secured() {
+		return nil, errors.New("its cluster is named by a flag or a variable")
+	}
+	return m, m.makeStandalone()
+}
+
+// release writes the files of a host that has left, and stops its node.
+func release(ctx context.Context, s *console.Streams, m *member, last bool) error {
+	if !last {
+		if err := m.node.Reset(ctx, false); err != nil {
+			return err
+		}
+	}
+	if err := writeConfig(m.path, m.sources[0].Data); err != nil {
+		return err
+	}
+	for _, name := range []string{m.secretPath(), invitation.GrantFile(m.path)} {
+		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	future := "If the server starts again, it serves nothing until lateral join, invite or takeover is run here."
+	if last {
+		future = "The server starts standalone from now on, with its keys."
+	}
+	s.Err.Printf("Took the cluster out of %s. %s\n", m.path, future)
+	if m.underSystemd() {
+		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", packagedUnit, packagedSocket)
+		// The socket comes first, or a client would start the service again.
+		return errors.Join(systemctl(ctx, packagedSocket, "disable", "stop"), systemctl(ctx, packagedUnit, "disable", "stop"))
+	}
+	return stop(ctx, s, inspect.Answer{Client: m.node, Status: m.status})
+}

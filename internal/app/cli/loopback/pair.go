@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package loopback
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/cluster/invitation"
+	"lateral/secret"
+)
+
+// defaultService is the name of the service of lateral run.
+const defaultService = "lateral"
+
+// NewPair writes the files of the hosts web1 and web2 as lateral invite and lateral join do, and
+// connects the two by a Cable. The port for peers must be free.
+func NewPair(keep bool, port int) (*Site, error) {
+	pid := os.Getpid()
+	address := func(n int) string { return fmt.Sprintf("127.%d.%d.%d", 192+pid/256%63, pid%256, n) } // apart from other demos
+	if !assignable(address(1)) {
+		return nil, &console.Problem{Saw: "this system has one loopback address", Why: "the cable between the hosts needs four, as Linux has",
+			Do: "run lateral demo without --redis"}
+	}
+	dir, err := os.MkdirTemp(ShortTemp(), "lateral-demo-")
+	if err != nil {
+		return nil, err
+	}
+	ctx, detach := context.WithCancel(context.Background())
+	s := &Site{Dir: dir, keep: keep, Cluster: "shop", Cable: newCable(), detach: detach}
+	key := secret.Text([]secret.Secret{secret.New()}, time.Now())
+	at := func(addr string) string { return net.JoinHostPort(addr, strconv.Itoa(port)) }
+	for i, name := range []string{"web1", "web2"} {
+		home, private := filepath.Join(dir, name), address(101+i)
+		h := &Host{Name: name, Addr: address(1 + i), Dir: home, Runtime: home}
+		settings := []string{"ClusterName=" + s.Cluster, "ClusterSecretFile=cluster.secret", "UdpDiscoveryEnabled=false",
+			"TcpListenerHost=" + private, fmt.Sprint("TcpListenerPort=", port), "AdvertiseHost=" + h.Addr}
+		if i > 0 {
+			settings = append(settings, "InvitedBy="+at(s.Hosts[0].Addr))
+		}
+		if err := writeInvited(filepath.Join(home, defaultService), key, settings); err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+		s.Hosts = append(s.Hosts, h)
+		s.Procs = append(s.Procs, &Proc{Host: h, Service: defaultService, Args: []string{"--state-dir", filepath.Join(home, "state")}})
+		s.Cable.attach(ctx, at(h.Addr), at(private))
+	}
+	return s, nil
+}
+
+func writeInvited(dir, key string, settings []string) error {
+	text := invitation.Regions
+	for _, setting := range settings {
+		text += invitation.Endpoint + setting + "\n"
+	}
+	return errors.Join(
+		os.MkdirAll(dir, 0o700),
+		os.WriteFile(filepath.Join(dir, "cache.ccf"), []byte(text), 0o600),
+		os.WriteFile(filepath.Join(dir, "cluster.secret"), []byte(key), 0o600))
+}

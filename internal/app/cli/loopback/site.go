@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package loopback runs services as processes of this machine, with loopback
+// addresses in place of hosts.
+package loopback
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"lateral/ccf/stock"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+// stockPorts are the TCP ports in the stock files.
+var stockPorts = []int{57461, 57462, 58849}
+
+// A Site is several hosts with the processes on them.
+type Site struct {
+	Dir     string
+	keep    bool
+	Cluster string
+	Hosts   []*Host
+	Procs   []*Proc      // of New, two for each host, groupware first
+	claim   net.Listener // occupies claimPort
+	notes   []string
+
+	Cable  *Cable             // only of NewPair
+	detach context.CancelFunc // ends it
+}
+
+// New writes the files of two hosts into a temporary directory. The files stay
+// if keep is set.
+func New(keep bool) (s *Site, err error) {
+	s = &Site{keep: keep, Cluster: "demo-" + strconv.Itoa(os.Getpid())}
+	if s.Dir, err = os.MkdirTemp(ShortTemp(), "lateral-demo-"); err != nil {
+		return nil, err
+	}
+	made := s // returns set s
+	defer func() {
+		if err != nil {
+			made.Close()
+		}
+	}()
+	s.Hosts = []*Host{{Name: "oxgw01", Addr: "127.77.0.1"}, {Name: "oxgw02", Addr: "127.77.0.2"}}
+	if err := s.choosePorts(); err != nil {
+		return nil, err
+	}
+	for _, h := range s.Hosts {
+		h.Dir = filepath.Join(s.Dir, h.Name)
+		h.Runtime = h.Dir
+		for _, service := range stock.Services {
+			if err := s.Write(h, service); err != nil {
+				return nil, err
+			}
+			s.Procs = append(s.Procs, &Proc{Host: h, Service: service})
+		}
+	}
+	return s, nil
+}
+
+// ShortTemp is the directory for temporary files, or /tmp if its path is too
+// long for the names of sockets, which have at most 103 bytes.
+func ShortTemp() string {
+	if dir := os.TempDir(); len(dir) <= 50 {
+		return dir
+	}
+	return "/tmp"
+}
+
+// choosePorts uses the ports of the stock files, or others if those are taken.
+func (s *Site) choosePorts() error {
+	if !assignable(s.Hosts[1].Addr) { // only Linux has all of 127.0.0.0/8
+		for i, h := range s.Hosts {
+			h.Addr, h.shift = "127.0.0.1", 10*i
+		}
+		s.notes = append(s.notes, "this system has one loopback address: the hosts share it, with ports 10 apart")
+	}
+	for shift := 0; shift <= 6000; shift += 200 {
+		busy, err := s.claimPorts(shift)
+		if err != nil {
+			if shift == 0 {
+				s.notes = append(s.notes, "the usual ports are not free here: "+busy)
+			}
+			continue
+		}
+		for _, h := range s.Hosts {
+			h.shift += shift
+		}
+		if shift > 0 {
+			s.notes = append(s.notes, fmt.Sprintf("ports are the usual ones plus %d", shift))
+		}
+		return nil
+	}
+	return &console.Problem{Saw: "no free TCP ports for two hosts on loopback", Why: "57461, 57462 and 58849 are taken, and so are thirty others of each",
+		Do: "ss -tlnp shows which processes use them"}
+}
+
+func assignable(addr string) bool {
+	ln, err := net.Listen("tcp", net.JoinHostPort(addr, "0"))
+	if err == nil {
+		ln.Close()
+	}
+	return err == nil
+}
+
+// claimPort is occupied as long as a site uses the ports behind it. Without it
+// two sites that start at once could find the same ports free.
+const claimPort = 57460
+
+// claimPorts occupies claimPort if all ports are free, else it returns the
+// first one that is taken.
+func (s *Site) claimPorts(shift int) (busy string, err error) {
+	try := func(h *Host, port int) (net.Listener, error) {
+		busy = net.JoinHostPort(h.Addr, strconv.Itoa(port+h.shift+shift))
+		return net.Listen("tcp", busy)
+	}
+	claim, err := try(s.Hosts[0], claimPort)
+	if err != nil {
+		return busy, err
+	}
+	for _, h := range s.Hosts {
+		for _, p := range stockPorts {
+			ln, err := try(h, p)
+			if err != nil {
+				claim.Close()
+				return busy, err
+			}
+			ln.Close()
+		}
+	}
+	s.claim = claim
+	return "", nil
+}
+
+var listenerPort = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.(\w+)\.attributes\.)TcpListenerPort=(\d+)$`)
+
+// Write writes the files of a service: the stock ones, with the host's address
+// and multicast on loopback only.
+func (s *Site) Write(h *Host, service string) error {
+	dir := filepath.Join(h.Dir, service)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	for _, f := range stock.Files(service) {
+		text := listenerPort.ReplaceAllStringFunc(string(f.Data), func(line string) string {
+			m := listenerPort.FindStringSubmatch(line)
+			port, _ := strconv.Atoi(m[3]) // digits
+			return fmt.Sprintf("%[1]sTcpListenerPort=%[2]d\n%[1]sTcpListenerHost=%[3]s\n%[1]sInterface=%[4]s\n%[1]sClusterName=%[5]s",
+				m[1], port+h.shift, h.Addr, LoopbackName(), s.Cluster)
+		})
+		if err := os.WriteFile(filepath.Join(dir, filepath.Base(f.Name)), []byte(text), 0o600); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// LoopbackName is the name of the loopback interface, such as lo or lo0.
+func LoopbackName() string {
+	all, _ := net.Interfaces() // without one the service fails, with a better message
+	for _, i := range all {
+		if i.Flags&net.FlagLoopback != 0 {
+			return i.Name
+		}
+	}
+	return "lo"
+}
+
+// Describe names the hosts and their addresses.
+func (s *Site) Describe() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Cluster %s: ", s.Cluster)
+	for i, h := range s.Hosts {
+		if i > 0 {
+			b.WriteString(", ")
+		}
+		fmt.Fprintf(&b, "%s is %s", h.Name, h.Addr)
+	}
+	fmt.Fprintf(&b, "; multicast on %s alone.", LoopbackName())
+	for _, n := range s.notes {
+		b.WriteString("\nNote: " + n + ".")
+	}
+	return b.String()
+}
+
+// clients returns clients of all running services.
+func (s *Site) clients() (all []*web.Client) {
+	for _, h := range s.Hosts {
+		cs, _ := web.Discover(h.Runtime) // there may be no service yet
+		all = append(all, cs...)
+	}
+	return all
+}
+
+// Report asks all services about the mesh.
+func (s *Site) Report(ctx context.Context) *inspect.Report {
+	return inspect.Survey(ctx, s.clients(), len(s.Procs))
+}
+
+// Close ends the processes and removes the files.
+func (s *Site) Close() error {
+	if s.Cable != nil { // the nodes use it until they have stopped
+		s.Cable.Plug()
+		defer s.Cable.running.Wait()
+		defer s.detach()
+	}
+	for _, p := range s.Procs {
+		p.terminate()
+	}
+	for _, p := range s.Procs {
+		p.wait()
+	}
+	if s.claim != nil {
+		s.claim.Close()
+	}
+	if s.keep {
+		fmt.Fprintln(os.Stderr, "files and logs are kept in", s.Dir)
+		return nil
+	}
+	return os.RemoveAll(s.Dir)
+}

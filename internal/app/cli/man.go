@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"lateral"
+	"lateral/internal/app/console"
+)
+
+type manCmd struct{}
+
+func (*manCmd) Help() string {
+	return `Prints lateral(1), generated from the same texts as --help and dated by
+SOURCE_DATE_EPOCH. The .deb and .rpm packages install it.
+
+Examples:
+
+  lateral man | man -l -
+  lateral man > /usr/local/share/man/man1/lateral.1`
+}
+
+func (c *manCmd) Run(_ context.Context, s *console.Streams) error {
+	s.Out.Printf("%s", manual(newParser(&commands{}).Model, epoch()))
+	return nil
+}
+
+// epoch is the date of the manual: SOURCE_DATE_EPOCH in reproducible builds,
+// else today. See https://reproducible-builds.org/specs/source-date-epoch/
+func epoch() time.Time {
+	if n, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil {
+		return time.Unix(n, 0).UTC()
+	}
+	return time.Now().UTC()
+}
+
+// page is a manual page in the macros of man(7). The generators for kong do not
+// serve: mango-kong omits the help of arguments, and king takes descriptions from
+// struct tags of its own, so the texts of --help would be written twice.
+type page struct{ strings.Builder }
+
+func manual(m *kong.Application, date time.Time) string {
+	p := &page{}
+	fmt.Fprintf(p, ".TH LATERAL 1 %s \"Lateral %s\"\n", date.Format(time.DateOnly), roff(lateral.Version)) // the date is not escaped
+	p.macro("SH", "NAME")
+	p.text("lateral - a Redis server and clustered cache that assembles itself")
+	p.macro("SH", "SYNOPSIS")
+	p.text("lateral COMMAND [ARGUMENTS] [FLAGS]")
+	p.macro("SH", "DESCRIPTION")
+	p.paragraphs(tagline + "\n\n" + m.Help)
+	p.macro("SH", "COMMANDS")
+	for _, c := range m.Leaves(true) {
+		p.command(c)
+	}
+	p.macro("SH", "EXIT STATUS")
+	p.terms([][2]string{
+		{"0", "Success."},
+		{"1", "Negative result: incomplete mesh, key not found, warnings."},
+		{"2", "Error; standard error has the cause and the remedy."},
+	})
+	p.macro("SH", "ENVIRONMENT")
+	p.terms([][2]string{
+		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
+		{"LATERAL_SERVICE", "The name for lateral run, and the service that other commands ask."},
+		{"LATERAL_PORT, LATERAL_CONFIG, …", "Each flag of lateral run has a variable, which counts unless the flag is given. Commas separate several addresses or files."},
+		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
+		{"XDG_STATE_HOME", "Takes the place of ~/.local/state, in which the default state directory is."},
+		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
+	})
+	p.macro("SH", "FILES")
+	p.terms([][2]string{
+		{"./cache.ccf, ~/.config/lateral/*.ccf, /etc/lateral/*.ccf", "Configuration of lateral run without --config; the first place that has any counts."},
+		{"/etc/lateral/flags", "Flags and variables of the unit lateral.service."},
+		{"/etc/lateral/NAME/*.ccf", "Configuration of the service lateral@NAME of systemd; cache.ccf is read first. lateral config reference prints every key."},
+		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
+		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},
+		{"/var/lib/lateral/NAME/NAME.data", "Data of the regions with Persist=true. Outside systemd it is in ~/.local/state/lateral."},
+		{"/usr/share/doc/lateral/docs", "The manual; README.md there lists its pages."},
+	})
+	p.macro("SH", "SEE ALSO")
+	p.text("systemctl(1), ip(8), ss(8)")
+	return p.String()
+}
+
+// command writes the help of a command.
+func (p *page) command(c *kong.Node) {
+	p.macro("SS", "lateral "+c.Summary())
+	p.text(c.Help)
+	if c.Detail != "" {
+		p.macro("PP")
+		p.paragraphs(c.Detail)
+	}
+	var list [][2]string
+	for _, a := range c.Positional {
+		list = append(list, [2]string{a.Summary(), a.Help})
+	}
+	for _, f := range c.Flags {
+		if !f.Hidden {
+			list = append(list, [2]string{f.String(), f.Help})
+		}
+	}
+	p.terms(list)
+}
+
+// paragraphs writes text. Indented lines are not filled.
+func (p *page) paragraphs(text string) {
+	for i, part := range strings.Split(text, "\n\n") {
+		if i > 0 {
+			p.macro("PP")
+		}
+		if !strings.HasPrefix(part, "  ") {
+			p.text(strings.ReplaceAll(part, "\n", " "))
+			continue
+		}
+		p.macro("nf")
+		for line := range strings.SplitSeq(part, "\n") {
+			p.WriteString(roff("    "+strings.TrimPrefix(line, "  ")) + "\n")
+		}
+		p.macro("fi")
+	}
+}
+
+// terms writes a list of terms with their meanings.
+func (p *page) terms(list [][2]string) {
+	for _, t := range list {
+		p.macro("TP")
+		p.WriteString(`\fB` + roff(t[0]) + "\\fR\n")
+		p.text(t[1])
+	}
+}
+
+// text writes a paragraph in lines of at most 76 characters.
+func (p *page) text(s string) {
+	line := ""
+	for word := range strings.FieldsSeq(s) {
+		if line != "" && len(line)+1+len(word) > 76 {
+			p.WriteString(roff(line) + "\n")
+			line = ""
+		}
+		line = strings.TrimSpace(line + " " + word)
+	}
+	p.WriteString(roff(line) + "\n")
+}
+
+// macro writes a macro call with its arguments.
+func (p *page) macro(name string, args ...string) {
+	p.WriteString("." + name)
+	for _, a := range args {
+		fmt.Fprintf(p, ` "%s"`, strings.ReplaceAll(roff(a), `"`, `\(dq`))
+	}
+	p.WriteString("\n")
+}
+
+// roff escapes a text so that it contains neither requests nor escapes.
+func roff(s string) string {
+	s = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "…", "...", "–", `\(en`).Replace(s)
+	if strings.HasPrefix(s, ".") {
+		return `\&` + s
+	}
+	return s
+}

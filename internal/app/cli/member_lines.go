@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"lateral/internal/base/textenc"
+	"lateral/internal/cluster/invitation"
+)
+
+// Changes of the lines in a member's cache.ccf. They are made in memory.
+
+const leftComment = invitation.LeftComment + "\n"
+
+// clusterKeys are those that have no meaning outside a cluster.
+var clusterKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers", "TcpServers",
+	"Witness", "Ephemeral", "FoundingHosts"}
+
+func (m *member) line(key, value string) string {
+	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"
+}
+
+func (m *member) text() string {
+	text, _ := textenc.Decode(m.sources[0].Data)
+	return string(text)
+}
+
+// without returns the text without the lines of some keys of the endpoint.
+func (m *member) without(keys ...string) string {
+	lines := slices.Collect(strings.Lines(m.text()))
+	for _, key := range keys {
+		at := m.endpoint.Lateral.Where[key]
+		continued := at.File == m.path && at.Line > 0
+		for i := at.Line - 1; continued && i < len(lines); i++ {
+			continued = strings.HasSuffix(strings.TrimRight(lines[i], "\r\n"), `\`)
+			lines[i] = ""
+		}
+	}
+	return strings.Join(lines, "")
+}
+
+// setText makes the file of a text and further lines with full keys.
+func (m *member) setText(text, lines string) error {
+	if m.impliesMode {
+		lines = "\nMode=ordered\n" + lines
+	}
+	m.sources[0].Data = []byte(strings.TrimRight(text, "\r\n") + "\n" + lines)
+	return m.parse()
+}
+
+func (m *member) makeStandalone() error {
+	keys := []string{"Standalone"}
+	if m.endpoint.Lateral.UdpDiscoveryEnabled {
+		keys = append(keys, "UdpDiscoveryEnabled")
+	}
+	return m.dropCluster("\n"+leftComment+m.line("Standalone", "true"), keys...)
+}
+
+// dropCluster puts lines in the place of those of the cluster, and of further keys.
+func (m *member) dropCluster(lines string, keys ...string) error {
+	text := strings.ReplaceAll(m.without(slices.Concat(clusterKeys, keys)...), clusterComment, "")
+	if err := m.setText(text, lines); err != nil {
+		return err
+	}
+	m.dropped = true
+	if m.clusterName() != "" {
+		return errors.New("its cluster is also named outside " + m.path)
+	}
+	return nil
+}
+
+// undoLeave removes the lines that makeStandalone has added.
+func (m *member) undoLeave() error {
+	if !strings.Contains(m.text(), leftComment) {
+		return nil
+	}
+	return m.setText(strings.ReplaceAll(m.without("Standalone"), leftComment, ""), "")
+}
+
+// replace gives keys other values.
+func (m *member) replace(settings []invitation.Setting) error {
+	var keys []string
+	lines := ""
+	for _, s := range settings {
+		keys = append(keys, s.Key)
+		lines += m.line(s.Key, s.Value)
+	}
+	return m.setText(m.without(keys...), lines)
+}

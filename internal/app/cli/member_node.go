@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+const (
+	packagedUnit     = "lateral.service"
+	packagedSocket   = "lateral.socket"
+	packagedStateDir = "/var/lib/lateral/lateral"
+)
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// packageInstalled reports whether the files of SystemDir are those of the package's unit.
+func packageInstalled() bool {
+	hasUnit := func(dir string) bool { return exists(filepath.Join(dir, packagedUnit)) }
+	return ccffiles.SystemDir() == "/etc/lateral" && slices.ContainsFunc([]string{"/usr/lib/systemd/system", "/lib/systemd/system"}, hasUnit)
+}
+
+func isPackaged(file string) bool {
+	return packageInstalled() && filepath.Dir(file) == ccffiles.SystemDir()
+}
+
+// findNode looks for the running node that has the files, or that has none and would take them.
+func (m *member) findNode(ctx context.Context) {
+	running, _ := web.Discover(m.Dir())
+	for _, a := range inspect.Ask(ctx, running) {
+		hasFile := slices.ContainsFunc(a.Status.Files, func(name string) bool { return sameFile(name, m.path) })
+		wouldTake := len(a.Status.Files) == 0 && !m.named && (len(running) == 1 || a.Status.Service == service.DefaultName)
+		if a.Err == nil && (hasFile || wouldTake) {
+			m.node, m.status = a.Client, a.Status
+		}
+	}
+}
+
+// filesOf returns the files of a node by paths that do not depend on its working directory.
+func filesOf(node inspect.Answer) (files []string, err error) {
+	pid, err := processOf(node)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range node.Status.Files {
+		if !filepath.IsAbs(name) {
+			dir, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+			if err != nil {
+				return nil, fmt.Errorf("the directory of its file %s is unknown: %w", name, err)
+			}
+			name = filepath.Join(dir, name)
+		}
+		files = append(files, name)
+	}
+	return files, nil
+}
+
+func sameFile(a, b string) bool {
+	first, err := os.Stat(a)
+	second, err2 := os.Stat(b)
+	return err == nil && err2 == nil && os.SameFile(first, second)
+}
+
+// keys counts those of the node, as it was before the files were changed.
+func (m *member) keys() (n int) {
+	for _, r := range m.status.Regions {
+		n += r.Elements
+	}
+	return n
+}
+
+// storedKeys is keys, or without a node the number in the files that lateral run would read by default.
+func (m *member) storedKeys(ctx context.Context) int {
+	if m.node != nil || m.named {
+		return m.keys()
+	}
+	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
+	if m.packaged {
+		options.StateDir = packagedStateDir
+	}
+	dir, err := options.FilesDir()
+	if err != nil {
+		return 0
+	}
+	return service.StoredKeys(ctx, dir)
+}
+
+// activate has the local node run with the files, if it can, and says what is left to do otherwise.
+func (m *member) activate(ctx context.Context, s *console.Streams, changed bool) (runs bool, err error) {
+	switch {
+	case m.node != nil && !changed && hasSecret(&m.status):
+		return true, nil
+	case m.underSystemd():
+		return true, m.restartUnit(ctx, s)
+	case m.node == nil:
+		s.Err.Printf("Start the server of this host with: %s\n", m.runCommand())
+		return false, nil
+	}
+	restarted, err := m.restartInPlace(ctx)
+	if restarted {
+		s.Err.Printf("The server of this host has restarted with them.\n")
+	} else if err == nil {
+		s.Err.Printf("The running server does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
+	}
+	return restarted, err
+}
+
+func (m *member) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
+
+func (m *member) runCommand() string {
+	if m.named {
+		return "lateral run --config " + shellWord(m.path)
+	}
+	return "lateral run"
+}
+
+func hasSecret(st *cache.Status) bool {
+	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
+}
+
+// obstaclePatience is how long a node that has started may need to find the other hosts.
+const obstaclePatience = 3 * time.Second
+
+// restartUnit returns when the node is ready, or waits for other hosts. systemctl would then wait until the start times out.
+func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
+	s.Err.Printf("Restarting %s; it also starts after a reboot.\n", packagedUnit)
+	if err := systemctl(ctx, packagedUnit, "enable"); err != nil {
+		return err
+	}
+	restartCtx, cancel := context.WithCancel(ctx) // its end leaves the job of systemd running
+	defer cancel()
+	restarted := make(chan error, 1)
+	go func() { restarted <- systemctl(restartCtx, packagedUnit, "restart") }()
+	poll := time.NewTicker(200 * time.Millisecond)
+	defer poll.Stop()
+	old := m.status.Node
+	for unhindered := time.Now(); time.Since(unhindered) < obstaclePatience; {
+		select {
+		case err := <-restarted:
+			m.findNode(ctx)
+			return err
+		case <-poll.C:
+		}
+		st := m.currentStatus(ctx)
+		if st.Node == old || obstacleOf(&st) == "" {
+			unhindered = time.Now()
+		}
+	}
+	return nil
+}
+
+// currentStatus is empty while no node answers.
+func (m *member) currentStatus(ctx context.Context) (st cache.Status) {
+	if m.node == nil {
+		m.findNode(ctx)
+		return m.status
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+	defer cancel()
+	st, _ = m.node.Status(ctx)
+	return st
+}
+
+func systemctl(ctx context.Context, unit string, verbs ...string) error {
+	for _, verb := range verbs {
+		out, err := exec.CommandContext(ctx, "systemctl", verb, unit).CombinedOutput()
+		if err != nil {
+			return &console.Problem{Saw: fmt.Sprintf("systemctl %s %s: %v", verb, unit, err), Why: strings.TrimSpace(string(out)), Err: err,
+				Do: "journalctl -u lateral -p warning says why; then run this command again"}
+		}
+	}
+	return nil
+}
+
+const (
+	// reloadPatience is how long a node may take to begin its restart.
+	reloadPatience = 5 * time.Second
+	// restartPatience is how long it may then take to write its data, and to read it again.
+	restartPatience = 5 * time.Minute
+)
+
+// restartInPlace sends SIGHUP, at which a node takes up a new cluster, or a new place in its own.
+func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error) {
+	pid, err := processOf(inspect.Answer{Client: m.node, Status: m.status})
+	if err != nil {
+		return false, nil // it runs in a container
+	}
+	process, err := os.FindProcess(pid)
+	if err != nil {
+		return false, err
+	}
+	defer process.Release()
+	if err := process.Signal(syscall.SIGHUP); err != nil {
+		return false, fmt.Errorf("service %s, pid %d: %w", m.status.Service, pid, err)
+	}
+	_, began := m.await(ctx, reloadPatience, func(st *cache.Status) bool { return st.Stopping || st.Node != m.status.Node })
+	if !began {
+		return false, nil
+	}
+	ended := func() bool { return process.Signal(syscall.Signal(0)) != nil || isZombie(pid) }
+	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
+	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return runs(st) || ended() })
+	if !runs(st) {
+		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why",
+			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
+	}
+	return true, nil
+}
+
+// await asks the node for its status until that is as wanted. The status is empty while it does not answer.
+func (m *member) await(ctx context.Context, patience time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	poll := time.NewTicker(50 * time.Millisecond)
+	defer poll.Stop()
+	for {
+		var st cache.Status
+		if m.node != nil {
+			st, _ = m.node.Status(ctx)
+		}
+		if ctx.Err() == nil && wanted(&st) {
+			return &st, true
+		}
+		select {
+		case <-ctx.Done():
+			return &st, false
+		case <-poll.C:
+		}
+	}
+}

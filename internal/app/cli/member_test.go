@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/sim"
+)
+
+// TestTestClustersHaveTheDefaults compares the simulator and package cluster with
+// what lateral run makes of the files of invite and join.
+func TestTestClustersHaveTheDefaults(t *testing.T) {
+	unused := net.JoinHostPort("127.0.0.1", fmt.Sprint(lab.Port(t)))
+	var line strings.Builder
+	streams := &console.Streams{Out: &console.Screen{Writer: &line}, Err: &console.Screen{Writer: io.Discard}}
+	for i, joined := range []bool{false, true} {
+		flags := memberFlags{Config: t.TempDir(), MeshPort: 7462, Locator: inspect.Locator{RuntimeDir: t.TempDir()}}
+		enter := (&inviteCmd{Name: "sim", Address: []string{unused}, memberFlags: flags}).Run
+		if joined {
+			enter = (&joinCmd{Invitation: line.String(), memberFlags: flags}).Run
+		}
+		if err := enter(t.Context(), streams); err != nil {
+			t.Fatal(err)
+		}
+		plan, err := (&service.Options{Config: []string{flags.Config}}).Resolve()
+		if err != nil {
+			t.Fatal(err)
+		}
+		simulated, err := sim.DefaultConfig(joined)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := portableSettings(t, simulated), portableSettings(t, plan.Config); got != want {
+			t.Errorf("the simulator has\n%s\nand a host\n%s", got, want)
+		}
+		virtual, _, err := new(cluster.Options).Settings(i + 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := portableSettings(t, virtual), portableSettings(t, plan.Config); got != want {
+			t.Errorf("package cluster has\n%s\nand a host\n%s", got, want)
+		}
+	}
+}
+
+// portableSettings leaves out the positions in files, the text of the secret, the inviter's address, and what
+// join adds because no host answers.
+func portableSettings(t *testing.T, c *ccf.Config) string {
+	regions := append([]ccf.Region{c.Default, c.OnDemand[0]}, c.Regions...)
+	for i := range regions {
+		regions[i].Where = ccf.Pos{}
+	}
+	l := *c.Auxiliaries[0].Lateral
+	secured := l.Secured()
+	l.Where, l.ClusterSecret, l.ClusterSecretFile = nil, "", ""
+	clear(l.InvitedBy)
+	l.FoundingHosts = 0
+	text, err := json.Marshal([]any{regions, len(c.Auxiliaries), l, secured})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

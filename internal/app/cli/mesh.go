@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type meshCmd struct {
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
+	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes."`
+	Service string        `placeholder:"NAME" help:"Ask this node only."`
+	JSON    bool          `name:"json" help:"Print JSON."`
+	inspect.Locator
+}
+
+func (*meshCmd) Help() string {
+	return `Queries the nodes on this host, which know the links of all their peers.
+Exit status, as that of lateral status: 0 healthy (and --nodes is met); 1 a link is
+missing, or any host has a problem; 2 no node answered.
+
+For restarts host by host, --wait makes an exception in the first ten minutes of a
+node on this host. It then passes once all hosts are linked, loaded, writable and
+backed up, and only prints other problems, such as different settings.
+
+Examples:
+
+  lateral mesh
+  lateral mesh --wait 30s --nodes 4       in a start script: two hosts, two nodes each
+  lateral mesh --json | jq '.missing'`
+}
+
+// meshPoll is the time between two requests of --wait. A mesh is usually
+// complete within a second.
+const meshPoll = 50 * time.Millisecond
+
+func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
+	r, err := awaitReport(ctx, s, c.Wait, c.ask, func(r *inspect.Report) string { return r.Vocabulary.Text(r.Summary()) })
+	if err != nil {
+		return err
+	}
+	s.Use(r.Vocabulary)
+	if c.JSON {
+		err = s.Out.JSON(r)
+	} else {
+		inspect.Print(s.Out, r)
+	}
+	if err == nil && !c.passes(r) {
+		return console.No
+	}
+	return err
+}
+
+// ask leaves the other hosts alone while this one knows that the mesh is incomplete.
+func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err error) {
+	r, err = c.look(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	if c.Wait > 0 {
+		r.AllowChange()
+	}
+	if r.Complete {
+		r.Judge(ctx)
+	}
+	return r, c.passes(r), nil
+}
+
+func (c *meshCmd) passes(r *inspect.Report) bool {
+	if c.Wait > 0 {
+		return r.Settled()
+	}
+	return r.Healthy
+}
+
+// look asks the services of this host once.
+func (c *meshCmd) look(ctx context.Context) (*inspect.Report, error) {
+	return lookAll(func() ([]*web.Client, error) { return c.Services(c.Service) },
+		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, c.Nodes) })
+}
+
+// lookAll asks the services that list returns. If others have started
+// meanwhile, it asks all again: a new service may know of links that are
+// missing.
+func lookAll(list func() ([]*web.Client, error), ask func([]*web.Client) *inspect.Report) (*inspect.Report, error) {
+	cs, err := list()
+	for err == nil {
+		asked := inspect.Names(cs)
+		r := ask(cs)
+		if !r.Complete {
+			return r, nil
+		}
+		if cs, err = list(); err == nil && inspect.Names(cs) == asked {
+			for _, c := range cs {
+				c.Close()
+			}
+			return r, nil
+		}
+	}
+	return nil, err
+}

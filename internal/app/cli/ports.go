@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/preflight"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/base/textfmt"
+)
+
+type portsCmd struct {
+	hostFiles
+	JSON bool `name:"json" help:"Print JSON."`
+}
+
+func (*portsCmd) Help() string {
+	return `Lists the ports of each service. Between cluster hosts a firewall must allow TCP
+to each port for peers from any source port, and UDP to each group and its port.
+The ports for Redis and HTTP clients are flags, so they are listed only without
+arguments, or for a directory with a flags file.
+
+Examples:
+
+  lateral ports
+  lateral ports /opt/open-xchange/etc
+  lateral ports groupware/cache.ccf groupware/sessioncache.ccf --json`
+}
+
+// A portUse is a port that a service listens on.
+type portUse struct {
+	Service  string `json:"service"`
+	Endpoint string `json:"endpoint"` // redis or http for clients
+	Protocol string `json:"protocol"` // tcp, udp
+	Address  string `json:"address"`  // of the listener, "*" for all; or of the multicast group
+	Port     int    `json:"port"`
+	Use      string `json:"use"`
+	At       string `json:"at"` // file and line
+}
+
+var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.HTTP: "HTTP API and dashboard"}
+
+func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
+	list, err := c.services()
+	if err != nil {
+		return err
+	}
+	uses, errs := []portUse{}, ccf.Errors(nil)
+	for _, v := range list {
+		for _, f := range slices.Concat(ccf.CheckHost(v.Service), v.Flags) {
+			if f.Severity == ccf.Error {
+				errs = append(errs, f)
+			}
+		}
+		for _, l := range v.Listeners {
+			if l.Port != 0 {
+				uses = append(uses, portUse{v.Name, l.API, "tcp", cmp.Or(l.Host, "*"), l.Port, clientUses[l.API], l.At})
+			}
+		}
+		for _, a := range v.Config.Auxiliaries {
+			if a.Lateral != nil && !a.Lateral.Standalone {
+				uses = append(uses, portsOf(v.Name, a)...)
+			}
+		}
+	}
+	if len(errs) > 0 {
+		return errs // ports of a file with errors may be wrong
+	}
+	if c.JSON {
+		return s.Out.JSON(uses)
+	}
+	t := &console.Table{Head: []string{"service", "endpoint", "protocol", "address", "port", "use", "at"}, Right: map[int]bool{4: true}}
+	for _, u := range uses {
+		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
+	}
+	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.VocabularyOf(v.Config) == textfmt.JCS }) {
+		t.Head[1] = "listener" // scripts count the columns, so it stays
+		for i, u := range uses {
+			if clientUses[u.Endpoint] == "" {
+				t.Rows[i][1].Text = "cluster"
+			}
+		}
+	}
+	s.Out.Table("", t)
+	return nil
+}
+
+func portsOf(service string, a ccf.Auxiliary) (out []portUse) {
+	l := a.Lateral
+	if l.Receive {
+		out = append(out, portUse{service, a.Name, "tcp", cmp.Or(l.TcpListenerHost, "*"), l.TcpListenerPort, "links from peers", ccffiles.Position(a, "TcpListenerPort").String()})
+	}
+	if l.UdpDiscoveryEnabled {
+		out = append(out, portUse{service, a.Name, "udp", l.UdpDiscoveryAddr.String(), l.UdpDiscoveryPort, "discovery by multicast", ccffiles.Position(a, "UdpDiscoveryPort").String()})
+	}
+	return slices.Clip(out)
+}

@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package preflight
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/secret"
+)
+
+// The modes of access(2).
+const (
+	traverse = 1
+	write    = 2
+)
+
+func (s start) user() string {
+	if s.account == nil {
+		return "this user"
+	}
+	return "user " + s.account.Name
+}
+
+// sandboxed reports whether the settings of a unit restrict the service's view of the files.
+func (s start) sandboxed() bool { return s.unit != nil && s.unit.installed() }
+
+// elsewhere reports whether the files are those of another host, which has its own directories.
+func (s start) elsewhere() bool { return s.unit != nil && !s.unit.installed() }
+
+// unreachable returns the reason for which the service cannot get to a path, whatever the mode of the file itself.
+func (s start) unreachable(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	if s.sandboxed() && s.unit.hides(path) {
+		return &console.Problem{Saw: s.unit.name() + " cannot see " + path,
+			Why: "the unit hides home and temporary directories (ProtectHome, PrivateTmp)", Do: "move it to " + s.unit.dir}
+	}
+	closed := "" // the uppermost one
+	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if !isFile(dir) && errors.Is(access(dir, traverse), fs.ErrPermission) {
+			closed = dir
+		}
+	}
+	if closed == "" {
+		return nil
+	}
+	do := "run: chmod o+x " + closed
+	if s.account != nil {
+		do = fmt.Sprintf("run: chgrp %d %s && chmod g+rx %s", s.account.GID, closed, closed)
+	}
+	return &console.Problem{Saw: fmt.Sprintf("%s: permission denied: %s may not enter %s", path, s.user(), closed), Do: do}
+}
+
+// unwritable returns the reason for which the service can neither write to a directory nor make it.
+func (s start) unwritable(dir string) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	existing := dir
+	for missing(existing) && existing != filepath.Dir(existing) {
+		existing = filepath.Dir(existing)
+	}
+	if s.sandboxed() {
+		made := s.unit.writableDirs()
+		if !within(dir, made...) {
+			return &console.Problem{Saw: s.unit.name() + " cannot write to " + dir,
+				Do: fmt.Sprintf("choose a directory in %s, or run systemctl edit %s and add:\n    [Service]\n    ReadWritePaths=%s",
+					s.unit.stateDir(), s.unit.name(), dir)}
+		}
+		if slices.Contains(made, existing) || !within(existing, made...) {
+			return nil // systemd makes it, and sets its owner
+		}
+	}
+	if err := s.unreachable(dir); err != nil {
+		return err
+	}
+	if err := access(existing, write|traverse); err != nil {
+		do := "choose a directory that this user can write to"
+		if s.account != nil {
+			do = fmt.Sprintf("run: mkdir -p %s && chown -R %s: %s", dir, s.account.Name, dir)
+		}
+		return &console.Problem{Saw: fmt.Sprintf("%s cannot write to %s: %v", s.user(), existing, err), Do: do}
+	}
+	return nil
+}
+
+func missing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+// checkSecrets opens the private files as the service does.
+func (s start) checkSecrets(v *Service, o *service.Options) {
+	check := func(at ccf.Pos, open func() error, paths ...string) {
+		if err := s.openAll(open, paths); err != nil {
+			f := finding(at, err)
+			if s.elsewhere() && errors.Is(err, fs.ErrNotExist) {
+				f.Severity = ccf.Warning
+			}
+			v.Secrets = append(v.Secrets, f)
+		}
+	}
+	for _, a := range v.Config.Auxiliaries {
+		if l := a.Lateral; l != nil && l.ClusterSecretFile != "" {
+			open := func() error { return errorOf(secret.Read(l.ClusterSecretFile)) }
+			check(ccffiles.Position(a, "ClusterSecretFile"), open, l.ClusterSecretFile)
+		}
+		if l := a.Lateral; l != nil && l.CertFile != "" {
+			open := func() error { return errorOf(secret.OpenPKI(l.CertFile, l.KeyFile, l.CAFile, nil)) }
+			check(ccffiles.Position(a, "CertFile"), open, l.CertFile, l.KeyFile, l.CAFile)
+		}
+		if r := a.Remote; r != nil && r.PasswordFile != "" {
+			check(a.Where, func() error { return errorOf(os.ReadFile(r.PasswordFile)) }, r.PasswordFile)
+		}
+	}
+	check(ccf.Pos{File: s.origin}, o.OpenCredentials, o.CredentialFiles()...)
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func (s start) openAll(open func() error, paths []string) error {
+	for _, path := range paths {
+		if err := s.unreachable(path); err != nil {
+			return err
+		}
+	}
+	return open()
+}
+
+// checkDirectories checks those that the service writes to.
+func (s start) checkDirectories(v *Service, o *service.Options, plan *service.Plan) {
+	if s.elsewhere() {
+		return
+	}
+	flags := ccf.Pos{File: s.origin}
+	dirs, err := o.PersistenceDirs(plan)
+	for _, dir := range dirs {
+		err = cmp.Or(err, s.unwritable(dir))
+	}
+	if err != nil {
+		f := finding(flags, err)
+		f.Why = "the service does not start without its state directory"
+		v.State = append(v.State, f)
+	}
+	for _, l := range v.Listeners {
+		if l.Port != 0 {
+			continue
+		}
+		if err := s.unwritable(filepath.Dir(l.Host)); err != nil {
+			f := finding(flags, err)
+			f.Why = "the service does not start without its " + l.String()
+			if s.sandboxed() {
+				f.Do = "put the socket into " + clientsDir
+			}
+			v.Flags = append(v.Flags, f)
+		}
+	}
+	for _, a := range v.Config.Auxiliaries {
+		if a.Disk == nil || a.Disk.Path == "" {
+			continue
+		}
+		if err := s.unwritable(a.Disk.Path); err != nil {
+			f := finding(a.Where, err)
+			f.Severity, f.Why = ccf.Warning, "the regions that name "+a.Name+" stay in memory"
+			v.Disks = append(v.Disks, f)
+		}
+	}
+}

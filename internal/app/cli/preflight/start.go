@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package preflight
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+)
+
+// A start is all that decides what lateral run does.
+type start struct {
+	origin  string // where the flags come from, for findings
+	args    []string
+	env     map[string]string
+	dir     string   // "" is the present working directory
+	account *Account // nil is the present user
+	unit    *unit    // nil unless systemd starts it
+}
+
+func (s start) getenv(name string) string { return s.env[name] }
+
+// enter calls f with the environment, the working directory and the user of the service.
+func (s start) enter(f func()) error {
+	if s.dir != "" {
+		here, err := os.Open(".")
+		if err != nil {
+			return err
+		}
+		defer here.Close()
+		if err := os.Chdir(s.dir); err != nil {
+			return err
+		}
+		defer here.Chdir()
+	}
+	defer setEnvironment(variables(os.Environ()))
+	setEnvironment(s.env)
+	return s.account.Do(f)
+}
+
+func setEnvironment(all map[string]string) {
+	os.Clearenv()
+	for name, value := range all {
+		_ = os.Setenv(name, value) // no process can be given a variable that this refuses
+	}
+}
+
+// resolve takes the steps of lateral run up to the opening of its sockets.
+func (f Finder) resolve(s start) Service {
+	v := Service{Service: ccf.Service{Name: service.DefaultName, Config: &ccf.Config{}}, Complete: true}
+	if s.unit != nil {
+		v.Name = cmp.Or(s.unit.instance, v.Name)
+	}
+	var refusal error
+	err := s.enter(func() { refusal = f.inspect(s, &v) })
+	if err != nil {
+		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: err.Error(),
+			Why: "the service is not checked", Do: "run this command from another directory, or as the service's user"})
+	}
+	if refusal == nil {
+		return v
+	}
+	v.Flags = append(v.Flags, s.findings(refusal)...)
+	if len(v.Files) == 0 && s.unit != nil && len(ccffiles.In(s.unit.dir)) > 0 { // wrong flags must not hide what is wrong in the files
+		v.Files = ccffiles.In(s.unit.dir)
+		_ = s.enter(func() { v.Config, _ = f.Load(v.Files...) }) // it has succeeded above
+	}
+	return v
+}
+
+// inspect fills in v. It returns the error with which the service would end, unless Config or a finding has it.
+func (f Finder) inspect(s start, v *Service) error {
+	if s.unit != nil { // the service would take a closed directory for an empty one
+		if err := s.unreachable(s.unit.flagsPath()); err != nil {
+			return err
+		}
+	}
+	o, err := f.Parse(s.args, s.getenv)
+	if err != nil {
+		return err
+	}
+	f.define(o)
+	plan, err := o.Resolve()
+	v.Name = cmp.Or(o.Service, v.Name)
+	if plan == nil {
+		return err
+	}
+	v.Files, v.Config = plan.Files, plan.Config
+	if inFiles := (ccf.Errors)(nil); errors.As(err, &inFiles) && len(ccf.CheckHost(v.Service)) > 0 {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(HTTP, o.HTTP, s.origin))
+	for _, text := range plan.MapWarnings() {
+		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
+			Why: "the keys go to another region than on hosts with the right name", Do: "correct the name, or declare the region"})
+	}
+	s.checkSecrets(v, o)
+	s.checkDirectories(v, o, plan)
+	return nil
+}
+
+// findings returns an error of the service as findings about its flags.
+func (s start) findings(err error) []ccf.Finding {
+	if list := (ccf.Errors)(nil); errors.As(err, &list) {
+		return list
+	}
+	return []ccf.Finding{finding(ccf.Pos{File: s.origin}, err)}
+}
+
+func finding(at ccf.Pos, err error) ccf.Finding {
+	p := console.ProblemOf(err)
+	return ccf.Finding{File: at.File, Line: at.Line, Severity: ccf.Error, Saw: p.Saw,
+		Why: cmp.Or(p.Why, "the service does not start with it"), Do: cmp.Or(p.Do, "follow the message")}
+}
+
+// The APIs of listeners.
+const (
+	Redis = "redis"
+	HTTP  = "http"
+)
+
+// A Listener is a socket for clients.
+type Listener struct {
+	API  string
+	Host string // "" is every address; the path of a unix socket
+	Port int    // 0 for a unix socket
+	At   string // where it is configured
+}
+
+func listeners(api string, addresses []string, at string) (list []Listener) {
+	for _, address := range addresses {
+		if strings.Contains(address, "/") {
+			list = append(list, Listener{api, address, 0, at})
+			continue
+		}
+		host, name, _ := net.SplitHostPort(address) // Resolve has checked it
+		if port, _ := net.LookupPort("tcp", name); port != 0 {
+			list = append(list, Listener{api, host, port, at})
+		}
+	}
+	return list
+}
+
+func (l Listener) overlaps(other Listener) bool {
+	everywhere := func(l Listener) bool { return l.Port != 0 && (l.Host == "" || net.ParseIP(l.Host).IsUnspecified()) }
+	return l.Port == other.Port && (l.Host == other.Host || everywhere(l) || everywhere(other))
+}
+
+func (l Listener) String() string {
+	if l.Port == 0 {
+		return "socket " + l.Host
+	}
+	return fmt.Sprintf("port %d", l.Port)
+}
+
+// compare adds a finding for each listener that an earlier service has too.
+func compare(list []Service) []Service {
+	for i := range list {
+		for _, earlier := range list[:i] {
+			for _, l := range list[i].Listeners {
+				if slices.ContainsFunc(earlier.Listeners, l.overlaps) {
+					list[i].Flags = append(list[i].Flags, ccf.Finding{File: l.At, Severity: ccf.Error,
+						Saw: fmt.Sprintf("%s, which service %s has too", l, earlier.Name),
+						Why: "the service that starts second fails", Do: "give one of them another, or disable it"})
+				}
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package preflight
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/service"
+	"lateral/web"
+)
+
+// What the units in packaging/ say. TestUnitsAgree compares them.
+const (
+	packageDir  = "/etc/lateral"
+	packageUser = "lateral"
+	flagsFile   = "flags"
+	stateRoot   = "/var/lib/lateral"
+	cacheDir    = "/var/cache/lateral"
+	clientsDir  = "/run/lateral-clients"
+)
+
+// A unit is lateral.service or lateral@NAME.service.
+type unit struct {
+	instance string // "" for lateral.service
+	dir      string // of its files
+}
+
+func defaultUnit() unit { return unit{dir: ccffiles.SystemDir()} }
+
+func instanceUnit(name string) unit { return unit{name, filepath.Join(packageDir, name)} }
+
+var unitName = regexp.MustCompile(`(?m)/lateral(?:@([^/\n]+))?\.service$`)
+
+// unitAt returns the unit that ends a path, such as that of a link or a control group.
+func unitAt(path string) (unit, bool) {
+	m := unitName.FindStringSubmatch(path)
+	switch {
+	case m == nil:
+		return unit{}, false
+	case m[1] == "":
+		return defaultUnit(), true
+	}
+	return instanceUnit(m[1]), true
+}
+
+// unitIn returns the unit with the files of a directory. A directory elsewhere that has a flags file
+// counts too, so that a copy can be checked before it is deployed.
+func unitIn(dir string) (unit, bool) {
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return unit{}, false
+	}
+	u := unit{filepath.Base(abs), abs}
+	if abs == filepath.Clean(ccffiles.SystemDir()) {
+		u.instance = ""
+	}
+	return u, isFile(u.flagsPath()) || u.installed()
+}
+
+func (u unit) name() string {
+	if u.instance == "" {
+		return "lateral.service"
+	}
+	return "lateral@" + u.instance + ".service"
+}
+
+func (u unit) flagsPath() string { return filepath.Join(u.dir, flagsFile) }
+
+func (u unit) stateDir() string {
+	return filepath.Join(stateRoot, cmp.Or(u.instance, service.DefaultName))
+}
+
+// installed reports whether this host has the package, and runs the unit from that very directory.
+func (u unit) installed() bool {
+	exists := func(dir string) bool {
+		_, err := os.Stat(dir + "/systemd/system/lateral@.service")
+		return err == nil
+	}
+	return u.dir == filepath.Join(packageDir, u.instance) && (exists("/lib") || exists("/usr/lib"))
+}
+
+func enabledUnits() (list []unit) {
+	links, _ := filepath.Glob("/etc/systemd/system/*.wants/lateral*") // the pattern is valid
+	for _, link := range links {
+		u, ok := unitAt(strings.Replace(link, ".socket", ".service", 1))
+		if ok && !slices.Contains(list, u) {
+			list = append(list, u)
+		}
+	}
+	return list
+}
+
+// packagedUnits returns the enabled units; without any, those that have files; or else the default one.
+func packagedUnits() []unit {
+	list := enabledUnits()
+	if len(list) > 0 {
+		return list
+	}
+	if len(ccffiles.In(packageDir)) > 0 {
+		list = append(list, defaultUnit())
+	}
+	entries, _ := os.ReadDir(packageDir)
+	for _, e := range entries {
+		if u := instanceUnit(e.Name()); len(ccffiles.In(u.dir)) > 0 {
+			list = append(list, u)
+		}
+	}
+	if len(list) == 0 {
+		list = append(list, defaultUnit())
+	}
+	return list
+}
+
+func (u unit) args() []string {
+	if u.instance == "" {
+		return []string{"--runtime-dir", web.SystemDir}
+	}
+	return []string{"--service", u.instance, "--config", u.dir, "--runtime-dir", web.SystemDir}
+}
+
+// start returns what systemd would run, with findings about the flags file.
+func (u unit) start() (s start, found []ccf.Finding) {
+	s = start{origin: u.flagsPath(), unit: &u, env: map[string]string{"HOME": "/", "STATE_DIRECTORY": u.stateDir()}}
+	if u.installed() {
+		s.dir, s.account = "/", LookupAccount(packageUser)
+	}
+	text, err := os.ReadFile(s.origin) // systemd reads it as root
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		found = append(found, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: err.Error(),
+			Why: "the service's flags are not checked", Do: "run this command as root"})
+	}
+	variables, skipped := parseEnvironment(string(text))
+	for _, line := range skipped {
+		found = append(found, ccf.Finding{File: s.origin, Line: line, Severity: ccf.Warning, Saw: "the line is not NAME=VALUE",
+			Why: "systemd skips it", Do: "write LATERAL_PORT=6380 or LATERAL_FLAGS=--port 6380, without export and without a byte order mark"})
+	}
+	maps.Copy(s.env, variables)
+	if u.instance == "" {
+		s.env["CONFIGURATION_DIRECTORY"] = u.dir
+	}
+	s.args = append(u.args(), splitWords(variables["LATERAL_FLAGS"])...)
+	return s, found
+}
+
+var altering = regexp.MustCompile(`(?m)^\s*(ExecStart|Environment\w*|\w*User|\w*Groups?|\w*Credential\w*|\w+Paths|\w+Directory|` +
+	`ProtectHome|ProtectSystem|PrivateTmp)\s*=`)
+
+// alteredBy returns a file of the operator that changes the unit's command, user or view of the files; or "".
+func (u unit) alteredBy() string {
+	names := []string{u.name()}
+	if u.instance != "" {
+		names = append(names, "lateral@.service")
+	}
+	for _, dir := range []string{"/etc/systemd/system", "/run/systemd/system"} {
+		for _, name := range names {
+			path := filepath.Join(dir, name)
+			files, _ := filepath.Glob(path + ".d/*.conf")
+			for _, file := range append(files, path) {
+				if text, _ := os.ReadFile(file); altering.Match(text) {
+					return file
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// hides reports whether ProtectHome= or PrivateTmp= keeps the service from seeing a path.
+func (unit) hides(path string) bool {
+	return within(path, "/home", "/root", "/run/user", "/tmp", "/var/tmp")
+}
+
+// writableDirs are those that systemd makes for the service. ProtectSystem= makes all others read-only.
+func (u unit) writableDirs() []string {
+	return []string{u.stateDir(), cacheDir, web.SystemDir, clientsDir}
+}
+
+func within(path string, dirs ...string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") })
+}
+
+// OwnerFor returns the user of the services that read a file, given its absolute name; nil if it is none of the package's.
+func OwnerFor(path string) *Account {
+	if !within(path, packageDir) {
+		return nil
+	}
+	return LookupAccount(packageUser)
+}

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type readyCmd struct {
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for readiness."`
+	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
+	Live    bool          `help:"Ask only whether it works at all, as GET /healthz does: yes while it loads, no if it hangs."`
+	JSON    bool          `name:"json" help:"Print JSON."`
+	inspect.Locator
+}
+
+func (*readyCmd) Help() string {
+	return `Equivalent to GET /readyz, for probes and start scripts. A service is ready once
+its peers have filled its regions. A complete mesh is required only with lateral
+run --ready-nodes. Exit status: 0 all are ready, 1 one is not (the reason is
+printed), 2 no service answered.
+
+Examples:
+
+  lateral ready
+  lateral ready --service groupware --wait 60s
+  lateral ready --json | jq '.[].reasons'`
+}
+
+// readiness is the JSON of lateral ready for a service.
+type readiness struct {
+	Service string         `json:"service"`
+	Ready   bool           `json:"ready"`
+	Reasons []cache.Reason `json:"reasons,omitempty"`
+	Notes   []string       `json:"notes,omitempty"` // faults that do not make it unready
+	Disk    []string       `json:"disk,omitempty"`  // likewise, of the regions with Persist
+	Error   string         `json:"error,omitempty"` // why it did not answer
+}
+
+func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
+	list, err := c.look(ctx)
+	for end := time.Now().Add(c.Wait); !allReady(list, err) && time.Now().Before(end) && ctx.Err() == nil; {
+		if err != nil && !errors.Is(err, inspect.ErrNoService) {
+			break
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(meshPoll):
+		}
+		list, err = c.look(context.WithoutCancel(ctx)) // the end of the time must not interrupt it
+	}
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		err = s.Out.JSON(list)
+	} else {
+		explains := func(r readiness) bool { return len(r.Reasons)+len(r.Notes)+len(r.Disk) > 0 }
+		if slices.ContainsFunc(list, explains) {
+			s.Use(c.Vocabulary(ctx, c.Service))
+		}
+		c.print(s.Out, list)
+	}
+	if err == nil && !allReady(list, nil) {
+		return console.No
+	}
+	return err
+}
+
+// look asks each service once.
+func (c *readyCmd) look(ctx context.Context) ([]readiness, error) {
+	cs, err := c.Services(c.Service)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+	defer cancel()
+	out := make([]readiness, len(cs))
+	ask := readinessOf
+	if c.Live {
+		ask = livenessOf
+	}
+	var all sync.WaitGroup
+	for i, one := range cs {
+		all.Go(func() { out[i] = ask(ctx, one) })
+	}
+	all.Wait()
+	return out, nil
+}
+
+func readinessOf(ctx context.Context, c *web.Client) readiness {
+	defer c.Close()
+	r, err := c.Ready(ctx)
+	if err != nil {
+		return readiness{Service: c.Service, Error: err.Error()}
+	}
+	return readiness{Service: c.Service, Ready: r.Ready, Reasons: r.Reasons, Notes: r.Notes, Disk: r.Disk}
+}
+
+func livenessOf(ctx context.Context, c *web.Client) readiness {
+	defer c.Close()
+	if err := c.Alive(ctx); err != nil {
+		return readiness{Service: c.Service, Error: err.Error()}
+	}
+	return readiness{Service: c.Service, Ready: true}
+}
+
+func allReady(list []readiness, err error) bool {
+	for _, r := range list {
+		if !r.Ready {
+			return false
+		}
+	}
+	return err == nil
+}
+
+func (c *readyCmd) print(s *console.Screen, list []readiness) {
+	for _, r := range list {
+		switch {
+		case r.Ready && c.Live:
+			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "live"))
+		case r.Ready:
+			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "ready"))
+		case r.Error != "":
+			s.Printf("%s %s: %s\n", r.Service, s.Paint(console.Red, "does not answer"), r.Error)
+		}
+		for _, why := range r.Notes {
+			s.Printf("%s is %s: %s\n", r.Service, s.Paint(console.Yellow, "alone"), why)
+		}
+		for _, text := range r.Disk {
+			s.Printf("%s has a %s: %s\n", r.Service, s.Paint(console.Yellow, "warning about its data on disk"), text)
+		}
+		for _, why := range r.Reasons {
+			s.Printf("%s is %s: %s\n", r.Service, s.Paint(console.Yellow, "not ready"), why)
+		}
+	}
+}

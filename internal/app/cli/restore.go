@@ -1,0 +1,296 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"net"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
+
+	"lateral/internal/app/console"
+	"lateral/internal/app/service"
+	"lateral/internal/ops/host"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/restore"
+)
+
+type restoreCmd struct {
+	Name    string `arg:"" optional:"" help:"A name from the list, or its beginning; or an RDB file."`
+	DB      []int  `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
+	Merge   bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
+	Replace bool   `xor:"action" help:"Remove the present keys, also for data that was set aside."`
+	Evict   bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
+	Force   bool   `help:"Restore even if the disk has no room to keep the present keys."`
+	To      string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
+	Delete  bool   `xor:"action" help:"Delete it on all hosts."`
+	TempDir string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
+	inspect.Selector
+}
+
+func (*restoreCmd) Help() string {
+	return `Without a name it lists what all hosts have:
+
+  flush            the databases before a FLUSHALL or FLUSHDB
+  backup           a regular backup
+  manual, save     one of lateral backup without a file, or of SAVE
+  before-restore   what a restore has replaced; before-import likewise
+  partition        writes that were given up after a partition; they are merged
+  before-join      data that was set aside; outdated, damaged and unused likewise
+
+With a name it puts that in place of the listed databases, on all hosts. Their
+clients wait meanwhile, and see the old data or the new. TTLs have gone on
+counting. The command prints how to undo it.
+
+Two settings say what is kept. Both are flags of lateral run too, and take off.
+backup-every is off by default and keeps 7; keep-flushed is 6h.
+
+Examples:
+
+  lateral restore
+  lateral restore flush
+  lateral restore backup-20270104-000000-5c1e --db 2
+  lateral restore dump.rdb
+  lateral config set backup-every 1d,keep=30
+  lateral config set keep-flushed 24h,max=2gb`
+}
+
+func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	if err := c.checkFlags(); err != nil {
+		return err
+	}
+	raw, err := c.DialRESP(ctx)
+	if err != nil {
+		return err
+	}
+	if c.TempDir == "" && host.InMemory(os.TempDir()) { // as in most containers, where it counts against their limit
+		c.TempDir = c.stateDir(ctx)
+	}
+	view := &importView{meter: newMeter(s.Err)}
+	client := c.newClient(raw, view)
+	defer client.Conn.Close()
+	defer context.AfterFunc(ctx, client.Conn.Close)()
+	entries, notes, err := client.List()
+	if err != nil {
+		return err
+	}
+	if c.Name == "" {
+		return c.list(s, entries, notes)
+	}
+	matches := recall.Match(entries, c.Name)
+	info, err := os.Stat(c.Name)
+	isFile := err == nil && info.Mode().IsRegular() && c.loads()
+	switch {
+	case isFile && len(matches) > 0:
+		return &console.Problem{Saw: c.Name + " is a file, and also in the list", Do: "write ./" + c.Name + ", or the whole name from the list"}
+	case isFile:
+		return c.restoreFile(ctx, s, view)
+	case len(matches) == 0 && c.loads() && (err == nil || strings.ContainsAny(c.Name, "./")):
+		return fileProblem(c.Name, err)
+	case len(matches) == 0:
+		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
+	case len(matches) > 1:
+		printPoints(s.Err, matches)
+		return &console.Problem{Saw: fmt.Sprintf("%d names begin with %s", len(matches), c.Name), Why: "nothing was changed", Do: "name one of them"}
+	case c.Delete:
+		return c.delete(s, client, &matches[0])
+	}
+	if c.Name != matches[0].Name { // the one that was meant may be missing from the list
+		for _, text := range notes {
+			view.note(text)
+		}
+	}
+	return c.restorePoint(ctx, s, view, client, &matches[0])
+}
+
+// fileProblem takes the error of os.Stat.
+func fileProblem(path string, err error) error {
+	if err == nil {
+		return &console.Problem{Saw: path + " is not a regular file", Do: "name an RDB file; lateral import loads a data directory"}
+	}
+	return &console.Problem{Saw: fmt.Sprintf("%s: %v", path, errors.Unwrap(err)), Err: err,
+		Do: "name an RDB file that this user can read, or what lateral restore lists"}
+}
+
+// stateDir returns that of a running service, or "" if this process sees none.
+func (c *restoreCmd) stateDir(ctx context.Context) (dir string) {
+	running, _ := c.Services(c.Service)
+	for _, a := range inspect.Ask(ctx, running) {
+		a.Client.Close()
+		if p := a.Status.Persistence; p != nil && len(service.DataFiles(p.Dir)) > 0 {
+			dir = filepath.Dir(p.Dir)
+		}
+	}
+	return dir
+}
+
+func (c *restoreCmd) loads() bool { return !c.Delete && c.To == "" }
+
+func (c *restoreCmd) checkFlags() error {
+	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force
+	switch {
+	case c.Name == "" && (ofLoad || !c.loads()):
+		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
+	case ofLoad && !c.loads():
+		return &console.Problem{Saw: "--db, --evict and --force do not apply to --to or --delete", Do: "leave them out"}
+	}
+	return nil
+}
+
+func (c *restoreCmd) newClient(conn net.Conn, view *importView) *recall.Client {
+	return &recall.Client{Conn: respclient.New(conn, 0), TempDir: c.TempDir, Note: view.note,
+		Progress: func(text string) {
+			if view.due() {
+				view.Say(console.Escape(text))
+			}
+		},
+		Export: func(ctx context.Context, dir string, to io.Writer) error {
+			return exportDirectory(ctx, &c.Selector, service.Export{Dir: dir, TempDir: c.TempDir}, to, view.note)
+		},
+	}
+}
+
+func (c *restoreCmd) delete(s *console.Streams, client *recall.Client, e *recall.Entry) error {
+	if err := client.Delete(e); err != nil {
+		return err
+	}
+	return c.report(s, e, "deleted "+e.Name+" on "+strings.Join(e.Hosts, ", "))
+}
+
+func (c *restoreCmd) report(s *console.Streams, e *recall.Entry, text string) error {
+	if c.JSON {
+		return s.Out.JSON(e)
+	}
+	s.Out.Printf("%s\n", console.Escape(text))
+	return nil
+}
+
+func (c *restoreCmd) checkPoint(e *recall.Entry) error {
+	if c.Replace && e.Kind == archive.Partition {
+		return &console.Problem{Saw: e.Name + " has only the keys that were changed during the partition", Do: "leave out --replace"}
+	}
+	for _, index := range c.DB {
+		if e.Databases != nil && !slices.Contains(e.Databases, index) {
+			return &console.Problem{Saw: fmt.Sprintf("%s does not have database %d", e.Name, index), Do: "choose from " + databasesText(e.Databases)}
+		}
+	}
+	return nil
+}
+
+func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view *importView, client *recall.Client, e *recall.Entry) error {
+	if err := c.checkPoint(e); err != nil {
+		return err
+	}
+	for _, text := range e.Caveats {
+		view.note(text)
+	}
+	file, err := client.Open(ctx, e)
+	if err != nil {
+		view.End()
+		return openProblem(ctx, err)
+	}
+	defer file.Close()
+	if c.loads() {
+		debug.FreeOSMemory() // the service needs it for the same keys, perhaps within one container's limit
+		c.Name = e.Name
+		return c.load(ctx, s, view, file, e.Policy(), e.Regions())
+	}
+	view.End()
+	err = replaceFile(c.To, func(to io.Writer) error {
+		_, err := io.Copy(to, io.NewSectionReader(file, 0, math.MaxInt64))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.report(s, e, "wrote "+e.Name+" to "+c.To+loadAdvice(e))
+}
+
+// loadAdvice is for a file with a part of the data, because the restore of a file replaces all databases.
+func loadAdvice(e *recall.Entry) string {
+	var flags string
+	for _, index := range e.Databases {
+		flags += fmt.Sprint(" --db ", index)
+	}
+	if e.Kind == archive.Partition {
+		flags = " --merge"
+	}
+	if flags == "" {
+		return ""
+	}
+	return "; restore it with" + flags + ", or all other keys are removed"
+}
+
+func openProblem(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		err = errors.New("interrupted")
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
+		err = &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
+	}
+	return importProblem(err, false)
+}
+
+func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *importView) error {
+	file, err := os.Open(c.Name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := checkKind(file, c.Name); err != nil {
+		return err
+	}
+	policy := importer.Flush
+	if strings.HasPrefix(filepath.Base(c.Name), string(archive.Partition)+"-") { // the status names such files
+		policy = importer.Merge
+	}
+	return c.load(ctx, s, view, file, policy, nil)
+}
+
+func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importView, file *os.File, policy importer.Policy, regions []string) error {
+	if c.Merge {
+		policy = importer.Merge
+	} else if c.Replace {
+		policy = importer.Flush
+	}
+	target, err := c.DialRESP(ctx)
+	if err != nil {
+		return err
+	}
+	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, TempDir: c.TempDir,
+		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note}, file)
+	view.End()
+	switch {
+	case err != nil && result.Changed:
+		return &console.Problem{Saw: err.Error(), Why: "the restore may be unfinished, and then its databases answer -LOADING",
+			Do: "repeat it on any host, or go back to the latest before-restore that lateral restore lists", Err: err}
+	case err != nil:
+		return importProblem(err, false)
+	case c.JSON:
+		return s.Out.JSON(result)
+	}
+	s.Out.Printf("restored %s from %s", console.Count(result.Keys, "key"), console.Escape(c.Name))
+	if result.Expired > 0 {
+		s.Out.Printf(" (%d more had expired)", result.Expired)
+	}
+	s.Out.Printf("\n")
+	if result.Undo != "" {
+		s.Out.Printf("to undo this: lateral restore %s\n", console.Escape(result.Undo))
+	}
+	return nil
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"lateral/internal/app/service"
+)
+
+// environment takes words such as port=1, by the names of flags.
+func environment(words string) func(string) string {
+	values := map[string]string{}
+	for _, word := range split(words) {
+		flag, value, _ := strings.Cut(word, "=")
+		values[variableOf(flag)] = value
+	}
+	return func(name string) string { return values[name] }
+}
+
+func TestRunOptions(t *testing.T) {
+	t.Parallel()
+	lines := func(o *service.Options) any { return []any{o.RedisLine, o.File} }
+	listeners := func(o *service.Options) any { return []any{o.Resp, o.Port} }
+	password := func(o *service.Options) any { return []any{o.RequirePass, o.Origins["requirepass"] == "--requirepass"} }
+	for _, c := range []struct {
+		args, env string
+		get       func(*service.Options) any
+		want      string
+	}{
+		{"--bind 127.0.0.1 -::1 r.conf", "", func(o *service.Options) any { return []any{o.Bind, o.File} }, "[[127.0.0.1 -::1] r.conf]"},
+		{`--save "" --APPENDONLY yes mine`, "", lines, `[[save "" appendonly "yes"] mine]`},
+		{"--save 60 1 -D a=b --loglevel=warning", "", lines, `[[save "60" "1" loglevel "warning"] ]`},
+		{"--save 1 1", "appendonly=yes save=2 user=me", lines, `[[appendonly "yes" save "1" "1"] ]`},
+		{"--requirepass -x", "requirepass=y", password, "[-x true]"},
+		{"", "'requirepass= a,b '", password, "[ a,b  false]"},
+		{"--resp-password-file f", "requirepass=y", password, "[ false]"},
+		{"", "'resp=1, 2' port=3", listeners, "[[1 2] 3]"},
+		{"--resp 4", "resp=1,2 port=3", listeners, "[[4] ]"},
+		{"", "port=tcp://10.0.0.1:6379", listeners, "[[] ]"},
+		{"", "tls-port=tcp://10.0.0.1:6379", lines, "[[] ]"},
+		{"mine", "config=other", func(o *service.Options) any { return o.Config }, "[]"},
+		{"", "service=web config=a,b persist=yes 'define=a=1,2 b=3' resp-idle=1s log=",
+			func(o *service.Options) any {
+				return []any{o.Service, o.Config, o.Persist, o.Define, o.RespIdle, o.Log}
+			},
+			"[web [a b] true map[a:1,2 b:3] 1s text]"},
+	} {
+		o, err := RunOptions(split(c.args), environment(c.env))
+		if err != nil {
+			t.Errorf("%s with %s: %v", c.args, c.env, err)
+		} else if got := fmt.Sprint(c.get(o)); got != c.want {
+			t.Errorf("%s with %s: %s, want %s", c.args, c.env, got, c.want)
+		}
+	}
+	for env, want := range map[string]string{"log=xml": "must be one of", "resp-idle=soon": variableOf("resp-idle")} {
+		if _, err := RunOptions(nil, environment(env)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", env, err)
+		}
+	}
+}
+
+func TestHelpNamesTheVariableOfEachFlag(t *testing.T) {
+	t.Parallel()
+	for _, f := range commandNamed(newParser(&commands{}), "run").Flags {
+		if !strings.Contains(f.Help, "$"+variableOf(f.Name)) {
+			t.Errorf("--%s: %s", f.Name, f.Help)
+		}
+	}
+}
+
+func TestSystemctlStop(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ group, environment, want string }{
+		{"0::/system.slice/lateral.service\n", "", "sudo systemctl stop lateral.service"},
+		{"2:cpu:/\n1:name=systemd:/system.slice/system-lateral.slice/lateral@web.service\n", "", "sudo systemctl stop lateral@web.service"},
+		{"0::/user.slice/user@1000.service/app.slice/cache.service\n", "A=1\x00SYSTEMD_EXEC_PID=7\x00", "systemctl --user stop cache.service"},
+		{"0::/system.slice/cron.service\n", "SYSTEMD_EXEC_PID=77\x00", ""},
+		{"0::/\n", "", ""},
+	} {
+		proc := fstest.MapFS{"7/cgroup": {Data: []byte(c.group)}, "7/environ": {Data: []byte(c.environment)}}
+		if got := systemctlStop(proc, 7); got != c.want {
+			t.Errorf("%q: %q, want %q", c.group, got, c.want)
+		}
+	}
+}

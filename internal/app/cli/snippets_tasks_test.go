@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// A guideTask is a routine task of an operator. Its commands are the block <!-- task: NAME --> of the guide.
+type guideTask struct {
+	name   string
+	before string // shell lines that create the situation
+	after  string // a dialogue that checks the effect
+}
+
+// guideTasks follow each other on one cluster, which loses both of its first hosts and keeps its first key.
+var guideTasks = []guideTask{
+	{
+		name: "add a witness",
+		before: `. $CHECKOUT/internal/app/cli/testdata/hosts.sh
+			hosts web1 web2 web3 web4 small; install web1 web2 web3 web4 small
+			redis web1 <<< 'SET first 1'
+			ssh web1 lateral invite | ssh web2 lateral join -`,
+		after: `web2$ lateral status --wait 20s  …small …witness…
+			small> GET first  (error) …witness…`,
+	},
+	{
+		name: "add a host",
+		after: `web3$ lateral status --wait 20s  …web3…
+			web3> GET first  "1"`,
+	},
+	{
+		name: "retire the first host",
+		after: `web2$ lateral status --wait 20s > status 2> progress && ! grep web1 status
+			web2> INCR first  (integer) 2`,
+	},
+	{
+		name:   "replace a dead host",
+		before: "crash web2",
+		after: `web4$ lateral status --wait 20s > status 2> progress && ! grep web2 status
+			web4> INCR first  (integer) 3`,
+	},
+	{
+		name: "make a cache",
+		after: `web4> CONFIG GET maxmemory-db1  …"536870912"
+			web4> CONFIG SET maxmemory-db1 100kb  OK
+			web4$ seq -f 'SET %0500g v' 1000 | redis-cli -n 1 --pipe  …errors: 0, replies: 1000
+			web4$ redis-cli -n 1 DBSIZE | xargs test 500 -gt
+			web4$ lateral status --wait 20s  …allkeys-lru…`,
+	},
+	{
+		name:   "undo a FLUSHALL",
+		before: `redis web4 <<< FLUSHALL; test "$(redis web3 <<< 'GET first')" = '(nil)'`,
+		after:  `web4> GET first  "3"`,
+	},
+	{
+		name: "set a password",
+		after: `web4> GET first  (error) NOAUTH…
+			web4> AUTH PASSWORD  OK`,
+	},
+	{
+		name:   "change the password",
+		before: "export REDISCLI_AUTH=PASSWORD",
+		after: `web4> GET first  …WRONGPASS…
+			web4$ REDISCLI_AUTH=NEWPASSWORD redis-cli GET first  3`,
+	},
+	{
+		// In the moment after its lease has ended, a host cannot tell a cut from a slow primary.
+		name:   "find out why a host is unready",
+		before: "ip link set port4 nomaster; until ssh web4 lateral status | grep 'host small is missing'; do sleep 0.2; done",
+		after:  `web3$ REDISCLI_AUTH=NEWPASSWORD redis-cli INCR first  4`,
+	},
+}
+
+// taskCommand matches what a task may have in a pipe. None of it edits a file.
+var taskCommand = regexp.MustCompile(`^(ssh \w+ )?(sudo )?(lateral|echo) [^;&>]+$`)
+
+// judgeTask accepts a dialogue of one or two commands that edit no file.
+func (b block) judgeTask() error {
+	turns := b.turns()
+	if len(turns) > 2 {
+		return fmt.Errorf("the task takes %d commands, and may take two", len(turns))
+	}
+	for _, turn := range turns {
+		for command := range strings.SplitSeq(turn.command, " | ") {
+			if !turn.redis && !taskCommand.MatchString(command) {
+				return fmt.Errorf("%q is not a single call of lateral", command)
+			}
+		}
+	}
+	return b.judgeDialogue()
+}
+
+// TestGuideTasks carries out the tasks on real processes, with the commands that the guide prints.
+func TestGuideTasks(t *testing.T) {
+	t.Parallel()
+	printed := map[string]block{}
+	for _, page := range pages() {
+		list, _ := blocks(page)
+		for _, b := range list {
+			if b.mark == "task" && strings.HasPrefix(page, "docs/guide/") {
+				printed[b.says] = b
+			}
+		}
+	}
+	var session []block
+	for _, task := range guideTasks {
+		b, found := printed[task.name]
+		if !found {
+			t.Fatalf("the guide has no task %q", task.name)
+		}
+		b.mark, b.says = "session", "{ :\n"+task.before+"\n} > /dev/null"
+		b.text += task.after
+		session = append(session, b)
+	}
+	runSession(t, session)
+}

@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type statusCmd struct {
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a healthy cluster."`
+	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
+	JSON    bool          `name:"json" help:"Print JSON."`
+	inspect.Locator
+}
+
+func (*statusCmd) Help() string {
+	return `Asks all hosts, and shows them with the databases, the last backup, the failures
+that the cluster survives at present, and each problem with its remedy. It also
+says why a host is not ready. --json prints the same as GET /v1/cluster.
+
+Exit status: 0 healthy, perhaps with warnings; 1 a problem; 2 nothing runs here.
+
+Examples:
+
+  lateral status
+  lateral status --wait 1m
+  lateral status --json | jq -r '.problems[].text'`
+}
+
+func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
+	r, err := awaitReport(ctx, s, c.Wait, func(ctx context.Context) (*inspect.Report, bool, error) {
+		r, err := lookAll(func() ([]*web.Client, error) { return c.Services(c.Service) },
+			func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, 0) })
+		if err != nil {
+			return nil, false, err
+		}
+		r.Judge(ctx)
+		return r, r.Status.Healthy, nil
+	}, func(r *inspect.Report) string { return r.Status.Summary })
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		err = s.Out.JSON(r.Status)
+	} else {
+		inspect.PrintStatus(s.Out, r.Status)
+	}
+	if err == nil && !r.Status.Healthy {
+		return console.No
+	}
+	return err
+}
+
+// awaitReport asks until a report is good or the time is over, shows the progress, and returns the last report.
+func awaitReport(ctx context.Context, s *console.Streams, wait time.Duration,
+	ask func(context.Context) (r *inspect.Report, good bool, err error), progress func(*inspect.Report) string,
+) (*inspect.Report, error) {
+	p := &console.Progress{Screen: s.Err}
+	defer p.End()
+	over := time.After(wait)
+	for {
+		r, good, err := ask(ctx)
+		switch {
+		case wait <= 0:
+			return r, err
+		case errors.Is(err, inspect.ErrNoService):
+			p.Say("no service runs yet")
+		case err != nil:
+			return r, err
+		default:
+			p.Say(console.Escape(progress(r)))
+		}
+		if good {
+			return r, nil
+		}
+		select {
+		case <-time.After(meshPoll):
+		case <-over:
+			return r, err
+		case <-ctx.Done():
+			return r, err
+		}
+	}
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+)
+
+type stopCmd struct {
+	Service string `placeholder:"NAME" help:"The service to stop, if several run on this host."`
+	inspect.Locator
+}
+
+func (*stopCmd) Help() string {
+	return `Sends SIGTERM, and waits until the service has handed its data over, written it
+and ended. Ctrl-C ends only the waiting. For a service of systemd it names the
+command of systemctl.
+
+Examples:
+
+  lateral stop
+  lateral stop --service web`
+}
+
+func (c *stopCmd) Run(ctx context.Context, s *console.Streams) error {
+	running, err := c.Services(c.Service)
+	if err != nil {
+		return err
+	}
+	if len(running) > 1 {
+		return &console.Problem{Saw: "several services run: " + inspect.Names(running), Do: "choose one with --service"}
+	}
+	client := running[0]
+	defer client.Close()
+	return stop(ctx, s, inspect.Ask(ctx, running)[0])
+}
+
+func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error {
+	client := answer.Client
+	pid, err := processOf(answer)
+	if err != nil {
+		return err
+	}
+	if command := systemctlStop(os.DirFS("/proc"), pid); command != "" {
+		return &console.Problem{Saw: "service " + client.Service + " belongs to systemd", Why: "systemd may start it again", Do: command}
+	}
+	process, err := os.FindProcess(pid)
+	if err != nil {
+		return err
+	}
+	defer process.Release()
+	if !answer.Status.Stopping { // a second signal would end it without a hand-over
+		err = process.Signal(syscall.SIGTERM)
+	}
+	if err != nil {
+		return fmt.Errorf("service %s, pid %d: %w", client.Service, pid, err)
+	}
+	if err := awaitEnd(ctx, process, client.Service, s); err != nil {
+		return err
+	}
+	s.Out.Printf("stopped %s\n", client.Service)
+	return nil
+}
+
+// processOf returns the pid of a service as this process sees it. In a container the service has another one.
+func processOf(answer inspect.Answer) (int, error) {
+	pid, known := listenerPID(answer.Client.Socket)
+	if !known {
+		pid = answer.Status.PID
+	}
+	if pid <= 0 {
+		return 0, cmp.Or[error](answer.Err,
+			&console.Problem{Saw: "service " + answer.Client.Service + " runs in another container", Do: "stop that container"})
+	}
+	return pid, nil
+}
+
+// systemctlStop returns the command that stops a process which is the main one of a unit, or "". Any other process may be in
+// the group of a unit too, such as that of a terminal or of cron.
+func systemctlStop(proc fs.FS, pid int) string {
+	id := strconv.Itoa(pid)
+	groups, _ := fs.ReadFile(proc, id+"/cgroup")
+	environment, _ := fs.ReadFile(proc, id+"/environ")
+	isMain := slices.Contains(strings.Split(string(environment), "\x00"), "SYSTEMD_EXEC_PID="+id)
+	for group := range strings.Lines(string(groups)) {
+		unit := path.Base(strings.TrimSpace(group))
+		ours := unit == "lateral.service" || strings.HasPrefix(unit, "lateral@") // systemd has the variable since version 248
+		switch {
+		case !strings.HasSuffix(unit, ".service"), !isMain && !ours:
+		case strings.Contains(group, "/user@"):
+			return "systemctl --user stop " + unit
+		default:
+			return "sudo systemctl stop " + unit
+		}
+	}
+	return ""
+}
+
+const (
+	stopPoll   = 20 * time.Millisecond
+	stopNotice = 3 * time.Second
+)
+
+func awaitEnd(ctx context.Context, process *os.Process, name string, s *console.Streams) error {
+	poll := time.NewTicker(stopPoll)
+	defer poll.Stop()
+	notice := time.After(stopNotice)
+	for process.Signal(syscall.Signal(0)) == nil && !isZombie(process.Pid) {
+		select {
+		case <-ctx.Done():
+			return errors.New("interrupted; service " + name + " is still stopping")
+		case <-notice:
+			s.Err.Printf("waiting for %s to hand its data over and write it\n", name)
+		case <-poll.C:
+		}
+	}
+	return nil
+}
+
+// isZombie reports whether a process has ended, and its parent has not collected it yet.
+func isZombie(pid int) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	return strings.Contains(string(status), "\nState:\tZ") && strings.Contains(string(status), "\nThreads:\t1\n")
+}

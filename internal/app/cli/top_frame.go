@@ -1,0 +1,262 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+)
+
+// maxDisputes bounds the disputed keys that are named for each endpoint.
+const maxDisputes = 5
+
+// disputeRanks are ranks of columns; see column.rank.
+var disputeRanks = []int{3, 0, 0, 1, 2}
+
+// disputes lists the keys to which Java nodes gave different values, the last
+// written first. An endpoint with ListenOnly finds them.
+func (f *frame) disputes(now *look) *console.Table {
+	t := &console.Table{Head: []string{"node", "region", "disputed key", "Java nodes, last writer first", "apart"}, Right: map[int]bool{4: true}}
+	for _, n := range now.nodes {
+		for _, e := range n.Endpoints {
+			if e.Observed == nil || e.Observed.Crossed == 0 {
+				continue
+			}
+			named := e.Observed.Latest[:min(len(e.Observed.Latest), maxDisputes)]
+			for i := range named {
+				d := &named[i]
+				t.Add(n.Service, console.Printable(d.Region), console.Cell{Text: console.Printable(d.KeyName.String()), Color: console.Yellow}, console.Printable(whoSaid(d)), d.Gap.Round(time.Millisecond).String())
+			}
+			if more := e.Observed.Crossed - len(named); more > 0 {
+				t.Add(n.Service, "", fmt.Sprintf("… %d more: lateral verify", more), "", "")
+			}
+		}
+	}
+	return t
+}
+
+func whoSaid(d *cache.Dispute) string {
+	var who []string
+	for _, s := range d.Said {
+		who = append(who, s.Node)
+	}
+	return strings.Join(who, ", ")
+}
+
+// A frame draws a look.
+type frame struct {
+	by            column
+	colours       bool
+	width, height int // of the window; 0 for no limit
+	keys          bool
+	vocabulary    textfmt.Vocabulary
+}
+
+// draw returns the lines of a look that fit into the window.
+func (f *frame) draw(now, before *look) []byte {
+	var b bytes.Buffer
+	f.vocabulary = health.VocabularyOf(now.nodes...)
+	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
+	f.summary(s, now)
+	f.persistence(s, now)
+	f.hour(s, now)
+	s.Printf("\n")
+	rows := rowsOf(now, before)
+	f.by.order(rows)
+	f.regions(s, rows)
+	if t := f.links(now); len(t.Rows) > 0 {
+		s.Printf("\n")
+		s.Table("", f.fit(t, linkRanks))
+	}
+	if t := f.disputes(now); len(t.Rows) > 0 {
+		s.Printf("\n")
+		s.Table("", f.fit(t, disputeRanks))
+	}
+	if f.keys {
+		s.Printf("\n%s\n", s.Paint(console.Faint, f.cut(keyHelp())))
+	}
+	return f.crop(s, b.Bytes())
+}
+
+// summary prints the state of services and mesh in a line.
+func (f *frame) summary(s *console.Screen, now *look) {
+	var at time.Time
+	var unready []string
+	for _, n := range now.nodes {
+		at = n.Now
+		if len(health.Reasons(&n)) > 0 {
+			unready = append(unready, n.Service)
+		}
+	}
+	if len(now.nodes) == 0 {
+		s.Printf("%s\n", s.Paint(console.Red, f.cut("no node answers")))
+		return
+	}
+	r := inspect.Report{MeshStatus: now.mesh}
+	c := console.Green
+	head := at.Format("15:04:05") + "  "
+	if f.vocabulary == textfmt.JCS {
+		head += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
+	}
+	text := head + r.Summary()
+	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
+		text = head + "standalone"
+	}
+	if len(now.silent) > 0 {
+		text += ", not answering: " + strings.Join(now.silent, ", ")
+	}
+	if len(unready) > 0 {
+		text += ", not ready: " + strings.Join(unready, ", ")
+		c = console.Yellow
+	}
+	if h := now.hour; h != nil && now.mesh.Complete && len(h.health.Status.Problems) > 0 {
+		text, c = text+", "+console.Escape(h.health.Status.Summary), console.Red
+	}
+	if !now.mesh.Complete || len(now.silent) > 0 {
+		c = console.Red
+	}
+	s.Printf("%s\n", s.Paint(c, f.cut(text)))
+}
+
+// persistence prints a line for each service that keeps regions on disk.
+func (f *frame) persistence(s *console.Screen, now *look) {
+	for _, n := range now.nodes {
+		p := n.Persistence
+		if p == nil {
+			continue
+		}
+		color, text := console.Faint, inspect.PersistenceText(p, n.Now)
+		switch {
+		case len(p.Problems) > 0:
+			color, text = console.Red, p.Problems[0]
+		case len(p.Warnings) > 0:
+			color, text = console.Yellow, p.Warnings[0]
+		}
+		s.Printf("%s\n", s.Paint(color, f.cut(console.Printable(n.Service+" on disk: "+text))))
+	}
+}
+
+func (f *frame) regions(s *console.Screen, rows []topRow) {
+	t := &console.Table{Right: map[int]bool{}}
+	var ranks []int
+	for i, c := range columns {
+		head := c.head
+		if c.name == f.by.name {
+			head = "▾" + head
+		}
+		t.Head = append(t.Head, head)
+		t.Right[i] = c.right
+		rank := c.rank
+		if c.name == f.by.name {
+			rank = 0
+		}
+		ranks = append(ranks, rank)
+	}
+	for i := range rows {
+		var cells []any
+		for _, c := range columns {
+			x := console.Cell{Text: c.text(&rows[i])}
+			if c.name == "region" && !rows[i].now.Ready {
+				x.Color = console.Yellow
+			}
+			cells = append(cells, x)
+		}
+		t.Add(cells...)
+	}
+	s.Table("", f.fit(t, ranks))
+}
+
+// linkRanks are ranks of columns; see column.rank.
+var linkRanks = []int{2, 0, 0, 3, 1, 4}
+
+func (f *frame) links(now *look) *console.Table {
+	t := &console.Table{Head: []string{"node", "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
+	for _, n := range now.nodes {
+		for _, e := range n.Endpoints {
+			for _, l := range e.Links {
+				lag := console.Cell{Text: inspect.LagText(l.Lag)}
+				if l.Lag.Millis > 1000 && l.Lag.Changes > 0 {
+					lag.Color = console.Yellow
+				}
+				t.Add(n.Service, console.Printable(health.PartyName(l.To)), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
+			}
+		}
+	}
+	return t
+}
+
+func skewText(l cache.LinkStatus) string {
+	if l.Protocol != "mesh" {
+		return ""
+	}
+	return l.Skew.Round(time.Millisecond).String()
+}
+
+// fit removes columns until the table is no wider than the window. Then it
+// shortens texts.
+func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
+	if f.vocabulary == textfmt.Redis && t.Head[0] == "node" { // all are of this host
+		t.Head[0] = "service"
+	}
+	t.Translate(f.vocabulary)
+	if f.width <= 0 {
+		return t
+	}
+	for {
+		over := t.Width() - f.width
+		if over <= 0 {
+			return t
+		}
+		last := slices.Index(ranks, slices.Max(ranks))
+		if ranks[last] == 0 {
+			t.Narrow(over)
+			return t
+		}
+		t.Drop(last)
+		ranks = slices.Delete(slices.Clone(ranks), last, last+1)
+	}
+}
+
+func (f *frame) cut(text string) string {
+	text = f.vocabulary.Text(text)
+	if f.width <= 0 {
+		return text
+	}
+	return console.Shorten(text, max(f.width, 1))
+}
+
+// crop removes the lines that do not fit into the window, and prints their
+// number.
+func (f *frame) crop(s *console.Screen, text []byte) []byte {
+	lines := bytes.SplitAfter(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
+	if f.height <= 1 || len(lines) <= f.height {
+		return text
+	}
+	more := f.cut(fmt.Sprintf("… %d more lines", len(lines)-f.height+1))
+	return append(bytes.Join(lines[:f.height-1], nil), s.Paint(console.Faint, more)+"\n"...)
+}
+
+// keyHelp marks in the name of each column the key that sorts by it.
+func keyHelp() string {
+	var b strings.Builder
+	b.WriteString("sort:")
+	for _, c := range columns {
+		switch i := strings.IndexByte(c.name, c.key); {
+		case c.key == 0:
+		case i < 0:
+			fmt.Fprintf(&b, " [%c] %s", c.key, c.name)
+		default:
+			fmt.Fprintf(&b, " %s[%c]%s", c.name[:i], c.key, c.name[i+1:])
+		}
+	}
+	return b.String() + "  [q]uit"
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+// An hour is the dashboard's overview: the state of the cluster and its last hour.
+type hour struct {
+	health   history.Health
+	timeline history.Timeline
+	err      error
+}
+
+const (
+	hourTimeout = 5 * time.Second
+	topEvents   = 3
+)
+
+func linkCount(st *cache.Status) (n int) {
+	for _, e := range st.Endpoints {
+		n += len(e.Links)
+	}
+	return n
+}
+
+// refreshed asks a service. The timeline is kept until it has a new point. h may be nil.
+func (h *hour) refreshed(ctx context.Context, c *web.Client) *hour {
+	ctx, cancel := context.WithTimeout(ctx, hourTimeout)
+	defer cancel()
+	next := new(hour)
+	if next.err = c.Dashboard(ctx, "health", &next.health); next.err != nil {
+		return next
+	}
+	if h != nil && next.health.Now < h.timeline.From+h.timeline.Step*int64(h.timeline.Points) {
+		next.timeline = h.timeline
+	} else {
+		next.err = c.Dashboard(ctx, "timeline?overview", &next.timeline)
+	}
+	return next
+}
+
+var levelCells = map[health.Level]console.Cell{
+	health.OK:      {Text: "✓ ", Color: console.Green},
+	health.Warning: {Text: "! ", Color: console.Yellow},
+	health.Failure: {Text: "✗ ", Color: console.Red},
+}
+
+// hour prints the four answers with their plots, then the worst finding and the latest events.
+func (f *frame) hour(s *console.Screen, now *look) {
+	h := now.hour
+	if h == nil || f.height > 0 && f.height < 20 { // a low window is left to the regions
+		return
+	}
+	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.cut(console.Printable(text)))) }
+	if h.err != nil {
+		line(console.Faint, "no history (the node may be an older version): "+h.err.Error())
+		return
+	}
+	cells := 30
+	if f.width >= 160 {
+		cells = 60
+	}
+	t := &console.Table{Head: []string{"cluster", "now", "last hour", "peak", "detail"}, Right: map[int]bool{3: true}}
+	for _, tile := range h.health.Tiles {
+		i := slices.IndexFunc(h.timeline.Charts, func(c history.Chart) bool { return c.ID == tile.Topic })
+		if i < 0 {
+			continue
+		}
+		tile = tile.With(now.summary())
+		chart, state := &h.timeline.Charts[i], levelCells[tile.Level]
+		state.Text += tile.Headline
+		plot, peak := sparkline(chart, cells)
+		t.Add(tile.Title, state, plot, chart.Unit.Format(float64(peak)), console.Printable(tile.Detail))
+	}
+	s.Printf("\n")
+	s.Table("", f.fit(t, []int{0, 0, 1, 2, 3}))
+	if all := h.health.Findings; len(all) > 0 && all[0].Level > health.OK {
+		line(levelCells[all[0].Level].Color, all[0].Saw+": "+all[0].Do)
+	}
+	for _, note := range h.health.Notes {
+		line(console.Faint, note)
+	}
+	for _, e := range h.timeline.Events[max(len(h.timeline.Events)-topEvents, 0):] {
+		line(console.Faint, time.Unix(e.Since, 0).Format(time.TimeOnly)+"  "+e.Saw)
+	}
+}
+
+func (l *look) summary() health.Summary {
+	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes)}
+}
+
+// sparkline draws the maximum of a chart's lines. A dot is a time without data.
+func sparkline(c *history.Chart, cells int) (plot string, peak float32) {
+	values := slices.Repeat([]float32{history.NoData}, cells)
+	for _, l := range c.Lines {
+		for i, v := range l.Values {
+			at := i * cells / len(l.Values)
+			values[at], peak = max(values[at], v), max(peak, v)
+		}
+	}
+	var b strings.Builder
+	bars := []rune("▁▂▃▄▅▆▇█")
+	for _, v := range values {
+		switch {
+		case v < 0:
+			b.WriteRune('·')
+		case v == 0:
+			b.WriteRune(bars[0])
+		default:
+			b.WriteRune(bars[int(math.Ceil(float64(v/max(peak, c.Floor))*float64(len(bars)-1)))])
+		}
+	}
+	return b.String(), peak
+}

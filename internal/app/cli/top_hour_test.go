@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/history"
+)
+
+// TestTopHour: a short peak survives the reduction to the width of a terminal.
+func TestTopHour(t *testing.T) {
+	values := make([]float32, 360)
+	for i := range 24 {
+		values[i] = history.NoData
+	}
+	values[41] = 0.4
+	now := looks(0, 0)
+	now.hour = &hour{
+		health: history.Health{Tiles: []health.Tile{{Topic: "speed", Title: "Speed", Level: health.Warning, Headline: "Slow peer", Detail: strings.Repeat("x", 99)}}},
+		timeline: history.Timeline{Events: []history.Finding{{Saw: "b\x1b left"}},
+			Charts: []history.Chart{{ID: "speed", Unit: history.Seconds, Lines: []history.Line{{Values: values}}}}},
+	}
+	f := frame{by: columnOf("gets"), width: 79, height: 24}
+	text := string(f.draw(now, nil))
+	for _, want := range []string{"! Slow peer  ··▁█▁▁", "400 ms", "b� left"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
+		}
+	}
+	for line := range strings.Lines(text) {
+		if utf8.RuneCountInString(line) > 80 {
+			t.Errorf("too wide: %s", line)
+		}
+	}
+}
+
+// TestTilesBesideFaults: nodes with different database maps have all links, and equal regions.
+func TestTilesBesideFaults(t *testing.T) {
+	l := &look{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
+	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {
+		if got := (health.Tile{Topic: topic}).With(l.summary()); got.Headline != want || (got.Level == health.OK) != (want == "") {
+			t.Errorf("%+v, want %q", got, want)
+		}
+	}
+}

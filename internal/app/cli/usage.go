@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/redisconf"
+)
+
+// normalize translates common spellings of other programs, such as help and
+// --version, into commands of lateral.
+func normalize(args []string) []string {
+	if len(args) == 0 {
+		return args
+	}
+	switch args[0] {
+	case "ui":
+		return append([]string{"dashboard"}, args[1:]...)
+	case "help":
+		return append(slices.Clone(normalize(args[1:])), "--help")
+	case "--version", "-version", "-V", "-v":
+		return append([]string{"version"}, args[1:]...)
+	}
+	return args
+}
+
+// foreignWords are names that other programs use, with ours. They are suggested
+// where our name is valid.
+var foreignWords = map[string][]string{
+	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
+	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
+	"server": {"run"}, "shutdown": {"stop"},
+	"start": {"run"}, "serve": {"run"}, "hosts": {"status"}, "info": {"status"}, "health": {"status"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
+}
+
+var (
+	negative   = regexp.MustCompile(`^unknown flag -[\d.]`)
+	unitless   = regexp.MustCompile(`^(.*?): expected duration but got "([^"]*)": time: missing unit`)
+	unexpected = regexp.MustCompile(`^(unknown flag|unexpected argument) ([^ ,]+)`)
+)
+
+// usage adds a remedy to an error in the command line.
+func usage(line *kong.Context, err error) error {
+	command, text := "lateral", err.Error()
+	text = unexpected.FindString(text)
+	if text == "" {
+		text = err.Error()
+	}
+	for _, p := range line.Path {
+		if p.Command != nil {
+			command += " " + p.Command.Name
+		}
+	}
+	if m := unexpected.FindStringSubmatch(text); m != nil {
+		n := line.Selected()
+		if m[1] == "unexpected argument" && (n == nil || len(n.Children) > 0) {
+			text = "there is no command " + strings.TrimPrefix(command+" "+m[2], "lateral ")
+		}
+		if w := suggest(m[2], known(line)); w != "" {
+			text += ", did you mean " + w + "?"
+		}
+	}
+	do := command + " --help shows usage and examples"
+	if m := unexpected.FindStringSubmatch(err.Error()); m != nil && line.Selected() == nil && isServerArgument(m[2]) {
+		text, do = m[2]+" needs a command", "write lateral run before it"
+	}
+	if negative.MatchString(text) {
+		do = "write -- before an argument that begins with a dash, after all flags: lateral put 0 KEY -- -5"
+	}
+	if m := unitless.FindStringSubmatch(text); m != nil {
+		text, do = m[1]+": "+m[2]+" has no unit", "write "+m[2]+"s for seconds, or ms, m or h"
+		if inMicroseconds(line, m[1]) {
+			do = "write " + m[2] + "us for microseconds, or ms"
+		}
+	}
+	return &console.Problem{Saw: text, Do: do, Err: err}
+}
+
+// isServerArgument reports whether redis-server would take a word as its first argument.
+func isServerArgument(word string) bool {
+	name, isFlag := strings.CutPrefix(word, "--")
+	return (isFlag && redisconf.Known(name)) || strings.HasSuffix(word, ".conf") || strings.HasSuffix(word, ".ccf")
+}
+
+var microsecondDefault = regexp.MustCompile(`default \d+us\b`)
+
+// inMicroseconds reports whether the help of a flag gives its default in that unit.
+func inMicroseconds(line *kong.Context, flag string) bool {
+	return slices.ContainsFunc(line.Flags(), func(f *kong.Flag) bool {
+		return "--"+f.Name == flag && microsecondDefault.MatchString(f.Help)
+	})
+}
+
+// known lists the flags and commands that are valid where parsing has failed.
+func known(c *kong.Context) (list []string) {
+	for _, f := range c.Flags() {
+		if !f.Hidden {
+			list = append(list, "--"+f.Name)
+		}
+	}
+	return append(list, subcommands(cmp.Or(c.Selected(), c.Model.Node))...)
+}
+
+// suggest returns the valid word that was probably meant, or "". A single
+// letter stands for the flag that begins with it.
+func suggest(word string, known []string) string {
+	for _, w := range foreignWords[word] {
+		for _, k := range known {
+			if k == w {
+				return w
+			}
+		}
+	}
+	flag := strings.HasPrefix(word, "-")
+	var alike, begin []string
+	for _, k := range known {
+		if name, isFlag := strings.CutPrefix(k, "--"); isFlag == flag {
+			alike = append(alike, name)
+			if len(word) == 2 && flag && strings.HasPrefix(name, word[1:]) {
+				begin = append(begin, name)
+			}
+		}
+	}
+	near := ccf.Nearest(strings.TrimLeft(word, "-"), alike)
+	if len(begin) == 1 {
+		near = begin[0]
+	}
+	if flag && near != "" {
+		near = "--" + near
+	}
+	return near
+}

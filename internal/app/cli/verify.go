@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type verifyCmd struct {
+	Region string `arg:"" optional:"" name:"database" help:"Only the database with this number, or the region with this name."`
+	Repair bool   `help:"Repair differences by a sync with every peer, and verify again."`
+	inspect.Selector
+}
+
+func (*verifyCmd) Help() string {
+	return `Compares the replicated regions of all nodes while writes continue. "Equal"
+means that every node has every write made before the command. Differences are
+listed by key and node. If a node does not answer, the result is never
+"equal". Exit status: 0 equal, 1 different, 2 unknown or not applicable.
+
+On an observer (ListenOnly) it lists the keys that Java nodes wrote concurrently
+with different values. An observer can detect conflicts, but not prove equality.
+
+Examples:
+
+  lateral verify
+  lateral verify SessionCache --repair
+  lateral verify --service groupware --json | jq '.regions[].differences'
+  lateral verify --service observer --json | jq '.regions[].disputes[] | select(.kind == "crossed")'`
+}
+
+func (c *verifyCmd) Run(ctx context.Context, s *console.Streams) error {
+	clients, err := c.clients(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	all := cache.Verification{Regions: []cache.RegionVerdict{}}
+	for _, client := range clients {
+		v, err := client.Verify(ctx, c.Region, c.Repair)
+		client.Close()
+		if err != nil {
+			return err
+		}
+		all.Regions = append(all.Regions, v.Regions...)
+	}
+	all.Sum()
+	if c.JSON {
+		err = s.Out.JSON(all)
+	} else {
+		s.Use(c.Vocabulary(ctx, c.Service))
+		printVerification(s.Out, &all)
+	}
+	if err != nil {
+		return err
+	}
+	switch all.Verdict {
+	case cache.Equal:
+		return nil
+	case cache.Different:
+		return console.No
+	}
+	return console.Exit(2)
+}
+
+// clients returns the service that has the region, or all services if no region
+// is named.
+func (c *verifyCmd) clients(ctx context.Context) ([]*web.Client, error) {
+	if c.Region == "" {
+		return c.Services(c.Service)
+	}
+	node, region, err := c.PickUsed(ctx, c.Region)
+	if err != nil {
+		return nil, err
+	}
+	c.Region = region
+	return []*web.Client{node.Client}, nil
+}
+
+func printVerification(s *console.Screen, v *cache.Verification) {
+	if len(v.Regions) == 0 {
+		s.Printf("no region is replicated: nothing to compare\n")
+	}
+	for i := range v.Regions {
+		printVerdict(s, &v.Regions[i])
+	}
+}
+
+func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
+	if r.Observed {
+		printDisputes(s, r)
+		return
+	}
+	asked := 0
+	for _, m := range r.Members {
+		if m.Why == "" {
+			asked++
+		}
+	}
+	name := "region " + r.Region
+	switch r.Verdict {
+	case cache.Equal:
+		word := "equal"
+		if r.Repaired {
+			word = "equal, after a repair,"
+		}
+		s.Printf("%s: %s\n", name, s.Paint(console.Green, fmt.Sprintf("%d of %d %s at %s", asked, len(r.Members), word, r.At.Format(time.RFC3339Nano))))
+	case cache.Different:
+		n := fmt.Sprint(r.Total)
+		if r.More {
+			n = "at least " + n
+		}
+		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d nodes answered, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
+	default:
+		text := "not applicable"
+		if len(r.Members) > 0 {
+			text = fmt.Sprintf("unknown: %d of %d nodes answered", asked, len(r.Members))
+		}
+		s.Printf("%s: %s\n", name, s.Paint(console.Yellow, text))
+	}
+	for _, why := range r.Why {
+		s.Printf("  %s\n", why)
+	}
+	if len(r.Differences) == 0 {
+		return
+	}
+	t := &console.Table{Head: []string{"key", "node", "holds", "version", "writer"}, Keys: map[int]bool{0: true}}
+	for _, d := range r.Differences {
+		key := d.String()
+		for _, h := range d.Held {
+			state := console.Cell{Text: string(h.State), Color: console.Plain}
+			for _, l := range d.Lacked {
+				if l == h.Member {
+					state = console.Cell{Text: string(h.State) + ", lacks it", Color: console.Red}
+				}
+			}
+			t.Add(key, h.Member, state, h.Newest().String(), writerText(h))
+			key = " "
+		}
+	}
+	s.Table("  ", t)
+	if r.Total > len(r.Differences) {
+		s.Printf("  and %d more\n", r.Total-len(r.Differences))
+	}
+	for _, setting := range r.Settings {
+		s.Hint("why", setting)
+	}
+	if len(r.Settings) > 0 {
+		s.Hint("do", "give all nodes the same settings and restart those that changed; a repair does not last before that")
+		return
+	}
+	s.Hint("do", "lateral verify "+r.Region+" --repair repairs them; lateral why "+r.Region+" KEY explains one key")
+}
+
+func writerText(h cache.Holding) string {
+	if h.Writer != "" || h.Stamp.IsZero() {
+		return h.Writer
+	}
+	return "node " + strings.TrimLeft(h.Stamp.Node.String(), "0")
+}
+
+// crossedMeans and inTurnMeans say in words what an observer has found.
+const (
+	// crossedMeans and inTurnMeans explain the findings of an observer.
+	crossedMeans = "crossed: concurrent writes. JCS keeps the last to arrive, so each node probably holds the other's value until the key is written again"
+	inTurnMeans  = "in-turn: sequential writes. Both hold the later value if it was delivered, which an observer cannot check"
+)
+
+// printDisputes prints the keys to which Java nodes gave different values.
+func printDisputes(s *console.Screen, r *cache.RegionVerdict) {
+	found := s.Paint(console.Green, "0 keys crossed")
+	if r.Total > 0 {
+		found = s.Paint(console.Red, fmt.Sprintf("%d keys crossed", r.Total))
+	}
+	s.Printf("region %s: %s, %d in turn, in the traffic of %d nodes (observed), at %s\n", r.Region, found, r.InTurn, len(r.Members), r.At.Format(time.RFC3339Nano))
+	for _, m := range r.Members {
+		s.Printf("  heard %s, id %s\n", m.Name, m.ID)
+	}
+	for _, why := range r.Why {
+		s.Printf("  %s\n", why)
+	}
+	if len(r.Disputes) == 0 {
+		return
+	}
+	t := &console.Table{Head: []string{"key", "kind", "apart", "node", "value (hash)", "said at"}}
+	for _, d := range r.Disputes {
+		key, kind, gap := d.String(), d.Kind, d.Gap.Round(time.Millisecond).String()
+		for _, w := range d.Said {
+			value := w.Value
+			if value == "" {
+				value = "removed"
+			}
+			t.Add(key, kind, gap, w.Node, value, w.At.Format("15:04:05.000"))
+			key, kind, gap = " ", " ", " "
+		}
+	}
+	s.Table("  ", t)
+	if n := r.Total + r.InTurn - len(r.Disputes); n > 0 {
+		s.Printf("  and %d more\n", n)
+	}
+	if r.Total > 0 {
+		s.Printf("  %s\n", crossedMeans)
+		s.Hint("do", "have the application put the key again, or remove it, on one node; keep writers of one key on one node")
+	}
+	if r.InTurn > 0 {
+		s.Printf("  %s\n", inTurnMeans)
+		s.Hint("do", "if in doubt: lateral doctor finds Java nodes without a working listener")
+	}
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+)
+
+type whyCmd struct {
+	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
+	Key    string `arg:"" help:"Key."`
+	Group  string `placeholder:"GROUP" help:"Group of the key."`
+	inspect.Selector
+}
+
+func (*whyCmd) Help() string {
+	return `Shows the state of a key on this service, its connected peers, its disks and
+remote tiers: version, writer, age, remaining lifetime, rejected changes, and the
+rules that decide what a get returns. It shows no values and does not count as an
+access. Exit status: 0 success, 2 error.
+
+Examples:
+
+  lateral why 0 session:4c1f
+  lateral why SessionCache 4c1f
+  lateral why User 424242:3 --service groupware --json`
+}
+
+func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
+	node, region, err := c.PickUsed(ctx, c.Region)
+	if err != nil {
+		return err
+	}
+	client := node.Client
+	defer client.Close()
+	c.Region = region
+	s.Out.Vocabulary = health.VocabularyOf(node.Status)
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	x, err := client.Explain(ctx, c.Region, keyOf(c.Key, c.Group))
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		return s.Out.JSON(x)
+	}
+	printExplanation(s.Out, &x)
+	return nil
+}
+
+func printExplanation(s *console.Screen, x *cache.Explanation) {
+	s.Verbatim().Printf("%s", s.Paint(console.Bold, console.Escape(x.KeyName.String())))
+	s.Printf(" in region %s (%s)\n", console.Escape(x.Region), x.Mode)
+	t := &console.Table{Head: []string{"node", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
+	for _, h := range x.Held {
+		if h.Err != "" {
+			t.Add(h.Member, console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")
+			continue
+		}
+		age, left, access, bytes := "", "", "", ""
+		if !h.Stamp.IsZero() {
+			age = ageText(h.Clock - h.Stamp.UnixMilli())
+		}
+		if h.State == cache.KnownLive {
+			left, bytes = leftText(&h.Known), console.Bytes(int64(h.Bytes))
+			access = ageText(h.Clock-h.Accessed) + " ago"
+		}
+		state := string(h.State)
+		if h.FloorAt.Compare(h.Stamp) > 0 {
+			state += ", under " + h.Floor
+		}
+		if !h.Hidden.IsZero() {
+			state += ", hidden by a local value"
+		}
+		t.Add(h.Member, state, h.Newest().String(), writerText(h), age, left, access, bytes)
+	}
+	s.Table("  ", t)
+	for _, why := range x.Why {
+		s.Printf("%s\n", console.Escape(why))
+	}
+}
+
+func leftText(k *cache.Known) string {
+	switch {
+	case k.Eternal:
+		return "eternal"
+	case k.Left == 0:
+		return "unlimited"
+	}
+	return k.Left.Round(time.Millisecond).String()
+}
+
+func ageText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"lateral/internal/base/textfmt"
+)
+
+// A Table is rows with aligned columns. The colour of a cell does not count for
+// its width.
+type Table struct {
+	Head  []string // may be left out
+	Rows  [][]Cell
+	Right map[int]bool // columns of numbers
+	Keys  map[int]bool // columns that are never translated
+}
+
+// A Cell is a text in a colour.
+type Cell struct {
+	Text  string
+	Color Color
+}
+
+// Add appends a row of Cells and of values, which are printed as fmt.Print
+// does. Control characters are escaped.
+func (t *Table) Add(cells ...any) {
+	row := make([]Cell, len(cells))
+	for i, c := range cells {
+		switch c := c.(type) {
+		case Cell:
+			row[i] = c
+		default:
+			row[i] = Cell{Text: fmt.Sprint(c)}
+		}
+		row[i].Text = Escape(row[i].Text)
+		if row[i].Text == "" {
+			row[i].Text = "-"
+		}
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+func (t *Table) columns() int {
+	if len(t.Head) == 0 && len(t.Rows) > 0 {
+		return len(t.Rows[0])
+	}
+	return len(t.Head)
+}
+
+// Translate changes the texts of a table to a vocabulary.
+func (t *Table) Translate(v textfmt.Vocabulary) {
+	for i := range t.Head {
+		t.Head[i] = v.Text(t.Head[i])
+	}
+	for _, row := range t.Rows {
+		for i := range row {
+			if !t.Keys[i] {
+				row[i].Text = v.Text(row[i].Text)
+			}
+		}
+	}
+}
+
+// Table prints a table with an indent before each row.
+func (s *Screen) Table(indent string, t *Table) {
+	t.Translate(s.Vocabulary)
+	widths := make([]int, t.columns())
+	measure := func(i int, text string) { widths[i] = max(widths[i], utf8.RuneCountInString(text)) }
+	head := make([]Cell, len(t.Head))
+	for i, h := range t.Head {
+		measure(i, h)
+		head[i] = Cell{h, Faint}
+	}
+	for _, row := range t.Rows {
+		for i, c := range row {
+			measure(i, c.Text)
+		}
+	}
+	rows := t.Rows
+	if len(head) > 0 {
+		rows = append([][]Cell{head}, rows...)
+	}
+	for _, row := range rows {
+		var b strings.Builder
+		b.WriteString(indent)
+		for i, c := range row {
+			pad := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(c.Text))
+			switch {
+			case t.Right[i]:
+				b.WriteString(pad + s.Paint(c.Color, c.Text))
+			case i == len(row)-1:
+				b.WriteString(s.Paint(c.Color, c.Text))
+			default:
+				b.WriteString(s.Paint(c.Color, c.Text) + pad)
+			}
+			if i < len(row)-1 {
+				b.WriteString("  ")
+			}
+		}
+		s.Verbatim().Printf("%s\n", strings.TrimRight(b.String(), " "))
+	}
+}
+
+// Width is the width of the widest row.
+func (t *Table) Width() int {
+	sum := 0
+	for i := range t.Head {
+		sum += t.columnWidth(i) + 2
+	}
+	return sum - 2
+}
+
+func (t *Table) columnWidth(i int) int {
+	w := utf8.RuneCountInString(t.Head[i])
+	for _, r := range t.Rows {
+		w = max(w, utf8.RuneCountInString(r[i].Text))
+	}
+	return w
+}
+
+// Drop removes a column.
+func (t *Table) Drop(i int) {
+	right := map[int]bool{}
+	for j, on := range t.Right {
+		switch {
+		case j < i:
+			right[j] = on
+		case j > i:
+			right[j-1] = on
+		}
+	}
+	t.Right, t.Head = right, slices.Delete(t.Head, i, i+1)
+	for j := range t.Rows {
+		t.Rows[j] = slices.Delete(t.Rows[j], i, i+1)
+	}
+}
+
+// Narrow shortens the widest column by a number of characters. One character is
+// left of it at least.
+func (t *Table) Narrow(over int) {
+	widest := 0
+	for i := range t.Head {
+		if t.columnWidth(i) > t.columnWidth(widest) {
+			widest = i
+		}
+	}
+	room := max(t.columnWidth(widest)-over, 1)
+	t.Head[widest] = Shorten(t.Head[widest], room)
+	for _, r := range t.Rows {
+		r[widest].Text = Shorten(r[widest].Text, room)
+	}
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"lateral/internal/regions/jcs/link"
+)
+
+// dial is how the mesh reaches a peer.
+func (e *endpoint) dial(ctx context.Context, addr string) (net.Conn, error) {
+	if err := e.mayDial(ctx, addr); err != nil {
+		return nil, err
+	}
+	conn, err := e.n.network.Dial(ctx, addr)
+	conn, err = e.auth.client(ctx, conn, err)
+	if e.auth.mayGoPlain(err) {
+		return e.n.network.Dial(ctx, addr)
+	}
+	return conn, err
+}
+
+// justHeard is for how long a member's word counts that it listens at an address.
+// It is less than a JVM takes from its start to its listener, so that no Java node
+// has the address by then.
+const justHeard = 300 * time.Millisecond
+
+// mayDial returns nil if the mesh may send its own first bytes to an address, which
+// would end the listener of a Java node. An address of the configuration or of DNS
+// may be a Java node's, and that of a member may have become one's.
+func (e *endpoint) mayDial(ctx context.Context, addr string) error {
+	if time.Since(e.disc.HeardAt(addr)) < justHeard {
+		return nil
+	}
+	if e.java != nil && slices.Contains(e.c.TcpServers, addr) {
+		if err := e.java.links.Probe(ctx, addr); !errors.Is(err, link.ErrUnspoken) {
+			return err
+		}
+	}
+	err := e.prober.Probe(ctx, addr)
+	if errors.Is(err, link.ErrUnspoken) && !e.expectsJava() {
+		return errMute
+	}
+	return err
+}
+
+func (e *endpoint) expectsJava() bool {
+	return e.java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
+}
+
+// errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
+var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
+
+// dialJava connects to a Java node, if one may be where the address leads to.
+func (e *endpoint) dialJava(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := e.n.network.Dial(ctx, addr)
+	if err != nil || !e.c.Secured() {
+		return conn, err
+	}
+	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaFrom(e.c, a.Addr()) {
+		conn.Close()
+		return nil, link.ErrUnspoken
+	}
+	return conn, nil
+}
+
+// javaNodes filters out the members that Java nodes turned out to be.
+func (e *endpoint) javaNode(addrs []string) bool {
+	return e.java != nil && len(addrs) == 1 && e.java.links.Java(addrs[0])
+}

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/cluster/discovery"
+	"lateral/internal/cluster/mesh"
+)
+
+// bound returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
+func (e *endpoint) bound() (list []*memoryEngine) {
+	for _, m := range e.n.regions.memories() {
+		if slices.Contains(m.endpoints, e) {
+			list = append(list, m)
+		}
+	}
+	return append(list, e.carriers()...)
+}
+
+// regions is bound, for the mesh.
+func (e *endpoint) regions() (out []mesh.Region) {
+	for _, m := range e.bound() {
+		out = append(out, m)
+	}
+	return out
+}
+
+// region is replica, for the mesh.
+func (e *endpoint) region(name string) (mesh.Region, bool) {
+	m := e.replica(name)
+	if m == nil {
+		return nil, false
+	}
+	return m, true
+}
+
+// replica returns what a peer's changes to a region are applied to, or nil if they are ignored.
+// It creates the region if necessary.
+func (e *endpoint) replica(name string) *memoryEngine {
+	if !e.n.HasRegion(name) && !e.mayCreate(name) {
+		return nil
+	}
+	r, err := e.n.regions.get(name)
+	if err != nil {
+		return nil
+	}
+	return r.replica(e)
+}
+
+// mayCreate reports whether a region is created because a peer of this endpoint names it.
+func (e *endpoint) mayCreate(name string) bool {
+	settings, declared := e.n.ccf.Region(name)
+	switch {
+	case !slices.Contains(settings.Auxiliaries, e.name):
+		return false
+	case declared:
+		return true
+	case name == "" || len(name) > cache.MaxRegion:
+		return false
+	case strings.HasPrefix(name, ccf.DatabasePrefix):
+		// This node does not use that Redis database. With the size and lifetime of jcs.default
+		// it would be a poor replica.
+		return false
+	}
+	// One more replica would keep a change to Mode=exact from ending.
+	return !e.mesh.Holders(name).Exact
+}
+
+// offered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
+// before it holds the region's elements.
+func (e *endpoint) offered(name string) (created bool) {
+	if e.n.onDemand(name) {
+		return e.replica(name) != nil
+	}
+	r := e.n.regions.lookup(name)
+	return r != nil && r.offeredBy(e)
+}
+
+// advertise is the host that peers are told to dial: without it they take the
+// address that our links come from, which is another's where a listener is
+// bound to one of several addresses of a machine.
+func (e *endpoint) advertise() string {
+	if a, err := netip.ParseAddr(e.c.TcpListenerHost); e.c.AdvertiseHost == "" && err == nil && !a.IsUnspecified() {
+		return a.String()
+	}
+	return e.c.AdvertiseHost
+}
+
+// directory lets the mesh ask discovery in its own words.
+type directory struct {
+	*discovery.Discoverer
+	e *endpoint
+}
+
+func (d directory) Peers() []mesh.Peer {
+	members := d.Members()
+	out := make([]mesh.Peer, 0, len(members))
+	for _, m := range members {
+		if m.ID == 0 && d.e.javaNode(m.Addrs) {
+			continue
+		}
+		out = append(out, peerOf(m))
+	}
+	return out
+}
+
+func (d directory) Peer(id cache.NodeID) (mesh.Peer, bool) {
+	m, ok := d.Member(id)
+	return peerOf(m), ok
+}
+
+func peerOf(m discovery.Member) mesh.Peer {
+	return mesh.Peer{ID: m.ID, Node: m.Node, Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, PID: m.PID,
+		Addrs: m.Addrs, Receive: m.Receive, Heard: m.Heard, Source: m.Source, Stale: m.Stale, Listed: m.Static, Self: m.Self}
+}
+
+func (d directory) Learn(p mesh.Peer) {
+	d.Discoverer.Learn(discovery.Member{ID: p.ID, Node: p.Node, Host: p.Host, Service: p.Service, Endpoint: p.Endpoint,
+		PID: p.PID, Addrs: p.Addrs, Source: p.Source, Heard: p.Heard, Receive: p.Receive})
+}
+
+// Rename has the endpoint be another member, to Java nodes too.
+func (d directory) Rename(id cache.NodeID) {
+	if d.e.java != nil {
+		d.e.java.requester.Store(int64(id))
+	}
+	d.Discoverer.Rename(id)
+}
+
+func (d directory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
+func (d directory) Unreachable(addr string, reason error) { d.Refresh() }

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// A leftover is a replicated region that no peer has taken over.
+type leftover struct {
+	replica  *memoryEngine
+	endpoint string
+	elements int
+	mesh.Share
+}
+
+// AwaitSuccessors is the first step of a stop, during which clients are still served: it waits
+// while a peer loads a region of which no other peer has a full copy.
+func (n *Node) AwaitSuccessors(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(n.life, cancel)()
+	var all sync.WaitGroup
+	for _, e := range n.endpoints {
+		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
+	}
+	if e := n.orderedEndpoint(); e != nil {
+		e.order.AwaitSuccessor(ctx, e.c.DrainTimeout)
+	}
+	all.Wait()
+}
+
+// drain hands the replicated regions over before the node leaves; new writes of sessions are
+// refused by now. It waits while a successor makes progress, and for DrainTimeout without any. It
+// returns what has not been handed over.
+func (n *Node) drain() []leftover {
+	out := make([][]leftover, len(n.endpoints))
+	var all sync.WaitGroup
+	for i, e := range n.endpoints {
+		all.Go(func() { out[i] = e.handOver() })
+	}
+	all.Wait()
+	left := slices.Concat(out...)
+	for _, l := range left {
+		l.replica.leftover.Store(l.replica.handoverAcks() != cache.NoAcks)
+	}
+	return left
+}
+
+// lost returns an error of what a successor has not taken over and is not on disk either; the
+// disks have ended. What ends with the last node is only logged.
+func (n *Node) lost(left []leftover) error {
+	var errs []error
+	for _, l := range left {
+		log := n.log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
+		switch {
+		case l.replica.kept.Load():
+			log.Info("no peer took over the region: it is on disk for the next start")
+		case l.Last && l.elements == 0:
+		case l.Last:
+			log.Warn("this is the last node with the region: its elements in memory end with it; Persist=true or --persist would keep them")
+		default:
+			log.Error("a region was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
+			errs = append(errs, fmt.Errorf("%w: region %s, with %d elements, is held in full by %d peers, and not by %s: %d changes of this node have not been acknowledged",
+				cache.ErrNotReplicated, l.Region, l.elements, l.Held, l.Lacking, l.Changes))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// shares are the endpoint's replicated regions that are not empty.
+func (e *endpoint) shares() (out []mesh.Share) {
+	if e.c.ListenOnly {
+		return nil
+	}
+	for _, m := range e.bound() {
+		if m.digest != nil && !m.digest.Root().IsZero() {
+			out = append(out, mesh.Share{Region: m.Name(), Want: m.handoverAcks()})
+		}
+	}
+	return out
+}
+
+func (e *endpoint) handOver() (left []leftover) {
+	shares := e.shares()
+	replicas := e.bound() // after shares, so that it has a region that was created meanwhile
+	for _, s := range e.mesh.Supervisor().Handover(e.n.life, shares, e.c.DrainTimeout) {
+		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Name() == s.Region })
+		if i >= 0 {
+			left = append(left, leftover{replicas[i], e.name, replicas[i].Len(), s})
+		}
+	}
+	return left
+}
+
+// handoverAcks is mesh.Share.Want. An ordered region holds what Acks=linked would.
+func (m *memoryEngine) handoverAcks() cache.Acks {
+	if m.order != nil {
+		return cache.LinkedAcks
+	}
+	return m.acks
+}

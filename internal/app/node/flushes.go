@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"path/filepath"
+
+	"lateral/cache"
+	"lateral/internal/db/order/fork"
+	"lateral/internal/db/shared"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive/retention"
+)
+
+// The wiring of package flushed, and what package archive needs of a node.
+
+// openFlushes returns nil for a node without Redis databases.
+func (n *Node) openFlushes() persist.Keeper {
+	if len(n.ccf.Databases) == 0 {
+		return nil
+	}
+	n.flushes = flushed.Open(flushed.Config{FS: n.fs, DataDir: n.dataDir(), Now: n.wall, Log: n.log,
+		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: func() { n.persistence.store.Compact() }})
+	return n.flushes
+}
+
+// keepFlushed does not ask the Redis server, which starts after the files are read.
+func (n *Node) keepFlushed() retention.Flushed {
+	text, ofCluster := n.shared.Get(shared.ConfigPrefix + retention.FlushedName)
+	if !ofCluster {
+		text = n.ccf.Directives[retention.FlushedName].Value
+	}
+	setting, err := retention.ParseFlushed(text)
+	if err != nil {
+		setting, _ = retention.ParseFlushed(retention.DefaultFlushed)
+	}
+	return setting
+}
+
+// describeFlush precedes the removal of all keys.
+func (m *memoryEngine) describeFlush() (f flushed.Flush, kept bool) {
+	f = flushed.Flush{Region: m.Name(), Database: m.n.databaseOf(m.Name()), Replicated: m.Mode().Replicated(),
+		Keys: m.Len(), Bytes: m.Bytes(false), Tiered: len(m.disks)+len(m.tiers) > 0}
+	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
+}
+
+// beginFlush is region.Settings.Flushing.
+func (m *memoryEngine) beginFlush() (end func(cache.Stamp)) {
+	f, kept := m.describeFlush()
+	if !kept {
+		return func(cache.Stamp) {}
+	}
+	refilling := m.order != nil && m.n.persistence.store.Refilling()
+	if refilling || m.whyImporting() != "" { // an import saves the keys itself
+		f.Keys = 0
+	}
+	m.n.flushes.Begin()
+	return func(recorded cache.Stamp) {
+		f.Stamp = recorded
+		m.n.flushes.End(f)
+	}
+}
+
+// replayFlush precedes a flush that the files have.
+func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
+	if f, kept := m.describeFlush(); kept {
+		f.Stamp = stamp
+		m.n.flushes.Replayed(f)
+	}
+}
+
+// dropFlushes deletes the kept states of a data directory in which they would never expire.
+func (n *Node) dropFlushes(dataDir string) {
+	if err := vfs.RemoveAll(n.fs, filepath.Join(dataDir, flushed.DirName)); err != nil {
+		n.log.Warn("flushed data cannot be deleted", "error", err)
+	}
+}
+
+// ArchiveHost returns the node as its archive uses it.
+func (n *Node) ArchiveHost() archive.Host {
+	h := archive.Host{Name: n.host, Service: n.service, Node: n.clock.Node, FS: n.fs, Flushes: n.flushes, Now: n.wall, Ahead: n.Ahead, Bytes: n.persistBytes,
+		KeepFlushed: n.keepFlushed, Attach: n.archive.Store}
+	if n.stateDir != "" {
+		h.DataDir = n.dataDir()
+	}
+	return h
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/secret"
+)
+
+// To found a cluster is to make its first view. A host without a view cannot see whether its cluster is new, or
+// has data on hosts that are off. So it founds only if all of these hold, and otherwise waits for a host with a view:
+//
+//   - Its invitation, if it has one, leads to this host, and every other host that it names is linked.
+//   - As many hosts as FoundingHosts demands are linked.
+//   - If lateral invite, join or leave has written its files, its data directory has the right to found. That
+//     right is granted to one start, and is lost with the directory.
+//   - No cluster with another secret has dialled it since that grant.
+
+// An Origin says what has written a node's configuration.
+type Origin int
+
+// The origins.
+const (
+	Unmanaged Origin = iota // an operator or a program; the node needs no right to found
+	Entered                 // lateral invite or lateral join, before an earlier start
+	Granted                 // one of these commands, since the last start
+	Left                    // lateral leave
+)
+
+type originKey struct{}
+
+// WithOrigin returns the context for Open of a node whose configuration is not Unmanaged.
+func WithOrigin(ctx context.Context, o Origin) context.Context {
+	return context.WithValue(ctx, originKey{}, o)
+}
+
+// founding is what decides about the right to found, beside the membership.
+type founding struct {
+	origin    Origin
+	dialledBy atomic.Pointer[string] // membership.DialledBy, whose lock is held during writes to the disk
+}
+
+func (f *founding) open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
+
+// acceptGrant gives a data directory the right to found, if this start has been granted it.
+func (f *founding) acceptGrant(m *membership) {
+	if f.origin == Granted {
+		m.Founder, m.DialledBy = true, ""
+	}
+	f.dialledBy.Store(new(m.DialledBy))
+}
+
+// dropOwnView makes a host that was on its own found its new cluster as a host without files does, but with its keys.
+// A reinstalled host has run standalone before lateral invite, and the view of that time would let it serve at once.
+func (n *Node) dropOwnView() error {
+	err := n.fs.Remove(filepath.Join(n.dataDir(), viewFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %w", ErrStateDir, err)
+	}
+	return nil
+}
+
+// noteForeignDial ends the right to found when a node with another secret dials: its cluster misses a host at this
+// address. Anyone can send such a dial, so it has no effect once there is a view.
+func (e *endpoint) noteForeignDial(from netip.Addr, why error) {
+	_, foreign := errors.AsType[*secret.Other](why)
+	if !foreign || e.order == nil || e.order.HasViews() || !e.needsRight() || e.dialledBy() != "" {
+		return
+	}
+	address := from.Unmap().String()
+	e.n.founding.dialledBy.Store(&address)
+	e.n.updateMembership(func(m *membership) { m.DialledBy = address })
+}
+
+func (e *endpoint) dialledBy() string {
+	if address := e.n.founding.dialledBy.Load(); address != nil {
+		return *address
+	}
+	return ""
+}
+
+// needsRight is false for a host that stores no view, because each of its starts is a first one.
+func (e *endpoint) needsRight() bool {
+	return e.n.founding.origin != Unmanaged && e.orderedFiles() != nil
+}
+
+// mayFound reports whether the node, if it has no view, may found the first one.
+func (e *endpoint) mayFound() bool {
+	obstacle, _ := e.foundingObstacle()
+	return obstacle == ""
+}
+
+// foundingObstacle returns why the node may not found, as an OrderStatus has it. The answer changes as
+// names are resolved and dialled.
+func (e *endpoint) foundingObstacle() (obstacle, problem string) {
+	const unreached = "this host has not reached its cluster yet"
+	m := e.startMembership()
+	named, unlinked := e.invitedHosts()
+	lacksRight := e.needsRight() && !m.Founder && m.Views
+	linked := len(e.mesh.Roster().Linked()) + 1
+	switch {
+	case e.c.Witness, m.Rejoins, e.lostView:
+		return cache.ObstacleUnadmitted, unreached
+	case m.predatesViews():
+		return "", ""
+	case len(e.c.InvitedBy) > 0 && !named:
+		return cache.ObstacleUnadmitted, unreached
+	case lacksRight && e.n.founding.origin == Left:
+		return cache.ObstacleLeft, "this host has left its cluster; lateral status says how to use it again"
+	case e.needsRight() && e.dialledBy() != "":
+		return cache.ObstacleReinstalled, "the cluster of " + e.dialledBy() + ", which has another secret, misses a host at this address"
+	case lacksRight:
+		return cache.ObstacleNoState, "this host has lost its state directory, and waits for another host of cluster " + e.cluster()
+	case len(unlinked) > 0:
+		return cache.ObstacleFounding, "waiting for " + strings.Join(unlinked, ", ") + ", which the invitation names too"
+	case linked < e.c.FoundingHosts:
+		return cache.ObstacleFounding, fmt.Sprintf("waiting for %d of the %d hosts that a new cluster needs", e.c.FoundingHosts-linked, e.c.FoundingHosts)
+	}
+	return "", ""
+}
+
+// invitedHosts reports whether the invitation leads to this node, and returns its addresses and names at which
+// a host is not linked. Each of those may have the data.
+func (e *endpoint) invitedHosts() (named bool, unlinked []string) {
+	for _, address := range e.c.InvitedBy {
+		own, complete := e.follow(address)
+		named = named || own
+		if !complete {
+			unlinked = append(unlinked, address)
+		}
+	}
+	return named, unlinked
+}
+
+// follow reports whether an entry of the invitation leads to this node, and whether all other hosts behind it are linked.
+func (e *endpoint) follow(address string) (own, complete bool) {
+	if slices.Contains(e.c.DnsPeers, address) {
+		return e.disc.Behind(address)
+	}
+	led := e.mesh.Dialer().Led(address)
+	own = led == mesh.ToSelf || led == mesh.ToSelfOnly
+	return own, own || e.disc.LinkedAt(address)
+}
+
+// whyUnadmitted returns the foundingObstacle of a node that has no view, and else nothing.
+func (e *endpoint) whyUnadmitted() (obstacle, problem string) {
+	if !e.isUnadmitted() {
+		return "", ""
+	}
+	return e.foundingObstacle()
+}
+
+// whyOrderUnready adds to the order's reason what a host without a view waits for.
+func (e *endpoint) whyOrderUnready() string {
+	if _, problem := e.whyUnadmitted(); problem != "" {
+		return problem
+	}
+	return e.order.Unready()
+}

@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/ops/history"
+)
+
+// recording is the node's history, once it was asked for.
+type recording struct {
+	monitor atomic.Pointer[history.Monitor]
+	mu      sync.Mutex // orders the start and the wait for the end
+	running sync.WaitGroup
+}
+
+// History returns the node's monitor. The first call starts it.
+func (n *Node) History() *history.Monitor {
+	r := &n.recording
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.monitor.Load() == nil {
+		m := history.New(n.host+"/"+n.service, n.version, monitored{n})
+		r.monitor.Store(m)
+		r.running.Go(func() { m.Run(n.life) })
+	}
+	return r.monitor.Load()
+}
+
+func (r *recording) wait() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.running.Wait()
+}
+
+// answer answers a peer. An empty answer means that nothing is recorded.
+func (r *recording) answer(request []byte) ([]byte, error) {
+	if m := r.monitor.Load(); m != nil {
+		return m.Answer(request)
+	}
+	return nil, nil
+}
+
+// monitored is a node as a history.Source.
+type monitored struct{ *Node }
+
+func (n monitored) Now() time.Time { return n.wall() }
+
+func (n monitored) Endpoints() (out []history.Endpoint) {
+	for _, e := range n.endpoints {
+		if e.c.ListenOnly {
+			continue
+		}
+		v := e.mesh.Vitals()
+		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
+		if e.hasOnlyOrder() { // its list of hosts says which are behind
+			h.Stable = cache.StableStatus{Known: true}
+		}
+		h.Apart, _ = e.apart()
+		for _, l := range v.Links {
+			h.Links = append(h.Links, e.historyLink(l))
+		}
+		out = append(out, h)
+	}
+	return out
+}
+
+// hasOnlyOrder reports whether no region of the endpoint depends on the progress of members.
+func (e *endpoint) hasOnlyOrder() bool {
+	return e.order != nil && e.order.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.order == nil })
+}
+
+func (n monitored) Describe(l *history.Load) {
+	st := n.Status()
+	l.PID = st.PID
+	l.Limit, l.DataLimit = st.Memory.Limit, st.Memory.DataLimit
+	l.Data = st.Memory.Used()
+	l.Full, l.Refusing = st.Memory.Full, st.Memory.Refusing
+	if st.Order != nil {
+		l.Ordered, l.Primary = true, st.Order.IsPrimary
+	}
+	if p := st.OnDisk(); p != nil {
+		l.Persists, l.DiskBytes = true, p.Bytes
+		l.DiskProblems, l.DiskWarnings = p.Problems, p.Warnings
+	}
+}
+
+func (n monitored) Regions() (out []history.Region) {
+	for _, r := range n.regions.all() {
+		out = append(out, r)
+	}
+	return out
+}
+
+func (m *memoryEngine) Counters() cache.RegionStatus {
+	st := m.Region.Status()
+	st.Mode = m.Mode().String()
+	st.Disks, st.Remotes = m.diskStatus(), m.remoteStatus()
+	if len(st.Collisions) > 0 {
+		st.ModeAt = m.modeAt()
+	}
+	if m.outage != nil {
+		st.Stats.Bypassed = m.outage.bypassed.Load()
+	}
+	if m.strict != nil {
+		st.Strict, st.Stats.Unleased = true, m.strict.unleased.Load()
+	}
+	return st
+}
+
+// Checksum returns 64 bits of the digest, "" unless the region is replicated.
+func (m *memoryEngine) Checksum() string {
+	if m.digest == nil {
+		return ""
+	}
+	return strconv.FormatUint(m.digest.Root()[0], 36)
+}
+
+func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
+	l := history.Link{Peer: v.Peer, Node: v.Node, Down: v.Down, Silence: v.Silence, Delay: v.Delay, Times: v.Times, Excluded: v.Excluded}
+	if v.Link != nil {
+		l.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
+			return e.inspector.History(ctx, v.Link, request)
+		}
+	}
+	return l
+}

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order"
+)
+
+// LoadTimeout bounds how long a command waits for its region to be loaded.
+const LoadTimeout = 4 * time.Second
+
+// vacancyTimeout takes its place on a host that has lost its lease. It outlasts the default of TakeoverAfter, so
+// that clients see a failover as a delay.
+const vacancyTimeout = 35 * time.Second
+
+// loadPoll is how often a waiting command checks for what no gate announces.
+const loadPoll = 10 * time.Millisecond
+
+// awaitLoaded is Region.AwaitLoaded.
+func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
+	if e.LoadedNow() {
+		return nil
+	}
+	if n.isWitnessed(e) {
+		return cache.ErrWitness
+	}
+	timeout := time.NewTimer(loadTimeout(e))
+	defer timeout.Stop()
+	tick := time.NewTicker(loadPoll)
+	defer tick.Stop()
+	for {
+		signal := e.loadSignal() // before the check, so that no signal is missed
+		if loadedFor(ctx, e) || (order.MayRelay(ctx) && relays(e)) {
+			return nil
+		}
+		select {
+		case <-signal:
+		case <-tick.C:
+		case <-n.done:
+			return cache.ErrClosed
+		case <-timeout.C:
+			return loadingError(e)
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", loadingError(e), ctx.Err())
+		}
+	}
+}
+
+// isWitnessed reports whether a region is an ordered one on a witness, which is never loaded.
+func (n *Node) isWitnessed(e engine) bool {
+	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
+}
+
+func loadTimeout(e engine) time.Duration {
+	if o := e.ordering(); o != nil && o.Interrupted() {
+		return vacancyTimeout
+	}
+	return LoadTimeout
+}
+
+func relays(e engine) bool {
+	o := e.ordering()
+	return o != nil && o.Relays()
+}
+
+func loadingError(e engine) error {
+	if why := e.modeRefusal(); why != "" {
+		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
+	}
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, e.Name(), cmp.Or(e.whyLoading(), e.whyImporting(), "it is catching up"))
+}
+
+// whySeparated says why a node that has just started may be cut off from its cluster, or returns
+// "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
+func (n *Node) whySeparated() string {
+	if time.Since(n.started) >= nameless {
+		return ""
+	}
+	return strings.Join(n.separated(), "; ")
+}
+
+func (m *memoryEngine) Loaded(now int64) bool { return now < m.loadedUntil() }
+
+func (m *memoryEngine) LoadedNow() bool {
+	if m.starting.Load() && m.whyStarting() == "" {
+		m.starting.Store(false)
+	}
+	until := m.loadedUntil()
+	return until == mesh.Always || m.n.now() < until
+}
+
+func (m *memoryEngine) loadedUntil() int64 {
+	if m.starting.Load() || m.held.Load() || m.Table().Marked() || (m.order != nil && !m.order.Current()) {
+		return 0
+	}
+	until := int64(mesh.Always)
+	for _, g := range m.gates {
+		until = min(until, g.Until())
+	}
+	return until
+}
+
+// whyStarting says why the region cannot give its first answer, or returns "".
+func (m *memoryEngine) whyStarting() string {
+	if why := m.modeRefusal(); why != "" {
+		return why
+	}
+	for _, g := range m.gates {
+		if g.Until() == 0 {
+			return "it is being loaded"
+		}
+	}
+	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.linkings.Load() > 0 })
+	if linkedOnce {
+		return ""
+	}
+	return m.n.whySeparated()
+}
+
+// loadSignal is that of the first closed gate.
+func (m *memoryEngine) loadSignal() <-chan struct{} {
+	for i, g := range m.gates {
+		if g.Until() <= m.n.now() {
+			return m.endpoints[i].mesh.Supervisor().GateOpened()
+		}
+	}
+	if m.order != nil {
+		return m.order.Changed()
+	}
+	return nil
+}
+
+func (m *memoryEngine) whyLoading() string {
+	why := m.unready()
+	if why == "" && m.starting.Load() {
+		return m.whyStarting()
+	}
+	return why
+}
+
+func (m *memoryEngine) unready() string {
+	for _, e := range m.endpoints {
+		if why := e.mesh.Supervisor().Unready(m); why != "" {
+			return why
+		}
+	}
+	if m.order != nil {
+		return cmp.Or(m.n.orderedEndpoint().whyOrderUnready(), m.stalledDisk())
+	}
+	return m.stalledDisk()
+}
+
+// modeRefusal is one half of the rules at modeChange.
+func (m *memoryEngine) modeRefusal() string {
+	for _, e := range m.endpoints {
+		if names := e.mesh.Holders(m.Name()).InForce; len(names) > 0 {
+			return fmt.Sprintf("it has Mode=%s here, but is served with Mode=exact by %s; give all nodes the same mode",
+				m.Mode(), strings.Join(names, ", "))
+		}
+	}
+	return ""
+}
+
+// checkMode closes the region to clients if it must not answer them any more.
+func (m *memoryEngine) checkMode() {
+	if m.modeRefusal() != "" {
+		m.starting.Store(true)
+	}
+}
+
+// Progress returns a number that changes while regions are being loaded or handed over.
+func (n *Node) Progress() (sum uint64) {
+	for _, e := range n.endpoints {
+		sum += e.mesh.Supervisor().SyncProgress()
+		if e.order != nil {
+			sum += e.order.Transferred()
+		}
+	}
+	if store := n.persistence.store; store != nil && n.closed.Load() { // earlier, its writes would hide a sync that is stuck
+		sum += store.Progress()
+	}
+	return sum + n.exactProgress()
+}
+
+func (m *memoryEngine) ordering() *order.Order { return m.order }

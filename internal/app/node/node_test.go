@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/node"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+)
+
+func TestMain(m *testing.M) {
+	lab.OverlapWaits()
+	lab.CollectRarely()
+	// valkey-go sleeps for a second at most after a connection that was refused, and ends.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/valkey-io/valkey-go.(*call).DelayDo.func1"))
+}
+
+// plain is a ccf with one lateral auxiliary and a region of each kind; more
+// lines may change any of it.
+const plain = `jcs.default=LTCP
+jcs.region.Inv=LTCP
+jcs.region.Inv.elementattributes=org.apache.jcs.engine.ElementAttributes
+jcs.region.Inv.elementattributes.IsLateral=false
+jcs.region.Rep=LTCP
+jcs.region.Rep.cacheattributes=org.apache.jcs.engine.CompositeCacheAttributes
+jcs.region.Rep.cacheattributes.MaxObjects=100000
+jcs.region.Loc=
+jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
+jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
+jcs.auxiliary.LTCP.attributes.TcpListenerPort=57462
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780
+jcs.auxiliary.LTCP.attributes.UdpDiscoveryEnabled=true
+jcs.auxiliary.LTCP.attributes.IssueRemoveOnPut=false
+`
+
+// own opens a node with a ccf of the test on host n.
+func (c *services) own(n int, more ...string) *lateral.Node {
+	c.T.Helper()
+	return c.ownAt(n, hostAddr(n), more...)
+}
+
+// ownAt is own at an address.
+func (c *services) ownAt(n int, addr netip.Addr, more ...string) *lateral.Node {
+	c.T.Helper()
+	cfg := c.configuration(more...)
+	name := fmt.Sprint(n)
+	var now func() time.Time
+	if c.now != nil {
+		now = c.now(name)
+	}
+	return c.open(name, cluster.Machine{Addr: addr}, lateral.Config{Service: "s" + name, Host: "h" + name, CCF: cfg, Now: now})
+}
+
+// inside opens one more node of the cluster, for tests that look at the node itself and
+// not at what programs see of it.
+func (c *services) inside(n int, more ...string) *node.Node {
+	c.T.Helper()
+	defer delete(c.nodes, fmt.Sprint(n))
+	return node.OfNode(c.own(n, more...))
+}
+
+// configuration is the ccf of the test with other lines.
+func (c *services) configuration(more ...string) *ccf.Config {
+	c.T.Helper()
+	lines := plain
+	for _, l := range more {
+		k, v, _ := strings.Cut(l, "=")
+		if !strings.HasPrefix(k, "jcs.") {
+			k = "jcs.auxiliary.LTCP.attributes." + k
+		}
+		if i := strings.Index(lines, k+"="); i >= 0 {
+			lines = lines[:i] + lines[i+strings.Index(lines[i:], "\n")+1:]
+		}
+		lines += k + "=" + v + "\n"
+	}
+	cfg, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(lines)})
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return cfg
+}
+
+// die has nothing of a process reach the network any more.
+func (c *services) die(name string) { c.procs[name].Edge.Die() }
+
+// kill ends a process the hard way and forgets it.
+func (c *services) kill(name string) {
+	c.procs[name].Kill()
+	c.nodes[name].Close() // its goroutines end without the network hearing of it
+	delete(c.nodes, name)
+}
+
+func (c *services) stop(name string) {
+	c.T.Helper()
+	if err := c.nodes[name].Close(); err != nil {
+		c.T.Error(err)
+	}
+	delete(c.nodes, name)
+}
+
+func (c *services) remove(name, region, key string) {
+	c.T.Helper()
+	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Remove, Region: region, Key: key}); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// local puts a value that no peer hears of.
+func (c *services) local(name, region, key, value string) {
+	c.T.Helper()
+	if _, err := c.nodes[name].Do(context.Background(), cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: region, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+func (c *services) expect(name, region, key, want string) {
+	c.T.Helper()
+	if got := c.get(name, region, key); got != want {
+		c.T.Errorf("%s holds %q as %s of %s, want %q", name, got, key, region, want)
+	}
+}
+
+func (c *services) region(name, region string) cache.RegionStatus {
+	c.T.Helper()
+	for _, r := range c.nodes[name].Status().Regions {
+		if r.Region == region {
+			return r
+		}
+	}
+	c.T.Fatalf("%s has no region %s", name, region)
+	return cache.RegionStatus{}
+}
+
+func (c *services) counters(name string) map[string]int64 {
+	return c.nodes[name].Status().Endpoints[0].Counters
+}
+
+func (c *services) until(most time.Duration, what string, ok func() bool) time.Duration {
+	c.T.Helper()
+	began := time.Now()
+	for {
+		synctest.Wait()
+		if ok() {
+			return time.Since(began)
+		}
+		if time.Since(began) > most {
+			c.T.Fatalf("after %v: not %s", most, what)
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// within waits until every node says that the mesh of so many is complete.
+func (c *services) within(most time.Duration, nodes int) time.Duration {
+	c.T.Helper()
+	return c.until(most, fmt.Sprintf("complete with %d nodes", nodes), func() bool {
+		for _, n := range c.nodes {
+			if st := n.Mesh(); len(st.Missing) > 0 || st.Nodes != nodes {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// onePerPair fails unless there is exactly one connection per expected link.
+func (c *services) onePerPair(want int) {
+	c.T.Helper()
+	got := c.Net.Established()
+	for began := time.Now(); len(got) != want && time.Since(began) < time.Second; got = c.Net.Established() {
+		time.Sleep(10 * time.Millisecond) // a configured address is looked at again
+	}
+	if len(got) != want {
+		c.T.Errorf("%d connections, want %d: %v", len(got), want, got)
+	}
+	for name, n := range c.nodes {
+		for _, e := range n.Status().Endpoints {
+			for _, r := range e.Matrix {
+				if len(r.Down) != 0 {
+					c.T.Errorf("%s has reasons for links that are up: %v", name, r.Down)
+				}
+			}
+			if len(e.Members) != len(e.Links)+1 || len(e.Matrix) != len(e.Members) {
+				c.T.Errorf("%s.%s: %d members, %d links, %d rows", name, e.Endpoint, len(e.Members), len(e.Links), len(e.Matrix))
+			}
+		}
+	}
+}
+
+func inBubble(t *testing.T, f func(c *services)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { f(newServices(t)) })
+}

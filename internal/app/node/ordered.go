@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/commands"
+	"lateral/internal/storage/changelog"
+)
+
+// An orderedEngine is the engine of a region with Mode=ordered: a replicated region that runs its writes
+// on the primary (package order). Reads are those of its memoryEngine.
+type orderedEngine struct{ *memoryEngine }
+
+// Order returns the order of the node's ordered regions, or nil if it can have none.
+func (n *Node) Order() *order.Order {
+	if e := n.orderedEndpoint(); e != nil {
+		return e.order
+	}
+	return nil
+}
+
+func (n *Node) orderedEndpoint() *endpoint {
+	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return e.order != nil })
+	if i < 0 {
+		return nil
+	}
+	return n.endpoints[i]
+}
+
+// isOrdered reports whether the endpoint has an ordered region, or may create one.
+func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
+
+// orderedLog is the auxiliary of an ordered region. It asks no peer, as every answered write is here.
+type orderedLog struct {
+	meshPeers
+	order   *order.Order
+	records *changelog.Log
+	n       *Node
+}
+
+// Append also serves the peers that share the region outside the order.
+func (l orderedLog) Append(c *cache.Change) {
+	l.n.noteOrdered(&c.Element)
+	l.order.Append(c)
+	if c.Op == cache.Put {
+		l.n.coverage.raise(c.Element.Stamp)
+	}
+	if l.MirrorsOrdered() && !changelog.IsEffect(c) {
+		l.Mesh.Append(c)
+	}
+}
+
+// Reserve prepares the log for a large change.
+func (l orderedLog) Reserve(bytes int) { l.records.Reserve(bytes) }
+
+// Note is Append.
+func (l orderedLog) Note(c cache.Change) { l.Append(&c) }
+
+func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
+	m := x.memoryEngine
+	if order.Entered(ctx) {
+		return m.do(ctx, c, await)
+	}
+	if !writes(c.Op) || c.Origin != cache.Application {
+		return x.read(ctx, c, await)
+	}
+	if err := x.admit(ctx, &c); err != nil {
+		return cache.Reply{}, err
+	}
+	rep, err := commands.Write(ctx, m.order, requestCopy{m}, &c)
+	if err != nil {
+		return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+	}
+	return rep, m.await(ctx, c.Op, c.Acks, m.n.now())
+}
+
+// admit returns why this node refuses a write, once the region is loaded.
+func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
+	if x.n.closed.Load() {
+		return cache.ErrClosed
+	}
+	if err := x.n.awaitLoaded(order.WithRelay(ctx), x); err != nil {
+		return err
+	}
+	if err := x.check(*c); err != nil {
+		return err
+	}
+	if !stores(c.Op) {
+		return nil
+	}
+	if err := x.checkRoom(c, true); err != nil {
+		return fmt.Errorf("%s in region %s: %w", c.Op, x.Name(), err)
+	}
+	return nil
+}
+
+func (x orderedEngine) check(c cache.Command) error {
+	if x.n.stopping.Load() && !x.n.closed.Load() && writes(c.Op) {
+		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, x.Name())
+	}
+	if c.Op == cache.Take {
+		c.Op = cache.Put // it takes one key, never a prefix
+	}
+	return x.memoryEngine.check(c)
+}
+
+// PutText declines, as a write waits for other nodes.
+func (x orderedEngine) PutText(key, value string) bool { return false }
+
+func (x orderedEngine) invalidate(ctx context.Context, removal cache.Command) error {
+	_, err := x.do(ctx, removal, true)
+	return err
+}
+
+func (x orderedEngine) CheckAtomic() error { return nil }
+
+// freePoll is how often a caller that waits for a lock looks at this node's copy.
+const freePoll = 5 * time.Millisecond
+
+// Changes polls whether the key is free. A watcher would take every write of the region off the path
+// in place.
+func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
+	free := make(chan struct{})
+	ctx, stop := context.WithCancel(x.n.life)
+	go func() {
+		for ctx.Err() == nil {
+			sleep.For(ctx, freePoll)
+			if _, held := x.Peek(x.n.now(), key); held {
+				continue
+			}
+			select {
+			case free <- struct{}{}:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return free, stop, nil
+}
+
+// unwritable leaves an obstacle to the condition that reports it once for all regions.
+func (x orderedEngine) unwritable() string {
+	st := x.order.Status()
+	if st.Obstacle != "" || x.n.orderedEndpoint().isUnadmitted() {
+		return ""
+	}
+	return st.Problem
+}
+
+// orderStatus is nil until the node has an ordered region.
+func (n *Node) orderStatus() *cache.OrderStatus {
+	if !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.order != nil }) {
+		return nil
+	}
+	e := n.orderedEndpoint()
+	st := e.order.Status()
+	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
+	st.Resetting = n.recorder.resetting.Load()
+	if obstacle, problem := e.whyUnadmitted(); obstacle != "" {
+		st.Obstacle, st.Problem = obstacle, problem
+	}
+	return &st
+}

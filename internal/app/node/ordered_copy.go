@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/replica"
+	"lateral/internal/regions/region"
+)
+
+// An orderedCopy is the order.Copy of an endpoint.
+type orderedCopy struct{ *endpoint }
+
+func (e *endpoint) orderedRegions() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.order == nil })
+}
+
+// orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
+// become the primary, so it also holds those that it does not use.
+func (e *endpoint) orderedRegion(name string) *memoryEngine {
+	r := e.n.regions.lookup(name)
+	if r == nil {
+		r, _ = e.n.regions.getWith(name, e.orderedSettings(name))
+	}
+	if r == nil || r.Mode() != coherence.Ordered {
+		return nil
+	}
+	return r.replica(e)
+}
+
+func (e *endpoint) orderedSettings(name string) ccf.Region {
+	settings, declared := e.n.ccf.Region(name)
+	if declared || (settings.Mode == ccf.ModeOrdered && !strings.HasPrefix(name, ccf.DatabasePrefix)) {
+		return settings
+	}
+	settings = (&ccf.Config{}).DatabaseRegion()
+	settings.Name, settings.Mode, settings.Auxiliaries = name, ccf.ModeOrdered, []string{e.name}
+	settings.Persist = e.orderedFiles() != nil
+	return settings
+}
+
+func (c orderedCopy) Apply(changes []replica.Change) error {
+	now := c.n.now()
+	var keys [16]string
+	for len(changes) > 0 {
+		name, count := changes[0].Region, 0
+		for ; count < min(len(changes), len(keys)) && changes[count].Region == name; count++ {
+			keys[count] = changes[count].Element.Key
+		}
+		if m := c.orderedRegion(name); m != nil {
+			m.Table().Warm(keys[:count])
+			if err := m.applyLogged(now, changes[:count]); err != nil {
+				return err
+			}
+		} else if err := c.checkShared(name); err != nil {
+			return err
+		}
+		changes = changes[count:]
+	}
+	return nil
+}
+
+// checkShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
+// without them must not count as a copy: as the primary it would refill the others with nothing.
+func (c orderedCopy) checkShared(name string) error {
+	r := c.n.regions.lookup(name)
+	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
+		return nil
+	}
+	return fmt.Errorf("region %.200s is ordered in the cluster, and not here; give it Mode=ordered", name)
+}
+
+func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
+	for i := range changes {
+		c, e := &changes[i], &changes[i].Element
+		m.n.noteOrdered(e)
+		err := m.Follow(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
+		if err != nil {
+			return err
+		}
+		if c.Op == cache.Put {
+			m.n.coverage.raise(e.Stamp)
+		}
+	}
+	return nil
+}
+
+func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
+	m := c.orderedRegion(change.Region)
+	if m == nil {
+		return c.checkShared(change.Region)
+	}
+	c.n.noteOrdered(&change.Element)
+	c.n.coverage.raise(change.Element.Stamp)
+	m.awaitDisks()
+	return m.Region.Import(c.n.now(), kind, change)
+}
+
+func (c orderedCopy) Export(to *replica.Refill) error {
+	pass := c.n.copies.Begin()
+	defer pass.End()
+	for _, m := range c.orderedRegions() {
+		if err := m.Region.Export(to); err != nil {
+			return err
+		}
+		if err := m.exportDisks(to); err != nil {
+			return err
+		}
+	}
+	to.Begin("")
+	again := pass.End()
+	to.End()
+	for _, copied := range again {
+		if !copied.Region.Settings().Ordered {
+			continue
+		}
+		to.SetRegion(copied.Region.Name())
+		if err := copied.AppendTo(to, to.Flush); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copySource is region.Copies.Region.
+func (n *Node) copySource(name string) *region.Region {
+	for _, m := range n.regions.memories() {
+		if m.Name() == name {
+			return m.Region
+		}
+	}
+	return nil
+}
+
+func (c orderedCopy) Clear() {
+	c.n.coverage.setPartial(true)
+	if store := c.orderedFiles(); store != nil {
+		store.BeginRefill()
+	}
+	for _, m := range c.orderedRegions() {
+		c.repairer.WithdrawCoverage(m.Name())
+		m.Region.Reset()
+		m.wipeDisks()
+		if t := m.Backing(); t != nil {
+			t.Discard()
+		}
+	}
+	c.n.resetOrderedTime()
+}
+
+func (c orderedCopy) Filled(ctx context.Context) {
+	for _, m := range c.orderedRegions() {
+		m.EndImport()
+	}
+	c.n.settleFork(ctx) // first, since a restart finds the fork again only in the old files
+	if store := c.orderedFiles(); store != nil {
+		store.EndRefill(ctx) // the store reports its own trouble, and the host goes on from memory
+	}
+	if ctx.Err() == nil {
+		c.n.coverage.setPartial(false)
+	}
+	if c.mesh.MirrorsOrdered() {
+		c.repairer.Compare()
+	}
+}
+
+func (c orderedCopy) Keys() (sum int) {
+	for _, m := range c.orderedRegions() {
+		sum += m.Len()
+	}
+	return sum
+}
+
+func (c orderedCopy) SetAside(f order.Fork) error { return c.n.setAside(f) }

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order/commands"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/disk"
+)
+
+// In an ordered region with a tier each host evicts for itself. A follower's disk has what its memory has evicted,
+// unless it has lost some. A remote tier is written by the primary, in the background, and so may be behind.
+
+// exportDisks follows Region.Export. What is written later is in the log, whole or as a change of what was sent.
+func (m *memoryEngine) exportDisks(to region.Refill) (err error) {
+	const piece = 1024
+	end := m.n.clock.Next(m.n.now()).UnixMilli()
+	for _, d := range m.disks {
+		for at := int64(0); at <= end && err == nil; {
+			var listed []disk.Dated
+			listed, at = d.Since(at, piece)
+			keys := make([]string, len(listed))
+			for i, k := range listed {
+				keys[i] = k.Key
+			}
+			for len(keys) > 0 && err == nil {
+				keys, err = m.ExportSpooled(to, keys)
+			}
+		}
+	}
+	return err
+}
+
+// awaitDisks paces a refill, since the queue of a disk drops what it cannot hold.
+func (m *memoryEngine) awaitDisks() {
+	const patience = time.Second // the link is not read meanwhile
+	for _, d := range m.disks {
+		if d.Crowded() {
+			ctx, cancel := context.WithTimeout(m.n.life, patience)
+			d.Flush(ctx) // a disk that fails counts its losses
+			cancel()
+		}
+	}
+}
+
+// TiersMayLack reports whether only the primary can answer for a key that memory lacks.
+func (m *memoryEngine) TiersMayLack() bool {
+	if m.order == nil || len(m.disks)+len(m.tiers) == 0 || !m.order.Follows() {
+		return false
+	}
+	return len(m.tiers) > 0 || m.DroppedPartial() || slices.ContainsFunc(m.disks, func(d *regionDisk) bool {
+		st := d.Status()
+		return !st.Works || st.Lost+st.Evicted+st.Harmed+st.Failures > 0
+	})
+}
+
+func (m *memoryEngine) findAtPrimary(ctx context.Context, key string) (cache.Element, bool, error) {
+	rep, err := commands.Forward(ctx, m.order, m.Name(), &cache.Command{Op: cache.Get, Key: key})
+	return rep.Element, rep.Found, err
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/ops/health"
+	"lateral/internal/storage/persist"
+)
+
+// persistence keeps the node's local, replicated and ordered regions with Persist in files.
+type persistence struct {
+	store         *persist.Store // nil unless a region has Persist
+	found         bool           // there were files at the start
+	warnings      []diskWarning  // of the start
+	mark          string         // see order.Host
+	afterMark     bool
+	newestOrdered uint64 // the version time of the last change of an ordered region in the files
+	unused        bool   // the files have regions that were not restored
+	damaged       bool
+
+	restoresCopy atomic.Bool            // the ordered regions have a position in the log, and the view is not read yet
+	outdated     atomic.Pointer[string] // the warning of SetFilesAside
+}
+
+// The bounds of the queue for the disk, which is a sixteenth of the memory limit.
+const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
+
+// openPersistence precedes the endpoints and regions.
+func (n *Node) openPersistence(maxMemory int64) {
+	if n.dataLock == nil {
+		n.setFilesAside()
+		return
+	}
+	queue := int64(maxPersistQueue)
+	if maxMemory > 0 {
+		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
+	}
+	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Owner: n.clock.Node, MaxQueue: int(queue), Now: n.wall, Log: n.log,
+		Spare: n.limiter.spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
+	n.persistence = persistence{store: store, found: store.HasFiles()}
+}
+
+// Atomic returns the function that is called before and after writes which must reach the disk together,
+// or nil. The order of ordered regions calls it by itself.
+func (n *Node) Atomic() func(open bool) {
+	if n.persistence.store == nil {
+		return nil
+	}
+	return n.persistence.store.Atomic
+}
+
+// Persists is that of repair.PersistentRegion.
+func (m *memoryEngine) Persists() bool { return m.persists }
+
+// Refillable is that of repair.PersistentRegion.
+func (m *memoryEngine) Refillable() bool { return m.persists && len(m.endpoints) == 1 }
+
+// SetFilesAside is that of repair.PersistentRegion.
+func (m *memoryEngine) SetFilesAside(end time.Time) {
+	p := &m.n.persistence
+	dir := p.store.Supersede()
+	warning := fmt.Sprintf("this node has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
+		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
+	first := p.outdated.CompareAndSwap(nil, &warning)
+	if first {
+		m.n.log.Warn(warning)
+	}
+}
+
+func (n *Node) persistent() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return !m.persists })
+}
+
+// keepsTombstones reports whether any other node may hold what a region has removed.
+func (m *memoryEngine) keepsTombstones() bool {
+	return slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
+}
+
+func (n *Node) persistBytes() (sum int64) {
+	for _, m := range n.persistent() {
+		sum += m.Bytes(m.keepsTombstones())
+	}
+	return sum
+}
+
+func (n *Node) snapshot(s *persist.Snapshot) error {
+	pass := n.copies.Begin()
+	defer pass.End()
+	for _, m := range n.persistent() {
+		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
+			return err
+		}
+		if err := m.Snapshot(s, m.keepsTombstones(), s.Flush); err != nil {
+			return err
+		}
+	}
+	for _, copied := range pass.End() {
+		if copied.Region.Settings().Journal == nil {
+			continue
+		}
+		if err := s.Region(n.storedName(copied.Region.Name(), copied.Region.Settings().Order != nil)); err != nil {
+			return err
+		}
+		if err := copied.AppendTo(s, s.Flush); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stable returns the version time up to which the members of all endpoints have every change.
+func (n *Node) stable() (least uint64) {
+	for i, e := range n.endpoints {
+		if s := e.mesh.Stable(); i == 0 || s < least {
+			least = s
+		}
+	}
+	return least
+}
+
+// The names of the notes begin with one of these, and go on with the endpoint, and then the region. A coverage
+// has two, so that a block repeats only the few writers that are active.
+const (
+	membersNote = "members\x00"
+	earlierNote = "earlier\x00"
+	recentNote  = "recent\x00"
+)
+
+// dayNote changes daily, so that the files of an idle node do not look like those of one that was off.
+const dayNote = "day"
+
+func (n *Node) persistNotes() map[string]string {
+	notes := map[string]string{dayNote: n.wall().UTC().Format(time.DateOnly)}
+	if n.time.isDetached() {
+		notes[offsetNote] = strconv.FormatInt(n.time.Offset().Milliseconds(), 10)
+	}
+	boundary := cache.StampAt(n.wall().Truncate(time.Hour).UnixMilli(), 0).Time
+	for _, e := range n.endpoints {
+		members, _ := json.Marshal(e.repairer.Members())
+		notes[membersNote+e.name] = string(members)
+		for region, recent := range e.repairer.Coverages() {
+			if settings, _ := n.ccf.Region(region); !settings.Persist {
+				continue
+			}
+			earlier := converge.Coverage{Writers: maps.Clone(recent.Writers)}
+			maps.DeleteFunc(earlier.Writers, func(_ cache.NodeID, time uint64) bool { return time >= boundary })
+			maps.DeleteFunc(recent.Writers, func(_ cache.NodeID, time uint64) bool { return time < boundary })
+			notes[earlierNote+e.name+"\x00"+region] = string(earlier.Append(nil))
+			notes[recentNote+e.name+"\x00"+region] = string(recent.Append(nil))
+		}
+	}
+	return notes
+}
+
+// closePersistence writes the last changes, when nothing changes the regions any more.
+func (n *Node) closePersistence() error {
+	store := n.persistence.store
+	if store == nil {
+		return nil
+	}
+	for _, m := range n.persistent() {
+		m.SendAllHeld()
+		if m.digest == nil && !m.attr.Eternal && m.attr.MaxIdle > 0 {
+			store.Compact() // the log of a local region has no accesses
+		}
+	}
+	if err := store.Close(); err != nil {
+		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
+	}
+	for _, m := range n.persistent() {
+		m.kept.Store(true)
+	}
+	if o := n.Order(); o != nil {
+		o.FilesClosed()
+	}
+	n.saveBacklog()
+	return nil
+}
+
+func (n *Node) persistenceStatus() *cache.PersistenceStatus {
+	p := &n.persistence
+	if p.store == nil {
+		return nil
+	}
+	files := p.store.Status()
+	st := &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,
+		Snapshots: files.Snapshots, LastSnapshot: files.LastSnapshot}
+	for _, w := range p.warnings {
+		w.addTo(st)
+	}
+	for _, m := range n.persistent() {
+		st.Regions = append(st.Regions, m.Name())
+	}
+	if warning := p.outdated.Load(); warning != nil {
+		unrestored(*warning).addTo(st)
+	}
+	if files.Problem != "" {
+		st.Problems = append(st.Problems, files.Problem)
+	}
+	for _, e := range n.endpoints {
+		for _, member := range e.storedMembers() {
+			if member.Missing && !slices.Contains(st.Missing, member.Name) {
+				st.Missing = append(st.Missing, member.Name)
+				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name
+				diskWarning{text, cache.Cause{Code: health.DataMissing, Subject: member.Name}}.addTo(st)
+			}
+		}
+	}
+	n.describeExactDisks(st)
+	return st
+}
+
+// SyncFiles returns when the earlier changes of the regions with Persist are on the disk.
+func (n *Node) SyncFiles(ctx context.Context) error {
+	for began := time.Now(); n.persistence.store != nil && ctx.Err() == nil; {
+		sleep.For(ctx, 20*time.Millisecond)
+		if waited := time.Since(began); n.persistence.store.Status().Behind < waited {
+			break
+		}
+	}
+	return ctx.Err()
+}

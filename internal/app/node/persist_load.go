@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/host"
+	"lateral/internal/regions/repair"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive/flushed"
+)
+
+// maxFilesAhead is how far the clock may be behind the files. Beyond any time zone it is the clock of a machine
+// without a battery, by which all data would get dates that make it expire once the clock is set.
+const maxFilesAhead = 26 * time.Hour
+
+// A restoring region is a persist.Target.
+type restoring struct {
+	m   *memoryEngine
+	now int64
+}
+
+func (r restoring) Restore(kind byte, c *cache.Change) error {
+	if r.m.order != nil {
+		r.m.n.noteOrdered(&c.Element)
+		p := &r.m.n.persistence
+		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
+	}
+	if c.Op == cache.RemoveAll {
+		r.m.replayFlush(c.Element.Stamp)
+	}
+	return r.m.Restore(r.now, kind, c)
+}
+func (r restoring) Salvage(kind byte, c *cache.Change) error { return r.m.Salvage(r.now, kind, c) }
+func (r restoring) EndBlock(stable uint64)                   { r.m.LimitRestore(stable) }
+
+// loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
+func (n *Node) loadFiles() error {
+	p := &n.persistence
+	if p.store == nil {
+		return nil
+	}
+	began := time.Now()
+	loaded, err := p.store.Load(func(name string) persist.Target {
+		if m := n.openPersistent(name); m != nil {
+			return restoring{m, n.now()}
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("state directory: %w", err)
+	}
+	n.resumeClock(loaded.Notes)
+	stopped := n.wall().Sub(loaded.End)
+	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.time.isDetached() {
+		p.store.Abandon()
+		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
+			n.wall().UTC().Format(time.DateTime), n.dataDir(), loaded.End.UTC().Format(time.DateTime))
+	}
+	n.warnOfFiles(&loaded)
+	p.damaged = len(loaded.Damage) > 0
+	if n.flushes != nil && (loaded.Clean || p.damaged) { // only a crash leaves a flush that can still be kept
+		n.flushes.DropReplayed()
+	}
+	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
+	if !loaded.Holes {
+		p.mark = loaded.Mark
+	}
+	if loaded.End.IsZero() {
+		p.store.Start()
+		return nil
+	}
+	for _, e := range n.endpoints {
+		e.repairer.Restore(e.stored(&loaded))
+	}
+	p.store.Start()
+	p.restoresCopy.Store(p.mark != "")
+	defer p.restoresCopy.Store(false)
+	keys := 0
+	for _, m := range n.persistent() {
+		m.EndRestore(n.now())
+		m.expiryDue = m.order != nil
+		keys += m.Len()
+		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
+			p.store.Compact()
+		}
+		if len(m.disks) > 0 {
+			m.NoteWipedDisks() // they may lack what memory has now
+		}
+	}
+	n.log.Info("data restored", "dir", n.dataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
+		"torn_bytes", loaded.Torn, "took", time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+// loggedPrefix begins the stored name of a region that this host holds only because the log of its primary names it.
+const loggedPrefix = flushed.LoggedPrefix
+
+func (n *Node) storedName(region string, ordered bool) string {
+	if settings, _ := n.ccf.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
+		return loggedPrefix + region
+	}
+	return region
+}
+
+// keeps reports whether the configuration has a region kept in files.
+func (n *Node) keeps(region string) bool {
+	settings, declared := n.ccf.Region(region)
+	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
+	return settings.Persist && !unservedDatabase
+}
+
+// openPersistent returns a region that the files name, or nil if it is not kept in them any more.
+func (n *Node) openPersistent(name string) *memoryEngine {
+	name, logged := strings.CutPrefix(name, loggedPrefix)
+	if e := n.orderedEndpoint(); logged && e != nil {
+		e.orderedRegion(name)
+	} else if !n.keeps(name) {
+		return nil
+	}
+	if _, err := n.regions.get(name); err != nil {
+		return nil
+	}
+	all := n.persistent()
+	if i := slices.IndexFunc(all, func(m *memoryEngine) bool { return m.Name() == name }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (n *Node) warnOfFiles(loaded *persist.Loaded) {
+	p := &n.persistence
+	if len(loaded.Damage) > 0 {
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
+			loaded.AsideDir, strings.Join(loaded.Damage, "; "))))
+	}
+	if len(loaded.Unused) > 0 {
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
+			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)))
+	}
+	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
+		text := n.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
+		p.warnings = append(p.warnings, diskWarning{text, cache.Cause{Code: health.Volatile, Subject: n.dataDir()}})
+	}
+	for _, warning := range p.warnings {
+		n.log.Warn(warning.text)
+	}
+}
+
+// stored returns what the notes say of the endpoint.
+func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
+	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
+	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
+	for name := range loaded.Notes {
+		// A region that has become empty has no records, but must refuse what it has removed.
+		if region, ok := strings.CutPrefix(name, recentNote+e.name+"\x00"); ok {
+			e.n.openPersistent(region)
+		}
+	}
+	for _, m := range e.n.persistent() {
+		if m.digest == nil || m.replica(e) == nil {
+			continue
+		}
+		var all converge.Coverage
+		for _, prefix := range []string{earlierNote, recentNote} {
+			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Name()]})
+			all.Merge(&part)
+		}
+		if loaded.Holes {
+			all = converge.Coverage{}
+		}
+		settings, _ := e.n.ccf.Region(m.Name())
+		s.Coverages[m.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
+	}
+	return s
+}
+
+// setFilesAside is loadFiles for a node without Persist.
+func (n *Node) setFilesAside() {
+	store := persist.New(persist.Config{FS: n.fs, Dir: n.dataDir(), Now: n.wall})
+	if n.stateDir == "" || !store.HasFiles() {
+		return
+	}
+	lock, err := n.fs.Lock(filepath.Join(n.dataDir(), "lock"))
+	if err != nil { // they are another node's
+		return
+	}
+	defer lock.Close()
+	n.dropFlushes(n.dataDir())
+	dir, err := store.SetAside()
+	if err != nil {
+		n.log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.dataDir(), "error", err)
+		return
+	}
+	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
+}
+
+// A diskWarning is one of the Warnings of cache.PersistenceStatus.
+type diskWarning struct {
+	text  string
+	cause cache.Cause
+}
+
+func unrestored(text string) diskWarning {
+	return diskWarning{text, cache.Cause{Code: health.Unrestored}}
+}
+
+func (w diskWarning) addTo(st *cache.PersistenceStatus) {
+	if st.Causes == nil {
+		st.Causes = map[string]cache.Cause{}
+	}
+	st.Warnings = append(st.Warnings, w.text)
+	st.Causes[w.text] = w.cause
+}

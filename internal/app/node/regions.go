@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/regions/region"
+)
+
+// regions are the node's regions: those of the ccf, and those made from jcs.default when they are
+// first named. None is ever removed.
+type regions struct {
+	n     *Node
+	mu    sync.Mutex                  // held to create one
+	table atomic.Pointer[regionTable] // never nil after Open has begun
+
+	// awake is when housekeeping last ran (ms), unless it had not run for long
+	// before that: a process that was stopped, or whose machine was suspended, has not
+	// yet noticed which links have gone meanwhile.
+	awake atomic.Int64
+
+	wasReady atomic.Bool // Ready has returned nil
+
+	watched chan struct{} // has room for one: see expire
+}
+
+// A regionTable is immutable, and its lists are sorted by name. The engine of each region is in
+// memories or in groups, for the parts of the node that serve only such engines: the change log,
+// the clock, disks and remote tiers, or Raft.
+type regionTable struct {
+	byName   map[string]*Region
+	all      []*Region
+	memories []*memoryEngine // without the carriers of exact regions
+	groups   []*exactEngine  // complete when Open returns, as exact regions are declared
+}
+
+// maxRegions bounds the regions that peers can create here by naming them.
+const maxRegions = 4096
+
+// The caller must not change the lists.
+
+func (rs *regions) all() []*Region            { return rs.table.Load().all }
+func (rs *regions) memories() []*memoryEngine { return rs.table.Load().memories }
+func (rs *regions) groups() []*exactEngine    { return rs.table.Load().groups }
+
+// lookup returns a region, or nil if it has not been created.
+func (rs *regions) lookup(name string) *Region { return rs.table.Load().byName[name] }
+
+// get returns a region, making it from jcs.default if need be.
+func (rs *regions) get(name string) (*Region, error) {
+	if r := rs.lookup(name); r != nil {
+		return r, nil
+	}
+	settings, _ := rs.n.ccf.Region(name)
+	return rs.getWith(name, settings)
+}
+
+// getWith is get with the settings of a region that is new.
+func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if r := rs.lookup(name); r != nil {
+		return r, nil
+	}
+	if count := len(rs.all()); count >= maxRegions {
+		return nil, fmt.Errorf("%w: %q would be number %d; is a key used as a region's name?", cache.ErrNoRegion, name, count+1)
+	}
+	return rs.create(&settings)
+}
+
+// create adds a region to the table, under mu. It is the one place that chooses an engine.
+func (rs *regions) create(c *ccf.Region) (*Region, error) {
+	next := *rs.table.Load()
+	if coherence.Mode(c.Mode).Consensus() {
+		x, err := rs.n.openExact(c)
+		if err != nil {
+			return nil, err
+		}
+		next.groups = withSorted(next.groups, x)
+		return rs.publish(&next, &Region{engine: x, n: rs.n}), nil
+	}
+	m, err := rs.n.openMemory(c)
+	if err != nil {
+		return nil, err
+	}
+	m.starting.Store(m.digest != nil) // an empty replica is not the cluster's data
+	next.memories = withSorted(next.memories, m)
+	r := &Region{engine: m, n: rs.n, hits: m}
+	if m.order != nil {
+		r.engine = orderedEngine{m}
+	}
+	rs.publish(&next, r)
+	rs.n.applyEviction(m)
+	for _, e := range m.endpoints {
+		e.mesh.RegionsChanged()
+		e.disc.Announce() // Java nodes know regions by name
+	}
+	return r, nil
+}
+
+// publish adds a region to a shallow copy of the table, and makes that the table.
+func (rs *regions) publish(next *regionTable, r *Region) *Region {
+	next.byName = maps.Clone(next.byName)
+	next.byName[r.Name()] = r
+	next.all = withSorted(next.all, r)
+	rs.table.Store(next)
+	return r
+}
+
+// withSorted returns a copy of a sorted list with one more item.
+func withSorted[T interface{ Name() string }](list []T, item T) []T {
+	i, _ := slices.BinarySearchFunc(list, item, func(a, b T) int { return strings.Compare(a.Name(), b.Name()) })
+	return slices.Concat(list[:i], []T{item}, list[i:])
+}
+
+func (n *Node) openRegions() error {
+	for _, r := range n.ccf.Regions {
+		if _, err := n.regions.get(r.Name); err != nil {
+			return fmt.Errorf("%s: %w", r.Where, err)
+		}
+	}
+	return nil
+}
+
+// Region returns a region. One that no ccf file declares is made from jcs.default.
+func (n *Node) Region(name string) (*Region, error) { return n.regions.get(name) }
+
+// HasRegion reports whether a region has been created.
+func (n *Node) HasRegion(name string) bool { return n.regions.lookup(name) != nil }
+
+// onDemand reports whether a region is one of ccf.Config.OnDemand.
+func (n *Node) onDemand(name string) bool {
+	return slices.ContainsFunc(n.ccf.OnDemand, func(r ccf.Region) bool { return r.Name == name })
+}
+
+// Attributes returns those that a region gives elements put without their own.
+func (n *Node) Attributes(name string) (cache.Attributes, error) {
+	r, err := n.regions.get(name)
+	if err != nil {
+		return cache.Attributes{}, err
+	}
+	return *r.Attributes(), nil
+}
+
+// Do carries out a command on the region that it names.
+func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if n.closed.Load() { // else a region might be made still
+		return cache.Reply{}, cache.ErrClosed
+	}
+	r, err := n.regions.get(c.Region)
+	if err != nil {
+		return cache.Reply{}, err
+	}
+	return r.Do(ctx, &c)
+}
+
+// WatchRegion opens a queue of at most room events of a region.
+func (n *Node) WatchRegion(name string, room int) (*region.Watcher, error) {
+	if room < 1 || room > region.MaxWatch {
+		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, region.MaxWatch)
+	}
+	r, err := n.regions.get(name)
+	if err != nil {
+		return nil, err
+	}
+	return r.Watch(room), nil
+}

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/base/coherence"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/regions/region"
+)
+
+// settings returns what the peers of the endpoint compare with their own settings.
+func (e *endpoint) settings() *mesh.Settings {
+	c := e.n.ccf
+	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}}
+	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
+		mode := e.modeOf(&r)
+		if mode != "" && !isFurtherDatabase(r.Name) {
+			s.Regions[r.Name] = regionSettings(c, &r, mode)
+		}
+	}
+	var declared []string
+	witnesses := 0
+	for _, r := range c.Regions {
+		if !strings.HasPrefix(r.Name, ccf.DatabasePrefix) {
+			declared = append(declared, r.Name)
+		}
+		if r.Witness {
+			witnesses++
+		}
+	}
+	slices.Sort(declared)
+	s.Kind = strconv.FormatUint(xxh3.HashString(strings.Join(declared, "\x00")), 16)
+	if witnesses > 0 && witnesses >= len(declared) {
+		return s // it only votes, and has no clients
+	}
+	for _, d := range c.Databases {
+		if d.Where != "" || !isFurtherDatabase(d.Region) {
+			s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
+		}
+	}
+	return s
+}
+
+// modeOf returns the mode that a region has or will have, or "" if it is shared over other
+// endpoints only.
+func (e *endpoint) modeOf(r *ccf.Region) coherence.Mode {
+	var gates []region.Gates
+	for _, name := range r.Auxiliaries {
+		a, _ := e.n.ccf.Auxiliary(name)
+		if a.Lateral != nil {
+			gates = append(gates, (&endpoint{c: a.Lateral}).gates(r)) // the other endpoints may not be open yet
+		}
+	}
+	switch {
+	case len(gates) > 0 && !slices.Contains(r.Auxiliaries, e.name):
+		return ""
+	case coherence.Mode(r.Mode).Consensus(), r.Mode == ccf.ModeOrdered:
+		return coherence.Mode(r.Mode)
+	}
+	return region.ModeOf(&r.Attr, gates)
+}
+
+func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.RegionSettings {
+	setting := func(value any, attributes ...string) cache.Setting {
+		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
+	}
+	s := mesh.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness}
+	if r.Mode == "" && s.Mode.Where == (ccf.Pos{}).String() {
+		s.Mode.Where = r.Where.String() // the list of its auxiliaries decides
+	}
+	switch {
+	case mode.Consensus():
+		s.MaxBytes = setting(cmp.Or(r.MaxBytes, ccf.MaxExactBytes), "MaxBytes")
+	case r.MaxBytes != 0:
+		s.MaxBytes = setting(r.MaxBytes, "MaxBytes")
+	}
+	if r.Acks != 0 && mode.Replicated() {
+		s.Acks = setting(cache.Acks(r.Acks), "Acks")
+	}
+	if r.Strict {
+		s.Strict = setting(true, "Strict")
+	}
+	if r.Persist && mode.Replicated() { // an exact region reports its members itself
+		s.Persist = cache.Setting{Value: "true", Where: "--persist"}
+		if at := cmp.Or(c.Position(r.Name, "Persist"), c.Position("", "Persist")); at != (ccf.Pos{}) {
+			s.Persist.Where = at.String()
+		}
+	}
+	if life := lifetimeText(&r.Attr); life != "" {
+		s.Lifetime = setting(life, "MaxLifeSeconds", "IdleTime")
+	}
+	s.Tiered = slices.ContainsFunc(r.Auxiliaries, func(name string) bool {
+		a, _ := c.Auxiliary(name)
+		return a.Disk != nil || a.Remote != nil
+	})
+	return s
+}
+
+// position returns the line of the first of some attributes that is written for a region.
+func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
+	for _, name := range attributes {
+		at = cmp.Or(at, c.Position(r.Name, name))
+	}
+	return at
+}
+
+// lifetimeText is "" for elements that never expire.
+func lifetimeText(a *cache.Attributes) string {
+	var parts []string
+	if !a.Eternal && a.MaxLife > 0 {
+		parts = append(parts, a.MaxLife.String())
+	}
+	if !a.Eternal && a.MaxIdle > 0 {
+		parts = append(parts, a.MaxIdle.String()+" idle")
+	}
+	return strings.Join(parts, " or ")
+}
+
+// differingSettings describes the settings of a region that differ at peers and change answers.
+func (n *Node) differingSettings(region string) (list []string) {
+	for _, f := range n.Mesh().Faults {
+		if f.Kind == cache.FaultSettings && f.Region == region {
+			list = append(list, f.Text)
+		}
+	}
+	return list
+}
+
+func (m *memoryEngine) unwritable() string {
+	if !m.session || m.acks == cache.LinkedAcks || m.observed != "" {
+		return ""
+	}
+	need := max(int(m.acks), 1) // all: at least one
+	for _, e := range m.endpoints {
+		have := e.mesh.Roster().Replicas(m.Name())
+		if have < need {
+			return fmt.Sprintf("too few replicas are linked: Acks=%s (%s) needs %d, and there are %d; start another node with the region, or set Acks=linked",
+				m.acks, m.n.ccf.Position(m.Name(), "Acks"), need, have)
+		}
+	}
+	return ""
+}
+
+// isFurtherDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
+func isFurtherDatabase(region string) bool {
+	digits, ok := strings.CutPrefix(region, ccf.DatabasePrefix)
+	number, _ := strconv.Atoi(digits)
+	return ok && number >= 16
+}

@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import "lateral/internal/storage/changelog"
+
+// spare returns what the order's log and the queue for the disk may each borrow for a burst. The clients may borrow
+// the other half of the room that data has left.
+func (l *limiter) spare() int64 {
+	const unlimited = 2 << 30
+	if !l.budget.Limited() {
+		return unlimited
+	}
+	// Under a large limit the logs do not use their share, which leaves some room in a full node too.
+	unusedByLogs := max(share(l.limit.Load(), logShare)-2*changelog.DefaultLimit, 0)
+	return l.budget.Unused()/4 + unusedByLogs/2
+}

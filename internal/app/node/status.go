@@ -1,0 +1,218 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/regions/lease"
+)
+
+// Status returns the node as it sees itself and its cluster.
+func (n *Node) Status() cache.Status {
+	st := cache.Status{Version: n.version, Host: n.host, Service: n.service, PID: n.pid, Node: n.clock.Node.String(),
+		Started: n.started, Now: n.wall(), Stopping: n.stopping.Load() || n.closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
+	for _, f := range n.ccf.Findings {
+		st.Warnings = append(st.Warnings, f.String())
+	}
+	for _, e := range n.endpoints {
+		st.Endpoints = append(st.Endpoints, e.status())
+	}
+	for _, r := range n.regions.all() {
+		st.Regions = append(st.Regions, n.regionStatus(r))
+	}
+	st.Databases = n.databaseRegions()
+	st.Memory, st.Order = n.Memory(), n.orderStatus()
+	st.Persistence = n.persistenceStatus()
+	st.Backup = n.archive.Load().Status()
+	if e := n.orderedEndpoint(); e != nil {
+		st.Differences = e.gossip.Differences()
+	}
+	return st
+}
+
+func (n *Node) databaseRegions() map[string]string {
+	if len(n.ccf.Databases) == 0 {
+		return nil
+	}
+	regions := make(map[string]string, len(n.ccf.Databases))
+	for _, d := range n.ccf.Databases {
+		regions[d.Name] = d.Region
+	}
+	return regions
+}
+
+// regionStatus adds what the links know to the region's own status.
+func (n *Node) regionStatus(r *Region) cache.RegionStatus {
+	st := r.Status()
+	for _, e := range n.endpoints {
+		t := e.repairer.Synced(r.Name())
+		st.Stats.SyncIn += t.ElementsIn
+		st.Stats.SyncOut += t.ElementsOut
+		st.Stats.SyncRounds += t.Syncs
+		st.Stats.SyncBytesIn += t.BytesIn
+		st.Stats.SyncBytesOut += t.BytesOut
+		st.Stats.SyncLastBytes = max(st.Stats.SyncLastBytes, t.Last)
+	}
+	r.describeReplica(&st)
+	st.Unready = r.unready()
+	st.Ready = st.Unready == ""
+	st.Unwritable = cmp.Or(r.modeRefusal(), abandonedImport(r), r.unwritable())
+	return st
+}
+
+func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
+	if m.digest != nil {
+		st.Digest = m.digest.Root().String()
+	}
+	for _, e := range m.endpoints {
+		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Name()))
+	}
+}
+
+// status adds what discovery knows to what the mesh says.
+func (e *endpoint) status() cache.EndpointStatus {
+	st := e.mesh.Status()
+	st.Discovery, st.Standalone = e.discovery(), e.c.Standalone
+	if e.java != nil {
+		e.java.status(&st)
+	}
+	h := e.disc.Heard()
+	st.Counters["packets"], st.Counters["packets_own"] = int64(h.Packets), int64(h.Own)
+	st.Counters["packets_foreign"], st.Counters["packets_alien"] = int64(h.Foreign), int64(h.Alien)
+	st.Counters["packets_undecodable"], st.Counters["packets_sent"] = int64(h.Undecodable), int64(h.Sent)
+	st.Counters["packets_failed"], st.Counters["packets_unproven"] = int64(h.Failed), int64(h.Unproven)
+	st.Security = e.auth.status()
+	st.Apart, st.Served = e.apart()
+	for addr, cluster := range e.disc.Foreigners() {
+		if st.Others == nil {
+			st.Others = map[string]string{}
+		}
+		st.Others[addr.Unmap().String()] = cluster
+	}
+	return st
+}
+
+// discovery says in words how members are found, and what is in the way.
+func (e *endpoint) discovery() string {
+	var parts []string
+	if e.conn != nil {
+		for _, s := range e.conn.Status() {
+			p := "multicast " + e.group.String() + " on " + s.Interface
+			if s.Reason != "" {
+				p += ": " + s.Reason
+			}
+			parts = append(parts, p)
+		}
+		if len(parts) == 0 {
+			parts = append(parts, "multicast "+e.group.String()+": no interface")
+		}
+	}
+	if len(e.c.TcpServers) > 0 {
+		parts = append(parts, "static "+strings.Join(e.c.TcpServers, ", "))
+	}
+	if len(e.c.InvitedBy) > 0 {
+		parts = append(parts, "invited by "+strings.Join(e.c.InvitedBy, ", "))
+	}
+	if len(e.c.DnsPeers) > 0 {
+		parts = append(parts, "DNS "+strings.Join(e.c.DnsPeers, ", "))
+	}
+	return cmp.Or(strings.Join(parts, "; "), "off")
+}
+
+func (m *memoryEngine) Status() cache.RegionStatus {
+	st := m.Counters()
+	if m.Table().Refuses() {
+		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
+	}
+	if m.outage != nil {
+		st.StaleMost, st.StaleNow = m.stale()
+	}
+	if s := m.strict; s != nil {
+		if l := s.take(); s.good(l) {
+			st.Lease = time.Duration(min(l, leaseEnd(lease.MaxLease)+leaseEnd(time.Since(s.started)))) - time.Since(s.started)
+		}
+	}
+	return st
+}
+
+// stale returns how stale at most what an invalidated region serves from memory
+// may be, whatever link fails, and as things are.
+func (m *memoryEngine) stale() (most, now time.Duration) {
+	if m.bypass() {
+		return 0, 0
+	}
+	most = m.Settings().Quiet
+	for _, d := range m.outage.doubts {
+		if since, ok := d.Since(); ok {
+			return most, most - m.outage.staleMax + min(time.Since(since), m.outage.staleMax)
+		}
+	}
+	var silent []func() (time.Duration, bool)
+	for _, e := range m.endpoints {
+		silent = append(silent, e.mesh.Silence)
+	}
+	for _, t := range m.tiers {
+		silent = append(silent, t.s.Silence)
+	}
+	for _, f := range silent {
+		d, ok := f()
+		if !ok {
+			return most, most
+		}
+		now = max(now, d)
+	}
+	return most, min(now, most)
+}
+
+// Mesh returns whether the mesh is complete, as far as this node can tell.
+func (n *Node) Mesh() cache.MeshStatus { return health.Mesh(n.Status()) }
+
+// WaitComplete returns when at least the given number of nodes (processes, this one included)
+// are known and every link between them is up, or when ctx ends. See package lateral.
+func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		st := n.Mesh()
+		if len(st.Missing) == 0 && st.Nodes >= nodes {
+			return nil
+		}
+		select {
+		case <-tick.C:
+		case <-n.done:
+			return cache.ErrClosed
+		case <-ctx.Done():
+			return errors.Join(ctx.Err(), Incomplete(st, nodes))
+		}
+	}
+}
+
+// Incomplete says in words what a mesh lacks, nil if nothing.
+func Incomplete(st cache.MeshStatus, nodes int) error {
+	var errs []error
+	if st.Nodes < nodes {
+		errs = append(errs, fmt.Errorf("%d of %d nodes are known", st.Nodes, nodes))
+	}
+	for _, m := range st.Missing {
+		errs = append(errs, fmt.Errorf("%s – %s: %s", partyText(m.From), partyText(m.To), m.Reason))
+	}
+	for _, f := range st.Faults {
+		errs = append(errs, errors.New(f.Text))
+	}
+	return errors.Join(errs...)
+}
+
+func partyText(p cache.Party) string {
+	if p.Service == "" {
+		return p.Addr
+	}
+	return p.Host + "/" + p.Service + "." + p.Endpoint
+}

@@ -1,0 +1,295 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package redisconf reads a redis.conf or valkey.conf, and the flags of redis-server, which are such lines too.
+//
+// The syntax is that of Redis: a line is a comment if it begins with #, and otherwise a directive in any case with its
+// arguments, which are quoted as in an inline request. The last line of a directive counts. include reads other files
+// in its place, and dir is the base of the relative paths in files.
+//
+// Each directive has one of three outcomes. It has an equivalent and counts; it has none and is named in a finding; or it
+// is an error. A directive that restricts access is never of the second kind, and neither is an unknown one, which may
+// be a misspelled restriction. No finding quotes a password.
+package redisconf
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"lateral/ccf"
+	"lateral/internal/base/textenc"
+	"lateral/internal/redis/wire"
+)
+
+const (
+	maxFile  = 4 << 20 // the commented file that Redis ships has 120 KB
+	maxFiles = 256     // bounds the work if files include each other many times
+	maxFound = 20      // more errors mean that it is another kind of file
+)
+
+// A Line is a directive with its arguments.
+type Line struct {
+	Pos  ccf.Pos // of a flag: its name as File, and no Line
+	Name string  // in lower case
+	Args []string
+}
+
+func (l Line) isFlag() bool { return l.Pos.Line == 0 }
+
+// A reader collects the lines of files and flags.
+type reader struct {
+	Settings
+	read   func(path string) ([]byte, error)
+	glob   func(pattern string) ([]string, error)
+	open   []string // the files that are being read, outermost first
+	files  int
+	base   string // the directory of relative paths in files; "" is the working directory
+	unused []Line
+	errs   ccf.Errors
+
+	snapshots bool
+	userLines []Line
+}
+
+// Load reads files, and then the lines of flags, which take precedence. The error is a ccf.Errors.
+func Load(files []string, flags []Line) (*Settings, error) {
+	r := &reader{read: readFile, glob: filepath.Glob}
+	return r.load(files, flags)
+}
+
+func (r *reader) load(files []string, flags []Line) (*Settings, error) {
+	r.Settings = defaults()
+	for _, path := range files {
+		if err := r.file(path, r.apply); err != nil {
+			r.fail(Line{Pos: ccf.Pos{File: path}}, err)
+		}
+	}
+	for _, l := range flags {
+		r.apply(l)
+	}
+	r.finish()
+	if len(r.errs) > 0 {
+		return nil, r.errs
+	}
+	return &r.Settings, nil
+}
+
+func readFile(path string) ([]byte, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() && path != os.DevNull {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if len(data) > maxFile {
+		return nil, fmt.Errorf("%s has more than %d MiB", path, maxFile>>20)
+	}
+	return data, err
+}
+
+// file passes each line of a file to use.
+func (r *reader) file(path string, use func(Line)) error {
+	r.files++
+	if slices.Contains(r.open, filepath.Clean(path)) {
+		return fmt.Errorf("%s includes itself", path)
+	}
+	if r.files > maxFiles {
+		return fmt.Errorf("more than %d files are included", maxFiles)
+	}
+	data, err := r.read(path)
+	if err != nil {
+		return err
+	}
+	r.open = append(r.open, filepath.Clean(path))
+	r.Files = append(r.Files, path)
+	for i, text := range textLines(data) {
+		if isComment(text) {
+			continue
+		}
+		l, err := ParseLine(ccf.Pos{File: path, Line: i + 1}, text)
+		if err != nil {
+			r.fail(l, err)
+		} else {
+			use(l)
+		}
+	}
+	r.open = r.open[:len(r.open)-1]
+	return nil
+}
+
+// lineEnds include those that Redis does not know: behind one of them a directive would be a part of a comment.
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u2028", "\n", "\u2029", "\n", "\u0085", "\n")
+
+func textLines(data []byte) []string {
+	data, _ = textenc.Decode(data)
+	lines := strings.Split(lineEnds.Replace(string(data)), "\n")
+	for i, line := range lines {
+		lines[i] = strings.TrimLeftFunc(line, textenc.Blank)
+	}
+	return lines
+}
+
+func isComment(line string) bool { return line == "" || line[0] == '#' }
+
+// ParseLine splits a line that is no comment.
+func ParseLine(at ccf.Pos, text string) (Line, error) {
+	l := Line{Pos: at, Name: nameOf(text)}
+	if strings.ContainsFunc(text, isInvisible) {
+		return l, advise("the line has an invisible character", `type it again; within double quotes, \xHH stands for any byte`)
+	}
+	words, ok := wire.Split([]byte(text))
+	if !ok || len(words) == 0 {
+		return l, advise("unbalanced quotes", `close the quotes before a blank, and write \" for one within them`)
+	}
+	if !strings.EqualFold(string(words[0]), l.Name) {
+		return l, advise("this is not a directive with its arguments", "write the name, a blank and the value, without = or :")
+	}
+	for _, word := range words[1:] {
+		l.Args = append(l.Args, string(word))
+	}
+	if slices.ContainsFunc(l.Args, hasCurlyQuotes) {
+		return l, advise("a value is in typographic quotes, which would be a part of it", `write "…" with plain quotes`)
+	}
+	return l, nil
+}
+
+// nameOf returns the directive that a line begins with, and nothing of its value even if the line is malformed.
+func nameOf(text string) string {
+	text = strings.TrimLeft(text, " \t\"'")
+	end := strings.IndexFunc(text, func(c rune) bool {
+		return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("-_.", c)
+	})
+	if end >= 0 {
+		text = text[:end]
+	}
+	return strings.ToLower(text)
+}
+
+func isInvisible(c rune) bool {
+	return c != ' ' && c != '\t' && (textenc.Blank(c) || unicode.IsControl(c))
+}
+
+func hasCurlyQuotes(word string) bool {
+	return strings.IndexAny(word, "“„‘") == 0
+}
+
+// Quote returns a word as it is written in a line.
+func Quote(word string) string {
+	var b strings.Builder
+	b.WriteByte('"')
+	for _, c := range []byte(word) {
+		plain := ' ' <= c && c <= '~'
+		if plain && c != '"' && c != '\\' {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		}
+	}
+	b.WriteByte('"')
+	return b.String()
+}
+
+func (r *reader) include(l Line) error {
+	paths := []string{r.path(l, l.Args[0])}
+	if strings.ContainsAny(l.Args[0], "*?[") {
+		found, err := r.matches(paths[0])
+		if err != nil {
+			return err
+		}
+		paths = found
+	}
+	for _, path := range paths {
+		if err := r.file(path, r.apply); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// matches is glob(3), which leaves hidden files out. A directory that cannot be listed is an error: its files may have
+// a password.
+func (r *reader) matches(pattern string) ([]string, error) {
+	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) {
+		return nil, err
+	}
+	found, err := r.glob(strings.ReplaceAll(pattern, "[!", "[^"))
+	hidden := func(path string) bool { return strings.HasPrefix(filepath.Base(path), ".") }
+	if !hidden(pattern) {
+		found = slices.DeleteFunc(found, hidden)
+	}
+	return found, err
+}
+
+// path returns where a path of a line is. Redis changes its working directory to dir.
+func (r *reader) path(l Line, path string) string {
+	unchanged := path == "" || filepath.IsAbs(path)
+	if unchanged || l.isFlag() || r.base == "" {
+		return path
+	}
+	return filepath.Join(r.base, path)
+}
+
+// Recognize reports whether a file is a redis.conf: it has a directive, and no key of a cache.ccf. A file that
+// has such keys and restricts access with a directive is an error, since neither reader would apply all of it.
+func Recognize(path string) (bool, error) {
+	data, err := readFile(path)
+	if err != nil {
+		return false, nil // the reader of ccf files reports it, and also takes pipes
+	}
+	return recognize(path, data)
+}
+
+func recognize(path string, data []byte) (bool, error) {
+	var settings, directives, keys int
+	var restriction Line
+	for i, text := range textLines(data) {
+		if isComment(text) {
+			continue
+		}
+		settings++
+		name := nameOf(text)
+		switch {
+		case strings.HasPrefix(name, "jcs."), strings.HasPrefix(name, "lateral."):
+			keys++
+		case slices.Contains(unmistakable, name) && !bytes.Contains(bytes.ToLower(data), []byte("${"+name+"}")):
+			directives++
+			restriction = Line{Pos: ccf.Pos{File: path, Line: i + 1}, Name: name}
+		case Known(name) && !isAssignment(text):
+			directives++
+		}
+	}
+	if keys > 0 && restriction.Name != "" {
+		return false, ccf.Errors{finding(ccf.Error, restriction, advise("a line of a redis.conf among the keys of a cache.ccf",
+			"move it to a file of its own, and give --config for each file"))}
+	}
+	if settings == 0 {
+		return slices.Contains([]string{"redis.conf", "valkey.conf"}, strings.ToLower(filepath.Base(path))), nil
+	}
+	return keys == 0 && directives > 0, nil
+}
+
+// unmistakable are the restrictions that are no keys of a ccf even with =, unless it uses them as variables.
+var unmistakable = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
+
+// isAssignment reports whether a line is NAME=VALUE or NAME: VALUE, as in a ccf.
+func isAssignment(text string) bool {
+	end := strings.IndexAny(text, " \t=:")
+	if end < 0 {
+		return false
+	}
+	rest := strings.TrimLeft(text[end:], " \t")
+	return text[end] == ':' || strings.HasPrefix(rest, "=") || strings.HasPrefix(rest, ": ")
+}

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redisconf
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+)
+
+// A Password is the SHA-256 of one, which is all that a file may have of it.
+type Password = [sha256.Size]byte
+
+// TLS are the settings of tls-port. All are zero if that is.
+type TLS struct {
+	Port              int
+	CertFile, KeyFile string
+	CAFile, CADir     string
+	ClientAuth        tls.ClientAuthType
+	MinVersion        uint16
+	NoResumption      bool
+}
+
+var errCertificateUsers = &console.Problem{Saw: "this rule cannot be applied", Why: "a certificate logs no user in",
+	Do: "remove it, and have the clients send AUTH"}
+
+var clientAuth = map[string]tls.ClientAuthType{
+	"": tls.RequireAndVerifyClientCert, "yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
+}
+
+// finishTLS reads the lines about TLS. Without tls-port Redis applies none of them to clients either.
+func (r *reader) finishTLS() {
+	if r.TLS.Port == 0 {
+		for _, name := range slices.Sorted(maps.Keys(r.last)) {
+			if strings.HasPrefix(name, "tls-") && !slices.Contains([]string{"tls-port", "tls-replication", "tls-cluster"}, name) {
+				r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, "clients get no TLS from it without tls-port", "", "set tls-port"))
+				return
+			}
+		}
+		return
+	}
+	t := &r.TLS
+	t.CertFile, t.KeyFile = r.pathOf("tls-cert-file"), r.pathOf("tls-key-file")
+	t.CAFile, t.CADir = r.pathOf("tls-ca-cert-file"), r.pathOf("tls-ca-cert-dir")
+	t.ClientAuth = clientAuth[strings.ToLower(r.word("tls-auth-clients"))]
+	t.NoResumption = r.is("tls-session-caching", "no") || r.Has("tls-session-cache-timeout")
+	if t.ClientAuth != tls.NoClientCert && t.CAFile+t.CADir == "" {
+		r.fail(r.last["tls-port"], advise("clients must show a certificate, as in Redis, and no authority is named",
+			"set tls-ca-cert-file or tls-auth-clients no, beside tls-cert-file and tls-key-file"))
+	}
+	r.chooseVersion()
+	for _, name := range []string{"tls-ciphers", "tls-ciphersuites"} {
+		if r.word(name) != "" {
+			r.fail(r.last[name], advise("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" leaves the newest`))
+		}
+	}
+	if r.word("tls-key-file-pass") != "" {
+		r.fail(r.last["tls-key-file-pass"], advise("encrypted keys are not read", "decrypt it with openssl pkey, into a file of mode 600"))
+	}
+	if r.Has("tls-auth-clients-user") && !r.is("tls-auth-clients-user", "off") {
+		r.fail(r.last["tls-auth-clients-user"], errCertificateUsers)
+	}
+}
+
+// chooseVersion applies tls-protocols. Versions before 1.2 are never offered.
+func (r *reader) chooseVersion() {
+	versions := strings.Fields(strings.ToLower(r.word("tls-protocols")))
+	for _, version := range versions {
+		if !slices.Contains([]string{"tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"}, version) {
+			r.fail(r.last["tls-protocols"], advise("unknown version of TLS", `write "TLSv1.2 TLSv1.3" or "TLSv1.3"`))
+			return
+		}
+	}
+	if slices.Contains(versions, "tlsv1.3") && !slices.Contains(versions, "tlsv1.2") {
+		r.TLS.MinVersion = tls.VersionTLS13
+	}
+}
+
+// EncryptsPeers returns the directive that asks for TLS between servers, or "".
+func (s *Settings) EncryptsPeers() string {
+	for _, name := range []string{"tls-replication", "tls-cluster"} {
+		if s.Has(name) && strings.EqualFold(s.last[name].Args[0], "yes") {
+			return name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,293 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redisconf
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/redis/acl"
+	"lateral/internal/storage/eviction"
+)
+
+// Settings are what the lines mean for a service. A field without a line is zero, unless it names a default.
+type Settings struct {
+	Port        int // 6379; 0 is none
+	Bind        []Address
+	UnixSocket  string
+	SocketMode  fs.FileMode
+	SocketGroup string
+	TLS         TLS
+	Password    *Password
+
+	Users     acl.Users
+	UsersFile string
+	Renames   acl.Renames
+
+	Dir        string
+	Snapshot   string   // the path of Redis's RDB file
+	AOF        []string // the paths of its manifest, and of the one append-only file of Redis 6
+	AppendOnly bool
+	Persist    bool // a line asks for snapshots or an append-only file
+	Volatile   bool // the lines turn both off
+	MaxMemory  int64
+
+	MaxClients  int
+	IdleTimeout time.Duration
+	Notify      string
+	LogLevel    string            // a level of lateral run
+	LogFormat   string            // text or json
+	Options     map[string]string // as for CONFIG SET
+
+	Unprotected   bool // protected-mode no
+	HidesUserData bool
+	Databases     int
+
+	Files    []string      // that were read
+	Findings []ccf.Finding // warnings and notes
+
+	last map[string]Line // by directive
+}
+
+// An Address is an argument of bind.
+type Address struct {
+	Host     string // * is 0.0.0.0, and ::* is ::
+	Optional bool   // it is left out if this host lacks it
+}
+
+func defaults() Settings {
+	return Settings{Port: 6379, Options: map[string]string{}, last: map[string]Line{}}
+}
+
+// Has reports whether a file or a flag has a directive.
+func (s *Settings) Has(name string) bool { return s.last[name].Name != "" }
+
+// HasFlag reports whether a flag has a directive.
+func (s *Settings) HasFlag(name string) bool { return s.Has(name) && s.last[name].isFlag() }
+
+// Where returns the place of the line that counts for a directive.
+func (s *Settings) Where(name string) ccf.Pos { return s.last[name].Pos }
+
+// Redacted stands for a secret.
+const Redacted = "(redacted)"
+
+// Directives returns the values that apply, with their places.
+func (s *Settings) Directives() map[string]cache.Setting {
+	all := map[string]cache.Setting{}
+	for name, l := range s.last {
+		value, isOption := s.Options[name]
+		switch {
+		case isOption:
+		case name == "requirepass" && l.Args[0] != "":
+			value = Redacted
+		case !slices.Contains(Applied, name) && name != "bind":
+			continue
+		case choices[name] != "":
+			value = strings.ToLower(l.Args[0])
+		default:
+			value = strings.Join(l.Args, " ")
+		}
+		all[name] = cache.Setting{Value: value, Where: l.Pos.String()}
+	}
+	return all
+}
+
+// Differences returns the directives that have other values in old, or that only one of the two has.
+func (s *Settings) Differences(old *Settings) (changed []string) {
+	all := maps.Clone(s.last)
+	maps.Copy(all, old.last)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !slices.Equal(s.last[name].Args, old.last[name].Args) {
+			changed = append(changed, name)
+		}
+	}
+	return changed
+}
+
+// Finding returns a finding at the line that counts for a directive.
+func (s *Settings) Finding(severity ccf.Severity, name, saw, why, do string) ccf.Finding {
+	return finding(severity, s.last[name], &console.Problem{Saw: saw, Why: why, Do: do})
+}
+
+func finding(severity ccf.Severity, l Line, err error) ccf.Finding {
+	p := console.ProblemOf(err)
+	f := ccf.Finding{File: l.Pos.File, Line: l.Pos.Line, Severity: severity, Saw: p.Saw, Why: p.Why, Do: p.Do}
+	if !l.isFlag() {
+		f.Key = l.Name
+	}
+	return f
+}
+
+func advise(saw, do string) error { return &console.Problem{Saw: saw, Do: do} }
+
+func (r *reader) fail(l Line, err error) {
+	if len(r.errs) < maxFound {
+		r.errs = append(r.errs, finding(ccf.Error, l, err))
+	}
+}
+
+// errUnused is the result of a directive that has no effect here.
+var errUnused = errors.New("no equivalent")
+
+// apply carries out a line.
+func (r *reader) apply(l Line) {
+	l.Name = cmp.Or(aliases[l.Name], l.Name)
+	if !Known(l.Name) {
+		r.fail(l, unknown(l.Name))
+		return
+	}
+	if TakesSeveral(l.Name) && len(l.Args) == 1 { // Redis splits it too
+		l.Args = splitOnce(l.Args[0])
+	}
+	err := checkArity(l)
+	if err == nil {
+		err = r.set(l)
+	}
+	switch {
+	case errors.Is(err, errUnused):
+		r.unused = append(r.unused, l)
+	case err != nil:
+		r.fail(l, err)
+		return
+	}
+	r.last[l.Name] = l
+}
+
+func splitOnce(word string) []string {
+	if words := strings.Fields(word); len(words) > 0 {
+		return words
+	}
+	return []string{""}
+}
+
+func checkArity(l Line) error {
+	switch {
+	case len(l.Args) == 0:
+		return advise("the value is missing", `write it after the name; "" is the empty one`)
+	case len(l.Args) > 1 && !TakesSeveral(l.Name):
+		return advise("more than one value", "put a value with blanks in quotes, and a comment on a line of its own")
+	}
+	return nil
+}
+
+func unknown(name string) error {
+	p := &console.Problem{Saw: "unknown directive", Why: "it might restrict access, so it is not skipped", Do: "correct or remove the line"}
+	if near := ccf.Nearest(name, Names()); near != "" {
+		p.Saw += ", did you mean " + near + "?"
+	}
+	return p
+}
+
+// word returns the last value of a directive, or "".
+func (r *reader) word(name string) string {
+	if args := r.last[name].Args; len(args) > 0 {
+		return args[0]
+	}
+	return ""
+}
+
+func (r *reader) is(name, value string) bool { return strings.EqualFold(r.word(name), value) }
+
+// pathOf returns the last value of a directive as a path.
+func (r *reader) pathOf(name string) string { return r.path(r.last[name], r.word(name)) }
+
+// finish decides what depends on several lines.
+func (r *reader) finish() {
+	r.UnixSocket = r.pathOf("unixsocket")
+	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.word("dbfilename"), "dump.rdb"))
+	name := cmp.Or(r.word("appendfilename"), "appendonly.aof")
+	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}
+	r.AppendOnly, r.Unprotected, r.HidesUserData = r.is("appendonly", "yes"), r.is("protected-mode", "no"), r.is("hide-user-data-from-log", "yes")
+	r.Persist = r.snapshots || r.AppendOnly
+	r.Volatile = !r.Persist && r.Has("save")
+	r.finishUsers()
+	r.finishTLS()
+	r.refuseRoles()
+	r.reportDifferences()
+	r.reportUnused()
+}
+
+// refuseRoles refuses the lines after which clients expect another kind of server.
+func (r *reader) refuseRoles() {
+	if r.Has("replicaof") && !r.is("replicaof", "no") {
+		r.fail(r.last["replicaof"], &console.Problem{Saw: "there are no replicas", Why: "every host takes writes, and holds all data",
+			Do: "add a host with lateral invite and lateral join; copy and follow a Redis with lateral import redis://HOST:PORT"})
+	}
+	if r.is("cluster-enabled", "yes") {
+		r.fail(r.last["cluster-enabled"], advise("this is no Redis Cluster: every host answers for every key",
+			"remove it, add hosts with lateral invite, and connect without cluster mode"))
+	}
+	if r.is("daemonize", "yes") && r.HasFlag("daemonize") { // a script would wait for ever
+		r.fail(r.last["daemonize"], advise("lateral run stays in the foreground",
+			"start it with systemctl start lateral, or end the command with &; lateral stop stops it"))
+	}
+}
+
+// maxDatabases leaves some of the regions that a node can have.
+const maxDatabases = 4000
+
+// reportDifferences names the lines that promise something about data which does not hold here.
+func (r *reader) reportDifferences() {
+	warn := func(name, saw, do string) { r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, saw, "", do)) }
+	if r.Databases > maxDatabases {
+		r.Databases = maxDatabases
+		warn("databases", fmt.Sprint("there are ", maxDatabases, " databases"), "map higher numbers to regions, with --resp-map or RespMap in a cache.ccf")
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Options)) {
+		if number, _ := eviction.DatabaseOf(name); number >= max(r.Databases, 16) {
+			warn(name, "there is no such database, unless it is mapped", "raise databases")
+		}
+	}
+	if 0 < r.MaxMemory && r.MaxMemory < ccf.MinMemory {
+		r.MaxMemory = ccf.MinMemory
+		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the least for a process", "limit the data of database 0 with maxmemory-db0")
+	} else if r.MaxMemory > 0 {
+		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, and data gets a little over half", "", ""))
+	}
+}
+
+// reportUnused names the directives without effect in one finding.
+func (r *reader) reportUnused() {
+	if len(r.unused) == 0 {
+		return
+	}
+	var names []string
+	for _, l := range r.unused {
+		if !slices.Contains(names, l.Name) {
+			names = append(names, l.Name)
+		}
+	}
+	f := ccf.Finding{File: r.unused[0].Pos.File, Severity: ccf.Note, Saw: "without effect here: " + strings.Join(abbreviate(names), ", ")}
+	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(ofProcess, name) }) {
+		f.Why = "lateral run stays in the foreground and logs to standard error"
+		f.Do = "systemctl start lateral runs it in the background"
+	}
+	r.Findings = append(r.Findings, f)
+}
+
+// abbreviate writes the names of one family as repl-*.
+func abbreviate(names []string) (short []string) {
+	count := map[string]int{}
+	for _, name := range names {
+		count[familyOf(name)]++
+	}
+	for _, name := range names {
+		if family := familyOf(name); family != "" && count[family] > 1 {
+			name = family + "*"
+		}
+		if !slices.Contains(short, name) {
+			short = append(short, name)
+		}
+	}
+	return short
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redisconf
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/resp"
+)
+
+// user keeps a line for finishUsers, since acl-pubsub-default may follow it.
+func (r *reader) user(l Line) error {
+	r.userLines = append(r.userLines, l)
+	return nil
+}
+
+// finishUsers reads the users, and chooses the password.
+func (r *reader) finishUsers() {
+	r.Users, r.UsersFile = acl.Users{}, r.pathOf("aclfile")
+	parser := acl.Parser{Catalog: resp.Catalog(), AllChannels: strings.EqualFold(r.word("acl-pubsub-default"), "allchannels")}
+	if err := r.readUsersFile(parser); err != nil {
+		r.fail(r.last["aclfile"], err)
+	}
+	for _, l := range r.userLines {
+		if err := parser.Declare(r.Users, l.Args[0], l.Args[1:]); err != nil {
+			r.fail(l, advise(err.Error(), "correct the line"))
+		}
+	}
+	r.choosePassword()
+}
+
+func (r *reader) readUsersFile(parser acl.Parser) error {
+	if r.UsersFile == "" {
+		return nil
+	}
+	text, err := r.read(r.UsersFile)
+	if err != nil {
+		return err
+	}
+	users, err := parser.ReadFile(bytes.NewReader(text))
+	if err != nil {
+		return advise(r.UsersFile+": "+err.Error(), "correct that line")
+	}
+	r.Users = users
+	return nil
+}
+
+// choosePassword lets the stricter line count, where Redis lets a user without a password override requirepass.
+func (r *reader) choosePassword() {
+	var declared []Password
+	if u := r.Users[acl.Default]; u != nil && len(u.Passwords) > 0 {
+		declared, r.Password = u.Passwords, &u.Passwords[0]
+	}
+	if r.word("requirepass") == "" {
+		return
+	}
+	r.Password = new(sha256.Sum256([]byte(r.word("requirepass"))))
+	if declared != nil && !slices.Contains(declared, *r.Password) && !r.HasFlag("requirepass") {
+		r.fail(r.last["requirepass"], advise("the line of the user default has another password", "remove one of the two"))
+	}
+}
+
+func (r *reader) renameCommand(l Line) error {
+	if len(l.Args) != 2 {
+		return advise("it takes a command and its new name", `write "" as the name to disable the command`)
+	}
+	if r.Renames == nil {
+		r.Renames = acl.Renames{}
+	}
+	if err := resp.Catalog().Rename(r.Renames, l.Args[0], l.Args[1]); err != nil {
+		return advise(err.Error(), "correct or remove the line")
+	}
+	return nil
+}

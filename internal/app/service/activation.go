@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/coreos/go-systemd/v22/activation"
+
+	"lateral/internal/app/console"
+)
+
+// inherited are the listeners that systemd has passed (socket activation), by their addresses.
+// systemd keeps them open, so closing one refuses no connection and removes no file.
+type inherited map[string]net.Listener
+
+// inherit takes the sockets of systemd.
+func (o *Options) inherit() (inherited, error) { return o.adopt(activation.Files(true)) }
+
+// adopt assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
+// its address. Any other is added to --http if its name is http, and else to --resp. After Resolve
+// the flags hold the sockets' own addresses, by which the need for a password is judged.
+func (o *Options) adopt(files []*os.File) (inherited, error) {
+	all := inherited{}
+	o.HTTP, o.Resp = slices.Clone(o.HTTP), slices.Clone(o.Resp)
+	for _, f := range files {
+		ln, err := listenerOf(f)
+		if err != nil {
+			return nil, &console.Problem{Saw: "socket " + f.Name() + " of systemd: " + err.Error(), Why: "the service takes only sockets that listen for stream connections",
+				Do: "use ListenStream= in the socket unit, without Accept=yes", Err: err}
+		}
+		addr := ln.Addr().String()
+		all[addr] = ln
+		o.activated = append(o.activated, ln.Addr())
+		claimed := claim("--http", o.HTTP, ln.Addr()) || claim("--resp", o.Resp, ln.Addr())
+		switch {
+		case claimed:
+		case f.Name() == "http":
+			o.HTTP = append(o.HTTP, addr)
+		default:
+			o.Resp = append(o.Resp, addr)
+		}
+	}
+	return all, nil
+}
+
+// claim reports whether a value of a flag names a socket, and replaces it by the socket's address. A URL says more than
+// that, and is left to Resolve.
+func claim(flag string, values []string, socket net.Addr) bool {
+	i := slices.IndexFunc(values, func(value string) bool {
+		a, err := parseAddress(flag, value)
+		return err == nil && sameAddress(a.target, socket)
+	})
+	if i >= 0 && !strings.Contains(values[i], "://") {
+		values[i] = socket.String()
+	}
+	return i >= 0
+}
+
+func listenerOf(f *os.File) (net.Listener, error) {
+	defer f.Close()
+	if err := checkListening(f); err != nil {
+		return nil, err
+	}
+	return net.FileListener(f)
+}
+
+// sameAddress reports whether the value of a flag names the address of a socket.
+func sameAddress(flag string, addr net.Addr) bool {
+	has, isTCP := addr.(*net.TCPAddr)
+	if !isTCP {
+		named, err := os.Stat(flag)
+		bound, err2 := os.Stat(addr.String())
+		return filepath.Clean(flag) == addr.String() || err == nil && err2 == nil && os.SameFile(named, bound)
+	}
+	want, err := net.ResolveTCPAddr("tcp", flag)
+	if err != nil || want.Port != has.Port {
+		return false
+	}
+	if want.IP == nil || want.IP.IsUnspecified() {
+		return has.IP.IsUnspecified()
+	}
+	return want.IP.Equal(has.IP)
+}
+
+// listen returns the inherited listener of an address, or else opens one.
+func (all inherited) listen(addr string, open func(addr string) (net.Listener, error)) (net.Listener, error) {
+	if ln := all[addr]; ln != nil {
+		return ln, nil
+	}
+	return open(addr)
+}

@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/storage/collection"
+	"lateral/web"
+)
+
+// dashboard returns the service's dashboard, with its keys and its Redis clients.
+func (v *service) dashboard() *web.Dashboard {
+	d := newDashboard(v.node, v.options.Service, v.options.RuntimeDir)
+	look := d.Look
+	d.Look = func(ctx context.Context) web.View {
+		view := look(ctx)
+		for i := range view.Regions {
+			if r := &view.Regions[i]; r.Here {
+				if names := v.databases.Of(r.Region); names != nil {
+					r.Databases = &names
+				}
+			}
+		}
+		return view
+	}
+	d.Browser = &web.Browser{Scan: v.scanRegion, Peek: v.peekElement, Now: node.OfNode(v.node).Now, Contents: contentsOf}
+	d.Clients = v.clientsView
+	return d
+}
+
+func (v *service) scanRegion(region string, from uint64, n int) (keys []string, next uint64) {
+	s, err := v.node.Store(region)
+	if err != nil { // the node is closed
+		return nil, 0
+	}
+	return node.OfStore(s).Scan(s.Now(), from, n)
+}
+
+func (v *service) peekElement(region, key string) (cache.Element, bool) {
+	s, err := v.node.Store(region)
+	if err != nil {
+		return cache.Element{}, false
+	}
+	return node.OfStore(s).Peek(s.Now(), key)
+}
+
+func (v *service) clientsView(most int) (all web.RedisClients) {
+	api := v.resp.Load()
+	if api == nil {
+		return all
+	}
+	clients, total := api.Clients(most)
+	all = web.RedisClients{Served: true, Total: total}
+	for _, c := range clients {
+		all.Clients = append(all.Clients, web.ClientView{ID: c.ID, Addr: c.Addr, Name: c.Name, User: c.User, Library: c.Library,
+			Flags: c.Flags, Command: c.Command, Database: c.Database, Age: c.AgeSeconds, Idle: c.IdleSeconds})
+	}
+	for _, e := range api.SlowCommands(most) {
+		all.Slow = append(all.Slow, web.SlowCommand{ID: e.ID, At: e.At.UTC(), Took: e.Took, Words: e.Words, Addr: e.Addr, Name: e.Name})
+	}
+	return all
+}
+
+// columns are those of each type's table.
+var columns = map[collection.Kind][]string{
+	collection.Hash:      {"Field", "Value"},
+	collection.Set:       {"Member"},
+	collection.SortedSet: {"Member", "Score"},
+	collection.List:      {"Index", "Item"},
+	collection.Stream:    {"ID", "Fields"},
+}
+
+// contentsOf describes a value with its first members; of a stream, with its latest entries.
+func contentsOf(v cache.Value, rows int) web.Contents {
+	kind := collection.KindOf(&v)
+	switch {
+	case v.Form == cache.FormJava:
+		return web.Contents{Type: "java"}
+	case kind == collection.None:
+		return web.Contents{Type: "string"}
+	}
+	out := web.Contents{Type: kind.String()}
+	c, err := collection.Of(v, cache.Stamp{})
+	if err != nil { // valueTree says why
+		return out
+	}
+	out.Members = c.Len()
+	from, to := 0, min(rows, c.Len())
+	if kind == collection.Stream {
+		out.Members = c.Entries()
+		from, to = c.Len()-min(rows, c.Entries()), c.Len()
+	}
+	if rows == 0 {
+		return out
+	}
+	out.Columns = columns[kind]
+	if c.HasLifetimes() {
+		out.Columns = []string{"Field", "Value", "Expires"}
+	}
+	for m := range c.Range(from, to, kind == collection.Stream) {
+		row := rowOf(kind, m, len(out.Rows))
+		if c.HasLifetimes() {
+			row = append(row, expiryText(m.Deadline()))
+		}
+		out.Rows = append(out.Rows, row)
+	}
+	if kind == collection.Hash || kind == collection.Set { // they have no order of their own
+		slices.SortFunc(out.Rows, slices.Compare)
+	}
+	return out
+}
+
+// expiryText describes the deadline of a field, which is 0 if it has none.
+func expiryText(deadline int64) string {
+	if deadline == 0 {
+		return "never"
+	}
+	return time.UnixMilli(deadline).UTC().Format(time.DateTime + " UTC")
+}
+
+func rowOf(kind collection.Kind, m collection.Member, index int) []string {
+	switch kind {
+	case collection.Set:
+		return []string{m.Name}
+	case collection.SortedSet:
+		return []string{m.Name, strconv.FormatFloat(collection.ParseScore(m.Value), 'f', -1, 64)}
+	case collection.List:
+		return []string{strconv.Itoa(index), m.Value}
+	case collection.Stream:
+		const most = 32 // fields
+		id, words := m.Entry()
+		var pairs []string
+		for i := 0; i+1 < min(len(words), 2*most); i += 2 {
+			pairs = append(pairs, fmt.Sprintf("%.200s: %.1000s", words[i], words[i+1]))
+		}
+		if len(words) > 2*most {
+			pairs = append(pairs, "…")
+		}
+		return []string{id.String(), strings.Join(pairs, "\n")}
+	}
+	return []string{m.Name, m.Value}
+}

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+// missing lists the missing links of a group with reason and remedy. up is the
+// number of links of each member.
+func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []web.MissingView {
+	var part []cache.Status
+	for _, n := range nodes {
+		n.Endpoints = slices.DeleteFunc(slices.Clone(n.Endpoints), func(e cache.EndpointStatus) bool { return e.Cluster != g.Cluster || e.Group != g.Group })
+		part = append(part, n)
+	}
+	links := map[string]int{}
+	for i, m := range g.Members {
+		links[inspect.MemberKey(m)] = up[i]
+	}
+	var out []web.MissingView
+	for _, m := range health.Of(part...).Links().Missing {
+		end := func(p cache.Party) linkEnd {
+			i := slices.IndexFunc(g.Members, func(o cache.Member) bool { return inspect.MemberKey(o) == inspect.PartyKey(p) })
+			if i < 0 {
+				return linkEnd{Party: p, processLinked: true}
+			}
+			return linkEnd{Party: p, known: g.Members[i].ID != "", alive: d.answered[g.Members[i].ID], links: links[inspect.PartyKey(p)]}
+		}
+		out = append(out, web.MissingView{From: health.PartyName(m.From), To: health.PartyName(m.To), Reason: m.Reason, Remedy: remedy(end(m.From), end(m.To), refusedPeers(part))})
+	}
+	return out
+}
+
+// A linkEnd is an end of a missing link.
+type linkEnd struct {
+	cache.Party
+	known         bool // it was linked at some time
+	alive         bool // it answered a request for its status
+	processLinked bool // another endpoint of its process is linked; this one was not discovered
+	links         int  // number of its links
+}
+
+func (e linkEnd) host() string { return cmp.Or(e.Host, e.Addr) }
+
+// refusedPeers lists the unauthenticated peers that services of this host
+// refused.
+func refusedPeers(nodes []cache.Status) (all []cache.Stranger) {
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			all = append(all, e.Security.Strangers...)
+		}
+	}
+	return all
+}
+
+// remedy says what to do about a missing link. It depends on what is known of
+// both ends, and not on the text of the reason.
+func remedy(a, b linkEnd, refused []cache.Stranger) string {
+	for _, e := range []linkEnd{a, b} {
+		ip, _, _ := net.SplitHostPort(e.Addr)
+		for _, s := range refused {
+			if at, _, err := net.SplitHostPort(s.Addr); ip != "" && (s.Addr == ip || err == nil && at == ip) {
+				return fmt.Sprintf("%s was refused here: %s. Give both hosts the same file with ClusterSecretFile; lateral doctor compares fingerprints", e.host(), s.Why)
+			}
+		}
+	}
+	for _, e := range []linkEnd{a, b} {
+		if e.processLinked {
+			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyName(e.Party), e.host())
+		}
+		if !e.known && !e.alive {
+			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyName(e.Party)))
+		}
+	}
+	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
+	switch {
+	case lonely(a) && lonely(b):
+		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", health.PartyName(a.Party), health.PartyName(b.Party))
+	case lonely(a):
+		return restartRemedy(a)
+	case lonely(b):
+		return restartRemedy(b)
+	}
+	to := b
+	if b.alive && !a.alive {
+		to = a
+	}
+	return fmt.Sprintf("both run, so check the network between %s and %s: is TCP %s allowed? On each: lateral doctor", a.host(), b.host(), cmp.Or(to.Addr, "of the listener"))
+}
+
+func restartRemedy(e linkEnd) string {
+	return fmt.Sprintf("no peer is linked with %s/%s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
+		"if not, %s. It reconnects automatically", e.host(), e.Service, e.host(), inspect.StartAdvice(e.Service))
+}
+
+// linkReports are what both ends report about each link, by the ids of sender
+// and receiver.
+type linkReports struct {
+	sent     map[[2]string]cache.LinkStatus // by the status of the sender
+	received map[[2]string]cache.LinkStatus // by the status of the receiver
+	answered map[string]bool                // by the id of the endpoint: its service answered
+}
+
+func newLinkReports(nodes []cache.Status) linkReports {
+	d := linkReports{map[[2]string]cache.LinkStatus{}, map[[2]string]cache.LinkStatus{}, map[string]bool{}}
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			d.answered[e.ID] = true
+			for _, l := range e.Links {
+				d.sent[[2]string{e.ID, l.PeerID}], d.received[[2]string{l.PeerID, e.ID}] = l, l
+			}
+		}
+	}
+	return d
+}
+
+// grid is the matrix of a group. It also returns the number of links of each
+// member.
+func (d linkReports) grid(g inspect.Group) (web.Grid, []int) {
+	out := web.Grid{Cluster: g.Cluster, Group: g.Group, Expected: g.Expected, Present: g.Present, Members: []web.GridMember{}}
+	up := make([]int, len(g.Members))
+	for i, m := range g.Members {
+		row := make([]web.Cell, len(g.Members))
+		gm := web.GridMember{Name: memberName(m), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: d.answered[m.ID] && m.ID != ""}
+		for j, o := range g.Members {
+			row[j] = d.cell(g, m, o, i == j)
+			switch row[j].State {
+			case web.CellUp:
+				up[i]++
+				gm.Want++
+			case web.CellMissing:
+				gm.Want++
+			}
+		}
+		gm.Up = up[i]
+		out.Members = append(out.Members, gm)
+		if len(g.Members) <= web.MaxGrid {
+			out.Rows = append(out.Rows, row)
+		}
+	}
+	return out, up
+}
+
+func (d linkReports) cell(g inspect.Group, from, to cache.Member, self bool) web.Cell {
+	switch {
+	case self:
+		return web.Cell{State: web.CellSelf}
+	case g.Missing[[2]string{inspect.MemberKey(from), inspect.MemberKey(to)}]:
+		return web.Cell{State: web.CellMissing}
+	case !from.Receive && !to.Receive && from.ID != "" && to.ID != "":
+		return web.Cell{State: web.CellNone}
+	}
+	c := web.Cell{State: web.CellUp, Protocol: "mesh"}
+	way := [2]string{from.ID, to.ID}
+	if l, ok := d.sent[way]; ok {
+		c.Protocol, c.Lag, c.Changes = l.Protocol, &l.Lag.Millis, l.Lag.Changes
+	} else if l, ok := d.received[way]; ok && l.Behind.Heard >= 0 {
+		c.Protocol, c.Lag, c.Most = l.Protocol, &l.Behind.Heard, true
+	}
+	return c
+}
+
+// memberName names a member where its address and process are shown beside the
+// name.
+func memberName(m cache.Member) string { return health.PartyName(memberParty(m)) }
+
+func memberParty(m cache.Member) cache.Party {
+	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}
+}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package databases decides which region each Redis database is, and connects a Redis server with
+// the node that has them. The service and the cluster of the tests share it.
+package databases
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/node"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/regions/exact"
+	"lateral/internal/transfer/backup"
+)
+
+const defaultDatabases = 16 // as in Redis
+
+// A Plan says which region each RESP database and key prefix is.
+type Plan struct {
+	Mapped   keyspace.Map
+	OnDemand map[int]string
+
+	backed bool // a remote tier may have keys of a database that no host has opened
+}
+
+// NewPlan gives each database that neither the flag nor the ccf
+// maps a region of its own, and adds the settings of those regions to c. It must run before
+// the node opens, as a peer may name such a region at once.
+func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
+	if text := cmp.Or(flag, respMap(c)); text != "" {
+		d.Mapped, err = keyspace.ParseMap(text)
+		if err != nil {
+			return d, err
+		}
+	}
+	var regions []string
+	for _, m := range d.Mapped {
+		c.Databases = append(c.Databases, databaseOf(c, m, flag))
+		regions = append(regions, m.Region)
+		unbound(c, m.Region)
+	}
+	d.OnDemand = map[int]string{}
+	settings := c.DatabaseRegion(regions...)
+	d.backed = slices.ContainsFunc(settings.Auxiliaries, func(name string) bool {
+		a, _ := c.Auxiliary(name)
+		return a.Remote != nil && a.Remote.Backing
+	})
+	count, _ := strconv.Atoi(c.Directives["databases"].Value)
+	for index := range max(count, defaultDatabases) { // fewer would hide keys that another host has written
+		if slices.ContainsFunc(d.Mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
+			continue
+		}
+		settings.Name = ccf.DatabasePrefix + strconv.Itoa(index)
+		c.Databases = append(c.Databases, ccf.Database{Name: strconv.Itoa(index), Region: settings.Name})
+		if _, declared := c.Region(settings.Name); !declared {
+			if index > 0 {
+				c.OnDemand, d.OnDemand[index] = append(c.OnDemand, settings), settings.Name
+				continue
+			}
+			c.Regions = append(c.Regions, settings) // every client starts in database 0
+		}
+		d.Mapped = append(d.Mapped, keyspace.Mapping{Database: index, Region: settings.Name})
+	}
+	c.Findings = append(c.Findings, c.DatabaseFindings()...) // the node logs them
+	return d, nil
+}
+
+// databaseOf returns an entry of the map with its origin.
+func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
+	d := ccf.Database{Name: strconv.Itoa(m.Database), Region: m.Region, Where: "--resp-map"}
+	if m.Prefix != "" {
+		d.Name = m.Prefix + "*"
+	}
+	if flag == "" {
+		d.Where = "RespMap at " + c.Position(m.Region, "RespMap").String()
+	}
+	return d
+}
+
+// respMap joins the RespMap attributes of the regions.
+func respMap(c *ccf.Config) string {
+	var parts []string
+	for _, r := range c.Regions {
+		for from := range strings.SplitSeq(r.RespMap, ",") {
+			from = strings.TrimSpace(from)
+			if from != "" {
+				parts = append(parts, from+"="+r.Name)
+			}
+		}
+	}
+	return strings.Join(parts, ",")
+}
+
+// Of returns the numbers of the databases and the prefixes that are Mapped to a region.
+func (d Plan) Of(region string) (names []string) {
+	for _, m := range d.Mapped {
+		switch {
+		case m.Region != region:
+		case m.Prefix != "":
+			names = append(names, m.Prefix+"*")
+		default:
+			names = append(names, strconv.Itoa(m.Database))
+		}
+	}
+	for index, name := range d.OnDemand {
+		if name == region {
+			names = append(names, strconv.Itoa(index))
+		}
+	}
+	return names
+}
+
+// ServerConfig connects a Redis server with the databases of a node. The caller adds Open and
+// Memory, by which it may measure the accesses.
+func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
+	inner := node.OfNode(n)
+	region := func(name string) *node.Region {
+		s, _ := n.Store(name) // the server has opened it
+		return node.OfStore(s)
+	}
+	return resp.Config{
+		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return d.backed || n.HasRegion(name) },
+		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
+		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(), Eviction: inner.Eviction,
+		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()),
+
+		Exact:        func(name string) *exact.Region { return region(name).Exact() },
+		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
+		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
+		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
+		Backing: func(name string) keyspace.Backing {
+			if t := region(name).Backing(); t != nil {
+				return t
+			}
+			return nil
+		},
+		Image: func(ctx context.Context, name string) (backup.Image, string, error) {
+			return region(name).NewImage(ctx)
+		},
+	}
+}
+
+// unbound takes the default of MaxObjects from a region that a flag maps.
+func unbound(c *ccf.Config, region string) {
+	if c.Position(region, "MaxObjects") != (ccf.Pos{}) {
+		return
+	}
+	settings, _ := c.Region(region)
+	settings.MaxObjects = -1
+	if i := slices.IndexFunc(c.Regions, func(r ccf.Region) bool { return r.Name == region }); i >= 0 {
+		c.Regions[i] = settings
+		return
+	}
+	c.OnDemand = append(c.OnDemand, settings)
+}

@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/app/redisconf"
+)
+
+// directives returns what flags and files have set, by Redis's names.
+func (o *Options) directives(p *Plan) map[string]cache.Setting {
+	all := o.redis.Directives()
+	for _, f := range []struct {
+		name, flag string
+		value      any
+	}{
+		{"maxclients", "resp-max-clients", o.RespMaxClients},
+		{"timeout", "resp-idle", int(o.RespIdle.Seconds())},
+		{"notify-keyspace-events", "resp-notify", o.RespNotify},
+		{"requirepass", "resp-password-file", redisconf.Redacted},
+		{"loglevel", "log-level", o.LogLevel},
+		{"appendonly", "persist", "yes"},
+		{"dir", "state-dir", o.StateDir},
+		{"maxmemory", "maxmemory", p.MaxMemory},
+	} {
+		if origin := o.Origins[f.flag]; origin != "" {
+			all[f.name] = cache.Setting{Value: fmt.Sprint(f.value), Where: origin}
+		}
+	}
+	fallback := func(name, value, where string) {
+		all[name] = cmp.Or(all[name], cache.Setting{Value: value, Where: where})
+	}
+	if p.Config.MaxMemory != nil {
+		fallback("maxmemory", fmt.Sprint(p.MaxMemory), p.MemorySource)
+	}
+	fallback("maxmemory", fmt.Sprint(p.MaxMemory), byDefault)
+	if o.redis.Has("databases") {
+		all["databases"] = cache.Setting{Value: fmt.Sprint(o.redis.Databases), Where: all["databases"].Where}
+	}
+	fallback("protected-mode", "yes", byDefault)
+	if node.Persists(p.Config) {
+		fallback("appendonly", "yes", byDefault)
+	}
+	for _, address := range o.Resp {
+		if host, port, err := net.SplitHostPort(address); err == nil {
+			fallback("bind", cmp.Or(host, "*"), cmp.Or(o.Origins["resp"], byDefault))
+			fallback("port", port, cmp.Or(o.Origins["resp"], byDefault))
+		}
+	}
+	return all
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral"
+	"lateral/ccf"
+	"lateral/internal/app/node"
+	"lateral/internal/app/service/databases"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/ops/health"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/storage/persist"
+	"lateral/internal/transfer/backup"
+)
+
+// DataFiles returns the snapshots and logs in a node's data directory, or in one that was set aside.
+func DataFiles(dir string) (names []string) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if persist.IsDataFile(e.Name()) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// FilesDir returns where a service with these options keeps its data.
+func (o *Options) FilesDir() (string, error) {
+	dir, err := o.dirForData()
+	return node.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
+}
+
+// An Export turns the Redis databases of a data directory into an RDB file. A standalone node reads a copy of
+// the files for that, because a start changes them.
+type Export struct {
+	Dir     string
+	TempDir string
+	Regions []ccf.Region // their RespMap applies
+}
+
+// WriteRDB writes the file. The notes of the summary say what it lacks.
+func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summary, err error) {
+	state, err := os.MkdirTemp(x.TempDir, "lateral-export")
+	if err != nil {
+		return summary, err
+	}
+	defer os.RemoveAll(state)
+	if err := x.copyFiles(node.DataDir(state, DefaultName)); err != nil {
+		return summary, err
+	}
+	config, plan, err := x.settings()
+	if err != nil {
+		return summary, err
+	}
+	n, err := lateral.Open(ctx, lateral.Config{CCF: config, StateDir: state, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return summary, err
+	}
+	defer n.Close()
+	summary, err = writeDatabases(ctx, n, plan, to)
+	for _, r := range x.Regions {
+		if r.Mode == ccf.ModeExact {
+			summary.Notes = append(summary.Notes, "region "+r.Name+" is left out, because it is exact")
+		}
+	}
+	files := n.Status().Persistence
+	for _, warning := range files.Warnings {
+		if files.Causes[warning].Code == health.Unrestored {
+			summary.Notes = append(summary.Notes, "in a temporary copy of "+x.Dir+": "+warning)
+		}
+	}
+	return summary, err
+}
+
+func (x Export) copyFiles(dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	for _, name := range DataFiles(x.Dir) {
+		if err := copyFile(filepath.Join(dir, name), filepath.Join(x.Dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyFile(to, from string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	return errors.Join(err, target.Close())
+}
+
+func (x Export) settings() (*ccf.Config, databases.Plan, error) {
+	keys := map[string]string{
+		invitation.Endpoint + "Standalone":        "true",
+		"jcs.default.cacheattributes.MaxObjects":  strconv.Itoa(math.MaxInt32),
+		"jcs.default.cacheattributes.PersistWait": "0s",
+	}
+	for _, r := range x.Regions {
+		if r.RespMap != "" {
+			keys["jcs.region."+r.Name+".cacheattributes.Mode"] = ccf.ModeOrdered
+			keys["jcs.region."+r.Name+".cacheattributes.RespMap"] = r.RespMap
+		}
+	}
+	config, err := ccf.Options{Overrides: keys}.Parse(builtIn)
+	if err != nil {
+		return nil, databases.Plan{}, err
+	}
+	plan, err := databases.NewPlan(config, "")
+	return config, plan, err
+}
+
+func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, to io.Writer) (summary backup.Summary, err error) {
+	patient, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	if err := n.WaitReady(patient); err != nil {
+		return summary, err
+	}
+	c := plan.ServerConfig(n)
+	c.Logger = slog.New(slog.DiscardHandler)
+	c.Open = func(name string) (keyspace.Store, error) {
+		store, err := n.Store(name)
+		if err != nil {
+			return nil, err
+		}
+		return store.Unencoded(), nil
+	}
+	server, err := resp.New(c)
+	if err != nil {
+		return summary, err
+	}
+	snapshot, err := server.Snapshot(ctx)
+	if err != nil {
+		return summary, err
+	}
+	defer snapshot.Close()
+	summary, err = snapshot.Plan(ctx, backup.Options{})
+	if err != nil {
+		return summary, err
+	}
+	for _, r := range n.Status().Regions {
+		mapped := slices.ContainsFunc(plan.Mapped, func(m keyspace.Mapping) bool { return m.Region == r.Region })
+		if r.Elements > 0 && !mapped && !strings.HasPrefix(r.Region, ccf.DatabasePrefix) {
+			summary.Notes = append(summary.Notes, "region "+r.Region+" is left out, because no RespMap makes it a Redis database")
+		}
+	}
+	return summary, snapshot.Write(ctx, to, backup.Options{}, summary)
+}

@@ -1,0 +1,265 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/node"
+	"lateral/internal/app/redisconf"
+	"lateral/internal/base/textfmt"
+)
+
+// habitOptions are the flags of redis-server, and two settings of the cluster. They are read as the lines of a redis.conf are.
+type habitOptions struct {
+	Port            string   `placeholder:"N" help:"Port for Redis clients; default 6379, and 0 is no TCP."`
+	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1, or all with --requirepass or --protected-mode no. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Other hosts need a password."`
+	RequirePass     string   `name:"requirepass" placeholder:"PASSWORD" help:"Password of Redis clients. Other users can see arguments, so prefer --resp-password-file or the variable."`
+	DataDir         string   `name:"dir" placeholder:"DIR" help:"The same as --state-dir."`
+	UnixSocket      string   `name:"unixsocket" placeholder:"FILE" help:"Serve Redis clients at a unix socket; with --port at both."`
+	UnixSocketPerm  string   `name:"unixsocketperm" placeholder:"MODE" help:"Octal mode of that socket and those of --resp; default 600."`
+	UnixSocketGroup string   `name:"unixsocketgroup" placeholder:"GROUP" help:"Their group, one that this user is in."`
+	BackupEvery     string   `placeholder:"TIME" help:"Make regular backups, and keep the last 7: 6h, or 1d,keep=30; default off."`
+	KeepFlushed     string   `placeholder:"TIME" help:"For how long lateral restore can undo a flush: 24h, 24h,max=2gb or off; default 6h."`
+	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --appendonly yes."`
+}
+
+// habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
+type habits struct {
+	redis          *redisconf.Settings
+	findings       []ccf.Finding
+	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
+	respAddresses  []address           // those of Resp, unless that has the default
+	httpAddresses  []address           // those of HTTP
+	searched       []string            // the configuration directories
+	foundRedisFile bool                // in one of them
+	redisData      string              // the file that this start loads, or ""
+	activated      []net.Addr          // the sockets of systemd
+}
+
+// origin returns the flag or the variable that has set an option.
+func (o *Options) origin(flag string) string { return cmp.Or(o.Origins[flag], "--"+flag) }
+
+// applyHabits turns the flags and files of a Redis server into those of Lateral.
+func (o *Options) applyHabits() error {
+	if o.File != "" {
+		o.Config, o.File = append([]string{o.File}, o.Config...), ""
+	}
+	if err := o.takeRedisFiles(); err != nil {
+		return err
+	}
+	o.findRedisFile()
+	lines, err := o.redisLines()
+	if err != nil {
+		return err
+	}
+	o.redis, err = redisconf.Load(o.RedisFiles, lines)
+	if err != nil {
+		return err
+	}
+	o.findings = slices.Clone(o.redis.Findings)
+	o.applyLimits()
+	if err := o.applyStorage(); err != nil {
+		return err
+	}
+	return o.applyListeners()
+}
+
+// takeRedisFiles moves each redis.conf from Config to RedisFiles.
+func (o *Options) takeRedisFiles() error {
+	var others []string
+	for _, path := range o.Config {
+		ofRedis, err := redisconf.Recognize(path)
+		switch {
+		case err != nil:
+			return err
+		case ofRedis:
+			o.RedisFiles = append(slices.Clip(o.RedisFiles), path)
+		default:
+			others = append(others, path)
+		}
+	}
+	o.Config = others
+	return nil
+}
+
+func (o *Options) redisLines() (lines []redisconf.Line, err error) {
+	for _, text := range o.RedisLine {
+		l, err := redisconf.ParseLine(ccf.Pos{}, text)
+		if err != nil {
+			p := console.ProblemOf(err)
+			return nil, &console.Problem{Saw: o.origin("redis-line") + ": " + p.Saw, Do: p.Do}
+		}
+		l.Pos.File = o.origin(l.Name)
+		lines = append(lines, l)
+	}
+	add := func(name, value string) {
+		if value != "" {
+			lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(name)}, Name: name, Args: []string{value}})
+		}
+	}
+	add("port", o.Port)
+	add("bind", strings.ReplaceAll(strings.Join(o.Bind, " "), ",", " "))
+	add("requirepass", o.RequirePass)
+	add("dir", o.DataDir)
+	add("backup-every", o.BackupEvery)
+	add("keep-flushed", o.KeepFlushed)
+	add("unixsocket", o.UnixSocket)
+	add("unixsocketperm", o.UnixSocketPerm)
+	add("unixsocketgroup", o.UnixSocketGroup)
+	return lines, nil
+}
+
+// yields reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
+func (o *Options) yields(flag, directive string) bool {
+	return o.redis.Has(directive) && o.Origins[flag] == ""
+}
+
+func (o *Options) applyLimits() {
+	s := o.redis
+	if s.Has("maxmemory") && o.MaxMemory == "" {
+		o.MaxMemory = strconv.FormatInt(s.MaxMemory, 10)
+	}
+	if o.yields("resp-max-clients", "maxclients") {
+		o.RespMaxClients = s.MaxClients
+	}
+	if o.yields("resp-idle", "timeout") {
+		o.RespIdle = s.IdleTimeout
+	}
+	if o.yields("log-level", "loglevel") {
+		o.LogLevel = s.LogLevel
+	}
+	if o.yields("log", "log-format") {
+		o.Log = s.LogFormat
+	}
+	o.RespNotify = cmp.Or(o.RespNotify, s.Notify)
+}
+
+const persistKey = "jcs.default.cacheattributes.Persist"
+
+func (o *Options) applyStorage() error {
+	s := o.redis
+	o.Persist = o.Persist || s.Persist
+	if s.Volatile && !o.Persist {
+		define := map[string]string{persistKey: "false"}
+		maps.Copy(define, o.Define)
+		o.Define = define
+	}
+	switch {
+	case s.Dir == "":
+	case o.StateDir != "":
+		if s.HasFlag("dir") && filepath.Clean(s.Dir) != filepath.Clean(o.StateDir) {
+			return &console.Problem{Saw: "--dir and --state-dir name different directories", Why: "they are one setting", Do: "give one of them"}
+		}
+	case o.keepsStateDir():
+		o.note(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
+	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
+		o.StateDir = s.Dir
+	default: // the directory of a packaged Redis belongs to its user
+		o.note(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
+	}
+	if s.Has("dir") || len(o.RedisFiles) > 0 {
+		o.findRedisData()
+	}
+	return nil
+}
+
+func (o *Options) hasDataIn(dir string) bool {
+	return exists(node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// mayCreateIn reports whether this user may make files in a directory, after making it if it is missing.
+func mayCreateIn(dir string) bool {
+	for !exists(dir) && filepath.Dir(dir) != dir {
+		dir = filepath.Dir(dir)
+	}
+	return writable(dir)
+}
+
+// note adds a finding about a directive.
+func (o *Options) note(severity ccf.Severity, directive, saw, do string) {
+	o.findings = append(o.findings, o.redis.Finding(severity, directive, saw, "", do))
+}
+
+// place names the flag or the line of a directive.
+func (o *Options) place(directive string) string {
+	if o.redis.HasFlag(directive) {
+		return o.redis.Where(directive).File
+	}
+	return o.redis.Where(directive).String() + ": " + directive
+}
+
+// refuse returns an error about a directive.
+func (o *Options) refuse(directive, saw, why, do string) error {
+	return ccf.Errors{o.redis.Finding(ccf.Error, directive, saw, why, do)}
+}
+
+// logHabits applies what a redis.conf says about the log, and logs the findings about it. The node would
+// show them as warnings for as long as it runs.
+func (v *service) logHabits() error {
+	if err := v.setLevel(); err != nil {
+		return err
+	}
+	o := v.options
+	v.log = newLog(o.Log, v.logQueue, &v.level)
+	if o.Log != "json" && VocabularyOf(v.config) == textfmt.Redis { // programs match the fields of JSON
+		v.log = slog.New(translator{v.log.Handler()})
+	}
+	if o.redis.HidesUserData {
+		v.log = slog.New(redactor{v.log.Handler()})
+	}
+	v.logStart()
+	v.config.Findings = newFindings(o.findings, v.config.Findings)
+	for _, f := range o.findings {
+		level := slog.LevelWarn
+		if f.Severity == ccf.Note {
+			level = slog.LevelInfo
+		}
+		v.log.Log(context.Background(), level, f.String())
+	}
+	return nil
+}
+
+// finishHabits adds the findings about flags and redis.conf to those of the ccf files.
+func (o *Options) finishHabits(p *Plan) error {
+	o.noteIgnoredFiles(p)
+	err := o.checkBesideCCF(p)
+	refusals, _ := errors.AsType[ccf.Errors](err)
+	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)
+	return err
+}
+
+func (o *Options) checkBesideCCF(p *Plan) error {
+	for _, path := range p.Files {
+		ofRedis, err := redisconf.Recognize(path)
+		if err != nil {
+			return err
+		}
+		if ofRedis {
+			return &console.Problem{Saw: path + " is a redis.conf", Why: "among the *.ccf of a directory its lines would be skipped",
+				Do: "rename it, and name it with --config"}
+		}
+	}
+	inClear := func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone && !a.Lateral.Secured() }
+	if directive := o.redis.EncryptsPeers(); directive != "" && slices.ContainsFunc(p.Config.Auxiliaries, inClear) {
+		return o.refuse(directive, "the links between hosts are not encrypted", "the cluster has no secret", "make one with lateral invite or lateral keygen")
+	}
+	return nil
+}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/redisconf"
+)
+
+// applyListeners leaves every listener in Resp or HTTP, as HOST:PORT or as a path.
+func (o *Options) applyListeners() error {
+	named, err := parseAddresses("--resp", o.Resp)
+	if err != nil {
+		return err
+	}
+	if err := o.choosePassword(named); err != nil {
+		return err
+	}
+	others, err := o.redisAddresses(named)
+	if err != nil {
+		return err
+	}
+	if o.redis.TLS.Port != 0 {
+		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
+	}
+	o.NoDefaultPort = o.NoDefaultPort || len(o.RedisFiles) > 0 || o.redis.Has("port") || o.redis.Has("bind")
+	o.respAddresses = o.settle(append(named, others...), o.HasPassword() || o.redis.Unprotected)
+	o.noteExposure()
+	o.Resp = targets(o.respAddresses)
+
+	o.httpAddresses, err = parseAddresses("--http", o.HTTP)
+	o.httpAddresses = o.settle(o.httpAddresses, o.HTTPTokenFile+o.HTTPReadTokenFile != "")
+	o.HTTP = targets(o.httpAddresses)
+	return err
+}
+
+// HasPassword reports whether Redis clients must authenticate. It is valid after Resolve.
+func (o *Options) HasPassword() bool {
+	return o.password != nil || o.closesDefault() || o.RespPasswordFile+o.RespReadPasswordFile != ""
+}
+
+// choosePassword takes the password of a flag or a URL, else that of a redis.conf.
+func (o *Options) choosePassword(named []address) error {
+	s := o.redis
+	o.password = s.Password
+	origin := ""
+	if s.HasFlag("requirepass") || s.HasFlag("user") {
+		origin = o.origin("requirepass")
+	}
+	for _, a := range named {
+		if a.password == nil {
+			continue
+		}
+		if origin != "" && o.password != nil && *o.password != *a.password {
+			return twoPasswords(origin, o.origin("resp"))
+		}
+		o.password, origin = a.password, o.origin("resp")
+	}
+	switch {
+	case o.password == nil:
+	case o.RespPasswordFile != "" && origin != "":
+		return twoPasswords(origin, o.origin("resp-password-file"))
+	case o.RespPasswordFile != "":
+		o.password = nil
+		o.findings = append(o.findings, ccf.Finding{File: o.origin("resp-password-file"), Severity: ccf.Note,
+			Saw: "it takes the place of the password in Redis's files"})
+	case strings.HasPrefix(origin, "--"):
+		o.findings = append(o.findings, ccf.Finding{File: origin, Severity: ccf.Warning,
+			Saw: "other users of this host can see the password among the arguments", Do: "use --resp-password-file or LATERAL_REQUIREPASS"})
+	case origin == "" && s.Has("requirepass") && readableByAll(s.Where("requirepass").File):
+		o.note(ccf.Warning, "requirepass", "every user of this host can read this file", "chmod o-r "+s.Where("requirepass").File)
+	}
+	return nil
+}
+
+func twoPasswords(one, other string) error {
+	return &console.Problem{Saw: one + " and " + other + " both set the password", Do: "give one of them", Err: errListener}
+}
+
+// redisAddresses returns the listeners of port, tls-port, bind and unixsocket. Those of a file give way to --resp.
+func (o *Options) redisAddresses(named []address) (list []address, err error) {
+	s := o.redis
+	if s.UnixSocket != "" {
+		list = append(list, socketAddress(o.place("unixsocket"), s.UnixSocket))
+	}
+	hasTCP := slices.ContainsFunc(named, func(a address) bool { return !a.isSocket() && !o.isActivated(a.target) })
+	portFlag := s.HasFlag("port") || s.HasFlag("tls-port")
+	switch {
+	case hasTCP && s.HasFlag("port") && s.Port+s.TLS.Port == 0:
+		return nil, o.refuse("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
+	case hasTCP && s.HasFlag("bind") && !portFlag:
+		return nil, o.refuse("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
+	case hasTCP && !portFlag:
+		return list, nil
+	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind") && !(o.bindsAll() && o.hasDefaultPort(named)):
+		return list, nil
+	}
+	if s.TLS.Port != 0 && s.TLS.Port == s.Port {
+		return nil, o.refuse("tls-port", "port is the same", "", "set port to 0 for TLS alone")
+	}
+	hosts := s.Bind
+	if !s.Has("bind") {
+		hosts = []redisconf.Address{{Host: loopback}}
+	}
+	if o.bindsAll() {
+		hosts = []redisconf.Address{{Host: "0.0.0.0"}, {Host: "::", Optional: true}}
+	}
+	plain := tlsIfCertificate
+	if s.TLS.Port != 0 {
+		plain = tlsNever
+	}
+	tcp := append(o.bound(hosts, s.Port, plain), o.bound(hosts, s.TLS.Port, tlsAlways)...)
+	if len(tcp) == 0 && len(hosts) > 0 && s.Port+s.TLS.Port != 0 {
+		return nil, o.refuse("bind", "this host has none of these addresses", "", "choose one that ip address shows")
+	}
+	return append(tcp, list...), nil
+}
+
+// bound returns the listeners of one port.
+func (o *Options) bound(hosts []redisconf.Address, port int, use tlsUse) (list []address) {
+	if port == 0 {
+		return nil
+	}
+	origin := "--port"
+	if o.redis.Has("bind") {
+		origin = o.place("bind")
+	}
+	for _, h := range hosts {
+		if h.Optional && probe(h.Host) != nil {
+			continue
+		}
+		target := net.JoinHostPort(h.Host, strconv.Itoa(port))
+		list = append(list, address{origin: origin, target: target, network: networkOf(h.Host), tls: use, ofBind: true})
+	}
+	return list
+}
+
+// bindsAll reports whether Redis would serve other hosts with these lines, which have no bind. A password from Lateral's own
+// flags and variables opens nothing, and neither does one in a file that was only found.
+func (o *Options) bindsAll() bool {
+	s := o.redis
+	if s.Has("bind") || len(o.activated) > 0 {
+		return false
+	}
+	ofRedis := func(directive string) bool {
+		return s.Has(directive) && (s.Where(directive).File == "--"+directive || (!s.HasFlag(directive) && !o.foundRedisFile))
+	}
+	return s.Unprotected || (o.HasPassword() && slices.ContainsFunc([]string{"requirepass", "user", "aclfile"}, ofRedis))
+}
+
+func (o *Options) hasDefaultPort(named []address) bool {
+	isServer := o.Service == "" || len(o.Config) == 0
+	return isServer && len(named) == 0 && o.redis.UnixSocket == "" && !o.NoDefaultPort
+}
+
+// noteExposure says what other hosts get at a port without a password.
+func (o *Options) noteExposure() {
+	exposed := slices.ContainsFunc(o.respAddresses, func(a address) bool { return !localOnly(a.target) })
+	const do = "set a password with requirepass, or for all hosts with lateral config set requirepass"
+	switch {
+	case !exposed && o.foundRedisFile && o.HasPassword() && !o.redis.Has("bind"):
+		o.findings = append(o.findings, ccf.Finding{File: o.RedisFiles[0], Severity: ccf.Note,
+			Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
+	case !exposed, o.HasPassword():
+	case o.redis.Unprotected:
+		o.note(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
+	case o.redis.Has("bind"):
+		o.note(ccf.Warning, "bind", "unless the cluster has a password, clients on other hosts are refused, as in Redis's protected mode", do)
+	}
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/web"
+)
+
+// readJava describes a value that Java has serialized.
+func readJava(v cache.Value) web.Reading {
+	text, ok := jcs.Text(v)
+	return web.Reading{Type: jcs.TypeOf(v), Text: text, OK: ok}
+}
+
+// listenHTTP opens the TCP listeners of the HTTP API.
+func (o *Options) listenHTTP(from inherited) (*listeners, error) {
+	e, err := o.httpListeners().open()
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range e.addresses {
+		ln, err := from.listen(a.target, func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) })
+		if err != nil {
+			e.close()
+			return nil, listenProblem(a, err, "the HTTP API would be unreachable", "--http")
+		}
+		e.lns = append(e.lns, ln)
+	}
+	return e, nil
+}
+
+// activatedHTTP controls the HTTP listeners that systemd has passed. They stop before the node does,
+// so that new connections wait for the next process and are not answered with an error.
+type activatedHTTP struct {
+	ctx    context.Context
+	stop   context.CancelFunc
+	served sync.WaitGroup
+}
+
+func (v *service) newActivatedHTTP(ctx context.Context) *activatedHTTP {
+	a := &activatedHTTP{}
+	a.ctx, a.stop = context.WithCancel(ctx)
+	for _, addr := range v.options.HTTP {
+		if v.inherited[addr] != nil {
+			a.served.Add(1)
+		}
+	}
+	return a
+}
+
+// serveHTTP serves the HTTP API on the sockets and by TCP until ctx ends.
+func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activatedHTTP) error {
+	f := v.api()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return f.Serve(ctx, lns.all, v.log) })
+	g.Go(func() error { return f.ServeView(ctx, lns.view, v.log) })
+	e := v.http
+	e.watchFiles(ctx, g, v.log)
+	for i, ln := range e.lns {
+		in := web.Entrance{Door: e.auth}
+		if e.encrypts(e.addresses[i]) {
+			in.TLS = e.cert.Config("http/1.1")
+		}
+		v.log.Info("serving HTTP", "addr", ln.Addr().String(), "tls", in.TLS != nil, "token", e.auth != nil)
+		e.warnPlaintext(v.log, "--http", e.addresses[i])
+		g.Go(func() error {
+			if v.inherited[v.options.HTTP[i]] == nil {
+				return f.ServeTCP(ctx, ln, in, v.log)
+			}
+			defer activated.served.Done()
+			return f.ServeTCP(activated.ctx, ln, in, v.log)
+		})
+	}
+	context.AfterFunc(ctx, activated.stop) // another listener has failed
+	return g.Wait()
+}
+
+// api is the HTTP API of the service.
+func (v *service) api() *web.Front {
+	return &web.Front{Do: v.recordHTTP(v.calls.Do("http", v.node.Do)), Status: v.node.Status, Attributes: v.node.Attributes, Verify: v.node.Verify,
+		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.reasons, Probe: func() { v.probe() }, Members: v.node, Hosts: v.node, Recover: v.node.Recover, Acknowledge: v.node.Acknowledge, Level: loggedLevel{&v.level, v.log},
+		Dashboard: v.dashboard()}
+}

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"lateral/internal/app/console"
+	"lateral/internal/app/node"
+	"lateral/internal/cluster/invitation"
+)
+
+// StoredKeys counts the keys of the Redis databases in a data directory. Unreadable files count as empty.
+func StoredKeys(ctx context.Context, dir string) int {
+	if len(DataFiles(dir)) == 0 {
+		return 0
+	}
+	summary, _ := Export{Dir: dir}.WriteRDB(ctx, io.Discard)
+	return summary.Keys
+}
+
+// CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
+// answering are the addresses that have answered, and force names the flag that overrides the refusal.
+func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
+	state := "does not answer, and may be empty"
+	if len(answering) > 0 {
+		switch theirs := v.Keys(ctx, answering); {
+		case theirs > 0:
+			return nil
+		case theirs == 0:
+			state = "is empty"
+		default:
+			state = "does not say how many it has"
+		}
+	}
+	keys := ownKeys()
+	if keys == 0 {
+		return nil
+	}
+	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
+		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
+		Do:  "to keep the keys, run lateral invite here, and paste that line on the other host; to set them aside, add " + force}
+}
+
+// checkJoin is CheckJoin for the flag --join.
+func (v *service) checkJoin(ctx context.Context, stateDir string) error {
+	o := v.options
+	dir := node.DataDir(stateDir, o.Service)
+	if o.Join == "" || o.JoinForce || !node.JoinsAnew(v.config, dir) {
+		return nil
+	}
+	invited, err := invitation.Read(o.Join)
+	if err != nil {
+		return err
+	}
+	answering, _ := invited.Reach(ctx)
+	return CheckJoin(ctx, invited, answering, func() int { return StoredKeys(ctx, dir) }, "--join-force")
+}

@@ -1,0 +1,287 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/internal/app/console"
+	"lateral/internal/app/redisconf"
+	"lateral/internal/redis/resp"
+	"lateral/secret"
+)
+
+// listenerOptions are the options of one API.
+type listenerOptions struct {
+	flag       string // --resp or --http
+	credential string // password or token
+	addresses  []address
+	password   *redisconf.Password // takes the place of the file all
+	byRule     bool                // an ACL rule asks for a login
+	unguarded  bool                // protected-mode no
+	all, reads string              // files
+	cert, key  string
+}
+
+func (o *Options) respListeners() listenerOptions {
+	list := o.respAddresses
+	if len(list) == 0 && len(o.Resp) > 0 { // the default
+		list = []address{{origin: "--port", target: o.Resp[0], network: "tcp"}}
+	}
+	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, byRule: o.closesDefault(),
+		unguarded: o.redis != nil && o.redis.Unprotected, all: o.RespPasswordFile, reads: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
+}
+
+func (o *Options) httpListeners() listenerOptions {
+	return listenerOptions{flag: "--http", credential: "token", addresses: o.httpAddresses,
+		all: o.HTTPTokenFile, reads: o.HTTPReadTokenFile, cert: o.HTTPCert, key: o.HTTPKey}
+}
+
+var errListener = errors.New("the listener cannot be opened with these settings")
+
+func listenerProblem(saw, why, do string) error {
+	return &console.Problem{Saw: saw, Why: why, Do: do, Err: errListener}
+}
+
+// checkListeners refuses options that do not fit together, or leave an API open to other hosts. It reads no secret.
+func (o *Options) checkListeners() error {
+	for _, l := range []listenerOptions{o.httpListeners(), o.respListeners()} {
+		if err := l.check(); err != nil {
+			return err
+		}
+		for _, a := range l.addresses {
+			if err := o.checkAddress(a); err != nil {
+				return err
+			}
+		}
+	}
+	if err := resp.CheckNotifications(o.RespNotify); err != nil {
+		return err
+	}
+	_, err := o.socketAccess()
+	return err
+}
+
+func (l listenerOptions) authenticates() bool {
+	return l.password != nil || l.byRule || l.all+l.reads != ""
+}
+
+func (l listenerOptions) check() error {
+	if len(l.addresses) == 0 && l.all+l.reads+l.cert+l.key != "" {
+		return listenerProblem("files for "+l.flag+", which is not set", "they would protect nothing", "say where to listen, with "+l.flag+" ADDR")
+	}
+	if (l.cert == "") != (l.key == "") {
+		return listenerProblem("one of "+l.flag+"-cert and "+l.flag+"-key", "TLS needs both", "name the other file, too")
+	}
+	tcp := slices.DeleteFunc(slices.Clone(l.addresses), address.isSocket)
+	mayEncrypt := func(a address) bool { return a.tls != tlsNever }
+	if l.cert != "" && len(tcp) > 0 && !slices.ContainsFunc(tcp, mayEncrypt) {
+		return listenerProblem(l.flag+"-cert, but only URLs without TLS", "it would protect nothing", "write rediss:// or https://")
+	}
+	for _, a := range tcp {
+		if a.tls == tlsAlways && l.cert == "" {
+			return listenerProblem("TLS at "+a.target+" without a certificate", "", "name one with "+l.flag+"-cert and "+l.flag+"-key")
+		}
+		if !l.authenticates() && !localOnly(a.target) && !a.ofBind && !l.unguarded {
+			return l.unprotected(a)
+		}
+	}
+	return nil
+}
+
+func (l listenerOptions) unprotected(a address) error {
+	do := "choose a loopback address or a socket, or a " + l.credential + " with " + l.flag + "-" + l.credential + "-file"
+	if l.flag == "--resp" {
+		do += ", LATERAL_REQUIREPASS or requirepass"
+	}
+	return listenerProblem(a.String()+" without a "+l.credential,
+		"other hosts can connect there and read and change everything; TLS alone does not authenticate clients", do)
+}
+
+// checkAddress refuses an address that this host lacks, and a socket without its directory.
+func (o *Options) checkAddress(a address) error {
+	if o.isActivated(a.target) {
+		return nil
+	}
+	if a.isSocket() {
+		dir := filepath.Dir(a.target)
+		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && !o.madeAtStart(dir) {
+			return listenerProblem(a.String()+": there is no directory "+dir, "", "make it, or choose another path")
+		}
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(a.target)
+	if host == loopback || host == "" || networkOf(host) != "tcp" {
+		return nil
+	}
+	if err := probe(host); err != nil {
+		return listenerProblem(a.String()+": "+host+" is not an address of this host", err.Error(), "choose one that ip address shows")
+	}
+	return nil
+}
+
+// madeAtStart reports whether a directory may be missing while the service is stopped: it or systemd makes it.
+func (o *Options) madeAtStart(dir string) bool {
+	dir, _ = filepath.Abs(dir)
+	if strings.HasPrefix(dir, "/run/") || strings.HasPrefix(dir, "/var/run/") {
+		return true
+	}
+	data, _ := o.dirForData()
+	return slices.ContainsFunc([]string{o.RuntimeDir, data}, func(made string) bool {
+		made, _ = filepath.Abs(made)
+		return strings.HasPrefix(made+"/", dir+"/")
+	})
+}
+
+// socketAccess returns the mode and the group of the sockets for Redis clients.
+func (o *Options) socketAccess() (resp.Access, error) {
+	access := resp.Access{Mode: cmp.Or(o.redis.SocketMode, resp.Private.Mode), Group: resp.Private.Group}
+	hasSocket := slices.ContainsFunc(o.respAddresses, address.isSocket)
+	for _, name := range []string{"unixsocketperm", "unixsocketgroup"} {
+		if o.redis.HasFlag(name) && !hasSocket {
+			return access, o.refuse(name, "there is no socket", "", "name one with --unixsocket")
+		}
+	}
+	name := o.redis.SocketGroup
+	if name == "" || !hasSocket {
+		return access, nil
+	}
+	if group, err := user.LookupGroup(name); err == nil {
+		name = group.Gid
+	}
+	id, err := strconv.ParseUint(name, 10, 31)
+	if err != nil {
+		return access, o.refuse("unixsocketgroup", "there is no group "+name, "", "name one of those that id shows, or its number")
+	}
+	access.Group = int(id)
+	if !o.redis.Has("unixsocketperm") { // else the group would get nothing
+		access.Mode = 0o660
+	}
+	return access, nil
+}
+
+// listeners are those of an API, with its credentials and its certificate.
+type listeners struct {
+	addresses []address
+	auth      *secret.Door // of HTTP; nil: none
+	passwords resp.Passwords
+	cert      *secret.Certificate // nil: none
+	lns       []net.Listener
+}
+
+// open reads the private files of an API. It does not listen yet.
+func (l listenerOptions) open() (opened *listeners, err error) {
+	opened = &listeners{addresses: l.addresses}
+	if l.flag == "--resp" {
+		opened.passwords, err = l.readPasswords()
+	} else if l.authenticates() {
+		opened.auth, err = secret.OpenDoor(l.all, l.reads, nil)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s-%s-file: %w", l.flag, l.credential, err)
+	}
+	if l.cert != "" {
+		opened.cert, err = secret.OpenCertificate(l.cert, l.key)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s-cert: %w", l.flag, err)
+	}
+	return opened, nil
+}
+
+// encrypts reports whether clients use TLS at an address.
+func (l *listeners) encrypts(a address) bool { return l.cert != nil && a.tls != tlsNever }
+
+// clientTLS returns the TLS of Redis clients.
+func clientTLS(cert *secret.Certificate, t redisconf.TLS) (*tls.Config, error) {
+	c := cert.Config()
+	c.MinVersion = max(c.MinVersion, t.MinVersion)
+	c.ClientAuth, c.SessionTicketsDisabled = t.ClientAuth, t.NoResumption
+	if t.ClientAuth == tls.NoClientCert {
+		return c, nil
+	}
+	c.ClientCAs = x509.NewCertPool() // nil would stand for those of the system
+	if t.CAFile != "" {
+		if err := addAuthorities(c.ClientCAs, t.CAFile); err != nil {
+			return nil, fmt.Errorf("tls-ca-cert-file: %w", err)
+		}
+	}
+	if t.CADir == "" {
+		return c, nil
+	}
+	// OpenSSL trusts only the files that are named by their hash.
+	files, _ := fs.Glob(os.DirFS(t.CADir), strings.Repeat("[0-9a-f]", 8)+".[0-9]*")
+	if len(files) == 0 && t.CAFile == "" {
+		return nil, fmt.Errorf("tls-ca-cert-dir: %s has no certificates; openssl rehash makes their links", t.CADir)
+	}
+	for _, name := range files {
+		if err := addAuthorities(c.ClientCAs, filepath.Join(t.CADir, name)); err != nil {
+			return nil, fmt.Errorf("tls-ca-cert-dir: %w", err)
+		}
+	}
+	return c, nil
+}
+
+func addAuthorities(pool *x509.CertPool, path string) error {
+	pem, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	found := pool.AppendCertsFromPEM(pem)
+	if !found {
+		return fmt.Errorf("%s has no certificate in PEM", path)
+	}
+	return nil
+}
+
+// warnPlaintext warns if credentials cross a network without TLS.
+func (l *listeners) warnPlaintext(log *slog.Logger, flag string, a address) {
+	if !l.encrypts(a) && !localOnly(a.target) {
+		log.Warn(a.String() + " has no TLS: its password or token, keys and values can be read in transit; name a certificate with " +
+			flag + "-cert and " + flag + "-key")
+	}
+}
+
+// watchFiles reads credentials and certificate again when their files change.
+func (l *listeners) watchFiles(ctx context.Context, g *errgroup.Group, log *slog.Logger) {
+	if l.auth != nil {
+		g.Go(func() error { return l.auth.Run(ctx, log) })
+	}
+	if l.cert != nil {
+		g.Go(func() error { return l.cert.Run(ctx, log) })
+	}
+}
+
+func (l *listeners) close() {
+	for _, ln := range l.lns {
+		ln.Close()
+	}
+}
+
+// localOnly reports whether only processes of this host can connect to an
+// address.
+func localOnly(addr string) bool {
+	if strings.Contains(addr, "/") {
+		return true
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || (err == nil && ip.IsLoopback())
+}

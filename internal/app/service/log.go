@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/journal"
+
+	"lateral/internal/app/console"
+)
+
+// inJournal reports whether systemd's journal reads standard error. It takes
+// each line for a message, and a number before it for the priority.
+func inJournal() bool {
+	is, err := journal.StderrIsJournalStream()
+	return err == nil && is
+}
+
+// priority returns the prefix of sd-daemon(3) for a level.
+func priority(l slog.Level) string {
+	switch {
+	case l >= slog.LevelError:
+		return "<3>"
+	case l >= slog.LevelWarn:
+		return "<4>"
+	case l >= slog.LevelInfo:
+		return "<6>"
+	}
+	return "<7>"
+}
+
+// A priorityHandler writes the priority before each record, for journalctl -p.
+// The journal removes it.
+type priorityHandler struct {
+	slog.Handler
+	out *prefixWriter
+}
+
+// A prefixWriter writes a prefix before each record. Handlers call Write once
+// for a record.
+type prefixWriter struct {
+	io.Writer
+	mu     sync.Mutex // held while a record is written
+	prefix string
+}
+
+func (p *prefixWriter) Write(b []byte) (int, error) {
+	n, err := p.Writer.Write(append([]byte(p.prefix), b...))
+	return max(n-len(p.prefix), 0), err
+}
+
+func (r priorityHandler) Handle(ctx context.Context, rec slog.Record) error {
+	r.out.mu.Lock()
+	defer r.out.mu.Unlock()
+	r.out.prefix = priority(rec.Level)
+	return r.Handler.Handle(ctx, rec)
+}
+
+func (r priorityHandler) WithAttrs(a []slog.Attr) slog.Handler {
+	return priorityHandler{r.Handler.WithAttrs(a), r.out}
+}
+
+func (r priorityHandler) WithGroup(n string) slog.Handler {
+	return priorityHandler{r.Handler.WithGroup(n), r.out}
+}
+
+// loggedLevel is the log level of a service, whose changes are logged.
+type loggedLevel struct {
+	*slog.LevelVar
+	log *slog.Logger
+}
+
+// Set changes the level and logs that, whatever the new level is.
+func (v loggedLevel) Set(l slog.Level) {
+	was := v.Level()
+	v.LevelVar.Set(l)
+	v.log.Log(context.Background(), max(l, slog.LevelInfo), "log level", "was", was, "is", l)
+}
+
+// logDropped says that the log has a gap, whatever its level is.
+func (v *service) logDropped(lines uint64) {
+	v.log.Log(context.Background(), max(v.level.Level(), slog.LevelWarn), "log lines dropped: the log was not read", "lines", lines)
+}
+
+var errLevel = errors.New("not a log level")
+
+// ParseLevel reads the name of a log level. The error says where it was
+// written.
+func ParseLevel(what, word string) (l slog.Level, err error) {
+	if l.UnmarshalText([]byte(word)) != nil {
+		return l, &console.Problem{Saw: fmt.Sprintf("%s %.40q", what, word), Do: "choose debug, info, warn or error", Err: errLevel}
+	}
+	return l, nil
+}
+
+// Reported is an error that Run has already written to standard error.
+type Reported struct{ error }
+
+func (r Reported) Unwrap() error { return r.error }
+
+// forPeople reports whether standard error is read by people. Programs that read
+// the log, among them systemd's journal, expect nothing but log lines.
+func (o *Options) forPeople() bool { return o.Log != "json" && !inJournal() }
+
+// report writes an error in the form of the log if programs read it.
+func (o *Options) report(stderr *console.Screen, err error) {
+	if o.forPeople() {
+		stderr.Problem(err)
+		return
+	}
+	log := newLog(o.Log, stderr, slog.LevelError)
+	for _, p := range console.Problems(err) {
+		log.Error(p.Saw, "why", p.Why, "do", p.Do)
+	}
+}
+
+// newLog returns the log of a service in the form text or json.
+func newLog(form string, s io.Writer, level slog.Leveler) *slog.Logger {
+	out := &prefixWriter{Writer: s}
+	var h slog.Handler = slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})
+	if form == "json" {
+		h = slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: asText})
+	}
+	if inJournal() {
+		h = priorityHandler{h, out}
+	}
+	return slog.New(h)
+}
+
+// asText has JSON write durations, ids and addresses as the text form does:
+// most programs that read JSON cannot hold ids as numbers.
+func asText(_ []string, a slog.Attr) slog.Attr {
+	switch v := a.Value.Any().(type) {
+	case time.Time, error, json.Marshaler:
+	case fmt.Stringer:
+		a.Value = slog.StringValue(v.String())
+	}
+	return a
+}

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"log/slog"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+// memoryCalm is for how long memory must be less full before that is logged. At the limit the state
+// changes with every eviction.
+const memoryCalm = time.Minute
+
+// A fullness orders the states of memory by how much they harm.
+type fullness int
+
+const (
+	hasRoom fullness = iota
+	evicts
+	evictsSessions
+	refuses
+)
+
+// A memoryLog logs when memory becomes full, and when that ends. The zero value is ready.
+type memoryLog struct {
+	logged   fullness
+	lastSeen time.Time          // when memory was last as full as that
+	before   cache.MemoryStatus // of the last call
+}
+
+// fullnessOf also goes by the counters, as a state may have ended between two calls.
+func (l *memoryLog) fullnessOf(m *cache.MemoryStatus) fullness {
+	switch {
+	case m.Refusing || m.Refusals > l.before.Refusals:
+		return refuses
+	case m.SessionEvictions > l.before.SessionEvictions:
+		return evictsSessions
+	case m.Full || m.Evictions > l.before.Evictions:
+		return evicts
+	}
+	return hasRoom
+}
+
+func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatus) {
+	is := l.fullnessOf(m)
+	l.before = *m
+	if is < l.logged && now.Sub(l.lastSeen) < memoryCalm {
+		return
+	}
+	l.lastSeen = now
+	if is == l.logged {
+		return
+	}
+	l.logged = is
+	attrs := []any{"use", health.MemoryUse(m), "largest", health.MemoryFillers(m)}
+	if m.Peer != "" {
+		attrs = append(attrs, "peer", m.Peer)
+	}
+	switch is {
+	case hasRoom:
+		log.Info("memory has room again", attrs...)
+	case evicts:
+		log.Warn("memory is full: "+health.WhenFull(m), attrs...)
+	case evictsSessions:
+		log.Warn("memory is full: sessions are evicted", attrs...)
+	case refuses:
+		log.Error("memory is full: writes are refused", attrs...)
+	}
+}

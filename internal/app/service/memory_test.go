@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"fmt"
+	"log/slog"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/node"
+	"lateral/internal/ops/host"
+)
+
+const mib = 1 << 20
+
+var ram = host.MemoryBound{Source: host.SourceRAM, Bytes: 8000 * mib, Shared: true}
+
+func TestDefaultMemoryLimit(t *testing.T) {
+	own := func(n int64) host.MemoryBound { return host.MemoryBound{Source: "own", Bytes: n * mib} }
+	slice := func(n int64) host.MemoryBound { return host.MemoryBound{Source: "slice", Bytes: n * mib, Shared: true} }
+	rlimit := func(n, reserved int64) host.MemoryBound {
+		return host.MemoryBound{Source: "rlimit", Bytes: n * mib, Reserved: reserved * mib}
+	}
+	for _, c := range []struct {
+		bounds memoryBounds
+		want   string
+	}{
+		{nil, "0 no bound is known on this system"},
+		{memoryBounds{ram}, "4000 half of the RAM"},
+		{memoryBounds{ram, own(512)}, "512 own"},
+		{memoryBounds{ram, own(7000)}, "7000 own"},
+		{memoryBounds{ram, own(9000)}, "4000 half of the RAM"},
+		{memoryBounds{ram, slice(7000)}, "4000 half of the RAM"},
+		{memoryBounds{ram, own(600), slice(500)}, "500 slice"},
+		{memoryBounds{ram, rlimit(512, 40)}, "512 rlimit"},
+		{memoryBounds{ram, rlimit(2000, 1200)}, "1000 rlimit"},
+		{memoryBounds{ram, own(20)}, "32 own"},
+	} {
+		limit, from, err := c.bounds.choose("", &ccf.Config{})
+		if got := fmt.Sprint(limit/mib, " ", from); got != c.want || err != nil {
+			t.Errorf("%v: %s, %v, want %s", c.bounds, got, err, c.want)
+		}
+	}
+}
+
+func TestChosenMemoryLimit(t *testing.T) {
+	file := &ccf.Config{MaxMemory: new(int64(64 * mib))}
+	for flag, want := range map[string]string{
+		"": "67108864", "0": "0", "512M": "536870912", "512mb": "536870912", "512Mi": "536870912", "1.5 GiB": "1610612736",
+		"536870912": "536870912", "25%": "2097152000",
+		"512": "at least 32M", "31M": "at least 32M", "-1": "not a size", "1,5G": "not a size", "0.1%": "too small",
+		"101%": "not a percentage", "NaN%": "not a percentage",
+	} {
+		limit, _, err := memoryBounds{ram}.choose(flag, file)
+		if (err == nil && fmt.Sprint(limit) != want) || (err != nil && !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: %d, %v, want %s", flag, limit, err, want)
+		}
+	}
+}
+
+func TestRedisSizes(t *testing.T) {
+	for text, want := range map[string]int64{"100m": 100e6, "100MB": 100 * mib, "1G": 1e9, "1gb": 1 << 30, "50000k": 50e6, "0": 0, "0mb": 0} {
+		if got, err := (memoryLimit{}).Parse(text); got != want || err != nil {
+			t.Errorf("%s: %d, %v", text, got, err)
+		}
+	}
+}
+
+func FuzzMemorySizes(f *testing.F) {
+	for _, text := range []string{"1gb", "50%", "infm", "1e30g", "0.00001k", "0.5"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, parse := range []func(string) (int64, error){memoryLimit{}.Parse, memoryBounds{ram}.parseFlag} {
+			if n, err := parse(text); err == nil && n != 0 && n < ccf.MinMemory {
+				t.Errorf("%q is %d", text, n)
+			}
+		}
+	})
+}
+
+func TestSoftLimit(t *testing.T) {
+	capped := memoryBounds{ram, {Bytes: 1000 * mib, Reserved: 100 * mib}}
+	for limit, want := range map[int64]int64{0: math.MaxInt64, 80 * mib: 70 * mib, 128 * mib: 112 * mib, 400 * mib: 384 * mib, 1000 * mib: 765 * mib} {
+		if got := capped.softLimit(limit); got != want {
+			t.Errorf("of %d: %d, want %d", limit, got, want)
+		}
+	}
+}
+
+func TestDataLimit(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	heap := node.Heap{DataLimit: memoryBounds{ram, {Bytes: 3000 * mib, Reserved: 100 * mib}}.dataLimit}
+	for limit, want := range map[int64]int64{0: 0, 32: 18, 128: 89, 1024: 842, 2000: 1140} {
+		if got := heap.DataPart(limit*mib) / mib; got != want {
+			t.Errorf("of %d MiB: %d, want %d", limit, got, want)
+		}
+	}
+}
+
+func TestBusyPollUnderQuota(t *testing.T) {
+	for quota, want := range map[float64]time.Duration{0: defaultBusyPoll, 0.5: 0, 1.5: 0, 2: defaultBusyPoll} {
+		byDefault, _ := busyPollTime(nil, quota)
+		forced, _ := busyPollTime(new(time.Millisecond), quota)
+		if byDefault != want || forced != time.Millisecond {
+			t.Errorf("with %v CPUs: %v by default, %v with the flag", quota, byDefault, forced)
+		}
+	}
+}
+
+// At the limit the state changes all the time, and the log has one line for it.
+func TestMemoryLog(t *testing.T) {
+	var out strings.Builder
+	var l memoryLog
+	log, now := slog.New(slog.NewTextHandler(&out, nil)), time.Now()
+	m := cache.MemoryStatus{Limit: 100 * mib, Data: 60 * mib, Regions: []cache.RegionMemory{{Region: "Pages", Data: 60 * mib}}}
+	pass := func(seconds int, want string, change func()) {
+		t.Helper()
+		out.Reset()
+		for range seconds {
+			now = now.Add(time.Second)
+			change()
+			l.update(log, now, &m)
+		}
+		if got := out.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
+			t.Errorf("want one line with %q:\n%s", want, got)
+		}
+	}
+	pass(5, "", func() {})
+	pass(200, `largest="Pages 60.0 MiB"`, func() { m.Full = !m.Full })
+	pass(5, "sessions are evicted", func() { m.SessionEvictions++ })
+	pass(5, "writes are refused", func() { m.Refusals++ })
+	pass(50, "", func() {})
+	pass(50, "room again", func() {})
+}
+
+func TestCollectorNearResourceLimit(t *testing.T) {
+	for live, want := range map[uint64]int{100 * mib: 60, 200 * mib: 20, 500 * mib: 3} {
+		if got := mappedPercent(live, 400*mib); got != want {
+			t.Errorf("with %d MiB live: %d %%, want %d", live/mib, got, want)
+		}
+	}
+	if got := mappedPercent(100*mib, 0); got < gcPercent(0) {
+		t.Errorf("without a limit: %d %%", got)
+	}
+}
+
+func TestHeapStaysATenthBelowACgroup(t *testing.T) {
+	container, machine := memoryBounds{ram, {Bytes: 1000 * mib}}, memoryBounds{ram}
+	for limit, like := range map[int64]int64{1000 * mib: 900 * mib, 500 * mib: 500 * mib} {
+		if container.dataLimit(limit) != machine.dataLimit(like) || container.softLimit(limit) != machine.softLimit(like) {
+			t.Errorf("of %d: %d for data, and a soft limit of %d", limit, container.dataLimit(limit), container.softLimit(limit))
+		}
+	}
+}

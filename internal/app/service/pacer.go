@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"runtime/metrics"
+	"sync"
+	"sync/atomic"
+
+	"lateral/internal/app/node"
+)
+
+// A pacer is that of a node's heap. While the node opens, it also does a heapKeeper's work, because the replay of a log
+// makes the gaps of hours in seconds. It sets no overhead, which would evict what the files hold.
+type pacer struct {
+	brake  brake
+	limit  int64
+	opened atomic.Bool
+
+	mu     sync.Mutex // guards the fields below
+	keeper heapKeeper // has no node
+	cycles uint64
+}
+
+// paceHeap precedes the opening of a node, and returns a function that follows it.
+func paceHeap(heap *node.Heap, limit int64) (opened func()) {
+	p := &pacer{limit: limit, keeper: heapKeeper{heap: heap}}
+	heap.Pace, heap.Prepare = p.pace, collectBefore
+	trimProgramUnder(limit)
+	return func() { p.opened.Store(true) }
+}
+
+func (p *pacer) pace(pinned bool) {
+	if !p.opened.Load() {
+		p.keepHeap()
+	}
+	p.brake.wait(pinned)
+}
+
+func (p *pacer) keepHeap() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	cycles := []metrics.Sample{{Name: "/gc/cycles/total:gc-cycles"}}
+	metrics.Read(cycles)
+	if cycles[0].Value.Uint64() == p.cycles {
+		return
+	}
+	p.cycles = cycles[0].Value.Uint64()
+	h := p.keeper.readHeap()
+	room := runtimeLimit.fit(h)
+	if room < p.limit/tightPart {
+		p.keeper.defragment(h, p.limit)
+	}
+}

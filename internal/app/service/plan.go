@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/app/service/databases"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/ops/host"
+)
+
+const (
+	// DefaultName is that of a service without --service, as in the library.
+	DefaultName = "lateral"
+	// DefaultAddress is where a server listens for Redis clients.
+	DefaultAddress = "127.0.0.1:6379"
+)
+
+// builtIn stands for the cache.ccf of a service that has none.
+var builtIn = ccf.Source{Name: "built-in", Data: []byte(invitation.Regions)}
+
+// A Plan is what a service decides before it opens anything.
+type Plan struct {
+	// Server is set unless both a name and a cache.ccf were given. A server listens for Redis
+	// clients and keeps their databases on disk without being asked to.
+	Server bool
+	Files  []string    // empty if the built-in configuration applies
+	Config *ccf.Config // with the regions of the databases
+
+	MaxMemory    int64 // 0 is no limit
+	MemorySource string
+
+	databases databases.Plan
+}
+
+// Standalone reports whether the node opens no port for peers.
+func (p *Plan) Standalone() bool {
+	return !slices.ContainsFunc(p.Config.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone })
+}
+
+// clone returns options that Resolve may change.
+func (o *Options) clone() Options {
+	c := *o
+	c.Config, c.Resp, c.HTTP = slices.Clone(o.Config), slices.Clone(o.Resp), slices.Clone(o.HTTP)
+	c.Define = maps.Clone(o.Define)
+	return c
+}
+
+// Resolve reads the files, and changes o to the flags that take effect. It listens nowhere and
+// writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
+func (o *Options) Resolve() (*Plan, error) {
+	if err := o.applyHabits(); err != nil {
+		return nil, err
+	}
+	p := &Plan{Server: o.Service == "" || len(o.Config) == 0}
+	o.Service = cmp.Or(o.Service, DefaultName)
+	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
+		o.Resp = []string{DefaultAddress}
+	}
+	err := o.checkListeners()
+	if err != nil {
+		return nil, err
+	}
+	p.Files, err = o.files()
+	if err != nil {
+		return nil, err
+	}
+	p.Config, err = o.load(p.Files)
+	if p.Config == nil {
+		return nil, err
+	}
+	err = cmp.Or(o.finishHabits(p), err, o.checkShadowing(p))
+	if err != nil {
+		return p, err
+	}
+	if o.Persist {
+		p.Config.PersistByDefault()
+	}
+	p.MaxMemory, p.MemorySource, err = memoryBounds(host.MemoryBounds()).choose(o.MaxMemory, p.Config)
+	p.Config.Directives = o.directives(p)
+	if err != nil || (len(o.Resp) == 0 && !p.Server) {
+		return p, err
+	}
+	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
+	if p.Server {
+		p.Config.PersistDatabases()
+		p.Config.Directives = o.directives(p)
+	}
+	return p, err
+}
+
+func (o *Options) files() ([]string, error) {
+	if len(o.Config) == 0 {
+		return ccffiles.Default()
+	}
+	return ccffiles.Expand(o.Config)
+}
+
+// load reads the files, or the built-in configuration, with the overrides of --join and -D.
+func (o *Options) load(files []string) (*ccf.Config, error) {
+	overrides, err := o.joinKeys()
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(overrides, o.Define)
+	if len(files) > 0 {
+		return o.withHostKeys(overrides, func(with ccf.Options) (*ccf.Config, error) { return with.Load(files...) })
+	}
+	ofEndpoint := func(key string) bool { return strings.HasPrefix(key, invitation.Endpoint) }
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), ofEndpoint) {
+		overrides[invitation.Endpoint+"Standalone"] = "true"
+	}
+	c, err := o.withHostKeys(overrides, func(with ccf.Options) (*ccf.Config, error) { return with.Parse(builtIn) })
+	c.Files = []string{}
+	return c, err
+}
+
+// withHostKeys reads a configuration, and again with the flags, once the names of its endpoints are known.
+func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
+	c, err := read(ccf.Options{Overrides: overrides})
+	settings := invitation.HostSettings(o.Witness, o.Ephemeral, o.TakeoverAfter)
+	if o.FoundingHosts > 0 {
+		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: fmt.Sprint(o.FoundingHosts)})
+	}
+	if err != nil || len(settings) == 0 {
+		return c, err
+	}
+	for _, a := range c.Auxiliaries {
+		if a.Lateral == nil {
+			continue
+		}
+		prefix := "jcs.auxiliary." + a.Name + ".attributes."
+		if a.Lateral.Standalone { // short keys imply that only without a key of the endpoint
+			overrides[prefix+"Standalone"] = "true"
+		}
+		for _, s := range settings {
+			overrides[prefix+s.Key] = s.Value
+		}
+	}
+	c, err = read(ccf.Options{Overrides: overrides})
+	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") { // its user has never seen that key
+		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a time of 1s or more", o.TakeoverAfter), Do: "write one such as 30s, or never"}
+	}
+	return c, err
+}
+
+func (o *Options) joinKeys() (map[string]string, error) {
+	if o.Join == "" {
+		return map[string]string{}, nil
+	}
+	v, err := invitation.Read(o.Join)
+	if errors.Is(err, invitation.ErrNone) {
+		return nil, &console.Problem{Saw: "--join: " + err.Error(), Why: "an address is not enough: a node needs the cluster's name and secret", Err: err,
+			Do: "run lateral invite on a host of the cluster, and paste its line here; a cluster without a secret lists its hosts in TcpServers"}
+	}
+	if err != nil {
+		return nil, &console.Problem{Saw: "--join: " + err.Error(), Do: "lateral invite on a host of the cluster prints the invitation again", Err: err}
+	}
+	return v.Overrides(), nil
+}

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"slices"
+
+	"lateral/internal/app/node"
+)
+
+// The methods in this file take the steps of a start that follow Resolve, for commands that check a
+// service without running it.
+
+// CredentialFiles returns the files that OpenCredentials reads.
+func (o *Options) CredentialFiles() (paths []string) {
+	for _, l := range []listenerOptions{o.respListeners(), o.httpListeners()} {
+		paths = append(paths, l.all, l.reads, l.cert, l.key)
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return path == "" })
+}
+
+// OpenCredentials reads the passwords, tokens and certificates of the listeners, and returns the first error.
+func (o *Options) OpenCredentials() error {
+	for _, l := range []listenerOptions{o.respListeners(), o.httpListeners()} {
+		if _, err := l.open(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PersistenceDirs returns the state directory and the service's own in it, or none if no region is kept. It makes nothing.
+func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
+	if !node.Persists(p.Config) {
+		return nil, nil
+	}
+	dir, err := o.dirForData()
+	return []string{dir, node.DataDir(dir, o.Service)}, err
+}
+
+// MapWarnings describes the regions of --resp-map that no file declares.
+func (p *Plan) MapWarnings() (texts []string) {
+	for _, x := range p.databases.Mapped {
+		if text := undeclaredRegion(p.Config, x.Region); text != "" {
+			texts = append(texts, text)
+		}
+	}
+	return texts
+}

@@ -1,0 +1,227 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/node"
+	"lateral/internal/base/sleep"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/storage/eviction"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/importer"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// A first start loads the files that Redis would load, and only reads them. It takes no client until then.
+//
+// A marker beside the data directory says that this is still to do, so a start that has failed or was killed is repeated.
+// Once it has a content, the keys of the service are those of an unfinished load.
+
+// findRedisData chooses the file: a manifest, an append-only file of Redis 6, or a snapshot.
+func (o *Options) findRedisData() {
+	s := o.redis
+	candidates := append([]string{s.Snapshot}, s.AOF...)
+	if s.AppendOnly {
+		candidates = append(candidates[1:], s.Snapshot)
+	}
+	found := slices.DeleteFunc(candidates, func(path string) bool {
+		_, err := os.Stat(path)
+		return err != nil && !errors.Is(err, fs.ErrPermission)
+	})
+	if len(found) == 0 {
+		return
+	}
+	f := ccf.Finding{File: found[0], Severity: ccf.Note}
+	dir, _ := o.dirForData()
+	switch {
+	case o.hasDataIn(dir) && !exists(o.loadMarker()):
+		f.Saw, f.Do = "this data of Redis is not loaded, since the service has its own", "lateral import "+s.Snapshot+" adds a snapshot"
+	case !exists(found[0]):
+		f.File, f.Severity = s.Dir, ccf.Warning
+		f.Saw, f.Do = "this user cannot look for data of Redis here", "once the service runs: sudo lateral import "+s.Snapshot
+	case found[0] != s.Snapshot && s.Has("appendonly") && !s.AppendOnly:
+		f.Severity, f.Saw = ccf.Warning, "this data of Redis is not loaded, since appendonly is no"
+	case found[0] == s.Snapshot && len(found) > 1:
+		o.redisData = found[0]
+		f.Severity, f.Saw, f.Do = ccf.Warning, "the first start loads this snapshot, though "+found[1]+" may be newer", "to load that, set appendonly yes"
+	default:
+		o.redisData, f.Saw = found[0], "the first start loads this data of Redis"
+	}
+	o.findings = append(o.findings, f)
+}
+
+func (o *Options) loadMarker() string {
+	dir, _ := o.dirForData()
+	return node.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
+}
+
+// prepareRedisData precedes the creation of the data directory.
+func (v *service) prepareRedisData() error {
+	o := v.options
+	if o.Witness || len(v.clients.addresses) == 0 {
+		o.redisData = ""
+	}
+	begun, _ := os.ReadFile(o.loadMarker())
+	v.loadsRedisData.Store(o.redisData != "")
+	switch {
+	case len(begun) > 0 && o.redisData == "":
+		return &console.Problem{Saw: "the loading of " + string(begun) + " was cut off", Why: "the service has a part of its keys",
+			Do: "start with the same flags again; or to start empty, remove " + o.loadMarker() + " and " + strings.TrimSuffix(o.loadMarker(), ".loading")}
+	case len(begun) > 0:
+		return nil
+	case o.redisData == "":
+		os.Remove(o.loadMarker())
+		return nil
+	}
+	return v.markLoad("")
+}
+
+func (v *service) markLoad(content string) error {
+	if !node.Persists(v.config) {
+		return nil
+	}
+	path := v.options.loadMarker()
+	if err := (vfs.OS{}).MkdirAll(filepath.Dir(path)); err != nil {
+		return stateDirProblem(err)
+	}
+	return vfs.ReplaceFile(vfs.OS{}, path, []byte(content))
+}
+
+// loadRedisData returns when clients may come.
+func (v *service) loadRedisData(ctx context.Context) error {
+	o := v.options
+	for !v.mayImport() && ctx.Err() == nil {
+		sleep.For(ctx, 20*time.Millisecond)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	begun, _ := os.ReadFile(o.loadMarker())
+	st := v.node.Status()
+	hasKeys := slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Elements > 0 })
+	if (st.Order != nil && !st.Order.IsPrimary) || (hasKeys && len(begun) == 0) {
+		v.log.Warn("this data of Redis is not loaded, since the host has joined a cluster; lateral import adds a snapshot", "file", o.redisData)
+		return v.unmarkLoad()
+	}
+	if err := v.markLoad(o.redisData); err != nil {
+		return err
+	}
+	v.log.Info("loading the data of Redis; clients wait", "file", o.redisData)
+	result, err := v.importRedisData(ctx, len(begun) > 0)
+	if err != nil {
+		if !result.Changed && len(begun) == 0 {
+			v.markLoad("")
+		}
+		return redisDataProblem(o.redisData, err)
+	}
+	if err := node.OfNode(v.node).SyncFiles(ctx); err != nil {
+		return err
+	}
+	v.log.Info("the data of Redis is loaded, and its files are unchanged", "file", o.redisData, "keys", result.Keys, "commands", result.Commands)
+	return v.unmarkLoad()
+}
+
+// mayImport is true of a node that is unready only because an earlier load was cut off.
+func (v *service) mayImport() bool {
+	if o := node.OfNode(v.node).Order(); o != nil && o.HasViews() {
+		return o.Current()
+	}
+	begun, _ := os.ReadFile(v.options.loadMarker())
+	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Order() == nil)
+}
+
+// unmarkLoad is durable, or a power failure could have later writes replaced by Redis's files.
+func (v *service) unmarkLoad() error {
+	path := v.options.loadMarker()
+	if !exists(path) {
+		return nil
+	}
+	return errors.Join(os.Remove(path), vfs.OS{}.SyncDir(filepath.Dir(path)))
+}
+
+func redisDataProblem(file string, err error) error {
+	p := &console.Problem{Saw: file + " cannot be loaded: " + err.Error(), Why: "clients would miss its keys", Err: err,
+		Do: "move Redis's files away to start without them; lateral import redis://HOST:PORT copies a running Redis"}
+	if advice, ok := errors.AsType[*importer.Error](err); ok && advice.Do != "" {
+		p.Do = advice.Do + "; or " + p.Do
+	}
+	return p
+}
+
+func (v *service) importRedisData(ctx context.Context, again bool) (result importer.Result, err error) {
+	o := v.options
+	c := importer.Config{Evict: o.redis.MaxMemory > 0 || o.redis.Has(eviction.PolicyName), Progress: func(importer.Progress) {},
+		Note: func(text string) { v.log.Warn("data of Redis", "notes", text) }}
+	if node.Persists(v.config) {
+		c.TempDir = filepath.Dir(o.loadMarker())
+	}
+	if again {
+		c.Existing = importer.Flush
+	}
+	c.Target, err = new(net.Dialer).DialContext(ctx, "unix", inspect.RESPSocket(o.RuntimeDir, o.Service))
+	if err != nil {
+		return result, err
+	}
+	defer c.Target.Close()
+	if o.redisData != o.redis.Snapshot {
+		return importer.AppendOnly(ctx, c, o.redisData)
+	}
+	f, err := os.Open(o.redisData)
+	if err != nil {
+		return result, err
+	}
+	defer f.Close()
+	return importer.File(ctx, c, f)
+}
+
+// A heldListener leaves its clients in the backlog until it is released.
+type heldListener struct {
+	net.Listener
+	released, stopped <-chan struct{}
+}
+
+func (l heldListener) Accept() (net.Conn, error) {
+	select {
+	case <-l.released:
+		return l.Listener.Accept()
+	case <-l.stopped:
+		return nil, net.ErrClosed
+	}
+}
+
+// holdForRedisData starts the load, if there is one, and replaces the listeners by ones that wait for it.
+func (v *service) holdForRedisData(ctx context.Context, g *errgroup.Group, listeners []net.Listener) {
+	if !v.loadsRedisData.Load() {
+		return
+	}
+	released := make(chan struct{})
+	for i, ln := range listeners {
+		listeners[i] = heldListener{ln, released, ctx.Done()}
+	}
+	g.Go(func() error {
+		err := v.loadRedisData(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err == nil {
+			close(released)
+			v.loadsRedisData.Store(false)
+		}
+		return err
+	})
+}

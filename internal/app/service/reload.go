@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+)
+
+// setLevel applies --log-level, and reads its file if it names one.
+func (v *service) setLevel() error {
+	word := v.options.LogLevel
+	if file, ok := strings.CutPrefix(word, "@"); ok {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			return &console.Problem{Saw: "--log-level: " + err.Error(), Do: "write one word into the file: debug, info, warn or error", Err: err}
+		}
+		word = strings.TrimSpace(string(b))
+	}
+	l, err := ParseLevel("--log-level", word)
+	if err == nil {
+		v.level.Set(l)
+	}
+	return err
+}
+
+// reload reads the files again and logs what has changed. If any file has an
+// error, nothing is applied.
+func (v *service) reload() {
+	before := v.level.Level()
+	if err := v.setLevel(); err != nil {
+		v.log.Error("reload: the log level stays", "error", err)
+	} else if l := v.level.Level(); l != before {
+		v.log.Log(context.Background(), max(l, slog.LevelInfo), "reload: applied", "setting", "log level", "was", before, "is", l)
+	}
+	options := v.given.clone()
+	plan, err := options.Resolve()
+	if err != nil {
+		if list := (ccf.Errors)(nil); errors.As(err, &list) {
+			for _, f := range list {
+				v.log.Error("reload: " + f.String())
+			}
+		} else {
+			v.log.Error("reload: " + err.Error())
+		}
+		v.log.Error("reload: not applied, the current configuration stays in effect")
+		return
+	}
+	now := plan.Config
+	if v.joins(now) {
+		why := v.whyNoRestart(plan)
+		v.restarts = why == ""
+		if v.restarts {
+			v.log.Info("reload: the files name a cluster; restarting to be a part of it", "files", plan.Files)
+			return
+		}
+		v.log.Warn("reload: the files name a cluster, but the node does not restart by itself", "because", why)
+	}
+	for _, f := range newFindings(slices.Concat(v.config.Findings, v.options.findings), now.Findings) {
+		level := slog.LevelWarn
+		if f.Severity == ccf.Note {
+			level = slog.LevelInfo
+		}
+		v.log.Log(context.Background(), level, "reload: "+f.String())
+	}
+	diff := changes(v.config.Effective(), now.Effective())
+	for _, d := range diff {
+		v.log.Warn("reload: needs a restart", "key", d.key, "at", d.at, "was", d.was, "is", d.is, "inherited_by", d.inherited)
+	}
+	directives := options.redis.Differences(v.options.redis)
+	for _, name := range directives { // without the values, which may be passwords
+		v.log.Warn("reload: needs a restart", "key", name)
+	}
+	v.logLeases()
+	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
+}
+
+// joins reports whether lateral invite or lateral join has given the node a cluster, an address of it, or a new identity.
+func (v *service) joins(now *ccf.Config) bool {
+	if st := v.node.Status(); isResetting(&st) {
+		return true
+	}
+	return v.plan.Server && isAuthenticated(now) && (!isAuthenticated(v.config) || !slices.Equal(inviters(v.config), inviters(now)))
+}
+
+func isResetting(st *cache.Status) bool { return st.Order != nil && st.Order.Resetting }
+
+func inviters(c *ccf.Config) (addresses []string) {
+	for _, a := range c.Auxiliaries {
+		if a.Lateral != nil {
+			addresses = append(addresses, a.Lateral.InvitedBy...)
+		}
+	}
+	return addresses
+}
+
+func isAuthenticated(c *ccf.Config) bool {
+	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
+}
+
+// whyNoRestart says what a restart within this process would lose, or returns "".
+func (v *service) whyNoRestart(next *Plan) string {
+	st := v.node.Status()
+	inMemory := func(r cache.RegionStatus) bool {
+		before, _ := v.config.Region(r.Region)
+		after, _ := next.Config.Region(r.Region)
+		return r.Elements > 0 && !(before.Persist && after.Persist)
+	}
+	switch {
+	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
+		return "systemd runs it: use systemctl restart"
+	case isResetting(&st): // it is to lose its data
+	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
+		return "it would lose its present peers"
+	case slices.ContainsFunc(st.Regions, inMemory):
+		return "it would lose the keys that are not kept on disk (Persist)"
+	}
+	return ""
+}
+
+// newFindings returns the findings on the new files that the old ones did not
+// have, whatever line they are on.
+func newFindings(old, now []ccf.Finding) []ccf.Finding {
+	return slices.DeleteFunc(slices.Clone(now), func(f ccf.Finding) bool {
+		return slices.ContainsFunc(old, func(o ccf.Finding) bool { return o.File == f.File && o.Key == f.Key && o.Saw == f.Saw })
+	})
+}
+
+// logLeases logs the leases of strict regions, if there are any.
+func (v *service) logLeases() {
+	for _, e := range v.node.Status().Endpoints {
+		for _, l := range e.Leases {
+			v.log.Info("lease of strict regions", "endpoint", e.Endpoint, "member", health.LeaseName(l), "held", l.Held, "granted", l.Granted, "missing_because", l.Why)
+		}
+	}
+}
+
+// A change is a line of a file that has a new value, or that was added or
+// removed.
+type change struct {
+	key, at, was, is string
+	inherited        int // number of further keys that take their value from there
+}
+
+// absent stands for the value of a key that is not there.
+const absent = "(absent)"
+
+// changes compares two sets of settings, in the order of the new one; removed
+// settings come last. What regions inherit from jcs.default is counted there.
+func changes(old, now []ccf.Setting) (out []change) {
+	was := make(map[string]ccf.Setting, len(old))
+	for _, s := range old {
+		was[s.Key] = s
+	}
+	seen := map[string]int{} // source → index in out; -1 if nothing has changed there
+	for _, s := range now {
+		o, ok := was[s.Key]
+		delete(was, s.Key)
+		if i, heir := seen[s.Source]; heir && s.Source != byDefault {
+			if i >= 0 && o.Value != s.Value {
+				out[i].inherited++
+			}
+			if i >= 0 || !ok || o.Value == s.Value {
+				continue
+			}
+		}
+		seen[s.Source] = -1
+		switch {
+		case !ok && s.Source == byDefault, ok && o.Value == s.Value:
+			continue
+		case !ok:
+			o.Value = absent
+		}
+		seen[s.Source] = len(out)
+		out = append(out, change{key: s.Key, at: s.Source, was: o.Value, is: s.Value})
+	}
+	for _, s := range old {
+		if _, gone := was[s.Key]; gone && s.Source != byDefault && !inherits(s, old) {
+			out = append(out, change{key: s.Key, at: s.Source + " before", was: s.Value, is: absent})
+		}
+	}
+	return out
+}
+
+// byDefault is the source of settings that no file has.
+const byDefault = "default"
+
+// inherits reports whether a setting takes its value from the line of another
+// key.
+func inherits(s ccf.Setting, all []ccf.Setting) bool {
+	for _, o := range all {
+		if o.Source == s.Source {
+			return o.Key != s.Key // the first setting of a line is its own key
+		}
+	}
+	return false
+}

@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/ccf"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+)
+
+// stopGrace lets a client that connects for each request finish the one that it has begun.
+const stopGrace = 250 * time.Millisecond
+
+// respServer is the RESP API while it is served.
+type respServer struct {
+	failed <-chan error
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// stop delivers the answers under way and ends all connections.
+// It returns the error with which the API had
+// failed before, if it had.
+func (c *respServer) stop() error {
+	c.cancel()
+	<-c.done
+	select {
+	case err := <-c.failed:
+		return err
+	default:
+		return nil
+	}
+}
+
+// serveRESP opens the RESP API and serves it until it is stopped.
+func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	failed := make(chan error, 1)
+	c := &respServer{failed: failed, cancel: cancel, done: make(chan struct{})}
+	e := v.clients
+	if len(e.addresses) == 0 {
+		close(c.done)
+		return c, nil
+	}
+	api, err := v.openRESP()
+	if err == nil {
+		err = v.listenRESP()
+	}
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	lns := slices.Concat(e.lns, v.listenForCommands())
+	v.resp.Store(api)
+	g, ctx := errgroup.WithContext(ctx)
+	e.watchFiles(ctx, g, v.log)
+	files := v.options.respListeners()
+	g.Go(func() error {
+		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)
+		return nil
+	})
+	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
+	g.Go(func() error { return api.Run(ctx, lns...) })
+	go func() {
+		defer close(c.done)
+		if err := g.Wait(); err != nil {
+			failed <- err
+		}
+	}()
+	return c, nil
+}
+
+// prepareRESP reads the passwords and certificates of Redis clients, so that a wrong file is found before the node opens.
+func (v *service) prepareRESP() (err error) {
+	v.clients, err = v.options.respListeners().open()
+	if err == nil && v.clients.cert != nil {
+		v.clientTLS, err = clientTLS(v.clients.cert, v.options.redis.TLS)
+	}
+	return err
+}
+
+func (v *service) listenRESP() error {
+	e := v.clients
+	for _, a := range e.addresses {
+		ln, err := v.inherited.listen(a.target, func(string) (net.Listener, error) { return v.options.listenAt(a) })
+		if err != nil {
+			e.close()
+			return err
+		}
+		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
+		e.warnPlaintext(v.log, "--resp", a)
+		if e.encrypts(a) {
+			ln = tls.NewListener(ln, v.clientTLS)
+		}
+		e.lns = append(e.lns, ln)
+	}
+	return nil
+}
+
+func (o *Options) listenAt(a address) (net.Listener, error) {
+	if a.isSocket() {
+		access, err := o.socketAccess()
+		if err != nil {
+			return nil, err
+		}
+		return resp.ListenUnix(a.target, access)
+	}
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // it makes each accept slower, also of clients that do not use it
+	ln, err := plain.Listen(context.Background(), a.network, a.target)
+	if err != nil {
+		return nil, listenProblem(a, err, "Redis clients could not reach this service", "--port")
+	}
+	return ln, nil
+}
+
+func (v *service) openRESP() (*resp.Server, error) {
+	m := v.databases.Mapped
+	v.warnUndeclaredRegions(m)
+	v.warnSmallRegions(m)
+	notify, err := v.notifications()
+	if err != nil {
+		return nil, err
+	}
+	o, c := v.options, v.databases.ServerConfig(v.node)
+	c.Open, c.Memory = v.openRegion, directMemory
+	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
+	c.Logins = v.logins()
+	c.Notify = notify
+	if !c.Shared.IsKept() {
+		c.Notified = v.saveNotifications
+	}
+	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
+	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace
+	return resp.New(c)
+}
+
+// notificationsFile keeps the classes of keyspace notifications that CONFIG SET
+// has chosen: applications choose them once, when they start, and expect them
+// after a restart of the service.
+func (v *service) notificationsFile() string {
+	return filepath.Join(v.options.RuntimeDir, v.options.Service+".notify")
+}
+
+// notifications are the classes with which the service starts: those of the
+// flag, else of the ccf, else those that CONFIG SET chose before the restart.
+func (v *service) notifications() (string, error) {
+	classes := v.options.RespNotify
+	if classes == "" {
+		for _, r := range v.config.Regions {
+			classes += r.RespNotify
+		}
+	}
+	kept, err := os.ReadFile(v.notificationsFile())
+	before := strings.TrimSpace(string(kept))
+	switch {
+	case errors.Is(err, fs.ErrNotExist), err == nil && before == "":
+		return classes, nil
+	case err != nil:
+		return classes, fmt.Errorf("keyspace notifications of the last start: %w", err)
+	case classes == "":
+		classes = before
+		v.log.Info("keyspace notifications are on as CONFIG SET has chosen before", "classes", classes)
+	case !resp.SameNotifications(classes, before):
+		v.log.Warn("keyspace notifications are not those that CONFIG SET has chosen before: the configuration counts", "classes", classes, "before", before)
+	}
+	return classes, nil
+}
+
+// saveNotifications writes the classes that CONFIG SET has chosen to their
+// file.
+func (v *service) saveNotifications(classes string) {
+	path := v.notificationsFile()
+	err := os.WriteFile(path+"~", []byte(classes+"\n"), 0o600)
+	if err == nil {
+		err = os.Rename(path+"~", path)
+	}
+	if err != nil {
+		v.log.Warn("keyspace notifications will end with a restart of the service; choose them with --resp-notify", "error", err)
+	}
+}
+
+// warnSmallRegions warns of mapped regions with the small default size: RESP
+// clients expect their keys to stay.
+func (v *service) warnSmallRegions(m keyspace.Map) {
+	const few = 100 // the default
+	seen := map[string]bool{}
+	for _, x := range m {
+		if seen[x.Region] {
+			continue
+		}
+		seen[x.Region] = true
+		settings, _ := v.config.Region(x.Region)
+		if most := settings.MaxObjects; most >= 0 && most <= few {
+			v.log.Warn("a region that RESP clients write to holds few elements, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
+		}
+	}
+}
+
+// warnUndeclaredRegions warns of mapped regions that no file declares. They are
+// created from jcs.default, so a typing error would put sessions into a region
+// of the wrong name.
+func (v *service) warnUndeclaredRegions(m keyspace.Map) {
+	for _, x := range m {
+		if text := undeclaredRegion(v.config, x.Region); text != "" {
+			v.log.Warn(text, "region", x.Region)
+		}
+	}
+}
+
+// undeclaredRegion returns the warning about a mapped region, or "" if it is declared.
+func undeclaredRegion(c *ccf.Config, region string) string {
+	var names []string
+	for _, r := range c.Regions {
+		names = append(names, r.Name)
+	}
+	if slices.Contains(names, region) {
+		return ""
+	}
+	text := "--resp-map: no file declares region " + region + ", which is made from jcs.default"
+	if near := ccf.Nearest(region, names); near != "" {
+		text += "; did you mean " + near + "?"
+	}
+	return text
+}

@@ -1,0 +1,39 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"net"
+	"path/filepath"
+
+	"lateral/internal/ops/inspect"
+	"lateral/internal/redis/resp"
+)
+
+// listenForCommands opens the socket by which lateral backup and lateral import reach the databases. Like the
+// service's other socket it is private, and needs no password. It returns none if that fails.
+func (v *service) listenForCommands() []net.Listener {
+	path, err := filepath.Abs(inspect.RESPSocket(v.options.RuntimeDir, v.options.Service))
+	var ln net.Listener
+	if err == nil {
+		ln, err = resp.Listen(path)
+	}
+	if err != nil {
+		v.log.Warn("lateral backup and lateral import cannot reach this service", "error", err)
+		return nil
+	}
+	return []net.Listener{resp.Trusted(ln)}
+}
+
+// saveDir returns the directory of dump.rdb, or "". Each service has its own, since those of a host share a
+// state directory.
+func (v *service) saveDir() string {
+	dir, err := v.options.dirForData()
+	if err == nil {
+		dir, err = filepath.Abs(filepath.Join(dir, v.options.Service+".dump"))
+	}
+	if err != nil {
+		return ""
+	}
+	return dir
+}

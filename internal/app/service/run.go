@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package service is what lateral run runs: a node with its HTTP and RESP
+// listeners, the dashboard, metrics, readiness, logs for systemd, and reloads.
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/app/node"
+	"lateral/internal/ops/host"
+	"lateral/metrics"
+	"lateral/web"
+)
+
+// Run runs a service until ctx ends or the service fails. Its log goes to
+// stderr, and so does an error, which is then a Reported.
+func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
+	paceGC()
+	// Without this, Go ends the process when the reader of standard error has gone.
+	broken := make(chan os.Signal, 1)
+	signal.Notify(broken, syscall.SIGPIPE)
+	defer signal.Stop(broken)
+	queue := newLogQueue(stderr.Writer)
+	defer queue.flush()
+	screen := *stderr
+	screen.Writer = queue
+
+	context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) }) // a second signal ends the process at once
+	hup := make(chan os.Signal, 1)
+	signal.Notify(hup, syscall.SIGHUP)
+	defer signal.Stop(hup)
+
+	err := errRestart
+	for errors.Is(err, errRestart) {
+		options := o.clone()
+		err = options.run(ctx, &screen, queue, hup)
+	}
+	if r := (Reported{}); err == nil || errors.As(err, &r) {
+		return err
+	}
+	o.report(&screen, err)
+	return Reported{err}
+}
+
+// errRestart ends a run that the next one follows in the same process.
+var errRestart = errors.New("the service restarts")
+
+func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
+	v, lns, err := o.open(queue)
+	if err != nil {
+		return err
+	}
+	// After ctx has ended the node still hands over its changes, and the HTTP API
+	// is served until the node is closed.
+	serveCtx, stopHTTP := context.WithCancel(context.WithoutCancel(ctx))
+	http := make(chan error, 1)
+	activated := v.newActivatedHTTP(serveCtx)
+	go func() { http <- v.serveHTTP(serveCtx, lns, activated) }()
+	clients, err := v.serveRESP(serveCtx)
+	if err != nil {
+		v.node.Close()
+		stopHTTP()
+		return errors.Join(err, <-http)
+	}
+	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
+	v.welcome(stderr)
+	notify, endNotifying := v.notifySystemd(v.condition)
+	defer endNotifying()
+	logCtx, stopLog := context.WithCancel(ctx)
+	var logging sync.WaitGroup
+	logging.Go(func() { v.logState(logCtx) })
+	err = v.wait(ctx, hup, http, clients.failed, notify)
+	notify(stopBegins)
+	v.stopping.Store(true)
+	stopLog()
+	logging.Wait()
+
+	v.node.AwaitSuccessors(serveCtx) // clients are served meanwhile, as they have no other host to go to
+
+	activated.stop()
+	err = cmp.Or(err, clients.stop())
+	activated.served.Wait()
+	closed := v.node.Close()
+	stopHTTP()
+	err = cmp.Or(err, <-http)
+	defer v.log.Info("stopped")
+	switch {
+	case err != nil:
+		return errors.Join(err, closed)
+	case errors.Is(closed, cache.ErrNotPersisted):
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files have an earlier state, so the last changes are lost unless a peer has them",
+			Do: "make room in the state directory or repair its disk, and start this service again while its peers are still running"})
+		return Reported{closed}
+	case errors.Is(closed, cache.ErrNotReplicated):
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this node held is lost",
+			Do: "stop one service at a time, with lateral ready on the others before the next; or give a peer longer to make progress with DrainTimeout"})
+		return Reported{closed}
+	case closed != nil:
+		return fmt.Errorf("service %s ended: %w", o.Service, closed)
+	case v.restarts && ctx.Err() == nil:
+		return errRestart
+	}
+	return nil
+}
+
+// open reads the files and opens all listeners and the node.
+func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
+	v = &service{options: o, logQueue: queue, bounds: host.MemoryBounds()}
+	if err = v.setLevel(); err != nil {
+		return nil, lns, err
+	}
+	v.log = newLog(o.Log, queue, &v.level)
+	queue.onResume(v.logDropped)
+	if err := v.enableBusyPoll(); err != nil {
+		return nil, lns, err
+	}
+	if v.inherited, err = o.inherit(); err != nil {
+		return nil, lns, err
+	}
+	v.given = o.clone()
+	v.plan, err = o.Resolve()
+	if err != nil {
+		v.logStart()
+		return nil, lns, err
+	}
+	v.config, v.databases = v.plan.Config, v.plan.databases
+	if err := v.logHabits(); err != nil {
+		return nil, lns, err
+	}
+	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
+	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
+	var regions []string
+	for _, r := range v.config.Regions {
+		regions = append(regions, r.Name)
+	}
+	v.calls = metrics.NewCalls(regions...)
+	v.protectSecrets()
+	if err := v.prepareRESP(); err != nil {
+		return nil, lns, err
+	}
+	if v.http, err = o.listenHTTP(v.inherited); err != nil {
+		return nil, lns, err
+	}
+	opened := v.http // returns set v
+	defer func() {
+		if err != nil {
+			opened.close()
+		}
+	}()
+	if lns.all, err = web.Listen(o.RuntimeDir, o.Service); err != nil {
+		return nil, lns, err
+	}
+	if lns.view, err = web.ListenView(o.RuntimeDir, o.Service); err != nil {
+		lns.all.Close()
+		return nil, lns, err
+	}
+	v.node, err = v.openNode(v.plan.MaxMemory)
+	if err != nil {
+		lns.all.Close()
+		lns.view.Close()
+		return nil, lns, err
+	}
+	go watchHeap(v.node, &v.heap)
+	v.recordHistory()
+	return v, lns, nil
+}
+
+func (v *service) logStart() {
+	v.log.Info("starting", "service", cmp.Or(v.options.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
+}
+
+// openNode returns when the node has read its files.
+func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
+	o := v.options
+	dir, err := v.stateDir()
+	if err != nil {
+		return nil, err
+	}
+	if node.Persists(v.config) {
+		v.log.Info("keeping data on disk", "state_dir", dir)
+		// The node reports no progress yet, and a restart would only begin to read again.
+		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir, patient: true} })
+		defer end()
+	}
+	if err := v.checkJoin(context.Background(), dir); err != nil {
+		return nil, err
+	}
+	if err := v.prepareRedisData(); err != nil {
+		return nil, err
+	}
+	v.heap.DataLimit = v.bounds.dataLimit
+	opened := paceHeap(&v.heap, maxMemory)
+	defer opened()
+	origin, grant := originOf(v.plan.Files)
+	// Background: after SIGTERM the node still hands over its changes.
+	ctx := node.WithOrigin(node.WithHeap(context.Background(), &v.heap), origin)
+	n, err := lateral.Open(ctx, lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
+	if errors.Is(err, node.ErrStateDir) {
+		return nil, stateDirProblem(err)
+	}
+	if err == nil && origin == node.Granted {
+		v.spendGrant(grant)
+	}
+	v.opened = time.Now()
+	return n, err
+}
+
+// protectSecrets turns core dumps off if the service will hold secrets in
+// memory.
+func (v *service) protectSecrets() {
+	o := v.options
+	if !isAuthenticated(v.config) && !o.HasPassword() && o.HTTPTokenFile+o.HTTPReadTokenFile+o.HTTPKey+o.RespKey == "" {
+		return
+	}
+	if err := disableCoreDumps(); err != nil {
+		v.log.Warn("core files cannot be turned off: one would hold the secrets of this service; run it with ulimit -c 0", "error", err)
+	}
+}
+
+// wait returns when the service is to stop. The error is nil unless a listener
+// failed.
+func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error, notify func(event)) error {
+	for {
+		select {
+		case <-ctx.Done():
+			v.log.Info("shutting down: waiting for peers to catch up")
+			return nil
+		case <-v.node.Done():
+			return nil // Close returns the reason
+		case err := <-http:
+			http <- nil // run receives once more
+			return fmt.Errorf("the HTTP API of service %s failed: %w", v.options.Service, err)
+		case err := <-resp:
+			if _, explained := errors.AsType[*console.Problem](err); explained {
+				return err
+			}
+			return fmt.Errorf("the RESP listener of service %s failed: %w", v.options.Service, err)
+		case <-hup:
+			notify(reloadBegins)
+			v.reload()
+			if v.restarts {
+				return nil
+			}
+			v.node.History().Mark("reread its configuration")
+			notify(reloadEnds)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"lateral"
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/node"
+	"lateral/internal/app/service/databases"
+	"lateral/internal/redis/resp"
+	"lateral/metrics"
+)
+
+// Options are the settings of a service. Their tags are the flags of lateral
+// run.
+type Options struct {
+	File      string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
+	Service   string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
+	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Join      string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
+	JoinForce bool           `help:"With --join: set this host's keys aside even if the cluster has none."`
+	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
+	Log       string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
+	LogLevel  string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
+	Persist   bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
+	StateDir  string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the voters of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	BusyPoll  *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
+
+	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
+
+	ccffiles.Properties
+	readyOptions
+	hostOptions  `group:"Among the hosts:"`
+	habitOptions `group:"As in redis-server:"`
+	respOptions  `group:"Redis clients:"`
+	httpOptions  `group:"HTTP API and dashboard:"`
+
+	// Origins has the flag or the variable that has set an option, by the name of the flag.
+	Origins    map[string]string `kong:"-"`
+	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
+	habits     `kong:"-"`
+
+	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself
+
+	RuntimeDir    string           `kong:"-"` // directory of the sockets
+	OwnRuntimeDir bool             `kong:"-"` // it is not the default
+	Now           func() time.Time `kong:"-"` // the wall clock; nil is that of this machine
+}
+
+// hostOptions stand for keys of the endpoints.
+type hostOptions struct {
+	Witness       bool   `help:"Only vote, and hold no data."`
+	Ephemeral     bool   `help:"Leave the cluster by stopping, as under autoscaling."`
+	TakeoverAfter string `placeholder:"DUR" help:"Of two hosts, how long the other waits for a silent primary; or never. Default 30s. If set, it also limits the wait of a host that starts alone."`
+	FoundingHosts uint16 `placeholder:"N" help:"Begin a new cluster only when N hosts are linked, witnesses included. For an invitation with a DNS name that lists only running hosts."`
+}
+
+// readyOptions say when a service is ready.
+type readyOptions struct {
+	ReadyNodes int `placeholder:"N" help:"Ready (GET /readyz) only once the mesh was complete with at least N nodes. Default: once its regions are filled."`
+}
+
+// httpOptions are those of the HTTP API by TCP. It offers what the service's
+// socket does, except profiles and the log level.
+type httpOptions struct {
+	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Also serve the HTTP API and the dashboard at PORT or HOST:PORT. May be repeated. Requires a token beyond loopback."`
+	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token for full access."`
+	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a read-only token, for monitoring."`
+	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --http. Reloaded when it changes."`
+	HTTPKey           string   `name:"http-key" placeholder:"FILE" help:"Its key, a private file."`
+}
+
+// respOptions are those of the RESP API.
+type respOptions struct {
+	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT is all addresses with a password, else loopback. May be repeated."`
+	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
+	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf. CONFIG SET overrides both."`
+	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Required beyond loopback."`
+	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
+	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
+	RespKey              string        `placeholder:"FILE" help:"Its key, a private file."`
+	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Maximum number of RESP clients; lowered to what the limits of open files and memory allow."`
+	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
+}
+
+// A service is a running node and all that serves it to others.
+type service struct {
+	given          Options  // before Resolve
+	options        *Options // after it
+	plan           *Plan
+	config         *ccf.Config // of plan
+	level          slog.LevelVar
+	log            *slog.Logger
+	logQueue       *logQueue
+	inherited      inherited
+	bounds         memoryBounds
+	heap           node.Heap
+	node           *lateral.Node
+	opened         time.Time // when the node had read its files
+	calls          *metrics.Calls
+	http           *listeners
+	clients        *listeners  // of RESP
+	clientTLS      *tls.Config // nil without a certificate
+	databases      databases.Plan
+	resp           atomic.Pointer[resp.Server]
+	restarts       bool        // it stops in order to start again with other files
+	stopping       atomic.Bool // it has been told to stop, and may still serve clients
+	loadsRedisData atomic.Bool
+	wasComplete    atomic.Bool // the mesh was complete once; see reasons
+}
+
+// sockets are the unix sockets of a service. One gives all rights, the other
+// only the view of the dashboard.
+type sockets struct{ all, view net.Listener }

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/health"
+)
+
+// reasons lists why this service should not get requests yet. With
+// --ready-nodes the mesh must have been complete once. If it had to stay
+// complete, the loss of one node would make all others unready.
+func (v *service) reasons(st *cache.Status) []cache.Reason {
+	st.Stopping = st.Stopping || v.stopping.Load()
+	why := health.Reasons(st)
+	if v.loadsRedisData.Load() {
+		why = append(why, cache.Reason{Name: cache.ReasonRegion, Why: "loading " + v.options.redisData})
+	}
+	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
+		return why
+	}
+	links := health.Of(*st).Links() // with faults, a setting could never be changed host by host
+	err := lateral.Incomplete(links, v.options.ReadyNodes)
+	if err == nil {
+		v.wasComplete.Store(true)
+		return why
+	}
+	return append(why, cache.Reason{Name: cache.ReasonMesh, Why: "the mesh was not complete yet: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
+}
+
+// probe returns the status unless the service hangs. It takes the locks that commands need.
+func (v *service) probe() cache.Status {
+	if f := v.resp.Load(); f != nil {
+		f.Probe()
+	}
+	return v.node.Status()
+}
+
+const (
+	// stateInterval is the time between two comparisons of the state. One takes half
+	// a millisecond of CPU with the regions of Open-Xchange.
+	stateInterval = 500 * time.Millisecond
+	// meshGrace is how long a mesh may be incomplete before that is logged. It is
+	// incomplete for a moment whenever a member joins.
+	meshGrace = time.Second
+	// maxMissingNamed bounds the missing links that a log line names.
+	maxMissingNamed = 3
+)
+
+// A stateLog logs changes of the state of a service as a whole, one line for
+// each. Changes of links and members are logged
+// where they happen.
+//
+// "Mesh complete" and "ready" are conclusions from a Status. The service polls for them, so that
+// embedded and simulated nodes do not pay for it.
+type stateLog struct {
+	log *slog.Logger
+
+	mesh             meshSize  // as logged last
+	incompleteSince  time.Time // zero if the mesh is complete
+	incompleteLogged bool      // the present incomplete mesh was logged
+	regions          map[string]bool
+	ready            bool
+	faults           faultLog
+	memory           memoryLog
+}
+
+// A meshSize is the size of a complete mesh.
+type meshSize struct{ nodes, links int }
+
+func newStateLog(log *slog.Logger) *stateLog {
+	return &stateLog{log: log, mesh: meshSize{nodes: 1}, regions: map[string]bool{}}
+}
+
+// logState logs changes of the state until ctx ends.
+func (v *service) logState(ctx context.Context) {
+	c := newStateLog(v.log)
+	tick := time.NewTicker(stateInterval)
+	defer tick.Stop()
+	for {
+		st := v.node.Status()
+		if st.Stopping || v.stopping.Load() {
+			return
+		}
+		c.update(time.Now(), &st, health.Mesh(st), v.reasons(&st))
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// update logs what has changed since the last call.
+func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, why []cache.Reason) {
+	c.updateMesh(now, m)
+	c.faults.update(c.log, now, m.Faults)
+	c.memory.update(c.log, now, &st.Memory)
+	for i := range st.Regions {
+		r := &st.Regions[i]
+		if !coherence.Mode(r.Mode).Replicated() || !r.Ready || c.regions[r.Region] {
+			continue
+		}
+		c.regions[r.Region] = true
+		if r.Incomplete == "" { // otherwise the node has logged an error
+			c.log.Info("region filled", "region", r.Region, "elements", r.Elements)
+		}
+	}
+	if ready := len(why) == 0; ready != c.ready {
+		c.ready = ready
+		if ready {
+			c.log.Info("ready")
+		} else {
+			c.log.Warn("not ready", "because", reasonsText(why))
+		}
+	}
+}
+
+func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
+	is := meshSize{max(m.Nodes, 1), m.Present}
+	switch {
+	case m.Complete && (is != c.mesh || c.incompleteLogged):
+		c.log.Info("mesh complete", "nodes", is.nodes, "links", is.links)
+		c.mesh, c.incompleteLogged, c.incompleteSince = is, false, time.Time{}
+	case len(m.Missing) == 0, slices.ContainsFunc(m.Faults, isMissingHost): // faults have lines of their own
+		c.incompleteSince = time.Time{}
+	case c.incompleteSince.IsZero():
+		c.incompleteSince = now
+	case !c.incompleteLogged && now.Sub(c.incompleteSince) >= meshGrace:
+		c.incompleteLogged = true
+		c.log.Warn("mesh incomplete", "nodes", is.nodes, "links", is.links, "expected", m.Expected, "missing", missingText(m.Missing))
+	}
+}
+
+func isMissingHost(f cache.Fault) bool { return f.Kind == health.HostMissing }
+
+func missingText(list []cache.MissingLink) string {
+	var parts []string
+	for _, l := range list[:min(len(list), maxMissingNamed)] {
+		parts = append(parts, health.PartyName(l.From)+" – "+health.PartyName(l.To)+": "+l.Reason)
+	}
+	if len(list) > maxMissingNamed {
+		parts = append(parts, "…")
+	}
+	return strings.Join(parts, "; ")
+}
+
+func reasonsText(why []cache.Reason) string {
+	var parts []string
+	for _, r := range why {
+		if !slices.Contains(parts, r.Why) { // each region gives the reason of its endpoint
+			parts = append(parts, r.Why)
+		}
+	}
+	return strings.Join(parts, "; ")
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/app/node"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/host"
+	"lateral/web"
+)
+
+// stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
+func (v *service) stateDir() (string, error) {
+	if node.Persists(v.config) {
+		dir, err := v.options.dirForData()
+		if err != nil {
+			return "", stateDirProblem(err)
+		}
+		return dir, nil
+	}
+	recordsMembers := func(r ccf.Region) bool { // a pair needs the record to go on after a crash
+		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
+	}
+	if !slices.ContainsFunc(v.config.Regions, recordsMembers) {
+		return v.options.dirWithData(), nil
+	}
+	return v.dirForMembers(), nil
+}
+
+// dirWithData returns the directory in which a run with Persist has left files, which the node sets aside; or "".
+func (o *Options) dirWithData() string {
+	dir, err := o.dirForData()
+	if err == nil {
+		_, err = os.Stat(node.DataDir(dir, o.Service))
+	}
+	if err != nil {
+		return ""
+	}
+	return dir
+}
+
+// dirForData makes nothing. It has no fallback: the runtime directory would not outlast a reboot, and a
+// service that changes its directory starts empty.
+func (o Options) dirForData() (string, error) {
+	if filepath.Clean(o.RuntimeDir) == web.SystemDir { // it is the same directory whether or not a flag names it
+		o.OwnRuntimeDir = false
+	}
+	if dir := o.namedStateDir(); dir != "" {
+		return filepath.Abs(dir)
+	}
+	return o.userStateDir(homeOfAccount)
+}
+
+func stateDirProblem(err error) error {
+	return &console.Problem{Saw: err.Error(), Why: "regions with Persist=true keep their data in the state directory", Err: err,
+		Do: "give --state-dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
+}
+
+func (v *service) dirForMembers() string {
+	if dir := v.options.namedStateDir(); dir != "" {
+		return dir
+	}
+	dir, err := v.options.userStateDir(os.UserHomeDir)
+	if err == nil {
+		err = prepare(dir)
+	}
+	if err != nil {
+		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --state-dir", "error", err)
+		return v.options.RuntimeDir
+	}
+	return dir
+}
+
+// prepare makes a directory. It fails for one that is empty and read-only, like a mount point without its volume.
+func prepare(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if entries, _ := os.ReadDir(dir); len(entries) > 0 {
+		return nil
+	}
+	probe, err := os.CreateTemp(dir, ".probe")
+	if err != nil {
+		return err
+	}
+	return errors.Join(probe.Close(), os.Remove(probe.Name()))
+}
+
+// namedStateDir returns the directory that the operator has chosen, or "".
+func (o *Options) namedStateDir() string {
+	ofSystemd, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
+	dir := cmp.Or(o.StateDir, ofSystemd)
+	if dir == "" && o.OwnRuntimeDir && !host.InMemory(o.RuntimeDir) {
+		return o.RuntimeDir
+	}
+	return dir
+}
+
+// userStateDir also applies to root: the packaged service could not read files that root had created
+// in /var/lib/lateral.
+func (o *Options) userStateDir(homeDir func() (string, error)) (string, error) {
+	base := os.Getenv("XDG_STATE_HOME")
+	if !filepath.IsAbs(base) {
+		home, err := homeDir()
+		if err != nil {
+			return "", err
+		}
+		base = filepath.Join(home, ".local", "state")
+	}
+	if !o.OwnRuntimeDir {
+		return filepath.Join(base, "lateral"), nil
+	}
+	runtimeDir, err := filepath.Abs(o.RuntimeDir) // several clusters on one machine may have the same services
+	return filepath.Join(base, "lateral", runtimeDir), err
+}
+
+// homeOfAccount is the same in a login shell and under an init script, which has no $HOME.
+func homeOfAccount() (string, error) {
+	if home, err := os.UserHomeDir(); err == nil {
+		return home, nil
+	}
+	account, err := user.LookupId(strconv.Itoa(os.Getuid()))
+	if err != nil || account.HomeDir == "" {
+		return "", errors.New("there is no default state directory, because this user has no home directory")
+	}
+	return account.HomeDir, nil
+}

@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package converge
+
+import (
+	"encoding/binary"
+
+	"lateral/internal/base/valuecodec"
+)
+
+// FirstLevel is the level of the first sketch that two nodes exchange, 1.5 KiB.
+const FirstLevel = 6
+
+// NextLevel returns the level to try if a difference is too large to decode, or 0 after the last.
+// That sketch is 4 to 8 times as large.
+func NextLevel(level int) int { return nextLevels[level] }
+
+var nextLevels = map[int]int{6: 8, 8: 11, 11: 14, 14: 17}
+
+// SketchFor is SketchOf, without a pass over the replica if its digest keeps that sketch.
+func SketchFor(d *Digest, r Replica, g Range, level int, salt uint64) Sketch {
+	if salt == 0 && level <= KeptLevel && g == All {
+		return d.Sketch(level)
+	}
+	return SketchOf(d, r, g, level, salt)
+}
+
+// AppendWords appends the cells of a sketch, or words decoded of it.
+func AppendWords(b []byte, words []uint64) []byte {
+	for _, w := range words {
+		b = binary.BigEndian.AppendUint64(b, w)
+	}
+	return b
+}
+
+// ReadWords reads the rest of a frame as words, of which most are allowed.
+func ReadWords(sc *valuecodec.Reader, most int) []uint64 {
+	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
+		sc.Fail("a list of the wrong length")
+		return nil
+	}
+	out := make([]uint64, len(sc.Rest)/8)
+	for i := range out {
+		out[i] = sc.Uint64()
+	}
+	return out
+}

@@ -1,0 +1,259 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/base/sleep"
+)
+
+const (
+	lookEvery = time.Second // for members that expire and interfaces that came up
+
+	// Goodbyes: three, because any may be lost, with a gap, because losses come in bursts.
+	withdraws   = 3
+	withdrawGap = 10 * time.Millisecond
+
+	readPause = 100 * time.Millisecond // after a failed read
+)
+
+var errConnClosed = errors.New("discover: the datagram socket was closed: announcements are neither received nor sent")
+
+func (d *Discoverer) run(ctx context.Context) error {
+	conn := d.cfg.Conn
+	if conn != nil {
+		defer conn.Close()
+	}
+	if err := d.check(); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var reader, others sync.WaitGroup
+	if conn != nil {
+		reader.Go(func() {
+			if err := d.listen(ctx); err != nil {
+				stop(err)
+			}
+		})
+		others.Go(func() { d.speak(ctx) })
+	}
+	if len(d.cfg.DNS) > 0 {
+		others.Go(func() { d.resolve(ctx) })
+	}
+	others.Go(func() { d.watch(ctx) })
+
+	<-ctx.Done()
+	others.Wait() // no announcement after the goodbye
+	if conn != nil {
+		d.goodbye()
+		conn.Close()
+		reader.Wait()
+	}
+	if err := context.Cause(ctx); errors.Is(err, errConnClosed) {
+		return err
+	}
+	return nil
+}
+
+// check returns an error for a configuration with which Run would be useless.
+func (d *Discoverer) check() error {
+	s := d.cfg.Self
+	if s.ID == 0 {
+		return errors.New("discover: this endpoint has no id")
+	}
+	if s.Port < 0 || s.Port > 65535 || s.Receive && s.Port == 0 {
+		return fmt.Errorf("discover: TCP port %d can't be announced", s.Port)
+	}
+	if s.AdvertiseHost != "" && !validHost(s.AdvertiseHost) {
+		return fmt.Errorf("discover: %q, which is to be advertised, can't be dialled", s.AdvertiseHost)
+	}
+	if _, err := d.packet(Announce, 1).Append(nil, nil); err != nil {
+		return err
+	}
+	for _, a := range d.cfg.Static {
+		if !validAddr(a) {
+			return fmt.Errorf("discover: static member %q is not HOST:PORT", a)
+		}
+	}
+	for _, n := range d.cfg.DNS {
+		if !isSRV(n) && !validAddr(n) {
+			return fmt.Errorf("discover: DNS name %q is neither NAME:PORT nor _SERVICE._tcp.DOMAIN", n)
+		}
+	}
+	return nil
+}
+
+func (d *Discoverer) packet(k Kind, seq uint32) Packet {
+	s := d.cfg.Self
+	return Packet{
+		Kind: k, Seq: seq, Receive: s.Receive, Port: uint16(s.Port), ID: s.ID, Node: s.Node, PID: uint32(s.PID),
+		Cluster: s.Cluster, Advertise: s.AdvertiseHost, Host: s.Host, Service: s.Service, Endpoint: s.Endpoint,
+	}
+}
+
+// listen reads packets until Conn is closed.
+func (d *Discoverer) listen(ctx context.Context) error {
+	buf := make([]byte, maxDatagram)
+	for {
+		n, from, err := d.cfg.Conn.Read(buf)
+		switch {
+		case err == nil:
+			d.take(from, buf[:n])
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, net.ErrClosed):
+			return errConnClosed
+		default:
+			d.complain("datagrams can't be read", "error", err)
+			sleep.For(ctx, readPause)
+		}
+	}
+}
+
+// speak sends packets at the times given by the pace.
+func (d *Discoverer) speak(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	look := time.NewTicker(lookEvery)
+	defer look.Stop()
+	d.mu.Lock()
+	d.pace.restart(time.Now())
+	d.ask = d.ask || d.cfg.Observe
+	d.mu.Unlock()
+	seen := d.look()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.wake:
+		case <-look.C:
+			if s := d.look(); !slices.Equal(s, seen) {
+				// an interface came or went: start over with a solicitation
+				seen = s
+				d.mu.Lock()
+				d.ask = true
+				d.pace.restart(time.Now())
+				d.mu.Unlock()
+			}
+		case <-timer.C:
+			d.sayIfDue()
+		}
+		d.mu.Lock()
+		due := d.pace.due()
+		d.mu.Unlock()
+		timer.Reset(time.Until(due))
+	}
+}
+
+// look returns the interfaces that are ready, and records in the table whether all of them are
+// loopback.
+func (d *Discoverer) look() (ready []string) {
+	only := true
+	for _, s := range d.cfg.Conn.Status() {
+		if s.Ready() {
+			ready = append(ready, s.Interface+" "+s.Addr.String())
+			only = only && s.Loopback
+		}
+	}
+	d.mu.Lock()
+	d.table.loopback = only && len(ready) > 0
+	d.mu.Unlock()
+	return ready
+}
+
+// sayIfDue sends a packet if one is due: an announcement, or a solicitation while no member is
+// known and once after a change of interfaces. An observer solicits only once, as JCS does. An
+// endpoint that does not receive sends solicitations only.
+func (d *Discoverer) sayIfDue() {
+	d.mu.Lock()
+	now := time.Now()
+	if now.Before(d.pace.due()) {
+		d.mu.Unlock()
+		return
+	}
+	d.pace.sent(now, d.rand.Float64())
+	kind := Announce
+	if d.ask || d.table.lonely() && !d.cfg.Observe {
+		kind = Solicit
+	}
+	d.ask = false
+	d.said = d.said || d.cfg.Self.Receive
+	d.mu.Unlock()
+	if kind == Solicit || d.cfg.Self.Receive {
+		d.send(kind)
+	}
+}
+
+func (d *Discoverer) send(k Kind) {
+	var front, alone [][]byte
+	if d.cfg.Also != nil {
+		front, alone = d.cfg.Also(k)
+	}
+	if len(front) == 0 && !d.cfg.Observe {
+		front = [][]byte{nil}
+	}
+	var errs []error
+	for _, jcs := range front {
+		d.mu.Lock()
+		d.seq++
+		p := d.packet(k, d.seq)
+		d.mu.Unlock()
+		b, err := jcs, error(nil)
+		if !d.cfg.Observe {
+			b, err = d.encode(p, jcs)
+		}
+		if err == nil {
+			err = d.cfg.Conn.Send(b)
+		}
+		errs = append(errs, err)
+		if d.cfg.Ring != nil && d.cfg.AllowPlain && !d.cfg.Observe {
+			twin, err := plainTwin(p)
+			if err == nil { // otherwise encode has failed too
+				alone = append(slices.Clip(alone), twin)
+			}
+		}
+	}
+	for _, b := range alone {
+		errs = append(errs, d.cfg.Conn.Send(b))
+	}
+	err := errors.Join(errs...)
+	d.mu.Lock()
+	d.table.counts.Sent += uint64(len(errs))
+	if err != nil {
+		d.table.counts.Failed++
+	}
+	d.mu.Unlock()
+	if err != nil && !errors.Is(err, net.ErrClosed) {
+		d.complain("can't "+k.String()+" on every interface", "error", err)
+	}
+}
+
+// goodbye withdraws this endpoint if it was announced.
+func (d *Discoverer) goodbye() {
+	d.mu.Lock()
+	said := d.said
+	d.said = false
+	d.mu.Unlock()
+	for i := range withdraws {
+		if !said {
+			return
+		}
+		if i > 0 {
+			<-time.After(withdrawGap)
+		}
+		d.send(Withdraw)
+	}
+}
+
+// watch drops members without a sign of life.
+func (d *Discoverer) watch(ctx context.Context) {
+	sleep.Every(ctx, lookEvery, func() { d.do(d.table.expire) })
+}

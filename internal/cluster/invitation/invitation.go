@@ -1,0 +1,243 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package invitation is the one word by which a host joins a cluster:
+//
+//	lateral://NAME:SECRET@HOST:PORT,HOST:PORT
+//
+// It has the cluster's name, its secret, and addresses of its hosts. Without addresses the
+// nodes find each other by multicast alone. An invitation is as private as the secret, and is valid
+// for as long as that is.
+package invitation
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"net/url"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"lateral/internal/base/textenc"
+	"lateral/secret"
+)
+
+const (
+	scheme = "lateral://"
+
+	// DefaultPort is that of the built-in endpoint.
+	DefaultPort = 7462
+	// MaxAddresses bounds the addresses of an invitation.
+	MaxAddresses = 16
+
+	maxText = 16 << 10 // of the text around an invitation
+	maxName = 128      // what an announcement can carry
+)
+
+// An Invitation is all that a node needs to join a cluster.
+type Invitation struct {
+	Cluster   string
+	Secret    secret.Secret
+	Addresses []string // host:port
+}
+
+// ErrNone is the error for a text that does not even begin like an invitation.
+var ErrNone = errors.New("there is no invitation, which begins with " + scheme)
+
+// New returns the invitation to a cluster with a new secret. An empty name is made up.
+func New(cluster string, addresses []string) Invitation {
+	if cluster == "" {
+		cluster = "cluster-" + strings.ToLower(rand.Text()[:8])
+	}
+	return Invitation{Cluster: cluster, Secret: secret.New(), Addresses: addresses}
+}
+
+// Text returns the invitation with its secret.
+func (v Invitation) Text() string {
+	text := scheme + url.QueryEscape(v.Cluster) + ":" + v.Secret.Text() + "@"
+	if len(v.Addresses) == 0 {
+		return text + multicast
+	}
+	return text + strings.Join(v.Addresses, ",")
+}
+
+// multicast stands in place of addresses, so that an invitation that is cut off is not a valid one.
+const multicast = "multicast"
+
+var word = regexp.MustCompile(`(?i)` + scheme + `([^\s'"\x60]*)`)
+
+// Parse finds the invitation in a text, which may be the whole line that lateral invite has
+// printed, in any encoding. Errors never quote the secret.
+func Parse(text string) (Invitation, error) {
+	if len(text) > maxText {
+		return Invitation{}, fmt.Errorf("%w: the text has more than %d bytes", ErrNone, maxText)
+	}
+	decoded, _ := textenc.Decode([]byte(text))
+	found := word.FindStringSubmatch(string(decoded))
+	if found == nil {
+		return Invitation{}, ErrNone
+	}
+	credentials, addresses, _ := strings.Cut(textenc.Trim(found[1]), "@")
+	name, key, _ := strings.Cut(credentials, ":")
+	if addresses == "" {
+		return Invitation{}, errors.New("the invitation is cut off; copy it as one line")
+	}
+	cluster, err := url.QueryUnescape(name)
+	if err != nil || CheckName(cluster) != nil {
+		return Invitation{}, errors.New("the name in the invitation is damaged; copy it again")
+	}
+	secrets, err := secret.Parse([]byte(key))
+	if err != nil {
+		return Invitation{}, errors.New("the secret in the invitation is damaged; copy it again")
+	}
+	v := Invitation{Cluster: cluster, Secret: secrets[0]}
+	if addresses == multicast {
+		return v, nil
+	}
+	v.Addresses, err = Addresses(strings.Split(addresses, ","), 0)
+	if err != nil {
+		return Invitation{}, fmt.Errorf("the invitation is damaged or cut off: %w", err)
+	}
+	return v, nil
+}
+
+// Read is Parse for an argument: the invitation itself, or @FILE.
+func Read(argument string) (Invitation, error) {
+	path, isFile := strings.CutPrefix(argument, "@")
+	if !isFile {
+		return Parse(argument)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return Invitation{}, err
+	}
+	defer f.Close()
+	v, err := From(f)
+	if err != nil {
+		return v, fmt.Errorf("%s: %w", path, err)
+	}
+	return v, nil
+}
+
+// From is Parse for all that r has.
+func From(r io.Reader) (Invitation, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxText+1))
+	if err != nil {
+		return Invitation{}, err
+	}
+	return Parse(string(text))
+}
+
+// A name must mean the same in a cache.ccf as here, so it has no escape, variable, quote or comment.
+var validName = regexp.MustCompile(`^[\w.+/:@-]+( [\w.+/:@-]+)*$`)
+
+// CheckName returns an error for a cluster name that an invitation cannot carry.
+func CheckName(name string) error {
+	if len(name) > maxName || !validName.MatchString(name) {
+		return fmt.Errorf("the cluster name %.40q is not made of 1 to %d ASCII letters, digits, blanks and - _ . + / : @", name, maxName)
+	}
+	return nil
+}
+
+var hostName = regexp.MustCompile(`^\w([\w.-]{0,251}\w)?\.?$`)
+
+// Addresses returns a list as host:port. An entry without a port gets that one, unless it is 0.
+func Addresses(list []string, port int) ([]string, error) {
+	if len(list) > MaxAddresses {
+		return nil, fmt.Errorf("there are more than %d addresses", MaxAddresses)
+	}
+	var out []string
+	for _, entry := range list {
+		entry = strings.TrimSpace(entry)
+		host, portText, err := net.SplitHostPort(entry)
+		if err != nil {
+			host, portText = strings.Trim(entry, "[]"), strconv.Itoa(port)
+		}
+		number, err := strconv.ParseUint(portText, 10, 16)
+		if err != nil || number == 0 || !isHost(host) {
+			return nil, fmt.Errorf("%.30q is not HOST:PORT", entry)
+		}
+		out = append(out, net.JoinHostPort(host, strconv.FormatUint(number, 10)))
+	}
+	return out, nil
+}
+
+func isHost(text string) bool {
+	ip, err := netip.ParseAddr(text)
+	if err != nil {
+		return hostName.MatchString(text)
+	}
+	return ip.Zone() == "" && !ip.IsUnspecified() && !ip.IsMulticast()
+}
+
+// A Setting is an attribute of an endpoint in a cache.ccf.
+type Setting struct{ Key, Value string }
+
+// Peers returns the settings by which a node finds the cluster. A name may stand for several
+// nodes, and for others tomorrow, so it is resolved again and again.
+func (v Invitation) Peers() (list []Setting) {
+	var literal, names []string
+	for _, address := range v.Addresses {
+		if _, err := netip.ParseAddrPort(address); err == nil {
+			literal = append(literal, address)
+		} else {
+			names = append(names, address)
+		}
+	}
+	if len(v.Addresses) > 0 {
+		list = append(list, Setting{"InvitedBy", strings.Join(append(literal, names...), ",")})
+	}
+	if len(names) > 0 {
+		list = append(list, Setting{"DnsPeers", strings.Join(names, ",")})
+	}
+	return list
+}
+
+// HostSettings returns those of a host's role, where they are not the default.
+func HostSettings(witness, ephemeral bool, takeoverAfter string) (list []Setting) {
+	if witness {
+		list = append(list, Setting{"Witness", "true"})
+	}
+	if ephemeral {
+		list = append(list, Setting{"Ephemeral", "true"})
+	}
+	if takeoverAfter != "" {
+		list = append(list, Setting{"TakeoverAfter", takeoverAfter})
+	}
+	return list
+}
+
+// Port returns that of the first address, which a joining node takes for itself too: then one
+// firewall rule fits all hosts.
+func (v Invitation) Port() int {
+	if len(v.Addresses) == 0 {
+		return DefaultPort
+	}
+	_, text, _ := net.SplitHostPort(v.Addresses[0])
+	port, _ := strconv.Atoi(text)
+	return port
+}
+
+// Regions are the lines of a cache.ccf that a host has unless it brings a file of its own.
+const Regions = `jcs.default.cacheattributes.Mode=ordered
+jcs.default.cacheattributes.Persist=true
+`
+
+// Endpoint begins the keys of the built-in endpoint.
+const Endpoint = "jcs.auxiliary.LTCP.attributes."
+
+// Overrides returns the keys that make the built-in endpoint a part of the cluster.
+func (v Invitation) Overrides() map[string]string {
+	keys := map[string]string{Endpoint + "ClusterName": v.Cluster, Endpoint + "ClusterSecret": v.Secret.Text()}
+	for _, s := range v.Peers() {
+		keys[Endpoint+s.Key] = s.Value
+	}
+	if port := v.Port(); port != DefaultPort {
+		keys[Endpoint+"TcpListenerPort"] = strconv.Itoa(port)
+	}
+	return keys
+}

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest/fake"
+)
+
+func numbered(from, to int) []byte {
+	var records []byte
+	for i := from; i <= to; i++ {
+		records = changelog.Append(records, &cache.Change{Op: cache.Put, Element: cache.Element{Key: fmt.Sprint(i), Attr: &cache.DefaultAttributes,
+			Stamp: cache.Stamp{Time: uint64(i), Node: 0x200}}}, 0, 0x200)
+	}
+	return fr(frameChanges, uint64(from), records)
+}
+
+// Changes that arrive twice are applied once, however they are cut into frames.
+func TestOverlapIsSkipped(t *testing.T) {
+	l, stop := loneLink()
+	defer stop()
+	feed(l, fr(frameNames, 0, "State"))
+	for _, f := range [][]byte{numbered(1, 3), numbered(2, 3), numbered(1, 5), numbered(6, 6)} {
+		feed(l, f)
+	}
+	state, _ := l.m.c.Region("State")
+	if got := fmt.Sprint(state.(*fake.Region).Ops()); got != "[put 1 put 2 put 3 put 4 put 5 put 6]" || l.peer.received.Load() != 6 {
+		t.Errorf("%s; %d are counted", got, l.peer.received.Load())
+	}
+}
+
+// A link replaces another only after that one has ended, because its resume must include the
+// old link's last change.
+func TestAdoptionWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, stop := loneLink()
+		defer stop()
+		m := old.m
+		next := func(dial uint64) *Link {
+			return m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: dial}, &hello{identity: identity{ID: 2}}, newInput(void{}))
+		}
+		if err := m.adopt(next(0)); !errors.Is(err, errDuplicate) {
+			t.Errorf("an earlier dial: %v", err)
+		}
+		l, done := next(2), make(chan error, 1)
+		go func() { done <- m.adopt(l) }()
+		synctest.Wait()
+		if len(done) != 0 || old.peer.Link() != old || old.Out.farewell == "" {
+			t.Fatal("the old one has not ended")
+		}
+		old.peer.received.Store(5)
+		close(old.done)
+		if err := <-done; err != nil || old.peer.Link() != l || l.resume()[8] != 5 {
+			t.Errorf("%v, resume % x", err, l.resume())
+		}
+		// what still arrives on the old link must not change the peer's state
+		m.down(old)
+		if old.peer.Link() != l {
+			t.Error("the end of the old link ended the new one")
+		}
+		m.closing = true
+		close(l.done)
+		if err := m.adopt(next(3)); !errors.Is(err, cache.ErrClosed) {
+			t.Errorf("while leaving: %v", err)
+		}
+	})
+}
+
+// An adopted link is kept and served however long the previous one takes to end.
+func TestSlowAdoptionIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		s := newStation(t, n, 2, 2)
+		s.run()
+		old, stop := loneLink()
+		defer stop()
+		old.m.c.Dial = n.Host(at(1)).Dial
+		type result struct {
+			l   *Link
+			err error
+		}
+		done := make(chan result, 1)
+		old.own.Dial = 0
+		old.m.c.Cluster = s.c.Cluster
+		go func() {
+			l, err := old.m.dial(t.Context(), s.addr, s.id, old.m.dialer.turn(t.Context()))
+			done <- result{l, err}
+		}()
+		time.Sleep(2 * old.m.c.OpenTimeout)
+		if len(done) != 0 {
+			t.Fatal("did not wait")
+		}
+		close(old.done)
+		r := <-done
+		if r.err != nil || old.peer.Link() != r.l {
+			t.Fatalf("%v", r.err)
+		}
+		if _, _, err := readFrame(r.l.in, nil); err != nil { // the peer's resume: no deadline is left
+			t.Error(err)
+		}
+		r.l.conn.Close()
+	})
+}
+
+// A goodbye is not delayed by a peer that keeps sending.
+func TestGoodbyeToATalker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		s := newStation(t, n, 1, 1)
+		s.run()
+		c, _ := greet(t, n, 2, s)
+		synctest.Wait()
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			for {
+				if _, err := c.Write(fr(frameBeat, uint64(1), uint64(0), uint64(0))); err != nil {
+					return
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+		}()
+		began := time.Now()
+		time.AfterFunc(10*time.Second, func() { c.Close() })
+		s.close()
+		if took := time.Since(began); took > 2*farewellTime {
+			t.Errorf("leaving took %v", took)
+		}
+		<-ended
+		c.Close()
+	})
+}
+
+// Any number of links may wait for the previous one to end, without blocking the clock of
+// synctest.
+func TestAdoptionsQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, stop := loneLink()
+		defer stop()
+		done := make(chan error, 3)
+		for i := range uint64(3) {
+			l := old.m.newLink(void{}, true, &hello{identity: identity{ID: 1}, Dial: 5 + i}, &hello{identity: identity{ID: 2}}, newInput(void{}))
+			close(l.done)
+			go func() { done <- old.m.adopt(l) }()
+			synctest.Wait()
+		}
+		time.Sleep(time.Second)
+		close(old.done)
+		for range 3 {
+			if err := <-done; err != nil && !errors.Is(err, errDuplicate) {
+				t.Error(err)
+			}
+		}
+		if l := old.peer.Link(); l.dialNumber() != 7 {
+			t.Errorf("dial %d is kept", l.dialNumber())
+		}
+	})
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+)
+
+// age returns how many ms ago the time t of a version was, or -1 if t is 0.
+func (m *Mesh) age(t uint64) int64 {
+	if t == 0 {
+		return -1
+	}
+	return max(m.c.Now().UnixMilli()-cache.Stamp{Time: t}.UnixMilli(), 0)
+}
+
+func (m *Mesh) behind(id cache.NodeID) cache.Behind {
+	heard, told := m.frontier.Progress(id)
+	return cache.Behind{Millis: m.age(told), Heard: m.age(heard)}
+}
+
+func (m *Mesh) stableStatus() (st cache.StableStatus) {
+	s := m.Stable()
+	st.Known, st.Millis = s != 0, max(m.age(s), 0)
+	id, linked := m.holder()
+	if p := m.unmet(); p != nil {
+		if st.Holder = strings.Join(p.Addrs, ", "); p.Host != "" {
+			st.Holder = p.Host + "/" + p.Service + "." + p.Endpoint
+		}
+	} else if id != 0 {
+		st.Holder, st.Linked = m.roster.NameOf(id), linked
+	}
+	return st
+}
+
+// holder returns the member that holds the stable time back. A member without a link is
+// preferred, because the linked ones may be waiting for it as well.
+func (m *Mesh) holder() (id cache.NodeID, linked bool) {
+	up := map[cache.NodeID]bool{m.ID(): true}
+	for _, p := range m.roster.Linked() {
+		up[p.id] = true
+	}
+	set, _, _, _ := m.frontier.Set()
+	least := uint64(math.MaxUint64)
+	for _, s := range set {
+		if heard, _ := m.frontier.Progress(s.ID); !up[s.ID] && s.Standing != converge.Gone && heard < least {
+			id, least = s.ID, heard
+		}
+	}
+	if id != 0 {
+		return id, false
+	}
+	id, _ = m.frontier.Holding()
+	return id, true
+}
+
+// Silence returns the longest time for which removals by a linked peer may not have reached
+// this node. ok is false if that is unknown for one of them.
+func (m *Mesh) Silence() (d time.Duration, ok bool) {
+	for _, p := range m.roster.Linked() {
+		heard := m.behind(p.id).Heard
+		if heard < 0 {
+			return 0, false
+		}
+		d = max(d, time.Duration(heard)*time.Millisecond)
+	}
+	return d, true
+}

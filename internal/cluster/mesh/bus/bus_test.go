@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bus
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/testutil/meshtest"
+)
+
+func FuzzFrames(f *testing.F) {
+	topic := Topic{Channel, "c"}.encode()
+	var all []record
+	for kind := range byte(holdingRecord + 1) {
+		all = append(all, record{kind: kind + 1, number: 1, name: topic, body: "text"})
+	}
+	attach := func(s *meshtest.Station) {
+		New(Config{Deliver: func(Topic, string) {}}).Attach(s.Mesh)
+	}
+	meshtest.Fuzz(f, attach, meshtest.Frame(frameBus, new(encoder).append(nil, all)), meshtest.Frame(frameAck, 99),
+		meshtest.Frame(frameBus, []byte{messageRecord}, 0, maxText, maxText, "x"))
+}
+
+func TestRecordsSpanFrames(t *testing.T) {
+	var sent, received []record
+	for _, name := range []int{0, 1, frameSize - 5, frameSize + 1} {
+		for _, body := range []int{0, 1, frameSize, 9 * frameSize} {
+			sent = append(sent, record{kind: messageRecord, number: uint64(body), name: strings.Repeat("n", name), body: strings.Repeat("b", body)})
+		}
+	}
+	var e encoder
+	var d decoder
+	for e.sent < len(sent) {
+		in := valuecodec.Reader{Rest: string(e.append(nil, sent))}
+		for size := len(in.Rest); in.Rest != ""; {
+			r, whole, err := d.next(&in)
+			if err != nil || size > 64<<10 {
+				t.Fatalf("a frame of %d bytes: %v", size, err)
+			}
+			if whole {
+				received = append(received, r)
+			}
+		}
+	}
+	if !slices.Equal(sent, received) {
+		t.Errorf("%d records were sent, and %d others received", len(sent), len(received))
+	}
+}

@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bus
+
+import (
+	"encoding/binary"
+	"math"
+	"strings"
+
+	"lateral/internal/cluster/mesh"
+)
+
+// The frames. These are wire numbers.
+const (
+	frameBus mesh.FrameType = 74
+	frameAck mesh.FrameType = 75
+
+	since = 9
+)
+
+// A link is the state of the bus for one link of a mesh.
+type link struct {
+	*mesh.Link
+	bus  *Bus
+	peer *peer // nil for an older build; set before the loops run
+
+	// These belong to the read loop.
+	decoder decoder
+	message uint64 // the number of the last
+}
+
+// Attach lets the bus use the links of a mesh. No mesh of the node may be running yet.
+func (b *Bus) Attach(m *mesh.Mesh) {
+	b.meshes = append(b.meshes, m)
+	of := mesh.PerLink(m, func(l *mesh.Link) *link { return &link{Link: l, bus: b} })
+	m.Handle(
+		mesh.Frame{Type: frameBus, Name: "bus", Since: since, Receive: mesh.With(of, (*link).receive)},
+		mesh.Frame{Type: frameAck, Name: "bus-ack", Since: since, Receive: mesh.With(of, (*link).receiveAck)},
+	)
+	m.On.LinkUp.Add(func(l *mesh.Link) {
+		if l.Process().Node != m.Config().Node {
+			b.linkUp(of(l))
+		}
+	})
+	m.On.LinkEnding.Add(func(l *mesh.Link) { b.linkEnding(of(l)) })
+	m.On.Unlinked.Add(b.unlinked)
+	m.On.ProcessEnded.Add(b.processEnded)
+	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendFrame(buf) })
+}
+
+func (l *link) sends() bool { return l.peer != nil && l.peer.links[0] == l }
+
+func (l *link) appendFrame(buf []byte) []byte {
+	l.bus.mu.Lock()
+	defer l.bus.mu.Unlock()
+	p := l.peer
+	if !l.sends() || p.encoder.sent == len(p.queue) {
+		return buf
+	}
+	from := len(buf)
+	buf = p.encoder.append(mesh.AppendHeader(buf, frameBus, 0), p.queue)
+	mesh.AppendHeader(buf[:from], frameBus, len(buf)-from-mesh.HeaderSize)
+	return buf
+}
+
+func (l *link) receiveAck(in *mesh.Payload) error {
+	n, p := in.Uvarint64(), l.peer
+	l.bus.mu.Lock()
+	defer l.bus.mu.Unlock()
+	if !l.sends() || n > uint64(p.encoder.sent) {
+		return mesh.ProtocolErrorf("an acknowledgement of records that were not sent")
+	}
+	clear(p.queue[:n])
+	p.queue = p.queue[n:]
+	if len(p.queue) == 0 {
+		p.queue = nil // a burst leaves no large array
+	}
+	p.encoder.sent -= int(n)
+	l.bus.wake()
+	return nil
+}
+
+func (l *link) receive(in *mesh.Payload) error {
+	if l.peer == nil {
+		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Version())
+	}
+	var handled uint64
+	for in.Rest != "" {
+		r, whole, err := l.decoder.next(&in.Reader)
+		if whole {
+			err = l.handle(&r)
+			handled++
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if handled > 0 {
+		l.Out.SendExpress(frameAck, binary.AppendUvarint(nil, handled), true)
+	}
+	return nil
+}
+
+func (l *link) handle(r *record) error {
+	topic, isTopic := decodeTopic(r.name)
+	needsTopic := r.kind == subscribersRecord || r.kind == messageRecord
+	if r.kind < openRecord || r.kind > holdingRecord || (needsTopic && !isTopic) {
+		return mesh.ProtocolErrorf("an unknown record of the bus")
+	}
+	server, news, fenced := l.note(r, topic)
+	if r.kind == messageRecord && topic.Kind == Everything {
+		r.kind = openRecord // both mean a gap
+	}
+	if news && r.kind == messageRecord {
+		l.CountMessages(1, 0, 0)
+		l.bus.config.Deliver(topic, r.body)
+	}
+	if !news || server == nil {
+		return nil
+	}
+	switch id := r.number; r.kind {
+	case openRecord:
+		server.Missed(l.peer.host)
+	case servingRecord:
+		server.Greet(func(verb, text string) { l.send(record{kind: requestRecord, name: verb, body: text}) })
+	case messageRecord:
+		if fenced {
+			server.Missed(l.peer.host)
+		} else {
+			server.Deliver(topic, r.body)
+		}
+	case requestRecord:
+		server.Handle(r.name, r.body, func(text string) {
+			if id != 0 {
+				l.send(record{kind: replyRecord, number: id, body: text})
+			}
+		})
+	}
+	return nil
+}
+
+func (l *link) send(r record) {
+	l.bus.mu.Lock()
+	defer l.bus.mu.Unlock()
+	l.bus.send(l.peer, r)
+}
+
+// note updates the state of the peer, and reports whether the record is news to the Server, and
+// whether a message may have been overtaken.
+func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
+	b, p := l.bus, l.peer
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p.from != l && r.kind != openRecord { // the peer has moved to another link
+		return nil, false, false
+	}
+	news = true
+	switch r.kind {
+	case openRecord:
+		p.from, p.subscribers, p.complete = l, counts{}, false
+		restarted := p.theirStream != "" && p.theirStream != r.name // the peer had forgotten this node
+		if restarted {
+			p.received = 0
+		}
+		p.theirStream = strings.Clone(r.name)
+		news = restarted || r.number > p.received
+		l.message, p.received = r.number, max(p.received, r.number)
+		if news {
+			b.fenceAll()
+		}
+	case subscribersRecord:
+		topic.Name = strings.Clone(topic.Name)
+		p.subscribers.set(topic, int(min(r.number, math.MaxInt32)))
+	case holdingRecord:
+		p.holding = true
+	case completeRecord:
+		p.complete = true
+	case servingRecord:
+		p.serves = true
+		b.askToFlush(p)
+	case messageRecord:
+		l.message++
+		news = l.message > p.received
+		p.received = max(p.received, l.message)
+		if news && topic.Kind == Everything {
+			b.fenceAll()
+		}
+	case requestRecord:
+		if r.name == verbOvertakes {
+			b.noteOvertaking(r.body)
+			news = false
+		}
+	case replyRecord:
+		if r.number == p.fence {
+			p.fence = 0
+		}
+		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
+			delete(q.awaited, p.node)
+			q.replies = append(q.replies, Reply{p.host, strings.Clone(r.body)})
+			b.wake()
+		}
+	}
+	return b.server, news, p.fence != 0
+}

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bus
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+const (
+	// A peer may be without a link for so long, and miss so many bytes, and still get all messages.
+	gracePeriod  = 2 * time.Second
+	maxBacklog   = 1 << 20
+	recordWeight = 64
+
+	// maxAbsent bounds the peers without a link whose numbers are remembered.
+	maxAbsent = 64
+)
+
+// A peer is another process. Two nodes with several endpoints have several links.
+type peer struct {
+	node  cache.NodeID
+	host  string
+	bit   uint64  // in a Receipt; sharing it only makes a wait longer
+	links []*link // this node sends on the first
+
+	stream      string   // names the numbering of its messages
+	queue       []record // not acknowledged
+	encoder     encoder
+	lastMessage uint64 // its serial
+	published   uint64 // messages for it, also those that were dropped
+
+	from        *link // on which it sends
+	theirStream string
+	received    uint64 // messages
+	subscribers counts
+	complete    bool // subscribers has them all
+	serves      bool
+	holding     bool
+	ended       bool
+	left        bool   // its last link has ended with a goodbye
+	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
+
+	// These are false while it is linked.
+	owed     bool // it has not acknowledged a message for which the publisher has been answered
+	forsaken bool // it was owed some, and is sent a gap in their place
+
+	absence *absence // nil while it is linked, and after the grace period
+}
+
+// An absence is the grace period after the end of a peer's last link.
+type absence struct {
+	link     *link
+	backlog  int
+	reported bool // by the mesh, so peer.left is valid
+}
+
+func (p *peer) linked() bool { return len(p.links) > 0 }
+
+func (p *peer) lacks(r Receipt) bool {
+	return r.peers&p.bit != 0 && p.linked() && len(p.queue) > 0 && p.queue[0].serial <= r.serial
+}
+
+func isControl(r record) bool { return r.kind != messageRecord }
+
+// keep queues a message for the next link, if there is room.
+func (p *peer) keep(r record) {
+	a := p.absence
+	if a == nil || p.forsaken {
+		return
+	}
+	p.queue = append(p.queue, r)
+	a.backlog += recordWeight + r.size()
+	if a.backlog > maxBacklog {
+		p.dropQueue()
+	}
+}
+
+func (p *peer) dropQueue() {
+	p.absence.link.CountMessages(0, 0, len(p.queue))
+	p.queue = nil
+}
+
+func (b *Bus) peerOf(node cache.NodeID) *peer {
+	for _, p := range b.peers {
+		if p.node == node {
+			return p
+		}
+	}
+	return nil
+}
+
+func (b *Bus) linkUp(l *link) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if l.Version() < since {
+		b.older = append(b.older, l.Link)
+		return
+	}
+	process := l.Process()
+	p := b.peerOf(process.Node)
+	if p == nil {
+		b.forgetAbsent()
+		b.last++
+		b.met++
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host}
+		b.peers = append(b.peers, p)
+	}
+	l.peer, p.links, p.absence = p, append(p.links, l), nil
+	p.left, p.owed, p.forsaken = false, false, false
+	if len(p.links) == 1 {
+		b.open(p)
+	}
+}
+
+func (b *Bus) forgetAbsent() {
+	absent := slices.DeleteFunc(slices.Clone(b.peers), (*peer).linked)
+	if len(absent) >= maxAbsent {
+		b.peers = slices.DeleteFunc(b.peers, func(p *peer) bool { return p == absent[0] })
+	}
+}
+
+// open begins the stream on a peer's first link. Its queue has only messages.
+func (b *Bus) open(p *peer) {
+	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue))}}
+	for kind, names := range b.own.names {
+		for name, n := range names {
+			head = append(head, record{kind: subscribersRecord, number: uint64(n), name: Topic{Kind(kind), name}.encode()})
+		}
+	}
+	head = append(head, record{kind: completeRecord})
+	if b.holding {
+		head = append(head, record{kind: holdingRecord})
+	}
+	if b.server != nil {
+		head = append(head, record{kind: servingRecord})
+	}
+	p.queue, p.encoder = append(head, p.queue...), encoder{}
+	b.askToFlush(p)
+	p.links[0].Out.Wake()
+}
+
+func (b *Bus) linkEnding(l *link) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer b.wake()
+	p := l.peer
+	if p == nil {
+		b.older = slices.DeleteFunc(b.older, func(other *mesh.Link) bool { return other == l.Link })
+		return
+	}
+	for _, q := range b.questions {
+		if q.awaited[p.node] {
+			q.err = fmt.Errorf("the link with %s has ended", p.host)
+		}
+		delete(q.awaited, p.node)
+	}
+	if p.from == l {
+		p.from, p.subscribers, p.complete = nil, counts{}, false
+	}
+	wasFirst := p.links[0] == l
+	p.links = slices.DeleteFunc(p.links, func(other *link) bool { return other == l })
+	if !wasFirst {
+		return
+	}
+	p.queue = slices.DeleteFunc(p.queue, isControl)
+	if p.linked() {
+		b.open(p)
+		return
+	}
+	if len(p.queue) > 0 {
+		b.owe(p)
+	}
+	a := &absence{link: l}
+	p.absence = a
+	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
+}
+
+// unlinked notes a goodbye, which follows all messages.
+func (b *Bus) unlinked(u mesh.Unlinking) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.peers {
+		if p.absence != nil && p.absence.link.Member() == u.Member {
+			p.left, p.absence.reported = u.Left, true
+			b.wake()
+		}
+	}
+}
+
+func (b *Bus) processEnded(node cache.NodeID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := b.peerOf(node); p != nil {
+		p.ended = true
+	}
+}
+
+func (b *Bus) endGrace(p *peer, a *absence) {
+	b.mu.Lock()
+	if p.absence != a {
+		b.mu.Unlock()
+		return
+	}
+	p.dropQueue()
+	p.absence = nil
+	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
+	harmless := !publishes || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	if !harmless {
+		b.fenceAll()
+	}
+	b.wake()
+	server := b.server
+	b.mu.Unlock()
+	if !harmless && server != nil {
+		server.Missed(p.host)
+	}
+}

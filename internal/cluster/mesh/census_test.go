@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/internal/cluster/converge"
+)
+
+// An unreachable member lapses, unless there are strict regions, whose elements it may still remove.
+func TestSilentMemberLapses(t *testing.T) {
+	for _, strict := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l, stop := loneLink()
+			defer stop()
+			if strict {
+				l.m.SetLeases(strictLeases{})
+			}
+			l.m.frontier.Linked(9, true)
+			l.m.frontier.Unlinked(9)
+			countsAfter := func(d time.Duration) bool {
+				l.m.c.Now = func() time.Time { return time.Now().Add(d) }
+				l.m.reviewSilences()
+				set, _, _, _ := l.m.frontier.Set()
+				return slices.ContainsFunc(set, func(m converge.Member) bool { return m.ID == 9 })
+			}
+			if !countsAfter(0) || !countsAfter(MaxAbsence) {
+				t.Errorf("strict %v: it lapses early", strict)
+			}
+			if counts := countsAfter(MaxAbsence + time.Second); counts != strict {
+				t.Errorf("strict %v: counts %v", strict, counts)
+			}
+			if l.m.frontier.Ended(9) {
+				t.Errorf("strict %v: it would be refused", strict)
+			}
+		})
+	}
+}
+
+type strictLeases struct{ noLeases }
+
+func (strictLeases) Strict() bool { return true }

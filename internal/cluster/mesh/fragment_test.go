@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/meshtest/fake"
+)
+
+// Wherever the ordered lane is cut, its frames are handled whole and in order.
+func TestFragmentsAreReassembled(t *testing.T) {
+	for seed := range uint64(50) {
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		l, stop := loneLink()
+		batch := net.Buffers{fr(frameNames, 0, "State")}
+		var want []string
+		values := map[string]string{}
+		for i := range 1 + rnd.IntN(8) {
+			key, value := fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), rnd.IntN(1<<rnd.IntN(20)))
+			e := cache.Element{Key: key, Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: 1, Node: 7}}
+			batch = append(batch, fr(frameChanges, uint64(i+1), changelog.Append(nil, &cache.Change{Op: cache.Put, Element: e}, 0, 0)), nil)
+			want, values[key] = append(want, "put "+key), value
+		}
+		for len(batch) > 0 {
+			var front net.Buffers
+			front, batch = cutFront(nil, batch, 1+rnd.IntN(fragmentSize>>rnd.IntN(17)))
+			if err := l.handle(frameFragment, bytes.Join(front, nil)); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+		}
+		state := l.m.Held("State").(*fake.Region)
+		if got := state.Ops(); !slices.Equal(got, want) || len(l.fragments) > 0 {
+			t.Errorf("seed %d: applied %v, want %v; %d bytes are left", seed, got, want, len(l.fragments))
+		}
+		for key, value := range values {
+			if e, _ := state.Lookup(key); e.Value.Bytes != value {
+				t.Errorf("seed %d: %s has %d bytes, want %d", seed, key, len(e.Value.Bytes), len(value))
+			}
+		}
+		stop()
+	}
+}
+
+// For any two reports, no node overrules a peer that overrules it, and two that exclude each
+// other do not both hold their clients back.
+func TestRulingsMatch(t *testing.T) {
+	var reports []report
+	for bits := range 8 {
+		for others := range 3 {
+			r := report{Others: others, Paused: bits&1 != 0, Deaf: bits&2 != 0}
+			if bits&4 != 0 {
+				r.Excluded = "late"
+			}
+			reports = append(reports, r)
+		}
+	}
+	rule := func(host, peerHost string, own, theirs report) ruling {
+		p := &Member{m: &Mesh{c: Config{Host: host}}}
+		p.known.Host, p.health.in = peerHost, theirs
+		return p.ruleLocked(&own)
+	}
+	for _, a := range reports {
+		for _, b := range reports {
+			ofA, ofB := rule("a", "b", a, b), rule("b", "a", b, a)
+			holdsA := b.Excluded != "" && ofA == obey || ofB == overrule
+			holdsB := a.Excluded != "" && ofB == obey || ofA == overrule
+			excluded := a.Excluded+b.Excluded != ""
+			if holdsA && holdsB || excluded && !holdsA && !holdsB && (ofA != ignore || ofB != ignore) {
+				t.Errorf("%+v rules %d, %+v rules %d", a, ofA, b, ofB)
+			}
+		}
+	}
+}

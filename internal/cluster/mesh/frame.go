@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"lateral/internal/cluster/netconn"
+	"lateral/internal/storage/changelog"
+)
+
+// Magic opens every connection of this protocol.
+const Magic = netconn.Magic
+
+// Limits of the protocol, each checked before anything is allocated.
+const (
+	maxHello       = 256 << 10               // 4,000 regions with names of 50 bytes
+	maxRow         = 1 << 20                 // 4,096 members of 250 bytes
+	maxControl     = 64 << 10                // acks, heartbeats, reasons
+	MaxKeyFrame    = 72 << 10                // the longest key and region name
+	MaxDataFrame   = changelog.MaxRecord + 8 // one record of the largest value
+	MaxSketchFrame = 4 << 20                 // the largest sketch, or the hash of each element decoded of it
+	MaxListFrame   = 192 << 10               // the size at which a frame of keys is sent, plus the longest key
+	MaxNames       = 4096                    // regions per log
+	MaxReason      = 1 << 10                 // bytes of a peer's text that are logged or displayed
+
+	MaxName       = 255          // bytes of a name that identifies a member: it appears in logs, tables and every row
+	maxSiblings   = 64           // siblings per hello that health.Mesh looks for
+	maxNamesFrame = maxHello / 2 // the size at which a frame of names is sent: half of the limit
+	maxMessage    = 1<<20 + 16   // a message with its channel: a slow link can queue at least a few of them
+)
+
+// A FrameType is the type of a frame. These are wire numbers: none is ever used for another frame.
+type FrameType byte
+
+const (
+	frameHello       FrameType = 1  // identity of the sender (JSON)
+	frameResume      FrameType = 2  // how far the sender has read the receiver's log
+	frameNames       FrameType = 3  // numbers of regions in the sender's log
+	frameChanges     FrameType = 4  // records of the sender's log
+	frameAck         FrameType = 5  // how far the receiver's log is applied
+	frameBeat        FrameType = 6  // heartbeat with the sender's clock
+	frameRow         FrameType = 7  // the sender's links (JSON)
+	frameGap         FrameType = 8  // changes that the receiver has not read are lost
+	frameGoaway      FrameType = 20 // the sender closes this link, with the reason
+	frameShares      FrameType = 21 // regions created since the hello (JSON)
+	frameMessage     FrameType = 36 // for clients that subscribe to a channel
+	frameReckon      FrameType = 37 // members that the sender waits for before it purges a tombstone
+	frameFront       FrameType = 38 // the sender's frontier, and what it knows of the others'
+	frameReplay      FrameType = 39 // the whole log follows; values come by a sync
+	frameExact       FrameType = 42 // a message of an exact region, or a part of one
+	frameFragment    FrameType = 43 // bytes of the ordered lane
+	framePriority    FrameType = 44 // changes of session regions, ahead of their place in the log
+	framePriorityAck FrameType = 45 // how far these are applied
+	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
+	frameHealth      FrameType = 47 // whether the sender waits for the receiver, and more (JSON)
+	frameLifeline    FrameType = 56 // opens a lifeline, in place of a hello (JSON)
+)
+
+// FrameElements is received by package repair. This package sends single elements in it too.
+const FrameElements FrameType = 17
+
+// BatchFrameSize is the size at which a frame of keys or elements is sent.
+const BatchFrameSize = 64 << 10
+
+// linkFrames returns the frames that this package receives itself.
+func linkFrames() []Frame {
+	return []Frame{
+		{Type: frameHello, Name: "hello", Limit: maxHello, Receive: (*Link).takeSecondHello},
+		{Type: frameResume, Name: "resume", Receive: (*Link).takeResume},
+		{Type: frameNames, Name: "names", Limit: maxHello, Receive: (*Link).takeNames},
+		{Type: frameChanges, Name: "changes", Limit: MaxDataFrame, Receive: (*Link).applyChanges},
+		{Type: frameAck, Name: "ack", Receive: (*Link).takeAck},
+		{Type: frameBeat, Name: "beat", Receive: (*Link).heartbeat},
+		{Type: frameRow, Name: "row", Limit: maxRow, Receive: (*Link).takeRow},
+		{Type: frameGap, Name: "gap", Receive: (*Link).gap},
+		{Type: frameGoaway, Name: "goaway", Receive: (*Link).takeGoaway},
+		{Type: frameShares, Name: "shares", Limit: maxHello, Receive: (*Link).takeShares},
+		{Type: frameMessage, Name: "message", Limit: maxMessage, Receive: (*Link).takeMessage},
+		{Type: frameReckon, Name: "reckon", Receive: (*Link).takeMemberSet},
+		{Type: frameFront, Name: "front", Receive: (*Link).takeFront},
+		{Type: frameReplay, Name: "replay", Receive: (*Link).takeReplay},
+		{Type: frameExact, Name: "exact", Limit: maxMessage, Receive: (*Link).takeExact},
+		{Type: frameFragment, Name: "fragment", Limit: MaxListFrame},
+		{Type: framePriority, Name: "priority", Limit: maxMessage, Receive: (*Link).takePriority},
+		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
+		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
+		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
+		{Type: frameLifeline, Name: "lifeline", Receive: (*Link).takeLifeline},
+	}
+}
+
+// ErrProtocol is wrapped by every error about the contents of a peer's frames.
+var ErrProtocol = errors.New("protocol error")
+
+// ProtocolErrorf returns an error that wraps ErrProtocol.
+func ProtocolErrorf(format string, args ...any) error {
+	return fmt.Errorf("%w: "+format, append([]any{ErrProtocol}, args...)...)
+}
+
+// HeaderSize is the size of a frame without its payload.
+const HeaderSize = 5
+
+// AppendFrame appends a frame with the payload.
+func AppendFrame(b []byte, t FrameType, payload []byte) []byte {
+	return append(AppendHeader(b, t, len(payload)), payload...)
+}
+
+// AppendHeader appends the start of a frame with a payload of n bytes.
+func AppendHeader(b []byte, t FrameType, n int) []byte {
+	return binary.BigEndian.AppendUint32(append(b, byte(t)), uint32(n))
+}
+
+// read reads one frame into buf. The buffer grows as needed up to the limit of the
+// frame's type, and never beyond twice what has arrived.
+func (ft *frameTable) read(r io.Reader, buf []byte) (FrameType, []byte, error) {
+	var head [HeaderSize]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return 0, buf, err
+	}
+	t, n, err := ft.parseHeader(head[:])
+	if err != nil {
+		return 0, buf, err
+	}
+	buf, err = readBody(r, buf[:0], n)
+	return t, buf, err
+}
+
+// parseHeader returns the type of a frame and the length of its payload.
+func (ft *frameTable) parseHeader(head []byte) (FrameType, int, error) {
+	t, n := FrameType(head[0]), int(binary.BigEndian.Uint32(head[1:]))
+	f := ft[t]
+	if f == nil {
+		return 0, 0, fmt.Errorf("%w: a frame of unknown type %d", ErrProtocol, t)
+	}
+	if n > f.Limit {
+		return 0, 0, fmt.Errorf("%w: a %s frame declares %d bytes, at most %d are allowed", ErrProtocol, f.Name, n, f.Limit)
+	}
+	return t, n, nil
+}
+
+// firstPiece is how much is allocated before any of the declared payload has arrived.
+const firstPiece = 1 << 20
+
+func readBody(r io.Reader, buf []byte, n int) ([]byte, error) {
+	for len(buf) < n {
+		have := len(buf)
+		piece := min(n-have, max(firstPiece, have))
+		if cap(buf)-have < piece {
+			grown := make([]byte, have, have+piece)
+			copy(grown, buf)
+			buf = grown
+		}
+		buf = buf[:have+piece]
+		if _, err := io.ReadFull(r, buf[have:]); err != nil {
+			if errors.Is(err, io.EOF) {
+				err = io.ErrUnexpectedEOF
+			}
+			return buf[:have], err
+		}
+	}
+	return buf, nil
+}

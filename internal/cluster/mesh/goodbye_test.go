@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/memnet"
+)
+
+// A node that shuts down tells each peer whether that peer lacks changes, even one whose link
+// was just being refused. Otherwise an invalidated region could keep removed elements for
+// good.
+func TestGoodbyeSaysWhatIsUnread(t *testing.T) {
+	log := changelog.New(1, 0)
+	m := New(Config{ID: 1, Node: 1, Log: log})
+	p, hears := m.roster.ensure(2), &hello{Receive: true}
+	if g := m.goodbye(p, hears); !g.Leaving || g.Unread {
+		t.Errorf("%+v, and nothing was ever changed", g)
+	}
+	log.Append(&cache.Change{Op: cache.Remove, Region: "R", Element: cache.Element{Key: "k", Stamp: cache.Stamp{Time: 1, Node: 1}, State: cache.Tombstone}})
+	if g := m.goodbye(p, hears); !g.Unread {
+		t.Errorf("%+v, though a change is not acknowledged", g)
+	}
+	if g := m.goodbye(p, &hello{}); g.Unread {
+		t.Errorf("%+v to a peer that receives no changes", g)
+	}
+	p.ack(1)
+	if g := m.goodbye(p, hears); g.Unread {
+		t.Errorf("%+v, though all is acknowledged", g)
+	}
+}
+
+// A restarted node learns of its crashed predecessor from a peer, and only that peer has the proof
+// of its end. The proof survives a shutdown before the peer's next dial and next heartbeat.
+func TestGoodbyeListsEndedMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, crashed := newStation(t, n, 1, 3), newStation(t, n, 2, 2)
+		a.run()
+		crashed.run()
+		crashed.knows(a)
+		settled(t, time.Second, a, crashed)
+		crashed.kill()
+		crashed.close()
+		synctest.Wait()
+
+		next := newStation(t, n, 2, 1, func(c *Config) {
+			c.Listener.Close()
+			c.Listener, _ = n.Host(at(2)).Process().Listen(crashed.c.Listener.Addr().(*net.TCPAddr).Port)
+		})
+		a.knows(next) // from its announcement, so that the link is no news for the directory
+		synctest.Wait()
+		next.run()
+		next.knows(a)
+		settled(t, time.Second, a, next)
+		if silent := next.Silent(); len(silent) != 1 || silent[0].ID != crashed.id.String() {
+			t.Fatalf("before the shutdown it waits for %+v, want its predecessor", silent)
+		}
+		a.close()
+		synctest.Wait()
+		if silent := next.Silent(); len(silent) != 0 {
+			t.Errorf("it still waits for %+v", silent)
+		}
+	})
+}
+
+// The kernel ends the connections of a killed process with FIN, or with RST if bytes were unread.
+func TestCrashHasOneCause(t *testing.T) {
+	for name, end := range map[string]func(*station){
+		"FIN": func(s *station) { s.host.Exit() },
+		"RST": func(s *station) { reset(s.roster.Links()[0].conn) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b := two(t, memnet.New())
+				l := a.roster.ensure(b.id).Link()
+				b.dead.Store(true)
+				end(b)
+				<-l.done
+				if why := l.why().Error(); !strings.Contains(why, "without a clean shutdown") {
+					t.Errorf("the link ended with %q", why)
+				}
+			})
+		})
+	}
+}

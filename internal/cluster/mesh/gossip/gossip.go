@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package gossip carries the shared settings between the members that have an order.
+//
+// A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a
+// host has applied the primary's settings before it gets a lease or a later part of the log.
+package gossip
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/shared"
+)
+
+// The frames. These are wire numbers.
+const (
+	frameSettings mesh.FrameType = 70
+	frameConfirm  mesh.FrameType = 71
+	frameStored   mesh.FrameType = 72
+)
+
+const sinceVersion = 9
+
+// A Gossip is the protocol on one mesh.
+type Gossip struct {
+	store    *shared.Store
+	mesh     *mesh.Mesh
+	requests *mesh.Requests[string]
+	stateOf  func(*mesh.Link) *linkState
+
+	reporting sync.Mutex // guards own, and up and reported of each link
+	own       map[string]cache.Setting
+}
+
+type linkState struct {
+	up       bool
+	reported map[string]cache.Setting
+	unwatch  func()
+	asked    chan struct{} // has room for one
+
+	mu      sync.Mutex // guards pending
+	pending []uint64   // requests of the peer
+}
+
+// New registers the protocol with a mesh that is not running yet.
+func New(m *mesh.Mesh, store *shared.Store) *Gossip {
+	g := &Gossip{store: store, mesh: m, requests: mesh.NewRequests[string](m)}
+	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
+	m.Handle(
+		// Hosts that were apart may each have filled their store.
+		mesh.Frame{Type: frameSettings, Name: "settings", Since: sinceVersion, Limit: 8 * shared.MaxBytes, Receive: g.receiveSettings},
+		mesh.Frame{Type: frameConfirm, Name: "confirm", Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
+		mesh.Frame{Type: frameStored, Name: "stored", Since: sinceVersion, Receive: g.receiveStored},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Since: sinceVersion, Limit: shared.MaxBytes, Receive: g.receiveReport},
+	)
+	m.On.LinkUp.Add(g.linkUp)
+	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
+	return g
+}
+
+func shares(l *mesh.Link) bool { return l.Version() >= sinceVersion && l.LayerHello() != nil }
+
+func send(l *mesh.Link, t mesh.FrameType, payload []byte) {
+	l.Out.SendUrgent([][]byte{mesh.AppendFrame(nil, t, payload)})
+}
+
+func (g *Gossip) linkUp(l *mesh.Link) {
+	if !shares(l) {
+		return
+	}
+	g.beginReports(l)
+	l.AddLoop(func(ctx context.Context) { g.answer(ctx, l) })
+	g.stateOf(l).unwatch = g.store.Watch(func(c shared.Change) {
+		missed := []byte{0}
+		if c.Missed {
+			missed[0] = 1
+		}
+		if len(c.Entries) > 0 {
+			send(l, frameSettings, shared.AppendEntries(missed, c.Entries))
+		}
+	})
+}
+
+func (g *Gossip) receiveSettings(_ *mesh.Link, p *mesh.Payload) error {
+	missed := p.Byte() == 1
+	entries, err := shared.DecodeEntries(p.Rest)
+	if err != nil {
+		return mesh.ProtocolErrorf("%v", err)
+	}
+	g.store.Merge(shared.Change{Entries: entries, Missed: missed})
+	return nil
+}
+
+// maxPending is above the number of clients that a peer can have.
+const maxPending = 1 << 20
+
+func (s *linkState) receiveConfirm(p *mesh.Payload) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.pending) > maxPending {
+		return mesh.ProtocolErrorf("too many requests to confirm settings")
+	}
+	s.pending = append(s.pending, p.Uvarint64())
+	select {
+	case s.asked <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+func (s *linkState) takePending() (numbers []uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	numbers, s.pending = s.pending, nil
+	return numbers
+}
+
+// answer waits for the disk, which the read loop must not.
+func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
+	s := g.stateOf(l)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.asked:
+		}
+		numbers, problem := s.takePending(), ""
+		if err := g.store.Save(); err != nil {
+			problem = g.mesh.Name() + " cannot store it: " + err.Error()
+		}
+		for _, number := range numbers {
+			send(l, frameStored, append(binary.AppendUvarint(nil, number), problem...))
+		}
+	}
+}
+
+func (g *Gossip) receiveStored(l *mesh.Link, p *mesh.Payload) error {
+	number := p.Uvarint64()
+	g.requests.Deliver(l, number, mesh.Clean(p.Rest, mesh.MaxReason))
+	return nil
+}
+
+// Confirm returns when each peer has stored this member's entries and passed them on, or has lost its link.
+func (g *Gossip) Confirm(ctx context.Context) error {
+	links := g.mesh.Roster().Links()
+	answers := make(chan mesh.Response[string], len(links))
+	number := g.requests.Open(answers)
+	defer g.requests.Close(number)
+	expected := 0
+	for _, l := range links {
+		asked := shares(l) && g.requests.Expect(l, number)
+		if asked {
+			send(l, frameConfirm, binary.AppendUvarint(nil, number))
+			expected++
+		}
+	}
+	for range expected {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case a := <-answers:
+			if a.Value != "" {
+				return errors.New(a.Value)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package gossip
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/shared"
+)
+
+// Hosts report the settings that they have in force, since their flags may differ.
+
+const frameInForce mesh.FrameType = 73
+
+// Report replaces this member's settings, which it keeps.
+func (g *Gossip) Report(settings map[string]cache.Setting) {
+	g.reporting.Lock()
+	defer g.reporting.Unlock()
+	if maps.Equal(settings, g.own) {
+		return
+	}
+	g.own = settings
+	for _, l := range g.mesh.Roster().Links() {
+		g.sendReport(l)
+	}
+}
+
+// sendReport is called with reporting held.
+func (g *Gossip) sendReport(l *mesh.Link) {
+	if g.own != nil && g.stateOf(l).up {
+		text, _ := json.Marshal(g.own) // strings cannot fail
+		send(l, frameInForce, text)
+	}
+}
+
+func (g *Gossip) beginReports(l *mesh.Link) {
+	g.reporting.Lock()
+	defer g.reporting.Unlock()
+	g.stateOf(l).up = true
+	g.sendReport(l)
+}
+
+func (g *Gossip) receiveReport(l *mesh.Link, p *mesh.Payload) error {
+	var settings map[string]cache.Setting
+	err := p.JSON(&settings)
+	g.reporting.Lock()
+	defer g.reporting.Unlock()
+	g.stateOf(l).reported = settings
+	return err
+}
+
+// Differences compares the settings that both ends of a link report.
+func (g *Gossip) Differences() (list []cache.HostDifference) {
+	g.reporting.Lock()
+	defer g.reporting.Unlock()
+	for _, l := range g.mesh.Roster().Links() {
+		for _, name := range slices.Sorted(maps.Keys(g.own)) {
+			here := g.own[name]
+			there, reported := g.stateOf(l).reported[name]
+			underWay := here.Where == shared.Source || there.Where == shared.Source
+			derived := here.Where == "default" && there.Where == "default" // from the machine
+			if reported && here.Value != there.Value && !underWay && !derived {
+				there = cache.Setting{Value: mesh.Clean(there.Value, mesh.MaxName), Where: mesh.Clean(there.Where, mesh.MaxName)}
+				list = append(list, cache.HostDifference{Name: name, Peer: l.Party(), Here: here, There: there})
+			}
+		}
+	}
+	return list
+}

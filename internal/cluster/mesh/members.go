@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+)
+
+// Leases is what membership depends on of package lease.
+type Leases interface {
+	Strict() bool                     // a region is strict, so no member may lapse
+	Counted() map[cache.NodeID]string // the members that strict regions wait for, with their names
+	Holding() bool                    // a key is locked, so a goodbye must not say that the node leaves
+}
+
+type noLeases struct{}
+
+func (noLeases) Strict() bool                     { return false }
+func (noLeases) Counted() map[cache.NodeID]string { return nil }
+func (noLeases) Holding() bool                    { return false }
+
+// SetLeases is called before Run.
+func (m *Mesh) SetLeases(l Leases) { m.leases = l }
+
+// Silent returns the members that count although they have no link: tombstones are kept for
+// them, and strict regions are not served. Name is "" for a member that only other nodes have
+// met.
+func (m *Mesh) Silent() []cache.SilentMember {
+	silent := m.silent()
+	out := slices.Collect(maps.Values(silent))
+	slices.SortFunc(out, func(a, b cache.SilentMember) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return out
+}
+
+func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
+	silent := map[cache.NodeID]cache.SilentMember{}
+	note := func(id cache.NodeID, name string, strict bool) {
+		silent[id] = cache.SilentMember{Endpoint: m.c.Endpoint, ID: id.String(), Name: cmp.Or(name, silent[id].Name), Strict: strict}
+	}
+	set, _, _, _ := m.frontier.Set()
+	for _, s := range set {
+		if s.Standing == converge.Counting {
+			note(s.ID, m.roster.metName(s.ID), false)
+		}
+	}
+	for id, name := range m.leases.Counted() {
+		note(id, name, true)
+	}
+	delete(silent, m.ID())
+	for _, p := range m.roster.Linked() {
+		delete(silent, p.id)
+	}
+	return silent
+}
+
+// Forget makes all members stop counting unreachable ones. name is an id,
+// host/service.endpoint or host/service; the caller confirms that these processes have ended
+// for good. Because their last removals are unknown, invalidated regions are emptied: here at
+// once, and with strict regions on every member that is notified. A member that is alive after
+// all joins again with a new id (rejoin).
+func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
+	for id, s := range m.silent() {
+		if !called(s, name) {
+			continue
+		}
+		s.Dropped = m.DropStale()
+		m.frontier.Vouched(id)
+		if outages, ok := m.c.Directory.(*OutageTracker); ok {
+			outages.excuse(id)
+		}
+		m.c.Directory.Ended(id)
+		gone = append(gone, s)
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+	m.On.MembersEnded.emit()
+	m.On.MembersReported.emit()
+	return gone // peers are notified with the next heartbeat, or before their next lease
+}
+
+func called(s cache.SilentMember, name string) bool {
+	service := s.Name[:max(0, strings.LastIndex(s.Name, "."))]
+	return name != "" && (name == s.ID || name == s.Name || name == service)
+}
+
+// Reported returns the members that discovery reports, and those that linked peers count or are linked
+// with. One that is merely counted has no name. nameless are configured addresses without a known member.
+func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
+	by = map[cache.NodeID]Peer{}
+	set, _, _, _ := m.frontier.Set()
+	for _, o := range set {
+		if o.Standing == converge.Counting {
+			by[o.ID] = Peer{Receive: o.Receives}
+		}
+	}
+	for _, p := range m.c.Directory.Peers() {
+		switch {
+		case p.ID != 0:
+			by[p.ID] = Peer{Host: p.Host, Service: p.Service, Endpoint: p.Endpoint, Receive: portOf(p) != 0}
+		case len(p.Addrs) > 0:
+			nameless = append(nameless, p.Addrs[0])
+		}
+	}
+	for _, p := range m.roster.Linked() {
+		p.mu.Lock()
+		for id := range p.row.up {
+			if s, ok := m.names.get(id); ok {
+				by[id] = Peer{Host: s.Host, Service: s.Service, Endpoint: s.Endpoint, Receive: s.Port != 0}
+			} else if _, ok := by[id]; !ok {
+				by[id] = Peer{Receive: true}
+			}
+		}
+		p.mu.Unlock()
+	}
+	delete(by, m.ID())
+	maps.DeleteFunc(by, func(id cache.NodeID, _ Peer) bool { return m.frontier.Ended(id) })
+	return by, nameless
+}
+
+// portOf returns the port on which a peer listens, or 0. For a peer known only by its address
+// it is the port of that address.
+func portOf(p Peer) int {
+	if !p.Receive || len(p.Addrs) == 0 {
+		return 0
+	}
+	_, port, _ := net.SplitHostPort(p.Addrs[0])
+	n, _ := strconv.Atoi(port)
+	return n
+}
+
+// reviewMembers is called whenever the directory has changed.
+func (m *Mesh) reviewMembers(known []Peer) {
+	m.dropReplaced(slices.Concat(known, m.silentPeers()))
+	m.supersede(known)
+	m.On.MembersReported.emit()
+}
+
+// supersede handles peers that the directory has dropped. One that had a link and never said
+// goodbye may have removed elements without notice to this node.
+func (m *Mesh) supersede(known []Peer) {
+	believed := make(map[cache.NodeID]bool, len(known))
+	for _, p := range known {
+		believed[p.ID] = true
+	}
+	var lost []*Member
+	m.mu.Lock()
+	for _, p := range m.roster.All() {
+		if believed[p.id] || p.Link() != nil {
+			continue
+		}
+		if p.leftSilently() {
+			lost = append(lost, p)
+		}
+		if !m.frontier.Ended(p.id) {
+			continue // other members may wait for it, and its name is needed
+		}
+		dropped := m.roster.dropUnused(p)
+		if dropped {
+			m.arrived = max(m.arrived, p.acked.Load())
+		}
+	}
+	m.mu.Unlock()
+	for _, p := range lost {
+		dropped := m.DropStale()
+		if dropped > 0 {
+			m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "peer", p.Name(), "dropped", dropped)
+		}
+	}
+}
+
+// keepForgotten is how long the record of a peer is kept that has no link and is not in the
+// directory any more: it may be about to send a hello.
+const keepForgotten = time.Minute

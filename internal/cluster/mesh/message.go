@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// Publish sends a message to the clients of every linked node that is not in told yet, and
+// adds those nodes to it, because a node may have several links. A message that does not fit a
+// slow link's queue is dropped; messages are delivered at most once.
+func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
+	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
+	if len(p) > maxMessage {
+		return
+	}
+	f := AppendFrame(nil, frameMessage, p)
+	for _, p := range m.roster.Linked() {
+		l := p.Link()
+		if l == nil || !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
+			continue
+		}
+		if l.Out.Queue(f) {
+			told[cache.NodeID(l.peerHello.Node)] = true
+			m.counters.messagesOut.Add(1)
+		} else {
+			m.counters.messagesDropped.Add(1)
+		}
+	}
+}
+
+func (l *Link) takeMessage(s *Payload) error {
+	channel, message := s.TextUpTo(maxMessage), s.TextUpTo(maxMessage)
+	if err := s.Err(); err != nil {
+		return err
+	}
+	l.m.counters.messagesIn.Add(1)
+	if l.m.c.Message != nil {
+		l.m.c.Message(channel, message)
+	}
+	return nil
+}
+
+// CountMessages adds those of another protocol to the endpoint's counters.
+func (l *Link) CountMessages(received, sent, dropped int) {
+	l.m.counters.messagesIn.Add(int64(received))
+	l.m.counters.messagesOut.Add(int64(sent))
+	l.m.counters.messagesDropped.Add(int64(dropped))
+}

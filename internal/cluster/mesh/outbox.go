@@ -1,0 +1,288 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"lateral/internal/cluster/rawsock"
+	"lateral/internal/storage/changelog"
+)
+
+// An Outbox has the frames that wait for the write loop of a link. Any goroutine may add some. Queue and
+// Offer drop a frame if too many wait. The Send methods drop none, so their protocol bounds how many there are.
+type Outbox struct {
+	bytesOut *atomic.Int64 // for what the bypass writes
+	poke     chan struct{}
+	bulk     chan []byte  // frames of a sync, one at a time
+	lent     atomic.Int64 // answers being read from memory
+	bypass   bypass
+
+	mu       sync.Mutex // guards what follows; taken last
+	queue    frameQueue // of the urgent lane
+	ordered  frameQueue // of the ordered lane, see isOrdered
+	express  []byte     // frames of SendExpress, for the urgent lane
+	farewell string     // the goodbye to send, if any
+}
+
+// The small frames queued for a slow connection are limited by number and, except for the
+// first, by size. Replies beyond that are dropped, and the requests time out at the peer.
+const (
+	maxQueue      = 1024
+	maxQueueBytes = 4 << 20
+)
+
+// Wake makes the write loop look for something to send.
+func (o *Outbox) Wake() {
+	select {
+	case o.poke <- struct{}{}:
+	default:
+	}
+}
+
+// Queue queues a frame in its lane, and reports whether there was room.
+func (o *Outbox) Queue(f []byte) bool {
+	q := &o.queue
+	if isOrdered(f) {
+		q = &o.ordered
+	}
+	o.mu.Lock()
+	room := q.push(f)
+	o.mu.Unlock()
+	o.Wake()
+	return room
+}
+
+// Offer queues a frame that may be lost, unless many are queued already.
+func (o *Outbox) Offer(f []byte, many int) bool {
+	o.mu.Lock()
+	few := len(o.queue.frames) < many && o.queue.push(f)
+	o.mu.Unlock()
+	if few {
+		o.Wake()
+	}
+	return few
+}
+
+// SendOrdered queues whole frames in the ordered lane, and keeps them.
+func (o *Outbox) SendOrdered(frames [][]byte) {
+	o.mu.Lock()
+	for _, f := range frames {
+		o.ordered.force(f)
+	}
+	o.mu.Unlock()
+	o.Wake()
+}
+
+// SendUrgent is SendOrdered for the urgent lane.
+func (o *Outbox) SendUrgent(frames [][]byte) {
+	o.mu.Lock()
+	for _, f := range frames {
+		o.queue.force(f)
+	}
+	o.mu.Unlock()
+	o.Wake()
+}
+
+// SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one.
+func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
+	select {
+	case o.bulk <- frame:
+		o.Wake()
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// SendExpress queues a frame, and does not keep the payload. Small ones stay in order, and are sent
+// before any later acknowledgement. With now the caller may write to the socket.
+func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
+	o.mu.Lock()
+	if len(payload) > fragmentSize {
+		o.ordered.force(AppendFrame(nil, t, payload))
+	} else {
+		o.express = AppendFrame(o.express, t, payload)
+	}
+	o.mu.Unlock()
+	written := now && len(payload) <= fragmentSize && o.tryExpress()
+	if !written {
+		o.Wake()
+	}
+}
+
+// tryExpress writes the express frames if the write loop is idle.
+func (o *Outbox) tryExpress() bool {
+	b := &o.bypass
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if b.out == nil || len(o.queue.frames) > 0 {
+		return false
+	}
+	o.bytesOut.Add(int64(len(o.express)))
+	whole := len(o.express) == 0 || b.out.TryWrite(o.express)
+	o.express = reuse(o.express)
+	if !whole {
+		b.out = nil // the write loop sends the rest
+	}
+	return whole
+}
+
+// ExpressIdle reports whether the small express frames have left their queue.
+func (o *Outbox) ExpressIdle() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.express) == 0
+}
+
+// tryFrame sends a frame if the write loop is idle. It does not keep f.
+func (o *Outbox) tryFrame(f []byte) bool {
+	b := &o.bypass
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	o.mu.Lock()
+	first := len(o.queue.frames) == 0 && len(o.express) == 0
+	o.mu.Unlock()
+	if b.out == nil || !first || isOrdered(f) {
+		return false
+	}
+	o.bytesOut.Add(int64(len(f)))
+	whole := b.out.TryWrite(f)
+	if !whole {
+		b.out = nil
+		o.Wake()
+	}
+	return true
+}
+
+// takeOrdered appends the queued frames of the ordered lane.
+func (o *Outbox) takeOrdered(buf []byte) []byte {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.ordered.drain(buf)
+}
+
+func (o *Outbox) takeBulk() []byte {
+	select {
+	case f := <-o.bulk:
+		return f
+	default:
+		return nil
+	}
+}
+
+// idle waits until there is something to write.
+func (o *Outbox) idle(ctx context.Context, cur *changelog.Cursor) {
+	if cur == nil {
+		select {
+		case <-o.poke:
+		case <-ctx.Done():
+		}
+		return
+	}
+	cur.Wait(ctx, o.poke)
+}
+
+func (o *Outbox) farewellSent() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.farewell == sent
+}
+
+// HoldFrontier is called before elements are read from memory for the peer. The peer is sent no newer
+// frontier until ReleaseFrontier, by which time they must be queued.
+func (o *Outbox) HoldFrontier() { o.lent.Add(1) }
+
+// ReleaseFrontier undoes HoldFrontier.
+func (o *Outbox) ReleaseFrontier() { o.lent.Add(-1) }
+
+// lending reports whether data read from a region has not been written to the connection yet.
+func (o *Outbox) lending() bool {
+	if o.lent.Load() != 0 || len(o.bulk) > 0 {
+		return true
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.queue.frames)+len(o.ordered.frames) > 0
+}
+
+// sent marks a goodbye that has been put into the buffer.
+const sent = "sent"
+
+// A bypass lets other goroutines write to the socket while the write loop is idle, which
+// spares waking it.
+type bypass struct {
+	mu  sync.Mutex        // guards out
+	out rawsock.TryWriter // nil while the write loop has work
+}
+
+func (b *bypass) open(out rawsock.BuffersWriter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.out, _ = out.(rawsock.TryWriter)
+}
+
+func (b *bypass) close() { b.open(nil) }
+
+// A frameQueue holds frames until the write loop takes them.
+type frameQueue struct {
+	frames [][]byte
+	bytes  int
+}
+
+func (q *frameQueue) push(f []byte) (room bool) {
+	few := len(q.frames) < maxQueue || FrameType(f[0]) == frameMessage // those of a transaction come at once
+	room = len(q.frames) == 0 || (few && q.bytes+len(f) <= maxQueueBytes)
+	if room {
+		q.force(f)
+	}
+	return room
+}
+
+// force is push for a frame that must not be dropped, and of which the callers bound the number.
+func (q *frameQueue) force(f []byte) {
+	q.frames = append(q.frames, f)
+	q.bytes += len(f)
+}
+
+// drain appends all frames to buf.
+func (q *frameQueue) drain(buf []byte) []byte {
+	for _, f := range q.frames {
+		buf = append(buf, f...)
+	}
+	clear(q.frames)
+	q.frames, q.bytes = q.frames[:0], 0
+	return buf
+}
+
+// sendFarewell has a goodbye follow the urgent frames. Only the first counts.
+func (o *Outbox) sendFarewell(payload []byte) {
+	o.mu.Lock()
+	o.farewell = cmp.Or(o.farewell, string(payload))
+	o.mu.Unlock()
+	o.Wake()
+}
+
+func (o *Outbox) hasFarewell() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.farewell != ""
+}
+
+// takeUrgent appends the frames of the urgent lane.
+func (o *Outbox) takeUrgent(buf []byte) []byte {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	buf = append(o.queue.drain(buf), o.express...)
+	o.express = reuse(o.express)
+	if o.farewell != "" && o.farewell != sent {
+		buf = AppendFrame(buf, frameGoaway, []byte(o.farewell))
+		o.farewell = sent
+	}
+	return buf
+}

@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"encoding/binary"
+	"errors"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/storage/changelog"
+)
+
+// Writers to a session region wait for acknowledgements, so its changes must not queue behind a
+// large value or a burst in another region. While the ordered lane is busy with fragments, a
+// second cursor reads ahead in the log and sends these changes in priority frames. Where the
+// ordered lane later reaches one of them, it sends a placeholder. So numbers, resumption and the
+// frontier are as without priority frames. Applying a change early is harmless, as versions and
+// not arrival decide in a replicated region.
+
+// A SessionRegion is a replicated Region whose writes may wait for acknowledgements.
+type SessionRegion interface {
+	// SessionAcks returns the region's setting, or cache.NoAcks.
+	SessionAcks() cache.Acks
+	// AckTimeout returns how long its writes wait for a peer.
+	AckTimeout() time.Duration
+}
+
+func sessionAcks(r Region) cache.Acks {
+	if s, ok := r.(SessionRegion); ok {
+		return s.SessionAcks()
+	}
+	return cache.NoAcks
+}
+
+// placeholder is a record of length 0.
+const placeholder = 0
+
+// priorityLane is the state of the second cursor. It belongs to the write loop.
+type priorityLane struct {
+	l *Link
+	// The small session changes from number from up to, not including, next were sent in priority
+	// frames. next is 0 until the ordered lane has a position.
+	from, next uint64
+	cur        *changelog.Cursor // at next; nil while the lane is not in use
+	sessions   []bool            // by region number
+	names      []string          // likewise
+}
+
+// start puts the lane at a position in the log. It says nothing about earlier changes.
+func (q *priorityLane) start(at uint64) {
+	q.from, q.next, q.cur = at, at, nil
+	q.l.priorityFrom.Store(at)
+}
+
+// passed records that the ordered lane has written the changes from first up to end.
+func (q *priorityLane) passed(first, end uint64) {
+	if first <= q.next && q.next <= end {
+		q.from, q.next, q.cur = end, end, nil
+	}
+}
+
+// takes reports whether a record travels in a priority frame when the lane reaches it.
+func (q *priorityLane) takes(record []byte) (region string, ok bool) {
+	number := changelog.RegionOf(record)
+	if number >= uint64(len(q.names)) {
+		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
+			r := q.l.m.Held(name)
+			q.names = append(q.names, name)
+			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks && !q.l.withholds(r))
+		}
+	}
+	return q.names[number], q.sessions[number] && len(record) <= fragmentSize
+}
+
+// appendFrames reads ahead to the end of the log, or until it has appended about a fragment.
+func (q *priorityLane) appendFrames(buf []byte) []byte {
+	for limit := len(buf) + fragmentSize; len(buf) < limit; {
+		records, first, err := q.read()
+		if err != nil { // it has fallen off the log as well
+			q.start(q.l.m.c.Log.Next())
+			return buf
+		}
+		if len(records) == 0 {
+			return buf
+		}
+		buf = q.appendRecords(buf, records, first)
+	}
+	return buf
+}
+
+func (q *priorityLane) read() (records []byte, first uint64, err error) {
+	if q.cur == nil {
+		q.cur, err = q.l.m.c.Log.Cursor(q.next)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	records, first, _, err = q.cur.Read()
+	return records, first, err
+}
+
+// appendRecords appends frames with those of the records that the lane takes. The last frame is
+// sent even if it has none: a writer waits for the end of the log, not for its own change.
+func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
+	var payload []byte
+	q.next = first
+	for record := range changelog.Records(records) {
+		if len(payload) >= BatchFrameSize {
+			buf = appendPriority(buf, q.next-1, payload)
+			payload = payload[:0]
+		}
+		q.next++
+		if region, ok := q.takes(record); ok {
+			payload = append(valuecodec.AppendText(payload, region), record...)
+		}
+	}
+	return appendPriority(buf, q.next-1, payload)
+}
+
+func appendPriority(buf []byte, through uint64, payload []byte) []byte {
+	buf = AppendHeader(buf, framePriority, 8+len(payload))
+	return append(binary.BigEndian.AppendUint64(buf, through), payload...)
+}
+
+// withPlaceholders returns records of the ordered lane without those that were sent ahead.
+func (q *priorityLane) withPlaceholders(records []byte, first uint64) []byte {
+	if first >= q.next || q.from == q.next {
+		return records
+	}
+	var out []byte // nil until a record is replaced
+	number, at := first, 0
+	for record := range changelog.Records(records) {
+		_, taken := q.takes(record)
+		sent := taken && q.from <= number && number < q.next
+		switch {
+		case sent && out == nil:
+			out = append(append(make([]byte, 0, len(records)), records[:at]...), placeholder)
+		case sent:
+			out = append(out, placeholder)
+		case out != nil:
+			out = append(out, record...)
+		}
+		number++
+		at += len(record)
+	}
+	if out == nil {
+		return records
+	}
+	return out
+}
+
+// takePriority applies changes ahead of their place in the peer's log.
+func (l *Link) takePriority(s *Payload) error {
+	through := s.Uint64()
+	now := l.m.c.Now().UnixMilli()
+	var bound boundRegion
+	for s.Rest != "" {
+		name := s.TextUpTo(cache.MaxRegion)
+		c, _, rest, err := changelog.Decode(s.Rest, cache.NodeID(l.peerHello.Node), l.lastAttr)
+		if err != nil {
+			return errors.Join(ErrProtocol, err)
+		}
+		s.Rest = rest
+		if err := l.VersionAhead(&c.Element, now); err != nil {
+			return err
+		}
+		if !bound.known || bound.name != name {
+			bound = l.m.bind(name)
+		}
+		l.peer.writtenAhead.Store(changelog.TimeOf(&c.Element))
+		if err := l.apply(now, bound.Region, &c, cache.FromLateral); err != nil {
+			return err
+		}
+	}
+	if err := s.Err(); err != nil {
+		return err
+	}
+	l.priorityApplied.Store(through)
+	l.priorityAckDue.Store(true)
+	l.Out.Wake()
+	return nil
+}
+
+// takePriorityAck records how far the peer has applied the priority frames.
+func (l *Link) takePriorityAck(s *Payload) error {
+	l.priorityAcked.Store(min(s.Uint64(), l.m.Logged()))
+	l.peer.advanced()
+	return nil
+}
+
+// hasAhead reports whether the peer has applied a change of a session region and the earlier
+// ones, as far as they are small.
+func (l *Link) hasAhead(change uint64) bool {
+	return l.priorityAcked.Load() >= change && change >= l.priorityFrom.Load()
+}
+
+// largeChanges has, for each region, its last change that may be too large for a priority frame.
+type largeChanges struct {
+	mu   sync.Mutex // guards last
+	last map[string]largeChange
+}
+
+type largeChange struct {
+	number uint64
+	at     int64 // ms since 1970
+}
+
+// mayBeLarge leaves half a fragment for tags and framing.
+func mayBeLarge(c *cache.Change) bool {
+	return len(c.Element.Key)+len(c.Element.Value.Bytes) > fragmentSize/2
+}
+
+func (b *largeChanges) note(region string, c largeChange) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.last == nil {
+		b.last = map[string]largeChange{}
+	}
+	old := b.last[region]
+	b.last[region] = largeChange{max(old.number, c.number), max(old.at, c.at)}
+}
+
+// since returns the number of the region's last large change, or 0 if none was logged at or
+// after a time.
+func (b *largeChanges) since(region string, ms int64) uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c := b.last[region]; c.at >= ms {
+		return c.number
+	}
+	return 0
+}

@@ -1,0 +1,231 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/rawsock"
+)
+
+// input reads a connection on which something must arrive at least every timeout. Its buffer
+// is large only during heavy traffic: a node may have hundreds of links, most of which carry
+// only heartbeats.
+type input struct {
+	*bufio.Reader
+	conn    net.Conn
+	raw     io.Reader
+	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
+	opened  time.Time
+	waiting atomic.Int64 // ns after opened since when a read waits; 0 while none does. It stays after a failure
+	filled  bool         // the last reads would have filled the small buffer
+	calm    int          // frames in a row since then
+}
+
+const (
+	smallInput = 4 << 10
+	largeInput = 64 << 10
+	// calmAfter is the number of frames without heavy traffic after which a link counts as
+	// calm.
+	calmAfter = 64
+)
+
+func newInput(conn net.Conn) *input {
+	in := &input{conn: conn, opened: time.Now()}
+	in.raw, _ = rawsock.Raw(conn)
+	in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
+	return in
+}
+
+// fit adapts the buffer size to the traffic, between two frames, and reports whether the link
+// is calm.
+func (in *input) fit() (calm bool) {
+	if in.calm++; in.filled {
+		in.filled, in.calm = false, 0
+	}
+	calm = in.calm >= calmAfter
+	size := in.Size()
+	switch {
+	case in.Buffered() > 0:
+	case calm && size > smallInput:
+		in.Reader = bufio.NewReaderSize(readFunc(in.readConn), smallInput)
+	case in.calm == 0 && size < largeInput:
+		in.Reader = bufio.NewReaderSize(readFunc(in.readConn), largeInput)
+	}
+	return calm
+}
+
+type readFunc func(p []byte) (int, error)
+
+func (f readFunc) Read(p []byte) (int, error) { return f(p) }
+
+func (in *input) readConn(p []byte) (int, error) {
+	now := time.Now()
+	in.waiting.Store(max(1, int64(now.Sub(in.opened))))
+	if t := in.timeout.Load(); t > 0 {
+		in.conn.SetReadDeadline(now.Add(time.Duration(t)))
+		if in.timeout.Load() == 0 { // meanwhile the final deadline was set
+			in.conn.SetReadDeadline(time.Now().Add(farewellTime))
+		}
+	}
+	n, err := in.raw.Read(p)
+	if err == nil {
+		in.waiting.Store(0)
+	}
+	in.filled = in.filled || n >= min(max(len(p), smallInput/2), smallInput) // TLS never fills the large one
+	return n, err
+}
+
+// read is the loop that applies what arrives. It returns the reason why the link ended.
+func (l *Link) read() error {
+	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
+	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
+	var buf []byte
+	for {
+		t, p, err := l.m.frames.read(l.in, buf)
+		if err != nil {
+			return l.readError(err)
+		}
+		l.m.counters.framesIn.Add(1)
+		l.framesIn.Add(1)
+		l.m.counters.bytesIn.Add(int64(HeaderSize + len(p)))
+		if err := l.handle(t, p); errors.As(err, &errAhead{}) || errors.Is(err, cache.ErrMemory) {
+			l.goaway(goaway{Reason: "refused: " + err.Error()})
+			l.in.timeout.Store(0)
+			l.conn.SetReadDeadline(time.Now().Add(farewellTime))
+			io.Copy(io.Discard, l.in) // until the peer has read the goodbye
+			return err
+		} else if err != nil {
+			return err
+		}
+		buf = p
+		calm := l.in.fit()
+		if calm && cap(buf) > smallInput || cap(buf) > maxKept {
+			buf = nil // so that one huge value does not keep its memory for the life of the link
+		}
+		if calm && len(l.fragments) == 0 {
+			l.fragments = nil
+		}
+	}
+}
+
+// maxKept is the largest read buffer that a link keeps between frames.
+const maxKept = 1 << 20
+
+func (l *Link) readError(err error) error {
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET): // a process that dies with unread bytes sends a reset
+		return errors.New("the peer closed the connection without a clean shutdown: its process has ended, or a firewall cut it")
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
+	}
+	return cause(err)
+}
+
+// said starts the reasons that were received from a peer.
+const said = "the peer said: "
+
+// errGoodbye ends a link whose peer said goodbye.
+type errGoodbye struct{ goaway }
+
+func (e errGoodbye) Error() string { return said + Clean(e.Reason, MaxReason) }
+
+// handle passes a frame of a registered type to its receiver.
+func (l *Link) handle(t FrameType, p []byte) error {
+	if t == frameFragment {
+		return l.takeFragment(p) // without a copy
+	}
+	s := &l.payload
+	s.Rest, s.Bad, s.Frame = string(p), "", l.m.frames[t]
+	err := s.Frame.Receive(l, s)
+	s.Rest = "" // so that an idle link does not keep a frame in memory
+	if err != nil {
+		return err
+	}
+	return s.Err()
+}
+
+func (l *Link) takeSecondHello(*Payload) error { return ProtocolErrorf("a second hello") }
+
+// takeGoaway returns the error that ends the link.
+func (l *Link) takeGoaway(s *Payload) error {
+	var g goaway
+	if err := s.JSON(&g); err != nil {
+		return err
+	}
+	for _, id := range nodesOf(g.Ended) {
+		l.m.frontier.Died(id)
+	}
+	if g.Leaving {
+		l.peer.ended.Store(true) // release reports the goodbye, and dropReplaced must not be faster
+		l.m.frontier.Died(l.peer.id)
+		l.peer.mu.Lock()
+		l.peer.left = true
+		l.peer.mu.Unlock()
+	}
+	missed := g.Leaving && g.Unread
+	if missed {
+		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
+			"peer", l.Name(), "dropped", l.m.DropStale())
+	}
+	if g.saysDead() {
+		l.m.rejoin(l.peer.Name())
+	}
+	return errGoodbye{g}
+}
+
+// takeAck records how far the peer has applied this node's log.
+func (l *Link) takeAck(s *Payload) error {
+	applied, last := s.Uint64(), l.m.c.Log.Next()-1
+	l.peer.ack(min(applied, last))
+	return nil
+}
+
+func (l *Link) heartbeat(s *Payload) error {
+	theirs, echoed, held := int64(s.Uint64()), int64(s.Uint64()), int64(s.Uint64())
+	if err := s.Err(); err != nil {
+		return err
+	}
+	now := l.m.c.Now()
+	l.mu.Lock()
+	l.echo = echo{theirs: theirs, received: now}
+	l.mu.Unlock()
+	shared, offsets := l.m.sharesClock(&l.peerHello), time.Duration(0)
+	if shared && s.Rest != "" {
+		offset := time.Duration(s.Uint64())
+		offsets = l.m.c.Shared.Offset() - offset
+		l.confirmsClock.Store(offset.Abs() < ClockGuard && now.Sub(time.Unix(0, theirs)).Abs() < l.m.c.LinkTimeout)
+	}
+	if echoed == 0 {
+		return nil
+	}
+	if trip := now.UnixNano() - echoed - held; trip >= 0 {
+		l.trip.Store(trip)
+		l.peer.noteTrip(time.Duration(trip), false)
+		l.peer.skew.Store(theirs + trip/2 - now.UnixNano() + int64(offsets))
+	}
+	if shared {
+		return nil
+	}
+	// Without half of the trip: theirs was already past when it arrived, so the peer's clock
+	// is ahead by at least this much. The trip may include the delay of a busy host.
+	return l.m.ahead("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
+}
+
+// Silence returns for how long a read of the connection has been waiting.
+func (l *Link) Silence() time.Duration {
+	since := l.in.waiting.Load()
+	if since == 0 {
+		return 0
+	}
+	return time.Since(l.in.opened) - time.Duration(since)
+}

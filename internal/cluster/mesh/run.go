@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+)
+
+// New returns a mesh that is not running yet.
+func New(c Config) *Mesh {
+	def := func(d *time.Duration, v time.Duration) {
+		if *d == 0 {
+			*d = v
+		}
+	}
+	def(&c.Heartbeat, time.Second)
+	def(&c.LinkTimeout, 5*time.Second)
+	def(&c.OpenTimeout, 2*time.Second)
+	def(&c.DialGrace, 300*time.Millisecond)
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.Started.IsZero() {
+		c.Started = time.Now()
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), rowPoke: make(chan struct{}, 1)}
+	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
+	m.roster.newMember = func(id cache.NodeID) *Member {
+		p := &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+		for _, create := range m.memberStates {
+			p.states = append(p.states, create(p))
+		}
+		return p
+	}
+	m.roster.id.Store(uint64(c.ID))
+	m.Handle(linkFrames()...)
+	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise}
+	if c.Listener != nil {
+		if a, ok := c.Listener.Addr().(*net.TCPAddr); ok {
+			m.self.Port = a.Port
+		}
+		if s, ok := c.Listener.(Seated); ok {
+			m.self.Seat = s.Seat()
+		}
+	}
+	m.silences.lapsed = map[id]bool{}
+	m.often = rate.NewLimiter(1, 5)
+	m.samples.due.Store(true)
+	m.dialer = Dialer{c: &m.c, roster: &m.roster, links: m, hints: make(chan string, handful),
+		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
+		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, answers: map[string]answer{}}
+	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
+		poke: make(chan struct{}, 1), loads: map[string]*load{}}
+	m.SetLeases(noLeases{})
+	m.SetLayer(noLayer{})
+	m.SetRepairs(noRepairs{})
+	return m
+}
+
+// Run accepts, dials and serves links until ctx ends. Then it waits, for at most a second, for
+// the peers to acknowledge the last changes, says goodbye and returns when all links have
+// ended.
+func (m *Mesh) Run(ctx context.Context) error {
+	work, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	g, work := errgroup.WithContext(work)
+	m.group, m.work = g, work
+	m.supervisor.restartLoads()
+	m.supervisor.noteRegions()
+	g.Go(func() error { return m.supervisor.supervise(work) })
+	for _, task := range m.tasks {
+		g.Go(func() error { return task(work) })
+	}
+	g.Go(func() error { return m.c.Log.Run(work) })
+	g.Go(func() error { return m.trim(work) })
+	g.Go(func() error { return m.dialer.pursueAll(work) })
+	g.Go(func() error { return m.dialer.dialAgain(work) })
+	g.Go(func() error { return m.dialer.dialHints(work) })
+	g.Go(func() error { return m.publishRows(work) })
+	if m.c.Listener != nil {
+		g.Go(func() error { return m.accept(work) })
+	}
+	g.Go(func() error { return m.watchSilences(work) })
+	g.Go(func() error {
+		select {
+		case <-ctx.Done():
+		case <-work.Done():
+			return nil
+		}
+		m.farewell(work)
+		stop()
+		return nil
+	})
+	err := g.Wait()
+	m.closeAll()
+	return err
+}

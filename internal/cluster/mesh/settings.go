@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/health"
+)
+
+// Settings are those settings of a node that its peers compare with their own. They are part of
+// the hello, as they do not change while a process runs.
+type Settings struct {
+	// Regions has the declared regions, those of Redis databases that are created on first use,
+	// and under "" the settings of all others.
+	Regions map[string]RegionSettings `json:"regions,omitempty"`
+	// Databases maps each Redis database or key prefix to its region. It is empty if the node
+	// serves no Redis clients.
+	Databases map[string]cache.Setting `json:"databases,omitempty"`
+	// Kind is equal on nodes that declare the same regions.
+	Kind string `json:"kind,omitempty"`
+}
+
+// RegionSettings are the settings of one region. A zero Setting has its default.
+type RegionSettings struct {
+	Mode       cache.Setting `json:"mode"`
+	MaxObjects cache.Setting `json:"max_objects,omitzero"`
+	MaxBytes   cache.Setting `json:"max_bytes,omitzero"`
+	Acks       cache.Setting `json:"acks,omitzero"`
+	Strict     cache.Setting `json:"strict,omitzero"`
+	Lifetime   cache.Setting `json:"lifetime,omitzero"`
+	Persist    cache.Setting `json:"persist,omitzero"`
+	Witness    bool          `json:"witness,omitempty"`
+	Tiered     bool          `json:"tiered,omitempty"` // a disk or a server keeps what memory evicts
+}
+
+func (r RegionSettings) mode() coherence.Mode { return coherence.Mode(r.Mode.Value) }
+
+const (
+	maxSettings    = maxHello / 4 // bytes of JSON
+	maxDifferences = 256          // that are listed for one peer
+)
+
+// Bounded returns the settings if they fit into a hello. Otherwise the settings of regions are
+// left out, of which peers then compare the modes only, as they do with earlier versions.
+func (s *Settings) Bounded() *Settings {
+	for _, part := range []*Settings{s, {Databases: s.Databases, Kind: s.Kind}} {
+		text, _ := json.Marshal(part) // strings and maps of them cannot fail
+		if len(text) <= maxSettings {
+			return part
+		}
+	}
+	return nil
+}
+
+// A side is what is known of the settings at one end of a link.
+type side struct {
+	Settings
+	service  string
+	receives bool
+	version  int
+	modes    map[string]coherence.Mode // of the regions that exist there
+}
+
+func newSide(h *hello, modes map[string]coherence.Mode) *side {
+	s := &side{service: h.Service, receives: h.Receive, version: h.Version, modes: map[string]coherence.Mode{}}
+	if h.Settings != nil {
+		s.Settings = *h.Settings
+	}
+	maps.Copy(s.modes, modes)
+	for _, name := range h.Exact {
+		s.modes[name] = coherence.Exact
+	}
+	return s
+}
+
+// region returns the settings of a region that a side declares or has created. If only its mode
+// is known, whole is false.
+func (s *side) region(name string) (r RegionSettings, whole bool) {
+	r, whole = s.Regions[name]
+	mode, exists := s.modes[name]
+	if whole || !exists {
+		return r, whole
+	}
+	r, whole = s.Regions[""]
+	r.Mode.Value = mode.String()
+	return r, whole
+}
+
+// differences compares this node's settings with those of a link's peer.
+func (m *Mesh) differences(l *Link) []cache.SettingDifference {
+	modes := map[string]coherence.Mode{}
+	for _, r := range m.c.Regions() {
+		modes[r.Name()] = r.Mode()
+	}
+	return compareSides(newSide(&l.own, modes), newSide(&l.peerHello, l.peer.sharedRegions()))
+}
+
+// compareSides is symmetric, so that both ends of a link come to the same verdict.
+func compareSides(here, there *side) []cache.SettingDifference {
+	list := compareDatabases(here, there)
+	for _, name := range sortedKeys(here.Regions, here.modes) {
+		if name != "" {
+			list = append(list, compareRegion(name, here, there)...)
+		}
+	}
+	// Remarks must not displace a difference that changes answers.
+	slices.SortStableFunc(list, func(a, b cache.SettingDifference) int { return min(len(b.Effect), 1) - min(len(a.Effect), 1) })
+	list = list[:min(len(list), maxDifferences)]
+	for i := range list {
+		d := &list[i]
+		d.Key, d.There.Value, d.There.Where = Clean(d.Key, MaxName), Clean(d.There.Value, MaxName), Clean(d.There.Where, MaxName)
+	}
+	return list
+}
+
+func sortedKeys[A, B any](a map[string]A, b map[string]B) []string {
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// compareDatabases compares the maps of two nodes that serve Redis clients. Services with
+// different names may serve different applications, each with a map of its own. Only if they
+// declare the same regions, an entry that one of them lacks counts as forgotten.
+func compareDatabases(here, there *side) (list []cache.SettingDifference) {
+	if len(here.Databases) == 0 || len(there.Databases) == 0 {
+		return nil
+	}
+	for _, name := range sortedKeys(here.Databases, there.Databases) {
+		a, b := here.Databases[name], there.Databases[name]
+		if a.Value == b.Value {
+			continue
+		}
+		d := cache.SettingDifference{Key: "database " + name, Here: mappedTo(a), There: mappedTo(b)}
+		if strings.HasSuffix(name, "*") {
+			d.Key = "key prefix " + name
+		}
+		forgotten := here.Kind == there.Kind && (a.Where == "" || b.Where == "")
+		shared := !here.isLocal(a.Value) || !there.isLocal(b.Value)
+		if shared && (here.service == there.service || forgotten) {
+			d.Effect = "clients of these nodes do not see each other's keys"
+		}
+		list = append(list, d)
+	}
+	return list
+}
+
+func (s *side) isLocal(region string) bool { return s.Regions[region].mode() == coherence.Local }
+
+func mappedTo(s cache.Setting) cache.Setting {
+	where := cmp.Or(s.Where, "no RespMap or --resp-map for it")
+	if s.Value == "" {
+		return cache.Setting{Value: "unmapped", Where: where}
+	}
+	return cache.Setting{Value: "region " + s.Value, Where: where}
+}
+
+// compareRegion compares a region that both sides have. The other settings of different modes
+// are not comparable.
+func compareRegion(name string, here, there *side) (list []cache.SettingDifference) {
+	a, wholeHere := here.region(name)
+	b, wholeThere := there.region(name)
+	mode := a.mode()
+	switch {
+	case mode == "" || b.mode() == "":
+		return nil
+	case mode == coherence.Ordered && b.mode().Replicated() && there.version < viewVersion:
+		return nil // no setting would help; the trouble of the link says what does
+	case mode != b.mode():
+		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
+	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
+		return nil
+	}
+	holders := here.receives && there.receives
+	add := func(key, unset string, x, y cache.Setting, effect string) {
+		none := cache.Setting{Value: unset, Where: "default"}
+		x, y = cmp.Or(x, none), cmp.Or(y, none)
+		if !holders {
+			effect = ""
+		}
+		if x.Value != y.Value {
+			list = append(list, cache.SettingDifference{Region: name, Key: key, Here: x, There: y, Effect: effect})
+		}
+	}
+	limit := limitEffect(mode, a.Tiered && b.Tiered)
+	if !compatDefaultLimits(a.MaxObjects, b.MaxObjects, min(here.version, there.version)) {
+		add("MaxObjects", "0", a.MaxObjects, b.MaxObjects, limit)
+	}
+	add("MaxBytes", "0", a.MaxBytes, b.MaxBytes, limit)
+	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the node")
+	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
+	add("lifetime", "unlimited", a.Lifetime, b.Lifetime, "") // an element takes its lifetime with it
+	add(health.PersistKey, "false", a.Persist, b.Persist, "")
+	return list
+}
+
+func modeEffect(a, b coherence.Mode, here, there *side) string {
+	local := a == coherence.Local || b == coherence.Local
+	switch {
+	case local && here.service != there.service && here.Kind != there.Kind:
+		return "" // another application has a private region of the same name
+	case a.Consensus() || b.Consensus():
+		return "these nodes do not serve the same contents"
+	case a.Replicated() && b.Replicated():
+		return "there is no single order of writes, so locks, counters and queues are not reliable"
+	case !here.receives || !there.receives:
+		return "" // a node that only sends keeps no copy that could be compared
+	}
+	return "what is written on one node is missing or stale on another"
+}
+
+// limitEffect is "" where an element that memory has no room for is loaded again.
+func limitEffect(mode coherence.Mode, tiered bool) string {
+	switch {
+	case mode.Consensus():
+		return "the leader's limit counts, so an election can make the region full"
+	case mode.Replicated() && !tiered:
+		return "the node with the smaller limit evicts elements that others still serve"
+	}
+	return ""
+}

@@ -1,0 +1,243 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package survey
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// answer handles an inspection request.
+func (in *Inspector) answer(ctx context.Context, q *request) (*response, error) {
+	if q.Kind == kindSettle {
+		ctx, cancel := context.WithTimeout(ctx, settlePatience)
+		defer cancel()
+		return &response{}, in.delivered(ctx)
+	}
+	if q.Kind == kindHistory && in.history != nil {
+		a, err := in.history(q.History)
+		return &response{History: a}, err
+	}
+	if q.Kind == kindSurvey {
+		s, err := in.surveyed(ctx, cache.NodeID(q.Of))
+		return &response{Survey: s}, err
+	}
+	r := in.mesh.Held(q.Region) // a request creates no region
+	k, knows := r.(Knower)
+	switch {
+	case r == nil:
+		return nil, fmt.Errorf("it has no region %.100s", q.Region)
+	case !knows:
+		return nil, fmt.Errorf("its region %.100s cannot tell", q.Region)
+	case q.Kind == kindKeys:
+		return in.knows(k, q.Keys)
+	case r.Digest() == nil:
+		return nil, fmt.Errorf("its region %.100s is not replicated", q.Region)
+	case q.From < 0 || q.From > q.To || q.To > converge.Buckets || q.Level < 0 || q.Level > maxRequestLevel:
+		return nil, fmt.Errorf("a request for buckets %d to %d of %d by a sketch of level %d", q.From, q.To, converge.Buckets, q.Level)
+	}
+	g := converge.Range{From: q.From, To: q.To}
+	switch q.Kind {
+	case kindSum:
+		sum := r.Digest().Sum(g)
+		a := &response{Sum: [2]word{word(sum[0]), word(sum[1])}, Elements: k.Size()}
+		if a.Sum != q.Sum {
+			a.Sketch = converge.AppendWords(nil, converge.SketchFor(r.Digest(), r, g, q.Level, uint64(q.Salt)))
+		}
+		return a, nil
+	case kindFind:
+		return in.finds(r, g, q)
+	}
+	return nil, fmt.Errorf("a request of kind %.40q", q.Kind)
+}
+
+func (in *Inspector) knows(k Knower, keys [][]byte) (*response, error) {
+	if len(keys) > maxRequestKeys {
+		return nil, fmt.Errorf("a request for %d keys, at most %d are allowed", len(keys), maxRequestKeys)
+	}
+	a := &response{Known: make([]cache.Known, len(keys))}
+	now := in.c.Now().UnixMilli()
+	for i, key := range keys {
+		a.Known[i] = k.Known(now, string(key))
+	}
+	return a, nil
+}
+
+func (in *Inspector) finds(r mesh.Region, g converge.Range, q *request) (*response, error) {
+	words := converge.ReadWords(&valuecodec.Reader{Rest: string(q.Words)}, converge.CellsOf(maxRequestLevel))
+	a, room := &response{}, maxRequestBytes
+	for _, e := range converge.Find(r.Digest(), r, g, uint64(q.Salt), words, offered(in.c.Now())) {
+		room -= len(e.Key)
+		if room < 0 || len(a.Keys) >= maxSuspects {
+			a.More = true
+			break
+		}
+		a.Keys = append(a.Keys, []byte(e.Key))
+	}
+	return a, nil
+}
+
+// delivered returns when everything written here before the call has been applied by all
+// linked peers, or replaced by something newer there, or when ctx ends.
+func (in *Inspector) delivered(ctx context.Context) error {
+	if err := in.logged(ctx); err != nil {
+		return err
+	}
+	last := in.mesh.Logged()
+	for _, p := range in.roster.Linked() {
+		if err := p.WaitHolds(ctx, last); err != nil {
+			return err
+		}
+	}
+	if in.committed == nil {
+		return nil
+	}
+	return in.committed(ctx)
+}
+
+// logged returns when every change that has a version by now is in the log. A range removal is
+// visible in the region before it is in the log.
+func (in *Inspector) logged(ctx context.Context) error {
+	if in.c.Clock == nil {
+		return nil
+	}
+	after := cache.StampAt(in.c.Now().UnixMilli()+1, 0).Time
+	for in.c.Clock.Settled(in.c.Now().UnixMilli()) < after {
+		sleep.For(ctx, time.Millisecond)
+		if ctx.Err() != nil {
+			return fmt.Errorf("writers on %s do not end: %w", in.mesh.Name(), ctx.Err())
+		}
+	}
+	return nil
+}
+
+// receiveRequest handles a peer's inspection request in a goroutine of its own.
+func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
+	number := s.Uint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	var q request
+	if err := s.JSON(&q); err != nil {
+		return err
+	}
+	pending := in.pending(l)
+	count := pending.Add(1)
+	if count > maxPending {
+		pending.Add(-1)
+		l.Out.Queue(appendJSONOf(frameSaw, number, response{Error: "it is busy with other requests"}))
+		return nil
+	}
+	in.mesh.Go(func(ctx context.Context) {
+		defer pending.Add(-1)
+		a, err := in.answer(ctx, &q)
+		if err != nil {
+			a = &response{Error: err.Error()}
+		}
+		l.Out.Queue(appendJSONOf(frameSaw, number, a))
+	})
+	return nil
+}
+
+// surveyed answers a survey, from this endpoint or from a linked member.
+func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
+	if of != 0 && of != in.mesh.ID() {
+		p := in.roster.Find(of)
+		if p == nil {
+			return nil, errGone
+		}
+		if l := p.Link(); l != nil {
+			return in.survey(ctx, l, 0)
+		}
+		return nil, errGone
+	}
+	if in.probe == nil {
+		return nil, errNoSurvey
+	}
+	s := in.probe(ctx)
+	s.Regions, s.Skew = map[string]string{}, map[string]time.Duration{}
+	for _, r := range in.c.Regions() {
+		s.Regions[r.Name()] = r.Mode().String()
+	}
+	for _, name := range in.c.Exact {
+		s.Regions[name] = coherence.Exact.String()
+	}
+	for _, p := range in.roster.Linked() {
+		s.Linked = append(s.Linked, p.ID().String())
+		s.Skew[p.ID().String()] = p.Skew()
+	}
+	slices.Sort(s.Linked)
+	return &s, nil
+}
+
+// tidied bounds a peer's survey and makes its texts safe to display.
+func tidied(s *cache.Surveyed) *cache.Surveyed {
+	s.Interfaces = s.Interfaces[:min(len(s.Interfaces), maxSurveyed)]
+	for i := range s.Interfaces {
+		x := &s.Interfaces[i]
+		x.Name, x.Addr, x.Reason = mesh.Clean(x.Name, mesh.MaxReason), mesh.Clean(x.Addr, mesh.MaxReason), mesh.Clean(x.Reason, mesh.MaxReason)
+	}
+	s.Heard = s.Heard[:min(len(s.Heard), maxSurveyed)]
+	for i := range s.Heard {
+		x := &s.Heard[i]
+		x.ID, x.Interface, x.From = mesh.Clean(x.ID, mesh.MaxReason), mesh.Clean(x.Interface, mesh.MaxReason), mesh.Clean(x.From, mesh.MaxReason)
+	}
+	s.Reached = s.Reached[:min(len(s.Reached), maxSurveyed)]
+	for i := range s.Reached {
+		x := &s.Reached[i]
+		x.ID, x.Addr, x.Local, x.Why = mesh.Clean(x.ID, mesh.MaxReason), mesh.Clean(x.Addr, mesh.MaxReason), mesh.Clean(x.Local, mesh.MaxReason), mesh.Clean(x.Why, mesh.MaxReason)
+	}
+	regions := map[string]string{}
+	for name, mode := range s.Regions {
+		if len(regions) < maxSurveyed {
+			regions[mesh.Clean(name, mesh.MaxReason)] = mesh.Clean(mode, mesh.MaxReason)
+		}
+	}
+	s.Regions, s.Faults = regions, cleanFaults(s.Faults)
+	return s
+}
+
+// survey requests the survey of a peer, or of a member linked with it.
+func (in *Inspector) survey(ctx context.Context, l *mesh.Link, of cache.NodeID) (*cache.Surveyed, error) {
+	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(of)})
+	switch {
+	case err != nil:
+		return nil, err
+	case a.Survey == nil:
+		return nil, errNoSurvey
+	}
+	return tidied(a.Survey), nil
+}
+
+// Bounds of the faults that a peer reports.
+const (
+	maxFaults    = 256
+	maxFaultText = 4 << 10
+)
+
+// cleanFaults bounds a peer's faults and makes them safe to display.
+func cleanFaults(list []cache.Fault) []cache.Fault {
+	list = list[:min(len(list), maxFaults)]
+	for i, f := range list {
+		list[i] = cache.Fault{Kind: mesh.Clean(f.Kind, mesh.MaxName), Region: mesh.Clean(f.Region, cache.MaxRegion), Key: mesh.Clean(f.Key, mesh.MaxName), Text: mesh.Clean(f.Text, maxFaultText)}
+	}
+	return list
+}
+
+// offered selects the elements that are live or removed, and leaves out evicted and expired
+// ones.
+func offered(at time.Time) func(e *cache.Element) bool {
+	now := at.UnixMilli()
+	return func(e *cache.Element) bool {
+		return e.State != cache.Forgotten && (e.State != cache.Live || !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now))
+	}
+}

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package survey
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// The frames, in the notation of package mesh:
+//
+//	40 look      uint64 number of the request; JSON: kind (sum, find, keys, settle), region, and the parameters
+//	41 saw       uint64 number; JSON: error; or sum, elements, sketch (sum), keys (find), known (keys), nothing (settle)
+const (
+	frameLook mesh.FrameType = 40 // inspection request (JSON)
+	frameSaw  mesh.FrameType = 41 // inspection response (JSON)
+)
+
+// Config has what a node answers inspections with. A nil function refuses its requests.
+type Config struct {
+	// Probe sends, listens and dials for a while, and returns which members this endpoint
+	// receives from and reaches; see Inspector.Survey.
+	Probe func(ctx context.Context) cache.Surveyed
+	// History answers Inspector.History of a peer; both are JSON.
+	History func(request []byte) ([]byte, error)
+	// Hosts returns the agreed list of hosts of a region, or nil if it has none. It may be nil.
+	Hosts func(region string) []Host
+	// Committed waits until the changes that do not travel by the mesh's log are on all copies. It may be nil.
+	Committed func(ctx context.Context) error
+}
+
+// A Host is an entry in a list of hosts.
+type Host struct {
+	Name    string
+	Process cache.NodeID
+	Witness bool
+}
+
+// endpoint is what an Inspector uses of a mesh.Mesh.
+type endpoint interface {
+	ID() cache.NodeID
+	Name() string
+	Held(region string) mesh.Region
+	Logged() uint64
+	Go(func(context.Context))
+}
+
+// An Inspector asks the members of a mesh what they hold and reach, and answers them.
+type Inspector struct {
+	mesh     endpoint
+	c        *mesh.Config
+	roster   *mesh.Roster
+	frontier *converge.Frontier
+	dialer   *mesh.Dialer
+
+	probe     func(context.Context) cache.Surveyed
+	history   func([]byte) ([]byte, error)
+	hosts     func(string) []Host
+	committed func(context.Context) error
+	requests  *mesh.Requests[*response]
+	pending   func(*mesh.Link) *atomic.Int64 // requests of the peer being processed
+}
+
+// New registers inspection with a mesh that is not running yet.
+func New(m *mesh.Mesh, c Config) *Inspector {
+	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(),
+		probe: c.Probe, history: c.History, hosts: c.Hosts, committed: c.Committed}
+	in.requests = mesh.NewRequests[*response](m)
+	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
+	m.Handle(
+		mesh.Frame{Type: frameLook, Name: "look", Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest},
+		mesh.Frame{Type: frameSaw, Name: "saw", Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
+	)
+	return in
+}
+
+// A word is 64 bits in JSON, which a number cannot hold.
+type word uint64
+
+func (w word) MarshalText() ([]byte, error) { return []byte(cache.NodeID(w).String()), nil }
+
+func (w *word) UnmarshalText(b []byte) error {
+	n, err := strconv.ParseUint(string(b), 16, 64)
+	*w = word(n)
+	return err
+}
+
+const (
+	// maxPending is how many requests of one link are processed at once: each may pass over a
+	// whole region.
+	maxPending = 4
+	// maxRequestKeys bounds the keys of one request: the answer has about 600 bytes of JSON for
+	// each.
+	maxRequestKeys = 512
+	// maxRequestBytes bounds the keys of one frame in either direction; base64 adds a third.
+	maxRequestBytes = 2 << 20
+	// settlePatience bounds how long a settle waits.
+	settlePatience = 5 * time.Second
+	// maxRequestLevel is the level of the largest sketch that a request may ask for: 384 KiB.
+	maxRequestLevel = 14
+)
+
+// Kinds of inspection requests.
+const (
+	kindSum     = "sum"     // sum of a digest, and a sketch if it differs
+	kindFind    = "find"    // the keys of digest words
+	kindKeys    = "keys"    // what is known of keys
+	kindSettle  = "settle"  // answered once everything written on the peer is replicated
+	kindSurvey  = "survey"  // which members it receives from and reaches; Of forwards the request to another member
+	kindHistory = "history" // answered by Config.History
+)
+
+// request asks a peer what it holds.
+type request struct {
+	Kind   string   `json:"kind"`
+	Region string   `json:"region,omitempty"`
+	From   int      `json:"from,omitempty"` // buckets
+	To     int      `json:"to,omitempty"`
+	Sum    [2]word  `json:"sum,omitzero"` // of the asker's digest there
+	Level  int      `json:"level,omitempty"`
+	Salt   word     `json:"salt,omitzero"`
+	Words  []byte   `json:"words,omitempty"`
+	Keys   [][]byte `json:"keys,omitempty"`
+	Of     word     `json:"of,omitzero"`
+
+	History json.RawMessage `json:"history,omitempty"`
+}
+
+type response struct {
+	Error    string        `json:"error,omitempty"`
+	Sum      [2]word       `json:"sum,omitzero"`
+	Elements int           `json:"elements,omitempty"`
+	Sketch   []byte        `json:"sketch,omitempty"`
+	Keys     [][]byte      `json:"keys,omitempty"`
+	More     bool          `json:"more,omitempty"` // there are more keys than a frame holds
+	Known    []cache.Known `json:"known,omitempty"`
+
+	Survey  *cache.Surveyed `json:"survey,omitempty"`
+	History json.RawMessage `json:"history,omitempty"`
+}
+
+// A Knower is a Region that can tell what it knows of a key.
+type Knower interface {
+	Known(now int64, key string) cache.Known
+	Size() int // elements of any state
+}
+
+var (
+	errGone   = errors.New("its link ended while it was asked")
+	errSilent = errors.New("it did not answer in time")
+)
+
+// inspect sends a request to one peer and waits for the response.
+func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*response, error) {
+	ctx, cancel := context.WithTimeout(ctx, settlePatience+time.Second)
+	defer cancel()
+	answers := make(chan mesh.Response[*response], 1)
+	g := in.requests
+	number := g.Open(answers)
+	defer g.Close(number)
+	if !g.Expect(l, number) {
+		return nil, errGone
+	}
+	l.Out.Queue(appendJSONOf(frameLook, number, q))
+	select {
+	case a := <-answers:
+		switch {
+		case a.Value == nil:
+			return nil, errGone
+		case a.Value.Error != "":
+			return nil, errors.New(mesh.Clean(a.Value.Error, mesh.MaxReason))
+		}
+		return a.Value, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", errSilent, ctx.Err())
+	}
+}
+
+// appendJSONOf returns a frame with a number and JSON.
+func appendJSONOf(t mesh.FrameType, number uint64, v any) []byte {
+	p, err := json.Marshal(v)
+	if err != nil { // our own types always marshal
+		panic(err)
+	}
+	return mesh.AppendFrame(nil, t, append(binary.BigEndian.AppendUint64(nil, number), p...))
+}
+
+func (in *Inspector) receiveResponse(l *mesh.Link, s *mesh.Payload) error {
+	number := s.Uint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	a := new(response)
+	if err := s.JSON(a); err != nil {
+		a = &response{Error: err.Error()} // the user can ask again; the link stays up
+	}
+	in.requests.Deliver(l, number, a)
+	return nil
+}
+
+// History calls Config.History at a peer. The error is errors.ErrUnsupported if the peer's
+// version does not know the request.
+func (in *Inspector) History(ctx context.Context, l *mesh.Link, query []byte) ([]byte, error) {
+	a, err := in.inspect(ctx, l, request{Kind: kindHistory, History: query})
+	switch {
+	case err == nil:
+		return a.History, nil
+	case lacksHistory(err):
+		return nil, errors.ErrUnsupported
+	}
+	return nil, err
+}

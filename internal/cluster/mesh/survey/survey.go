@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package survey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// maxSurveyed bounds each list in a peer's survey.
+const maxSurveyed = 4096
+
+var errNoSurvey = errors.New("it takes part in no survey")
+
+// Survey makes every member send, listen and dial at the same time, and returns their results.
+// Members without a link to this node are asked through a peer that has one. It takes as long
+// as Config.Probe plus some round trips; members that have not answered by then are reported
+// as unreached.
+func (in *Inspector) Survey(ctx context.Context) cache.Survey {
+	out := cache.Survey{Cluster: in.c.Cluster, Group: in.c.Group, At: in.c.Now().UTC()}
+	out.Members = append(out.Members, cache.Surveyed{Party: cache.Party{Host: in.c.Host, Service: in.c.Service, Endpoint: in.c.Endpoint, PID: in.c.PID}, ID: in.mesh.ID().String(), Receive: in.c.Receive, Asked: "self"})
+	var ask []func() (*cache.Surveyed, error)
+	ask = append(ask, func() (*cache.Surveyed, error) { return in.surveyed(ctx, 0) })
+	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
+	for _, p := range in.roster.Linked() {
+		l := p.Link()
+		if l == nil {
+			continue
+		}
+		known[p.ID()] = true
+		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
+		ask = append(ask, func() (*cache.Surveyed, error) { return in.survey(ctx, l, 0) })
+	}
+	for _, p := range in.c.Directory.Peers() {
+		if known[p.ID] && p.ID != 0 {
+			continue
+		}
+		known[p.ID] = true
+		s := cache.Surveyed{Party: cache.Party{Host: p.Host, Service: p.Service, Endpoint: p.Endpoint, PID: p.PID}, Receive: p.Receive}
+		if len(p.Addrs) > 0 {
+			s.Addr = p.Addrs[0]
+		}
+		if p.ID != 0 {
+			s.ID = p.ID.String()
+		}
+		relay := in.relayTo(p.ID)
+		if relay != nil {
+			s.Asked = relay.Member().Name()
+		}
+		out.Members = append(out.Members, s)
+		ask = append(ask, func() (*cache.Surveyed, error) {
+			if relay == nil {
+				return nil, in.whyNot(p)
+			}
+			return in.survey(ctx, relay, p.ID)
+		})
+	}
+	var all sync.WaitGroup
+	for i, f := range ask {
+		all.Go(func() { out.Members[i].Take(f()) })
+	}
+	all.Wait()
+	rest := out.Members[1:]
+	slices.SortFunc(rest, func(a, b cache.Surveyed) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Service, b.Service), cmp.Compare(a.Endpoint, b.Endpoint), cmp.Compare(a.Addr, b.Addr))
+	})
+	return out
+}
+
+// relayTo returns a link to a peer whose row contains a member.
+func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
+	if of == 0 {
+		return nil
+	}
+	for _, p := range in.roster.Linked() {
+		if l := p.Link(); l != nil && p.Reaches(of) {
+			return l
+		}
+	}
+	return nil
+}
+
+// whyNot returns the reason why a member can't be asked.
+func (in *Inspector) whyNot(p mesh.Peer) error {
+	reasons := in.dialer.Failures()
+	why := reasons[p.ID.String()]
+	for _, a := range p.Addrs {
+		why = cmp.Or(why, reasons[a])
+	}
+	return errors.New(cmp.Or(why, "neither this node nor a linked member has a link with it"))
+}

@@ -1,0 +1,283 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package survey
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// Writes continue while replicas are compared, so two digests are hardly ever read at the same
+// instant. Therefore, with T the time of the first step:
+//
+//  1. Each peer's digest is compared with the local one. Where they differ, sketches yield the
+//     keys, as in a sync. Most of these suspects are only changes on their way.
+//  2. Every member is asked what it holds of the suspects.
+//  3. Every member waits until everything that it wrote before is replicated.
+//  4. Step 2 is repeated. A member lacks an element if its state has not changed since the first
+//     time, is older than the newest that any member held then, and another member still holds
+//     something as new.
+//
+// Everything written before T has arrived by then, so what is still missing is really missing.
+// Tombstones that every member has had may be purged on some members and not yet on others:
+// that is not a difference.
+
+const (
+	// maxSuspects bounds the keys that all members are asked about; beyond it the result says
+	// that there may be more differences.
+	maxSuspects = 4096
+	// maxVerifies is how often the comparison is repeated when there were more suspects than
+	// that and no element was missing.
+	maxVerifies = 3
+	// maxPieces is the number of parts into which a region is split when it differs too much
+	// for one sketch.
+	maxPieces = 16
+)
+
+// Verify checks whether a replicated region is equal on all its members. It waits for peers as
+// long as ctx allows, at most settlePatience per step.
+func (in *Inspector) Verify(ctx context.Context, region string) cache.RegionVerdict {
+	for n := 1; ; n++ {
+		v := &verifying{in: in, suspects: map[string]bool{}}
+		v.RegionVerdict = cache.RegionVerdict{Region: region, Endpoint: in.c.Endpoint, Verdict: cache.Unknown, At: in.c.Now().UTC()}
+		v.run(ctx)
+		if !v.again || n == maxVerifies || ctx.Err() != nil {
+			return v.RegionVerdict
+		}
+	}
+}
+
+// verifying is one comparison.
+type verifying struct {
+	cache.RegionVerdict
+	in       *Inspector
+	r        mesh.Region
+	hosts    []Host
+	links    []*mesh.Link
+	suspects map[string]bool
+	again    bool
+}
+
+func (v *verifying) run(ctx context.Context) {
+	v.r = v.in.mesh.Held(v.Region)
+	if v.in.hosts != nil {
+		v.hosts = v.in.hosts(v.Region)
+	}
+	own, knows := v.r.(Knower)
+	switch {
+	case v.r == nil:
+		v.because("this node has no region %s", v.Region)
+		return
+	case v.isWitness(v.in.c.Node):
+		v.because("this host is a witness, and has no copy to compare")
+		return
+	case v.r.Digest() == nil || !knows:
+		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
+		return
+	}
+	v.Members = []cache.VerifyMember{{Name: v.in.mesh.Name(), ID: v.in.mesh.ID().String(), Digest: v.r.Digest().Root().String(), Elements: own.Size()}}
+	v.gather()
+	var all sync.WaitGroup
+	found := make([]unlike, len(v.links))
+	for i, l := range v.links {
+		all.Go(func() { found[i] = v.compare(ctx, l) })
+	}
+	all.Wait()
+	for i, f := range found {
+		v.Members[1+i].Digest, v.Members[1+i].Elements = f.digest, f.elements
+		if f.err != nil {
+			v.lacking(&v.Members[1+i], f.err)
+		}
+		v.More = v.More || f.more
+		for _, k := range f.keys {
+			v.suspects[k] = true
+			if len(v.suspects) >= maxSuspects {
+				v.More = true
+				break
+			}
+		}
+	}
+	if len(v.suspects) > 0 && ctx.Err() == nil {
+		v.question(ctx)
+	}
+	v.judge()
+}
+
+// gather collects the members that hold the region, linked or not.
+func (v *verifying) gather() {
+	in := v.in
+	var missing []cache.VerifyMember
+	v.links, _ = in.roster.ReplicaLinks(v.Region)
+	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) })
+	known := map[cache.NodeID]bool{in.mesh.ID(): true}
+	for _, l := range v.links {
+		known[l.Member().ID()] = true
+		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
+	}
+	if v.hosts != nil {
+		v.gatherMissing()
+		return
+	}
+	for _, p := range in.c.Directory.Peers() {
+		if known[p.ID] || !p.Receive || (p.ID != 0 && in.elsewhere(p.ID, v.Region)) {
+			continue
+		}
+		name := p.Host + "/" + p.Service + "." + p.Endpoint
+		if p.Service == "" {
+			name = fmt.Sprint(p.Addrs)
+		}
+		missing = append(missing, cache.VerifyMember{Name: name, ID: p.ID.String(), Why: "it is not linked"})
+		known[p.ID] = p.ID != 0
+	}
+	v.Members = append(v.Members, v.silent(known)...)
+	for _, x := range missing {
+		v.because("%s is not linked: what it holds is unknown", x.Name)
+	}
+	v.Members = append(v.Members, missing...)
+}
+
+// silent returns the members that discovery has dropped and that are not known to have ended:
+// they may return with their elements.
+func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMember) {
+	set, _, _, _ := v.in.frontier.Set()
+	for _, s := range set {
+		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.elsewhere(s.ID, v.Region) {
+			continue
+		}
+		x := cache.VerifyMember{Name: v.in.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
+		v.because("%s is unreachable, and not known to have ended", x.Name)
+		out = append(out, x)
+	}
+	return out
+}
+
+// elsewhere reports whether a member is known not to replicate a region.
+func (in *Inspector) elsewhere(member cache.NodeID, region string) bool {
+	p := in.roster.Find(member)
+	if p == nil {
+		return false
+	}
+	l := p.Link()
+	return p.IsWithout(region) || (l != nil && !l.Receives())
+}
+
+func (v *verifying) isWitness(process cache.NodeID) bool {
+	return slices.ContainsFunc(v.hosts, func(h Host) bool { return h.Witness && h.Process == process })
+}
+
+// gatherMissing adds the listed copies that have no link. No other process can return with elements.
+func (v *verifying) gatherMissing() {
+	for _, h := range v.hosts {
+		linked := slices.ContainsFunc(v.in.roster.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
+		if !linked && !h.Witness && h.Process != v.in.c.Node {
+			v.because("%s is not linked: what it holds is unknown", h.Name)
+			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})
+		}
+	}
+}
+
+// unlike is the result of the first comparison with a peer.
+type unlike struct {
+	digest   string
+	elements int
+	keys     []string
+	more     bool
+	err      error
+}
+
+// compare finds the keys for which a peer holds something else.
+func (v *verifying) compare(ctx context.Context, l *mesh.Link) (c unlike) {
+	c.more, c.err = v.piece(ctx, l, converge.All, &c)
+	return c
+}
+
+// piece compares a range of buckets; more reports that there are too many differences to list.
+func (v *verifying) piece(ctx context.Context, l *mesh.Link, g converge.Range, c *unlike) (more bool, err error) {
+	d := v.r.Digest()
+	for level := converge.FirstLevel; level != 0 && level <= maxRequestLevel; level = converge.NextLevel(level) {
+		salt := uint64(0)
+		if level > converge.KeptLevel || g != converge.All {
+			salt = uint64(level) // so that words that collide do so only once
+		}
+		ours := d.Sum(g)
+		a, err := v.in.inspect(ctx, l, request{Kind: kindSum, Region: v.Region, From: g.From, To: g.To, Sum: [2]word{word(ours[0]), word(ours[1])}, Level: level, Salt: word(salt)})
+		if err != nil {
+			return false, err
+		}
+		if g == converge.All {
+			c.digest, c.elements = converge.Sum{uint64(a.Sum[0]), uint64(a.Sum[1])}.String(), a.Elements
+		}
+		if len(a.Sketch) == 0 {
+			return false, nil
+		}
+		cells := converge.Sketch(converge.ReadWords(&valuecodec.Reader{Rest: string(a.Sketch)}, converge.CellsOf(level)))
+		if len(cells) != converge.CellsOf(level) {
+			return false, fmt.Errorf("%w: a sketch of %d bytes", mesh.ErrProtocol, len(a.Sketch))
+		}
+		cells.Minus(converge.SketchFor(d, v.r, g, level, salt))
+		theirs, mine, ok := cells.Decode()
+		if !ok {
+			continue
+		}
+		if len(theirs)+len(mine) == 0 && salt == 0 {
+			continue // a change was being applied, or two words collide
+		}
+		for _, e := range converge.Find(d, v.r, g, salt, mine, offered(v.in.c.Now())) {
+			c.keys = append(c.keys, e.Key)
+		}
+		if len(theirs) == 0 {
+			return false, nil
+		}
+		a, err = v.in.inspect(ctx, l, request{Kind: kindFind, Region: v.Region, From: g.From, To: g.To, Salt: word(salt), Words: converge.AppendWords(nil, theirs)})
+		if err != nil {
+			return false, err
+		}
+		for _, k := range a.Keys {
+			c.keys = append(c.keys, string(k))
+		}
+		return a.More, nil
+	}
+	if g != converge.All {
+		return true, nil
+	}
+	for _, g := range g.Split(maxPieces) {
+		if len(c.keys) >= maxSuspects {
+			return true, nil
+		}
+		truncated, err := v.piece(ctx, l, g, c)
+		more = more || truncated
+		if err != nil {
+			return more, err
+		}
+	}
+	return more, nil
+}
+
+// judge sets the result.
+func (v *verifying) judge() {
+	slices.SortFunc(v.Differences, func(a, b cache.Difference) int { return cmp.Compare(a.Raw, b.Raw) })
+	v.Total = len(v.Differences)
+	v.Differences = v.Differences[:min(v.Total, cache.MaxDifferences)]
+	switch {
+	case v.Total > 0:
+		v.Verdict = cache.Different
+	case len(v.Why) > 0:
+	case v.More:
+		v.again = true
+		v.because("too much is being written at the moment: ask again when there is less traffic")
+	default:
+		v.Verdict = cache.Equal
+		if len(v.Members) == 1 {
+			v.because("no other member is known")
+		}
+	}
+	v.More = v.More && v.Total > 0
+}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"context"
+	"time"
+
+	"lateral/internal/base/sleep"
+)
+
+// trimEvery is the time between two attempts to shorten a log that a peer has not fully read
+// yet.
+const trimEvery = time.Second
+
+// trim keeps the log short as long as all peers have read it. Its full size is only needed for
+// peers that are behind.
+func (m *Mesh) trim(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.c.Log.Long():
+		}
+		for m.trimOnce() && ctx.Err() == nil {
+			sleep.For(ctx, trimEvery)
+		}
+	}
+}
+
+// trimOnce drops the changes that every known peer has acknowledged, linked or not, so that a
+// peer that returns continues where it was. It reports whether the log is still long.
+func (m *Mesh) trimOnce() (long bool) {
+	if m.c.Followed != nil && m.c.Followed() {
+		return true
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	st := m.c.Log.Status()
+	read := st.Next - 1
+	for _, p := range m.roster.All() {
+		if p.reads() && !m.frontier.Ended(p.id) {
+			read = min(read, p.acked.Load())
+		}
+	}
+	if most := m.arrivedLocked(); most < read && most+1 >= st.First { // changes that no peer has are about to be dropped; ackedLocked needs their time
+		m.unheard = m.ackedLocked()
+	}
+	return m.c.Log.Trim(read)
+}
+
+// reads reports whether the peer has had a link and follows the log.
+func (p *Member) reads() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.known.ID != 0 && p.known.Receive && !p.lapsed.Load()
+}

@@ -1,0 +1,258 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"net"
+	"time"
+
+	"lateral/internal/cluster/rawsock"
+	"lateral/internal/storage/changelog"
+)
+
+// A Writer is the state of a link's write loop.
+type Writer struct {
+	l    *Link
+	beat *time.Timer
+
+	cur      *changelog.Cursor // nil until the peer's resume has arrived
+	names    int               // of regions that the peer has been sent
+	priority priorityLane
+
+	// What the peer has been sent:
+	beaten       time.Time // the last heartbeat
+	row          uint64    // the number of the last change of this node's row
+	fronts       fronts
+	loaded       map[string]bool // regions announced as loaded; nil before the first frame
+	shown        map[string]bool // regions
+	shownInForce []string        // exact regions that are in force
+
+	urgent, head, tail []byte      // reused buffers
+	batch              net.Buffers // what the ordered lane has still to write of its current batch
+	first, end         uint64      // the changes in that batch
+	batchSpace         [4][]byte
+	space              [5][]byte
+}
+
+// write is the loop that sends. Each pass writes the urgent frames and then a batch of the
+// ordered lane, or one fragment of it. A batch has the next changes and one frame of a sync, so
+// that neither delays the other.
+func (l *Link) write(ctx context.Context) error {
+	w := &Writer{l: l, priority: priorityLane{l: l}}
+	w.beat = time.AfterFunc(l.m.c.Heartbeat, func() { l.beatDue.Store(true); l.Out.Wake() })
+	defer w.beat.Stop()
+	w.beaten = time.Now()
+	limitUnsent(rawConn(l.conn))
+	_, out := rawsock.Raw(l.conn)
+	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
+	first := w.small(nil)
+	l.m.counters.bytesOut.Add(int64(len(first)))
+	if err := rawsock.WriteSmall(l.conn, first); err != nil {
+		return cause(err)
+	}
+	for {
+		pieces, err := w.next()
+		if err != nil {
+			return err
+		}
+		if len(pieces) == 0 && l.Out.farewellSent() {
+			return l.hangUp()
+		}
+		if len(pieces) == 0 {
+			l.Out.bypass.open(out)
+			l.Out.idle(ctx, w.cur)
+			l.Out.bypass.close()
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		n, err := out.WriteBuffers(pieces) // without pieces: the rest of a frame of the bypass
+		l.m.counters.bytesOut.Add(n)
+		if err != nil {
+			return cause(err)
+		}
+	}
+}
+
+// next returns what to write in one call; nothing if the link is idle.
+func (w *Writer) next() (net.Buffers, error) {
+	l := w.l
+	clear(w.space[:])
+	w.urgent = w.small(reuse(w.urgent))
+	fragmented := len(w.batch) > 0
+	if !fragmented {
+		if err := w.nextBatch(); err != nil {
+			return nil, err
+		}
+		fragmented = l.peerHello.Version >= laneVersion && sizeOf(w.batch) > fragmentSize
+	}
+	if w.readsAhead(fragmented) {
+		w.urgent = w.priority.appendFrames(w.urgent)
+	}
+	size := sizeOf(w.batch)
+	if len(w.urgent)+size == 0 {
+		w.batch = nil
+		return nil, nil
+	}
+	if fragmented {
+		size = min(size, fragmentSize)
+		w.urgent = AppendHeader(w.urgent, frameFragment, size)
+		l.fragmentsOut.Add(1)
+	}
+	var pieces net.Buffers
+	pieces, w.batch = cutFront(append(w.space[:0], w.urgent), w.batch, size)
+	return pieces, nil
+}
+
+// readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
+// has taken from the ordered lane.
+func (w *Writer) readsAhead(fragmented bool) bool {
+	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
+		return false
+	}
+	return fragmented || w.priority.next < w.first
+}
+
+// nextBatch collects what the ordered lane has to send.
+func (w *Writer) nextBatch() error {
+	l := w.l
+	w.priority.passed(w.first, w.end)
+	w.head = l.m.layer.AppendFrames(l, l.Out.takeOrdered(reuse(w.head)))
+	records, err := w.changes()
+	if err != nil {
+		return err
+	}
+	frame := l.Out.takeBulk()
+	w.tail = l.m.On.AfterChanges.appendTo(w, w.tail[:0])
+	busy := len(w.urgent)+len(w.head)+len(frame)+len(w.tail) > 0
+	if busy && time.Since(w.beaten) >= l.m.c.Heartbeat/2 {
+		w.urgent = w.appendBeat(w.urgent) // sent together with other frames
+	}
+	w.tail = w.front(w.tail, next(w.cur))
+	w.batch = append(w.batchSpace[:0], w.head, records, frame, w.tail)
+	return nil
+}
+
+// reuse empties a buffer, and drops it if one large frame has made it grow.
+func reuse(buf []byte) []byte {
+	if cap(buf) > maxKept {
+		return nil
+	}
+	return buf[:0]
+}
+
+// acknowledge is called by the read loop. While more has arrived, the write loop sends one
+// acknowledgement for several frames.
+func (l *Link) acknowledge() {
+	if l.in.Buffered() > 0 || !l.Out.tryFrame(appendAck(make([]byte, 0, HeaderSize+8), l.peer.received.Load())) {
+		l.ackDue.Store(true)
+		l.Out.Wake()
+	}
+}
+
+func appendAck(buf []byte, received uint64) []byte {
+	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameAck, 8), received)
+}
+
+// small collects the frames of the urgent lane from the queue and the flags.
+func (w *Writer) small(buf []byte) []byte {
+	l := w.l
+	acknowledges := l.ackDue.Swap(false)
+	var received uint64
+	if acknowledges {
+		received = l.peer.received.Load() // first, so that it passes no express frame
+	}
+	buf = l.Out.takeUrgent(buf)
+	if l.moreDue.Swap(false) {
+		buf = w.shares(buf)
+	}
+	if l.healthDue.Swap(false) {
+		buf = w.appendHealth(buf)
+	}
+	if l.rowDue.Swap(false) {
+		buf = w.rows(buf)
+	}
+	buf = l.m.On.Urgent.appendTo(w, buf)
+	if acknowledges {
+		buf = appendAck(buf, received)
+	}
+	if l.priorityAckDue.Swap(false) {
+		buf = binary.BigEndian.AppendUint64(AppendHeader(buf, framePriorityAck, 8), l.priorityApplied.Load())
+	}
+	if l.beatDue.Swap(false) {
+		buf = w.appendBeat(buf)
+	}
+	return buf
+}
+
+// rows appends the changes of this node's row that the peer has not been sent yet.
+func (w *Writer) rows(buf []byte) []byte {
+	l := w.l
+	f, told, more := l.m.row.tell(w.row, l)
+	w.row = told
+	if more {
+		l.rowDue.Store(true)
+		l.Out.Wake()
+	}
+	if f == nil {
+		return buf
+	}
+	return appendJSON(buf, frameRow, f)
+}
+
+// next returns the number of the change that a cursor reads next, or 0 without a cursor.
+func next(cur *changelog.Cursor) uint64 {
+	if cur == nil {
+		return 0
+	}
+	return cur.Seq()
+}
+
+// hangUp closes the sending half, so that the goodbye is not lost in a reset. The read loop
+// ends when the peer has closed its half.
+func (l *Link) hangUp() error {
+	half, ok := l.conn.(interface{ CloseWrite() error })
+	if !ok {
+		return errors.New("goodbye")
+	}
+	l.in.timeout.Store(0)
+	l.conn.SetReadDeadline(time.Now().Add(farewellTime))
+	half.CloseWrite()
+	return nil
+}
+
+// appendBeat appends a heartbeat: the local clock, and the time since the peer's last one arrived.
+// The next is due after Heartbeat.
+func (w *Writer) appendBeat(buf []byte) []byte {
+	l := w.l
+	w.beaten = time.Now()
+	w.beat.Reset(l.m.c.Heartbeat)
+	l.frontDue.Store(true)
+	w.wantRound()
+	l.mu.Lock()
+	e := l.echo
+	l.mu.Unlock()
+	now := l.m.c.Now()
+	held := int64(0)
+	if e.theirs != 0 {
+		held = int64(now.Sub(e.received))
+	}
+	fields := []int64{now.UnixNano(), e.theirs, held}
+	if l.m.sharesClock(&l.peerHello) {
+		fields = append(fields, int64(l.m.c.Shared.Offset()))
+	}
+	buf = AppendHeader(buf, frameBeat, 8*len(fields))
+	for _, field := range fields {
+		buf = binary.BigEndian.AppendUint64(buf, uint64(field))
+	}
+	return buf
+}
+
+// NextChange returns the first change that the peer has not been sent, or 0 if it does not follow the log.
+func (w *Writer) NextChange() uint64 { return next(w.cur) }
+
+// Link returns the link that it writes to.
+func (w *Writer) Link() *Link { return w.l }

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order/replica"
+	"lateral/internal/db/order/view"
+	"lateral/internal/storage/changelog"
+)
+
+// Config is the mesh as an Order uses it. All fields but Atomic are required. The functions must not block, and
+// may be called under the locks of the Order.
+type Config struct {
+	Node cache.NodeID
+	Name string
+
+	Silence     time.Duration // after which a link with the primary is ended
+	LinkTimeout time.Duration
+
+	Now func() time.Time // the clock of lifetimes
+	// Atomic is called at the beginning and the end of each group, of this member or another. It may be nil.
+	Atomic func(open bool)
+
+	// ViewsBegin is called when this member has its first view.
+	ViewsBegin func()
+
+	Logger *slog.Logger
+}
+
+// A Peer is the mesh's record of another member, which outlasts links. No method blocks.
+type Peer interface {
+	ID() cache.NodeID
+	Node() cache.NodeID
+	Name() string
+	// Ended reports whether its process is known to have ended, or has said goodbye.
+	Ended() bool
+	// Reached returns when a dial to it last connected, or the zero time if no link has come of that.
+	Reached() time.Time
+}
+
+// A Link is one connection with a peer. No method blocks.
+type Link interface {
+	// Send queues a message, which it does not keep. Small ones stay in order, and are sent before
+	// any later acknowledgement. With now the caller may write it to the socket.
+	Send(message []byte, now bool)
+	// SendLong queues a message that others may overtake, and keeps both its parts.
+	SendLong(head, body []byte)
+	// Idle reports whether all messages have been written.
+	Idle() bool
+	// Silence returns for how long a read of the connection has been waiting.
+	Silence() time.Duration
+	Abandon(why error)
+
+	// Addrs returns where the peer may be dialled, and LocalIP the address of this end.
+	Addrs() []string
+	LocalIP() string
+	// Wake has Order.SendLog called.
+	Wake()
+	// Bulk returns a writer of frames of the log. flush may wait for the link, and without all it may keep a few.
+	Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error)
+}
+
+// A Host is the node as an Order uses it.
+type Host struct {
+	Name               string
+	Witness, Ephemeral bool
+	TakeoverAfter      time.Duration // negative: never
+	TakeoverAtStart    bool          // see view.Config
+	Patience           time.Duration // likewise
+	Discovery          time.Duration // likewise
+	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
+
+	Copy    Copy
+	Records *changelog.Log // empty, and for the order alone
+	Files   Files          // nil unless the copy is kept in files
+	Mark    string         // the last that the files have
+	Inexact bool           // changes follow it
+	Lacking bool           // keys of the files have not been restored
+	Damaged bool
+	Newest  uint64 // the version time of the last change in the files, by which copies without a view are ranked
+	Merged  bool   // without a view: the files are from a time with another mode, in which the peers got their changes
+	Backlog string // what Order.WriteBacklog has written at the last stop
+
+	Record []byte                    // what Save has stored last; nil at the first start
+	Save   func(record []byte) error // nil without a state directory
+
+	// These must not block.
+	HasIP        func(ip string) bool
+	Resolved     func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
+	FilesLag     func() bool     // may be nil
+	MayFound     func() bool
+	Awaits       func() string // why no view may be founded yet, or ""; may be nil
+	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
+	Room         func() Room
+	LacksRoom    func() bool        // see Order.LacksRoom; may be nil
+	CommonAhead  func() int64       // see Order.CommonAhead; may be nil
+	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
+	Leads        func(company bool) // is called again and again on the primary; may be nil
+}
+
+// Room is the memory that a host has for its copy.
+type Room struct {
+	Bytes    int64 // as Copy.Size counts; 0 is no limit
+	TooSmall bool  // the host has lost a part of it, and is not to count as a copy any more
+}
+
+// A Fork describes a history that has given way to another.
+type Fork = view.Fork
+
+// A Copy is the ordered regions of this host.
+type Copy interface {
+	// Apply and Restore are those of replica.Target. Apply and Clear are called under the gate.
+	Apply(changes []replica.Change) error
+	Restore(kind byte, c *cache.Change) error
+	Clear()
+
+	// Keys and Size must not block. Size is what a follower passes to Fits.
+	Keys() int
+	Size() int64
+	// Limit gives the primary the smallest Room of the other current copies, or 0. It must not block.
+	Limit(bytes int64, host string)
+	Export(to *replica.Refill) error
+
+	// Regions returns their names, and must not block.
+	Regions() []string
+	// Image is called under the gate. It fixes the content of a region, and calls also at that moment. sum must then be
+	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
+	Image(region string, now int64, also func()) (sum func() Sum)
+
+	// A refill has the steps Fits, SetAside after a fork, Clear, Restore and Apply, and Filled.
+	Fits(size int64) error
+	SetAside(Fork) error
+	Filled(context.Context)
+}
+
+// Files is a persist.Store.
+type Files interface {
+	Mark(mark []byte)
+	WriteOut()
+	Sync(context.Context) error
+}

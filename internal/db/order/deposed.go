@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"lateral/internal/db/order/view"
+)
+
+// A deposed primary whose log has gone further than its successor's is refilled, so the log does not commit its
+// writes under way. The view says up to where the successor has continued that log. That is final once the
+// successor has answered a barrier, as all current copies then have its log and no other.
+
+// A settlement is the view in force when such a barrier was answered.
+type settlement struct {
+	view   *view.View
+	doubts uint64 // Order.doubts when the barrier was sent
+}
+
+// errUndone ends a commit whose last record the history lacks. Earlier writes of the same commit may count.
+var errUndone = fmt.Errorf("%w, without the end of this node's log", ErrDeposed)
+
+// A Span is the part of a term's log that has the changes of a command, if it has made any.
+type Span struct {
+	Term     *Term
+	From, To uint64 // Order.Index before and after the command
+}
+
+// Index returns that of the last record of the log.
+func (o *Order) Index() uint64 { return o.log.Index() }
+
+// Fate follows a commit that has failed with ErrDeposed. It reports whether the history has all of the span, or
+// none of it. If both are false, that is not known.
+func (s Span) Fate() (kept, undone bool) {
+	if s.Term == nil || !s.Term.settled() {
+		return false, false
+	}
+	end, exact := s.Term.order.settlement.Load().view.End(s.Term.epoch)
+	kept = s.To <= end
+	return kept, exact && !kept && s.From >= end
+}
+
+func (t *Term) settled() bool {
+	s := t.order.settlement.Load()
+	return s != nil && s.doubts > t.doubts
+}
+
+// verdict returns the result of a commit whose term is settled.
+func (c *commit) verdict() error {
+	if c.late {
+		return ErrDeposed
+	}
+	kept, undone := Span{Term: c.term, From: max(c.position, 1) - 1, To: c.position}.Fate()
+	switch {
+	case kept:
+		return nil
+	case undone:
+		return errUndone
+	}
+	return ErrDeposed
+}
+
+// reviewSettlement sends a barrier if a commit waits for one.
+func (o *Order) reviewSettlement(now time.Time) {
+	needed := false
+	for i := range o.commits {
+		needed = needed || o.commits[i].term.doubted()
+	}
+	if !needed || o.calls.settling {
+		return
+	}
+	o.calls.settling = true
+	doubts := o.doubts.Load()
+	done := func(_ []byte, err error) { o.settle(doubts, err) }
+	o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
+}
+
+func (o *Order) settle(doubts uint64, barrierErr error) {
+	var then callbacks
+	defer then.run()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.calls.settling = false
+	if wasAnswered(barrierErr) {
+		o.settlement.Store(&settlement{o.View(), doubts})
+		o.advanceLocked(&then)
+	}
+}
+
+// wasAnswered reports whether a barrier with that result has been committed by a primary.
+func wasAnswered(barrierErr error) bool {
+	return barrierErr == nil || errors.Is(barrierErr, errLogSkipped)
+}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/base/valuecodec"
+)
+
+// A change does not say which command or client has made it, but keyspace notifications and client-side
+// caches depend on that. While another member watches its regions, the primary therefore puts a note into
+// the log before each change.
+type notes struct {
+	wanted atomic.Bool // by another member
+	reader atomic.Pointer[NoteReader]
+}
+
+// A NoteReader returns the cache.Command.Caller for a note. It must not block.
+type NoteReader func(note string) (caller uint64)
+
+const noteMark = 3
+
+// ReadNotes asks for notes. The primary learns of that before any later request of this member.
+func (o *Order) ReadNotes(read NoteReader) {
+	o.notes.reader.Store(&read)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.state.Watches = true
+	o.announce(time.Now(), false)
+}
+
+// NotesWanted reports whether changes are to have notes.
+func (o *Order) NotesWanted() bool { return o.notes.wanted.Load() }
+
+func (o *Order) reviewNotes() {
+	o.notes.wanted.Store(o.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
+}
+
+// Note appends a note for the next change of a key.
+func (o *Order) Note(key string, note []byte) {
+	o.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
+}
+
+// ReadNote decodes a mark if it is a note.
+func (o *Order) ReadNote(mark string) (key string, caller uint64, isNote bool) {
+	r := valuecodec.Reader{Rest: mark}
+	if r.Byte() != noteMark {
+		return "", 0, false
+	}
+	key = r.Text()
+	if read := o.notes.reader.Load(); read != nil && r.Bad == "" {
+		caller = (*read)(r.Rest)
+	}
+	return key, caller, true
+}

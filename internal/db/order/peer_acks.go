@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// A follower commits its own writes by the rule of the primary, one hop earlier. With the log it is sent the
+// names of the followers that the primary waits for, and these acknowledge to it too. One that the primary begins
+// to wait for later is not current before it has all earlier records (follower.joinAt), so it cannot be missed.
+//
+// This only saves time. The reply of the primary follows in any case, also if two followers have no link.
+
+// A peerAck says that a follower has applied and written the log of an epoch up to an index.
+type peerAck struct {
+	first   uint64
+	primary cache.NodeID
+	index   uint64
+}
+
+// A loggedCall is an attempt whose reply has come in the end mark at an index, and in no message yet.
+type loggedCall struct{ id, index uint64 }
+
+// appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
+// primary's disk, of which only its replies tell.
+func (o *Order) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
+	if o.state.Syncs {
+		return list
+	}
+	for process, f := range o.followers {
+		if f != except && f.awaited() {
+			list = append(list, process)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// noteOrigin is given that of each request in an end mark.
+func (o *Order) noteOrigin(process cache.NodeID) {
+	f := &o.following
+	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
+		f.origins = append(f.origins, process)
+	}
+}
+
+func (o *Order) noteLogged(c *Call) {
+	if o.following.whole && c.service != barrier {
+		o.calls.logged = append(o.calls.logged, loggedCall{c.id, o.log.Index()})
+	}
+}
+
+// linkedProcess returns nil if a process has no link.
+func (o *Order) linkedProcess(process cache.NodeID) *member {
+	for _, m := range o.members {
+		if m.process == process && m.votes() {
+			return m
+		}
+	}
+	return nil
+}
+
+func (o *Order) ackToOrigins(then *callbacks) {
+	f := &o.following
+	for _, process := range f.origins {
+		m := o.linkedProcess(process)
+		if m == nil {
+			continue
+		}
+		ack := binary.AppendUvarint(append(make([]byte, 0, 32), peerAckMessage), f.epoch.First)
+		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), o.stored())
+		link := m.link
+		then.add(func() { link.Send(ack, true) })
+	}
+	f.origins = f.origins[:0]
+}
+
+func (o *Order) receivePeerAck(m *member, in *valuecodec.Reader, then *callbacks) {
+	ack := peerAck{in.Uvarint64(), cache.NodeID(in.Uvarint64()), in.Uvarint64()}
+	if in.Bad != "" {
+		return
+	}
+	m.acked = ack
+	if o.following.whole {
+		o.commitByPeers(then)
+	}
+}
+
+// ackedByPeers returns up to where this follower knows all copies to have the log.
+func (o *Order) ackedByPeers() uint64 {
+	f := &o.following
+	if len(f.awaited) == 0 { // the primary has not named them yet, or says so itself with each record
+		return 0
+	}
+	index := f.applied
+	for _, process := range f.awaited {
+		m := o.linkedProcess(process)
+		if m == nil || m.acked.first != f.epoch.First || m.acked.primary != f.epoch.Process {
+			return 0
+		}
+		index = min(index, m.acked.index)
+	}
+	return index
+}
+
+// commitByPeers ends the reads and calls of a whole copy that wait no longer.
+func (o *Order) commitByPeers(then *callbacks) {
+	o.log.Commit(o.ackedByPeers())
+	o.advanceLocked(then)
+	o.answerLogged()
+	o.deliverAnswered(then)
+}
+
+// answerLogged does for the calls that are committed what their reply messages would.
+func (o *Order) answerLogged() {
+	if len(o.calls.logged) == 0 {
+		return
+	}
+	isReplica := o.View().IsCurrent(o.config.Node) // see Request.recordsReply
+	o.calls.logged = slices.DeleteFunc(o.calls.logged, func(l loggedCall) bool {
+		c := o.calls.sent[l.id]
+		if c == nil || c.answered || c.link != o.following.link || !isReplica {
+			return true
+		}
+		if l.index > o.log.Committed() {
+			return false
+		}
+		c.answered, c.position = true, l.index
+		o.calls.answered = append(o.calls.answered, c)
+		return true
+	})
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/order/view"
+	"lateral/internal/storage/changelog"
+)
+
+// A Change is one of the log, with the caller that the watchers of its region see.
+type Change struct {
+	cache.Change
+	Caller uint64
+}
+
+// A Target is the copy that a subscription changes. Its methods keep no slice.
+type Target interface {
+	// Apply applies changes: all at once if they have an end mark, and otherwise one by one.
+	Apply(changes []Change, endMark string) error
+	// Restore stores a record of a refill in place of what its key holds.
+	Restore(kind byte, c *cache.Change) error
+	// Compare is given a CompareMark when all changes before it have been applied.
+	Compare(mark string)
+	// ReadNote decodes a mark that names the caller of a key's next change.
+	ReadNote(mark string) (key string, caller uint64, isNote bool)
+}
+
+// A Subscription is the follower's side of a feed. One goroutine at a time uses it.
+type Subscription struct {
+	log    *Log
+	target Target
+	id     uint64
+	epoch  view.EpochID
+
+	started bool
+	filling bool
+	owner   cache.NodeID
+	names   []string
+	awaited []cache.NodeID
+	attr    *cache.Attributes // of the last put, which most records repeat
+	open    bool              // a group has begun
+	staged  []Change          // with the marks
+	callers map[string]uint64 // from notes, by the key of a change that has not arrived yet
+}
+
+// Subscribe returns a subscription to the log of an epoch.
+func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
+	return &Subscription{log: l, target: t, id: id, epoch: epoch}
+}
+
+// Whole reports whether the copy is the epoch's log up to its index.
+func (s *Subscription) Whole() bool { return s.started && !s.filling }
+
+// Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
+func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
+
+// ErrFrame is wrapped by the errors of Receive that the sender has caused. After any other the copy is unusable.
+var ErrFrame = errors.New("a malformed frame of the log")
+
+// Receive applies a frame. It ignores those of other subscriptions.
+func (s *Subscription) Receive(frame string) (err error) {
+	in := valuecodec.Reader{Rest: frame}
+	kind, id := in.Byte(), in.Uvarint64()
+	switch {
+	case id != s.id:
+	case s.started == (kind == startFrame):
+		err = ErrFrame
+	case kind == startFrame:
+		err = s.start(in.Rest)
+	case kind == namesFrame && len(s.names) < maxNames:
+		s.names = append(s.names, strings.Clone(in.TextUpTo(cache.MaxRegion)))
+	case kind == changesFrame:
+		s.log.Commit(in.Uvarint64())
+		err = s.receiveChanges(in.Rest)
+	case kind == keysFrame && s.filling:
+		region := in.TextUpTo(cache.MaxRegion)
+		err = s.receiveKeys(strings.Clone(region), in.Rest)
+	case kind == awaitedFrame:
+		s.awaited = nil
+		for in.Rest != "" {
+			s.awaited = append(s.awaited, cache.NodeID(in.Uint64()))
+		}
+	case kind == filledFrame && s.filling:
+		s.filling = false
+		s.log.complete()
+	default:
+		err = ErrFrame
+	}
+	if err == nil && in.Bad != "" {
+		return ErrFrame
+	}
+	return err
+}
+
+const (
+	maxNames     = 4096 + 1 // the regions of a node, and the empty name of marks
+	maxCallers   = 256      // notes of writes that have changed nothing
+	batchSize    = 16       // single changes that are applied under one hold of the gate
+	maxKeptGroup = 4096     // changes for which room is kept between groups
+)
+
+func (s *Subscription) start(text string) error {
+	var first start
+	own, cleared := s.log.Position()
+	err := json.Unmarshal([]byte(text), &first)
+	if err != nil || first.Refill != cleared || first.Position.Index > indexMask/2 {
+		return ErrFrame
+	}
+	if first.Refill {
+		s.log.Reset(first.Position, true)
+	} else if first.Position.Index != own.Index {
+		return ErrFrame
+	}
+	s.log.Continue(s.epoch)
+	s.started, s.filling, s.owner = true, first.Refill, first.Owner
+	return nil
+}
+
+func (s *Subscription) decode(records string) (c cache.Change, region uint64, rest string, err error) {
+	c, region, rest, err = changelog.Decode(records, s.owner, s.attr)
+	if err != nil {
+		return c, 0, "", fmt.Errorf("%w: %w", ErrFrame, err)
+	}
+	if c.Op == cache.Put {
+		s.attr = c.Element.Attr
+	}
+	return c, region, rest, nil
+}
+
+func (s *Subscription) receiveKeys(region, records string) error {
+	for records != "" {
+		c, _, rest, err := s.decode(records[1:])
+		if err != nil {
+			return err
+		}
+		c.Region = region
+		if err := s.target.Restore(records[0], &c); err != nil {
+			return err
+		}
+		records = rest
+	}
+	return nil
+}
+
+func (s *Subscription) receiveChanges(records string) error {
+	for records != "" {
+		c, region, rest, err := s.decode(records)
+		if err != nil || region >= uint64(len(s.names)) {
+			return cmp.Or(err, ErrFrame)
+		}
+		c.Region, records = s.names[region], rest
+		if err := s.stage(&c); err != nil {
+			return err
+		}
+	}
+	if s.open {
+		return nil
+	}
+	return s.applyStaged("")
+}
+
+func (s *Subscription) stage(c *cache.Change) (err error) {
+	mark := ""
+	if changelog.IsMark(c) {
+		mark = c.Element.Value.Bytes
+	}
+	if isMark(mark, BeginMark) && !s.open {
+		err = s.applyStaged("")
+		s.open = true
+	}
+	if isMark(mark, CompareMark) && !s.open {
+		err = s.applyStaged("")
+		if err == nil {
+			s.target.Compare(mark)
+		}
+	}
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, mark)})
+	switch {
+	case err != nil:
+	case isMark(mark, EndMark):
+		s.open = false
+		return s.applyStaged(mark)
+	case !s.open && len(s.staged) >= batchSize:
+		return s.applyStaged("")
+	}
+	return err
+}
+
+// callerOf keeps a note, or returns what the last has said of a change.
+func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
+	if mark == "" {
+		caller := s.callers[c.Element.Key]
+		delete(s.callers, c.Element.Key)
+		return caller
+	}
+	key, caller, _ := s.target.ReadNote(mark)
+	if caller == 0 {
+		return 0
+	}
+	if s.callers == nil || len(s.callers) >= maxCallers {
+		s.callers = map[string]uint64{}
+	}
+	s.callers[strings.Clone(key)] = caller
+	return 0
+}
+
+func (s *Subscription) applyStaged(endMark string) error {
+	if len(s.staged) == 0 {
+		return nil
+	}
+	changes := s.staged[:0]
+	for i := range s.staged {
+		c := &s.staged[i]
+		s.log.Append(&c.Change)
+		if !changelog.IsMark(&c.Change) {
+			changes = append(changes, *c)
+		}
+	}
+	err := s.target.Apply(changes, endMark)
+	clear(s.staged)
+	s.staged = s.staged[:0]
+	if cap(s.staged) > maxKeptGroup {
+		s.staged = nil
+	}
+	return err
+}

@@ -1,0 +1,360 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/base/invariant"
+	"lateral/internal/base/valuecodec"
+)
+
+// A Service is what understands the payload of a request. These are wire numbers.
+type Service byte
+
+// The services.
+const (
+	barrier     Service = iota // it does nothing, and is committed like a write
+	Commands                   // a cache.Command
+	RESP                       // commands of a Redis client
+	Revocations                // the deletions of a history that was given up; see package fork
+	Batches                    // writes of an import
+	emptyWrites                // a group without changes; see Order.Barrier
+	comparison                 // the name of a region; see Order.Compare
+	services
+)
+
+// isPatient reports whether a call that may have run waits for its outcome without a limit of time. The
+// callers of other services have an error for the doubt; see Term.CommitPatiently.
+func (s Service) isPatient() bool { return s == RESP }
+
+// A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Defer and Decline.
+type Handler func(r *Request)
+
+// Handle sets the handler of a service. A primary without one declines its requests.
+func (o *Order) Handle(s Service, h Handler) { o.queue.handlers[s].Store(&h) }
+
+// A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
+type Request struct {
+	// Payload never changes, and must not be changed.
+	Payload []byte
+	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
+	NeedsReplicas bool
+
+	order *Order
+	requestKey
+	from      *member // nil: this member
+	node      cache.NodeID
+	claim     uint64
+	service   Service
+	began     uint64 // the index of the log before it ran
+	published bool
+	withdraw  func()        // of a request that is parked
+	after     func() []byte // see AnswerAfter
+}
+
+type requestKey struct {
+	link Link // nil: this member
+	id   uint64
+}
+
+// The outcomes of a request. These are wire numbers.
+type status byte
+
+const (
+	statusDone status = iota
+	statusNotRun
+	statusUnsuited
+	statusInDoubt
+)
+
+func statusOf(err error) status {
+	switch err {
+	case nil:
+		return statusDone
+	case errUndone: // a request is within one group, which a history has whole or not at all
+		return statusNotRun
+	}
+	return statusInDoubt
+}
+
+// Local reports whether the request is of this member.
+func (r *Request) Local() bool { return r.from == nil }
+
+// Relayed reports whether the origin is not a current copy, and so sends its reads too.
+func (r *Request) Relayed() bool { return !r.order.View().IsCurrent(r.node) }
+
+// Answer has a reply sent when the group is committed. It keeps the reply.
+func (r *Request) Answer(reply []byte) {
+	if invariant.Enabled {
+		r.checkAnswer()
+	}
+	g := &r.order.group
+	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.order.log.Index() != r.began})
+	g.bytes += len(reply)
+	if r.withdraw != nil {
+		delete(r.order.queue.parked, r.requestKey)
+	}
+}
+
+// Publishes puts the request into the log although it may write nothing, so that it does not run twice. It
+// returns the process that has its messages.
+func (r *Request) Publishes() cache.NodeID {
+	r.published = true
+	r.order.Changing()
+	return r.order.config.Node
+}
+
+// AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
+// meanwhile, a request that has written is in doubt.
+func (r *Request) AnswerAfter(reply func() []byte) {
+	r.after = reply
+	r.Answer(nil)
+}
+
+// recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
+// replica that has it.
+func (r *Request) recordsReply() bool {
+	return !r.Local() && r.after == nil && (!r.NeedsReplicas || r.order.MinReplicas() <= 1)
+}
+
+func (r *Request) committed(err error, position uint64, reply []byte) {
+	o := r.order
+	if err == nil && r.NeedsReplicas {
+		err = o.ConfirmReplicas()
+	}
+	if err != nil || r.after == nil {
+		o.reply(r, statusOf(err), position, reply)
+		return
+	}
+	go func() { o.reply(r, statusDone, position, r.after()) }()
+}
+
+// Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
+func (r *Request) Park(withdraw func()) {
+	r.withdraw = withdraw
+	r.order.queue.parked[r.requestKey] = r
+	if r.Local() {
+		r.order.parkedOwn(r.id)
+	}
+}
+
+// Defer has the origin send the request again soon. It has had no effect.
+func (r *Request) Defer() { r.order.reply(r, statusNotRun, 0, nil) }
+
+// Decline fails a request that has had no effect.
+func (r *Request) Decline() { r.order.reply(r, statusUnsuited, 0, nil) }
+
+func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
+	if r.Local() {
+		o.takeOwnReply(r.id, s, reply)
+		return
+	}
+	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+min(len(reply), maxRecorded))
+	message = binary.AppendUvarint(append(message, replyMessage), r.id)
+	message = binary.AppendUvarint(append(message, byte(s)), position)
+	if len(reply) > maxCopied {
+		r.link.SendLong(message, reply)
+		return
+	}
+	r.link.Send(append(message, reply...), false)
+}
+
+// A job is the next thing for the goroutine that runs requests. One field is set.
+type job struct {
+	request   *Request
+	withdraw  requestKey
+	abandon   Link // it has ended, and its parked requests with it
+	endOfTerm bool // all parked requests go to the next primary
+	tick      bool // see renewTick
+}
+
+// queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
+type queue struct {
+	handlers [services]atomic.Pointer[Handler]
+	poke     chan struct{}
+	parked   map[requestKey]*Request // guarded by the gate
+
+	mu   sync.Mutex // guards what follows; no lock is taken under it
+	jobs []job
+	next int // the index of the first that has not been taken
+}
+
+func (q *queue) push(j job) {
+	q.mu.Lock()
+	q.jobs = append(q.jobs, j)
+	q.mu.Unlock()
+	select {
+	case q.poke <- struct{}{}:
+	default:
+	}
+}
+
+func (q *queue) pending() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.next < len(q.jobs)
+}
+
+// pop takes one job at a time, so that those behind a long script can still be sent back.
+func (q *queue) pop() (j job, found bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.next == len(q.jobs) {
+		return j, false
+	}
+	j, q.jobs[q.next] = q.jobs[q.next], job{}
+	q.next++
+	if 2*q.next >= len(q.jobs) {
+		q.jobs, q.next = slices.Delete(q.jobs, 0, q.next), 0
+	}
+	return j, true
+}
+
+// takeRequests takes the requests of clients out of the queue.
+func (q *queue) takeRequests() (taken []*Request) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs = slices.DeleteFunc(q.jobs, func(j job) bool {
+		ofClient := j.request != nil && j.request.service != barrier
+		if ofClient {
+			taken = append(taken, j.request)
+		}
+		return ofClient
+	})
+	return taken
+}
+
+func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
+	r := &Request{order: o, from: from, node: from.process}
+	r.link, r.id = from.link, in.Uvarint64()
+	r.claim = in.Uvarint64()
+	r.service = Service(in.Byte())
+	if o.state.Busy {
+		o.wake() // it is sent back
+	}
+	if from.received.View.Epoch() != o.View().Epoch() {
+		r.claim = 0 // it is sent back
+	}
+	if in.Bad == "" {
+		r.Payload = bytesOf(in.Rest)
+		o.queue.push(job{request: r})
+	}
+}
+
+func (o *Order) takeWithdrawal(from *member, in *valuecodec.Reader) {
+	id := in.Uvarint64()
+	if in.Bad == "" {
+		o.queue.push(job{withdraw: requestKey{from.link, id}})
+	}
+}
+
+// bytesOf returns a view that must not be changed.
+func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// stringOf returns a view of bytes that never change.
+func stringOf(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// A group ends after so many requests, or so much time. That bounds the wait of local clients at the gate, and lets
+// the followers apply one group while the next runs.
+const (
+	maxGroupJobs = 20
+	maxGroupTime = 2 * time.Millisecond
+)
+
+func (o *Order) serve(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.queue.poke:
+		}
+		for more := o.queue.pending(); more; {
+			more = o.runGroup()
+			o.flushLog() // outside the gate, as it waits for the files
+		}
+	}
+}
+
+func (o *Order) runGroup() (more bool) {
+	o.gate.Lock()
+	defer o.gate.Unlock()
+	o.Begin()
+	defer o.leaveGroup()
+	defer o.closeGroup()
+	began := time.Now()
+	for done := 0; done < maxGroupJobs && o.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
+		j, found := o.queue.pop()
+		if !found {
+			return false
+		}
+		o.runJob(&j)
+	}
+	return o.queue.pending()
+}
+
+func (o *Order) runJob(j *job) {
+	switch {
+	case j.request != nil:
+		o.runRequest(j.request)
+	case j.tick:
+		o.runTickJob()
+	case j.withdraw.id != 0:
+		o.unpark(o.queue.parked[j.withdraw])
+	default:
+		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
+		for _, r := range slices.SortedFunc(maps.Values(o.queue.parked), byID) {
+			if j.endOfTerm || r.link == j.abandon {
+				o.unpark(r)
+			}
+		}
+	}
+}
+
+func (o *Order) unpark(r *Request) {
+	if r == nil { // it has been answered
+		return
+	}
+	delete(o.queue.parked, r.requestKey)
+	r.withdraw()
+	r.Defer()
+}
+
+func (o *Order) runRequest(r *Request) {
+	if t := o.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
+		r.Defer()
+		return
+	}
+	r.began = o.log.Index()
+	if r.service == emptyWrites {
+		o.Changing()
+		r.Answer(nil)
+		return
+	}
+	if r.service == comparison {
+		o.answerComparison(r)
+		return
+	}
+	if r.service == barrier {
+		o.answerBarrier(r)
+		return
+	}
+	if r.service == RESP && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener
+		r.Defer()
+		return
+	}
+	if r.service >= services || o.queue.handlers[r.service].Load() == nil {
+		r.Decline()
+		return
+	}
+	(*o.queue.handlers[r.service].Load())(r)
+}

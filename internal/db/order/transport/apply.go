@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transport
+
+import (
+	"context"
+	"sync/atomic"
+
+	"lateral/internal/cluster/mesh"
+)
+
+// An applier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
+// megabytes can outlast a lease, and the heartbeats that renew it arrive by the same link.
+type applier struct {
+	frames    chan string
+	bytes     atomic.Int64  // of the frames that are queued or being applied
+	applied   chan struct{} // has room for one
+	ended     chan struct{}
+	sinceLong int // frames since the last long one; belongs to the read loop
+}
+
+const (
+	// longFrame begins a burst. The short frame that ends a group causes most of its work, so a burst outlasts some.
+	longFrame, burstFrames = 128 << 10, 8
+	// The read loop waits while so much is queued.
+	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
+)
+
+func newApplier() applier {
+	return applier{frames: make(chan string, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
+}
+
+// offer queues a frame, unless the read loop is to apply it.
+func (a *applier) offer(frame string) (taken bool) {
+	a.sinceLong = min(a.sinceLong+1, burstFrames)
+	if len(frame) >= longFrame {
+		a.sinceLong = 0
+	}
+	if a.sinceLong == burstFrames && a.bytes.Load() == 0 {
+		return false
+	}
+	for len(a.frames) == maxQueuedFrames || a.bytes.Load() > maxQueuedBytes {
+		select {
+		case <-a.applied:
+		case <-a.ended:
+			return true
+		}
+	}
+	a.bytes.Add(costOf(frame))
+	a.frames <- frame
+	return true
+}
+
+// costOf is never 0, which would let the next frame overtake this one.
+func costOf(frame string) int64 { return int64(mesh.HeaderSize + len(frame)) }
+
+func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
+	own := t.linkOf(l)
+	taken := own.applier.offer(p.Rest)
+	if taken {
+		return nil
+	}
+	return t.apply(own, p.Rest)
+}
+
+func (t *layer) apply(l *link, frame string) error {
+	if err := t.order.ReceiveLog(l, frame); err != nil {
+		return mesh.ProtocolErrorf("%v", err)
+	}
+	return nil
+}
+
+// applyQueued runs until the link ends. What is left then has not been acknowledged.
+func (t *layer) applyQueued(ctx context.Context, l *link) {
+	a := &l.applier
+	defer close(a.ended)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case frame := <-a.frames:
+			if err := t.apply(l, frame); err != nil {
+				l.End(err)
+				return
+			}
+			a.bytes.Add(-costOf(frame))
+			signal(a.applied)
+		}
+	}
+}

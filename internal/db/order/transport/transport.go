@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package transport runs an order over a mesh. It alone knows both: it registers the frames of the order,
+// and presents members and links as order.Peer and order.Link.
+// The comment of package mesh has the format of the frames.
+package transport
+
+import (
+	"context"
+	"encoding/json"
+
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order"
+	"lateral/internal/storage/changelog"
+)
+
+// The frames. These are wire numbers.
+const (
+	frameOrder mesh.FrameType = 48 // a message of package order
+	frameLog   mesh.FrameType = 52 // a frame of package replica
+)
+
+// maxPayload has room for the largest record, and a megabyte beside it.
+const maxPayload = changelog.MaxRecord + 1<<20 + 24
+
+// Config has the fields of order.Config that a mesh does not supply.
+type Config struct {
+	Atomic func(open bool)
+}
+
+// A layer is a mesh.Layer.
+type layer struct {
+	mesh    *mesh.Mesh
+	order   *order.Order
+	partsOf func(*mesh.Link) *parts
+	linkOf  func(*mesh.Link) *link
+}
+
+// Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
+func Attach(m *mesh.Mesh, c Config) *order.Order {
+	t, mc := &layer{mesh: m}, m.Config()
+	silence := mc.LinkTimeout * 2 / 5 // after which a primary and a follower go on without each other: 2 s by default
+	t.order = order.New(order.Config{
+		Node:        mc.Node,
+		Name:        m.Name(),
+		Silence:     silence,
+		LinkTimeout: mc.LinkTimeout,
+		Now:         mc.Now,
+		ViewsBegin:  m.ReleaseOrdered,
+		Atomic:      c.Atomic,
+		Logger:      mc.Logger,
+	})
+	t.partsOf = mesh.PerLink(m, func(*mesh.Link) *parts { return new(parts) })
+	t.linkOf = mesh.PerLink(m, newLink)
+	m.SetLayer(t)
+	m.Handle(
+		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
+		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
+		mesh.Frame{Type: framePart, Name: "part", Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
+		mesh.Frame{Type: frameStable, Name: "stable", Receive: dropFrame},
+		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: dropFrame},
+	)
+	m.On.LinkUp.Add(t.linkUp)
+	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })
+	m.On.ProcessEnded.Add(t.order.Ended)
+	m.AddTask(t.order.Run)
+	return t.order
+}
+
+func (t *layer) Hello() json.RawMessage {
+	text, _ := json.Marshal(t.order.Hello()) // numbers cannot fail
+	return text
+}
+
+func (t *layer) CheckHello(text json.RawMessage) error {
+	_, err := decodeHello(text)
+	return err
+}
+
+// decodeHello returns nil for a peer without an order.
+func decodeHello(text json.RawMessage) (state *order.State, err error) {
+	if text != nil {
+		err = json.Unmarshal(text, &state)
+	}
+	return state, err
+}
+
+func (t *layer) linkUp(l *mesh.Link) {
+	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
+	if state != nil && !state.Views {
+		state = nil
+	}
+	own := t.linkOf(l)
+	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
+	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
+	t.order.Linked(l.Member(), own, state)
+	if state != nil && state.InView { // before a sync merges anything
+		t.mesh.ReleaseOrdered()
+	}
+}
+
+func (t *layer) Reviewed(loaded bool) { t.order.SetLoaded(loaded) }
+
+func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
+	if l.Version() < partsSince {
+		return dropFrame(l, p)
+	}
+	if err := t.order.Receive(l.Member().ID(), p.Rest); err != nil {
+		return mesh.ProtocolErrorf("order: %v", err)
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+)
+
+// This file classifies what released builds report in words only.
+
+// NoOrderedMode stands in place of the line of a peer's Mode in the status of c582e3b and 7ef80dee, if no line could
+// make that ordered.
+const NoOrderedMode = "an earlier release, which has no Mode=ordered"
+
+// lacksOrderedMode reports whether a Mode is that of a peer of 282077b or 513e499.
+func lacksOrderedMode(s cache.Setting) bool { return s.Where == NoOrderedMode }
+
+// releasedAdvisesRecovery is for the status of 513e499 and c582e3b, which has no Advice, and for the obstacle
+// to founding a group, which their protocols 7 and 8 pass between members as a sentence.
+func releasedAdvisesRecovery(problem string) bool {
+	return strings.Contains(problem, "recover the region")
+}
+
+// releasedWarningCause is for the status of c582e3b, which has no Causes.
+func releasedWarningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
+	for _, name := range p.Missing {
+		if strings.HasSuffix(warning, " "+name) {
+			return cache.Cause{Code: DataMissing, Subject: name}
+		}
+	}
+	if strings.HasPrefix(warning, p.Dir+" is in memory") {
+		return cache.Cause{Code: Volatile, Subject: p.Dir}
+	}
+	return cache.Cause{Code: Unrestored}
+}
+
+// refusedForClock returns the finding in the reason for a missing link, if that is a clock. The
+// protocols of 282077b, 513e499 and c582e3b (5, 7 and 8) carry such a reason as a sentence.
+func refusedForClock(reason string) (finding string, ok bool) {
+	finding, _, ok = strings.Cut(reason, " (MaxClockSkew)")
+	return finding, ok
+}
+
+// TooOld ends the reason for a missing link with a peer that is refused the ordered regions. It travels as a sentence
+// of at most 200 bytes, because a host of c582e3b shows it to its own operator.
+const TooOld = "too old for this cluster's databases: " + upgradeWays
+
+const upgradeWays = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
+
+const withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
+
+// isTooOld reports whether a problem is such a missing link, or a listed host that is missing for that reason.
+func (p *Problem) isTooOld() bool {
+	isMissing := p.Code == Down || p.Code == HostMissing
+	return isMissing && slices.ContainsFunc(p.Details, func(reason string) bool { return strings.HasSuffix(reason, TooOld) })
+}
+
+// adviseUpgrade gives a refused peer the one remedy that helps. It drops what the refusal causes: the peer seems not
+// to keep up, and its databases differ, which no repair can mend.
+func (s *Status) adviseUpgrade() {
+	var refused []string
+	for i, p := range s.Problems {
+		if p.isTooOld() {
+			refused = append(refused, p.Subject)
+			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", upgradeWays+withoutFiles
+		}
+	}
+	if len(refused) == 0 {
+		return
+	}
+	isEffect := func(p Problem) bool {
+		isOrdered := func(d Database) bool { return d.Region == p.Subject && d.Mode == coherence.Ordered.String() }
+		switch p.Code {
+		case Excluded:
+			return slices.Contains(refused, p.Subject)
+		case Differ:
+			return slices.ContainsFunc(s.Databases, isOrdered)
+		}
+		return false
+	}
+	s.Problems, s.Warnings = slices.DeleteFunc(s.Problems, isEffect), slices.DeleteFunc(s.Warnings, isEffect)
+}

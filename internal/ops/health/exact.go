@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+// Codes of conditions of exact regions.
+const (
+	Refusing = "refusing"
+	Fragile  = "fragile"
+)
+
+// exactConditions has causes before their effects, since lateral doctor shows the first problem of a group.
+var exactConditions = []*Condition{
+	{
+		Code: "exact-disk", Level: Warning, Topic: TopicLoss, Headline: "Member's disk fails", Check: "exact", Only: InDoctor,
+		Sentence: exactSentence,
+		Why:      "a member acknowledges only what is on its disk",
+		Remedy:   "make room for {arg}, or mend its disk; the member then goes on by itself",
+		Find: eachGroup(func(x *Exact, report func(Problem)) {
+			if x.Disk != nil && x.Disk.Problem != "" {
+				report(Problem{Subject: x.Disk.Dir, Value: x.Disk.Problem})
+			}
+		}),
+	},
+	{
+		// A stop could cost the only copy while a member catches up or a wanted vote is missing.
+		Code: "catching-up", Level: Warning, Topic: TopicAgreement, Headline: "Member catches up", Unsettled: true, Check: "exact", Only: InDoctor,
+		Sentence: exactSentence,
+		Why:      "this member has not caught up with its group",
+		Remedy:   "wait for lateral mesh to pass before you stop a host; if it lasts, the member's link or host is slower than the writes",
+		Find: eachGroup(func(x *Exact, report func(Problem)) {
+			if x.Joining || x.Pending != "" {
+				report(Problem{Value: cmp.Or(x.Pending, x.Problem), Why: x.Pending})
+			}
+		}),
+	},
+	{
+		Code: Refusing, Level: Failure, Topic: TopicMesh, Headline: "Commands refused", Sampled: true,
+		Check: "exact", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
+		Sentence: "region {subject} refuses commands",
+		Why:      "every command needs one group with a majority of its voters",
+		Remedy:   "restore the missing members or links; if most voters have ended for good:\n    lateral recover {arg}",
+		Find: eachGroup(func(x *Exact, report func(Problem)) {
+			if Refuses(&x.ExactStatus) {
+				report(Problem{Details: []string{x.Problem}})
+			}
+		}),
+		Delay: time.Minute, Alert: Alert{"LateralExactUnavailable", "lateral_exact_available == 0 unless on (instance, region) lateral_region_ready == 0",
+			"The exact region {{ $labels.region }} of {{ $labels.instance }} has no majority",
+			"Its commands are refused. lateral mesh names the missing voters."},
+	},
+	{
+		Code: "exact-damaged", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Member's files damaged", Check: "exact", Only: InDoctor,
+		Sentence: exactSentence,
+		Why:      "this member's files were damaged, and it has new ones",
+		Remedy:   "check the disk, and remove the files *.damaged in {arg}",
+		Find: eachGroup(func(x *Exact, report func(Problem)) {
+			if x.Disk != nil && x.Disk.Damage != "" {
+				report(Problem{Subject: x.Disk.Dir, Value: x.Disk.Damage})
+			}
+		}),
+	},
+	{
+		Code: "exact-at-risk", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Group at risk", Check: "exact", Only: InDoctor,
+		Sentence: exactSentence,
+		Why:      "a failure can stop the region or split it",
+		Remedy:   "hold the region on at least three hosts, with the same settings and a state directory on a disk",
+		Find: eachGroup(func(x *Exact, report func(Problem)) {
+			for _, warning := range x.Warnings {
+				report(Problem{Value: warning})
+			}
+		}),
+	},
+	{
+		Code: Fragile, Level: Warning, Topic: TopicMesh, Headline: "No spare host", Sampled: true, Only: InOverview | InAlerts,
+		Sentence: "region {subject} has no spare host",
+		Why:      "the region has lost voters, and the loss of one more host can stop it",
+		Remedy:   "start the node that has left, or one on another host; lateral mesh lists the voters",
+		Delay:    5 * time.Minute, Alert: Alert{"LateralExactVoterMissing", "lateral_exact_voters_missing > 0 and lateral_exact_available == 1",
+			"The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters",
+			"It works, but another failure may stop it. Start the host again, or remove it with lateral forget."},
+	},
+}
+
+const exactSentence = "exact region {region}: {value}"
+
+func eachGroup(find func(x *Exact, report func(Problem))) Finder {
+	return func(c *Cluster, report func(Problem)) {
+		for _, x := range ExactRegions(c.Nodes) {
+			find(&x, func(p Problem) {
+				p.Host, p.Service, p.Region = x.host, x.Service, x.Region
+				report(p)
+			})
+		}
+	}
+}
+
+// Refuses reports whether a group carries out no commands, and that is not expected to end by itself.
+func Refuses(x *cache.ExactStatus) bool { return x != nil && x.Problem != "" && !x.Joining }
+
+// RecoveryHint continues the Problem of an exact region with the command, if it advises a recovery.
+func RecoveryHint(r *cache.RegionStatus) string {
+	x := r.Exact
+	if x == nil {
+		return ""
+	}
+	if x.Advice == cache.AdviceRecover || (x.Advice == "" && releasedAdvisesRecovery(x.Problem)) {
+		return " (lateral recover " + r.Region + ")"
+	}
+	return ""
+}
+
+func refusal(region, service, why string) string {
+	return "exact region " + region + " refuses commands in " + service + ": " + why
+}
+
+// An Exact is the group of an exact region as a service of this host sees it.
+type Exact struct {
+	Region  string `json:"region"`
+	Service string `json:"service"`
+	cache.ExactStatus
+
+	host string
+}
+
+// ExactRegions lists the exact regions of some services, once where these agree.
+func ExactRegions(nodes []cache.Status) (all []Exact) {
+	for _, n := range nodes {
+		for _, r := range n.Regions {
+			if r.Exact != nil && !slices.ContainsFunc(all, func(x Exact) bool {
+				return x.Region == r.Region && x.Group == r.Exact.Group && x.Problem == r.Exact.Problem && x.Pending == r.Exact.Pending
+			}) {
+				all = append(all, Exact{r.Region, n.Service, *r.Exact, n.Host})
+			}
+		}
+	}
+	return all
+}
+
+// Summary says whether the region works, and which losses it survives.
+func (x *Exact) Summary() string {
+	if x.Problem != "" {
+		return refusal(x.Region, x.Service, x.Problem)
+	}
+	return fmt.Sprintf("exact region %s survives the loss of %s or %s", x.Region, textfmt.Count(x.SurvivesVoters, "voter"), textfmt.Count(x.SurvivesHosts, "host"))
+}
+
+// Roles lists the members with role and lag.
+func (x *Exact) Roles() string {
+	var all []string
+	for _, m := range x.Members {
+		state := fmt.Sprint("lag ", m.Lag)
+		if !m.Reachable {
+			state = "unreachable"
+		}
+		if m.Witness {
+			state = "witness, " + state
+		}
+		all = append(all, fmt.Sprintf("%s %s (%s)", m.Role, m.Name, state))
+	}
+	return strings.Join(all, ", ")
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+)
+
+var update = flag.Bool("update", false, "write the alerts and the manual's table of codes")
+
+const rulesHead = `# SPDX-License-Identifier: Apache-2.0
+#
+# Alerts for Lateral. How to set them up: docs/reference/metrics.md.
+# Generated from internal/ops/health by make generate.
+# Tried with: promtool test rules contrib/prometheus/alerts_test.yml
+# The job is called lateral; severity: critical pages, warning is for
+# the day, info is for a dashboard.
+groups:
+  - name: lateral
+    rules:
+`
+
+// rules returns the file for Prometheus.
+func rules(conditions []*Condition) string {
+	var all []string
+	for _, c := range conditions {
+		if !c.ShownIn(InAlerts) {
+			continue
+		}
+		a := c.Rule()
+		text := fmt.Sprintf("      - alert: %s\n        expr: %s\n", a.Name, a.Expr)
+		if c.Delay > 0 {
+			text += "        for: " + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(c.Delay.String()) + "\n"
+		}
+		text += fmt.Sprintf("        labels: {severity: %s}\n", c.LevelIn(InAlerts).Severity())
+		all = append(all, text+fmt.Sprintf("        annotations:\n          summary: %q\n          description: %q\n", a.Summary, a.Description))
+	}
+	slices.Sort(all)
+	return rulesHead + strings.Join(all, "\n")
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o666); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// generated compares the part of a file that a pattern matches, or with -update replaces it.
+func generated(t *testing.T, path, pattern, want string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	part := regexp.MustCompile(pattern)
+	if *update {
+		write(t, path, part.ReplaceAllLiteralString(string(text), want))
+	} else if string(part.Find(text)) != want {
+		t.Errorf("%s differs from the table: go test ./internal/ops/health -update", path)
+	}
+}
+
+func TestAlertsFile(t *testing.T) {
+	generated(t, "../../../contrib/prometheus/alerts.yml", `(?s).+`, rules(Conditions))
+}
+
+func TestCodesInManual(t *testing.T) {
+	var rows []string
+	fails := map[bool]string{true: "yes", false: "no"}
+	for _, c := range Conditions {
+		if c.Find != nil || c.Sampled {
+			rows = append(rows, fmt.Sprintf("| `%s` | %d | %s | %s |\n", c.Code, c.Level, fails[c.Level > OK && !c.Advisory], c.Headline))
+		}
+	}
+	slices.Sort(rows)
+	generated(t, "../../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | fails `lateral status` | headline |\n|---|---|---|---|\n"+strings.Join(rows, ""))
+}
+
+// TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.
+func TestNewConditionHasAlert(t *testing.T) {
+	tool, err := exec.LookPath("promtool")
+	if err != nil {
+		lab.Missing(t, "needs promtool (Debian: package prometheus)")
+	}
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "alerts.yml"), rules([]*Condition{{Code: "stray-key", Level: Failure, Delay: 2 * time.Minute,
+		Headline: "Stray key", Why: "it is a test", Remedy: "empty {subject}"}}))
+	write(t, filepath.Join(dir, "test.yml"), `
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'lateral_health_problems{instance="a",code="stray-key"}', values: '0 1 1 1 0'}
+      - {series: 'lateral_health_problems{instance="a",code="down"}', values: '1x4'}
+    alert_rule_test:
+      - {alertname: LateralStrayKey, eval_time: 2m}
+      - {alertname: LateralStrayKey, eval_time: 4m}
+      - alertname: LateralStrayKey
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {instance: a, code: stray-key, severity: critical}
+            exp_annotations:
+              summary: "a: Stray key"
+              description: "lateral status has the details. Why it matters: it is a test. What to do: empty NAME."
+`)
+	if out, err := exec.Command(tool, "test", "rules", filepath.Join(dir, "test.yml")).CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

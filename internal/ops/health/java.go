@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+var javaConditions = []*Condition{
+	{
+		Code: "java-down", Level: Warning, Topic: TopicMesh, Headline: "Java node down", Only: InMesh | InAlerts,
+		Sentence: "Java node at {subject}: {value}",
+		Why:      "it receives no changes from this node",
+		Remedy:   "check that it runs, and that {subject} is reachable",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			for _, addr := range slices.Sorted(maps.Keys(e.JavaDown)) {
+				report(Problem{Subject: addr, Value: e.JavaDown[addr]})
+			}
+		}),
+		Delay: 5 * time.Minute, Alert: Alert{"LateralJavaNodeDown", "lateral_java_nodes_down > 0",
+			"{{ $labels.instance }} has no connection to {{ $value }} Java nodes",
+			"They receive no changes from this node. lateral mesh says why."},
+	},
+	{
+		Code: "java-disagree", Level: Warning, Topic: TopicAgreement, Headline: "Java nodes disagree", Only: InAlerts,
+		Sentence: "the Java nodes that {node} observes disagree on {value}",
+		Why:      "they wrote concurrently, and JCS keeps the last write to arrive",
+		Remedy:   "lateral verify names keys and nodes; writing a key again repairs it",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			if e.Observed != nil && e.Observed.Crossed > 0 {
+				report(Problem{Value: textfmt.Count(e.Observed.Crossed, "key")})
+			}
+		}),
+		Delay: 5 * time.Minute, Alert: Alert{"LateralJavaDisagree", "lateral_jcs_observed_crossed_keys > 0",
+			"Java nodes that {{ $labels.instance }} observes hold different values of {{ $value }} keys",
+			"They wrote concurrently, and JCS keeps the last write to arrive. lateral verify names keys and nodes; writing a key again repairs it."},
+	},
+	{
+		Code: "java-unsent", Level: Warning, Only: InAlerts,
+		Alert: Alert{"LateralJavaUntold", "increase(lateral_jcs_messages_untold_total[15m]) > 0",
+			"{{ $labels.instance }} has changes that cannot be sent to Java nodes",
+			"They keep their old values of these keys. lateral stats says why, and names region, class and the last key."},
+	},
+}

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+// Judge returns the verdict of a node. The first report is its own, and the others are those of its peers.
+func Judge(n *cache.Status, reports ...Report) Status {
+	cluster := Of(*n)
+	s := Status{Now: n.Now.UTC(), Hosts: hostsOf(n, reports), Databases: databasesOf(n), Problems: []Problem{}, Warnings: []Problem{}}
+	s.Survives = survivalOf(n, s.Hosts, reports...)
+	var seen Report
+	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative && c.Code != Down }) {
+		seen.Add(p, 0)
+	}
+	seen.addMissingLinks(cluster.Links(), nodeName(n))
+	for _, r := range append([]Report{seen}, reports...) {
+		s.Problems = merge(s.Problems, reportedBy(r.Host.Name, r.Problems))
+		s.Warnings = merge(s.Warnings, reportedBy(r.Host.Name, r.Warnings))
+		s.Backup = later(s.Backup, r.Backup)
+	}
+	s.dropEffects()
+	s.adviseUpgrade()
+	s.translate(VocabularyOf(*n))
+	s.Require(cluster.Links().Complete)
+	return s
+}
+
+// addMissingLinks blames a member that has no link at all, and otherwise names both ends.
+func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
+	linked := map[string]bool{self: true}
+	for _, l := range links.Links {
+		linked[processName(l.From)], linked[processName(l.To)] = true, true
+	}
+	var down []Problem
+	for _, m := range links.Missing {
+		a, b := processName(m.From), processName(m.To)
+		p := Problem{Subject: b, Details: []string{m.Reason}}
+		host := slices.IndexFunc(r.Problems, func(p Problem) bool {
+			return p.Code == HostMissing && (p.isAbout(m.From) || p.isAbout(m.To))
+		})
+		switch {
+		case b == unknownMembers: // Apart says so
+			continue
+		case host >= 0:
+			r.Problems[host].Details = p.Details
+			continue
+		case !linked[a]:
+			p.Subject = a
+		case linked[b]:
+			p.Subject, p.Remedy = a+" and "+b, LinkRemedy
+			p.Text = "no link between " + p.Subject
+		}
+		if len(down) < maxMissing {
+			down = merge(down, []Problem{Lookup(Down).Describe(p)})
+		}
+	}
+	r.Problems = append(r.Problems, down...)
+}
+
+func (p *Problem) isAbout(end cache.Party) bool {
+	return p.Subject == processName(end) || slices.Contains(p.About, end.Addr)
+}
+
+func processName(p cache.Party) string {
+	if p.Service == "" {
+		return p.Addr
+	}
+	return p.Host + "/" + p.Service
+}
+
+func reportedBy(host string, list []Problem) []Problem {
+	list = slices.Clone(list)
+	for i := range list {
+		list[i].Hosts = nil
+		if host != "" {
+			list[i].Hosts = []string{host}
+		}
+	}
+	return list
+}
+
+// merge lists a problem once, however many hosts report it.
+func merge(list, more []Problem) []Problem {
+	for _, p := range more {
+		if i := slices.IndexFunc(list, p.isSame); i >= 0 {
+			list[i].Hosts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(list[i].Hosts, p.Hosts))))
+		} else {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (p *Problem) isSame(o Problem) bool {
+	return p.Code == o.Code && p.Subject == o.Subject && p.Region == o.Region && p.Key == o.Key
+}
+
+func later(a, b *Backup) *Backup {
+	if a == nil || (b != nil && b.At.After(a.At)) {
+		return b
+	}
+	return a
+}
+
+// causes has for a code the others that explain it, if they have the same subject.
+var causes = map[string][]string{
+	Behind:       {HostMissing, Down},
+	Stalled:      {HostMissing, Down},
+	NoAnswer:     {HostMissing, Down, Stalled},
+	Slow:         {HostMissing, Down, Stalled, HostBehind},
+	Apart:        {"separated"},
+	"clock-skew": {"clock-wrong"},
+}
+
+// dropEffects leaves out what another problem explains. At least one problem stays.
+func (s *Status) dropEffects() {
+	all := slices.Clone(s.Problems)
+	explained := func(p Problem) bool {
+		return slices.ContainsFunc(all, func(cause Problem) bool {
+			if p.Code == Refusals {
+				return cause.Condition().Unready != "" || cause.Condition().obstacle || slices.Contains(refusingCodes, cause.Code)
+			}
+			return cause.Subject == p.Subject && (cause.Code == p.Because || slices.Contains(causes[p.Code], cause.Code))
+		})
+	}
+	if rest := slices.DeleteFunc(slices.Clone(all), explained); len(rest) > 0 {
+		s.Problems = rest
+	}
+	s.Warnings = slices.DeleteFunc(s.Warnings, func(p Problem) bool { return explained(p) || slices.ContainsFunc(all, p.isSame) })
+}
+
+var refusingCodes = []string{MemoryRefusing, Refusing, cache.FaultUnwritable, RegionFull, TooFewCopies}
+
+func (s *Status) translate(v textfmt.Vocabulary) {
+	for i := range s.Hosts {
+		s.Hosts[i].Name = v.Text(s.Hosts[i].Name)
+	}
+	if s.Backup != nil {
+		s.Backup = new(*s.Backup)
+		s.Backup.Host = v.Text(s.Backup.Host)
+	}
+	s.Survives.Text = v.Texts(s.Survives.Text)
+	for _, list := range [][]Problem{s.Problems, s.Warnings} {
+		for i := range list {
+			p := &list[i]
+			p.Remedy = p.RemedyIn(v)
+			p.Subject, p.Text, p.Why = v.Text(p.Subject), v.Text(p.Text), v.Text(p.Why)
+			p.Details, p.Hosts = v.Texts(p.Details), v.Texts(p.Hosts)
+		}
+	}
+}
+
+// Require keeps a status from being healthy beside a mesh that is incomplete. One service does not
+// see what is wrong with another one of its host that is not linked with it.
+func (s *Status) Require(complete bool) {
+	if !complete && len(s.Problems) == 0 {
+		s.Problems = append(s.Problems, Lookup(Incomplete).Describe(Problem{}))
+	}
+	s.conclude()
+}
+
+func (s *Status) conclude() {
+	slices.SortStableFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.Level, a.Level) })
+	s.Healthy = len(s.Problems) == 0
+	switch {
+	case len(s.Problems) > 1:
+		s.Summary = fmt.Sprintf("unhealthy: %s, and %d more", s.Problems[0].Text, len(s.Problems)-1)
+	case len(s.Problems) == 1:
+		s.Summary = "unhealthy: " + s.Problems[0].Text
+	case len(s.Warnings) > 0:
+		s.Summary = "healthy, with " + textfmt.Count(len(s.Warnings), "warning")
+	default:
+		s.Summary = "healthy"
+	}
+}
+
+// Join returns one verdict for the services of a host, with further problems.
+func Join(all []Status, more ...Problem) Status {
+	s := Status{Hosts: []Host{}, Databases: []Database{}, Survives: Survival{Text: []string{}}, Problems: merge([]Problem{}, more), Warnings: []Problem{}}
+	for i, part := range all {
+		if i == 0 {
+			s.Now, s.Survives = part.Now, part.Survives
+		}
+		known := len(s.Hosts) // hosts of one part may have the same name
+		for _, h := range part.Hosts {
+			at := slices.IndexFunc(s.Hosts[:known], func(o Host) bool { return o.Name == h.Name })
+			switch {
+			case at < 0:
+				s.Hosts = append(s.Hosts, h)
+			case h.Self, h.Reported && !s.Hosts[at].Reported:
+				s.Hosts[at] = h
+			}
+		}
+		s.Databases = append(s.Databases, part.Databases...)
+		s.Problems, s.Warnings = merge(s.Problems, part.Problems), merge(s.Warnings, part.Warnings)
+		s.Backup = later(s.Backup, part.Backup)
+		s.Survives.limitTo(part.Survives)
+	}
+	s.conclude()
+	return s
+}

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+// Codes of conditions of links.
+const (
+	Incomplete = "incomplete"
+	Down       = "down"
+	Stalled    = "stalled"
+	Apart      = "apart"
+	Behind     = "behind"
+	Slow       = "slow"
+	Excluded   = "excluded"
+)
+
+const linkWhy = "changes are not delivered between the ends of a missing link"
+
+// LinkRemedy is the first step if a link is missing.
+const LinkRemedy = "lateral doctor --cluster tests each pair of nodes in both directions"
+
+var linkConditions = []*Condition{
+	{
+		Code: Incomplete, Level: Failure, Topic: TopicMesh, Headline: "Incomplete", Only: InOverview | InAlerts, Lenient: InAlerts,
+		Sentence: "the mesh is incomplete",
+		Why:      linkWhy,
+		Remedy:   "list the links of all services of this host:\n    lateral mesh",
+		Delay:    time.Minute, Alert: Alert{"LateralMeshIncomplete", "lateral_mesh_complete == 0",
+			"{{ $labels.instance }} sees an incomplete mesh",
+			"A link is down, a setting differs, a region takes no writes, or a disk fails. lateral status on a host says which and why."},
+	},
+	{
+		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor, Lenient: InDoctor,
+		Sentence: "no link to {subject}",
+		Why:      linkWhy,
+		Remedy:   "check that {subject} is running; it reconnects by itself. " + LinkRemedy,
+		Find:     findMissingLinks, Sampled: true,
+	},
+	{
+		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
+		Sentence: "no heartbeat from {subject}",
+		Why:      "the node is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
+		Remedy:   LinkRemedy,
+	},
+	{
+		Code: Apart, Level: Failure, Topic: TopicMesh, Headline: "Isolated", Sampled: true, Only: InOverview,
+		Sentence: "{subject} cannot join the cluster",
+		Why:      linkWhy,
+		Remedy:   "run lateral doctor on {subject}",
+	},
+	{
+		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
+		Sentence: "{subject} has not confirmed changes for {value}",
+		Why:      "that node may serve stale values, and tombstones are kept until it has caught up",
+		Remedy:   "restore its links. If it is gone for good: lateral forget {subject}",
+		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
+			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
+			"Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."},
+	},
+	{
+		Code: Slow, Level: Warning, Grace: 5 * time.Second, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
+		Sentence: "{subject} lags by {value}",
+		Why:      "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
+		Remedy:   "check CPU, swap and network of {subject}; of two nodes that report each other, begin with the one that more peers report",
+		Delay:    time.Minute, Alert: Alert{"LateralPeerLags", "lateral_link_lag_seconds > 10",
+			"{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}",
+			"It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."},
+	},
+	{
+		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true, Only: InOverview | InDoctor,
+		Sentence: "{subject} does not keep up",
+		Why:      "writes with Acks=linked go on without that node; it is unready and holds its own clients back until it has caught up",
+		Remedy:   "check CPU, swap and network of {subject}; lateral doctor --cluster tests whether large packets pass",
+	},
+	{
+		Code: "propagation-slow", Level: Warning, Only: InAlerts,
+		Delay: 5 * time.Minute, Alert: Alert{"LateralPropagationSlow", "histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1",
+			"One change in a hundred takes {{ $value | humanizeDuration }} from {{ $labels.instance }} to {{ $labels.peer }}",
+			"Changes arrive, but late."},
+	},
+	{
+		Code: "resynced", Level: Warning, Only: InAlerts,
+		Alert: Alert{"LateralPeerSynced", "increase(lateral_log_fallen_cursors_total[15m]) > 0",
+			"A peer of {{ $labels.instance }} fell behind the start of the change log",
+			"It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."},
+	},
+}
+
+// maxMissing bounds the missing links that are listed.
+const maxMissing = 8
+
+// findMissingLinks reports all as one problem, since one dead host takes a link from every other.
+func findMissingLinks(c *Cluster, report func(Problem)) {
+	links := c.Links()
+	if links.Complete {
+		return
+	}
+	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
+	for _, name := range silent(c.Nodes, links) {
+		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", name, textfmt.Quoted(name))
+	}
+	for i, m := range links.Missing {
+		if i == maxMissing {
+			p.Details = append(p.Details, fmt.Sprintf("and %d more: lateral mesh", len(links.Missing)-i))
+			break
+		}
+		p.Details = append(p.Details, fmt.Sprintf("%s – %s: %s", PartyName(m.From), PartyName(m.To), m.Reason))
+		p.About = append(p.About, m.From.Addr, m.To.Addr)
+	}
+	report(p)
+}
+
+// LinksUp says how many of the expected links exist.
+func LinksUp(m cache.MeshStatus) string {
+	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
+}
+
+// silent names the unreachable services: no service that was asked has a link
+// with them.
+func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
+	name := func(p cache.Party) string { return p.Host + "/" + p.Service }
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, m := range e.Members {
+				if !m.Stale || m.Service == "" {
+					continue
+				}
+				n := m.Host + "/" + m.Service
+				linked := slices.ContainsFunc(v.Links, func(l cache.LinkStatus) bool { return name(l.From) == n || name(l.To) == n })
+				if !linked && !slices.Contains(names, n) && len(names) < maxMissing {
+					names = append(names, n)
+				}
+			}
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// PartyName names an endpoint as HOST/SERVICE ENDPOINT, or by its address if no
+// more is known.
+func PartyName(p cache.Party) string {
+	if p.Service == "" {
+		return p.Addr
+	}
+	return p.Host + "/" + p.Service + " " + p.Endpoint
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+// Codes of conditions of memory.
+const (
+	MemoryFull     = "memory-full"
+	MemoryRefusing = "memory-refusing"
+)
+
+const memoryRemedy = "remove keys, give them a shorter lifetime, or raise maxmemory on all nodes, in their flags and with:\n    lateral config set maxmemory SIZE"
+
+var memoryConditions = []*Condition{
+	{
+		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts,
+		Sentence: "{node}: {value}",
+		Why:      "maxmemory-policy decides which keys are evicted",
+		Remedy:   memoryRemedy,
+		Find:     memoryIs(isFullByAccident),
+		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
+			"{{ $labels.instance }} is at its memory limit",
+			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
+	},
+	{
+		Code: MemoryRefusing, Level: Failure, Topic: TopicLoss, Headline: "Out of memory", Check: "memory", Unsettled: true,
+		Sentence: "{node}: {value}",
+		Why:      "writes that need memory are refused",
+		Remedy:   memoryRemedy,
+		Find:     memoryIs(func(n *cache.Status) bool { return refuses(&n.Memory) }),
+		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
+			"{{ $labels.instance }} refuses writes for lack of memory",
+			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
+	},
+}
+
+func refuses(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
+
+// isFullByAccident is false of a node on which a cache makes room.
+func isFullByAccident(n *cache.Status) bool {
+	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
+	m := &n.Memory
+	return m.Full && !refuses(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+}
+
+func memoryIs(troubled func(*cache.Status) bool) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		if m := &n.Memory; troubled(n) {
+			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + MemoryFillers(m)})
+		}
+	})
+}
+
+// maxFillers is how many regions are named as what fills the memory.
+const maxFillers = 3
+
+// MemoryUse says how much of its share of the memory limit the data takes.
+func MemoryUse(m *cache.MemoryStatus) string {
+	if m.Limit == 0 {
+		return fmt.Sprintf("data takes %s, and there is no limit", textfmt.Bytes(m.Used()))
+	}
+	return fmt.Sprintf("data takes %s of the %s that maxmemory %s leaves for it",
+		textfmt.Bytes(m.Used()), textfmt.Bytes(m.DataLimit), textfmt.Bytes(m.Limit))
+}
+
+// MemoryFillers names the largest regions, and the tombstones if they take a tenth or more.
+func MemoryFillers(m *cache.MemoryStatus) string {
+	var parts []string
+	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
+		if size := r.Data + r.Tombstones; size > 0 && size >= m.Used()/100 {
+			parts = append(parts, textfmt.Escape(r.Region)+" "+textfmt.Bytes(size))
+		}
+	}
+	text := strings.Join(parts, ", ")
+	if m.Tombstones > 0 && m.Tombstones >= m.Used()/10 {
+		text += "; of all that, tombstones " + textfmt.Bytes(m.Tombstones)
+	}
+	return cmp.Or(text, "-")
+}
+
+// MemoryTrouble says what a full memory does to writes; "" if it is not full.
+func MemoryTrouble(m *cache.MemoryStatus) string {
+	switch {
+	case m.Refusing && m.Peer != "":
+		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
+	case m.RefusedLately && !m.Refusing && !m.Full:
+		return "memory is full here or on another host, so writes are refused"
+	case refuses(m):
+		return "memory is full and nothing can be evicted, so writes are refused"
+	case m.Full && m.SessionEvictions > 0 && !isCache(m):
+		return "memory is full, and " + WhenFull(m) + ", among them " + textfmt.Count(int(m.SessionEvictions), "session")
+	case m.Full:
+		return "memory is full, and " + WhenFull(m)
+	}
+	return ""
+}
+
+// isCache reports whether a full memory is the normal state.
+func isCache(m *cache.MemoryStatus) bool { return strings.HasPrefix(m.Policy, "allkeys-") }
+
+// WhenFull says what the policy does at the limit.
+func WhenFull(m *cache.MemoryStatus) string {
+	switch {
+	case isCache(m):
+		return "keys are evicted by " + m.Policy
+	case m.Policy == "noeviction":
+		return "writes will be refused unless a database has a policy that evicts"
+	}
+	return "keys with a lifetime are evicted"
+}

@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+)
+
+// Codes of conditions of regions.
+const (
+	RegionFull = "region-full"
+	Differ     = "differ"
+	Evicting   = "evicting"
+	Dropped    = "dropped"
+	Colliding  = "colliding"
+	Partition  = "partition"
+)
+
+var regionConditions = []*Condition{
+	{
+		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicMesh, Headline: "Writes refused", Fault: true,
+		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
+		Sentence: "region {subject} takes no writes on {node}: {value}",
+		Why:      "every write to the region fails there",
+		Remedy:   "follow the message; lateral status lists missing nodes and links",
+		Find:     EachNode(findUnwritable),
+		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0",
+			"{{ $labels.region }} of {{ $labels.instance }} takes no writes",
+			"Fewer replicas are linked than Acks demands, or a change of its mode is not finished. lateral status says which."},
+	},
+	{
+		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
+		Sentence:    "region {subject} is full: {value}",
+		Why:         "writes that need room in it are refused",
+		Remedy:      "remove keys, or raise that limit on all nodes",
+		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} SIZE",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			if r.Full != "" {
+				report(Problem{Value: r.Full})
+			}
+		}),
+	},
+	{
+		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
+		Sentence: "region {subject} on {node} is incomplete: {value}",
+		Why:      "it is served, and may lack elements that peers hold",
+		Remedy:   "lateral verify {arg} lists the keys; --repair resyncs them",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			if r.Incomplete != "" {
+				report(Problem{Value: r.Incomplete})
+			}
+		}),
+	},
+	{
+		Code: "unleased", Level: Failure, Topic: TopicMesh, Headline: "Lease missing", Only: InMesh | InAlerts,
+		Sentence: "{node} {subject}: strict regions bypass memory: no lease from {value}",
+		Why:      "every get of a strict region goes to the source",
+		Remedy:   "restart that node, or remove it with lateral forget",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			for _, l := range e.Leases {
+				if l.Why != "" {
+					report(Problem{Subject: e.Endpoint, Value: LeaseName(l) + ": " + l.Why})
+				}
+			}
+		}),
+		Delay: time.Minute, Alert: Alert{"LateralStrictUnserved", "lateral_endpoint_leases_missing > 0",
+			"Strict regions of {{ $labels.instance }} are not served from memory",
+			"{{ $value }} members grant no lease. lateral mesh names them and the cause."},
+	},
+	{
+		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview,
+		Sentence: "region {subject} differs in {value}",
+		Why:      "clients get different answers from different nodes",
+		Remedy:   "lateral verify {subject} lists the keys; --repair resyncs them",
+	},
+	{
+		Code: Evicting, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Evicting",
+		Sentence:    "region {subject} is evicting",
+		Why:         evictionWhy,
+		Remedy:      evictionRemedy,
+		RedisRemedy: "raise maxmemory on all hosts. If the database is a cache, say so:\n    lateral config set maxmemory-policy-db{number} allkeys-lru",
+		Sampled:     true, Linger: time.Minute, // a full region evicts only when it is written to
+		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
+			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
+			"Keys, such as sessions, are evicted before they expire. lateral status has the remedy."},
+	},
+	{
+		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
+		Sentence: "{node}: region {subject} is full: {value}",
+		Why:      evictionWhy,
+		Remedy:   evictionRemedy,
+		Find:     EachRegion(findEvicted),
+	},
+	{
+		Code: Dropped, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
+		Sentence: "region {subject} was cleared",
+		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
+		Remedy:   "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
+		Alert: Alert{"LateralRegionEmptied", "increase(lateral_region_gaps_total[15m]) > 0",
+			"{{ $labels.region }} of {{ $labels.instance }} was emptied",
+			"A link may have missed removals, so all cached copies were dropped."},
+	},
+	{
+		Code: Colliding, Level: Failure, Topic: TopicLoss, Headline: "Writes collide", Lenient: InDoctor | InAlerts,
+		Sentence: "region {subject} has keys that two nodes {value} concurrently",
+		Why:      "in a replicated region each node decides alone, so counters, locks and queues go wrong",
+		Remedy:   "set " + cache.OrderedLine("{subject}") + " on all nodes, and restart them",
+		Sampled:  true, Harmful: true, Linger: time.Hour, // until an operator is likely to have seen it
+		Alert: Alert{"LateralWritesCollide", "increase(lateral_region_collisions_total[1h]) > 0",
+			"Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently",
+			"Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
+	},
+	{
+		Code: Partition, Level: Warning, Topic: TopicLoss, Headline: "Writes given up",
+		Sentence: "{value}",
+		Why:      "each side of a partition had its own primary, so answered writes are missing, and a job may have run twice",
+		Remedy:   "lateral restore lists these writes, and brings them back. " + acknowledgeRemedy,
+		Find:     findPartitions,
+	},
+	{
+		Code: "stale", Level: Warning, Only: InAlerts,
+		Delay: time.Minute, Alert: Alert{"LateralStale", "lateral_region_staleness_seconds > 0.8 * lateral_region_staleness_bound_seconds",
+			"{{ $labels.region }} of {{ $labels.instance }} may be {{ $value | humanizeDuration }} stale",
+			"A link is down, and the region is served meanwhile (WhenLinkDown, StaleMax)."},
+	},
+	{
+		Code: "bypassed", Level: Warning, Only: InAlerts,
+		Delay: 2 * time.Minute, Alert: Alert{"LateralBypassed", "rate(lateral_region_bypassed_gets_total[5m]) > 0",
+			"{{ $labels.region }} of {{ $labels.instance }} is not served from memory",
+			"A link has been down for longer than StaleMax: every get goes to the source."},
+	},
+}
+
+const (
+	acknowledgeRemedy = "To end this alert, on any host:\n    lateral acknowledge"
+	evictionWhy       = "the region is full, so elements are removed before they expire; an evicted session is a logged-out user"
+	evictionRemedy    = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
+)
+
+func findUnwritable(n *cache.Status, report func(Problem)) {
+	for i := range n.Regions {
+		r := &n.Regions[i]
+		p := Problem{Region: r.Region, Subject: r.Region, Value: r.Unwritable}
+		if x := r.Exact; x != nil {
+			p.Value = cmp.Or(p.Value, x.Problem) // released services report only that
+			if x.Joining {                       // it is unready, and its group works
+				continue
+			}
+			p.Text = refusal(r.Region, n.Service, p.Value)
+			if p.Value == x.Problem {
+				p.Because = Refusing
+				p.Text += RecoveryHint(r)
+			}
+		}
+		if p.Value != "" {
+			report(p)
+		}
+	}
+}
+
+func findEvicted(r *cache.RegionStatus, report func(Problem)) {
+	if !coherence.Mode(r.Mode).Replicated() || HasEvictingPolicy(r) || r.Stats.Evictions == 0 {
+		return
+	}
+	text := fmt.Sprintf("%d elements were evicted since the start", r.Stats.Evictions)
+	if r.MaxObjects >= 0 {
+		text += fmt.Sprintf(" (MaxObjects=%d)", r.MaxObjects)
+	}
+	report(Problem{Value: text})
+}
+
+// LeaseName names the member that grants a lease.
+func LeaseName(l cache.LeaseStatus) string {
+	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
+}
+
+// findPartitions reports each once, although all nodes know of it.
+func findPartitions(c *Cluster, report func(Problem)) {
+	seen := map[string]bool{}
+	EachNode(func(n *cache.Status, report func(Problem)) {
+		if n.Order == nil {
+			return
+		}
+		for _, p := range n.Order.Partitions {
+			ended := p.Ended.UTC().Format(time.DateTime)
+			if p.Loser == "" || p.Acknowledged || seen[p.Loser+ended] {
+				continue
+			}
+			seen[p.Loser+ended] = true
+			problem := Problem{Subject: p.Loser, Key: ended, Value: "a partition ended at " + ended + " UTC, and " + p.Outcome()}
+			if len(p.Files) == 0 {
+				problem.Remedy = "there is nothing to restore. " + acknowledgeRemedy
+			}
+			report(problem)
+		}
+	})(c, report)
+}
+
+// HasEvictingPolicy reports whether the operator has made a region a cache, by choosing such a policy of Redis.
+func HasEvictingPolicy(r *cache.RegionStatus) bool {
+	return strings.HasPrefix(r.Policy, "allkeys-") || strings.HasPrefix(r.Policy, "volatile-")
+}

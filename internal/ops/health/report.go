@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
+)
+
+// A Report is the part of a Status that only one host knows. Peers exchange it as JSON.
+type Report struct {
+	Host     Host                     `json:"host"`
+	Backup   *Backup                  `json:"backup,omitempty"`
+	Delays   map[string]time.Duration `json:"delays,omitempty"` // of its links, by peer
+	Problems []Problem                `json:"problems,omitempty"`
+	Warnings []Problem                `json:"warnings,omitempty"`
+}
+
+// ReportOf returns what the status of a node shows. A service may know more reasons than Reasons returns.
+func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
+	r := Report{Host: Host{Name: nodeName(n), State: StateReady, Reported: true, Version: n.Version,
+		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
+	for i := range n.Regions {
+		r.Host.Keys += n.Regions[i].Elements
+	}
+	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
+		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem { // all ordered regions say the same
+			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no ordered region takes writes"
+		}
+		r.Add(p, 0)
+	}
+	for _, reason := range reasons {
+		r.addReason(n, reason)
+	}
+	if b := n.Backup; b != nil && !b.Last.IsZero() {
+		r.Backup = &Backup{At: b.Last.UTC(), Host: r.Host.Name, File: b.File, Bytes: b.Bytes}
+	}
+	r.Host.OnDisk = keepsAllOnDisk(n) && !HasCode(r.Warnings, Volatile)
+	return r
+}
+
+func nodeName(n *cache.Status) string { return n.Host + "/" + n.Service }
+
+// HasCode reports whether one of some problems has a code.
+func HasCode(list []Problem, code string) bool {
+	return slices.ContainsFunc(list, func(p Problem) bool { return p.Code == code })
+}
+
+// Add files a problem that has lasted for some time. It alone decides what makes a cluster unhealthy.
+func (r *Report) Add(p Problem, lasted time.Duration) {
+	switch c := p.Condition(); {
+	case p.Level == OK:
+	case c.Advisory, lasted < c.Grace:
+		p.Level = Warning
+		r.Warnings = append(r.Warnings, p)
+	default:
+		r.Problems = append(r.Problems, p)
+	}
+}
+
+// addReason lists why the node is unready, once for all regions that wait for the same.
+func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
+	r.Host.State = StateUnready
+	text := r.Host.Name + " is not ready: " + reason.Why
+	if slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Text == text || p.LocalText == reason.Why }) {
+		return
+	}
+	for i := range r.Problems {
+		if p := &r.Problems[i]; p.Condition().obstacle && reason.Name == cache.ReasonRegion {
+			p.Details = []string{reason.Why}
+			return
+		}
+	}
+	for _, c := range Conditions {
+		if c.brief && c.Unready == reason.Name {
+			r.Add(c.Describe(Problem{Host: n.Host, Service: n.Service, Subject: r.Host.Name, Region: reason.Region, Text: text}), 0)
+		}
+	}
+}
+
+// keepsAllOnDisk ignores the regions whose elements can be loaded from a source.
+func keepsAllOnDisk(n *cache.Status) bool {
+	disk := n.OnDisk()
+	if disk == nil || len(disk.Problems) > 0 {
+		return false
+	}
+	return !slices.ContainsFunc(n.Regions, func(r cache.RegionStatus) bool {
+		original := r.Exact != nil || coherence.Mode(r.Mode).Replicated()
+		return original && !slices.Contains(disk.Regions, r.Region)
+	})
+}
+
+// VocabularyOf returns that of Redis for nodes that have nothing but the databases of lateral run.
+func VocabularyOf(nodes ...cache.Status) textfmt.Vocabulary {
+	ofJCS := func(n cache.Status) bool {
+		declared := func(r cache.RegionStatus) bool { return !IsPlainDatabase(r.Region, r.Mode) }
+		return len(n.Regions) == 0 || slices.ContainsFunc(n.Regions, declared)
+	}
+	if len(nodes) == 0 || slices.ContainsFunc(nodes, ofJCS) {
+		return textfmt.JCS
+	}
+	return textfmt.Redis
+}
+
+// IsPlainDatabase reports whether a region is a Redis database as it is without a JCS file.
+func IsPlainDatabase(region, mode string) bool {
+	return strings.HasPrefix(region, databasePrefix) && mode == coherence.Ordered.String()
+}
+
+// databasePrefix is ccf.DatabasePrefix.
+const databasePrefix = "RespDB"

@@ -1,0 +1,15 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import "lateral/internal/ops/health"
+
+// reportOfPulse is for peers of 513e499 and c582e3b, which send findings and no report.
+func reportOfPulse(peer string, p pulse) (r health.Report) {
+	for _, f := range observedBy(peer, p.Findings) {
+		if c := health.Lookup(f.Kind); c.Sampled && !c.Relative {
+			f.addTo(&r)
+		}
+	}
+	return r
+}

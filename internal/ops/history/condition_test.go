@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history_test
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+	testcluster "lateral/internal/testutil/cluster"
+)
+
+// TestNewConditionReachesPeers: a new row makes its node unready, and a healthy host names that node.
+func TestNewConditionReachesPeers(t *testing.T) {
+	var sick atomic.Value // the name of a host
+	table := health.Conditions
+	defer func() { health.Conditions = table }()
+	health.Conditions = append(slices.Clip(table), &health.Condition{
+		Code: "fever", Level: health.Failure, Topic: health.TopicSpeed, Unready: cache.ReasonMesh,
+		Sentence: "{node} is hot", Remedy: "cool {subject}",
+		Find: health.EachNode(func(n *cache.Status, report func(health.Problem)) {
+			if sick.Load() == n.Host {
+				report(health.Problem{})
+			}
+		}),
+	})
+	testcluster.Run(t, testcluster.Options{}, func(c *testcluster.Cluster) {
+		healthy, other := c.Nodes[1].History(), c.Nodes[2].History()
+		st := c.Nodes[2].Status()
+		sick.Store(st.Host)
+		time.Sleep(2 * time.Second)
+		found := healthy.Health(c.T.Context()).Findings
+		if len(found) != 1 || found[0].Do != "cool "+st.Host {
+			c.T.Errorf("findings: %+v", found)
+		}
+		if len(healthy.Sampled()) > 0 || !slices.Equal(other.Sampled(), []string{"fever"}) {
+			c.T.Errorf("codes: %q and %q", healthy.Sampled(), other.Sampled())
+		}
+		if c.Nodes[1].Ready() != nil || !errors.Is(c.Nodes[2].Ready(), cache.ErrNotReady) {
+			c.T.Errorf("ready: %v and %v", c.Nodes[1].Ready(), c.Nodes[2].Ready())
+		}
+
+		sick.Store("")
+		time.Sleep(2 * time.Second)
+		found = healthy.Health(c.T.Context()).Findings
+		if len(found) > 0 || c.Nodes[2].Ready() != nil {
+			c.T.Errorf("afterwards: %+v, %v", found, c.Nodes[2].Ready())
+		}
+	})
+}

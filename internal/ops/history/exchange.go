@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+const (
+	maxPoints  = 400
+	maxLabels  = 8   // of one metric in a member's report
+	maxSeries  = 200 // of a report
+	maxText    = 400 // bytes of a name or a sentence from a peer
+	askTimeout = 2 * time.Second
+)
+
+// A request is what members ask each other, as JSON. Unknown fields are ignored.
+type request struct {
+	Pulse     bool   `json:"pulse,omitempty"`
+	Load      bool   `json:"load,omitempty"`   // with the pulse
+	Report    bool   `json:"report,omitempty"` // likewise
+	Checksums bool   `json:"checksums,omitempty"`
+	Query     *query `json:"query,omitempty"`
+}
+
+type response struct {
+	Pulse     pulse             `json:"pulse,omitzero"`
+	Load      *Load             `json:"load,omitempty"`
+	Report    *health.Report    `json:"report,omitempty"`
+	Checksums map[string]string `json:"checksums,omitempty"` // by region
+	Reports   []report          `json:"reports,omitempty"`
+}
+
+// A query selects series over Points intervals of Step seconds.
+type query struct {
+	From    int64    `json:"from"` // Unix time
+	Step    int64    `json:"step"`
+	Points  int      `json:"points"`
+	Metrics []metric `json:"metrics,omitempty"` // empty: all
+	Member  string   `json:"member,omitempty"`
+	Region  string   `json:"region,omitempty"`
+}
+
+func (q *query) time(point int) int64 { return q.From + int64(point)*q.Step }
+
+func (q *query) selects(k key) bool {
+	return (len(q.Metrics) == 0 || slices.Contains(q.Metrics, k.metric)) && (q.Region == "" || !k.metric.byRegion() || k.label == q.Region)
+}
+
+var allMetrics = []metric{up, gets, hits, writes, lost, size, requests, latency, roundTrip, delay, down, behind, faults, process, sent}
+
+// A report is one member's history.
+type report struct {
+	Member string            `json:"member"`
+	Copy   int64             `json:"copy,omitempty"` // it is from a backup, which ends at this time
+	Series map[string][]byte `json:"series"`         // "metric label" → little-endian float32s
+	Events []Finding         `json:"events,omitempty"`
+}
+
+func newReport(member string, t table, events []Finding) report {
+	for _, m := range allMetrics {
+		if !m.histogram() {
+			t.trim(m, maxLabels)
+		}
+	}
+	r := report{Member: member, Series: map[string][]byte{}, Events: events[max(len(events)-maxEvents, 0):]}
+	for k, values := range t {
+		r.Series[string(k.metric)+" "+k.label], _ = binary.Append(nil, binary.LittleEndian, values) // cannot fail for []float32
+	}
+	return r
+}
+
+// table decodes the series. It skips what this version does not know or cannot plot.
+func (r *report) table(points int) table {
+	t := table{}
+	for name, data := range r.Series {
+		m, label, _ := strings.Cut(name, " ")
+		k := key{metric(m), clip(label)}
+		if len(data) != 4*points || len(t) == maxSeries || !slices.Contains(allMetrics, k.metric) {
+			continue
+		}
+		if i, _ := strconv.Atoi(label); k.metric.histogram() && (i < 0 || i >= buckets || k != bucketKey(k.metric, i)) {
+			continue
+		}
+		row := t.row(k, points)
+		for i := range row {
+			if v := math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:])); v > 0 && v < 1e18 {
+				row[i] = v
+			}
+		}
+	}
+	return t
+}
+
+func clip(text string) string {
+	if len(text) <= maxText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxText], "") + "…"
+}
+
+// Answer answers the request of another member.
+func (m *Monitor) Answer(data []byte) ([]byte, error) {
+	var r request
+	if err := json.Unmarshal(data, &r); err != nil {
+		return nil, fmt.Errorf("history request: %w", err)
+	}
+	var a response
+	switch q := r.Query; {
+	case r.Pulse:
+		a.Pulse = m.pulse(m.source.Endpoints())
+		if r.Load {
+			a.Load = m.load()
+		}
+		if r.Report {
+			st := m.nodeStatus()
+			a.Report = new(m.report(&st, a.Pulse))
+		}
+	case r.Checksums:
+		a.Checksums = m.checksums()
+	case q == nil || q.Points < 1 || q.Points > maxPoints || q.Step < 1 || q.Step > day || q.From < 0 || q.From > maxTime || len(q.Metrics) > maxSeries:
+		return nil, fmt.Errorf("history request: expected 1 to %d points, at most a day apart", maxPoints)
+	default:
+		a.Reports = m.reports(q)
+	}
+	return json.Marshal(a)
+}
+
+// maxTime keeps arithmetic on times from overflowing.
+const maxTime = 1 << 40
+
+// reports returns this node's history, and its copies of members that cannot answer.
+func (m *Monitor) reports(q *query) (out []report) {
+	peers, end := m.peers(), q.time(q.Points)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if q.Member == "" || q.Member == m.name {
+		t, events := m.store.read(q), m.journal.between(q.From, end+linger)
+		if earlier := m.copies[m.name]; earlier != nil {
+			t.fillFrom(earlier.store.read(q), q.Points)
+			events = append(earlier.journal.between(q.From, end), events...)
+		}
+		out = append(out, newReport(m.name, t, events))
+	}
+	for name, c := range m.copies {
+		answers := slices.ContainsFunc(peers, func(p peer) bool { return p.Peer == name && !p.stalled })
+		if name != m.name && c.store.end > q.From && (q.Member == name || q.Member == "" && !answers) {
+			r := newReport(name, c.store.read(q), c.journal.between(q.From, end))
+			r.Copy = c.store.end
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// A peer is a linked process.
+type peer struct {
+	*Link
+	stalled bool
+}
+
+// peers returns one link to each process, sorted by name.
+func (m *Monitor) peers() (out []peer) {
+	index := map[cache.NodeID]int{}
+	for e, l := range links(m.source.Endpoints()) {
+		switch i, seen := index[l.Node]; {
+		case l.Down != "":
+		case !seen:
+			index[l.Node], out = len(out), append(out, peer{l, e.stalled(l)})
+		case out[i].stalled:
+			out[i] = peer{l, e.stalled(l)}
+		}
+	}
+	slices.SortFunc(out, func(a, b peer) int { return cmp.Or(cmp.Compare(a.Peer, b.Peer), cmp.Compare(a.Node, b.Node)) })
+	return out
+}
+
+var (
+	errOld      = errors.New("older version without history")
+	errDisabled = errors.New("history is not enabled in that program")
+	errNoAnswer = errors.New("no answer")
+)
+
+func keepsNoHistory(err error) bool { return errors.Is(err, errOld) || errors.Is(err, errDisabled) }
+
+type answer struct {
+	response
+	err     error
+	overdue bool // the peer was asked, and the time ran out
+}
+
+func (p peer) ask(ctx context.Context, r request) (a answer) {
+	if p.stalled {
+		return answer{err: errNoAnswer}
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	data, _ := json.Marshal(r) // it has only plain fields
+	switch data, err := p.Ask(ctx, data); {
+	case errors.Is(err, errors.ErrUnsupported):
+		a.err = errOld
+	case errors.Is(err, context.DeadlineExceeded):
+		a.err, a.overdue = errNoAnswer, true
+	case err != nil:
+		a.err = err
+	case len(data) == 0:
+		a.err = errDisabled
+	default:
+		if err := json.Unmarshal(data, &a.response); err != nil {
+			return answer{err: err}
+		}
+	}
+	a.Reports = a.Reports[:min(len(a.Reports), 1+maxCopies)]
+	return a
+}
+
+func askAll(ctx context.Context, peers []peer, r request) []answer {
+	out := make([]answer, len(peers))
+	var all sync.WaitGroup
+	for i, p := range peers {
+		all.Go(func() { out[i] = p.ask(ctx, r) })
+	}
+	all.Wait()
+	return out
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/ops/health"
+)
+
+// A Finding is a condition or an event, in the three parts that lateral doctor prints.
+type Finding struct {
+	Kind    string       `json:"kind"`
+	Subject string       `json:"subject"` // a member or a region
+	Level   health.Level `json:"level"`
+	Saw     string       `json:"saw"`
+	Cause   string       `json:"cause,omitempty"`
+	Since   int64        `json:"since"` // Unix time
+	Until   int64        `json:"until"` // when it was last observed
+
+	// Set when the findings of members are merged.
+	Topic   string   `json:"topic,omitempty"`
+	Why     string   `json:"why,omitempty"`
+	Do      string   `json:"do,omitempty"`
+	Members []string `json:"members,omitempty"` // that observed it
+}
+
+// Kinds of events. The Kind of any other finding is the code of a condition.
+const (
+	kindMark = "mark"
+	kindLeft = "left"
+)
+
+// sampled returns the finding of a sampled condition.
+func sampled(code, subject, value, cause string) Finding {
+	p := health.Lookup(code).Describe(health.Problem{Subject: subject, Value: value})
+	return Finding{Kind: code, Subject: subject, Level: p.Level, Saw: p.Text, Cause: cause}
+}
+
+// A Reporter is a Source that has a status, in which conditions are found that no sample shows.
+type Reporter interface{ Status() cache.Status }
+
+// statusFindings returns the problems in the node's status. As findings they reach the overview of every member.
+func statusFindings(st *cache.Status) (out []Finding) {
+	wanted := func(c *health.Condition) bool { return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) }
+	for _, p := range health.Of(*st).Select(wanted) {
+		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text, Cause: strings.Join(p.Details, "; ")})
+	}
+	return out
+}
+
+// remedy returns that of a condition, for a subject.
+func remedy(code, subject string) string {
+	p := health.Lookup(code).Describe(health.Problem{Subject: subject})
+	return p.RemedyLine()
+}
+
+// slowAfter is far above the round trips of a busy LAN, and above one TCP retransmission.
+const slowAfter = 250 * time.Millisecond
+
+// behindBeats is the age of the stable time, in heartbeats, beyond which a member is behind.
+// Progress is reported with heartbeats, so up to three are normal.
+const behindBeats = 6
+
+// linkFindings returns what is wrong with the node's own links.
+func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
+	for e, l := range links(endpoints) {
+		switch {
+		case l.Down != "":
+			out = append(out, sampled(health.Down, l.Peer, "", l.Down))
+		case l.Excluded != "":
+			out = append(out, sampled(health.Excluded, l.Peer, "", l.Excluded))
+		case e.Holding != "": // this node is the sick one, and its measurements would blame healthy peers
+		case e.stalled(l):
+			out = append(out, sampled(health.Stalled, l.Peer, "", ""))
+		case l.Delay >= slowAfter:
+			out = append(out, sampled(health.Slow, l.Peer, Seconds.Format(l.Delay.Seconds()), ""))
+		}
+	}
+	for _, e := range endpoints {
+		if e.Holding != "" {
+			out = append(out, sampled(health.Excluded, name, "", e.Holding))
+		}
+		if e.Apart != "" {
+			out = append(out, sampled(health.Apart, name, "", e.Apart))
+		}
+		// A linked member may only be waiting for a third one, which it reports itself.
+		if s := e.Stable; s.Holder != "" && !s.Linked && s.Millis > behindBeats*e.Heartbeat.Milliseconds() {
+			member := s.Holder
+			if dot := strings.LastIndexByte(member, '.'); strings.Contains(member[:dot+1], "/") {
+				member = member[:dot] // without the endpoint
+			}
+			out = append(out, sampled(health.Behind, member, Seconds.Format(float64(s.Millis)/1000), ""))
+		}
+	}
+	return out
+}
+
+// mergeFindings combines what members have observed at about the same time, oldest first, and
+// adds the advice. Each finding has one member.
+func mergeFindings(all []Finding) []Finding {
+	slices.SortStableFunc(all, func(a, b Finding) int { return int(a.Since - b.Since) })
+	out, latest := []Finding{}, map[[2]string]int{}
+	for _, f := range all {
+		id := [2]string{f.Kind, f.Subject}
+		if i, ok := latest[id]; ok && f.Since <= out[i].Until+linger {
+			o := &out[i]
+			o.Until, o.Level = max(o.Until, f.Until), max(o.Level, f.Level)
+			if at, found := slices.BinarySearch(o.Members, f.Members[0]); !found {
+				o.Members = slices.Insert(o.Members, at, f.Members[0])
+			}
+			continue
+		}
+		c := health.Lookup(f.Kind)
+		p := c.Describe(health.Problem{Subject: f.Subject})
+		f.Topic, f.Why, f.Do = c.Topic, p.Why, p.RemedyLine()
+		latest[id], out = len(out), append(out, f)
+	}
+	return out
+}
+
+// observedBy returns findings with the name of their member. It bounds those of peers.
+func observedBy(member string, findings []Finding) []Finding {
+	out := make([]Finding, min(len(findings), maxEvents))
+	for i := range out {
+		f := &findings[i]
+		out[i] = Finding{Kind: clip(f.Kind), Subject: clip(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clip(f.Saw), Cause: clip(f.Cause),
+			Since: f.Since, Until: f.Until, Members: []string{member}}
+	}
+	return out
+}
+
+// Remedy says what to do about a key that is missing or stale.
+func Remedy(e *cache.Explanation) string {
+	if len(e.Held) == 0 {
+		return ""
+	}
+	own := &e.Held[0]
+	mayBeEvicted, isDatabase := own.State == cache.KnownAbsent && !own.Room, health.IsPlainDatabase(e.Region, e.Mode)
+	differs := func(h cache.Holding) bool {
+		return h.State == cache.KnownLive && h.Newest() != own.Newest() || own.State == cache.KnownLive && h.State != cache.KnownLive
+	}
+	switch {
+	case own.Bypassed || slices.ContainsFunc(e.Held, func(h cache.Holding) bool { return h.Err != "" }):
+		return "a peer is unreachable. " + health.LinkRemedy
+	case coherence.Mode(e.Mode).Replicated() && slices.ContainsFunc(e.Held, differs):
+		return "the nodes differ. If that lasts: " + remedy(health.Differ, e.Region)
+	case own.State == cache.KnownLive:
+		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"
+	case own.Removed() || own.State == cache.KnownForgotten:
+		return "a client removed the key: look at the application's log at the time of that version"
+	case mayBeEvicted && isDatabase:
+		return "the database is full, so the key may have been evicted: raise maxmemory, or the limit of that database"
+	case mayBeEvicted:
+		return "the region is full, so the key may have been evicted: " + remedy(health.Evicting, e.Region)
+	case isDatabase:
+		return "if it expired too early, raise the client's TTL"
+	}
+	return "if it expired too early, raise the client's TTL, or MaxLifeSeconds and IdleTime of the region"
+}

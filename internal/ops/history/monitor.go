@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math/bits"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+// A Source is the node that a Monitor observes.
+type Source interface {
+	Now() time.Time
+	Endpoints() []Endpoint
+	Regions() []Region
+	Verify(ctx context.Context, region string, repair bool) (cache.Verification, error)
+}
+
+// A Region is a region of the node.
+type Region interface {
+	Name() string
+	// Counters returns sizes, counters and the state of disk and remote tiers.
+	Counters() cache.RegionStatus
+	// Checksum is equal on equal replicas, and "" if the region is not replicated.
+	Checksum() string
+	Sizes(yield func(key string, bytes int) bool)
+	SampleReads() (stop func() (keys []string, weight int))
+}
+
+// An Endpoint is the state of one mesh endpoint.
+type Endpoint struct {
+	Name      string
+	Heartbeat time.Duration
+	Stable    cache.StableStatus
+	Apart     string // see cache.EndpointStatus
+	Holding   string // see mesh.Vitals
+	Links     []Link
+
+	Refused, ProtocolErrors, BytesOut int64
+}
+
+// A Link is a mesh.LinkVitals.
+type Link struct {
+	Peer     string
+	Node     cache.NodeID
+	Down     string
+	Silence  time.Duration
+	Delay    time.Duration
+	Times    cache.Histogram
+	Excluded string
+	Ask      func(ctx context.Context, request []byte) ([]byte, error)
+}
+
+// stalled reports whether a heartbeat is overdue. This shows a partition seconds before
+// LinkTimeout ends the link.
+func (e *Endpoint) stalled(l *Link) bool { return l.Silence > e.Heartbeat+slowAfter }
+
+// links yields the links of all endpoints.
+func links(all []Endpoint) iter.Seq2[*Endpoint, *Link] {
+	return func(yield func(*Endpoint, *Link) bool) {
+		for i := range all {
+			for j := range all[i].Links {
+				if !yield(&all[i], &all[i].Links[j]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// buckets is the size of latency histograms: bucket i counts durations below 2^i µs.
+const buckets = 24
+
+// A Monitor records the history of one node. Its methods may be called concurrently.
+type Monitor struct {
+	name   string // host/service
+	source Source
+
+	latency  [buckets]atomic.Uint64
+	querying chan struct{} // held during a query of all members: a link serves few requests at once
+	scanning chan struct{} // held during Usage
+	judging  chan struct{} // held during Status
+	refresh  chan chan struct{}
+	ended    chan struct{}
+
+	mu       sync.Mutex // guards the fields below
+	store    *store
+	journal  journal
+	recorder recorder
+	copies   map[string]*backup
+	pulses   map[cache.NodeID]*peerPulse
+	watched  time.Time // of the last call of Health
+	judged   time.Time // of the last call of Status
+	reasons  func(*cache.Status) []cache.Reason
+	pulsed   time.Time // of the last call of refreshPulses
+	replicas comparison
+	clients  func() (n int, served bool) // may be nil
+	own      *Load                       // as of ownAt
+	ownAt    time.Time
+}
+
+// New returns the monitor of a node. It records while Run runs.
+func New(name, version string, source Source) *Monitor {
+	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
+		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
+		copies: map[string]*backup{}, pulses: map[cache.NodeID]*peerPulse{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
+	m.Mark("started, version " + version)
+	return m
+}
+
+// Run records until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	defer close(m.ended)
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() { m.pollPulses(ctx) })
+	all.Go(func() { m.maintain(ctx) })
+	next := time.NewTimer(0)
+	defer next.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-next.C:
+		}
+		m.record()
+		next.Reset(time.Second - time.Duration(m.source.Now().Nanosecond())) // all members sample at the same time
+	}
+}
+
+// maintain does the periodic work that waits for peers.
+func (m *Monitor) maintain(ctx context.Context) {
+	tick := time.NewTicker(compareEvery)
+	defer tick.Stop()
+	restored := false
+	for round := 0; ; round++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		restored = restored || m.restore(ctx)
+		// Not in the first round: a neighbour that has just restarted restores its history first.
+		if round%int(backupEvery/compareEvery) == 1 {
+			m.backUp(ctx)
+		}
+		m.compareReplicas(ctx)
+	}
+}
+
+// Mark records an event of this node, such as "reloaded its configuration".
+func (m *Monitor) Mark(text string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	text = m.name + " " + text
+	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
+}
+
+// Partition marks the end of a partition on the timeline. Its alert follows from the node's status.
+func (m *Monitor) Partition(p cache.Partition) {
+	m.Mark("reports the end of a partition between " + p.With + " and " + cmp.Or(p.Loser, "this node"))
+}
+
+// CountRequests registers the counter of an API's requests.
+func (m *Monitor) CountRequests(api string, total func() uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.recorder.apis[api] = total
+}
+
+// Observe records the duration of a request that was sampled as one of n.
+func (m *Monitor) Observe(d time.Duration, n uint64) {
+	m.latency[min(bits.Len64(uint64(max(d.Microseconds(), 0))), buckets-1)].Add(n)
+}
+
+// acquire takes a semaphore, unless ctx ends first.
+func acquire(ctx context.Context, semaphore chan struct{}) (release func(), err error) {
+	select {
+	case semaphore <- struct{}{}:
+		return func() { <-semaphore }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}

@@ -1,0 +1,235 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+const epoch = 1_800_000_000 // a multiple of all steps
+
+// A fake is a node with one replicated region.
+type fake struct {
+	Region
+	links    []Link
+	sum      string
+	verified int
+}
+
+func (f *fake) Now() time.Time    { return time.Unix(epoch, 0) }
+func (f *fake) Regions() []Region { return []Region{f} }
+func (f *fake) Name() string      { return "R" }
+func (f *fake) Checksum() string  { return f.sum }
+
+func (f *fake) Endpoints() []Endpoint {
+	return []Endpoint{{Heartbeat: time.Second, Links: f.links}}
+}
+
+func (f *fake) Verify(context.Context, string, bool) (cache.Verification, error) {
+	f.verified++
+	return cache.Verification{Verdict: cache.Different, Regions: []cache.RegionVerdict{{Total: 2}}}, nil
+}
+
+func linkedWith(answer func([]byte) ([]byte, error)) *fake {
+	return &fake{sum: "a", links: []Link{{Peer: "b", Node: 2, Ask: func(_ context.Context, q []byte) ([]byte, error) { return answer(q) }}}}
+}
+
+// TestStoreDay: after the rings have wrapped, every zoom has the right mean, and a fault of
+// one second once.
+func TestStoreDay(t *testing.T) {
+	for _, s := range []*store{newStore(1, 10), newStore(0, 10)} {
+		const end = epoch + day + 7200
+		rate, spike, old := key{gets, "R"}, key{delay, "b"}, key{delay, "c"}
+		for at := int64(epoch); at < end; at++ {
+			values := map[key]float32{rate: 7}
+			switch at {
+			case epoch:
+				values[old], values[spike] = 9, 9
+			case end - 1100: // shares the slot of end-180 in the finest ring
+				values[spike] = 2
+			case end - 100:
+				values[spike] = 3
+			}
+			s.add(at, 1, values)
+		}
+		for _, span := range []int64{300, 900, 3600, 21600, day} {
+			got := s.read(newQuery(Selection{Span: span}, end+settle, 1))
+			if slices.Min(got[rate]) != 7 || slices.Max(got[rate]) != 7 || slices.Max(got[spike]) != 3 || slices.Contains(got[spike], 2) != (span > 1100) {
+				t.Errorf("span %d: %v", span, got)
+			}
+		}
+		if s.series[old] != nil {
+			t.Error("a series that was zero for a day is kept")
+		}
+	}
+}
+
+func TestStoreBounded(t *testing.T) {
+	s, values := New("a", "1", &fake{}).store, map[key]float32{}
+	for i := range 4096 {
+		for _, m := range []metric{gets, hits, writes, lost, size, delay, down} {
+			values[key{m, fmt.Sprint(i)}] = 1
+		}
+	}
+	s.add(epoch, 1, values)
+	bytes := 0
+	for _, rings := range s.series {
+		for _, r := range rings {
+			bytes += 4 * len(r.values)
+		}
+	}
+	if total := s.read(&query{From: epoch, Step: 1, Points: 1}).total(gets, 1)[0]; bytes > 5<<20 || total != 4096 {
+		t.Errorf("%d bytes, %v gets", bytes, total)
+	}
+}
+
+func TestJournalKeepsRareEvents(t *testing.T) {
+	m := New("a", "1", &fake{})
+	for i := range int64(2 * maxEvents) {
+		m.journal.observe(time.Unix(epoch+10*i, 0), Finding{Kind: health.Slow})
+	}
+	if len(m.journal) != maxEvents || m.journal[0].Saw != "a started, version 1" {
+		t.Errorf("%d events, the first %+v", len(m.journal), m.journal[0])
+	}
+}
+
+func TestPercentiles(t *testing.T) {
+	p := plotter{table{bucketKey(latency, 4): {98, 0}, bucketKey(latency, 11): {2, 0}}, []float32{1, 1}}
+	lines := p.percentiles(latency)
+	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "0.012 ms, 1.5 ms" || lines[0].Values[1] != NoData {
+		t.Errorf("%s: %v", got, lines)
+	}
+}
+
+// TestReplicasDiffer: only checksums that stay unequal are verified, and only once. A write ends no difference.
+func TestReplicasDiffer(t *testing.T) {
+	b := &fake{}
+	a := linkedWith(New("b", "1", b).Answer)
+	m := New("a", "1", a)
+	for i, step := range []struct {
+		sum              string
+		verified, differ int
+	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"d", 1, 1}, {"a", 1, 0}} {
+		b.sum, m.watched = step.sum, time.Now()
+		m.compareReplicas(t.Context())
+		if got := m.pulse(nil).Findings; a.verified != step.verified || len(got) != step.differ {
+			t.Errorf("round %d: verified %d times, %+v", i, a.verified, got)
+		}
+	}
+}
+
+func TestOlderMember(t *testing.T) {
+	m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return nil, errors.ErrUnsupported }))
+	if tl, err := m.Timeline(t.Context(), Selection{}); err != nil || !slices.Equal(tl.Notes, []string{"No data from b: older version without history"}) {
+		t.Errorf("%q, %v", tl.Notes, err)
+	}
+}
+
+// FuzzExchange takes its input both as a peer's request and as its response.
+func FuzzExchange(f *testing.F) {
+	f.Add([]byte(`{"query":{"from":1799999990,"step":1,"points":10}}`))
+	f.Add([]byte(`{"query":{"from":-1,"step":0,"points":1000000000}}`))
+	seed, _ := json.Marshal(response{Reports: []report{newReport("b", table{{metric: up}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: health.Down, Level: 9}})}})
+	f.Add(seed)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
+		m.store.add(epoch-5, 1, map[key]float32{{metric: up}: 1})
+		if out, err := m.Answer(data); err == nil && !json.Valid(out) {
+			t.Errorf("answer %q", out)
+		}
+		m.backUp(t.Context())
+		tl, err := m.Timeline(t.Context(), Selection{})
+		if _, bad := json.Marshal(tl); err != nil || bad != nil {
+			t.Error(err, bad)
+		}
+	})
+}
+
+func TestExactRegionWithoutMajority(t *testing.T) {
+	r := recorder{regions: map[string]regionTotals{}, values: map[key]float32{}}
+	r.region(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}})
+	for range 2 {
+		r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
+		r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+	}
+	got := mergeFindings(observedBy("a", r.findings))
+	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
+		t.Errorf("%+v", got)
+	}
+}
+
+// An exactFake is a node with one exact region.
+type exactFake struct {
+	fake
+	now   time.Time
+	group cache.ExactStatus
+}
+
+func (f *exactFake) Now() time.Time    { return f.now }
+func (f *exactFake) Regions() []Region { return []Region{f} }
+func (f *exactFake) Counters() cache.RegionStatus {
+	return cache.RegionStatus{Region: "R", Exact: &f.group}
+}
+
+// TestExactRegionOnTheMeshTile: all links may be up while a region has lost its spare host, or its majority.
+func TestExactRegionOnTheMeshTile(t *testing.T) {
+	f := &exactFake{now: time.Unix(epoch, 0)}
+	m := New("a", "1", f)
+	for i, c := range []struct {
+		group cache.ExactStatus
+		want  string
+	}{
+		{cache.ExactStatus{}, "All links up"}, // two hosts, as it was set up
+		{cache.ExactStatus{SurvivesHosts: 1}, "All links up"},
+		{cache.ExactStatus{}, "No spare host"},
+		{cache.ExactStatus{Problem: "no majority"}, "Commands refused"},
+		{cache.ExactStatus{SurvivesHosts: 1}, "All links up"},
+	} {
+		f.group = c.group
+		for range 2 {
+			f.now = f.now.Add(time.Second)
+			m.record()
+		}
+		p := m.pulse(nil)
+		p.Findings = mergeFindings(observedBy("a", p.Findings))
+		if got := tiles(&p, 2, m.replicas)[0]; got.Headline != c.want {
+			t.Errorf("step %d: %+v, want %s", i, got, c.want)
+		}
+	}
+}
+
+// A clockSource is a node without regions whose clock a test sets.
+type clockSource struct {
+	fake
+	unix int64
+}
+
+func (c *clockSource) Now() time.Time    { return time.Unix(c.unix, 0) }
+func (c *clockSource) Regions() []Region { return nil }
+
+func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
+	source, redis := new(clockSource), cache.RespStatus{MaxClients: 1}
+	m := New("a", "1", source)
+	m.WatchRedis(func() *cache.RespStatus { return &redis })
+	for _, step := range []struct {
+		at       int64
+		refused  uint64
+		problems int
+	}{{0, 0, 0}, {3600, 1, 1}, {1, 1, 1}, {10, 1, 0}, {3600, 1, 0}} {
+		source.unix, redis.Refused = epoch+step.at, step.refused
+		m.record()
+		if got := m.Sampled(); len(got) != step.problems {
+			t.Errorf("at %d: %q", step.at, got)
+		}
+	}
+}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+// WatchRedis registers the counters of the node's Redis server. The function returns nil while there is none.
+func (m *Monitor) WatchRedis(status func() *cache.RespStatus) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.recorder.redis = status
+}
+
+// refusals finds what Redis clients were refused since the previous sample.
+func (r *recorder) refusals(member string) {
+	is, was := r.redis(), r.redisBefore
+	if is == nil {
+		return
+	}
+	r.redisBefore = *is
+	found := func(code, value string) { r.findings = append(r.findings, sampled(code, member, value, "")) }
+	if is.Refused > was.Refused || is.Clients >= is.MaxClients {
+		found(health.ClientsFull, strconv.Itoa(is.MaxClients))
+	}
+	var codes []string
+	for _, code := range health.RefusalCodes {
+		if is.Errors[code] > was.Errors[code] {
+			codes = append(codes, code)
+		}
+	}
+	if len(codes) > 0 {
+		found(health.Refusals, strings.Join(codes, " and "))
+	}
+}

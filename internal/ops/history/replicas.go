@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+const compareEvery = 5 * time.Second
+
+// A comparison is the result of comparing the checksums of replicated regions, by region.
+type comparison map[string]compared
+
+type compared struct {
+	sums     string // of all members, concatenated
+	verdict  cache.Sameness
+	verified time.Time
+	checked  bool // a verification has found the verdict at these sums
+	keys     int  // that differ
+}
+
+func (m *Monitor) checksums() map[string]string {
+	sums := map[string]string{}
+	for _, r := range m.source.Regions() {
+		if sum := r.Checksum(); sum != "" {
+			sums[r.Name()] = sum
+		}
+	}
+	return sums
+}
+
+// verifyEvery limits how often a region is verified, which may read all of its keys.
+const verifyEvery = time.Minute
+
+// compareReplicas compares checksums while the health is being watched. Unequal ones prove
+// nothing, as changes are in flight and members purge tombstones at different times. Of the
+// regions whose checksums stay unequal and unchanged, one per round is verified key by key.
+// Further writes do not end a proven difference; equal checksums or another verification do.
+func (m *Monitor) compareReplicas(ctx context.Context) {
+	m.mu.Lock()
+	before, watched := m.replicas, time.Since(m.watched) < 2*compareEvery || time.Since(m.judged) < monitorPeriod
+	m.mu.Unlock()
+	result := comparison{}
+	if watched {
+		answers, budget := askAll(ctx, m.peers(), request{Checksums: true}), 1
+		for region, own := range m.checksums() {
+			was := before[region]
+			c := compared{sums: own, verdict: cache.Equal, verified: was.verified}
+			for _, a := range answers {
+				if sum, ok := a.Checksums[region]; ok {
+					if c.sums += sum[:min(len(sum), len(own))]; sum != own {
+						c.verdict = cache.Unknown
+					}
+				}
+			}
+			unequal, unchanged := c.verdict == cache.Unknown, c.sums == was.sums
+			if unequal && (unchanged || was.verdict == cache.Different) {
+				c.verdict, c.keys, c.checked = was.verdict, was.keys, was.checked && unchanged
+				if !c.checked && budget > 0 && time.Since(c.verified) >= verifyEvery {
+					budget--
+					m.verify(ctx, region, &c)
+				}
+			}
+			if c.sums != own { // otherwise no other member has the region
+				result[region] = c
+			}
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.replicas = result
+}
+
+func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
+	ctx, cancel := context.WithTimeout(ctx, 2*compareEvery)
+	defer cancel()
+	c.verified = time.Now()
+	v, err := m.source.Verify(ctx, region, false)
+	if err != nil || v.Verdict == cache.Unknown {
+		return // the verdict stays as it is
+	}
+	c.verdict, c.keys, c.checked = v.Verdict, 0, true
+	for _, r := range v.Regions {
+		c.keys += r.Total
+	}
+}
+
+func (c comparison) findings() (out []Finding) {
+	for region, r := range c {
+		if r.verdict == cache.Different {
+			out = append(out, sampled(health.Differ, region, count(r.keys, "key"), ""))
+		}
+	}
+	return out
+}
+
+// summary continues the detail of the agreement tile.
+func (c comparison) summary() string {
+	equal := 0
+	for _, r := range c {
+		if r.verdict == cache.Equal {
+			equal++
+		}
+	}
+	switch {
+	case len(c) == 0:
+		return ""
+	case equal == len(c):
+		return "; " + count(equal, "region") + " identical"
+	}
+	return fmt.Sprintf("; %s identical, %d changing", count(equal, "region"), len(c)-equal)
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+)
+
+// monitorPeriod is for how long replicas are compared after a call of Status, so that a monitor's next call has the result.
+const monitorPeriod = 6 * time.Minute
+
+// Status returns the verdict on the cluster. It asks every peer anew.
+func (m *Monitor) Status(ctx context.Context) (health.Status, error) {
+	release, err := acquire(ctx, m.judging)
+	if err != nil {
+		return health.Status{}, err
+	}
+	defer release()
+	peers := m.peers()
+	var reports []health.Report
+	for i, a := range askAll(ctx, peers, request{Pulse: true, Report: true}) {
+		reports = append(reports, a.reportOf(peers[i].Peer))
+	}
+	m.mu.Lock()
+	m.judged = time.Now()
+	m.mu.Unlock()
+	st := m.nodeStatus()
+	return m.judge(&st, m.pulse(m.source.Endpoints()), reports), ctx.Err()
+}
+
+func (m *Monitor) judge(st *cache.Status, own pulse, peers []health.Report) health.Status {
+	return health.Judge(st, append([]health.Report{m.report(st, own)}, peers...)...)
+}
+
+func (m *Monitor) nodeStatus() cache.Status {
+	if node, ok := m.source.(Reporter); ok {
+		return node.Status()
+	}
+	return cache.Status{}
+}
+
+// UseReasons registers a function that knows more reasons why the node is unready than its status shows.
+func (m *Monitor) UseReasons(reasons func(*cache.Status) []cache.Reason) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reasons = reasons
+}
+
+// report returns this node's part of the verdict.
+func (m *Monitor) report(st *cache.Status, p pulse) health.Report {
+	m.mu.Lock()
+	reasons, clients := m.reasons, m.clients
+	m.mu.Unlock()
+	r := health.ReportOf(st, reasons(st))
+	r.Delays = m.delays()
+	if clients != nil {
+		r.Host.Clients, _ = clients()
+	}
+	for _, f := range p.Findings {
+		if health.Lookup(f.Kind).Find == nil { // the status has the others, and is more recent
+			f.addTo(&r)
+		}
+	}
+	return r
+}
+
+func (f *Finding) addTo(r *health.Report) {
+	p := health.Lookup(f.Kind).Describe(health.Problem{Subject: f.Subject, Text: f.Saw})
+	p.Code, p.Level = f.Kind, f.Level
+	if f.Cause != "" {
+		p.Details = []string{f.Cause}
+	}
+	r.Add(p, time.Duration(f.Until-f.Since)*time.Second)
+}
+
+// maxProblems bounds those of one peer.
+const maxProblems = 32
+
+// reportOf returns what the answer of a peer adds to the verdict.
+func (a *answer) reportOf(peer string) (r health.Report) {
+	switch {
+	case a.overdue:
+		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: peer + " does not answer",
+			Why:    "it hangs, or the network drops its packets",
+			Remedy: "run lateral status there, and read its log"}), 0)
+		return r
+	case a.Report != nil:
+		r = *a.Report
+		r.Problems, r.Warnings = r.Problems[:min(len(r.Problems), maxProblems)], r.Warnings[:min(len(r.Warnings), maxProblems)]
+	default:
+		r = reportOfPulse(peer, a.Pulse)
+	}
+	r.Host.Name = peer // a peer reports on itself alone
+	return r
+}
+
+// withProblems adds the problems of a verdict that no finding stands for, so that no tile is green beside them.
+func withProblems(findings []Finding, s *health.Status) []Finding {
+	sampled := findings
+	for _, p := range s.Problems {
+		if !slices.ContainsFunc(sampled, func(f Finding) bool { return f.Kind == p.Code }) {
+			findings = append(findings, Finding{Kind: p.Code, Subject: p.Subject, Level: min(max(p.Level, health.Warning), health.Failure), Saw: p.Text,
+				Cause: strings.Join(p.Details, "; "), Since: s.Now.Unix(), Until: s.Now.Unix(),
+				Topic: cmp.Or(p.Condition().Topic, health.TopicMesh), Why: p.Why, Do: p.RemedyLine(), Members: p.Hosts})
+		}
+	}
+	return findings
+}
+
+// translate changes the texts of merged findings.
+func translate(findings []Finding, v textfmt.Vocabulary) {
+	for i := range findings {
+		f := &findings[i]
+		p := health.Problem{Code: f.Kind, Subject: f.Subject, Remedy: f.Do}
+		p.Remedy = p.RemedyIn(v)
+		f.Saw, f.Cause, f.Why, f.Do = v.Text(f.Saw), v.Text(f.Cause), v.Text(f.Why), p.RemedyLine()
+		f.Members = v.Texts(f.Members)
+	}
+}

@@ -1,0 +1,253 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"lateral/internal/ops/health"
+)
+
+// A Selection chooses the period and the scope of a Timeline.
+type Selection struct {
+	Span     int64  // seconds, from MinSpan to MaxSpan
+	End      int64  // Unix time; 0 is now
+	Member   string // "" is all
+	Region   string // "" is all
+	Overview bool   // only the charts of the first page
+}
+
+// Limits of Selection.Span.
+const (
+	MinSpan = 10
+	MaxSpan = day
+)
+
+// A Timeline has charts with a common time axis: value i covers Step seconds from From+i*Step.
+type Timeline struct {
+	From    int64     `json:"from"`
+	Step    int64     `json:"step"`
+	Points  int       `json:"points"`
+	Charts  []Chart   `json:"charts"`
+	Events  []Finding `json:"events"` // oldest first
+	Members []string  `json:"members"`
+	Notes   []string  `json:"notes"`
+}
+
+// A Chart is one plot.
+type Chart struct {
+	ID    string  `json:"id"`
+	Title string  `json:"title"`
+	Unit  Unit    `json:"unit"`
+	Floor float32 `json:"floor"` // least height of the axis, so that normal noise looks flat
+	Lines []Line  `json:"lines"`
+}
+
+// A Line is one series of a chart.
+type Line struct {
+	Label  string    `json:"label"`
+	Values []float32 `json:"values"`
+}
+
+// NoData is the value of an interval without measurements.
+const NoData = -1
+
+const (
+	// settle is how many seconds timelines end before now: later intervals would lack the
+	// members that have not sampled yet, and their sums would dip.
+	settle   = 1
+	maxLines = 5 // of a chart, without other
+)
+
+// newQuery chooses whole steps, so that a plot does not change shape as it moves. Large
+// clusters get fewer points, to bound the traffic.
+func newQuery(s Selection, now int64, members int) *query {
+	span, end, points := min(max(s.Span, MinSpan), MaxSpan), now-settle, int64(360)
+	if s.End > 0 {
+		end = max(min(end, s.End), now-day)
+	}
+	if members > 16 {
+		points = 120
+	}
+	q := &query{Member: s.Member, Region: s.Region}
+	for _, q.Step = range []int64{1, 2, 5, 10, 30, 60, 120, 240, 720} {
+		if span <= q.Step*points {
+			break
+		}
+	}
+	q.Points = int((span + q.Step - 1) / q.Step)
+	q.From = ((end+q.Step-1)/q.Step - int64(q.Points)) * q.Step
+	if s.Overview {
+		q.Metrics = []metric{up, down, behind, lost, delay, gets, hits, writes, size}
+	}
+	return q
+}
+
+// Timeline merges the histories of this node and of all members that are linked with it.
+func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
+	release, err := acquire(ctx, m.querying)
+	if err != nil {
+		return Timeline{}, err
+	}
+	defer release()
+	peers := m.peers()
+	now := m.source.Now().Unix()
+	q := newQuery(s, now, 1+len(peers))
+	out := Timeline{From: q.From, Step: q.Step, Points: q.Points, Members: []string{m.name}}
+	reports, missing := m.reports(q), map[string]error{}
+	for _, l := range links(m.source.Endpoints()) {
+		if l.Down != "" {
+			missing[l.Peer] = errors.New("no link")
+		}
+	}
+	for i, a := range askAll(ctx, peers, request{Query: q}) {
+		reports, missing[peers[i].Peer] = append(reports, a.Reports...), a.err
+	}
+	// A member's own report comes first, then the newest copy.
+	slices.SortStableFunc(reports, func(a, b report) int {
+		return cmp.Compare(cmp.Or(b.Copy, math.MaxInt64), cmp.Or(a.Copy, math.MaxInt64))
+	})
+	sum, seen := table{}, map[string]bool{}
+	for _, r := range reports {
+		name := clip(r.Member)
+		if r.Copy != 0 {
+			if seen[name] {
+				continue
+			}
+			missing[name] = errors.New("unreachable; its history up to " + Seconds.Format(float64(now-r.Copy)) + " ago is a neighbour's copy")
+		}
+		seen[name] = true
+		for k, values := range r.table(q.Points) {
+			if k.metric == process || k.metric == sent || k.metric == behind {
+				k.label = name
+			}
+			if k.metric == size { // a sum would count every replica, and fall when a host fails
+				sum.raise(k, values)
+			} else {
+				sum.merge(k, values)
+			}
+		}
+		out.Events = append(out.Events, observedBy(name, r.Events)...)
+	}
+	absent := absences{}
+	for name, err := range missing {
+		if out.Members = append(out.Members, name); s.Member == "" || s.Member == name {
+			absent.add(name, err)
+		}
+	}
+	slices.Sort(out.Members)
+	out.Members, out.Events, out.Notes = slices.Compact(out.Members), mergeFindings(out.Events), absent.notes()
+	translate(out.Events, health.VocabularyOf(m.nodeStatus()))
+	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview)
+	return out, nil
+}
+
+func charts(p plotter, overview bool) []Chart {
+	out := []Chart{
+		{health.TopicMesh, "Nodes that cannot reach a peer", Count, 2, p.byLabel(down)},
+		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
+		{health.TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
+		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
+		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
+		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
+		{"size", "Keys and values by region", Bytes, 1024, p.byLabel(size)},
+	}
+	if overview {
+		return out
+	}
+	return append(out, []Chart{
+		{"process", "Process memory", Bytes, 1024, p.byLabel(process)},
+		{"reads", "Reads by region", Rate, 1, p.byLabel(gets)},
+		{"writes", "Writes by region", Rate, 1, p.byLabel(writes)},
+		{"requests", "Requests by API", Rate, 1, p.byLabel(requests)},
+		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(latency)},
+		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(roundTrip)},
+		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(sent)},
+		{"faults", "Faults", Rate, 1, p.byLabel(faults)},
+		{"members", "Nodes reporting", Count, 2, []Line{p.line("total", p.recorded)}},
+	}...)
+}
+
+// A plotter makes lines of merged series.
+type plotter struct {
+	table
+	recorded []float32 // number of members
+}
+
+func (p plotter) sum(m metric) []float32 { return p.total(m, len(p.recorded)) }
+
+func (p plotter) line(label string, values []float32) Line {
+	values = slices.Clone(values)
+	for i, members := range p.recorded {
+		if members == 0 {
+			values[i] = NoData
+		}
+	}
+	return Line{label, values}
+}
+
+func (p plotter) byLabel(m metric) (lines []Line) {
+	p.trim(m, maxLines)
+	for k, values := range p.table {
+		if k.metric == m && k.label != other {
+			lines = append(lines, p.line(k.label, values))
+		}
+	}
+	slices.SortFunc(lines, func(a, b Line) int { return cmp.Compare(a.Label, b.Label) })
+	if rest := p.table[key{m, other}]; rest != nil {
+		lines = append(lines, p.line(other, rest))
+	}
+	if lines == nil {
+		return []Line{p.line("total", p.sum(m))}
+	}
+	return lines
+}
+
+func (p plotter) hitRatio() []Line {
+	ratio := p.sum(hits)
+	for i, n := range p.sum(gets) {
+		if n == 0 {
+			ratio[i] = NoData
+		} else {
+			ratio[i] = min(ratio[i]/n, 1)
+		}
+	}
+	return []Line{p.line("in memory", ratio)}
+}
+
+// percentiles are taken from the merged histogram: those of members cannot be averaged.
+func (p plotter) percentiles(m metric) []Line {
+	lines := []Line{{Label: "p50"}, {Label: "p90"}, {Label: "p99"}}
+	for i := range p.recorded {
+		var counts [buckets]float32
+		for b := range counts {
+			if row := p.table[bucketKey(m, b)]; row != nil {
+				counts[b] = row[i]
+			}
+		}
+		for n, q := range []float64{0.5, 0.9, 0.99} {
+			lines[n].Values = append(lines[n].Values, float32(quantile(&counts, q)))
+		}
+	}
+	return lines
+}
+
+// quantile returns seconds, interpolated within a bucket, or NoData.
+func quantile(counts *[buckets]float32, q float64) float64 {
+	rank := 0.0
+	for _, n := range counts {
+		rank += q * float64(n)
+	}
+	for i, n := range counts {
+		if n > 0 && rank <= float64(n) {
+			return (time.Microsecond << i).Seconds() / 2 * (1 + rank/float64(n))
+		}
+		rank -= float64(n)
+	}
+	return NoData
+}

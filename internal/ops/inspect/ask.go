@@ -1,0 +1,248 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package inspect asks the running services of this host for their status, and
+// merges the answers into one report on the mesh. Commands print the report;
+// the dashboard of a service shows it.
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+	"lateral/web"
+)
+
+// Timeout bounds a request to a service of this host.
+const Timeout = 5 * time.Second
+
+// MembersTimeout bounds a request for which a service asks all members.
+const MembersTimeout = time.Minute
+
+// A Locator finds the running services of this host by their sockets. Its tags
+// are the flags of a command.
+type Locator struct {
+	RuntimeDir string `name:"runtime-dir" placeholder:"DIR" help:"Directory of the services' sockets; default $$LATERAL_RUNTIME_DIR, else /run/lateral for root, $$XDG_RUNTIME_DIR/lateral for others."`
+}
+
+// Dir returns the directory of the sockets.
+func (p *Locator) Dir() string { return web.RuntimeDir(p.RuntimeDir) }
+
+// Chosen reports whether a flag or the environment has set the directory.
+func (p *Locator) Chosen() bool { return p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" }
+
+// Services returns clients of all running services, or of the one with the
+// name.
+func (p *Locator) Services(name string) ([]*web.Client, error) {
+	all, err := web.Discover(p.Dir())
+	if err != nil {
+		return nil, err
+	}
+	if name == "" {
+		if len(all) > 0 {
+			return all, nil
+		}
+		return nil, p.NoService(web.SystemDir)
+	}
+	for _, c := range all {
+		if c.Service == name {
+			return []*web.Client{c}, nil
+		}
+	}
+	do := StartAdvice(name) + ", or name its directory with --runtime-dir"
+	if len(all) > 0 {
+		do += "\nrunning: " + Names(all)
+	}
+	return nil, &console.Problem{Saw: fmt.Sprintf("service %s does not run: there is no live socket for it in %s", name, p.Dir()), Do: do, Err: ErrNoService}
+}
+
+// NoService returns the error for a host on which no service was found. A user who looked in
+// their own directory is told about services of the system, whose sockets only root and the
+// user of the services may open.
+func (p *Locator) NoService(system string) error {
+	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
+		Why: "commands reach a service through its socket there, as the service's user or root",
+		Do:  "start one with lateral run, or name its directory with --runtime-dir"}
+	if p.Chosen() || p.Dir() == system {
+		return out
+	}
+	if st, err := os.Stat(system); err == nil && st.IsDir() {
+		out.Saw = "no service of this user runs: there is no live socket in " + p.Dir()
+		out.Why = "system services have their sockets in " + system + ", which only root and the services' user may open"
+		out.Do = "ask as root (sudo lateral …), or start a service of your own with lateral run"
+	}
+	return out
+}
+
+// ErrNoService is the error if the service, or any service, does not run.
+var ErrNoService = errors.New("no such service runs")
+
+// Names lists the names of services in a text.
+func Names(cs []*web.Client) string {
+	list := make([]string, len(cs))
+	for i, c := range cs {
+		list[i] = c.Service
+	}
+	return strings.Join(list, ", ")
+}
+
+// An Answer is the status of a service, or the error of the request.
+type Answer struct {
+	Client *web.Client
+	Status cache.Status
+	Err    error
+}
+
+// Ask requests the status of services concurrently.
+func Ask(ctx context.Context, cs []*web.Client) []Answer {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	out := make([]Answer, len(cs))
+	var wg sync.WaitGroup
+	for i, c := range cs {
+		wg.Go(func() {
+			st, err := c.Status(ctx)
+			out[i] = Answer{c, st, err}
+		})
+	}
+	wg.Wait()
+	return out
+}
+
+// A Selector finds the service of this host that has a region. Its tags are the
+// flags of a command.
+type Selector struct {
+	Locator
+	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
+	JSON    bool   `name:"json" help:"Print JSON."`
+}
+
+// Pick returns the service that has a region, or a database of that number: the one named by --service, or
+// else the only one. It also returns the name of the region.
+func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error) {
+	cs, err := o.Services(o.Service)
+	if err != nil {
+		return Answer{}, "", err
+	}
+	answers := Ask(ctx, cs)
+	var has []*web.Client
+	var picked Answer
+	for _, a := range answers {
+		if a.Err != nil {
+			return Answer{}, "", a.Err
+		}
+		if _, found := RegionOf(&a.Status, name); found || o.Service != "" { // it may create the region from jcs.default
+			has, picked = append(has, a.Client), a
+		}
+	}
+	switch len(has) {
+	case 0:
+		return Answer{}, "", noRegion(name, Statuses(answers), cs)
+	case 1:
+		region, _ := RegionOf(&picked.Status, name)
+		return picked, region, nil
+	}
+	v := health.VocabularyOf(Statuses(answers)...)
+	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", v.Text("region"), name, Names(has)),
+		Why: v.Text("each holds elements of its own"), Do: "choose one with --service"}
+}
+
+// RegionOf returns the region with a name, or else that of the database with that number.
+func RegionOf(st *cache.Status, name string) (region string, found bool) {
+	if slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Region == name }) {
+		return name, true
+	}
+	region, found = st.Databases[name]
+	return cmp.Or(region, name), found
+}
+
+// PickUsed is Pick for a command that does not create a database.
+func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, error) {
+	a, region, err := o.Pick(ctx, name)
+	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
+		a.Client.Close()
+		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists those in use"}
+	}
+	return a, region, err
+}
+
+func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
+	if health.VocabularyOf(nodes...) == textfmt.Redis && len(nodes[0].Databases) > 0 {
+		return &console.Problem{Saw: "there is no database " + name, Do: fmt.Sprintf("name one by its number, from 0 to %d", len(nodes[0].Databases)-1)}
+	}
+	var regions []string
+	for _, n := range nodes {
+		for _, r := range n.Regions {
+			regions = append(regions, r.Region)
+		}
+	}
+	slices.Sort(regions)
+	regions = slices.Compact(regions)
+	saw := "no service has a region " + name
+	if near := ccf.Nearest(name, regions); near != "" {
+		saw += "; did you mean " + near + "?"
+	}
+	return &console.Problem{Saw: saw, Why: "there are: " + strings.Join(regions, ", "),
+		Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
+}
+
+// Statuses returns those of the services that have answered.
+func Statuses(answers []Answer) (nodes []cache.Status) {
+	for _, a := range answers {
+		if a.Err == nil {
+			nodes = append(nodes, a.Status)
+		}
+	}
+	return nodes
+}
+
+// Vocabulary asks the running services, or the one with a name, in which terms to report on them.
+func (p *Locator) Vocabulary(ctx context.Context, name string) textfmt.Vocabulary {
+	cs, _ := p.Services(name) // the command reports that none runs
+	for _, c := range cs {
+		defer c.Close()
+	}
+	return health.VocabularyOf(Statuses(Ask(ctx, cs))...)
+}
+
+// PickHost returns the service that --service names, or else the only one with ordered regions.
+func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
+	running, err := o.Services(o.Service)
+	if err != nil {
+		return Answer{}, err
+	}
+	hosts := slices.DeleteFunc(Ask(ctx, running), func(a Answer) bool { return a.Err == nil && a.Status.Order == nil })
+	switch len(hosts) {
+	case 0:
+		return Answer{}, &console.Problem{Saw: "there is no list of hosts in " + Names(running), Why: "only ordered regions have one",
+			Do: "a node of other regions leaves by stopping, and lateral forget removes a dead one"}
+	case 1:
+		return hosts[0], hosts[0].Err
+	}
+	return Answer{}, &console.Problem{Saw: "several services run: " + Names(running), Do: "choose one with --service"}
+}
+
+// Do runs a command in the service that has its region.
+func (o *Selector) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	node, region, err := o.Pick(ctx, c.Region)
+	if err != nil {
+		return cache.Reply{}, err
+	}
+	defer node.Client.Close()
+	c.Region = region
+	// Long enough for a miss that peers are asked for, and for a large value.
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return node.Client.Do(ctx, c)
+}

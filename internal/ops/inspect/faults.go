@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+)
+
+// changeTime is for how long after the start of a service a difference in settings is taken for
+// a change that is being made host by host.
+const changeTime = 10 * time.Minute
+
+// justStarted reports whether one of some services has started within changeTime.
+func justStarted(nodes []cache.Status) bool {
+	return slices.ContainsFunc(nodes, func(n cache.Status) bool { return n.Now.Sub(n.Started) < changeTime })
+}
+
+// AllowChange makes the report complete if nothing is wrong but what a change of settings brings
+// with it between the first restart and the last: settings that differ, and a region that is
+// served in another mode by other nodes. The faults stay in the report.
+func (r *Report) AllowChange() {
+	if len(r.Faults) == 0 || !r.linked || r.unsettled || !r.restarted {
+		return
+	}
+	for _, f := range r.Faults {
+		if f.Kind != cache.FaultSettings && !r.modesDiffer(f.Region) {
+			return
+		}
+	}
+	r.Complete, r.changing = true, true
+	r.Notes = append(r.Notes, "a service here has just started, so --wait takes the different settings for a change under way; lateral mesh without --wait fails until all nodes agree")
+}
+
+func (r *Report) modesDiffer(region string) bool {
+	return slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Region == region && f.Key == health.ModeKey })
+}
+
+// faultsText continues the summary of a report with faults.
+func (r *Report) faultsText() (text string) {
+	hosts, settings, disks, others, regions := 0, 0, 0, 0, map[string]bool{}
+	for _, f := range r.Faults {
+		switch f.Kind {
+		case cache.FaultSettings:
+			settings++
+		case health.HostMissing:
+			hosts++
+		case cache.FaultDisk:
+			disks++
+		case cache.FaultUnwritable:
+			regions[f.Region] = true
+		default:
+			others++
+		}
+	}
+	if hosts > 0 {
+		text += ", " + console.Count(hosts, "missing host")
+	}
+	if settings > 0 {
+		text += ", " + console.Count(settings, "different setting")
+	}
+	if len(regions) > 0 {
+		text += ", " + console.Count(len(regions), "unwritable region")
+	}
+	if disks > 0 {
+		text += ", " + console.Count(disks, "disk problem")
+	}
+	if others > 0 {
+		text += ", " + console.Count(others, "fault")
+	}
+	return text
+}

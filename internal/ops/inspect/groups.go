@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+// A Group is a discovery group of a cluster, with the links that it should have
+// and those that are up.
+type Group struct {
+	Cluster  string             `json:"cluster"`
+	Group    string             `json:"group"` // "" if members are listed, not discovered
+	Expected int                `json:"expected"`
+	Present  int                `json:"present"`
+	Members  []cache.Member     `json:"members"`
+	Missing  map[[2]string]bool `json:"-"` // links, by the keys of their ends, in both directions
+
+	Standalone bool `json:"-"` // it is one endpoint that takes no peers
+}
+
+// groups counts the links of each group separately.
+func groups(nodes []cache.Status) []Group {
+	type name struct{ cluster, group, part string } // an observer is no member of the group that it listens to
+	meshes := staticMeshes(nodes)
+	of := func(e *cache.EndpointStatus) name {
+		if e.ListenOnly {
+			return name{e.Cluster, e.Group, e.ID}
+		}
+		if e.Group == "" {
+			return name{e.Cluster, "", meshes[e.ID]}
+		}
+		return name{e.Cluster, e.Group, ""}
+	}
+	var names []name
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			if g := of(&e); !slices.Contains(names, g) {
+				names = append(names, g)
+			}
+		}
+	}
+	out := []Group{}
+	for _, g := range names {
+		var part []cache.Status
+		mg := Group{Cluster: g.cluster, Group: g.group, Members: []cache.Member{}, Missing: map[[2]string]bool{}}
+		for _, n := range nodes {
+			n.Endpoints = slices.DeleteFunc(slices.Clone(n.Endpoints), func(e cache.EndpointStatus) bool {
+				return of(&e) != g
+			})
+			part = append(part, n)
+			for _, e := range n.Endpoints {
+				mg.add(e.Members)
+				mg.Standalone = e.Standalone
+			}
+		}
+		v := health.Of(part...).Links()
+		mg.Expected, mg.Present = v.Expected, v.Present
+		for _, m := range v.Missing {
+			a, b := PartyKey(m.From), PartyKey(m.To)
+			mg.Missing[[2]string{a, b}], mg.Missing[[2]string{b, a}] = true, true
+		}
+		out = append(out, mg)
+	}
+	return out
+}
+
+// add adds members. What a member reports about itself replaces what others
+// know.
+func (g *Group) add(ms []cache.Member) {
+	for _, m := range ms {
+		same := func(o cache.Member) bool { return cmp.Or(o.ID, o.Addr) == cmp.Or(m.ID, m.Addr) }
+		if i := slices.IndexFunc(g.Members, same); i < 0 {
+			g.Members = append(g.Members, m)
+		} else if m.Source == "self" {
+			g.Members[i] = m
+		}
+	}
+	slices.SortFunc(g.Members, func(a, b cache.Member) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Service, b.Service), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// PartyKey identifies an endpoint of a process.
+func PartyKey(p cache.Party) string {
+	return fmt.Sprintf("%s|%s|%s|%d|%s", p.Host, p.Service, p.Endpoint, p.PID, p.Addr)
+}
+
+// MemberKey is the PartyKey of a member.
+func MemberKey(m cache.Member) string {
+	return PartyKey(cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID})
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+)
+
+// An Order is the order of the ordered regions as a service of this host sees it.
+type Order struct {
+	Service string `json:"service"`
+	cache.OrderStatus
+}
+
+func orders(nodes []cache.Status) (all []Order) {
+	for _, n := range nodes {
+		if n.Order != nil {
+			all = append(all, Order{n.Service, *n.Order})
+		}
+	}
+	return all
+}
+
+// printOrders prints the primary and the partitions, once where services agree. A problem is a fault.
+func printOrders(s *console.Screen, all []Order) {
+	var primaries []string
+	var partitions []cache.Partition
+	for _, o := range all {
+		if !slices.Contains(primaries, o.Primary) {
+			primaries = append(primaries, o.Primary)
+			if s.Vocabulary == textfmt.JCS || len(all) > 1 {
+				s.Printf("ordered regions of %s: ", o.Service)
+			}
+			s.Printf("%s\n", console.Printable(o.PrimaryText()))
+			printHosts(s, o.Hosts)
+		}
+		others := partitions
+		for _, p := range o.Partitions {
+			if !slices.ContainsFunc(others, func(q cache.Partition) bool { return samePartition(p, q) }) {
+				partitions = append(partitions, p)
+			}
+		}
+	}
+	for _, p := range partitions {
+		s.Printf("%s\n", s.Paint(console.Yellow, p.Ended.Local().Format(time.DateTime)+": "+console.Printable(p.Summary())))
+		for _, key := range p.Keys {
+			region, key, _ := strings.Cut(console.Escape(key), " ")
+			s.Printf("    %s ", region)
+			s.Verbatim().Printf("%s\n", key)
+		}
+		if p.Collisions > len(p.Keys) {
+			s.Printf("    and others\n")
+		}
+	}
+}
+
+func printHosts(s *console.Screen, hosts []cache.HostStatus) {
+	if len(hosts) < 2 {
+		return
+	}
+	t := &console.Table{Head: []string{"host", "role", "state", "votes", "address", "id"}}
+	for _, h := range hosts {
+		role, votes := h.Role(), "no"
+		if h.Ephemeral {
+			role += ", ephemeral"
+		}
+		if h.Votes {
+			votes = "yes"
+		}
+		t.Add(h.Name, role, h.State, votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
+	}
+	s.Table("  ", t)
+}
+
+// samePartition reports whether two services report the same, although they linked at different moments.
+func samePartition(a, b cache.Partition) bool {
+	overlap := a.Began.Before(b.Ended) && b.Began.Before(a.Ended)
+	return overlap && a.Collisions == b.Collisions && slices.Equal(a.Keys, b.Keys)
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+)
+
+// printReplicated prints for each endpoint of this host up to which time all peers have all
+// changes, unless that is as usual.
+func printReplicated(s *console.Screen, r *Report) {
+	for _, e := range r.Replicated {
+		st := e.Stable
+		current := st.Linked && (!st.Known || st.Millis < 2*usualDelay.Milliseconds())
+		alone := st.Holder == ""
+		if (alone && !r.Complete) || (!alone && !current) {
+			s.Printf("%s: %s\n", e.Name, StableText(st))
+		}
+	}
+}
+
+// printNotes prints the notes. The voters of an exact region continue the line about what it survives.
+func printNotes(s *console.Screen, r *Report) {
+	notes := slices.Clone(r.Notes)
+	for _, x := range r.Exact {
+		summary, roles := slices.Index(notes, x.Summary()), slices.Index(notes, rolesNote(&x))
+		if x.Problem == "" && summary >= 0 && roles >= 0 {
+			notes[summary] += ": " + x.Roles()
+			notes = slices.Delete(notes, roles, roles+1)
+		}
+	}
+	for _, n := range notes {
+		s.Printf("%s\n", n)
+	}
+}
+
+// Print prints a report for people: the links, those that are missing with the
+// reason, and each group as a matrix.
+func Print(s *console.Screen, r *Report) {
+	if len(r.Links) > 0 {
+		printLinks(s, r.Links)
+	}
+	for i, g := range r.Groups {
+		if i > 0 || len(r.Links) > 0 {
+			s.Printf("\n")
+		}
+		printGroup(s, g)
+	}
+	if len(r.Missing) > 0 {
+		s.Printf("\n%s\n", s.Paint(console.Red, "missing"))
+		t := &console.Table{Head: []string{"from", "to", "reason"}}
+		for _, m := range r.Missing {
+			t.Add(health.PartyName(m.From), health.PartyName(m.To), m.Reason)
+		}
+		s.Table("  ", t)
+	}
+	s.Printf("\n")
+	if s.Vocabulary == textfmt.JCS { // databases wait for no member
+		printReplicated(s, r)
+	}
+	if !r.alone {
+		printOrders(s, r.Order)
+	}
+	printNotes(s, r)
+	for _, f := range r.Faults {
+		s.Printf("%s\n", s.Paint(console.Red, f.Text))
+	}
+	c, hint := console.Green, r.hint()
+	switch {
+	case !r.Complete:
+		c = console.Red
+	case hint != "": // it may be complete only because the others are unknown
+		c = console.Yellow
+		hint = s.Paint(c, hint)
+	}
+	if hint != "" {
+		s.Printf("%s\n", hint)
+	}
+	s.Printf("%s\n", s.Paint(c, r.Summary()))
+	if r.Complete && r.Status != nil && !r.Status.Healthy {
+		s.Verbatim().Printf("%s; see lateral status\n", s.Paint(console.Red, console.Escape(r.Status.Summary)))
+	}
+}
+
+func printLinks(s *console.Screen, links []cache.LinkStatus) {
+	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
+	for _, l := range links {
+		t.Add(health.PartyName(l.From), health.PartyName(l.To), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
+	}
+	s.Table("", t)
+}
+
+// widest is the number of members up to which a group is printed as a matrix.
+// Of larger ones the sums and the missing links are printed.
+const widest = 16
+
+// printGroup prints a group as a matrix of its members.
+func printGroup(s *console.Screen, g Group) {
+	if g.Standalone && len(g.Members) > 0 {
+		s.Printf("%s/%s is %s\n", g.Members[0].Host, g.Members[0].Service, StandaloneText)
+		return
+	}
+	c := console.Green
+	if g.Present < g.Expected {
+		c = console.Red
+	}
+	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, fmt.Sprintf("%d of %d links", g.Present, g.Expected)))
+	if len(g.Members) > widest {
+		s.Printf("  %d nodes\n", len(g.Members))
+		return
+	}
+	names := make([]string, len(g.Members))
+	width := 0
+	for i, m := range g.Members {
+		names[i] = s.Vocabulary.Text(memberName(m))
+		width = max(width, utf8.RuneCountInString(names[i]))
+	}
+	var head strings.Builder
+	for i := range g.Members {
+		fmt.Fprintf(&head, " %2d", i+1)
+	}
+	s.Printf("  %s%s\n", strings.Repeat(" ", width+4), s.Paint(console.Faint, head.String()))
+	for i, m := range g.Members {
+		s.Printf("  %2d  %s%s", i+1, names[i], strings.Repeat(" ", width-utf8.RuneCountInString(names[i])))
+		for j, o := range g.Members {
+			mark := console.Cell{Text: "✓", Color: console.Green}
+			switch {
+			case i == j:
+				mark = console.Cell{Text: "·", Color: console.Faint}
+			case g.Missing[[2]string{MemberKey(m), MemberKey(o)}]:
+				mark = console.Cell{Text: "✗", Color: console.Red}
+			case !m.Receive && !o.Receive && m.ID != "" && o.ID != "":
+				mark = console.Cell{Text: "–", Color: console.Faint} // two that only send
+			}
+			s.Printf("  %s", s.Paint(mark.Color, mark.Text))
+		}
+		s.Printf("\n")
+	}
+}
+
+func groupName(g string) string {
+	if g == "" {
+		return "listed peers"
+	}
+	return "group " + g
+}
+
+func memberName(m cache.Member) string {
+	if m.Service == "" {
+		return m.Addr
+	}
+	name := m.Host + "/" + m.Service + " " + m.Endpoint
+	if m.Role != "" {
+		name += " (" + m.Role + ")"
+	}
+	if _, port, err := net.SplitHostPort(m.Addr); err == nil {
+		name += " :" + port
+	}
+	if m.PID != 0 {
+		name += fmt.Sprintf(" pid %d", m.PID)
+	}
+	return name
+}

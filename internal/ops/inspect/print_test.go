@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+)
+
+// TestPrint: waiting for a connected peer is not reported, and the command
+// that helps with missing links is named.
+func TestPrint(t *testing.T) {
+	var b bytes.Buffer
+	s := &console.Screen{Writer: &b}
+	r := &Report{Replicated: []Replicated{{Name: "a", Stable: cache.StableStatus{Holder: "x", Linked: true}}, {Name: "b", Stable: cache.StableStatus{Holder: "y"}}, {Name: "c"}}}
+	r.Nodes, r.Expected, r.Present = 2, 1, 0
+	Print(s, r)
+	for _, line := range []string{"c: no peer is known\n", "b: waiting for the first progress report of y", "to find the cause, run lateral doctor", "mesh incomplete: 0 of 1 links, 2 nodes\n"} {
+		if !strings.Contains(b.String(), line) {
+			t.Errorf("no %q in\n%s", line, &b)
+		}
+	}
+	if strings.Contains(b.String(), "remote") || strings.Contains(b.String(), "report of x") {
+		t.Errorf("a table of nothing, or what is usual for each:\n%s", &b)
+	}
+	r.Nodes, r.Expected, r.Complete = 1, 0, true
+	if h := r.hint(); !strings.Contains(h, "If there should be others") || !strings.HasSuffix(r.Summary(), ", 1 node") {
+		t.Errorf("%q, %q", h, r.Summary())
+	}
+}
+
+// TestPrintHealthy: a healthy mesh takes one line for each exact region, and none for replication.
+func TestPrintHealthy(t *testing.T) {
+	group := &cache.ExactStatus{SurvivesVoters: 1, SurvivesHosts: 1, Members: []cache.ExactMember{{Name: "a/web", Role: "leader", Reachable: true}}}
+	r := &Report{Replicated: []Replicated{{Name: "a", Stable: cache.StableStatus{Known: true, Millis: 2000, Holder: "b", Linked: true}}}}
+	r.Complete, r.Nodes, r.Expected, r.Present = true, 3, 3, 3
+	r.addExact([]cache.Status{{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}})
+	var b bytes.Buffer
+	Print(&console.Screen{Writer: &b}, r)
+	want := "\nexact region Locks survives the loss of 1 voter or 1 host: leader a/web (lag 0)\nmesh complete: 3 of 3 links, 3 nodes\n"
+	if b.String() != want {
+		t.Errorf("got\n%s", &b)
+	}
+	r.Replicated[0].Stable.Millis = 20000
+	Print(&console.Screen{Writer: &b}, r)
+	if !strings.Contains(b.String(), "a: replicated to all peers up to 20s ago (slowest: b)") {
+		t.Errorf("got\n%s", &b)
+	}
+}
+
+// TestHints: a mesh that may be complete only because the others are unknown says so.
+func TestHints(t *testing.T) {
+	here, there := cache.Member{Host: "a"}, cache.Member{Host: "b"}
+	refused := cache.Security{Strangers: []cache.Stranger{{Addr: "10.0.0.2"}}}
+	for _, c := range []struct {
+		endpoint cache.EndpointStatus
+		want     string
+	}{
+		{cache.EndpointStatus{Members: []cache.Member{here, there}}, ""},
+		{cache.EndpointStatus{Members: []cache.Member{here, here}}, "this host only"},
+		{cache.EndpointStatus{Members: []cache.Member{here, here}, Links: []cache.LinkStatus{{Protocol: "mesh", Local: "10.0.0.1:1", Remote: "10.0.0.2:2"}}}, ""},
+		{cache.EndpointStatus{Members: []cache.Member{here, here}, Links: []cache.LinkStatus{{Protocol: "jcs-3"}}}, ""},
+		{cache.EndpointStatus{Members: []cache.Member{here, there}, Security: refused}, "refused neighbours are not counted"},
+	} {
+		nodes := []cache.Status{{Endpoints: []cache.EndpointStatus{c.endpoint}}}
+		r := Report{MeshStatus: cache.MeshStatus{Complete: true, Nodes: 2}, oneHost: onOneHost(nodes), refusing: refusesNeighbours(nodes)}
+		if got := r.hint(); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%q, want %q", got, c.want)
+		}
+	}
+}
+
+// TestBehindText: a healthy peer is not blamed for the age of heartbeats, or for a third node.
+func TestBehindText(t *testing.T) {
+	for _, c := range []struct {
+		millis int64
+		linked bool
+		want   string
+	}{{1600, true, "no"}, {69000, true, "≤ 1m9s"}, {69000, false, ""}, {-1, true, ""}} {
+		l := cache.LinkStatus{Protocol: "mesh", Behind: cache.Behind{Millis: c.millis}}
+		if got := BehindText(l, cache.StableStatus{Holder: "c", Linked: c.linked}); got != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+func TestTravelText(t *testing.T) {
+	if got := TravelText(cache.Spread{Count: 3, P50: 224_400, P99: 2_681_400, Max: 108_039_600}); got != "224µs, 2.68ms, 108ms" {
+		t.Error(got)
+	}
+}
+
+// TestRecoverIsNamed: advice to recover a region has the command.
+func TestRecoverIsNamed(t *testing.T) {
+	group := &cache.ExactStatus{Problem: "if their processes have ended, recover the region"}
+	faults := health.Mesh(cache.Status{Regions: []cache.RegionStatus{{Region: "Locks", Exact: group}}}).Faults
+	if len(faults) != 1 || !strings.HasSuffix(faults[0].Text, "(lateral recover Locks)") {
+		t.Error(faults)
+	}
+}
+
+func TestRemarkable(t *testing.T) {
+	r := cache.RegionStatus{Stats: cache.Stats{Gaps: 1, SyncRounds: 2, SyncBytesIn: 9},
+		Disks: []cache.DiskStatus{{Works: true, Restored: 3}}, Remotes: []cache.RemoteStatus{{Works: true, Gaps: 3}}}
+	if Remarkable(&r) {
+		t.Error("syncs, gaps or restored elements are remarkable")
+	}
+	for i, counter := range []*uint64{&r.Stats.Collisions, &r.Disks[0].Lost, &r.Remotes[0].Odd} {
+		*counter = 1
+		if !Remarkable(&r) {
+			t.Errorf("event %d is not remarkable", i)
+		}
+		*counter = 0
+	}
+}

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+	"lateral/web"
+)
+
+// A Report is the state of the mesh as the services of this host know it. It is
+// the JSON of lateral mesh.
+type Report struct {
+	cache.MeshStatus
+	Healthy    bool           `json:"healthy"`                // as Status has it
+	Wanted     int            `json:"nodes_wanted,omitempty"` // --nodes
+	Services   []Service      `json:"services"`               // that were asked
+	Groups     []Group        `json:"groups"`
+	Replicated []Replicated   `json:"seen"` // of each endpoint of this host
+	Exact      []health.Exact `json:"exact,omitempty"`
+	Order      []Order        `json:"order,omitempty"` // of each service with ordered regions
+
+	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
+
+	// Status is the verdict on all hosts. It is nil before Judge.
+	Status     *health.Status     `json:"-"`
+	Vocabulary textfmt.Vocabulary `json:"-"`
+
+	answers   []Answer
+	changing  bool // see AllowChange
+	unsettled bool // see health.Condition
+	linked    bool // it would be complete without its faults
+	restarted bool // see justStarted
+	unready   bool // one of the services is
+	oneHost   bool // all known nodes are on this host
+	alone     bool // all nodes are standalone
+	refusing  bool // a neighbour was refused in the last minutes
+}
+
+// AllReady reports whether every service that answered is ready.
+func (r *Report) AllReady() bool { return !r.unready }
+
+// A Service is a service of this host that was asked.
+type Service struct {
+	Host    string `json:"host,omitempty"`
+	Service string `json:"service"`
+	PID     int    `json:"pid,omitempty"`
+	Error   string `json:"error,omitempty"` // why it did not answer
+}
+
+// Survey asks services for their status and merges the answers. The report is
+// incomplete if fewer than wanted nodes are known.
+func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
+	r, nodes := Merge(Ask(ctx, cs), wanted)
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			r.Notes = append(r.Notes, lossNotes(&n, &e)...)
+		}
+	}
+	return r
+}
+
+// Merge makes a report of the answers of services. It also returns the status
+// of each service that answered, and closes the clients.
+func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
+	r = &Report{Wanted: wanted, Services: []Service{}, answers: answers}
+	unanswered := map[string]error{}
+	for _, h := range answers {
+		h.Client.Close()
+		if h.Err != nil {
+			r.Services = append(r.Services, Service{Service: h.Client.Service, Error: h.Err.Error()})
+			unanswered[h.Client.Service] = h.Err
+			continue
+		}
+		r.Services = append(r.Services, Service{Host: h.Status.Host, Service: h.Status.Service, PID: h.Status.PID})
+		nodes = append(nodes, h.Status)
+		r.Notes = append(r.Notes, remoteTiers(h.Status)...)
+		for _, e := range h.Status.Endpoints {
+			if !e.Standalone {
+				r.Replicated = append(r.Replicated, replicated(h.Status, e))
+			}
+		}
+	}
+	notes := append(r.Notes, javaLimits(nodes)...)
+	expected := expectIsolated(nodes)
+	cluster := health.Cluster{Nodes: expected, Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
+	r.MeshStatus = cluster.Mesh()
+	r.Notes = append(r.Notes, notes...)
+	r.Groups = groups(expected)
+	r.addExact(nodes)
+	r.Order, r.Vocabulary = orders(nodes), health.VocabularyOf(nodes...)
+	r.alone = AllStandalone(nodes)
+	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
+	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
+	for _, p := range cluster.Problems() {
+		r.addProblem(p)
+	}
+	return r, nodes
+}
+
+// addProblem lists a problem, and adds the effects that a MeshStatus lacks.
+func (r *Report) addProblem(p health.Problem) {
+	r.Problems = append(r.Problems, p)
+	c := p.Condition()
+	if c.Unready != "" {
+		r.unready = true
+		r.Notes = append(r.Notes, r.nodeOf(p)+" is not ready: "+p.Reason().String())
+	}
+	if c.Unsettled {
+		r.Complete, r.unsettled = false, true
+	}
+	if c.Unsettled && c.ShownIn(health.InMesh) {
+		r.Notes = append(r.Notes, p.Text)
+	}
+	if p.Code == health.TooFewNodes || p.Code == health.NoAnswer {
+		r.linked = false
+	}
+}
+
+// Summary is the report in one line.
+func (r *Report) Summary() string {
+	word := "incomplete"
+	if r.Complete {
+		word = "complete"
+	}
+	return fmt.Sprintf("mesh %s: %d of %d links, %s%s", word, r.Present, r.Expected, r.nodesText(), r.faultsText())
+}
+
+// hint names the command that helps if links or nodes are missing.
+func (r *Report) hint() string {
+	switch {
+	case r.alone: // its line says how to add a host
+		return ""
+	case r.Complete && r.refusing:
+		return "refused neighbours are not counted. If they should be peers: lateral doctor"
+	case r.Complete && r.Nodes == 1 && r.Expected == 0:
+		return "only this node is known. If there should be others: lateral doctor"
+	case r.Complete && r.oneHost:
+		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
+	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
+		return "start the missing host, or run lateral doctor here and there. If it is gone for good: lateral remove HOST"
+	case r.Complete, r.linked:
+		return ""
+	}
+	return "to find the cause, run lateral doctor here and on the missing host"
+}
+
+// onOneHost reports whether some nodes are on one host, and know no peer of Lateral or Java elsewhere.
+func onOneHost(nodes []cache.Status) bool {
+	hosts := map[string]bool{}
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			if slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.Protocol != "mesh" }) {
+				return false // Java nodes do not name their hosts
+			}
+			if slices.ContainsFunc(e.Links, leavesHost) {
+				return false // cloned machines have one name
+			}
+			for _, m := range e.Members {
+				hosts[m.Host] = true
+			}
+		}
+	}
+	return len(hosts) == 1
+}
+
+func leavesHost(l cache.LinkStatus) bool {
+	local, _ := netip.ParseAddrPort(l.Local)
+	remote, _ := netip.ParseAddrPort(l.Remote)
+	return local.Addr() != remote.Addr() && !remote.Addr().IsLoopback()
+}
+
+func refusesNeighbours(nodes []cache.Status) bool {
+	return slices.ContainsFunc(nodes, func(n cache.Status) bool {
+		return slices.ContainsFunc(n.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Strangers) > 0 })
+	})
+}
+
+// nodesText is the number of nodes that are known.
+func (r *Report) nodesText() string {
+	if r.Nodes < r.Wanted {
+		return fmt.Sprintf("%d of %s", r.Nodes, console.Count(r.Wanted, "node"))
+	}
+	return console.Count(r.Nodes, "node")
+}
+
+// Replicated says up to which time all members have all changes, as an endpoint
+// of this host knows it.
+type Replicated struct {
+	Name   string             `json:"name"`
+	Stable cache.StableStatus `json:"stable"`
+}
+
+func replicated(st cache.Status, e cache.EndpointStatus) Replicated {
+	return Replicated{Name: st.Host + "/" + st.Service + " " + e.Endpoint, Stable: e.Stable}
+}
+
+// nodeOf names the node that has a problem. A Redis user knows it by its host.
+func (r *Report) nodeOf(p health.Problem) string {
+	if r.Vocabulary == textfmt.Redis && p.Host != "" {
+		return r.Vocabulary.Text(p.Host + "/" + p.Service)
+	}
+	return "service " + p.Service
+}

@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+)
+
+// maxRows keeps each part of a status on one screen. The JSON has all.
+const maxRows = 8
+
+// PrintStatus prints a verdict for people. Its texts are in their vocabulary already.
+func PrintStatus(s *console.Screen, st *health.Status) {
+	s = s.Verbatim()
+	printRows(s, hostTable(st.Hosts))
+	printRows(s, databaseTable(st.Databases))
+	if slices.ContainsFunc(st.Databases, isNumbered) || st.Backup != nil {
+		s.Printf("%s\n", console.Escape(backupText(st)))
+	}
+	for _, text := range st.Survives.Text {
+		s.Printf("%s\n", console.Escape(text))
+	}
+	s.Printf("\n")
+	printProblems(s, console.Cell{Text: "!", Color: console.Yellow}, st.Warnings)
+	printProblems(s, console.Cell{Text: "✗", Color: console.Red}, st.Problems)
+	if st.Healthy {
+		s.Printf("%s\n", s.Paint(console.Green, st.Summary))
+	} else {
+		s.Printf("%s\n", s.Paint(console.Red, "unhealthy: "+console.Count(len(st.Problems), "problem")))
+	}
+}
+
+func printRows(s *console.Screen, t *console.Table) {
+	all := len(t.Rows)
+	if all == 0 {
+		return
+	}
+	t.Rows = t.Rows[:min(all, maxRows)]
+	s.Table("", t)
+	printRest(s, all)
+	s.Printf("\n")
+}
+
+func printRest(s *console.Screen, all int) {
+	if all > maxRows {
+		s.Printf("and %d more, which --json lists\n", all-maxRows)
+	}
+}
+
+var stateColors = map[string]console.Color{health.StateReady: console.Green, health.StateLinked: console.Faint}
+
+func hostTable(hosts []health.Host) *console.Table {
+	if len(hosts) > maxRows { // those in trouble must not be cut off
+		hosts = slices.Clone(hosts)
+		slices.SortStableFunc(hosts, func(a, b health.Host) int { return cmp.Compare(hostRank(a), hostRank(b)) })
+	}
+	t := &console.Table{Head: []string{"host", "address", "role", "state", "version", "memory", "clients", "lag"}, Right: map[int]bool{6: true, 7: true}}
+	for _, h := range hosts {
+		name, memory, clients, lag := h.Name, "", "", ""
+		if h.Self {
+			name += " (here)"
+		}
+		if h.Reported && h.Role != "witness" {
+			memory, clients, lag = memoryText(h), fmt.Sprint(h.Clients), fmt.Sprint(h.Lag, " ms")
+		}
+		t.Add(name, h.Address, h.Role, console.Cell{Text: h.State, Color: cmp.Or(stateColors[h.State], console.Red)}, h.Version, memory, clients, lag)
+	}
+	return t
+}
+
+func hostRank(h health.Host) int {
+	switch {
+	case h.State != health.StateReady && h.State != health.StateLinked:
+		return 0
+	case h.Self, h.Role == "primary":
+		return 1
+	}
+	return 2
+}
+
+func memoryText(h health.Host) string {
+	if h.MemoryLimit == 0 {
+		return console.Bytes(h.Memory)
+	}
+	return console.Bytes(h.Memory) + " of " + console.Bytes(h.MemoryLimit)
+}
+
+func isNumbered(d health.Database) bool { return d.Name != d.Region }
+
+// databaseTable leaves out the columns that say the same of every row.
+func databaseTable(list []health.Database) *console.Table {
+	if len(list) > maxRows {
+		list = slices.Clone(list)
+		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(b.Memory, a.Memory) })
+	}
+	t := &console.Table{Head: []string{"service", "database", "region", "mode", "keys", "memory", "eviction", "on disk"}, Right: map[int]bool{4: true, 5: true}}
+	plain, oneService := true, true
+	for _, d := range list {
+		number, onDisk := "", "no"
+		if isNumbered(d) {
+			number = d.Name
+		}
+		if d.OnDisk {
+			onDisk = "yes"
+		}
+		t.Add(d.Service, number, d.Region, d.Mode, d.Keys, console.Bytes(d.Memory), d.Policy, onDisk)
+		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
+		oneService = oneService && d.Service == list[0].Service
+	}
+	needless := []bool{oneService, !slices.ContainsFunc(list, isNumbered), plain, plain}
+	for column, drop := range slices.Backward(needless) {
+		if drop {
+			t.Drop(column)
+		}
+	}
+	return t
+}
+
+func backupText(st *health.Status) string {
+	b := st.Backup
+	if b == nil {
+		return "No backup is known. For a daily one: lateral config set backup-every 1d"
+	}
+	text := fmt.Sprintf("The last backup is %v old, and was made on %s", max(st.Now.Sub(b.At), 0).Round(time.Second), b.Host)
+	if b.File == "" {
+		return text + "."
+	}
+	return text + ": " + b.File
+}
+
+func printProblems(s *console.Screen, mark console.Cell, list []health.Problem) {
+	for _, p := range list[:min(len(list), maxRows)] {
+		text := p.Text
+		if slices.ContainsFunc(p.Hosts, func(host string) bool { return !strings.Contains(text, host) }) {
+			text += " (seen on " + console.Shorten(strings.Join(p.Hosts, ", "), 60) + ")"
+		}
+		s.Printf("%s\n", s.Paint(mark.Color, mark.Text+" "+console.Escape(text)))
+		s.Hint("saw", strings.Join(p.Details, "\n"))
+		s.Hint("why", p.Why)
+		s.Hint("do", p.Remedy)
+	}
+	printRest(s, len(list))
+}

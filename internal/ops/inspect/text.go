@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package inspect
+
+import (
+	"fmt"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+)
+
+func pidText(pid int) string {
+	if pid == 0 {
+		return ""
+	}
+	return fmt.Sprint(pid)
+}
+
+// LagText is the data that waits to be sent to a peer.
+func LagText(l cache.Lag) string {
+	if l.Changes == 0 {
+		return "0"
+	}
+	return fmt.Sprintf("%d changes, %s, %d ms", l.Changes, console.Bytes(int64(l.Bytes)), l.Millis)
+}
+
+// StableText says up to which time all members have all changes, and which
+// member is the last.
+func StableText(s cache.StableStatus) string {
+	switch {
+	case s.Holder == "":
+		return "no peer is known"
+	case !s.Known:
+		return "waiting for the first progress report of " + s.Holder + " (normal just after start)"
+	case !s.Linked:
+		return fmt.Sprintf("tombstones of the last %s are kept for %s, which is unreachable (gone for good? lateral forget)", msText(s.Millis), s.Holder)
+	}
+	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
+}
+
+// ProgressText is StableText for a place beside the lag of links, which the usual age of a report would seem to contradict.
+func ProgressText(s cache.StableStatus) string {
+	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualDelay.Milliseconds() {
+		return "no peer is behind"
+	}
+	return StableText(s)
+}
+
+func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
+
+// TravelText is the round-trip time of changes in the last minute: median, 99th
+// percentile and maximum.
+func TravelText(s cache.Spread) string {
+	if s.Count == 0 {
+		return ""
+	}
+	round := func(d time.Duration) time.Duration { // to three digits
+		unit := time.Microsecond
+		for d/unit >= 1000 {
+			unit *= 10
+		}
+		return d.Round(unit)
+	}
+	return fmt.Sprintf("%v, %v, %v", round(s.P50), round(s.P99), round(s.Max))
+}
+
+// usualDelay is the age that reports of progress reach on healthy links, as they come with heartbeats.
+const usualDelay = 3 * time.Second
+
+// BehindText is how far a peer is behind at most, as it reports itself. While a third node is
+// unreachable the report is about that one, and so it is left out.
+func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
+	switch {
+	case l.Protocol != "mesh", l.Behind.Millis < 0:
+		return ""
+	case s.Holder != "" && !s.Linked:
+		return ""
+	case l.Lag.Changes == 0 && l.Behind.Millis < usualDelay.Milliseconds():
+		return "no"
+	}
+	return "≤ " + msText(l.Behind.Millis)
+}
+
+// StartAdvice says how to start a service, by hand or from a package.
+func StartAdvice(service string) string {
+	if service == "lateral" {
+		return "start it with lateral run, or with systemctl start lateral"
+	}
+	return "start it with lateral run --service " + service + " --config FILE, or with systemctl start lateral@" + service
+}

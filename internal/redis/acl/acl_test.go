@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package acl
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"lateral/internal/redis/command"
+)
+
+var (
+	table  = command.NewTable(nil)
+	parser = Parser{Catalog: NewCatalog(table)}
+)
+
+func TestRules(t *testing.T) {
+	for rules, want := range map[string]string{
+		"":                                 "off sanitize-payload resetchannels -@all",
+		"ON >a nopass allkeys allchannels": "on nopass sanitize-payload ~* &* -@all",
+		"on +get ~a (+set) reset":          "off sanitize-payload resetchannels -@all",
+		"%R~a %W~b %w~a &c &c":             " ~a %W~b resetchannels &c -@all",
+		"~a %R~* %W~*":                     "payload ~* resetchannels -@all",
+		"+GET +getex -get +@hash -@hash":   "-@all +getex -get -@hash",
+		"+xinfo|groups -xinfo -debug":      "-@all -xinfo -debug",
+		"( ~a +get ) (&*)":                 "-@all (~a resetchannels -@all +get) (&* -@all)",
+		"+@all -flushal":                   "rule 2: " + string(errUnknownName),
+		"-@dangerus":                       string(errUnknownName),
+		"-select|1":                        string(errUnknownName),
+		"+xinfo|nosuch":                    string(errUnknownName),
+		"+xinfo|groups|a":                  string(errArgumentOfSubcommand),
+		">a <b":                            string(errNoSuchPassword),
+		"#abc":                             string(errHash),
+		"~* ~a":                            string(errAfterAllKeys),
+		"&* &a":                            string(errAfterAllChannels),
+		"%~a":                              string(errSyntax),
+		"(on)":                             string(errSyntax),
+		"(+get":                            string(errUnmatched),
+		strings.Repeat("() ", 65):          string(errTooLarge),
+	} {
+		u, err := parser.New("u", words(rules)...)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = u.String()
+		}
+		if !strings.HasSuffix(got, want) {
+			t.Errorf("%s: got %s, want %s", rules, got, want)
+		}
+	}
+}
+
+func TestCheck(t *testing.T) {
+	for rules, requests := range map[string]map[string]string{
+		"~* +@all -@dangerous +keys": {"FLUSHALL": "flushall", "KEYS *": "", "SORT a": "sort", "GET a": ""},
+		"~* +@read":                  {"XINFO STREAM a": "", "XGROUP DESTROY a g": "xgroup|destroy", "EVAL_RO x 0": "eval_ro"},
+		"~* +@all -object|freq":      {"OBJECT Freq a": "object|freq", "OBJECT ENCODING a": "", "OBJECT NOSUCH": "object"},
+		"+select|1":                  {"SELECT 1": "", "SELECT 10": "select"},
+		"+select|1 -@connection":     {"SELECT 1": "select"},
+		"+@all &a*":                  {"PUBLISH ab m": "", "SPUBLISH ab m": "", "PUBLISH b a": "b"},
+		"+@all %R~r* %W~w*": {
+			"GET r": "", "GET w": "w", "SET w v NX": "", "SET w v GET": "w", "SET w v IFEQ x": "w", "INCR w": "w", "EXISTS r w": "",
+			"EXISTS r x": "x", "COPY r w": "", "COPY r r2": "r2", "BITFIELD r GET u4 0": "", "BITFIELD r SET u4 0 1": "r",
+			"ZUNIONSTORE w 2 r w2": "w2", "XREAD STREAMS r w 0 0": "w", "SORT r STORE w STORE x": "x", "SORT r GET x*": "x*",
+			"SORT r BY nosort GET #": "", "EVAL x 1 r": "r", "EVAL_RO x 1 r": "", "MSET w x w2 x": "",
+		},
+		"(+mget ~a) (+mget ~b ~c)": {"MGET a": "", "MGET b c": "", "MGET b c a": "a", "GET a": "get"},
+	} {
+		u, err := parser.New("u", words(rules)...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for request, want := range requests {
+			args := bytes.Fields([]byte(request))
+			if got := cmp.Or(u.Check(table.LookupValid(args), args), new(Denial)); got.Object != want {
+				t.Errorf("%s: %s: got %+v, want %q", rules, request, got, want)
+			}
+		}
+	}
+}
+
+func TestPasswords(t *testing.T) {
+	for rules, want := range map[string]bool{"on >a >b": true, ">a": false, "on": false, "on nopass": true, "on nopass >b": false, "on >a >b <a": false} {
+		if u, _ := parser.New("u", words(rules)...); u.Admits(sha256.Sum256([]byte("a"))) != want {
+			t.Errorf("%s: want %v", rules, want)
+		}
+	}
+}
+
+func TestFileRefusesWhatItCannotExpress(t *testing.T) {
+	u, _ := parser.New("u", "(~a) +get)")
+	if text, err := (Users{"u": u}).File(); err == nil {
+		t.Errorf("%s", text)
+	}
+}
+
+func TestAllowedRequestAllocatesNothing(t *testing.T) {
+	u, _ := parser.New("u", "+@all", "~app:*")
+	args := bytes.Fields([]byte("SET app:1 v EX 10"))
+	cmd := table.LookupValid(args)
+	if n := testing.AllocsPerRun(10, func() { u.Check(cmd, args) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
+// FuzzRules demands that another host makes the same user of what this one sends, and that rules change no earlier user.
+func FuzzRules(f *testing.F) {
+	f.Add("on,>a,~a*,%R~b,&c,+@all,-@hash,+select|0,(+get,~x)", "MSET a 1 b 2")
+	f.Add("(~a) +get),clearselectors,(+sort %R~*),+debug|x,-xinfo|help,<a", "SORT a BY * STORE b")
+	base, _ := parser.New("u", "+get", "%R~b", "&c", ">a", "(+set ~s)")
+	before := base.String()
+	f.Fuzz(func(t *testing.T, rules, request string) {
+		u, err := parser.Apply(base, strings.Split(rules, ",")...)
+		if base.String() != before {
+			t.Fatalf("the earlier user has become %s", base)
+		}
+		if err != nil {
+			return
+		}
+		again, err := Parser{parser.Catalog, true}.New("u", Decode(Encode(u.Rules()))...)
+		if err != nil || again.String() != u.String() {
+			t.Fatalf("%q becomes %q, %v", u, again, err)
+		}
+		args := bytes.Fields([]byte(request))
+		if cmd := table.LookupValid(args); cmd != nil && !reflect.DeepEqual(u.Check(cmd, args), again.Check(cmd, args)) {
+			t.Errorf("%q decides otherwise when it is read again", u)
+		}
+	})
+}
+
+func FuzzFile(f *testing.F) {
+	f.Add("# users\nuser a on >b (+get ~c)\r\n\nuser default off")
+	f.Add("user a\nuser a")
+	f.Fuzz(func(t *testing.T, text string) {
+		users, _ := parser.ReadFile(strings.NewReader(text))
+		saved, err := users.File()
+		if err != nil {
+			return
+		}
+		again, err := parser.ReadFile(bytes.NewReader(saved))
+		if err != nil || fmt.Sprint(again) != fmt.Sprint(users) {
+			t.Errorf("%q becomes %q, %v", users, again, err)
+		}
+	})
+}

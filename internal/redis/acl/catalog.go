@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package acl
+
+import (
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// Categories are those of ACL CAT.
+var Categories = strings.Fields(`keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin
+	fast slow blocking dangerous connection transaction scripting`)
+
+// absent are names of Redis and Valkey that stand for nothing here, beside those of command.Refusals.
+var absent = strings.Fields(`@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk client|capa client|import-source
+	config|rewrite module|load module|loadex module|unload script|debug script|show`)
+
+// A Catalog has what rules can name. It is immutable.
+type Catalog struct {
+	actions []*action
+	byName  map[string]*action // as in rules, and commands also by Command.Name
+}
+
+// An action is a command or a subcommand.
+type action struct {
+	command.Permission
+	index       int // in Catalog.actions
+	parent      *action
+	subcommands []*action
+	first, rest access // what it needs of its first key, and of the others
+}
+
+// An access is a set of rights to a key. A command that needs none, such as EXISTS, still needs a pattern that matches.
+type access uint8
+
+const (
+	read access = 1 << iota
+	write
+)
+
+func accessOf(keyFlags string) (needed access) {
+	for flag := range strings.FieldsSeq(keyFlags) {
+		switch flag {
+		case "access":
+			needed |= read
+		case "insert", "update", "delete":
+			needed |= write
+		}
+	}
+	return needed
+}
+
+// NewCatalog returns that of a table. It serves every table with the same commands.
+func NewCatalog(t *command.Table) *Catalog {
+	c := &Catalog{byName: map[string]*action{}}
+	for _, cmd := range t.All() {
+		own, subcommands := cmd.Permissions()
+		a := c.add(own, nil)
+		c.byName[cmd.Name] = a
+		for _, sub := range subcommands {
+			a.subcommands = append(a.subcommands, c.add(sub, a))
+		}
+	}
+	return c
+}
+
+func (c *Catalog) add(p command.Permission, parent *action) *action {
+	a := &action{Permission: p, index: len(c.actions), parent: parent, first: accessOf(p.FirstKey), rest: accessOf(p.OtherKeys)}
+	c.actions, c.byName[p.Name] = append(c.actions, a), a
+	return a
+}
+
+// InCategory returns the names of the commands and subcommands of a category.
+func (c *Catalog) InCategory(category string) (names []string) {
+	for _, a := range c.actions {
+		if slices.Contains(a.Categories, category) {
+			names = append(names, a.Name)
+		}
+	}
+	return names
+}
+
+// actionOf returns that of a request. For an unknown subcommand it is that of the command.
+func (c *Catalog) actionOf(cmd *command.Command, args [][]byte) (_ *action, known bool) {
+	a := c.byName[cmd.Name]
+	if len(a.subcommands) == 0 || len(args) < 2 {
+		return a, true
+	}
+	for _, sub := range a.subcommands {
+		if wire.IsWord(args[1], sub.Name[len(a.Name)+1:]) {
+			return sub, true
+		}
+	}
+	return a, false
+}
+
+// checkRule is given a rule of commands in lower case, with its sign.
+func (c *Catalog) checkRule(rule string) error {
+	target := rule[1:]
+	name, argument, hasArgument := strings.Cut(target, "|")
+	category, isCategory := strings.CutPrefix(target, "@")
+	switch {
+	case c.byName[target] != nil, slices.Contains(absent, target), isCategory && slices.Contains(Categories, category):
+		return nil
+	case hasBlank(target):
+		return errUnknownName
+	case command.IsRefused(name):
+		return nil
+	case !hasArgument, rule[0] == '-':
+		return errUnknownName
+	}
+	switch a := c.byName[target[:strings.LastIndex(target, "|")]]; {
+	case a == nil, len(a.subcommands) > 0:
+		return errUnknownName
+	case a.parent != nil:
+		return errArgumentOfSubcommand
+	case argument == "":
+		return errSyntax
+	}
+	return nil
+}
+
+// isNamedBy reports whether a rule without its sign concerns the action as a whole.
+func (a *action) isNamedBy(target string) bool {
+	if category, isCategory := strings.CutPrefix(target, "@"); isCategory {
+		return category == "all" || slices.Contains(a.Categories, category)
+	}
+	return target == a.Name || (a.parent != nil && target == a.parent.Name)
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package acl
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// A Reason says what was refused. These are wire numbers.
+type Reason uint8
+
+// The reasons. Of several selectors, the one that fails for the last of them is reported.
+const (
+	allowed Reason = iota
+	Command
+	Key
+	Channel
+	Login
+	patternOfBy // of SORT, which may stand for any key
+	patternOfGet
+)
+
+// A Denial is a request or a login that was refused.
+type Denial struct {
+	User   string
+	Reason Reason
+	Object string // the name of the command, the key or the channel
+}
+
+// maxObject bounds what a Denial keeps of a client's word.
+const maxObject = 1024
+
+func excerpt(text string) string { return strings.Clone(text[:min(len(text), maxObject)]) }
+
+// Kind returns the reason as ACL LOG names it.
+func (d *Denial) Kind() string {
+	switch d.Reason {
+	case Command:
+		return "command"
+	case Channel:
+		return "channel"
+	case Login:
+		return "auth"
+	}
+	return "key"
+}
+
+// Explain returns the reply of ACL DRYRUN.
+func (d *Denial) Explain() string {
+	verb := "access"
+	if d.Reason == Command {
+		verb = "run"
+	}
+	return fmt.Sprintf("User %s has no permissions to %s the '%s' %s", d.User, verb, d.Object, d.Kind())
+}
+
+// Reply returns the error for the client.
+func (d *Denial) Reply() wire.Error {
+	switch d.Reason {
+	case Command:
+		return wire.Error("NOPERM " + d.Explain())
+	case patternOfBy:
+		return "ERR BY option of SORT denied due to insufficient ACL permissions."
+	case patternOfGet:
+		return "ERR GET option of SORT denied due to insufficient ACL permissions."
+	}
+	return wire.Error("NOPERM No permissions to access a " + d.Kind())
+}
+
+// ScriptReply returns the error for a script.
+func (d *Denial) ScriptReply() wire.Error {
+	_, text, _ := strings.Cut(string(d.Reply()), " ")
+	return wire.Error("ERR ACL failure in script: " + text)
+}
+
+// A verdict is that of one selector.
+type verdict struct {
+	reason Reason
+	passed int // keys or channels before the object
+	object string
+}
+
+// Check returns nil if the user may make a request, which has a valid number of words.
+func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
+	if !u.Restricted || cmd.Has(command.NoAuth) {
+		return nil
+	}
+	a, known := u.catalog.actionOf(cmd, args)
+	var closest verdict
+	for i := range u.Selectors {
+		v := verdict{reason: Command, object: a.Name}
+		if s := &u.Selectors[i]; s.allows(a, known, args) {
+			v = s.checkArguments(a, cmd, args)
+		}
+		if v.reason == allowed {
+			return nil
+		}
+		if cmp.Or(cmp.Compare(v.reason, closest.reason), cmp.Compare(v.passed, closest.passed)) > 0 {
+			closest = v
+		}
+	}
+	return &Denial{User: u.Name, Reason: closest.reason, Object: excerpt(closest.object)}
+}
+
+func (s *Selector) allows(a *action, known bool, args [][]byte) bool {
+	switch {
+	case !known: // so a subcommand that the table fails to list is not open to all
+		return !slices.ContainsFunc(a.subcommands, func(sub *action) bool { return !s.allowed[sub.index] })
+	case s.allowed[a.index]:
+		return true
+	}
+	return len(args) > 1 && slices.ContainsFunc(s.firstArguments[a.index], func(word string) bool {
+		return len(word) == len(args[1]) && word == lower(borrow.String(args[1]))
+	})
+}
+
+func (s *Selector) checkArguments(a *action, cmd *command.Command, args [][]byte) verdict {
+	switch a.Name {
+	case "publish", "spublish":
+		return s.checkChannels(args[1:2], false)
+	case "subscribe", "ssubscribe":
+		return s.checkChannels(args[1:], false)
+	case "psubscribe":
+		return s.checkChannels(args[1:], true)
+	case "sunsubscribe":
+		return verdict{}
+	}
+	if s.hasAllKeys() || (cmd.Has(command.Script) && lacksKeys(args)) {
+		return verdict{}
+	}
+	needed, passed := a.accessToFirstKey(args), 0
+	for key := range cmd.Keys.In(args) {
+		if !s.allowsKey(borrow.String(key), needed) {
+			return verdict{Key, passed, borrow.String(key)}
+		}
+		needed, passed = a.rest, passed+1
+	}
+	if cmd.Has(command.Indirect) && !slices.Contains(s.keys, keyPattern{"*", read}) {
+		return checkSortPatterns(args[2:])
+	}
+	return verdict{}
+}
+
+// lacksKeys reports whether EVAL announces more keys than it has, for which it has an error of its own.
+func lacksKeys(args [][]byte) bool {
+	n, _ := wire.ParseInt(args[2])
+	return n > int64(len(args)-3)
+}
+
+// accessToFirstKey covers the commands whose options decide.
+func (a *action) accessToFirstKey(args [][]byte) access {
+	switch {
+	case a.Name == "set" && !hasWord(args[3:], "get", "ifeq", "ifne"):
+		return write
+	case a.Name == "bitfield" && !hasWord(args[2:], "set", "incrby"):
+		return read
+	}
+	return a.first
+}
+
+func hasWord(args [][]byte, wanted ...string) bool {
+	return slices.ContainsFunc(args, func(arg []byte) bool {
+		return slices.ContainsFunc(wanted, func(word string) bool { return wire.IsWord(arg, word) })
+	})
+}
+
+func checkSortPatterns(options [][]byte) verdict {
+	for i := 0; i+1 < len(options); i++ {
+		value := borrow.String(options[i+1])
+		switch readsKeys := strings.Contains(value, "*"); {
+		case readsKeys && wire.IsWord(options[i], "by"):
+			return verdict{reason: patternOfBy, object: value}
+		case readsKeys && wire.IsWord(options[i], "get"):
+			return verdict{reason: patternOfGet, object: value}
+		}
+	}
+	return verdict{}
+}
+
+func matches(glob, text string) bool { return glob == "*" || command.MatchGlob(glob, text) }
+
+func (s *Selector) allowsKey(key string, needed access) bool {
+	return slices.ContainsFunc(s.keys, func(p keyPattern) bool { return p.grants&needed == needed && matches(p.glob, key) })
+}
+
+func (s *Selector) checkChannels(names [][]byte, arePatterns bool) verdict {
+	for i, name := range names {
+		if !s.allowsChannel(borrow.String(name), arePatterns) {
+			return verdict{Channel, i, borrow.String(name)}
+		}
+	}
+	return verdict{}
+}
+
+// allowsChannel allows a pattern only if a rule has the same text.
+func (s *Selector) allowsChannel(name string, isPattern bool) bool {
+	if isPattern {
+		return s.hasAllChannels() || slices.Contains(s.channels, name)
+	}
+	return slices.ContainsFunc(s.channels, func(glob string) bool { return matches(glob, name) })
+}
+
+// MayReceive reports whether a subscription may go on.
+func (u *User) MayReceive(name string, isPattern bool) bool {
+	return slices.ContainsFunc(u.Selectors, func(s Selector) bool { return s.allowsChannel(name, isPattern) })
+}

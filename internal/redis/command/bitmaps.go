@@ -1,0 +1,264 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"encoding/binary"
+	"math/bits"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// A bitmap is a string; bit 0 is the highest of its first byte.
+var bitmapCommands = []Command{
+	{Name: "GETBIT", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runGetBit,
+		Usage: "key offset", Summary: "one bit of a string"},
+	{Name: "SETBIT", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runSetBit,
+		Usage: "key offset bit", Summary: "writes one bit"},
+	{Name: "BITCOUNT", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: runBitCount,
+		Usage: "key [start [end [BYTE|BIT]]]", Summary: "counts the bits that are set"},
+	{Name: "BITPOS", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runBitPos,
+		Usage: "key bit [start [end [BYTE|BIT]]]", Summary: "the first position of a bit"},
+	{Name: "BITOP", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: Keys{First: 2, Last: -1, Step: 1}, Run: runBitOp,
+		Usage: "AND|OR|XOR|NOT destination key [key …]", Summary: "stores a bitwise combination"},
+}
+
+// editBitmap calls write with a key's string, padded to so many bits; see keyspace.Patch.
+func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.Span, write func(b []byte) (changed bool)) error {
+	_, err := ks.Patch(key, "setbit", keyspace.Patch{
+		Length: func(present int) (int, error) { return max(present, int((bits+7)/8)), nil },
+		Write:  write,
+		Spans:  spans,
+	})
+	return err
+}
+
+// bytesOf returns the bytes that have so many bits at an offset.
+func bytesOf(offset, width int64) keyspace.Span {
+	return keyspace.Span{Offset: int(offset / 8), Length: int((offset%8 + width + 7) / 8)}
+}
+
+// parseBitOffset reads the position of the first of width bits, given in units of so many bits.
+func parseBitOffset(arg []byte, unit, width int64) (int64, error) {
+	n, ok := wire.ParseInt(arg)
+	const outOfRange = "ERR bit offset is not an integer or out of range"
+	if !ok || n < 0 || n >= 1<<32/unit {
+		return 0, wire.Error(outOfRange)
+	}
+	if n > (8*wire.MaxBulk-width)/unit { // Redis has longer strings
+		return 0, wire.LimitError(outOfRange)
+	}
+	return n * unit, nil
+}
+
+// readBits returns width bits as a number. Those beyond the end are 0.
+func readBits(s string, offset, width int64) (n uint64) {
+	for i := offset; i < offset+width; i++ {
+		n <<= 1
+		if i/8 < int64(len(s)) {
+			n |= uint64(s[i/8] >> (7 - i%8) & 1)
+		}
+	}
+	return n
+}
+
+func writeBits(b []byte, offset, width int64, n uint64) {
+	for i := offset + width - 1; i >= offset; i-- {
+		b[i/8] &^= 0x80 >> (i % 8)
+		b[i/8] |= byte(n&1) << (7 - i%8)
+		n >>= 1
+	}
+}
+
+func runGetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	offset, err := parseBitOffset(args[2], 1, 1)
+	if err != nil {
+		return err
+	}
+	return viewText(ks, args[1], func(bitmap string) { w.Int(int64(readBits(bitmap, offset, 1))) })
+}
+
+func runSetBit(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	offset, err := parseBitOffset(args[2], 1, 1)
+	if err != nil {
+		return err
+	}
+	bit, ok := wire.ParseInt(args[3])
+	if !ok || bit < 0 || bit > 1 {
+		return wire.Error("ERR bit is not an integer or out of range")
+	}
+	var old uint64
+	err = editBitmap(ks, args[1], offset+1, []keyspace.Span{bytesOf(offset, 1)}, func(b []byte) bool {
+		old = readBits(text(b), offset, 1)
+		writeBits(b, offset, 1, uint64(bit))
+		return old != uint64(bit)
+	})
+	w.Int(int64(old))
+	return err
+}
+
+// A bitRange is the arguments [start [end [BYTE|BIT]]].
+type bitRange struct {
+	start, end int64
+	unit       int // in bits
+}
+
+// parseBitRange reports errors in Redis's order: start, unit, end.
+func parseBitRange(args [][]byte) (r bitRange, err error) {
+	r = bitRange{start: 0, end: -1, unit: 8}
+	if len(args) > 3 {
+		return r, ErrSyntax
+	}
+	if len(args) == 0 {
+		return r, nil
+	}
+	r.start, err = ParseInt(args[0])
+	if err != nil || len(args) == 1 {
+		return r, err
+	}
+	switch {
+	case len(args) == 2, isWord(args[2], "byte"):
+	case isWord(args[2], "bit"):
+		r.unit = 1
+	default:
+		return r, ErrSyntax
+	}
+	r.end, err = ParseInt(args[1])
+	return r, err
+}
+
+// in returns the bits [from, to) of a string. An end before its beginning counts as 0.
+func (r bitRange) in(s string) (from, to int) {
+	n := len(s) * 8 / r.unit
+	from, to = span(r.start, max(r.end, int64(-n)), n)
+	return from * r.unit, to * r.unit
+}
+
+// maskOf selects the bits of byte i that are in [from, to).
+func maskOf(i, from, to int) byte { return 0xff >> max(from-8*i, 0) & (0xff << max(8*i+8-to, 0)) }
+
+func runBitCount(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	r, err := parseBitRange(args[2:])
+	if err != nil {
+		return err
+	}
+	return viewText(ks, args[1], func(bitmap string) {
+		if r.start < 0 && r.end < r.start {
+			w.Int(0)
+			return
+		}
+		from, to := r.in(bitmap)
+		w.Int(int64(countBits(bitmap, from, to)))
+	})
+}
+
+// wordAt returns the eight bytes from an index on.
+func wordAt(s string, i int) uint64 { return binary.LittleEndian.Uint64([]byte(s[i : i+8])) }
+
+// countBits counts the ones among the bits [from, to).
+func countBits(bitmap string, from, to int) (n int) {
+	for i := from / 8; 8*i < to; i++ {
+		n += bits.OnesCount8(bitmap[i] & maskOf(i, from, to))
+		for ; 8*(i+9) <= to; i += 8 {
+			n += bits.OnesCount64(wordAt(bitmap, i+1))
+		}
+	}
+	return n
+}
+
+// findBit returns the first position of a bit among [from, to), or -1.
+func findBit(bitmap string, bit int64, from, to int) int {
+	other := uint64(bit - 1) // in each position
+	for i := from / 8; 8*i < to; i++ {
+		if hits := (bitmap[i] ^ byte(other)) & maskOf(i, from, to); hits != 0 {
+			return 8*i + bits.LeadingZeros8(hits)
+		}
+		for 8*(i+9) <= to && wordAt(bitmap, i+1) == other {
+			i += 8
+		}
+	}
+	return -1
+}
+
+func runBitPos(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	bit, err := ParseInt(args[2])
+	if err != nil {
+		return err
+	}
+	if bit != 0 && bit != 1 {
+		return wire.Error("ERR The bit argument must be 1 or 0.")
+	}
+	r, err := parseBitRange(args[3:])
+	if err != nil {
+		return err
+	}
+	position := -1
+	found, err := ks.ReadText(args[1], func(bitmap string) {
+		from, to := r.in(bitmap)
+		position = findBit(bitmap, bit, from, to)
+		endless := from < to && len(args) < 5 // without an end, zeros follow the string
+		if position < 0 && bit == 0 && endless {
+			position = to
+		}
+	})
+	if !found && bit == 0 {
+		position = 0
+	}
+	w.Int(int64(position))
+	return err
+}
+
+func parseBitOperation(arg []byte) (op func(a, b byte) byte, unary bool, err error) {
+	switch {
+	case isWord(arg, "and"):
+		return func(a, b byte) byte { return a & b }, false, nil
+	case isWord(arg, "or"):
+		return func(a, b byte) byte { return a | b }, false, nil
+	case isWord(arg, "xor"):
+		return func(a, b byte) byte { return a ^ b }, false, nil
+	case isWord(arg, "not"):
+		return func(a, _ byte) byte { return ^a }, true, nil
+	}
+	return nil, false, ErrSyntax
+}
+
+func runBitOp(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	op, unary, err := parseBitOperation(args[1])
+	if err != nil {
+		return err
+	}
+	if unary && len(args) != 4 {
+		return wire.Error("ERR BITOP NOT must be called with a single source key.")
+	}
+	first, err := textOf(ks, args[3])
+	if err != nil {
+		return err
+	}
+	result := []byte(first)
+	if unary {
+		result = combineBits(result, "", op)
+	}
+	for _, key := range args[4:] {
+		operand, err := textOf(ks, key)
+		if err != nil {
+			return err
+		}
+		result = combineBits(result, operand, op)
+	}
+	w.Int(int64(len(result)))
+	return ks.StoreText(args[2], text(result)) // result is not changed again
+}
+
+// combineBits applies op to each pair of bytes. The shorter operand is padded with zeros.
+func combineBits(result []byte, operand string, op func(a, b byte) byte) []byte {
+	result = append(result, make([]byte, max(len(operand)-len(result), 0))...)
+	for i := range result {
+		var b byte
+		if i < len(operand) {
+			b = operand[i]
+		}
+		result[i] = op(result[i], b)
+	}
+	return result
+}

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"math"
+	"math/big"
+	"strconv"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+var counterCommands = []Command{
+	{Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncr,
+		Usage: "key", Summary: "adds one; see Counters"},
+	{Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecr,
+		Usage: "key", Summary: "subtracts one"},
+	{Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrBy,
+		Usage: "key n", Summary: "adds"},
+	{Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecrBy,
+		Usage: "key n", Summary: "subtracts"},
+	{Name: "INCRBYFLOAT", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrByFloat,
+		Usage: "key x", Summary: "adds a number with a point"},
+}
+
+func runIncr(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return increment(ks, w, args[1], 1)
+}
+
+func runDecr(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return increment(ks, w, args[1], -1)
+}
+
+func runIncrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := ParseInt(args[2])
+	if err != nil {
+		return err
+	}
+	return increment(ks, w, args[1], n)
+}
+
+func runDecrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := ParseInt(args[2])
+	if err != nil {
+		return err
+	}
+	if n == math.MinInt64 {
+		return wire.Error("ERR decrement would overflow")
+	}
+	return increment(ks, w, args[1], -n)
+}
+
+func increment(ks *keyspace.Session, w *wire.Writer, key []byte, n int64) error {
+	sum, err := ks.UpdateInt(key, func(old string, found bool) (int64, error) { return addInt(old, found, n, ErrInteger) })
+	w.Int(sum)
+	return err
+}
+
+// addInt adds to a number in a string; one that was not found counts as 0.
+func addInt(old string, found bool, n int64, notNumber error) (int64, error) {
+	if !found {
+		return n, nil
+	}
+	base, ok := wire.ParseInt([]byte(old))
+	if !ok {
+		return 0, notNumber
+	}
+	if overflows(base, n) {
+		return 0, wire.Error("ERR increment or decrement would overflow")
+	}
+	return base + n, nil
+}
+
+func overflows(a, b int64) bool { return (a+b < a) != (b < 0) }
+
+func runIncrByFloat(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	var sum string
+	err := ks.Update(args[1], func(old keyspace.Value) (change keyspace.Change, err error) {
+		previous, err := old.Text() // Redis checks the type, then the old value, then the argument
+		if err != nil {
+			return change, err
+		}
+		base, err := parseOldFloat(previous, old.Found(), errFloat)
+		if err != nil {
+			return change, err
+		}
+		n, err := parseIncrement(args[2], wire.Error("ERR increment would produce NaN or Infinity"))
+		if err != nil {
+			return change, err
+		}
+		change, err = old.Rewrite(formatFloat(base.Add(base, n)), "incrbyfloat")
+		sum = change.Text()
+		return change, err
+	})
+	w.Bulk(sum)
+	return err
+}
+
+const (
+	// floatPrecision is that of C's long double on x86, which Redis counts with.
+	floatPrecision = 64
+	// maxFloatLength is how many characters Redis reads of a number with a decimal point: clients
+	// write 1e308 with all its digits.
+	maxFloatLength = 5<<10 - 1
+	// maxExponent is below the 4932 of a long double. Each digit costs memory.
+	maxExponent = 4000
+)
+
+func parseFloat(s string) (*big.Float, bool) {
+	if len(s) <= maxFloatLength && strings.ContainsAny(s, "xX") {
+		f, ok := parseScore(s)
+		return big.NewFloat(f).SetPrec(floatPrecision), ok
+	}
+	if s == "" || len(s) > maxFloatLength || strings.ContainsAny(s, "_ pPiInN") {
+		return nil, false
+	}
+	if e := strings.IndexAny(s, "eE"); e >= 0 {
+		if n, err := strconv.Atoi(s[e+1:]); err != nil || n > maxExponent || n < -maxExponent {
+			return nil, false
+		}
+	}
+	f, _, err := big.ParseFloat(s, 10, floatPrecision, big.ToNearestEven)
+	return f, err == nil
+}
+
+// parseOldFloat reads the number that is added to; one that was not found counts as 0.
+func parseOldFloat(old string, found bool, notNumber error) (*big.Float, error) {
+	if !found {
+		return new(big.Float).SetPrec(floatPrecision), nil
+	}
+	f, ok := parseFloat(old)
+	if !ok {
+		return nil, notNumber
+	}
+	return f, nil
+}
+
+// parseIncrement reads the number that is added. Infinity has an error of its own.
+func parseIncrement(arg []byte, infinite error) (*big.Float, error) {
+	if n, ok := parseFloat(text(arg)); ok {
+		return n, nil
+	}
+	if f, err := strconv.ParseFloat(text(prefix(arg, 16)), 64); err == nil && math.IsInf(f, 0) {
+		return nil, infinite
+	}
+	return nil, errFloat
+}
+
+// formatFloat writes a sum as Redis does: up to 17 digits after the point, no trailing zeros.
+func formatFloat(f *big.Float) string {
+	s := strings.TrimSuffix(strings.TrimRight(f.Text('f', 17), "0"), ".")
+	if s == "-0" || s == "" {
+		return "0"
+	}
+	return s
+}

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+var databaseCommands = []Command{
+	{Name: "KEYS", Arity: 2, Flags: ReadOnly | Slow, Run: runKeys,
+		Usage: "pattern", Summary: "the keys that this node holds, in memory or on disk"},
+	{Name: "SCAN", Arity: -2, Flags: ReadOnly, Run: runScan, SlowIf: scansManyKeys,
+		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "the same in pieces"},
+	{Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Run: runRandomKey,
+		Summary: "any key"},
+	{Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Slow, Run: runDBSize,
+		Summary: "how many keys this node holds in memory"},
+	{Name: "FLUSHDB", Arity: -1, Flags: Write | Atomic | Slow | Flushes, Run: flush((*keyspace.Session).ClearDatabase),
+		Usage: "[ASYNC|SYNC]", Summary: "clears the region that the database is mapped to, everywhere; keys with a mapped prefix stay"},
+	{Name: "FLUSHALL", Arity: -1, Flags: Write | Atomic | Slow | OtherDatabases | Flushes, Run: flush((*keyspace.Session).ClearAll),
+		Usage: "[ASYNC|SYNC]", Summary: "clears all mapped regions, everywhere"},
+}
+
+// maxKeys limits how many keys KEYS returns, as the reply is built in memory.
+const maxKeys = 10_000_000
+
+func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	var found []string
+	ks.Keys(func(key string) {
+		if len(found) < maxKeys && matchName(text(args[1]), key) {
+			found = append(found, key)
+		}
+	})
+	w.Bulks(found)
+	return nil
+}
+
+func runScan(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	cursor, err := parseCursor(args[1])
+	if err != nil {
+		return err
+	}
+	o, err := parseScanOptions(args[2:], true)
+	if err != nil {
+		return err
+	}
+	keys, next := ks.Scan(cursor, o.count, o.kind, o.matches)
+	writeScanned(w, next, keys)
+	return nil
+}
+
+func scansManyKeys(args [][]byte) bool {
+	o, err := parseScanOptions(args[2:], true)
+	return err == nil && o.count > keyspace.ManyKeys
+}
+
+func parseCursor(arg []byte) (uint64, error) {
+	cursor, ok := parseUnsigned(text(arg))
+	if !ok {
+		return 0, errCursor
+	}
+	return cursor, nil
+}
+
+func writeScanned(w *wire.Writer, cursor uint64, words []string) {
+	w.Array(2)
+	w.Bulk(strconv.FormatUint(cursor, 10))
+	w.Bulks(words)
+}
+
+// scanOptions are those of SCAN, HSCAN, SSCAN and ZSCAN.
+type scanOptions struct {
+	pattern string
+	kind    string // "": any
+	noKind  bool   // TYPE "", which no key has
+	count   int
+}
+
+const (
+	defaultScanCount = 10
+	maxScanCount     = 1 << 20
+)
+
+func parseScanOptions(args [][]byte, withType bool) (o scanOptions, err error) {
+	o.pattern, o.count = "*", defaultScanCount
+	for ; len(args) >= 2; args = args[2:] {
+		switch word, value := args[0], args[1]; {
+		case isWord(word, "count"):
+			n, err := ParseInt(value)
+			if err != nil {
+				return o, err
+			}
+			if n < 1 {
+				return o, ErrSyntax
+			}
+			o.count = int(min(n, maxScanCount))
+		case isWord(word, "match"):
+			o.pattern = text(value)
+		case isWord(word, "type") && withType:
+			o.kind, o.noKind = strings.ToLower(text(value)), len(value) == 0
+		default:
+			return o, ErrSyntax
+		}
+	}
+	if len(args) > 0 {
+		return o, ErrSyntax
+	}
+	return o, nil
+}
+
+func (o *scanOptions) matches(name string) bool { return !o.noKind && matchName(o.pattern, name) }
+
+// matchName is MatchGlob for KEYS and the scans, in which a lone * matches the empty name too.
+func matchName(pattern, name string) bool { return pattern == "*" || MatchGlob(pattern, name) }
+
+func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
+	w.BulkOrNull(ks.RandomKey())
+	return nil
+}
+
+func runDBSize(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
+	if slices.ContainsFunc(ks.Database().Regions, (*keyspace.Region).Backed) {
+		return wire.Error("ERR the remote tier has the keys of this database, and keeps no count of them; count them with SCAN")
+	}
+	w.Int(int64(ks.Len()))
+	return nil
+}
+
+// flush returns FLUSHDB or FLUSHALL.
+func flush(clear func(*keyspace.Session) error) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		if len(args) > 2 || (len(args) == 2 && !isFlushMode(args[1])) {
+			return ErrSyntax
+		}
+		w.OK()
+		return clear(ks)
+	}
+}
+
+func isFlushMode(arg []byte) bool { return isWord(arg, "async") || isWord(arg, "sync") }

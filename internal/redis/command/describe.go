@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/wire"
+)
+
+// Describe is COMMAND with its subcommands.
+func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
+	t := r.Table
+	if len(args) == 1 {
+		writeInfos(w, t.All())
+		return nil
+	}
+	switch sub, rest := args[1], args[2:]; {
+	case isWord(sub, "count") && len(rest) == 0:
+		w.Int(int64(len(t.byName)))
+	case isWord(sub, "list"):
+		return listNames(w, t, rest)
+	case isWord(sub, "info"):
+		writeInfos(w, t.named(rest))
+	case isWord(sub, "docs"):
+		writeDocs(w, slices.DeleteFunc(t.named(rest), func(cmd *Command) bool { return cmd == nil }))
+	case isWord(sub, "getkeys") && len(rest) > 1:
+		return writeKeys(w, t, rest, false)
+	case isWord(sub, "getkeysandflags") && len(rest) > 1:
+		return writeKeys(w, t, rest, true)
+	default:
+		return ErrSubcommand
+	}
+	return nil
+}
+
+// named returns the commands with some names, nil for an unknown one; or all if there are no names.
+func (t *Table) named(names [][]byte) []*Command {
+	if len(names) == 0 {
+		return t.All()
+	}
+	commands := make([]*Command, len(names))
+	for i, name := range names {
+		commands[i] = t.described(name)
+	}
+	return commands
+}
+
+// listNames is COMMAND LIST, which includes subcommands.
+func listNames(w *wire.Writer, t *Table, options [][]byte) error {
+	selected, err := parseFilter(options)
+	if err != nil {
+		return err
+	}
+	var found []string
+	for _, cmd := range t.byName {
+		for _, row := range append(cmd.subcommands(), cmd) {
+			if selected(row.lowerName, row) {
+				found = append(found, row.lowerName)
+			}
+		}
+	}
+	slices.Sort(found)
+	w.Bulks(found)
+	return nil
+}
+
+// parseFilter reads [FILTERBY PATTERN|ACLCAT|MODULE value].
+func parseFilter(options [][]byte) (func(name string, cmd *Command) bool, error) {
+	if len(options) == 0 {
+		return func(string, *Command) bool { return true }, nil
+	}
+	if len(options) != 3 || !isWord(options[0], "filterby") {
+		return nil, ErrSyntax
+	}
+	switch by, value := options[1], strings.ToLower(text(options[2])); {
+	case isWord(by, "pattern"):
+		return func(name string, _ *Command) bool { return MatchGlob(value, name) }, nil
+	case isWord(by, "aclcat"):
+		return func(_ string, cmd *Command) bool { return slices.Contains(cmd.categories(), value) }, nil
+	case isWord(by, "module"): // there are none
+		return func(string, *Command) bool { return false }, nil
+	}
+	return nil, ErrSyntax
+}

@@ -1,0 +1,142 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/wire"
+)
+
+// COMMAND DOCS, from which redis-cli and consoles make their help and hints.
+
+// docGroups are Redis's names of those groups that are not named like their ACL category.
+var docGroups = map[string]string{"keyspace": "generic", "sortedset": "sorted-set", "transaction": "transactions", "": "server"}
+
+func writeDocs(w *wire.Writer, commands []*Command) {
+	w.Map(len(commands))
+	for _, cmd := range commands {
+		w.Bulk(cmd.lowerName)
+		writeDoc(w, cmd)
+	}
+}
+
+func writeDoc(w *wire.Writer, cmd *Command) {
+	container := cmd.Has(Container)
+	if container || cmd.Usage != "" {
+		w.Map(3)
+	} else {
+		w.Map(2)
+	}
+	w.Bulk("summary")
+	w.Bulk(cmd.Summary)
+	w.Bulk("group")
+	w.Bulk(cmp.Or(docGroups[cmd.Category], cmd.Category))
+	switch {
+	case container:
+		w.Bulk("subcommands")
+		writeDocs(w, cmd.subcommands())
+	case cmd.Usage != "":
+		w.Bulk("arguments")
+		writeArguments(w, parseUsage(cmd.Usage))
+	}
+}
+
+// An argument is a part of a command's usage.
+type argument struct {
+	name, kind         string
+	token              string     // the word itself, if kind is pure-token
+	parts              []argument // if kind is block or oneof
+	optional, multiple bool
+}
+
+// parseUsage reads a Command.Usage. Brackets enclose what is optional, and a bar in them divides all
+// that they enclose; outside of them it divides one word. "…" repeats what precedes it.
+func parseUsage(usage string) []argument {
+	words := strings.Fields(strings.NewReplacer("[", " [ ", "]", " ] ").Replace(usage))
+	parts, _ := parseSequence(words, false)
+	return parts
+}
+
+// parseSequence reads words up to a closing bracket, and returns those behind it.
+func parseSequence(words []string, enclosed bool) (parts []argument, rest []string) {
+	var choices []argument // before the last bar
+	repeated := false
+	for len(words) > 0 && words[0] != "]" {
+		word := words[0]
+		words = words[1:]
+		switch {
+		case word == "[":
+			var inner []argument
+			inner, words = parseSequence(words, true)
+			parts = append(parts, inner...)
+		case word == "…":
+			repeated = true
+		case !enclosed:
+			parts = append(parts, joined("oneof", wordArguments(word)))
+		default:
+			for i, a := range wordArguments(word) {
+				if i > 0 {
+					choices = append(choices, joined("block", parts))
+					parts = nil
+				}
+				parts = append(parts, a)
+			}
+		}
+	}
+	rest = words[min(len(words), 1):]
+	if !enclosed || len(parts) == 0 {
+		return parts, rest
+	}
+	whole := joined("oneof", append(choices, joined("block", parts)))
+	whole.optional, whole.multiple = true, repeated
+	return []argument{whole}, rest
+}
+
+func wordArguments(word string) (choices []argument) {
+	for choice := range strings.SplitSeq(word, "|") {
+		a := argument{name: strings.ToLower(choice), kind: "string"}
+		switch {
+		case strings.ToUpper(choice) == choice:
+			a.kind, a.token = "pure-token", choice
+		case slices.Contains([]string{"key", "source", "destination"}, choice):
+			a.kind = "key"
+		}
+		choices = append(choices, a)
+	}
+	return choices
+}
+
+// joined makes one argument of some, of which there is at least one.
+func joined(kind string, parts []argument) argument {
+	if len(parts) == 1 {
+		return parts[0]
+	}
+	return argument{name: parts[0].name + "-" + kind, kind: kind, parts: parts}
+}
+
+func writeArguments(w *wire.Writer, arguments []argument) {
+	w.Array(len(arguments))
+	for _, a := range arguments {
+		flags := applying([]trait{{"optional", a.optional}, {"multiple", a.multiple}})
+		fields := applying([]trait{{"token", a.token != ""}, {"flags", flags != nil}, {"arguments", a.parts != nil}})
+		w.Map(2 + len(fields))
+		w.Bulk("name")
+		w.Bulk(a.name)
+		w.Bulk("type")
+		w.Bulk(a.kind)
+		for _, field := range fields {
+			w.Bulk(field)
+			switch field {
+			case "token":
+				w.Bulk(a.token)
+			case "flags":
+				writeWords(w, "", flags)
+			default:
+				writeArguments(w, a.parts)
+			}
+		}
+	}
+}

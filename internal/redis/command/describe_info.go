@@ -1,0 +1,257 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/wire"
+)
+
+// COMMAND INFO and COMMAND GETKEYS.
+
+// subcommand returns a row that describes one subcommand. It cannot be run.
+func (cmd *Command) subcommand(name string) *Command {
+	sub := &Command{Flags: cmd.Flags &^ Container, Summary: cmd.Summary, Category: cmd.Category, parent: cmd}
+	sub.lowerName = cmd.lowerName + "|" + name
+	sub.Arity = arityOfSubcommand(sub.lowerName)
+	sub.admin = adminCommands.has(sub.lowerName)
+	if cmd.Keys.Any() && sub.Arity != 2 {
+		sub.Keys = Keys{First: 2, Last: 2, Step: 1}
+	} else {
+		sub.Flags &^= ReadOnly | Write
+	}
+	return sub
+}
+
+// subcommands returns the rows of all subcommands.
+func (cmd *Command) subcommands() (rows []*Command) {
+	for _, name := range cmd.Subcommands() {
+		rows = append(rows, cmd.subcommand(name))
+	}
+	return rows
+}
+
+// described returns the row of a command or of "command|subcommand", or nil.
+func (t *Table) described(name []byte) *Command {
+	first, sub, isSub := strings.Cut(strings.ToLower(text(prefix(name, maxEcho))), "|")
+	cmd := t.Lookup([]byte(first))
+	switch {
+	case cmd == nil || !isSub:
+		return cmd
+	case slices.Contains(cmd.Subcommands(), sub):
+		return cmd.subcommand(sub)
+	}
+	return nil
+}
+
+// A trait is a word of COMMAND INFO, and whether it applies.
+type trait struct {
+	name    string
+	applies bool
+}
+
+func applying(traits []trait) (names []string) {
+	for _, t := range traits {
+		if t.applies {
+			names = append(names, t.name)
+		}
+	}
+	return names
+}
+
+// accesses reports whether the command itself reads or writes. Redis leaves that open for a script, and to
+// the subcommands of a container.
+func (cmd *Command) accesses(flag Flag) bool { return cmd.Has(flag) && !cmd.Has(Script|Container) }
+
+// changesKeys is also true of MIGRATE, which removes keys by commands of its own and so needs no flag Write.
+func (cmd *Command) changesKeys() bool {
+	return cmd.accesses(Write) || (cmd.Category == "keyspace" && cmd.Has(MayReplicate))
+}
+
+func (cmd *Command) hasMovableKeys() bool {
+	return !cmd.Has(Container) && (cmd.Keys.NumKeys != 0 || cmd.Keys.Find != nil || cmd.Has(Indirect))
+}
+
+func (cmd *Command) reportedFlags() []string {
+	return applying([]trait{
+		{"write", cmd.changesKeys()},
+		{"readonly", cmd.Has(ReadOnly) && !cmd.Has(Container)},
+		{"denyoom", cmd.accesses(DenyOOM)},
+		{"admin", cmd.admin},
+		{"pubsub", cmd.Category == "pubsub" && !cmd.Has(Container)},
+		{"noscript", cmd.Has(NoScript) && !cmd.Has(Container)},
+		{"blocking", cmd.Has(Blocking)},
+		{"fast", cmd.Has(Fast)},
+		{"no_auth", cmd.Has(NoAuth)},
+		{"no_multi", cmd.Has(NoMulti)},
+		{"movablekeys", cmd.hasMovableKeys()},
+	})
+}
+
+// categories returns the ACL categories of Redis that follow from the row.
+func (cmd *Command) categories() []string {
+	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" { // they do nothing
+		return []string{"slow"}
+	}
+	names := applying([]trait{
+		{"read", cmd.accesses(ReadOnly)},
+		{"write", cmd.changesKeys()},
+		{cmd.Category, cmd.Category != ""},
+		{"admin", cmd.admin},
+		{"fast", cmd.Has(Fast)},
+		{"slow", !cmd.Has(Fast)},
+		{"blocking", cmd.Has(Blocking)},
+		{"dangerous", cmd.admin || dangerousCommands.has(cmd.lowerName)},
+	})
+	name, _, _ := strings.Cut(cmd.lowerName, "|")
+	for _, further := range furtherCategories {
+		if further.commands.has(name) {
+			names = append(names, further.name)
+		}
+	}
+	return names
+}
+
+func writeInfos(w *wire.Writer, commands []*Command) {
+	w.Array(len(commands))
+	for _, cmd := range commands {
+		if cmd == nil {
+			w.NullArray()
+		} else {
+			writeInfo(w, cmd)
+		}
+	}
+}
+
+func writeWords(w *wire.Writer, before string, words []string) {
+	w.Set(len(words))
+	for _, word := range words {
+		w.Simple(before + word)
+	}
+}
+
+func writeInfo(w *wire.Writer, cmd *Command) {
+	w.Array(10)
+	w.Bulk(cmd.lowerName)
+	w.Int(int64(cmd.Arity))
+	writeWords(w, "", cmd.reportedFlags())
+	fixed := cmd.Keys
+	if fixed.Usual != 0 {
+		fixed = Keys{First: fixed.Usual, Last: fixed.Usual, Step: 1}
+	}
+	w.Int(int64(fixed.First))
+	w.Int(int64(fixed.Last))
+	w.Int(int64(fixed.Step))
+	writeWords(w, "@", cmd.categories())
+	w.Set(0) // tips, which are for clients of a Redis Cluster
+	specs := cmd.keySpecs()
+	w.Set(len(specs))
+	for _, spec := range specs {
+		spec.write(w)
+	}
+	writeInfos(w, cmd.subcommands())
+}
+
+// A keySpec says where some keys of a request are, and what the command does to them.
+type keySpec struct {
+	flags string
+	index int // of the first key or of their number; 0: only COMMAND GETKEYS finds them
+	// counted says that their number is at index. Otherwise they reach up to last, which counts from
+	// index, or from the end if it is negative.
+	counted    bool
+	last, step int
+}
+
+func (cmd *Command) keySpecs() (specs []keySpec) {
+	k, named := &cmd.Keys, cmd
+	if cmd.parent != nil {
+		named = cmd.parent
+	}
+	first, others := named.flagsOfKeys()
+	relative := func(from int) int {
+		if k.Last < 0 {
+			return k.Last
+		}
+		return k.Last - from
+	}
+	switch {
+	case k.First == 0:
+	case first == others || k.First == k.Last:
+		specs = append(specs, keySpec{flags: first, index: k.First, last: relative(k.First), step: k.Step})
+	default:
+		second := k.First + k.Step
+		specs = append(specs, keySpec{flags: first, index: k.First, step: 1},
+			keySpec{flags: others, index: second, last: relative(second), step: k.Step})
+	}
+	if cmd.hasMovableKeys() {
+		specs = append(specs, keySpec{flags: others, index: k.NumKeys, counted: true})
+	}
+	return specs
+}
+
+// A namedNumber is an entry of a map of numbers.
+type namedNumber struct {
+	name  string
+	value int
+}
+
+func (spec keySpec) write(w *wire.Writer) {
+	search := func(name, kind string, numbers ...namedNumber) {
+		w.Bulk(name)
+		w.Map(2)
+		w.Bulk("type")
+		w.Bulk(kind)
+		w.Bulk("spec")
+		w.Map(len(numbers))
+		for _, n := range numbers {
+			w.Bulk(n.name)
+			w.Int(int64(n.value))
+		}
+	}
+	w.Map(3)
+	w.Bulk("flags")
+	writeWords(w, "", strings.Fields(spec.flags))
+	if spec.index == 0 {
+		search("begin_search", "unknown")
+		search("find_keys", "unknown")
+		return
+	}
+	search("begin_search", "index", namedNumber{"index", spec.index})
+	if spec.counted {
+		search("find_keys", "keynum", namedNumber{"keynumidx", 0}, namedNumber{"firstkey", 1}, namedNumber{"keystep", 1})
+	} else {
+		search("find_keys", "range", namedNumber{"lastkey", spec.last}, namedNumber{"keystep", spec.step}, namedNumber{"limit", 0})
+	}
+}
+
+// writeKeys is COMMAND GETKEYS, and with flags GETKEYSANDFLAGS.
+func writeKeys(w *wire.Writer, t *Table, request [][]byte, withFlags bool) error {
+	cmd := t.Lookup(request[0])
+	switch {
+	case cmd == nil:
+		return wire.Error("ERR Invalid command specified")
+	case !cmd.Takes(len(request)):
+		return wire.Error("ERR Invalid number of arguments specified for command")
+	case !cmd.Keys.Any():
+		return wire.Error("ERR The command has no key arguments")
+	}
+	flags, others := cmd.flagsOfKeys()
+	if cmd.Overwrites != nil && cmd.Overwrites(request) && flags == "RW access update" { // SET, by its options
+		flags = "OW update"
+	}
+	keys := slices.Collect(cmd.Keys.In(request))
+	w.Array(len(keys))
+	for _, key := range keys {
+		if !withFlags {
+			w.Bytes(key)
+			continue
+		}
+		w.Array(2)
+		w.Bytes(key)
+		writeWords(w, "", strings.Fields(flags))
+		flags = others
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"errors"
+	"fmt"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/rdb"
+)
+
+var dumpCommands = []Command{
+	{Name: "DUMP", Arity: 2, Flags: ReadOnly, Keys: oneKey, Category: "keyspace", Run: runDump,
+		Usage: "key", Summary: "a value in Redis's format, of the lowest version that holds it"},
+	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: restoresMuch,
+		Usage:   "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]",
+		Summary: "stores what DUMP of Redis, Valkey or Lateral has returned; IDLETIME and FREQ have no effect"},
+	{Name: "LATERAL.CHANGED", Arity: 2, Flags: ReadOnly | Linearizable, Keys: oneKey, Category: "keyspace", Run: runChanged,
+		Usage: "key", Summary: "16 hexadecimal digits that grow with each committed change of a key or its lifetime; it serves lateral import"},
+}
+
+const (
+	errBusyKey = wire.Error("BUSYKEY Target key name already exists.")
+	errBadData = wire.Error("ERR Bad data format")
+	errPayload = wire.Error("ERR DUMP payload version or checksum are wrong")
+)
+
+func runDump(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	key := ks.Key(args[1])
+	v := ks.Lookup(key)
+	value, found, err := Export(&v, ClockOf(ks.RegionOf(args[1])))
+	if err != nil || !found {
+		w.Null()
+		return err
+	}
+	version := value.LowestVersion()
+	w.BulkOf(rdb.PayloadSize(&value, version), func(b []byte) []byte {
+		b, _ = rdb.AppendPayload(b, &value, version) // that version holds the value
+		return b
+	})
+	return nil
+}
+
+func runChanged(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	v := ks.Lookup(ks.Key(args[1]))
+	if v.Found() {
+		w.Bytes(fmt.Appendf(nil, "%016x", v.Changed()))
+	} else {
+		w.Null()
+	}
+	return nil
+}
+
+// quickPayload is the size up to which a payload is decoded in an event loop.
+const quickPayload = 16 << 10
+
+func restoresMuch(args [][]byte) bool { return len(args[3]) > quickPayload }
+
+type restoreOptions struct{ replace, absolute bool }
+
+func parseRestoreOptions(args [][]byte) (o restoreOptions, err error) {
+	idle, frequency := false, false
+	for i := 0; i < len(args) && err == nil; i++ {
+		switch hasValue := i+1 < len(args); {
+		case isWord(args[i], "replace"):
+			o.replace = true
+		case isWord(args[i], "absttl"):
+			o.absolute = true
+		case isWord(args[i], "idletime") && hasValue && !frequency:
+			idle = true
+			i++
+			err = checkUpTo(args[i], 1<<63-1, "ERR Invalid IDLETIME value, must be >= 0")
+		case isWord(args[i], "freq") && hasValue && !idle:
+			frequency = true
+			i++
+			err = checkUpTo(args[i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255")
+		default:
+			err = ErrSyntax
+		}
+	}
+	return o, err
+}
+
+// checkUpTo checks that an argument is a number from 0 to most.
+func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
+	n, err := ParseInt(arg)
+	if n < 0 || n > most {
+		return otherwise
+	}
+	return err
+}
+
+// A restoration is a request of RESTORE, decoded.
+type restoration struct {
+	value    rdb.Value
+	deadline int64 // on the region's clock; 0: none
+}
+
+func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
+	lifetime, err := ParseInt(args[2])
+	if err != nil {
+		return it, err
+	}
+	if lifetime < 0 {
+		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
+	}
+	const memberCost = 25 // as a region counts it
+	room := min(r.RoomForValue(), rdb.MaxPiece)
+	it.value, err = rdb.OpenPayload(args[3], room)
+	switch {
+	case err == rdb.ErrPayload:
+		return it, errPayload
+	case errors.Is(err, rdb.ErrDamaged):
+		return it, errBadData
+	case errors.Is(err, rdb.ErrTooLarge), it.value.Size(memberCost) > room:
+		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
+	case err != nil || lifetime == 0:
+		return it, err
+	}
+	it.deadline, err = deadlineOf(r, lifetime, milliseconds, absolute)
+	return it, err
+}
+
+func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	o, err := parseRestoreOptions(args[4:])
+	if err != nil {
+		return err
+	}
+	region := ks.RegionOf(args[1])
+	it, invalid := parseRestoration(region, args, o.absolute)
+	w.OK()
+	return ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
+		if old.Found() && !o.replace { // Redis reports this first
+			return keyspace.Change{}, errBusyKey
+		}
+		if invalid != nil {
+			return keyspace.Change{}, invalid
+		}
+		value, exists, err := Import(&it.value, region)
+		switch {
+		case err != nil:
+			return keyspace.Change{}, err
+		case !exists:
+			return old.Remove(), nil
+		case it.deadline != 0:
+			return old.ReplaceUntil(value, it.deadline).Restored(), nil
+		}
+		return old.Replace(value).Restored(), nil
+	})
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/rdb/export"
+)
+
+// The values of a region in the terms of package rdb, and back.
+
+// A Clock converts the times of a value.
+type Clock = export.Clock
+
+// ClockOf reads the clock of a region.
+func ClockOf[R interface {
+	Now() int64
+	Ahead() int64
+}](r R) Clock {
+	return Clock{Now: r.Now(), Ahead: r.Ahead()}
+}
+
+// Export returns a value without its lifetime. The result shares its strings.
+func Export(v *keyspace.Value, at Clock) (out rdb.Value, found bool, err error) {
+	if !v.Found() {
+		return out, false, nil
+	}
+	kind := v.Kind()
+	if kind == collection.None {
+		out.Kind = rdb.String
+		out.Text, err = v.Text()
+		return out, true, err
+	}
+	all, err := v.Members(kind)
+	if err != nil || all.Len() == 0 {
+		return out, false, err
+	}
+	return export.Collection(all, keyspace.EachListed, at.Ahead), true, nil
+}
+
+// Import returns the value of a Put that replaces a key of a region. It does not exist if all its fields
+// have expired.
+func Import(v *rdb.Value, r keyspace.RegionAt) (_ cache.Value, exists bool, err error) {
+	if v.Kind == rdb.String {
+		return cache.Value{Bytes: wholeText(v)}, true, nil
+	}
+	if v.Kind == rdb.Stream && len(v.Stream.Groups) > 0 {
+		if err := r.CheckGroups(); err != nil {
+			return cache.Value{}, false, err
+		}
+	}
+	e := collection.Replace(export.KindOf(v))
+	distinct := export.Add(e, v, ClockOf(r))
+	if !distinct {
+		return cache.Value{}, false, errBadData
+	}
+	if e.HasLifetimes() {
+		err = r.CheckExtension(keyspace.FieldLifetimes)
+	}
+	return e.Value(), e.Len() > 0, err
+}
+
+func wholeText(v *rdb.Value) string {
+	if v.Parts == nil {
+		return v.Text
+	}
+	var b strings.Builder
+	b.Grow(v.Len())
+	for part := range v.Parts {
+		b.WriteString(part.Text)
+	}
+	return b.String()
+}

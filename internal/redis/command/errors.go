@@ -1,0 +1,118 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// What Redis answers, word for word, since clients look at it.
+const (
+	ErrSyntax    = wire.Error("ERR syntax error")
+	ErrInteger   = wire.Error("ERR value is not an integer or out of range")
+	ErrUnblocked = wire.Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+
+	errFloat       = wire.Error("ERR value is not a valid float")
+	errNoKey       = wire.Error("ERR no such key")
+	errNumKeys     = wire.Error("ERR numkeys should be greater than 0")
+	errTooManyKeys = wire.Error("ERR Number of keys can't be greater than number of args")
+	errPositive    = wire.Error("ERR value is out of range, must be positive")
+	errCursor      = wire.Error("ERR invalid cursor")
+)
+
+// A namedError is an error reply in which %s stands for the name of the command, so that one
+// function can serve several rows.
+type namedError string
+
+func (e namedError) Error() string { return string(e) }
+
+func (e namedError) with(name string) string {
+	before, after, _ := strings.Cut(string(e), "%s")
+	return before + name + after
+}
+
+// ErrArity refuses a wrong number of arguments.
+const ErrArity = namedError("ERR wrong number of arguments for '%s' command")
+
+const errExpireTime = namedError("ERR invalid expire time in '%s' command")
+
+// Named returns an error of the command with its name filled in.
+func (cmd *Command) Named(err error) error {
+	if named, ok := err.(namedError); ok {
+		return wire.Error(named.with(cmd.lowerName))
+	}
+	return err
+}
+
+// ErrSubcommand is returned by a Container for a request that is none of its subcommands. The reply
+// is then the help, or says whether the name or the number of arguments is wrong.
+var ErrSubcommand = errors.New("no such subcommand")
+
+func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
+	name := strings.ToLower(text(prefix(args[1], maxEcho)))
+	known := cmd.Subcommands()
+	switch {
+	case name == "help" && len(args) == 2:
+		w.Array(len(known) + 2)
+		w.Simple(cmd.Name + " <subcommand> [<arg> ...]. Subcommands of lateral are:")
+		for _, sub := range known {
+			w.Simple(strings.ToUpper(sub))
+		}
+		w.Simple("HELP")
+	case name == "help" || slices.Contains(known, name):
+		w.Error(ErrArity.with(cmd.lowerName + "|" + name))
+	default:
+		w.Error(fmt.Sprintf("ERR unknown subcommand '%.128s'. Try %s HELP.", args[1], cmd.Name))
+	}
+}
+
+// isRefusal reports whether Redis might have carried out a command that has failed with an error.
+func isRefusal(err error) bool {
+	if _, ofRedis := err.(wire.Error); ofRedis {
+		return err == errTooLong || err == keyspace.ErrLoading || err == keyspace.ErrNoReplicas
+	}
+	return !errors.Is(err, cache.ErrMemory) // as in Redis, that comes before the first write
+}
+
+func discardedReply(cause error) string {
+	reply := ReplyOf(cause)
+	if !strings.HasPrefix(reply, "ERR ") { // clients compare the others
+		return reply
+	}
+	return reply + " (nothing was written)"
+}
+
+// ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
+func ReplyOf(err error) string {
+	switch err := err.(type) {
+	case wire.Error, wire.LimitError:
+		return err.Error()
+	case keyspace.Discarded:
+		return discardedReply(err.Cause)
+	}
+	text := func() string { return textfmt.VocabularyOfError(err.Error()).Text(err.Error()) }
+	switch {
+	case errors.Is(err, cache.ErrLoading):
+		return string(keyspace.ErrLoading)
+	case errors.Is(err, cache.ErrObserved):
+		return "READONLY " + text() // as a replica of Redis answers
+	case errors.Is(err, cache.ErrNoMajority):
+		return "CLUSTERDOWN " + text() // clients may repeat the command
+	case errors.Is(err, cache.ErrInDoubt):
+		return "INDOUBT " + text() // unknown to clients, so they do not
+	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
+		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
+		return "OOM command not allowed when used memory > 'maxmemory'" + textfmt.Redis.Text(where) + "."
+	case errors.Is(err, cache.ErrFull):
+		return "OOM " + text()
+	}
+	return "ERR " + text()
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"math"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// The units of times, in ms.
+const (
+	milliseconds = 1
+	seconds      = 1000
+)
+
+var expireCommands = []Command{
+	{Name: "EXPIRE", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: seconds}.run,
+		Usage: "key seconds [NX|XX|GT|LT]", Summary: "gives a key a lifetime"},
+	{Name: "PEXPIRE", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds}.run,
+		Usage: "key milliseconds [NX|XX|GT|LT]", Summary: "the same in milliseconds"},
+	{Name: "EXPIREAT", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.run,
+		Usage: "key unix-seconds [NX|XX|GT|LT]", Summary: "the same up to a time"},
+	{Name: "PEXPIREAT", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.run,
+		Usage: "key unix-milliseconds [NX|XX|GT|LT]", Summary: "the same in milliseconds"},
+	{Name: "TTL", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds}.report,
+		Usage: "key", Summary: "seconds until a key expires; -1: never, -2: not there"},
+	{Name: "PTTL", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds}.report,
+		Usage: "key", Summary: "the same in milliseconds"},
+	{Name: "EXPIRETIME", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.report,
+		Usage: "key", Summary: "when it expires"},
+	{Name: "PEXPIRETIME", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.report,
+		Usage: "key", Summary: "the same in milliseconds"},
+	{Name: "PERSIST", Arity: 2, Flags: Write, Keys: oneKey, Run: runPersist,
+		Usage: "key", Summary: "takes a lifetime back; the region's own remains"},
+}
+
+// deadlineOf converts a client's time to ms since 1970 on the clock of a region.
+func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error) {
+	if n > math.MaxInt64/unit || n < math.MinInt64/unit {
+		return 0, errExpireTime
+	}
+	ms := n * unit
+	if !absolute {
+		now := r.Now()
+		if ms > math.MaxInt64-now {
+			return 0, errExpireTime
+		}
+		return now + ms, nil
+	}
+	if ms <= 0 || ms >= math.MaxInt64/2 { // the offset cannot matter here, but could overflow
+		return ms, nil
+	}
+	return max(1, ms+r.Ahead()), nil
+}
+
+// An expire is the form in which a command takes or reports a time.
+type expire struct {
+	unit     int64
+	absolute bool // since 1970, not from now
+}
+
+// run is EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT.
+func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	condition, err := parseExpireCondition(args[3:])
+	if err != nil {
+		return err
+	}
+	n, err := ParseInt(args[2])
+	if err != nil {
+		return err
+	}
+	deadline, err := deadlineOf(ks.RegionOf(args[1]), n, e.unit, e.absolute)
+	if err != nil {
+		return err
+	}
+	applied := false
+	err = ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
+		applied = old.Found() && condition.allows(&old, deadline)
+		if !applied {
+			return keyspace.Change{}, nil
+		}
+		return old.ExpireAt(deadline), nil
+	})
+	w.IntOf(applied)
+	return err
+}
+
+// report is TTL, PTTL, EXPIRETIME or PEXPIRETIME.
+func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	key := ks.Key(args[1])
+	v := keyspace.Glance(ks, key)
+	deadline, expires := v.Deadline()
+	rounded := func(ms int64) int64 { return (ms + e.unit/2) / e.unit }
+	switch {
+	case !v.Found():
+		w.Int(-2)
+	case !expires:
+		w.Int(-1)
+	case e.absolute:
+		w.Int(rounded(deadline - ks.AheadIn(key.Region)))
+	default:
+		w.Int(rounded(v.TimeLeft(deadline)))
+	}
+	return nil
+}
+
+type expireCondition struct{ nx, xx, gt, lt bool }
+
+func parseExpireCondition(args [][]byte) (c expireCondition, err error) {
+	for _, arg := range args {
+		switch {
+		case isWord(arg, "nx"):
+			c.nx = true
+		case isWord(arg, "xx"):
+			c.xx = true
+		case isWord(arg, "gt"):
+			c.gt = true
+		case isWord(arg, "lt"):
+			c.lt = true
+		default:
+			return c, wire.Error("ERR Unsupported option " + string(prefix(arg, 64)))
+		}
+	}
+	switch {
+	case c.nx && (c.xx || c.gt || c.lt):
+		return c, wire.Error("ERR NX and XX, GT or LT options at the same time are not compatible")
+	case c.gt && c.lt:
+		return c, wire.Error("ERR GT and LT options at the same time are not compatible")
+	}
+	return c, nil
+}
+
+// allows reports whether a value may be given a deadline. The region's default lifetime counts as none.
+func (c expireCondition) allows(v *keyspace.Value, next int64) bool {
+	current, expires := v.Deadline()
+	if !expires || !v.HasOwnLifetime() {
+		return !c.xx && !c.gt // no deadline is later than all
+	}
+	switch {
+	case c.gt:
+		return next > current
+	case c.lt:
+		return next < current
+	}
+	return !c.nx
+}
+
+func runPersist(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	applied := false
+	err := ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
+		applied = old.Found() && old.HasOwnLifetime()
+		if !applied {
+			return keyspace.Change{}, nil
+		}
+		return old.Persist(), nil
+	})
+	w.IntOf(applied)
+	return err
+}

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"bytes"
+	"math"
+	"math/bits"
+	"strconv"
+
+	"lateral/internal/redis/command/geo"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// Places are members of a sorted set, with the scores of package geo.
+var geoCommands = []Command{
+	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
+		Usage: "key [NX|XX] [CH] longitude latitude member [longitude latitude member …]", Summary: "adds or moves places"},
+	{Name: "GEOPOS", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: describePlaces(writePoint, (*wire.Writer).NullArray),
+		Usage: "key [member …]", Summary: "the longitudes and latitudes of places"},
+	{Name: "GEOHASH", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: describePlaces(writeGeohash, (*wire.Writer).Null),
+		Usage: "key [member …]", Summary: "the geohashes of places"},
+	{Name: "GEODIST", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: runGeoDist,
+		Usage: "key member member [" + unitUsage + "]", Summary: "the distance between two places"},
+}
+
+const unitUsage = "M|KM|FT|MI"
+
+// parseUnit returns the metres of a unit.
+func parseUnit(arg []byte) (float64, error) {
+	switch {
+	case isWord(arg, "m"):
+		return 1, nil
+	case isWord(arg, "km"):
+		return 1000, nil
+	case isWord(arg, "ft"):
+		return 0.3048, nil
+	case isWord(arg, "mi"):
+		return 1609.34, nil
+	}
+	return 0, wire.Error("ERR unsupported unit provided. please use M, KM, FT, MI")
+}
+
+func parsePoint(longitude, latitude []byte) (geo.Point, error) {
+	x, isX := parseScore(text(longitude))
+	y, isY := parseScore(text(latitude))
+	p := geo.Point{Longitude: x, Latitude: y}
+	switch {
+	case !isX || !isY:
+		return p, errFloat
+	case !p.Valid():
+		return p, wire.Error("ERR invalid longitude,latitude pair " + sixDecimals(x) + "," + sixDecimals(y))
+	}
+	return p, nil
+}
+
+// sixDecimals is C's %f.
+func sixDecimals(f float64) string {
+	if math.IsInf(f, 0) {
+		return wire.FormatDouble(f)
+	}
+	return strconv.FormatFloat(f, 'f', 6, 64)
+}
+
+func runGeoAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	var z zadd
+	places := args[2:]
+	for len(places) > 0 && z.parseOption(places[0]) {
+		places = places[1:]
+	}
+	onlyForScores := z.gt || z.lt || z.incr
+	if len(places) == 0 || len(places)%3 != 0 || onlyForScores {
+		return ErrSyntax
+	}
+	if z.nx && z.xx {
+		return ErrSyntax
+	}
+	scores := make([]float64, 0, 8)
+	for i := 0; i < len(places); i += 3 {
+		p, err := parsePoint(places[i], places[i+1])
+		if err != nil {
+			return err
+		}
+		scores = append(scores, p.Score())
+	}
+	adder := ks.Adder(args[1])
+	return editAndCount(ks, w, args[1], collection.SortedSet, "zadd", func(e *collection.Edit) (counted int) {
+		for i, score := range scores {
+			name := text(places[3*i+2])
+			old, exists := e.Get(name)
+			if _, applies, _ := z.next(score, 0, exists); !applies {
+				continue
+			}
+			if !exists || (z.ch && score != collection.ParseScore(old)) {
+				counted++
+			}
+			adder.Add(e, name, collection.Score(score))
+		}
+		return counted
+	})
+}
+
+func placeOf(set *collection.Collection, name []byte) (p geo.Point, found bool) {
+	value, found := set.Get(text(name))
+	if !found {
+		return p, false
+	}
+	return geo.PointOf(collection.ParseScore(value)), true
+}
+
+// describePlaces returns GEOPOS or GEOHASH.
+func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Writer)) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		names := args[2:]
+		describe := func(set *collection.Collection) {
+			w.Array(len(names))
+			for _, name := range names {
+				if p, found := placeOf(set, name); found {
+					write(w, p)
+				} else {
+					absent(w)
+				}
+			}
+		}
+		if len(names) <= fewElements {
+			return ks.View(args[1], collection.SortedSet, describe)
+		}
+		set, err := ks.Members(args[1], collection.SortedSet)
+		if err == nil {
+			describe(set)
+		}
+		return err
+	}
+}
+
+func writeGeohash(w *wire.Writer, p geo.Point) {
+	hash := p.Geohash()
+	w.Bytes(hash[:])
+}
+
+func writePoint(w *wire.Writer, p geo.Point) {
+	w.Array(2)
+	writeCoordinate(w, p.Longitude)
+	writeCoordinate(w, p.Latitude)
+}
+
+// writeCoordinate writes 17 decimals without the zeros at their end, as Redis 7 does.
+func writeCoordinate(w *wire.Writer, degrees float64) {
+	digits := appendDecimals(make([]byte, 0, 32), degrees, 17)
+	w.Decimal(bytes.TrimSuffix(bytes.TrimRight(digits, "0"), []byte(".")))
+}
+
+func writeDistance(w *wire.Writer, distance float64) {
+	w.Bytes(appendDecimals(make([]byte, 0, 32), distance, 4))
+}
+
+// appendDecimals is strconv.AppendFloat in the format 'f', with 1 to 18 decimals. That takes its slow path
+// for more than 18 digits, so this one multiplies the fraction as an integer where that is exact.
+func appendDecimals(b []byte, f float64, decimals int) []byte {
+	size := math.Abs(f)
+	if size < 1 || size >= 1<<63 {
+		return strconv.AppendFloat(b, f, 'f', decimals, 64)
+	}
+	whole := uint64(size)
+	one := uint64(math.Pow10(decimals))
+	fraction, rest := bits.Mul64(uint64(math.Ldexp(size-float64(whole), 64)), one)
+	const half = 1 << 63
+	if rest > half || (rest == half && fraction%2 == 1) {
+		fraction++
+	}
+	if f < 0 {
+		b = append(b, '-')
+	}
+	b = strconv.AppendUint(b, whole+fraction/one, 10)
+	point := len(b)
+	b = strconv.AppendUint(b, one+fraction%one, 10) // the 1 keeps the zeros after the point
+	b[point] = '.'
+	return b
+}
+
+func runGeoDist(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
+	unit := 1.0
+	switch {
+	case len(args) > 5:
+		return ErrSyntax
+	case len(args) == 5:
+		unit, err = parseUnit(args[4])
+	}
+	if err != nil {
+		return err
+	}
+	return ks.View(args[1], collection.SortedSet, func(set *collection.Collection) {
+		from, hasFrom := placeOf(set, args[2])
+		to, hasTo := placeOf(set, args[3])
+		if hasFrom && hasTo {
+			writeDistance(w, geo.Distance(from, to)/unit)
+		} else {
+			w.Null()
+		}
+	})
+}

@@ -1,0 +1,363 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"slices"
+
+	"lateral/internal/redis/command/geo"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+const (
+	areaUsage = "key FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius " + unitUsage +
+		"|BYBOX width height " + unitUsage
+	geoOrderUsage = " [ASC|DESC] [COUNT n [ANY]]"
+	geoReplyUsage = geoOrderUsage + " [WITHCOORD] [WITHDIST] [WITHHASH]"
+	radiusUsage   = " radius " + unitUsage + geoReplyUsage
+	geoStoreUsage = " [STORE destination|STOREDIST destination]"
+)
+
+var geoSearchCommands = []Command{
+	{Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: areaInOptions}.run,
+		Usage: areaUsage + geoReplyUsage, Summary: "the places in a circle or a box"},
+	{Name: "GEOSEARCHSTORE", Arity: -8, Flags: Write | DenyOOM | Atomic, Keys: twoKeys, Run: runGeoSearchStore,
+		Usage: "destination " + areaUsage + geoOrderUsage + " [STOREDIST]", Summary: "stores the places in a circle or a box"},
+	{Name: "GEORADIUS", Arity: -6, Flags: Write | DenyOOM | Atomic, Keys: radiusKeys(6),
+		Run:   geoSearch{form: aroundPoint, mayStore: true}.run,
+		Usage: "key longitude latitude" + radiusUsage + geoStoreUsage, Summary: "GEOSEARCH with FROMLONLAT and BYRADIUS"},
+	{Name: "GEORADIUS_RO", Arity: -6, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: aroundPoint}.run,
+		Usage: "key longitude latitude" + radiusUsage, Summary: "GEORADIUS without STORE"},
+	{Name: "GEORADIUSBYMEMBER", Arity: -5, Flags: Write | DenyOOM | Atomic, Keys: radiusKeys(5),
+		Run:   geoSearch{form: aroundMember, mayStore: true}.run,
+		Usage: "key member" + radiusUsage + geoStoreUsage, Summary: "GEOSEARCH with FROMMEMBER and BYRADIUS"},
+	{Name: "GEORADIUSBYMEMBER_RO", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: aroundMember}.run,
+		Usage: "key member" + radiusUsage, Summary: "GEORADIUSBYMEMBER without STORE"},
+}
+
+// radiusKeys returns the keys of a command that may name a destination among its options.
+func radiusKeys(firstOption int) Keys {
+	keys := oneKey
+	keys.Find = func(args [][]byte) (first, last int) {
+		for i := firstOption; i < len(args)-1; i++ {
+			if isWord(args[i], "store") || isWord(args[i], "storedist") {
+				i++
+				first = i
+			}
+		}
+		return first, first
+	}
+	return keys
+}
+
+// A searchForm says where a request has its area.
+type searchForm uint8
+
+const (
+	areaInOptions searchForm = iota
+	aroundPoint              // longitude, latitude and radius follow the key
+	aroundMember             // member and radius do
+)
+
+// A geoSearch is one of the commands that search an area, with its options.
+type geoSearch struct {
+	form     searchForm
+	mayStore bool
+
+	set                   *collection.Collection
+	center                geo.Point
+	fromMember, fromPoint bool // never both
+	byRadius, byBox       bool // never both
+	radius, width, height float64
+	unit                  float64 // of these three and of the reply, in metres
+
+	direction int  // 1: the nearest first; -1: the farthest; 0: unsorted
+	count     int  // 0: all
+	any       bool // the search ends when it has count places
+
+	withCoord, withDist, withHash bool
+
+	stores, storesDistance bool
+	destination            []byte
+}
+
+func runGeoSearchStore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	s := geoSearch{mayStore: true, stores: true, destination: args[1]}
+	return s.search(ks, w, args[0], args[2], args[3:])
+}
+
+func (s geoSearch) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return s.search(ks, w, args[0], args[1], args[2:])
+}
+
+func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byte, args [][]byte) (err error) {
+	s.set, err = ks.Members(key, collection.SortedSet)
+	if err != nil {
+		return err
+	}
+	args, err = s.parseFixed(args)
+	for err == nil && len(args) > 0 {
+		args, err = s.parseOption(args[0], args[1:])
+	}
+	if err == nil {
+		err = s.check(name)
+	}
+	if err != nil {
+		return err
+	}
+	places := s.find(make([]foundPlace, 0, 32))
+	if s.stores {
+		return s.store(ks, w, places)
+	}
+	return s.write(w, places)
+}
+
+// parseFixed reads the arguments that precede the options, and returns these.
+func (s *geoSearch) parseFixed(args [][]byte) (options [][]byte, err error) {
+	switch s.form {
+	case areaInOptions:
+		return args, nil
+	case aroundPoint:
+		s.center, err = parsePoint(args[0], args[1])
+		args = args[2:]
+	case aroundMember:
+		if s.set.Len() == 0 { // Redis then ignores the radius
+			return args[3:], nil
+		}
+		err = s.centerOn(args[0])
+		args = args[1:]
+	}
+	if err != nil {
+		return nil, err
+	}
+	return args[2:], s.parseRadius(args[0], args[1])
+}
+
+// parseOption reads one option, and returns the arguments after it.
+func (s *geoSearch) parseOption(word []byte, args [][]byte) (rest [][]byte, err error) {
+	switch {
+	case isWord(word, "withcoord"):
+		s.withCoord = true
+	case isWord(word, "withdist"):
+		s.withDist = true
+	case isWord(word, "withhash"):
+		s.withHash = true
+	case isWord(word, "asc"):
+		s.direction = 1
+	case isWord(word, "desc"):
+		s.direction = -1
+	case isWord(word, "any"):
+		s.any = true
+	case isWord(word, "count") && len(args) > 0:
+		if _, err := ParseInt(args[0]); err != nil {
+			return nil, err
+		}
+		s.count, err = parseCount(args[0], 1, wire.Error("ERR COUNT must be > 0"))
+		args = args[1:]
+	case s.form != areaInOptions:
+		return s.parseDestination(word, args)
+	case isWord(word, "storedist") && s.mayStore:
+		s.storesDistance = true
+	default:
+		return s.parseArea(word, args)
+	}
+	return args, err
+}
+
+func (s *geoSearch) parseDestination(word []byte, args [][]byte) (rest [][]byte, err error) {
+	s.storesDistance = isWord(word, "storedist")
+	s.stores = s.storesDistance || isWord(word, "store")
+	if !s.stores || !s.mayStore || len(args) == 0 {
+		return nil, ErrSyntax
+	}
+	s.destination = args[0]
+	return args[1:], nil
+}
+
+func (s *geoSearch) parseArea(word []byte, args [][]byte) (rest [][]byte, err error) {
+	switch {
+	case isWord(word, "frommember") && len(args) >= 1 && !s.fromPoint:
+		s.fromMember = true
+		return args[1:], s.centerOn(args[0])
+	case isWord(word, "fromlonlat") && len(args) >= 2 && !s.fromMember:
+		s.fromPoint = true
+		s.center, err = parsePoint(args[0], args[1])
+		return args[2:], err
+	case isWord(word, "byradius") && len(args) >= 2 && !s.byBox:
+		return args[2:], s.parseRadius(args[0], args[1])
+	case isWord(word, "bybox") && len(args) >= 3 && !s.byRadius:
+		return args[3:], s.parseBox(args[0], args[1], args[2])
+	}
+	return nil, ErrSyntax
+}
+
+func (s *geoSearch) centerOn(member []byte) error {
+	center, found := placeOf(s.set, member)
+	if !found && s.set.Len() > 0 {
+		return wire.Error("ERR could not decode requested zset member")
+	}
+	s.center = center
+	return nil
+}
+
+func (s *geoSearch) parseRadius(radius, unit []byte) (err error) {
+	r, ok := parseScore(text(radius))
+	switch {
+	case !ok:
+		return wire.Error("ERR need numeric radius")
+	case r < 0:
+		return wire.Error("ERR radius cannot be negative")
+	}
+	s.byRadius, s.radius = true, r
+	s.unit, err = parseUnit(unit)
+	return err
+}
+
+func (s *geoSearch) parseBox(width, height, unit []byte) (err error) {
+	x, isX := parseScore(text(width))
+	y, isY := parseScore(text(height))
+	switch {
+	case !isX:
+		return wire.Error("ERR need numeric width")
+	case !isY:
+		return wire.Error("ERR need numeric height")
+	case x < 0 || y < 0:
+		return wire.Error("ERR height or width cannot be negative")
+	}
+	s.byBox = true
+	s.width, s.height = x, y
+	s.unit, err = parseUnit(unit)
+	return err
+}
+
+// details counts what the reply has of a place besides its name.
+func (s *geoSearch) details() (n int) {
+	for _, wanted := range [...]bool{s.withDist, s.withHash, s.withCoord} {
+		if wanted {
+			n++
+		}
+	}
+	return n
+}
+
+// check refuses options that do not go together. name is the command as the client wrote it.
+func (s *geoSearch) check(name []byte) error {
+	const withDetails = " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
+	general := s.form == areaInOptions
+	switch {
+	case s.stores && s.details() > 0 && general:
+		return wire.Error("ERR GEOSEARCHSTORE" + withDetails)
+	case s.stores && s.details() > 0:
+		return wire.Error("ERR STORE option in GEORADIUS" + withDetails)
+	case general && !s.fromMember && !s.fromPoint:
+		return wire.Error("ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + string(name))
+	case general && !s.byRadius && !s.byBox:
+		return wire.Error("ERR exactly one of BYRADIUS and BYBOX can be specified for " + string(name))
+	case s.any && s.count == 0:
+		return wire.Error("ERR the ANY argument requires COUNT argument")
+	}
+	return nil
+}
+
+type foundPlace struct {
+	member   collection.Member
+	distance float64 // in metres
+}
+
+// find appends the places of the reply, in its order.
+func (s *geoSearch) find(places []foundPlace) []foundPlace {
+	if s.set.Len() == 0 {
+		return places
+	}
+	area := geo.Circle(s.center, s.radius*s.unit)
+	if s.byBox {
+		area = geo.Box(s.center, s.width*s.unit, s.height*s.unit)
+	}
+	if s.count > 0 && !s.any {
+		s.direction = cmp.Or(s.direction, 1)
+	}
+	for _, r := range area.AppendRanges(make([]geo.Range, 0, geo.MaxRanges)) {
+		places = s.findInRange(places, &area, r)
+	}
+	return s.best(places)
+}
+
+func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range) []foundPlace {
+	from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
+	for m := range s.set.Range(from, s.set.Len(), false) {
+		score := collection.ParseScore(m.Value)
+		if score >= r.To || (s.any && len(places) == s.count) {
+			break
+		}
+		distance, inside := area.Contains(geo.PointOf(score))
+		if !inside {
+			continue
+		}
+		places = append(places, foundPlace{m, distance})
+		if s.count > 0 && len(places)/4 > s.count { // so time and memory of the sort depend on count alone
+			places = s.best(places)
+		}
+	}
+	return places
+}
+
+// best sorts places, and keeps count of them.
+func (s *geoSearch) best(places []foundPlace) []foundPlace {
+	if direction := s.direction; direction != 0 {
+		slices.SortFunc(places, func(a, b foundPlace) int {
+			if a.distance == b.distance {
+				return byScore(a.member, b.member)
+			}
+			return direction * cmp.Compare(a.distance, b.distance)
+		})
+	}
+	if s.count > 0 {
+		return places[:min(len(places), s.count)]
+	}
+	return places
+}
+
+func (s *geoSearch) write(w *wire.Writer, places []foundPlace) error {
+	from, details := len(w.B), s.details()
+	w.Array(len(places))
+	for _, p := range places {
+		if details > 0 {
+			w.Array(1 + details)
+		}
+		w.Bulk(p.member.Name)
+		score := collection.ParseScore(p.member.Value)
+		if s.withDist {
+			writeDistance(w, p.distance/s.unit)
+		}
+		if s.withHash {
+			w.Int(int64(score))
+		}
+		if s.withCoord {
+			writePoint(w, geo.PointOf(score))
+		}
+		if err := w.CheckSize(from); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *geoSearch) store(ks *keyspace.Session, w *wire.Writer, places []foundPlace) error {
+	event := "georadiusstore"
+	if s.form == areaInOptions {
+		event = "geosearchstore"
+	}
+	result := collection.Replace(collection.SortedSet)
+	for _, p := range places {
+		value := p.member.Value
+		if s.storesDistance {
+			value = collection.Score(p.distance / s.unit)
+		}
+		result.Add(p.member.Name, value)
+	}
+	w.Int(int64(result.Len()))
+	return ks.Store(s.destination, collection.SortedSet, event, result)
+}

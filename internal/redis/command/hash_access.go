@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// The commands that read or write fields and decide on their end in one step.
+
+var fieldAccessCommands = []Command{
+	{Name: "HSETEX", Arity: -6, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetEx,
+		Usage:   "key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT t|PXAT t|KEEPTTL] FIELDS n field value [field value …]",
+		Summary: "writes fields with a lifetime"},
+	{Name: "HGETEX", Arity: -5, Flags: Write, Keys: oneKey, Run: runHGetEx,
+		Usage: "key [EX s|PX ms|EXAT t|PXAT t|PERSIST] " + fieldsUsage, Summary: "the values of fields, which get another lifetime"},
+	{Name: "HGETDEL", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHGetDel, Member: firstCountedField,
+		Usage: "key " + fieldsUsage, Summary: "the values of fields, which are removed"},
+}
+
+// A fieldRequest is the arguments of HSETEX or HGETEX after the key.
+type fieldRequest struct {
+	sets   bool     // it is HSETEX
+	fields [][]byte // names, or names and values
+
+	end     fieldEnd
+	hasEnd  bool
+	without bool // KEEPTTL or PERSIST
+
+	onKey, onFields presence // NX and XX are Valkey's
+}
+
+// A presence is a condition on whether something exists.
+type presence uint8
+
+const (
+	anyPresence presence = iota
+	mustBeAbsent
+	mustExist
+)
+
+func (p presence) allows(exists bool) bool { return p == anyPresence || exists == (p == mustExist) }
+
+func (q *fieldRequest) parse(r keyspace.RegionAt, args [][]byte) (err error) {
+	for len(args) > 0 && err == nil {
+		args, err = q.parseOption(r, args[0], args[1:])
+	}
+	if err == nil && q.fields == nil {
+		return errFieldsMissing
+	}
+	return err
+}
+
+func (q *fieldRequest) parseOption(r keyspace.RegionAt, word []byte, args [][]byte) (rest [][]byte, err error) {
+	words, without := 1, "PERSIST"
+	if q.sets {
+		words, without = 2, "KEEPTTL"
+	}
+	if isWord(word, "fields") {
+		if q.fields != nil {
+			return nil, errFieldsTwice
+		}
+		q.fields, rest, err = cutFields(args, words, wire.Error("ERR invalid number of fields"))
+		return rest, err
+	}
+	form, isEnd := expireOption(word)
+	switch {
+	case !isEnd && !strings.EqualFold(text(word), without):
+		return args, q.parseCondition(word)
+	case q.hasEnd || q.without:
+		return nil, wire.Error("ERR Only one of EX, PX, EXAT, PXAT or " + without + " arguments can be specified")
+	case !isEnd:
+		q.without = true
+		return args, nil
+	case len(args) == 0:
+		return nil, wire.Error("ERR missing expire time")
+	}
+	q.hasEnd = true
+	q.end, err = form.parseFieldEnd(r, args[0])
+	return args[1:], err
+}
+
+func expireOption(word []byte) (form expire, ok bool) {
+	switch {
+	case isWord(word, "ex"):
+		return expire{unit: seconds}, true
+	case isWord(word, "px"):
+		return expire{unit: milliseconds}, true
+	case isWord(word, "exat"):
+		return expire{unit: seconds, absolute: true}, true
+	case isWord(word, "pxat"):
+		return expire{unit: milliseconds, absolute: true}, true
+	}
+	return form, false
+}
+
+func (q *fieldRequest) parseCondition(word []byte) error {
+	const (
+		errOnFields = wire.Error("ERR Only one of FXX or FNX arguments can be specified")
+		errOnKey    = wire.Error("ERR Only one of XX or NX arguments can be specified")
+	)
+	switch {
+	case !q.sets:
+	case isWord(word, "fnx"):
+		return q.onFields.set(mustBeAbsent, errOnFields)
+	case isWord(word, "fxx"):
+		return q.onFields.set(mustExist, errOnFields)
+	case isWord(word, "nx"):
+		return q.onKey.set(mustBeAbsent, errOnKey)
+	case isWord(word, "xx"):
+		return q.onKey.set(mustExist, errOnKey)
+	}
+	return errUnknownArgument(word)
+}
+
+func (p *presence) set(to presence, twice error) error {
+	if *p != anyPresence {
+		return twice
+	}
+	*p = to
+	return nil
+}
+
+// allows reports whether the conditions of HSETEX hold.
+func (q *fieldRequest) allows(e *collection.Edit) bool {
+	for i := 0; i < len(q.fields) && q.onFields != anyPresence; i += 2 {
+		if _, found := e.Get(text(q.fields[i])); !q.onFields.allows(found) {
+			return false
+		}
+	}
+	return q.onKey.allows(e.Len() > 0)
+}
+
+func (q *fieldRequest) set(e *collection.Edit, name, value string) {
+	switch {
+	case q.without:
+		e.Rewrite(name, value)
+	case q.end.over:
+		e.Set(name, value) // so that even a field which has not arrived here is removed
+		e.Remove(name)
+	default:
+		e.SetUntil(name, value, q.end.deadline)
+	}
+}
+
+func runHSetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	r, q := ks.RegionOf(args[1]), fieldRequest{sets: true}
+	if err := q.parse(r, args[2:]); err != nil {
+		return err
+	}
+	event := "hset"
+	if q.end.over {
+		event = "hset+hdel"
+	} else if q.hasEnd {
+		event = "hset+hexpire"
+		if err := q.end.check(r); err != nil {
+			return err
+		}
+	}
+	return editAndCount(ks, w, args[1], collection.Hash, event, func(e *collection.Edit) int {
+		if !q.allows(e) {
+			return 0
+		}
+		for i := 0; i < len(q.fields); i += 2 {
+			q.set(e, text(q.fields[i]), text(q.fields[i+1]))
+		}
+		return 1
+	})
+}
+
+func runHGetEx(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	r, q := ks.RegionOf(args[1]), fieldRequest{}
+	if err := q.parse(r, args[2:]); err != nil {
+		return wrongTypeOr(ks, args[1], err)
+	}
+	if !q.hasEnd {
+		return getAndEdit(ks, w, args[1], "hpersist", q.fields, func(e *collection.Edit, name string) {
+			if q.without {
+				persistField(e, name)
+			}
+		})
+	}
+	if err := q.end.check(r); err != nil {
+		return err
+	}
+	return getAndEdit(ks, w, args[1], q.end.event(), q.fields, func(e *collection.Edit, name string) { q.end.apply(e, name) })
+}
+
+func runHGetDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	names, err := parseOnlyFields(args[2:])
+	if err != nil {
+		return wrongTypeOr(ks, args[1], err)
+	}
+	return getAndEdit(ks, w, args[1], "hdel", names, (*collection.Edit).Pop)
+}
+
+// getAndEdit answers with the values of fields, and calls f with each that exists. If the answer would be
+// too long, nothing is changed.
+func getAndEdit(ks *keyspace.Session, w *wire.Writer, key []byte, event string, names [][]byte,
+	f func(e *collection.Edit, name string)) error {
+	type result struct {
+		value string
+		found bool
+	}
+	results := slices.Grow(make([]result, 0, fewFields), len(names))[:len(names)]
+	err := ks.Edit(key, collection.Hash, event, func(e *collection.Edit) error {
+		size := 0
+		for i, name := range names {
+			value, found := e.Get(text(name))
+			size += len(value)
+			if err := w.Allows(size); err != nil {
+				return err
+			}
+			results[i] = result{strings.Clone(value), found}
+			if found {
+				f(e, text(name))
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	w.Array(len(results))
+	for _, r := range results {
+		w.BulkOrNull(r.value, r.found)
+	}
+	return nil
+}

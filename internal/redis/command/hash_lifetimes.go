@@ -1,0 +1,301 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/rdb/export"
+)
+
+const fieldsUsage = "FIELDS n field [field …]"
+
+var fieldLifetimeCommands = []Command{
+	{Name: "HEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: seconds}.runOnFields,
+		Usage: "key seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "gives fields a lifetime"},
+	{Name: "HPEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds}.runOnFields,
+		Usage: "key milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same in milliseconds"},
+	{Name: "HEXPIREAT", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.runOnFields,
+		Usage: "key unix-seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same up to a time"},
+	{Name: "HPEXPIREAT", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.runOnFields,
+		Usage: "key unix-milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same in milliseconds"},
+	{Name: "HTTL", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds}.reportFields,
+		Usage: "key " + fieldsUsage, Summary: "seconds until each field expires; -1: never, -2: not there"},
+	{Name: "HPTTL", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds}.reportFields,
+		Usage: "key " + fieldsUsage, Summary: "the same in milliseconds"},
+	{Name: "HEXPIRETIME", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.reportFields,
+		Usage: "key " + fieldsUsage, Summary: "when each field expires"},
+	{Name: "HPEXPIRETIME", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.reportFields,
+		Usage: "key " + fieldsUsage, Summary: "the same in milliseconds"},
+	{Name: "HPERSIST", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHPersist, Member: firstCountedField,
+		Usage: "key " + fieldsUsage, Summary: "takes the lifetimes of fields back"},
+}
+
+// firstCountedField is firstField after FIELDS and a number.
+func firstCountedField(args [][]byte) []byte { return args[4] }
+
+// What these commands answer for each field.
+const (
+	noField      = -2
+	noLifetime   = -1
+	fieldSkipped = 0
+	fieldChanged = 1
+	fieldRemoved = 2
+)
+
+// fewFields is the number of results that need no allocation.
+const fewFields = 16
+
+// A fieldEnd is the time at which a command lets fields expire.
+type fieldEnd struct {
+	deadline int64 // on the clock of the region
+	over     bool  // the fields are removed at once
+}
+
+// maxFieldDeadline is the latest that Redis takes, in ms since 1970.
+const maxFieldDeadline = export.MaxFieldDeadline
+
+// clockOffset is Region.Ahead, unless that is only the jitter of an exact region's clock. Seconds are
+// rounded up, so one ms of it would turn the time that a client has set into the next second.
+func clockOffset(r keyspace.RegionAt) int64 {
+	const jitter = 250 // ms
+	if ahead := r.Ahead(); max(ahead, -ahead) > jitter {
+		return ahead
+	}
+	return 0
+}
+
+func (e expire) parseFieldEnd(r keyspace.RegionAt, arg []byte) (end fieldEnd, err error) {
+	n, err := ParseInt(arg)
+	if err != nil {
+		return end, err
+	}
+	if n < 0 {
+		return end, wire.Error("ERR invalid expire time, must be >= 0")
+	}
+	now := r.Now()
+	base := now
+	if e.absolute {
+		base = 0
+	}
+	if n > (maxFieldDeadline-base)/e.unit {
+		return end, errExpireTime
+	}
+	end.deadline = base + n*e.unit
+	if e.absolute {
+		end.deadline += clockOffset(r)
+	}
+	end.over = end.deadline <= now
+	return end, nil
+}
+
+// check fails if the end is one that a member of the region could not hold.
+func (end fieldEnd) check(r keyspace.RegionAt) error {
+	if end.over {
+		return nil
+	}
+	return r.CheckExtension(keyspace.FieldLifetimes)
+}
+
+func (end fieldEnd) event() string {
+	if end.over {
+		return "hdel"
+	}
+	return "hexpire"
+}
+
+// apply ends a field that exists, and returns the answer for it.
+func (end fieldEnd) apply(e *collection.Edit, name string) int8 {
+	if end.over {
+		e.Remove(name)
+		return fieldRemoved
+	}
+	e.SetDeadline(name, end.deadline)
+	return fieldChanged
+}
+
+// runOnFields is HEXPIRE, HPEXPIRE, HEXPIREAT or HPEXPIREAT.
+func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	r := ks.RegionOf(args[1])
+	end, err := e.parseFieldEnd(r, args[2])
+	if err != nil {
+		return wrongTypeOr(ks, args[1], err)
+	}
+	names, condition, err := parseFieldsAndCondition(args[3:])
+	if err != nil {
+		return wrongTypeOr(ks, args[1], err)
+	}
+	if err := end.check(r); err != nil {
+		return err
+	}
+	return editEachField(ks, w, args[1], end.event(), names, func(e *collection.Edit, name string) int8 {
+		if !condition.allowsField(e.Deadline(name), end.deadline) {
+			return fieldSkipped
+		}
+		return end.apply(e, name)
+	})
+}
+
+// allowsField is allows for a field with a deadline, or 0.
+func (c expireCondition) allowsField(current, next int64) bool {
+	switch {
+	case current == 0:
+		return !c.xx && !c.gt
+	case c.gt:
+		return next > current
+	case c.lt:
+		return next < current
+	}
+	return !c.nx
+}
+
+// editEachField answers with the result of f for each field that exists.
+func editEachField(ks *keyspace.Session, w *wire.Writer, key []byte, event string, names [][]byte,
+	f func(e *collection.Edit, name string) int8) error {
+	results := slices.Grow(make([]int8, 0, fewFields), len(names))[:len(names)]
+	err := ks.Edit(key, collection.Hash, event, func(e *collection.Edit) error {
+		for i, name := range names {
+			results[i] = noField
+			if _, found := e.Get(text(name)); found {
+				results[i] = f(e, text(name))
+			}
+		}
+		return nil
+	})
+	w.Array(len(results))
+	for _, result := range results {
+		w.Int(int64(result))
+	}
+	return err
+}
+
+// reportFields is HTTL, HPTTL, HEXPIRETIME or HPEXPIRETIME.
+func (e expire) reportFields(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	names, err := parseOnlyFields(args[2:])
+	if err != nil {
+		_, wrongType := hashOf(ks, args[1])
+		return cmp.Or(wrongType, err)
+	}
+	r := ks.RegionOf(args[1])
+	base := r.Now()
+	if e.absolute {
+		base = clockOffset(r)
+	}
+	return keyspace.ViewHash(ks, args[1], func(hash keyspace.Hash) {
+		w.Array(len(names))
+		for _, name := range names {
+			switch deadline, found := hash.Deadline(text(name)); {
+			case !found:
+				w.Int(noField)
+			case deadline == 0:
+				w.Int(noLifetime)
+			default:
+				w.Int((max(deadline-base, 1) + e.unit - 1) / e.unit) // rounded up, unlike that of a key
+			}
+		}
+	})
+}
+
+func runHPersist(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	names, err := parseOnlyFields(args[2:])
+	if err != nil {
+		return wrongTypeOr(ks, args[1], err)
+	}
+	return editEachField(ks, w, args[1], "hpersist", names, persistField)
+}
+
+func persistField(e *collection.Edit, name string) int8 {
+	if e.Deadline(name) == 0 {
+		return noLifetime
+	}
+	e.SetDeadline(name, 0)
+	return fieldChanged
+}
+
+// wrongTypeOr returns the error of a write with invalid arguments. Redis checks the type of the key first.
+// That is done by an edit without changes, since a Series must not read.
+func wrongTypeOr(ks *keyspace.Session, key []byte, invalid error) error {
+	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), invalid)
+}
+
+const (
+	errFieldsMissing  = wire.Error("ERR Mandatory argument FIELDS is missing or not at the right position")
+	errFieldsMismatch = wire.Error("ERR The `numfields` parameter must match the number of arguments")
+	errFieldsTwice    = wire.Error("ERR FIELDS keyword specified multiple times")
+	errFieldsCutOff   = wire.Error("ERR wrong number of arguments")
+)
+
+func errUnknownArgument(arg []byte) error {
+	return wire.Error("ERR unknown argument: " + string(prefix(arg, maxEcho)))
+}
+
+// parseOnlyFields reads FIELDS, a number and so many names, which end the request.
+func parseOnlyFields(args [][]byte) (names [][]byte, err error) {
+	if !isWord(args[0], "fields") {
+		return nil, errFieldsMissing
+	}
+	n, err := parseCount(args[1], 1, wire.Error("ERR Number of fields must be a positive integer"))
+	if err != nil {
+		return nil, err
+	}
+	if n != len(args)-2 {
+		return nil, errFieldsMismatch
+	}
+	return args[2:], nil
+}
+
+// cutFields reads a number and so many fields of some words each, after FIELDS. Options may follow.
+func cutFields(args [][]byte, words int, invalid error) (fields, rest [][]byte, err error) {
+	if len(args) == 0 {
+		return nil, nil, errFieldsCutOff
+	}
+	count, ok := wire.ParseInt(args[0])
+	if !ok || count < 1 || count > math.MaxInt32 {
+		return nil, nil, invalid
+	}
+	n := int(count)
+	if n > (len(args)-1)/words {
+		return nil, nil, errFieldsCutOff
+	}
+	return args[1 : 1+n*words], args[1+n*words:], nil
+}
+
+func parseFieldsAndCondition(args [][]byte) (names [][]byte, c expireCondition, err error) {
+	several := false
+	for len(args) > 0 && err == nil {
+		word, before := args[0], c
+		args = args[1:]
+		switch {
+		case isWord(word, "fields") && names != nil:
+			err = errFieldsTwice
+		case isWord(word, "fields") && len(args) < 2:
+			err = wire.Error("ERR FIELDS requires at least numfields and one field argument")
+		case isWord(word, "fields"):
+			names, args, err = cutFields(args, 1, wire.Error("ERR Parameter `numFields` should be greater than 0"))
+		case isWord(word, "nx"):
+			c.nx = true
+		case isWord(word, "xx"):
+			c.xx = true
+		case isWord(word, "gt"):
+			c.gt = true
+		case isWord(word, "lt"):
+			c.lt = true
+		default:
+			err = errUnknownArgument(word)
+		}
+		several = several || (before != expireCondition{} && before != c)
+	}
+	switch {
+	case err != nil:
+	case names == nil:
+		err = errFieldsMissing
+	case several:
+		err = wire.Error("ERR Multiple condition flags specified")
+	}
+	return names, c, err
+}

@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"strconv"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var hashCommands = []Command{
+	{Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHSet, Member: firstField,
+		Usage: "key field value [field value …]", Summary: "writes fields; nodes merge them one by one"},
+	{Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHMSet, Member: firstField,
+		Usage: "key field value [field value …]", Summary: "the same, answered with OK"},
+	{Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetNX,
+		Usage: "key field value", Summary: "writes a field that is not there"},
+	{Name: "HGET", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runHGet,
+		Usage: "key field", Summary: "the value of a field"},
+	{Name: "HMGET", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runHMGet,
+		Usage: "key field [field …]", Summary: "the values of fields"},
+	{Name: "HGETALL", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: listFields{names: true, values: true}.run,
+		Usage: "key", Summary: "all fields and values"},
+	{Name: "HKEYS", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: listFields{names: true}.run,
+		Usage: "key", Summary: "all fields"},
+	{Name: "HVALS", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: listFields{values: true}.run,
+		Usage: "key", Summary: "all values"},
+	{Name: "HLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runHLen,
+		Usage: "key", Summary: "how many fields there are"},
+	{Name: "HEXISTS", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runHExists,
+		Usage: "key field", Summary: "whether a field is there"},
+	{Name: "HSTRLEN", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runHStrlen,
+		Usage: "key field", Summary: "the length of a value"},
+	{Name: "HDEL", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Hash, "hdel"), Member: firstField,
+		Usage: "key field [field …]", Summary: "removes fields"},
+	{Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runHIncrBy, Member: firstField,
+		Usage: "key field n", Summary: "adds to a field"},
+	{Name: "HINCRBYFLOAT", Arity: 4, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runHIncrByFloat,
+		Usage: "key field x", Summary: "the same with a point"},
+	{Name: "HSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: scanMembers(collection.Hash, "novalues"),
+		Usage: "key cursor [MATCH pattern] [COUNT n] [NOVALUES]", Summary: "all fields and values, in pieces"},
+	{Name: "HRANDFIELD", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: randomMembers(collection.Hash, "withvalues"),
+		Usage: "key [count [WITHVALUES]]", Summary: "any fields"},
+}
+
+func firstField(args [][]byte) []byte { return args[2] }
+
+func hashOf(ks *keyspace.Session, key []byte) (keyspace.Hash, error) {
+	v := ks.Get(key)
+	return v.Hash()
+}
+
+func setFields(ks *keyspace.Session, key []byte, pairs [][]byte) (added int, err error) {
+	if len(pairs)%2 != 0 {
+		return 0, ErrArity
+	}
+	err = ks.Edit(key, collection.Hash, "hset", func(e *collection.Edit) error {
+		e.Expect(len(pairs) / 2)
+		before := e.Len()
+		for i := 0; i < len(pairs); i += 2 {
+			e.Set(text(pairs[i]), text(pairs[i+1]))
+		}
+		added = e.Len() - before
+		return nil
+	})
+	return added, err
+}
+
+func runHSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	added, err := setFields(ks, args[1], args[2:])
+	w.Int(int64(added))
+	return err
+}
+
+func runHMSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	_, err := setFields(ks, args[1], args[2:])
+	w.OK()
+	return err
+}
+
+func runHSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return editAndCount(ks, w, args[1], collection.Hash, "hset", func(e *collection.Edit) int {
+		if _, found := e.Get(text(args[2])); found {
+			return 0
+		}
+		e.Set(text(args[2]), text(args[3]))
+		return 1
+	})
+}
+
+func runHGet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	found, err := ks.Field(args[1], args[2], w.Bulk)
+	if !found {
+		w.Null()
+	}
+	return err
+}
+
+func runHExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	found, err := ks.Field(args[1], args[2], func(string) {})
+	w.IntOf(found)
+	return err
+}
+
+func runHStrlen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	length := 0
+	_, err := ks.Field(args[1], args[2], func(value string) { length = len(value) })
+	w.Int(int64(length))
+	return err
+}
+
+func runHMGet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	hash, err := hashOf(ks, args[1])
+	if err != nil {
+		return err
+	}
+	from := len(w.B)
+	w.Array(len(args) - 2)
+	for _, name := range args[2:] {
+		w.BulkOrNull(hash.Get(text(name)))
+		if err := w.CheckSize(from); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runHLen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	hash, err := hashOf(ks, args[1])
+	if err != nil {
+		return err
+	}
+	w.Int(int64(hash.Len()))
+	return nil
+}
+
+// A listFields is HGETALL, HKEYS or HVALS.
+type listFields struct{ names, values bool }
+
+func (l listFields) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	hash, err := hashOf(ks, args[1])
+	if err != nil {
+		return err
+	}
+	if l.names && l.values {
+		w.Map(hash.Len())
+	} else {
+		w.Array(hash.Len())
+	}
+	return hash.Each(func(name, value string) {
+		if l.names {
+			w.Bulk(name)
+		}
+		if l.values {
+			w.Bulk(value)
+		}
+	})
+}
+
+func runHIncrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := ParseInt(args[3])
+	if err != nil {
+		return err
+	}
+	var sum int64
+	err = ks.Edit(args[1], collection.Hash, "hincrby", func(e *collection.Edit) (err error) {
+		old, found := e.Get(text(args[2]))
+		sum, err = addInt(old, found, n, wire.Error("ERR hash value is not an integer"))
+		if err != nil {
+			return err
+		}
+		e.Increment(text(args[2]), strconv.FormatInt(sum, 10))
+		return nil
+	})
+	w.Int(sum)
+	return err
+}
+
+func runHIncrByFloat(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := parseIncrement(args[3], wire.Error("ERR value is NaN or Infinity"))
+	if err != nil {
+		return err
+	}
+	var sum string
+	err = ks.Edit(args[1], collection.Hash, "hincrbyfloat", func(e *collection.Edit) error {
+		old, found := e.Get(text(args[2]))
+		base, err := parseOldFloat(old, found, wire.Error("ERR hash value is not a float"))
+		if err != nil {
+			return err
+		}
+		sum = formatFloat(base.Add(base, n))
+		e.Increment(text(args[2]), sum)
+		return nil
+	})
+	w.Bulk(sum)
+	return err
+}

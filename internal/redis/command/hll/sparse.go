@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hll
+
+import (
+	"errors"
+	"slices"
+
+	"lateral/internal/base/borrow"
+)
+
+const (
+	maxSparseSize  = 3000 // Redis's default for hll-sparse-max-bytes
+	maxSparseValue = 32   // what 5 bits hold
+	maxValueRun    = 4    // what 2 bits hold
+	maxShortRun    = 64   // what 6 bits hold
+
+	valueTag    = 0x80
+	longZeroTag = 0x40
+)
+
+var errNeedsDense = errors.New("the sparse encoding cannot hold it")
+
+// A run is neighbouring registers with one value.
+type run struct {
+	length int
+	value  uint8
+}
+
+// runLengths has the length of a run of one byte by that byte, and 0 for the first byte of a longer one.
+// Zeros and values alternate at random, so a branch between them would be mispredicted.
+var runLengths = func() (lengths [256]uint8) {
+	for c := range lengths {
+		switch {
+		case c >= valueTag:
+			lengths[c] = uint8(c%maxValueRun + 1)
+		case c < longZeroTag:
+			lengths[c] = uint8(c + 1)
+		}
+	}
+	return lengths
+}()
+
+// runAt decodes the run at an offset, and returns the next offset. That is beyond the end of the sketch
+// if the run is cut off.
+func runAt(sketch string, at int) (r run, next int) {
+	c := sketch[at]
+	if length := runLengths[c]; length != 0 {
+		return run{int(length), (c>>2&(maxSparseValue-1) + 1) * (c / valueTag)}, at + 1
+	}
+	if at+1 < len(sketch) {
+		r.length = int(c-longZeroTag)<<8 + int(sketch[at+1]) + 1
+	}
+	return r, at + 2
+}
+
+// appendRun encodes a run of any length, with a value of at most maxSparseValue.
+func appendRun(b []byte, r run) []byte {
+	switch {
+	case r.length == 0:
+		return b
+	case r.value != 0:
+		for left := r.length; left > 0; left -= maxValueRun {
+			b = append(b, valueTag|(r.value-1)<<2|uint8(min(left, maxValueRun)-1))
+		}
+		return b
+	case r.length <= maxShortRun:
+		return append(b, uint8(r.length-1))
+	}
+	return append(b, longZeroTag|uint8((r.length-1)>>8), uint8(r.length-1))
+}
+
+// eachRun calls f with each run that is not of zeros, and its first register.
+func eachRun(sketch string, f func(first int, r run)) error {
+	first, at := 0, headerSize
+	for at < len(sketch) {
+		var r run
+		r, at = runAt(sketch, at)
+		if first+r.length > registers {
+			return ErrCorrupt
+		}
+		if r.value != 0 {
+			f(first, r)
+		}
+		first += r.length
+	}
+	if first != registers || at != len(sketch) {
+		return ErrCorrupt
+	}
+	return nil
+}
+
+// A position is the run that contains some register.
+type position struct {
+	run
+	before   int // registers of the run that precede that one
+	from, to int // the offsets of its bytes
+}
+
+func seek(sketch string, index int) (p position, found bool) {
+	for at := headerSize; at < len(sketch); {
+		if length := int(runLengths[sketch[at]]); length != 0 && length <= index { // most runs
+			index -= length
+			at++
+			continue
+		}
+		r, next := runAt(sketch, at)
+		if index < r.length {
+			return position{r, index, at, next}, true
+		}
+		index -= r.length
+		at = next
+	}
+	return position{}, false
+}
+
+// raiseSparse is raise for a sketch that stays sparse. After errNeedsDense it is unchanged.
+func raiseSparse(sketch []byte, index int, rank uint8) (_ []byte, raised bool, err error) {
+	p, found := seek(borrow.String(sketch), index)
+	switch {
+	case !found:
+		return nil, false, ErrCorrupt
+	case p.value >= rank:
+		return sketch, false, nil
+	case rank > maxSparseValue:
+		return sketch, false, errNeedsDense
+	}
+	parts := appendRun(make([]byte, 0, 8), run{p.before, p.value})
+	parts = appendRun(parts, run{1, rank})
+	changed := p.from + len(parts) - 1
+	parts = appendRun(parts, run{p.length - p.before - 1, p.value})
+	growth := len(parts) - (p.to - p.from)
+	if growth > 0 && len(sketch)+growth > maxSparseSize {
+		return sketch, false, errNeedsDense
+	}
+	sketch = slices.Replace(sketch, p.from, p.to, parts...)
+	return joinAround(sketch, changed, index), true, nil
+}
+
+// joinAround joins the run of one register at an offset with neighbours of the same value.
+func joinAround(sketch []byte, at, index int) []byte {
+	if at > headerSize && joinable(sketch[at-1], sketch[at]) {
+		// That byte could also be the second of a long run of zeros.
+		if previous, _ := seek(borrow.String(sketch), index-1); previous.from == at-1 {
+			at--
+			sketch = join(sketch, at)
+		}
+	}
+	if at+1 < len(sketch) && joinable(sketch[at], sketch[at+1]) {
+		sketch = join(sketch, at)
+	}
+	return sketch
+}
+
+func joinable(a, b byte) bool {
+	return a >= valueTag && a>>2 == b>>2 && runLengths[a]+runLengths[b] <= maxValueRun
+}
+
+func join(sketch []byte, at int) []byte {
+	sketch[at] += runLengths[sketch[at+1]]
+	return slices.Delete(sketch, at+1, at+2)
+}

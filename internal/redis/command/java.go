@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"strings"
+
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// Values that Java nodes share have types that Redis does not know. They are read as strings.
+// SET writes a string, as always; commands that compute a new value from the old one keep its
+// type; and LATERAL.SET writes any type.
+var javaCommands = []Command{
+	{Name: "LATERAL.SET", Arity: -4, Flags: Write, Keys: oneKey, Run: runJavaSet,
+		Usage: "key type value " + setUsage, Summary: "stores a value of a type; see Java values"},
+	{Name: "LATERAL.TYPE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runJavaType,
+		Usage: "key", Summary: "the type of a value, or the name of its class"},
+	{Name: "LATERAL.TREE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runJavaTree,
+		Usage: "key", Summary: "any value, for people"},
+}
+
+func runJavaSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	o, err := parseSetOptions(args[4:])
+	if err != nil {
+		return err
+	}
+	value, err := jcs.Parse(strings.ToLower(string(prefix(args[2], 16))), string(args[3]))
+	if err != nil {
+		return wire.Error("ERR " + wire.Excerpt(err.Error()))
+	}
+	return setValue(ks, w, args[1], value, &o)
+}
+
+func runJavaType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	v := ks.Get(args[1])
+	if !v.Found() {
+		w.Null()
+		return nil
+	}
+	w.Bulk(jcs.TypeOf(v.Raw()))
+	return nil
+}
+
+func runJavaTree(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	v := ks.Get(args[1])
+	switch {
+	case !v.Found():
+		w.Null()
+	case v.Kind() != collection.None:
+		return keyspace.ErrWrongType
+	default:
+		w.Bulk(jcs.Tree(v.Raw()))
+	}
+	return nil
+}

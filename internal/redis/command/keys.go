@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"lateral/cache"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// keyOfSubcommand is the key that follows the name of a subcommand.
+var keyOfSubcommand = Keys{Find: func([][]byte) (first, last int) { return 2, 2 }}
+
+var keyCommands = []Command{
+	{Name: "DEL", Arity: -2, Flags: Write, Keys: allKeys, Run: runDel,
+		Usage: "key [key …]", Summary: "removes keys"},
+	{Name: "UNLINK", Arity: -2, Flags: Write, Keys: allKeys, Run: runDel,
+		Usage: "key [key …]", Summary: "the same"},
+	{Name: "EXISTS", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runExists,
+		Usage: "key [key …]", Summary: "how many of the keys are there"},
+	{Name: "TOUCH", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runExists,
+		Usage: "key [key …]", Summary: "the same; what is there has been used"},
+	{Name: "TYPE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runType,
+		Usage: "key", Summary: "the type of a value"},
+	{Name: "OBJECT", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runObject,
+		Usage: "ENCODING|IDLETIME|REFCOUNT|FREQ key", Summary: "how a value is held"},
+}
+
+var memoryCommands = []Command{
+	{Name: "MEMORY", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runMemory,
+		Usage: "USAGE|STATS|DOCTOR|MALLOC-STATS|PURGE …", Summary: "the bytes of a key and its encoded value, or the memory of the node"},
+}
+
+func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if err := ks.Transaction().CheckWrites(cache.Remove, args[1:], 1); err != nil {
+		return err
+	}
+	var n int64
+	for _, key := range args[1:] {
+		found, err := ks.Delete(key)
+		if err != nil {
+			return err
+		}
+		if found {
+			n++
+		}
+	}
+	w.Int(n)
+	return nil
+}
+
+func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	inspect := func(k keyspace.Key) keyspace.Value { return keyspace.Glance(ks, k) }
+	if isWord(args[0], "touch") {
+		inspect = ks.Inspect
+	}
+	var n int64
+	for _, key := range args[1:] {
+		if v := inspect(ks.Key(key)); v.Found() {
+			n++
+		}
+	}
+	w.Int(n)
+	return nil
+}
+
+func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	v := keyspace.Glance(ks, ks.Key(args[1]))
+	if !v.Found() {
+		w.Simple("none")
+		return nil
+	}
+	w.Simple(v.Kind().String())
+	return nil
+}
+
+// encodings are the names that Redis has for the general form of each type.
+var encodings = [...]string{
+	collection.None:      "raw",
+	collection.Hash:      "hashtable",
+	collection.Set:       "hashtable",
+	collection.SortedSet: "skiplist",
+	collection.List:      "quicklist",
+	collection.Stream:    "stream",
+}
+
+func runObject(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	sub := args[1]
+	known := isWord(sub, "encoding") || isWord(sub, "idletime") || isWord(sub, "refcount") || isWord(sub, "freq")
+	if !known || len(args) != 3 {
+		return ErrSubcommand
+	}
+	key := ks.Key(args[2])
+	usage := keyspace.UsageOf(ks, key)
+	v := keyspace.Glance(ks, key)
+	switch {
+	case !v.Found():
+		w.Null()
+	case isWord(sub, "encoding"):
+		w.Bulk(encodings[v.Kind()])
+	case isWord(sub, "idletime") && usage.Counted:
+		return wire.Error("ERR An LFU maxmemory policy is selected, idle time not tracked.")
+	case isWord(sub, "idletime"):
+		w.Int(max(ks.Now()-max(v.Written(), usage.Last), 0) / seconds)
+	case isWord(sub, "freq") && usage.Counted:
+		w.Int(int64(usage.Frequency))
+	case isWord(sub, "refcount"):
+		w.Int(1)
+	default:
+		return wire.Error("ERR An LFU maxmemory policy is not selected, access frequency not tracked.")
+	}
+	return nil
+}
+
+func runMemory(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if len(args) < 3 || !isWord(args[1], "usage") {
+		return ErrSubcommand
+	}
+	if err := checkSamples(args[3:]); err != nil {
+		return err
+	}
+	v := ks.Get(args[2])
+	if !v.Found() {
+		w.Null()
+		return nil
+	}
+	value := v.Raw()
+	w.Int(int64(len(args[2]) + value.Size()))
+	return nil
+}
+
+// checkSamples checks [SAMPLES n]. Sizes are known, so it has no effect.
+func checkSamples(options [][]byte) error {
+	if len(options) == 0 {
+		return nil
+	}
+	if len(options) != 2 || !isWord(options[0], "samples") {
+		return ErrSyntax
+	}
+	n, err := ParseInt(options[1])
+	if n < 0 {
+		return ErrSyntax
+	}
+	return err
+}

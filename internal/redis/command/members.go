@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// What the commands of hashes, sets, sorted sets, lists and streams have in common.
+
+// membersOfAll returns the collections of several keys.
+func membersOfAll(ks *keyspace.Session, keys [][]byte, kinds ...collection.Kind) ([]*collection.Collection, error) {
+	all := make([]*collection.Collection, len(keys))
+	for i, key := range keys {
+		members, err := ks.Members(key, kinds...)
+		if err != nil {
+			return nil, err
+		}
+		all[i] = members
+	}
+	return all, nil
+}
+
+// editAndCount is Session.Edit for a command that answers with the number that f returns.
+func editAndCount(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.Kind, event string, f func(*collection.Edit) int) error {
+	n := 0
+	err := ks.Edit(key, kind, event, func(e *collection.Edit) error {
+		n = f(e)
+		return nil
+	})
+	w.Int(int64(n))
+	return err
+}
+
+// cardinality returns SCARD, ZCARD or LLEN.
+func cardinality(kind collection.Kind) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		return ks.View(args[1], kind, func(all *collection.Collection) { w.Int(int64(all.Len())) })
+	}
+}
+
+// removeMembers returns HDEL, SREM or ZREM.
+func removeMembers(kind collection.Kind, event string) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		return editAndCount(ks, w, args[1], kind, event, func(e *collection.Edit) int {
+			before := e.Len()
+			for _, name := range args[2:] {
+				e.Remove(text(name))
+			}
+			return before - e.Len()
+		})
+	}
+}
+
+// removeRanks removes the members of the ranks [from, to), which the edit has not changed, and
+// counts them.
+func removeRanks(e *collection.Edit, from, to int) int {
+	e.RemoveRange(from, to)
+	return to - from
+}
+
+// writeValue writes the value of a member; that of a sorted set is its score.
+func writeValue(w *wire.Writer, kind collection.Kind, value string) {
+	if kind == collection.SortedSet {
+		w.Double(collection.ParseScore(value))
+	} else {
+		w.Bulk(value)
+	}
+}
+
+// A memberList writes an array of names, or of names and values: pairs in RESP3, flat in RESP2.
+type memberList struct {
+	w      *wire.Writer
+	from   int // where the reply begins
+	kind   collection.Kind
+	values bool
+}
+
+func beginMembers(w *wire.Writer, kind collection.Kind, n int, values bool) memberList {
+	l := memberList{w: w, from: len(w.B), kind: kind, values: values}
+	if values && !w.RESP3 {
+		n *= 2
+	}
+	w.Array(n)
+	return l
+}
+
+func (l memberList) add(m collection.Member) error {
+	if l.values && l.w.RESP3 {
+		l.w.Array(2)
+	}
+	l.w.Bulk(m.Name)
+	if l.values {
+		writeValue(l.w, l.kind, m.Value)
+	}
+	return l.w.CheckSize(l.from)
+}
+
+func writeMembers(w *wire.Writer, kind collection.Kind, members []collection.Member, values bool) error {
+	list := beginMembers(w, kind, len(members), values)
+	for _, m := range members {
+		if err := list.add(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,368 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+// The commands that take members from an end of a list or a sorted set, and their blocking forms.
+
+var (
+	listHead     = pop{collection.List, collection.Head, "lpop"}
+	listTail     = pop{collection.List, collection.Tail, "rpop"}
+	lowestScore  = pop{collection.SortedSet, collection.Head, "zpopmin"}
+	highestScore = pop{collection.SortedSet, collection.Tail, "zpopmax"}
+
+	listEnds   = ends{"left", "right", listHead, listTail}
+	sortedEnds = ends{"min", "max", lowestScore, highestScore}
+
+	keysBeforeTimeout = Keys{First: 1, Last: -2, Step: 1}
+)
+
+const blockingPop = Write | Atomic | Blocking
+
+var listPopCommands = []Command{
+	{Name: "LPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listHead.runOnList,
+		Usage: "key [count]", Summary: "takes items from the head"},
+	{Name: "RPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: listTail.runOnList,
+		Usage: "key [count]", Summary: "takes items from the tail"},
+	{Name: "LMPOP", Arity: -4, Flags: Write, Keys: Keys{NumKeys: 1}, Run: popFirst(listEnds.parseMany),
+		Usage: "numkeys key [key …] LEFT|RIGHT [COUNT n]", Summary: "takes items from the first key that has some"},
+	{Name: "LMOVE", Arity: 5, Flags: Write | Atomic, Keys: twoKeys, Run: runLMove,
+		Usage: "source destination LEFT|RIGHT LEFT|RIGHT", Summary: "moves an item"},
+	{Name: "RPOPLPUSH", Arity: 3, Flags: Write | Atomic, Keys: twoKeys, Run: runLMove,
+		Usage: "source destination", Summary: "LMOVE from tail to head"},
+	{Name: "BLPOP", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
+		Run: popFirst(listHead.parseBlocking), ParseWait: listHead.parseBlocking,
+		Usage: "key [key …] seconds", Summary: "LPOP that waits"},
+	{Name: "BRPOP", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
+		Run: popFirst(listTail.parseBlocking), ParseWait: listTail.parseBlocking,
+		Usage: "key [key …] seconds", Summary: "RPOP that waits"},
+	{Name: "BLMPOP", Arity: -5, Flags: blockingPop, Keys: Keys{NumKeys: 2},
+		Run: popFirst(listEnds.parseManyBlocking), ParseWait: listEnds.parseManyBlocking,
+		Usage: "seconds numkeys key [key …] LEFT|RIGHT [COUNT n]", Summary: "LMPOP that waits"},
+	{Name: "BLMOVE", Arity: 6, Flags: blockingPop, Keys: twoKeys, Run: runLMove, ParseWait: parseLMove,
+		Usage: "source destination LEFT|RIGHT LEFT|RIGHT seconds", Summary: "LMOVE that waits"},
+	{Name: "BRPOPLPUSH", Arity: 4, Flags: blockingPop, Keys: twoKeys, Run: runLMove, ParseWait: parseLMove,
+		Usage: "source destination seconds", Summary: "RPOPLPUSH that waits"},
+}
+
+var sortedPopCommands = []Command{
+	{Name: "ZPOPMIN", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: lowestScore.runOnSorted,
+		Usage: "key [count]", Summary: "takes the members with the lowest scores"},
+	{Name: "ZPOPMAX", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: highestScore.runOnSorted,
+		Usage: "key [count]", Summary: "takes the members with the highest scores"},
+	{Name: "ZMPOP", Arity: -4, Flags: Write, Keys: Keys{NumKeys: 1}, Run: popFirst(sortedEnds.parseMany),
+		Usage: "numkeys key [key …] MIN|MAX [COUNT n]", Summary: "takes members from the first key that has some"},
+	{Name: "BZPOPMIN", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
+		Run: popFirst(lowestScore.parseBlocking), ParseWait: lowestScore.parseBlocking,
+		Usage: "key [key …] seconds", Summary: "ZPOPMIN that waits"},
+	{Name: "BZPOPMAX", Arity: -3, Flags: blockingPop, Keys: keysBeforeTimeout,
+		Run: popFirst(highestScore.parseBlocking), ParseWait: highestScore.parseBlocking,
+		Usage: "key [key …] seconds", Summary: "ZPOPMAX that waits"},
+	{Name: "BZMPOP", Arity: -5, Flags: blockingPop, Keys: Keys{NumKeys: 2},
+		Run: popFirst(sortedEnds.parseManyBlocking), ParseWait: sortedEnds.parseManyBlocking,
+		Usage: "seconds numkeys key [key …] MIN|MAX [COUNT n]", Summary: "ZMPOP that waits"},
+}
+
+// A pop is one end of a list or a sorted set.
+type pop struct {
+	kind  collection.Kind
+	end   collection.End
+	event string
+}
+
+// onePopped is room for the result of the usual pop, which spares it an allocation.
+type onePopped [1]collection.Member
+
+// take removes up to n members, the outermost first. found says whether the key existed.
+func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room *onePopped) (
+	popped []collection.Member, found bool, err error,
+) {
+	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
+		size := e.Len()
+		popped, found = room[:0], size > 0
+		if e.Defer(min(n, size)) {
+			return nil
+		}
+		if n == 1 && found {
+			popped = append(popped, e.RemoveAt(p.rank(size)))
+			return nil
+		}
+		popped = e.PopMany(p.end, min(n, size))
+		return checkPopped(w, popped)
+	})
+	return popped, found, err
+}
+
+// checkPopped refuses a pop of several members if its reply would be too long, while it can still be undone.
+func checkPopped(w *wire.Writer, popped []collection.Member) error {
+	if len(popped) < 2 {
+		return nil
+	}
+	const framing = 32
+	size := 0
+	for _, m := range popped {
+		size += len(m.Name) + len(m.Value) + framing
+	}
+	return w.Allows(size)
+}
+
+// rank returns that of the member at this end.
+func (p pop) rank(size int) int {
+	if p.end == collection.Tail {
+		return size - 1
+	}
+	return 0
+}
+
+// write writes an item of a list, or a member of a sorted set and its score.
+func (p pop) write(w *wire.Writer, m collection.Member) {
+	if p.kind == collection.SortedSet {
+		w.Bulk(m.Name)
+	}
+	writeValue(w, p.kind, m.Value)
+}
+
+func (p pop) writeAll(w *wire.Writer, popped []collection.Member) {
+	w.Array(len(popped))
+	for _, m := range popped {
+		if p.kind == collection.SortedSet {
+			w.Array(2)
+		}
+		p.write(w, m)
+	}
+}
+
+// runOnList is LPOP or RPOP.
+func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if len(args) > 3 {
+		return ErrArity
+	}
+	n, err := parseOptionalCount(args)
+	if err != nil {
+		return err
+	}
+	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
+	switch single := len(args) == 2; {
+	case err != nil:
+		return err
+	case found && single:
+		p.write(w, popped[0])
+	case found:
+		p.writeAll(w, popped)
+	case single:
+		w.Null()
+	default:
+		w.NullArray()
+	}
+	return nil
+}
+
+// runOnSorted is ZPOPMIN or ZPOPMAX.
+func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := parseOptionalCount(args)
+	if err != nil {
+		return err
+	}
+	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
+	if err != nil {
+		return err
+	}
+	if found && len(args) == 2 { // one flat pair, in RESP3 too
+		w.Array(2)
+		p.write(w, popped[0])
+		return nil
+	}
+	return writeMembers(w, p.kind, popped, true)
+}
+
+// readOrBlock tries the keys of a read in turn, and else has the client wait. It returns false if the
+// command has to answer with null.
+func readOrBlock(ks *keyspace.Session, w *wire.Writer, r keyspace.Read) (handled bool, err error) {
+	for _, key := range r.Keys {
+		answered, err := r.Try(ks, w, key)
+		if answered || err != nil {
+			return true, err
+		}
+	}
+	return ks.Block(r, w)
+}
+
+// popFirst returns a command that pops from the first of several keys that has something.
+func popFirst(parse func(now int64, args [][]byte) (keyspace.Read, error)) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		r, err := parse(ks.Now(), args)
+		if err != nil {
+			return err
+		}
+		handled, err := readOrBlock(ks, w, r)
+		if !handled {
+			w.NullArray()
+		}
+		return err
+	}
+}
+
+// parseBlocking reads BLPOP, BRPOP, BZPOPMIN or BZPOPMAX.
+func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
+	timeout, err := parseSeconds(lastArgument(args), now)
+	if err != nil {
+		return keyspace.Read{}, err
+	}
+	return keyspace.Read{Keys: args[1 : len(args)-1], Kind: p.kind, End: p.end, Blocks: true, Timeout: timeout, Try: p.tryOne}, nil
+}
+
+func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
+	popped, found, err := p.take(ks, w, key, 1, new(onePopped))
+	if err != nil || !found {
+		return false, err
+	}
+	if p.kind == collection.SortedSet {
+		w.Array(3)
+	} else {
+		w.Array(2)
+	}
+	w.Bytes(key)
+	p.write(w, popped[0])
+	return true, nil
+}
+
+// ends are both ends of a type, with the words by which arguments name them.
+type ends struct {
+	headWord, tailWord string
+	head, tail         pop
+}
+
+func (e ends) parse(arg []byte) (pop, error) {
+	end, err := parseEnd(arg, e.headWord, e.tailWord)
+	if end == collection.Tail {
+		return e.tail, err
+	}
+	return e.head, err
+}
+
+// parseMany reads LMPOP or ZMPOP.
+func (e ends) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
+	numKeys, err := parseCount(args[1], 1, errNumKeys)
+	if err != nil {
+		return r, err
+	}
+	if numKeys >= len(args)-2 {
+		return r, ErrSyntax
+	}
+	keys, options := args[2:2+numKeys], args[2+numKeys:]
+	p, err := e.parse(options[0])
+	if err != nil {
+		return r, err
+	}
+	n, err := parsePopCount(options[1:])
+	if err != nil {
+		return r, err
+	}
+	try := func(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
+		popped, found, err := p.take(ks, w, key, n, new(onePopped))
+		if err != nil || !found {
+			return false, err
+		}
+		w.Array(2)
+		w.Bytes(key)
+		p.writeAll(w, popped)
+		return true, nil
+	}
+	return keyspace.Read{Keys: keys, Kind: p.kind, End: p.end, Try: try}, nil
+}
+
+// parsePopCount reads [COUNT n].
+func parsePopCount(options [][]byte) (int, error) {
+	if len(options) == 0 {
+		return 1, nil
+	}
+	if len(options) < 2 || !isWord(options[0], "count") {
+		return 0, ErrSyntax
+	}
+	n, err := parseCount(options[1], 1, wire.Error("ERR count should be greater than 0"))
+	if err == nil && len(options) > 2 {
+		return 0, ErrSyntax
+	}
+	return n, err
+}
+
+// parseManyBlocking reads BLMPOP or BZMPOP.
+func (e ends) parseManyBlocking(now int64, args [][]byte) (keyspace.Read, error) {
+	r, err := e.parseMany(now, args[1:])
+	if err != nil {
+		return r, err
+	}
+	r.Blocks = true
+	r.Timeout, err = parseSeconds(args[1], now)
+	return r, err
+}
+
+// parseLMove reads LMOVE, BLMOVE, RPOPLPUSH or BRPOPLPUSH, which differ in their number of arguments.
+func parseLMove(now int64, args [][]byte) (r keyspace.Read, err error) {
+	m := listMove{from: listTail, to: collection.Head, destination: args[2]}
+	rest := args[3:]
+	if len(rest) >= 2 {
+		m.from, err = listEnds.parse(rest[0])
+		if err != nil {
+			return r, err
+		}
+		m.to, err = parseEnd(rest[1], listEnds.headWord, listEnds.tailWord)
+		if err != nil {
+			return r, err
+		}
+		rest = rest[2:]
+	}
+	r = keyspace.Read{Keys: args[1:2], Destination: args[2], Kind: collection.List, Blocks: len(rest) > 0, Try: m.try}
+	if r.Blocks {
+		r.Timeout, err = parseSeconds(rest[0], now)
+	}
+	return r, err
+}
+
+func runLMove(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	r, err := parseLMove(ks.Now(), args)
+	if err != nil {
+		return err
+	}
+	handled, err := readOrBlock(ks, w, r)
+	if !handled {
+		w.Null()
+	}
+	return err
+}
+
+type listMove struct {
+	from        pop
+	to          collection.End
+	destination []byte
+}
+
+// try pushes before it removes: a write that fails loses nothing.
+func (m listMove) try(ks *keyspace.Session, w *wire.Writer, source []byte) (answered bool, err error) {
+	list, err := ks.Members(source, collection.List)
+	if err != nil || list.Len() == 0 {
+		return false, err
+	}
+	item := list.At(m.from.rank(list.Len()))
+	err = ks.Edit(m.destination, collection.List, pushEvents[m.to], func(e *collection.Edit) error {
+		e.Push(m.to, item.Value)
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	err = ks.Edit(source, collection.List, m.from.event, func(e *collection.Edit) error {
+		e.Pop(item.Name)
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	w.Bulk(item.Value)
+	return true, nil
+}

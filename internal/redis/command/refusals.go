@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"fmt"
+	"strings"
+
+	"lateral/internal/redis/wire"
+)
+
+// A Refusal says what to do instead of commands that Redis, Valkey or a module has.
+type Refusal struct {
+	Names   string // in lower case, with blanks between them; json.* stands for all with that prefix
+	Instead string
+}
+
+// Refusals are in the order of the manual.
+var Refusals = []Refusal{
+	{"function fcall fcall_ro",
+		"functions are not supported; send their Lua as a script, with EVAL or EVALSHA"},
+	{"cluster asking clusterscan restore-asking trimslots",
+		"this is no Redis Cluster; every host answers for every key: connect without cluster mode"},
+	{"sentinel",
+		"there is no Sentinel, since every host takes writes: connect to the service on your host without sentinel mode"},
+	{"replicaof slaveof",
+		"`lateral invite` adds a host; to copy the keys of a Redis, run `lateral import`, and to copy them out, `lateral backup`"},
+	{"psync", // a replica reads 255 bytes of this error, and takes the rest for the next reply
+		"there are no replicas; `lateral backup` copies the keys out"},
+	{"failover",
+		"the hosts choose the primary themselves; stop a service to make it hand its role over"},
+	{"shutdown",
+		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
+	{"bgrewriteaof",
+		"the files on disk are compacted automatically"},
+	{"swapdb",
+		"databases have their own settings, and cannot be swapped; fill new keys and RENAME them in a transaction"},
+	{"debug pfdebug pfselftest lolwut hotkeys commandlog",
+		"inspect a service with INFO, SLOWLOG, `lateral stats` or `lateral doctor`"},
+	{"delex digest",
+		"compare the value itself, with DELIFEQ or SET IFEQ"},
+	{"increx",
+		"send INCRBY and EXPIRE in a transaction or a script"},
+	{"xackdel xdelex xnack xcfgset xidmprecord",
+		"streams are those of Redis 7.4; use XACK, XDEL and XCLAIM"},
+	{"arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring " +
+		"arscan arseek arset",
+		"there are no arrays; use a list, or a hash with the indexes as fields"},
+	{"json.*",
+		"modules are not supported; store a document as a string or a hash, and change it with cjson in a script"},
+	{"bf.* cf.* cms.* topk.* tdigest.*",
+		"modules are not supported; use a set, a bitmap, a HyperLogLog or a sorted set"},
+	{"ts.*",
+		"modules are not supported; keep samples in a stream or a sorted set"},
+	{"ft.* graph.* vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+		"modules are not supported; keep a Redis or another database for indexes, graphs and vectors"},
+}
+
+var hints = func() map[string]string {
+	byName := map[string]string{}
+	for _, r := range Refusals {
+		for name := range strings.FieldsSeq(r.Names) {
+			byName[name] = "(lateral: " + strings.ReplaceAll(r.Instead, "`", "") + "; see docs/reference/redis.md)"
+		}
+	}
+	return byName
+}()
+
+// hint returns what to do instead of a command that is not supported, or "".
+func hint(name []byte) string {
+	lower := strings.ToLower(text(prefix(name, maxEcho)))
+	if module, _, dotted := strings.Cut(lower, "."); dotted {
+		return hints[module+".*"]
+	}
+	return hints[lower]
+}
+
+// maxEcho is how many bytes of a client's word an error repeats.
+const maxEcho = 128
+
+// Unknown returns the error for a command name that is not in the table.
+func Unknown(args [][]byte) error {
+	name := prefix(args[0], maxEcho)
+	var b strings.Builder
+	b.Grow(2 * maxEcho)
+	b.WriteString("ERR unknown command '")
+	b.Write(name)
+	b.WriteString("', with args beginning with: ")
+	for _, arg := range args[1:] {
+		if b.Len() > maxEcho {
+			break
+		}
+		fmt.Fprintf(&b, "'%s' ", prefix(arg, maxEcho))
+	}
+	b.WriteString(hint(name))
+	return wire.Error(b.String())
+}

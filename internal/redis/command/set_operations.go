@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"iter"
+	"slices"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var setOperationCommands = []Command{
+	{Name: "SUNION", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: union.runOnSets,
+		Usage: "key [key …]", Summary: "the union of sets"},
+	{Name: "SUNIONSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: union.storeSets("sunionstore"),
+		Usage: "destination key [key …]", Summary: "stores the union of sets"},
+	{Name: "SINTER", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: intersection.runOnSets,
+		Usage: "key [key …]", Summary: "the intersection of sets"},
+	{Name: "SINTERSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: intersection.storeSets("sinterstore"),
+		Usage: "destination key [key …]", Summary: "stores the intersection of sets"},
+	{Name: "SDIFF", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: difference.runOnSets,
+		Usage: "key [key …]", Summary: "the difference of sets"},
+	{Name: "SDIFFSTORE", Arity: -3, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: difference.storeSets("sdiffstore"),
+		Usage: "destination key [key …]", Summary: "stores the difference of sets"},
+	{Name: "SINTERCARD", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: runSInterCard,
+		Usage: "numkeys key [key …] [LIMIT n]", Summary: "the size of the intersection"},
+}
+
+// A setOperation combines sets or sorted sets.
+type setOperation uint8
+
+const (
+	union setOperation = iota
+	intersection
+	difference
+)
+
+// of yields the members of the result, each once.
+func (op setOperation) of(sets []*collection.Collection) iter.Seq[collection.Member] {
+	return func(yield func(collection.Member) bool) {
+		switch op {
+		case union:
+			eachOfUnion(sets, yield)
+		case intersection:
+			eachOfIntersection(sets, yield)
+		case difference:
+			eachOfDifference(sets, yield)
+		}
+	}
+}
+
+func eachOfUnion(sets []*collection.Collection, yield func(collection.Member) bool) {
+	seen := map[string]bool{}
+	for _, set := range sets {
+		for m := range set.All() {
+			if seen[m.Name] {
+				continue
+			}
+			seen[m.Name] = true
+			if !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+func eachOfIntersection(sets []*collection.Collection, yield func(collection.Member) bool) {
+	smallest := slices.MinFunc(sets, func(a, b *collection.Collection) int { return a.Len() - b.Len() })
+	for m := range smallest.All() {
+		missing := slices.ContainsFunc(sets, func(s *collection.Collection) bool { return s != smallest && !s.Has(m.Name) })
+		if !missing && !yield(m) {
+			return
+		}
+	}
+}
+
+func eachOfDifference(sets []*collection.Collection, yield func(collection.Member) bool) {
+	// Looking each member up in each of many small sets would cost the product, so those are merged.
+	inSmaller := map[string]bool{}
+	var larger []*collection.Collection
+	for _, set := range sets[1:] {
+		if set.Len() >= sets[0].Len() {
+			larger = append(larger, set)
+			continue
+		}
+		for m := range set.All() {
+			inSmaller[m.Name] = true
+		}
+	}
+	for m := range sets[0].All() {
+		excluded := inSmaller[m.Name] || slices.ContainsFunc(larger, func(s *collection.Collection) bool { return s.Has(m.Name) })
+		if !excluded && !yield(m) {
+			return
+		}
+	}
+}
+
+// runOnSets is SUNION, SINTER or SDIFF.
+func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	sets, err := membersOfAll(ks, args[1:], collection.Set)
+	if err != nil {
+		return err
+	}
+	return writeSet(w, keyspace.SortIfFew(slices.Collect(op.of(sets))))
+}
+
+// storeSets returns SUNIONSTORE, SINTERSTORE or SDIFFSTORE.
+func (op setOperation) storeSets(event string) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		sets, err := membersOfAll(ks, args[2:], collection.Set)
+		if err != nil {
+			return err
+		}
+		result := collection.Replace(collection.Set)
+		for m := range op.of(sets) {
+			result.Add(m.Name, "")
+		}
+		w.Int(int64(result.Len()))
+		return ks.Store(args[1], collection.Set, event, result)
+	}
+}
+
+func runSInterCard(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := parseCount(args[1], 1, errNumKeys)
+	if err != nil {
+		return err
+	}
+	if n > len(args)-2 {
+		return errTooManyKeys
+	}
+	limit, err := parseIntersectionLimit(args[2+n:])
+	if err != nil {
+		return err
+	}
+	sets, err := membersOfAll(ks, args[2:2+n], collection.Set)
+	if err != nil {
+		return err
+	}
+	w.Int(countIntersection(sets, limit))
+	return nil
+}
+
+// parseIntersectionLimit reads [LIMIT n]; 0 is none.
+func parseIntersectionLimit(options [][]byte) (limit int, err error) {
+	for ; len(options) > 0; options = options[2:] {
+		if len(options) < 2 || !isWord(options[0], "limit") {
+			return 0, ErrSyntax
+		}
+		limit, err = parseCount(options[1], 0, wire.Error("ERR LIMIT can't be negative"))
+		if err != nil {
+			return 0, err
+		}
+	}
+	return limit, nil
+}
+
+func countIntersection(sets []*collection.Collection, limit int) (n int64) {
+	for range intersection.of(sets) {
+		n++
+		if n == int64(limit) {
+			break
+		}
+	}
+	return n
+}

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"iter"
+	"math/rand/v2"
+	"slices"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var setCommands = []Command{
+	{Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runSAdd, Member: lastArgument,
+		Usage: "key member [member …]", Summary: "adds members"},
+	{Name: "SREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Set, "srem"), Member: lastArgument,
+		Usage: "key member [member …]", Summary: "removes members"},
+	{Name: "SCARD", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: cardinality(collection.Set),
+		Usage: "key", Summary: "the number of members"},
+	{Name: "SMEMBERS", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runSMembers,
+		Usage: "key", Summary: "all members"},
+	{Name: "SISMEMBER", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runSIsMember,
+		Usage: "key member", Summary: "whether a member is there"},
+	{Name: "SMISMEMBER", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runSMIsMember,
+		Usage: "key member [member …]", Summary: "whether each member is there"},
+	{Name: "SRANDMEMBER", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: randomMembers(collection.Set, ""),
+		Usage: "key [count]", Summary: "random members"},
+	{Name: "SPOP", Arity: -2, Flags: Write | Series, Keys: oneKey, Run: runSPop,
+		Usage: "key [count]", Summary: "removes and returns random members"},
+	{Name: "SMOVE", Arity: 4, Flags: Write | Atomic, Keys: twoKeys, Run: runSMove,
+		Usage: "source destination member", Summary: "moves a member"},
+	{Name: "SSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: scanMembers(collection.Set, ""),
+		Usage: "key cursor [MATCH pattern] [COUNT n]", Summary: "the members, in pieces"},
+}
+
+func addToSet(ks *keyspace.Session, key []byte, names [][]byte) (added int, err error) {
+	adder := ks.Adder(key)
+	err = ks.Edit(key, collection.Set, "sadd", func(e *collection.Edit) error {
+		e.Expect(len(names))
+		before := e.Len()
+		for _, name := range names {
+			adder.Add(e, text(name), "")
+		}
+		added = e.Len() - before
+		return nil
+	})
+	return added, err
+}
+
+func runSAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	added, err := addToSet(ks, args[1], args[2:])
+	w.Int(int64(added))
+	return err
+}
+
+func runSMembers(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	set, err := ks.Members(args[1], collection.Set)
+	if err != nil {
+		return err
+	}
+	return streamSet(w, set.Len(), keyspace.EachListed(set))
+}
+
+func writeSet(w *wire.Writer, members []collection.Member) error {
+	return streamSet(w, len(members), slices.Values(members))
+}
+
+func streamSet(w *wire.Writer, n int, members iter.Seq[collection.Member]) error {
+	from := len(w.B)
+	w.Set(n)
+	for m := range members {
+		w.Bulk(m.Name)
+		if err := w.CheckSize(from); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func runSIsMember(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return ks.View(args[1], collection.Set, func(set *collection.Collection) { w.IntOf(set.Has(text(args[2]))) })
+}
+
+func runSMIsMember(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	set, err := ks.Members(args[1], collection.Set)
+	if err != nil {
+		return err
+	}
+	w.Array(len(args) - 2)
+	for _, name := range args[2:] {
+		w.IntOf(set.Has(text(name)))
+	}
+	return nil
+}
+
+func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	n, err := parseOptionalCount(args)
+	if err != nil {
+		return err
+	}
+	var one [1]collection.Member // spares the usual pop an allocation
+	var picked []collection.Member
+	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) error {
+		if n == 1 && e.Len() > 0 {
+			picked = append(one[:0], e.RemoveAt(rand.IntN(e.Len())))
+			return nil
+		}
+		if e.Defer(min(n, e.Len())) {
+			return nil
+		}
+		picked = pick(e.Base(), n)
+		for i, m := range picked {
+			picked[i] = e.PopMember(m)
+		}
+		return checkPopped(w, picked)
+	})
+	if err != nil {
+		return err
+	}
+	if len(args) == 2 {
+		writeFirstName(w, picked)
+		return nil
+	}
+	return writeSet(w, picked)
+}
+
+// runSMove adds before it removes: a write that fails loses nothing.
+func runSMove(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	source, destination := args[1], args[2]
+	name := text(args[3])
+	set, err := ks.Members(source, collection.Set)
+	if err != nil {
+		return err
+	}
+	if set.Len() > 0 { // as in Redis, the destination's type matters only if the source exists
+		if _, err := ks.Members(destination, collection.Set); err != nil {
+			return err
+		}
+	}
+	w.IntOf(set.Has(name))
+	if !set.Has(name) || ks.Key(source) == ks.Key(destination) {
+		return nil
+	}
+	if _, err := addToSet(ks, destination, args[3:]); err != nil {
+		return err
+	}
+	return ks.Edit(source, collection.Set, "srem", func(e *collection.Edit) error {
+		e.Remove(name)
+		return nil
+	})
+}

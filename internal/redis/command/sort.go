@@ -1,0 +1,214 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+const sortUsage = "key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC|DESC] [ALPHA]"
+
+var sortCommands = []Command{
+	{Name: "SORT", Arity: -2, Flags: Write | DenyOOM | Atomic | Indirect, Keys: Keys{First: 1, Last: 1, Step: 1, Find: findSortDestination},
+		Run:   sorter{mayStore: true}.run,
+		Usage: sortUsage + " [STORE destination]", Summary: "sorts a list, a set or a sorted set"},
+	{Name: "SORT_RO", Arity: -2, Flags: ReadOnly | Indirect, Keys: oneKey, Run: sorter{}.run,
+		Usage: sortUsage, Summary: "SORT without STORE"},
+}
+
+func findSortDestination(args [][]byte) (first, last int) {
+	for i := 2; i < len(args); i++ {
+		switch {
+		case isWord(args[i], "store"):
+			i++
+			first = i
+		case isWord(args[i], "by"), isWord(args[i], "get"):
+			i++
+		}
+	}
+	return first, first
+}
+
+// A sorter is SORT or SORT_RO, with its options.
+type sorter struct {
+	mayStore bool
+
+	by, store     []byte   // nil: not given
+	get           [][]byte // never empty after parse
+	offset, count int64
+	desc, alpha   bool
+	unsorted      bool // BY a pattern without *
+}
+
+func (s *sorter) parse(args [][]byte) (err error) {
+	s.count = -1
+	for i := 0; i < len(args); i++ {
+		switch word, more := args[i], len(args)-1-i; {
+		case isWord(word, "asc"), isWord(word, "desc"):
+			s.desc = isWord(word, "desc")
+		case isWord(word, "alpha"):
+			s.alpha = true
+		case more > 1 && isWord(word, "limit"):
+			s.offset, s.count, err = parseInts(args[i+1], args[i+2])
+			i += 2
+		case more > 0 && isWord(word, "store") && s.mayStore:
+			i++
+			s.store = args[i]
+		case more > 0 && isWord(word, "by"):
+			i++
+			s.by = args[i]
+			s.unsorted = s.unsorted || !bytes.ContainsRune(s.by, '*')
+		case more > 0 && isWord(word, "get"):
+			i++
+			s.get = append(s.get, args[i])
+		default:
+			err = ErrSyntax
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(s.get) == 0 {
+		s.get = [][]byte{[]byte("#")}
+	}
+	return nil
+}
+
+// A sortItem is a member with what it is compared by.
+type sortItem struct {
+	text, word string
+	number     float64
+}
+
+func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if err := s.parse(args[2:]); err != nil {
+		return err
+	}
+	all, err := ks.Members(args[1], collection.List, collection.Set, collection.SortedSet)
+	if err != nil {
+		return err
+	}
+	reproducible := s.store != nil || ks.InScript()
+	if s.unsorted && all.Kind() == collection.Set && reproducible { // Redis sorts by name then
+		s.unsorted = false
+		s.alpha = true
+		s.by = nil
+	}
+	skip, n := page(s.offset, s.count, all.Len())
+	items, err := s.sorted(ks, all, skip, n)
+	if err != nil {
+		return err
+	}
+	if s.store != nil {
+		return s.storeResult(ks, w, items)
+	}
+	from := len(w.B)
+	w.Array(n * len(s.get))
+	for _, item := range items {
+		for _, pattern := range s.get {
+			w.BulkOrNull(resolvePattern(ks, pattern, item.text))
+			if err := w.CheckSize(from); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
+	list := collection.Replace(collection.List)
+	for i := range len(items) * len(s.get) {
+		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
+			if err := w.Allows(list.ResultSize()); err != nil {
+				return err
+			}
+		}
+		value, _ := resolvePattern(ks, s.get[i%len(s.get)], items[i/len(s.get)].text)
+		list.Push(collection.Tail, value)
+	}
+	w.Int(int64(list.Len()))
+	return ks.Store(s.store, collection.List, "sortstore", list)
+}
+
+// sortedText returns what SORT takes a member for.
+func sortedText(kind collection.Kind, m collection.Member) string {
+	if kind == collection.List {
+		return m.Value
+	}
+	return m.Name
+}
+
+// sorted returns n items of the result, after the first skip.
+func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
+	if s.unsorted && all.Len() > keyspace.FewMembers { // the result is in the order of ranks
+		if s.desc {
+			skip = all.Len() - skip - n
+		}
+		for m := range all.Range(skip, skip+n, s.desc) {
+			items = append(items, sortItem{text: sortedText(all.Kind(), m)})
+		}
+		return items, nil
+	}
+	items = make([]sortItem, 0, all.Len())
+	for m := range keyspace.EachListed(all) {
+		item, err := s.weigh(ks, sortedText(all.Kind(), m))
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, item)
+	}
+	if !s.unsorted {
+		slices.SortFunc(items, func(a, b sortItem) int {
+			return cmp.Or(cmp.Compare(a.number, b.number), strings.Compare(a.word, b.word), strings.Compare(a.text, b.text))
+		})
+	}
+	if s.desc {
+		slices.Reverse(items)
+	}
+	return items[skip : skip+n], nil
+}
+
+func (s *sorter) weigh(ks *keyspace.Session, member string) (sortItem, error) {
+	weight := member
+	if s.by != nil {
+		weight, _ = resolvePattern(ks, s.by, member)
+	}
+	if s.alpha || s.unsorted || weight == "" {
+		return sortItem{text: member, word: weight}, nil
+	}
+	number, ok := parseScore(strings.TrimLeft(weight, cSpace))
+	if !ok {
+		return sortItem{}, wire.Error("ERR One or more scores can't be converted into double")
+	}
+	return sortItem{text: member, number: number}, nil
+}
+
+// resolvePattern resolves a pattern of BY or GET for a member: # is the member, key* a string, and
+// key*->name a field of a hash. A key of another type counts as absent.
+func resolvePattern(ks *keyspace.Session, pattern []byte, member string) (value string, found bool) {
+	if text(pattern) == "#" {
+		return member, true
+	}
+	before, after, ok := strings.Cut(text(pattern), "*")
+	if !ok {
+		return "", false
+	}
+	suffix, field, _ := strings.Cut(after, "->")
+	if field == "" {
+		v := ks.Get([]byte(before + member + after))
+		value, err := v.Text()
+		return value, v.Found() && err == nil
+	}
+	hash, err := hashOf(ks, []byte(before+member+suffix))
+	if err != nil {
+		return "", false
+	}
+	return hash.Get(field)
+}

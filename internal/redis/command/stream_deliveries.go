@@ -1,0 +1,351 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"math"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var streamDeliveryCommands = []Command{
+	{Name: "XREADGROUP", Arity: -7, Flags: blockingPop, Keys: Keys{Find: findGroupStreams}, Run: runXReadGroup,
+		ParseWait: waitOfXReadGroup,
+		Usage:     "GROUP group consumer [COUNT n] [BLOCK ms] [NOACK] STREAMS key [key …] >|id [>|id …]",
+		Summary:   "entries that no consumer of a group has got, or the consumer's pending ones"},
+}
+
+// findGroupStreams is findStreams for a request in which a group or a consumer may be called STREAMS.
+func findGroupStreams(args [][]byte) (first, last int) {
+	for i := 1; i < len(args); i++ {
+		switch {
+		case isWord(args[i], "group"):
+			i += 2
+		case isWord(args[i], "streams"):
+			return i + 1, i + (len(args)-i-1)/2
+		}
+	}
+	return 0, 0
+}
+
+// An xreadGroup is XREADGROUP with its arguments, which are parts of the request.
+type xreadGroup struct {
+	read            keyspace.Read // without Try and Ready
+	ids             [][]byte      // one for each key
+	group, consumer []byte
+	count           int64 // of entries of each stream; positive
+	noAck           bool
+}
+
+func parseXReadGroup(args [][]byte) (x xreadGroup, err error) {
+	x.read.Kind = collection.Stream
+	grouped := false
+	for args = args[1:]; len(args) > 0 && !isWord(args[0], "streams"); {
+		words := 2
+		switch {
+		case isWord(args[0], "noack"):
+			x.noAck, words = true, 1
+		case len(args) < 2:
+			err = ErrSyntax
+		case isWord(args[0], "group") && len(args) > 2:
+			x.group, x.consumer = args[1], args[2]
+			grouped, words = true, 3
+		case isWord(args[0], "count"):
+			x.count, err = ParseInt(args[1])
+		case isWord(args[0], "block"):
+			x.read.Blocks = true
+			x.read.Timeout, err = ParseMilliseconds(args[1])
+		default:
+			err = ErrSyntax
+		}
+		if err != nil {
+			return x, err
+		}
+		args = args[words:]
+	}
+	switch {
+	case len(args) <= 1:
+		return x, ErrSyntax
+	case len(args)%2 == 0:
+		return x, wire.Error("ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified.")
+	case !grouped:
+		return x, wire.Error("ERR Missing GROUP option for XREADGROUP")
+	}
+	x.read.Keys, x.ids = args[1:1+len(args)/2], args[1+len(args)/2:]
+	if x.count <= 0 {
+		x.count = math.MaxInt64
+	}
+	return x, nil
+}
+
+// newEntries is the ID that > stands for.
+var newEntries = collection.MaxID
+
+func parseDeliveryID(arg []byte) (collection.ID, error) {
+	switch given := text(arg); given {
+	case ">":
+		return newEntries, nil
+	case "$", "+":
+		return collection.ID{}, wire.Error("ERR The " + given + " ID is meaningless in the context of XREADGROUP: " +
+			"you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. " +
+			"The " + given + " ID would just return an empty result set.")
+	default:
+		return parseStreamID(given, 0)
+	}
+}
+
+func waitOfXReadGroup(_ int64, args [][]byte) (keyspace.Read, error) {
+	x, err := parseXReadGroup(args)
+	return x.wait(), err
+}
+
+// wait returns the read that waits for new entries. One of a consumer's history is answered at once.
+func (x *xreadGroup) wait() keyspace.Read {
+	read, group := x.read, x.group
+	for _, arg := range x.ids {
+		id, err := parseDeliveryID(arg)
+		read.Blocks = read.Blocks && err == nil && id == newEntries
+	}
+	read.Ready = func(stream *collection.Collection) bool {
+		g, found := stream.Group(text(group))
+		return !found || stream.TopID().Compare(g.LastDelivered) > 0
+	}
+	return read
+}
+
+func runXReadGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	x, err := parseXReadGroup(args)
+	if err != nil {
+		return err
+	}
+	answered, err := x.try(ks, w, nil)
+	if answered || err != nil {
+		return err
+	}
+	blocked := false
+	if x.read.Blocks {
+		read := x.wait()
+		read.Try = new(x).try
+		blocked, err = ks.Block(read, w)
+	}
+	if !blocked {
+		w.NullArray()
+	}
+	return err
+}
+
+func (x *xreadGroup) errMissing(key []byte) error {
+	return errNoKeyOrGroup(key, x.group) + " in XREADGROUP with GROUP option"
+}
+
+// check returns the first error of the request, so that none is found after a delivery.
+func (x *xreadGroup) check(ks *keyspace.Session) error {
+	for i, key := range x.read.Keys {
+		if err := checkOrder(ks, key); err != nil {
+			return err
+		}
+		_, badID := parseDeliveryID(x.ids[i])
+		if badID == nil && len(x.read.Keys) == 1 { // the delivery itself finds the other errors
+			return nil
+		}
+		found := false
+		err := ks.View(key, collection.Stream, func(stream *collection.Collection) { _, found = stream.Group(text(x.group)) })
+		switch {
+		case err != nil:
+			return err
+		case !found:
+			return x.errMissing(key)
+		case badID != nil:
+			return badID
+		}
+	}
+	return nil
+}
+
+// A batch is what a consumer gets of one stream.
+type batch struct {
+	key     []byte
+	entries []*collection.Member // nil in place of one that was removed while it was pending
+	ids     []collection.ID      // of the entries of a history; else empty
+	size    int                  // at least that of the reply
+}
+
+// try is the Try of the read. It reads all streams, whichever has been written.
+func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answered bool, err error) {
+	if err := x.check(ks); err != nil {
+		return false, err
+	}
+	batches, size := make([]batch, 0, 4), 0
+	for i, key := range x.read.Keys {
+		after, _ := parseDeliveryID(x.ids[i])
+		b := batch{key: key}
+		err := deliver(ks, key, x.group, x.consumer, func() error { return x.errMissing(key) }, func(d *delivery) error {
+			return x.fill(&b, d, after, func(more int) error { return w.Allows(size + more) })
+		})
+		if err != nil && len(batches) == 0 {
+			return false, err
+		}
+		if err == nil && (len(b.entries) > 0 || after != newEntries) { // an error must not hide what has been delivered
+			batches = append(batches, b)
+			size += b.size
+		}
+	}
+	if len(batches) > 0 {
+		writeBatches(w, batches)
+	}
+	return len(batches) > 0, nil
+}
+
+// fill delivers the entries of one stream, unless their size is not allowed.
+func (x *xreadGroup) fill(b *batch, d *delivery, after collection.ID, allows func(size int) error) error {
+	b.entries, b.ids = b.entries[:0], b.ids[:0]
+	if after == newEntries {
+		b.entries = appendUndelivered(b.entries, d, x.count)
+	} else {
+		x.repeatPending(b, d, after)
+	}
+	b.size = entriesSize(b.entries)
+	if len(b.entries) > 1 || len(x.read.Keys) > 1 { // a single entry may have any size
+		if err := allows(b.size); err != nil {
+			return err
+		}
+	}
+	if after != newEntries || len(b.entries) == 0 {
+		return nil
+	}
+	counters := countersOf(d.stream)
+	for _, m := range b.entries {
+		counters.advance(&d.group, m.ID())
+		if !x.noAck {
+			d.assign(m.ID(), d.now, 1)
+		}
+	}
+	d.edit.SetGroup(d.group)
+	return nil
+}
+
+// appendUndelivered appends the next entries of a group. The two sides of a partition may have used one
+// ID; the group could not return to the second entry, so it comes with the first.
+func appendUndelivered(entries []*collection.Member, d *delivery, count int64) []*collection.Member {
+	stream := d.stream
+	if stream.TopID().Compare(d.group.LastDelivered) <= 0 {
+		return entries
+	}
+	from := stream.Seek(d.group.LastDelivered, true)
+	to := from + int(min(count, int64(stream.Len()-from)))
+	for to < stream.Len() && stream.IDAt(to) == stream.IDAt(to-1) {
+		to++
+	}
+	return stream.AppendEntries(entries, from, to)
+}
+
+// repeatPending delivers the consumer's pending entries after an ID again.
+func (x *xreadGroup) repeatPending(b *batch, d *delivery, after collection.ID) {
+	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(after, true).First(x.count).All() {
+		entry := d.stream.FindEntry(p.ID)
+		b.entries, b.ids = append(b.entries, entry), append(b.ids, p.ID)
+		if entry != nil {
+			p.Delivered, p.Deliveries = d.now, oneMore(p.Deliveries)
+			d.edit.SetPending(d.group.Name, p)
+		}
+	}
+}
+
+// entriesSize estimates the reply that has some entries, of which any may be nil.
+func entriesSize(entries []*collection.Member) (size int) {
+	const framing = 96
+	for _, m := range entries {
+		size += framing
+		if m != nil {
+			size += len(m.Value)
+		}
+	}
+	return size
+}
+
+func writeBatches(w *wire.Writer, batches []batch) {
+	beginStreams(w, len(batches))
+	for _, b := range batches {
+		beginStream(w, b.key)
+		w.Array(len(b.entries))
+		for i, m := range b.entries {
+			if m != nil {
+				writeEntry(w, m)
+				continue
+			}
+			w.Array(2)
+			writeID(w, b.ids[i])
+			w.NullArray()
+		}
+	}
+}
+
+// streamCounters are what the number of entries that a group has read, and its lag, follow from. Where
+// XDEL has left gaps these cannot always be known.
+type streamCounters struct {
+	collection.StreamState
+	length int64
+	first  collection.ID // of the entries; zero if there are none
+}
+
+func countersOf(stream *collection.Collection) streamCounters {
+	entries := stream.Entries()
+	c := streamCounters{StreamState: stream.StreamState(), length: int64(entries)}
+	if entries > 0 {
+		c.first = stream.IDAt(stream.Len() - entries)
+	}
+	return c
+}
+
+// hasGaps reports whether XDEL may have removed an entry between the remaining ones.
+func (c *streamCounters) hasGaps() bool { return c.length > 0 && c.MaxDeleted.Compare(c.first) >= 0 }
+
+// deletedFrom reports whether XDEL has removed an entry with at least an ID.
+func (c *streamCounters) deletedFrom(id collection.ID) bool {
+	return c.length > 0 && c.MaxDeleted != collection.ID{} && c.MaxDeleted.Compare(id) >= 0
+}
+
+// addedUpTo returns how many entries had been added when the stream reached an ID, or Unknown.
+func (c *streamCounters) addedUpTo(id collection.ID) int64 {
+	toLast, toFirst := id.Compare(c.LastID), id.Compare(c.first)
+	switch {
+	case c.Added == 0:
+		return 0
+	case toLast == 0, toLast < 0 && c.length == 0:
+		return c.Added
+	case toLast > 0, toFirst > 0, c.hasGaps():
+		return collection.Unknown
+	case id != collection.ID{} && id.Compare(c.MaxDeleted) < 0:
+		return collection.Unknown
+	case toFirst == 0:
+		return c.Added - c.length + 1
+	}
+	return c.Added - c.length
+}
+
+// advance moves a group on to the next entry.
+func (c *streamCounters) advance(g *collection.Group, id collection.ID) {
+	counts := g.EntriesRead != collection.Unknown && g.LastDelivered.Compare(c.first) >= 0
+	if counts && !c.deletedFrom(g.LastDelivered) {
+		g.EntriesRead = oneMore(g.EntriesRead)
+	} else {
+		g.EntriesRead = c.addedUpTo(id)
+	}
+	g.LastDelivered = id
+}
+
+// lag returns how many entries a group has not delivered yet.
+func (c *streamCounters) lag(g collection.Group) (lag int64, known bool) {
+	switch {
+	case c.length == 0:
+		return 0, true
+	case g.LastDelivered.Compare(c.first) < 0 && !c.hasGaps():
+		return c.length, true
+	case g.EntriesRead != collection.Unknown && !c.deletedFrom(g.LastDelivered):
+		return c.Added - g.EntriesRead, true
+	}
+	read := c.addedUpTo(g.LastDelivered)
+	return c.Added - read, read != collection.Unknown
+}

@@ -1,0 +1,286 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var streamReadCommands = []Command{
+	{Name: "XLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runXLen,
+		Usage: "key", Summary: "the number of entries"},
+	{Name: "XRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{}.run,
+		Usage: "key start end [COUNT n]", Summary: "a range of entries"},
+	{Name: "XREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{reverse: true}.run,
+		Usage: "key end start [COUNT n]", Summary: "a range of entries, the newest first"},
+	{Name: "XREAD", Arity: -4, Flags: ReadOnly | Atomic | Blocking, Keys: Keys{Find: findStreams}, Run: runXRead, ParseWait: waitOfXRead,
+		Usage: "[COUNT n] [BLOCK ms] STREAMS key [key …] id [id …]", Summary: "the entries after an ID, or waits for them"},
+}
+
+func runXLen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	stream, err := ks.Members(args[1], collection.Stream)
+	if err != nil {
+		return err
+	}
+	w.Int(int64(stream.Entries()))
+	return nil
+}
+
+// A streamBound is an end of a range of entries.
+type streamBound struct {
+	id   collection.ID
+	open bool // the ID itself is left out
+}
+
+// parseStreamBound reads -, +, an ID, or one after (. seq completes an ID that has only a time.
+func parseStreamBound(arg []byte, seq uint64) (streamBound, error) {
+	switch text(arg) {
+	case "-":
+		return streamBound{}, nil
+	case "+":
+		return streamBound{id: collection.MaxID}, nil
+	}
+	s, open := strings.CutPrefix(text(arg), "(")
+	id, err := parseStreamID(s, seq)
+	return streamBound{id, open}, err
+}
+
+// parseStreamStart reads the lower end of a range.
+func parseStreamStart(arg []byte) (streamBound, error) {
+	b, err := parseStreamBound(arg, 0)
+	if b.open && b.id == collection.MaxID {
+		return b, wire.Error("ERR invalid start ID for the interval")
+	}
+	return b, err
+}
+
+// parseStreamEnd reads the upper end of a range.
+func parseStreamEnd(arg []byte) (streamBound, error) {
+	b, err := parseStreamBound(arg, math.MaxUint64)
+	if err == nil && b.open && b.id == (collection.ID{}) {
+		return b, wire.Error("ERR invalid end ID for the interval")
+	}
+	return b, err
+}
+
+// An xrange is XRANGE or XREVRANGE, with its arguments.
+type xrange struct {
+	reverse   bool
+	low, high streamBound
+	count     int64
+}
+
+func (x *xrange) parse(first, last []byte, options [][]byte) (err error) {
+	if x.reverse {
+		first, last = last, first
+	}
+	x.low, err = parseStreamStart(first)
+	if err != nil {
+		return err
+	}
+	x.high, err = parseStreamEnd(last)
+	if err != nil {
+		return err
+	}
+	x.count = math.MaxInt64
+	for ; len(options) > 0; options = options[2:] {
+		if len(options) < 2 || !isWord(options[0], "count") {
+			return ErrSyntax
+		}
+		x.count, err = ParseInt(options[1])
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x xrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if err := x.parse(args[2], args[3], args[4:]); err != nil {
+		return err
+	}
+	stream, err := ks.Members(args[1], collection.Stream)
+	if err != nil {
+		return err
+	}
+	from, to := stream.Seek(x.low.id, x.low.open), stream.Seek(x.high.id, !x.high.open)
+	_, n := page(0, x.count, max(to-from, 0))
+	switch {
+	case x.count <= 0 && stream.Len() > 0:
+		w.NullArray()
+	case x.reverse:
+		writeEntries(w, stream, to-n, to, true)
+	default:
+		writeEntries(w, stream, from, from+n, false)
+	}
+	return nil
+}
+
+func writeEntries(w *wire.Writer, stream *collection.Collection, from, to int, reverse bool) {
+	w.Array(to - from)
+	for m := range stream.Range(from, to, reverse) {
+		writeEntry(w, &m)
+	}
+}
+
+func writeEntry(w *wire.Writer, m *collection.Member) {
+	w.Array(2)
+	writeID(w, m.ID())
+	w.Bulks(m.AppendWords(make([]string, 0, 16)))
+}
+
+func writeID(w *wire.Writer, id collection.ID) { w.Bytes(id.Append(make([]byte, 0, maxIDLength))) }
+
+// beginStreams begins the reply of a read of so many streams. beginStream precedes the entries of each.
+func beginStreams(w *wire.Writer, n int) {
+	if w.RESP3 {
+		w.Map(n)
+	} else {
+		w.Array(n)
+	}
+}
+
+func beginStream(w *wire.Writer, key []byte) {
+	if !w.RESP3 {
+		w.Array(2)
+	}
+	w.Bytes(key)
+}
+
+func findStreams(args [][]byte) (first, last int) {
+	first = 1 + slices.IndexFunc(args, func(arg []byte) bool { return isWord(arg, "streams") })
+	return first, first + (len(args)-first)/2 - 1
+}
+
+// An xread is XREAD with its arguments.
+type xread struct {
+	read  keyspace.Read // without Try
+	ids   [][]byte      // one for each key; part of the request
+	count int64         // of entries of each stream; 0 or less: all
+}
+
+func parseXRead(args [][]byte) (x xread, err error) {
+	x.read.Kind = collection.Stream
+	for args = args[1:]; len(args) > 1 && !isWord(args[0], "streams"); args = args[2:] {
+		switch {
+		case isWord(args[0], "count"):
+			x.count, err = ParseInt(args[1])
+		case isWord(args[0], "block"):
+			x.read.Blocks = true
+			x.read.Timeout, err = ParseMilliseconds(args[1])
+		case isWord(args[0], "group") && len(args) > 2:
+			err = wire.Error("ERR The GROUP option is only supported by XREADGROUP. You called XREAD instead.")
+		case isWord(args[0], "noack"):
+			err = wire.Error("ERR The NOACK option is only supported by XREADGROUP. You called XREAD instead.")
+		default:
+			err = ErrSyntax
+		}
+		if err != nil {
+			return x, err
+		}
+	}
+	if len(args) <= 1 {
+		return x, ErrSyntax
+	}
+	streams := args[1:]
+	if len(streams)%2 != 0 {
+		return x, wire.Error("ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.")
+	}
+	x.read.Keys, x.ids = streams[:len(streams)/2], streams[len(streams)/2:]
+	return x, nil
+}
+
+func waitOfXRead(_ int64, args [][]byte) (keyspace.Read, error) {
+	x, err := parseXRead(args)
+	return x.read, err
+}
+
+// resolve returns each stream, and the ID after which its entries are read. It replaces $ in the
+// request, since a forwarded command is repeated while it waits, and must not move on.
+func (x *xread) resolve(ks *keyspace.Session) (streams []*collection.Collection, after []collection.ID, err error) {
+	streams, after = make([]*collection.Collection, len(x.ids)), make([]collection.ID, len(x.ids))
+	for i, key := range x.read.Keys {
+		stream, err := ks.Members(key, collection.Stream)
+		if err != nil {
+			return nil, nil, err
+		}
+		streams[i] = stream
+		switch given := text(x.ids[i]); {
+		case given == "$", given == "+" && stream.Entries() == 0:
+			after[i] = stream.LastID()
+			x.ids[i] = []byte(after[i].String())
+		case given == "+": // the last entry
+			if stream.Entries() > 1 {
+				after[i], _ = stream.At(stream.Len() - 2).Entry()
+			}
+		case given == ">":
+			err = wire.Error("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.")
+		default:
+			after[i], err = parseStreamID(given, 0)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return streams, after, nil
+}
+
+func runXRead(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	x, err := parseXRead(args)
+	if err != nil {
+		return err
+	}
+	keys, count := x.read.Keys, cmp.Or(x.count, -1)
+	streams, after, err := x.resolve(ks)
+	if err != nil {
+		return err
+	}
+	answered, err := writeStreams(w, keys, streams, after, count)
+	if answered {
+		return err
+	}
+	x.read.Try = func(ks *keyspace.Session, w *wire.Writer, _ []byte) (answered bool, err error) {
+		streams, err := membersOfAll(ks, keys, collection.Stream)
+		if err != nil {
+			return false, err
+		}
+		return writeStreams(w, keys, streams, after, count)
+	}
+	blocked, err := ks.Block(x.read, w)
+	if !blocked {
+		w.NullArray()
+	}
+	return err
+}
+
+// writeStreams answers with the entries after the given IDs, if any stream has some.
+func writeStreams(w *wire.Writer, keys [][]byte, streams []*collection.Collection, after []collection.ID, count int64) (answered bool, err error) {
+	var withEntries []int
+	for i, stream := range streams {
+		if stream.Seek(after[i], true) < stream.Len() {
+			withEntries = append(withEntries, i)
+		}
+	}
+	if len(withEntries) == 0 {
+		return false, nil
+	}
+	start := len(w.B)
+	beginStreams(w, len(withEntries))
+	for _, i := range withEntries {
+		beginStream(w, keys[i])
+		from := streams[i].Seek(after[i], true)
+		_, n := page(0, count, streams[i].Len()-from)
+		writeEntries(w, streams[i], from, from+n, false)
+		if err := w.CheckSize(start); err != nil {
+			return true, err
+		}
+	}
+	return true, nil
+}

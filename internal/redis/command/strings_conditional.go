@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"math"
+
+	"lateral/cache"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// These came after Redis 7.4, and current clients offer them.
+var conditionalCommands = []Command{
+	{Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey, Run: runDelIfEq,
+		Usage: "key value", Summary: "removes a key if it holds this text"},
+	{Name: "MSETEX", Arity: -4, Flags: Write | DenyOOM | Atomic | Stores, Keys: Keys{NumKeys: 1, Pairs: true}, Run: runMSetEX,
+		Overwrites: msetIgnoresOldValues,
+		Usage:      "numkeys key value [key value …] [NX|XX] " + lifetimeUsage, Summary: "stores several texts with one lifetime"},
+}
+
+func runDelIfEq(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	equal := false
+	err := ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
+		value, err := old.Text()
+		equal = old.Found() && value == text(args[2])
+		if err != nil || !equal {
+			return keyspace.Change{}, err
+		}
+		return old.Remove(), nil
+	})
+	w.IntOf(equal)
+	return err
+}
+
+func parseMSetEX(args [][]byte) (pairs [][]byte, o setOptions, err error) {
+	n, ok := wire.ParseInt(args[1])
+	rest := args[2:]
+	switch {
+	case !ok || n < 1 || n > math.MaxInt32:
+		return nil, o, wire.Error("ERR invalid numkeys value")
+	case 2*n > int64(len(rest)):
+		return nil, o, wire.Error("ERR wrong number of key-value pairs")
+	}
+	o, err = parseSetOptions(rest[2*n:])
+	if o.get || o.compares {
+		return nil, o, ErrSyntax
+	}
+	return rest[:2*n], o, err
+}
+
+func msetIgnoresOldValues(args [][]byte) bool {
+	_, o, _ := parseMSetEX(args)
+	return !o.nx && !o.xx && !o.keepTTL
+}
+
+func runMSetEX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	pairs, o, err := parseMSetEX(args)
+	if err != nil {
+		return err
+	}
+	if _, err := o.expiry.deadline(ks, pairs[0]); err != nil {
+		return err
+	}
+	ks.Warm(pairs, 2)
+	conditional := o.nx || o.xx
+	for i := 0; conditional && i < len(pairs); i += 2 {
+		if v := ks.Get(pairs[i]); !o.allows(v.Found()) {
+			w.Int(0)
+			return nil
+		}
+	}
+	w.Int(1)
+	if !conditional && !o.keepTTL && !o.expiry.given() {
+		return putAll(ks, pairs)
+	}
+	err = ks.Transaction().CheckWrites(cache.Put, pairs, 2)
+	ms, plain := o.onlyLifetime()
+	for i := 0; i < len(pairs) && err == nil; i += 2 {
+		if plain {
+			err = ks.PutFor(pairs[i], pairs[i+1], ms)
+		} else {
+			err = storeWithOptions(ks, pairs[i], pairs[i+1], &o)
+		}
+	}
+	return err
+}
+
+// storeWithOptions is SET after its conditions have been checked.
+func storeWithOptions(ks *keyspace.Session, key, value []byte, o *setOptions) error {
+	deadline, err := o.expiry.deadline(ks, key)
+	if err != nil {
+		return err
+	}
+	return ks.Update(key, func(old keyspace.Value) (keyspace.Change, error) {
+		return o.change(&old, cache.Value{Bytes: string(value)}, deadline), nil
+	})
+}

@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var destinationAndSources = Keys{First: 1, Last: 1, Step: 1, NumKeys: 2}
+
+const weightsUsage = "numkeys key [key …] [WEIGHTS x …] [AGGREGATE SUM|MIN|MAX]"
+
+var sortedOperationCommands = []Command{
+	{Name: "ZUNION", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: union.runOnSorted,
+		Usage: weightsUsage + " [WITHSCORES]", Summary: "the union of sorted sets"},
+	{Name: "ZUNIONSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: union.storeSorted("zunionstore"),
+		Usage: "destination " + weightsUsage, Summary: "stores the union of sorted sets"},
+	{Name: "ZINTER", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: intersection.runOnSorted,
+		Usage: weightsUsage + " [WITHSCORES]", Summary: "the intersection of sorted sets"},
+	{Name: "ZINTERSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: intersection.storeSorted("zinterstore"),
+		Usage: "destination " + weightsUsage, Summary: "stores the intersection of sorted sets"},
+	{Name: "ZDIFF", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: difference.runOnSorted,
+		Usage: "numkeys key [key …] [WITHSCORES]", Summary: "the difference of sorted sets"},
+	{Name: "ZDIFFSTORE", Arity: -4, Flags: Write | DenyOOM | Atomic, Keys: destinationAndSources, Run: difference.storeSorted("zdiffstore"),
+		Usage: "destination numkeys key [key …]", Summary: "stores the difference of sorted sets"},
+	{Name: "ZINTERCARD", Arity: -3, Flags: ReadOnly, Keys: Keys{NumKeys: 1}, Run: runZInterCard,
+		Usage: "numkeys key [key …] [LIMIT n]", Summary: "the size of the intersection"},
+}
+
+// runOnSorted is ZUNION, ZINTER or ZDIFF.
+func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	sets, options, err := sortedInputs(ks, args[1:])
+	if err != nil {
+		return err
+	}
+	c, err := parseCombination(op, len(sets), options, true)
+	if err != nil {
+		return err
+	}
+	result := c.of(sets)
+	slices.SortFunc(result, byScore)
+	return writeMembers(w, collection.SortedSet, result, c.withScores)
+}
+
+// storeSorted returns ZUNIONSTORE, ZINTERSTORE or ZDIFFSTORE.
+func (op setOperation) storeSorted(event string) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		sets, options, err := sortedInputs(ks, args[2:])
+		if err != nil {
+			return err
+		}
+		c, err := parseCombination(op, len(sets), options, false)
+		if err != nil {
+			return err
+		}
+		return storeSortedSet(ks, w, args[1], event, slices.Values(c.of(sets)))
+	}
+}
+
+// storeSortedSet replaces a key by a sorted set of distinct members, and answers with its size.
+func storeSortedSet(ks *keyspace.Session, w *wire.Writer, key []byte, event string, members iter.Seq[collection.Member]) error {
+	result := collection.Replace(collection.SortedSet)
+	for m := range members {
+		result.Add(m.Name, m.Value)
+	}
+	w.Int(int64(result.Len()))
+	return ks.Store(key, collection.SortedSet, event, result)
+}
+
+func runZInterCard(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	sets, options, err := sortedInputs(ks, args[1:])
+	if err != nil {
+		return err
+	}
+	limit, err := parseIntersectionLimit(options)
+	if err != nil {
+		return err
+	}
+	w.Int(countIntersection(sets, limit))
+	return nil
+}
+
+// sortedInputs reads a number of keys and these keys, and returns the arguments after them.
+func sortedInputs(ks *keyspace.Session, args [][]byte) (sets []*collection.Collection, options [][]byte, err error) {
+	n, err := ParseInt(args[0])
+	rest := args[1:]
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case n <= 0:
+		return nil, nil, namedError("ERR at least 1 input key is needed for '%s' command")
+	case n > int64(len(rest)):
+		return nil, nil, ErrSyntax
+	}
+	sets, err = membersOfAll(ks, rest[:n], collection.SortedSet, collection.Set)
+	return sets, rest[n:], err
+}
+
+// A combination is an operation on sorted sets with its options.
+type combination struct {
+	op         setOperation
+	weights    []float64 // one for each input
+	aggregate  func(a, b float64) float64
+	withScores bool
+}
+
+func parseCombination(op setOperation, inputs int, options [][]byte, mayShowScores bool) (c combination, err error) {
+	c = combination{op: op, weights: slices.Repeat([]float64{1}, inputs), aggregate: sumOfScores}
+	weighted := op != difference
+	for len(options) > 0 {
+		word, rest := options[0], options[1:]
+		switch {
+		case weighted && isWord(word, "weights") && len(rest) >= inputs:
+			err = c.parseWeights(rest[:inputs])
+			rest = rest[inputs:]
+		case weighted && isWord(word, "aggregate") && len(rest) > 0:
+			err = c.parseAggregate(rest[0])
+			rest = rest[1:]
+		case mayShowScores && isWord(word, "withscores"):
+			c.withScores = true
+		default:
+			err = ErrSyntax
+		}
+		if err != nil {
+			return c, err
+		}
+		options = rest
+	}
+	return c, nil
+}
+
+func (c *combination) parseWeights(args [][]byte) error {
+	for i, arg := range args {
+		weight, ok := parseScore(text(arg))
+		if !ok {
+			return wire.Error("ERR weight value is not a float")
+		}
+		c.weights[i] = weight
+	}
+	return nil
+}
+
+func (c *combination) parseAggregate(arg []byte) error {
+	switch {
+	case isWord(arg, "sum"):
+		c.aggregate = sumOfScores
+	case isWord(arg, "min"):
+		c.aggregate = lowerScore
+	case isWord(arg, "max"):
+		c.aggregate = higherScore
+	default:
+		return ErrSyntax
+	}
+	return nil
+}
+
+func sumOfScores(a, b float64) float64 { return zeroForNaN(a + b) }
+
+// lowerScore and higherScore ignore a b that is NaN, unlike min and max.
+func lowerScore(a, b float64) float64 {
+	if b < a {
+		return b
+	}
+	return a
+}
+
+func higherScore(a, b float64) float64 { return -lowerScore(-a, -b) }
+
+// bySize returns the indexes of the inputs in the order in which Redis aggregates them, the smallest first.
+// Rounding and infinities make a sum depend on it.
+func bySize(sets []*collection.Collection) []int {
+	order := make([]int, len(sets))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return sets[a].Len() - sets[b].Len() })
+	return order
+}
+
+// zeroForNaN is Redis's rule for the sum of opposite infinities, and for infinity times 0.
+func zeroForNaN(f float64) float64 {
+	if math.IsNaN(f) {
+		return 0
+	}
+	return f
+}
+
+// of returns the members of the result, in no order.
+func (c *combination) of(sets []*collection.Collection) (result []collection.Member) {
+	if c.op == difference {
+		for m := range difference.of(sets) { // a member of a set has no score, and counts as 1
+			result = append(result, collection.Member{Name: m.Name, Value: cmp.Or(m.Value, collection.Score(1))})
+		}
+		return result
+	}
+	total, order := map[string]float64{}, bySize(sets)
+	add := func(name, value string, weight float64) {
+		score := collection.ParseScore(value) * weight
+		before, seen := total[name]
+		if !seen || c.op == union {
+			score = zeroForNaN(score)
+		}
+		if seen {
+			score = c.aggregate(before, score)
+		}
+		total[name] = score
+	}
+	if c.op == union {
+		for _, i := range order {
+			for m := range sets[i].All() {
+				add(m.Name, m.Value, c.weights[i])
+			}
+		}
+	} else {
+		for m := range intersection.of(sets) {
+			for _, i := range order {
+				value, _ := sets[i].Get(m.Name)
+				add(m.Name, value, c.weights[i])
+			}
+		}
+	}
+	for name, score := range total {
+		result = append(result, collection.Member{Name: name, Value: collection.Score(score)})
+	}
+	return result
+}

@@ -1,0 +1,221 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package command
+
+import (
+	"cmp"
+	"math"
+	"strings"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/collection"
+)
+
+var sortedSetCommands = []Command{
+	{Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: zadd{}.run, Member: lastArgument,
+		Usage: "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", Summary: "adds members or changes their scores"},
+	{Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: zadd{incr: true}.run, Member: lastArgument,
+		Usage: "key x member", Summary: "adds to a score"},
+	{Name: "ZREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.SortedSet, "zrem"), Member: lastArgument,
+		Usage: "key member [member …]", Summary: "removes members"},
+	{Name: "ZCARD", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: cardinality(collection.SortedSet),
+		Usage: "key", Summary: "the number of members"},
+	{Name: "ZSCORE", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runZScore,
+		Usage: "key member", Summary: "the score of a member"},
+	{Name: "ZMSCORE", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runZMScore,
+		Usage: "key member [member …]", Summary: "the scores of members"},
+	{Name: "ZRANK", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: rankFrom(collection.Head),
+		Usage: "key member [WITHSCORE]", Summary: "the rank from the lowest score"},
+	{Name: "ZREVRANK", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: rankFrom(collection.Tail),
+		Usage: "key member [WITHSCORE]", Summary: "the rank from the highest score"},
+	{Name: "ZRANDMEMBER", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: randomMembers(collection.SortedSet, "withscores"),
+		Usage: "key [count [WITHSCORES]]", Summary: "random members"},
+	{Name: "ZSCAN", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: scanMembers(collection.SortedSet, "noscores"),
+		Usage: "key cursor [MATCH pattern] [COUNT n] [NOSCORES]", Summary: "the members, in pieces"},
+}
+
+// A zadd is ZADD or ZINCRBY, with the words before the first score.
+type zadd struct{ nx, xx, gt, lt, ch, incr bool }
+
+// parse reads the options, and returns the scores and members, which it has checked.
+func (z *zadd) parse(args [][]byte) (pairs [][]byte, err error) {
+	for len(args) > 0 && z.parseOption(args[0]) {
+		args = args[1:]
+	}
+	compares := z.gt || z.lt
+	switch {
+	case len(args) == 0 || len(args)%2 != 0:
+		return nil, ErrSyntax
+	case z.nx && z.xx:
+		return nil, wire.Error("ERR XX and NX options at the same time are not compatible")
+	case z.nx && compares, z.gt && z.lt:
+		return nil, wire.Error("ERR GT, LT, and/or NX options at the same time are not compatible")
+	case z.incr && len(args) > 2:
+		return nil, wire.Error("ERR INCR option supports a single increment-element pair")
+	}
+	for i := 0; i < len(args); i += 2 {
+		if _, ok := parseScore(text(args[i])); !ok {
+			return nil, errFloat
+		}
+	}
+	return args, nil
+}
+
+func (z *zadd) parseOption(arg []byte) (known bool) {
+	switch {
+	case isWord(arg, "nx"):
+		z.nx = true
+	case isWord(arg, "xx"):
+		z.xx = true
+	case isWord(arg, "gt"):
+		z.gt = true
+	case isWord(arg, "lt"):
+		z.lt = true
+	case isWord(arg, "ch"):
+		z.ch = true
+	case isWord(arg, "incr"):
+		z.incr = true
+	default:
+		return false
+	}
+	return true
+}
+
+// next returns the score that a member gets, and whether the options let it.
+func (z *zadd) next(given, old float64, exists bool) (score float64, applies bool, err error) {
+	if !exists {
+		return given, !z.xx, nil
+	}
+	if z.nx {
+		return 0, false, nil
+	}
+	score = given
+	if z.incr {
+		score += old
+	}
+	switch {
+	case math.IsNaN(score):
+		return 0, false, wire.Error("ERR resulting score is not a number (NaN)")
+	case z.gt:
+		return score, score > old, nil
+	case z.lt:
+		return score, score < old, nil
+	}
+	return score, true, nil
+}
+
+func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	pairs, err := z.parse(args[2:])
+	if err != nil {
+		return err
+	}
+	event := "zadd"
+	if z.incr {
+		event = "zincr"
+	}
+	adder := ks.Adder(args[1])
+	var counted int64
+	var score float64 // of the last pair
+	var applied bool  // to the last pair
+	err = ks.Edit(args[1], collection.SortedSet, event, func(e *collection.Edit) (err error) {
+		e.Expect(len(pairs) / 2)
+		counted = 0
+		for i := 0; i < len(pairs); i += 2 {
+			given, _ := parseScore(text(pairs[i]))
+			name := text(pairs[i+1])
+			value, exists := e.Get(name)
+			old := collection.ParseScore(value)
+			score, applied, err = z.next(given, old, exists)
+			if err != nil {
+				return err
+			}
+			if !applied {
+				continue
+			}
+			if !exists || (z.ch && score != old) {
+				counted++
+			}
+			if z.incr && (!exists || score != old) {
+				e.Increment(name, collection.Score(score))
+				continue
+			}
+			adder.Replace(e, name, value, exists, collection.Score(score))
+		}
+		return nil
+	})
+	switch {
+	case !z.incr:
+		w.Int(counted)
+	case applied:
+		w.Double(score)
+	default:
+		w.Null()
+	}
+	return err
+}
+
+func writeScoreOf(w *wire.Writer, set *collection.Collection, name []byte) {
+	if value, found := set.Get(text(name)); found {
+		writeValue(w, collection.SortedSet, value)
+	} else {
+		w.Null()
+	}
+}
+
+func runZScore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	return ks.View(args[1], collection.SortedSet, func(set *collection.Collection) { writeScoreOf(w, set, args[2]) })
+}
+
+func runZMScore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	set, err := ks.Members(args[1], collection.SortedSet)
+	if err != nil {
+		return err
+	}
+	w.Array(len(args) - 2)
+	for _, name := range args[2:] {
+		writeScoreOf(w, set, name)
+	}
+	return nil
+}
+
+// byScore is the order of a sorted set.
+func byScore(a, b collection.Member) int {
+	return cmp.Or(strings.Compare(a.Value, b.Value), strings.Compare(a.Name, b.Name))
+}
+
+// rankFrom returns ZRANK or ZREVRANK.
+func rankFrom(end collection.End) Func {
+	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+		if len(args) > 4 {
+			return ErrArity
+		}
+		withScore := len(args) == 4
+		if withScore && !isWord(args[3], "withscore") {
+			return ErrSyntax
+		}
+		set, err := ks.Members(args[1], collection.SortedSet)
+		if err != nil {
+			return err
+		}
+		value, found := set.Get(text(args[2]))
+		sought := collection.Member{Name: text(args[2]), Value: value}
+		rank := set.Search(func(m collection.Member) bool { return byScore(m, sought) >= 0 })
+		if end == collection.Tail {
+			rank = set.Len() - 1 - rank
+		}
+		switch {
+		case found && withScore:
+			w.Array(2)
+			w.Int(int64(rank))
+			writeValue(w, collection.SortedSet, value)
+		case found:
+			w.Int(int64(rank))
+		case withScore:
+			w.NullArray()
+		default:
+			w.Null()
+		}
+		return nil
+	}
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"slices"
+
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+)
+
+// The origin has checked the commands of a unit, but cannot know those of a script. So a unit with a script begins
+// with the restrictions of its client, if there are any, in the form of a command:
+//
+//	guardWord, user, permissions, then pairs of a renamed word and its command
+//
+// A member that does not know this command refuses the unit. A denial returns among the messages of the outcome:
+//
+//	guardWord, user, reason, object
+const guardWord = "LATERAL.GUARD"
+
+func isGuard(args [][]byte) bool { return len(args) >= 3 && string(args[0]) == guardWord }
+
+// guarded returns a unit as it is sent.
+func (s *Sender) guarded(u Unit, user *acl.User, renames acl.Renames) Unit {
+	isScript := func(args [][]byte) bool {
+		cmd := s.runner.Table.Lookup(args[0])
+		return cmd != nil && cmd.Has(command.Script)
+	}
+	if !slices.ContainsFunc(u.Commands, isScript) {
+		return u
+	}
+	first := [][]byte{[]byte(guardWord), []byte(user.Name), []byte(user.Permissions())}
+	for word, name := range renames {
+		first = append(first, []byte(word), []byte(name))
+	}
+	u.Commands = append([][][]byte{first}, u.Commands...)
+	return u
+}
+
+// reportDenial passes a message of an outcome to the client if it is a denial.
+func (s *Sender) reportDenial(args [][]byte) {
+	if isGuard(args) && len(args) == 4 && len(args[2]) == 1 {
+		s.client.Denied(&acl.Denial{User: string(args[1]), Reason: acl.Reason(args[2][0]), Object: string(args[3])})
+	}
+}
+
+// A guard is the command.Guard of the current unit.
+type guard struct {
+	caller  *Caller
+	catalog func() *acl.Catalog
+	parsed  map[string]*acl.User // by name
+
+	user    *acl.User
+	renames acl.Renames
+	denials int
+}
+
+// The most users whose rules are kept, and the most denials that one unit reports.
+const (
+	maxParsed  = 256
+	maxDenials = 16
+)
+
+// strip takes the restrictions off a unit, and puts them in force. Rules that are unknown here allow nothing.
+func (g *guard) strip(u *Unit) {
+	g.caller.Runner.Guard = nil
+	if len(u.Commands) < 2 || !isGuard(u.Commands[0]) {
+		return
+	}
+	args := u.Commands[0]
+	u.Commands = u.Commands[1:]
+	g.user, g.renames, g.denials = g.parse(args[1], args[2]), acl.Renames{}, 0
+	for pairs := args[3:]; len(pairs) >= 2; pairs = pairs[2:] {
+		g.renames[string(pairs[0])] = string(pairs[1])
+	}
+	g.caller.Runner.Guard = g
+}
+
+func (g *guard) parse(name, permissions []byte) *acl.User {
+	if u := g.parsed[string(name)]; u != nil && u.Permissions() == string(permissions) {
+		return u
+	}
+	u, err := acl.Parser{Catalog: g.catalog()}.New(string(name), acl.Decode(string(permissions))...)
+	if err != nil {
+		return g.catalog().Disabled(string(name))
+	}
+	if g.parsed == nil || len(g.parsed) >= maxParsed {
+		g.parsed = map[string]*acl.User{}
+	}
+	g.parsed[u.Name] = u
+	return u
+}
+
+func (g *guard) Resolve(args [][]byte) *command.Command {
+	return g.renames.Resolve(g.caller.Runner.Table, args)
+}
+
+func (g *guard) Allows(cmd *command.Command, args [][]byte) bool {
+	return g.user.Check(cmd, args) == nil
+}
+
+func (g *guard) Admit(cmd *command.Command, args [][]byte) error {
+	d := g.user.Check(cmd, args)
+	if d == nil {
+		return nil
+	}
+	g.denials++
+	if g.denials <= maxDenials {
+		g.caller.PublishAtOrigin([][]byte{[]byte(guardWord), []byte(d.User), {byte(d.Reason)}, []byte(d.Object)})
+	}
+	return d.ScriptReply()
+}

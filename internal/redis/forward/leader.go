@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+)
+
+// A leader is the Target of a forwarded region.
+type leader struct {
+	Route
+	region  *keyspace.Region
+	mapping []byte      // which keys are the region's, as the end of a request's settings
+	isQueue atomic.Bool // a client of this node has sent it a blocking pop; see Sender.fail
+}
+
+func (l *leader) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+	b = appendFlag(b, ks.Database().Base == l.region)
+	return append(b, l.mapping...)
+}
+
+func (l *leader) WatchedName(key keyspace.Key) string { return key.Name }
+func (l *leader) NoteWrite(ks *keyspace.Session)      { ks.NoteWrite(l.region) }
+
+func (l *leader) IsSlow(table *command.Table, args [][]byte) bool {
+	cmd := table.Lookup(args[0])
+	return cmd == nil || cmd.Has(command.Script) || cmd.IsSlow(args)
+}
+
+func (l *leader) Fail(s *Sender, u Unit, err error) (waited bool) {
+	waited = s.waitAfterFailure(l, u, err)
+	if !waited {
+		s.fail(l, u, err)
+	}
+	return waited
+}
+
+// Send is Add for a request that uses a forwarded region.
+func (s *Sender) Send(reach Reach, cmd *command.Command, args [][]byte) {
+	target := s.router.targets[reach.region]
+	if reach.others || !s.PendingFor(target) {
+		s.Flush()
+	}
+	switch {
+	case s.client.Closing():
+	case reach.others:
+		s.Refuse(keyspace.ErrCrossRegion)
+	default:
+		s.Add(target, cmd, args)
+	}
+}
+
+// Exec sends a transaction and answers it. No commands may be pending.
+func (s *Sender) Exec(reach Reach, watched *keyspace.Watchlist, queued []command.Request) {
+	if reach.others {
+		s.out.Error("EXECABORT " + keyspace.ErrCrossRegion.Error())
+		return
+	}
+	u := Unit{Multi: true}
+	for _, q := range queued {
+		if !canForward(q.Command) {
+			s.out.Error("EXECABORT " + q.Command.Name + " cannot be part of a transaction in an exact region")
+			return
+		}
+		u.Commands = append(u.Commands, s.prepare(q.Command, q.Args))
+	}
+	target := s.router.targets[reach.region]
+	u.Watched = watchedKeys(target, watched)
+	s.send(target, []Unit{u})
+}
+
+// Watch answers WATCH, and records the versions that the other member has. No commands may be pending.
+func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) {
+	if reach.others {
+		s.runner.Fail(s.out, keyspace.ErrCrossRegion)
+		return
+	}
+	ks, target := s.runner.Session, s.router.targets[reach.region]
+	request := [][]byte{args[0]}
+	for _, key := range args[1:] {
+		if !watched.Has(ks.Key(key)) { // a key that is watched already keeps its older version
+			request = append(request, key)
+		}
+	}
+	added := request[1:]
+	if err := watched.Add(ks, args[1:]); err != nil {
+		s.runner.Fail(s.out, err)
+		return
+	}
+	if len(added) == 0 {
+		s.out.OK()
+		return
+	}
+	reply, err := s.callOne(target, request)
+	if err != nil {
+		watched.Fail(ks.Key(added[0])) // the transaction that follows must not run unguarded
+		s.fail(target, Unit{}, err)
+		return
+	}
+	versions := valuecodec.Reader{Rest: firstOutcome(reply).reply}
+	for _, key := range added {
+		watched.Set(ks.Key(key), versions.Stamp())
+	}
+	s.out.OK()
+}
+
+// fail answers a unit that has no outcome.
+//
+// Workers of job queues survive what a restart of Redis causes: LOADING and closed connections.
+// Celery and RQ exit on any other error, also on a connection on which they never block. So a
+// region from which clients of this node take jobs fails in these two ways, and so does one that
+// this node has no copy of yet. Counters and pushes keep INDOUBT, so that no library repeats them.
+func (s *Sender) fail(target *leader, u Unit, err error) {
+	if s.client.Closing() {
+		return
+	}
+	isQueue := target.isQueue.Load()
+	switch {
+	case errors.Is(err, cache.ErrNoMajority) && (isQueue || !target.Joined()):
+		if isQueue {
+			s.client.DelayRefusal(len(s.units) > 1)
+		}
+		s.out.Error("LOADING " + err.Error() + " (CLUSTERDOWN)")
+	case errors.Is(err, cache.ErrInDoubt) && isQueue && !s.accumulates(u):
+		s.client.CloseInDoubt(err)
+	default:
+		s.runner.Fail(s.out, err)
+	}
+}
+
+// accumulates reports whether a unit is a single command that counts or appends. Transactions and
+// scripts may do that too, but workers send them.
+func (s *Sender) accumulates(u Unit) bool {
+	if u.Multi || len(u.Commands) == 0 {
+		return false
+	}
+	return s.runner.Table.LookupValid(u.Commands[0]).Has(command.Accumulates)
+}
+
+func (*leader) SharesScripts() bool { return false }

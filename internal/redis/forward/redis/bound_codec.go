@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"encoding/binary"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/commandcodec"
+	"lateral/internal/base/valuecodec"
+)
+
+// An annex ends the settings of a BoundRequest.
+type annex struct {
+	tracks    bool   // the result is to have the reads
+	protocols string // for each command the byte 2 or 3
+	watched   string // of Watchlist.AppendOrdered
+	export    string // of Export.Encode
+}
+
+func (a *annex) append(b []byte) []byte {
+	b = valuecodec.AppendText(append(b, commandcodec.Flag(a.tracks)), a.protocols)
+	return append(valuecodec.AppendText(b, a.watched), a.export...)
+}
+
+func decodeAnnex(s string) (annex, error) {
+	in := valuecodec.Reader{Rest: s}
+	a := annex{tracks: in.Byte() != 0, protocols: in.Text(), watched: in.Text()}
+	a.export = in.Rest
+	return a, commandcodec.ReadError(&in)
+}
+
+// A result is the primary's answer to a BoundRequest.
+type result struct {
+	missing string // of Guest.Missing; unless it is empty, nothing has run
+	writes  string // of Guest.Writes
+	reply   string
+	parts   []part // one for each command, or none if they have not run
+	failure string // of a wait after the commit; it takes the place of the reply
+}
+
+// A part is one command's share of a result.
+type part struct {
+	from  int    // where its reply begins
+	reads []byte // results of Key.AppendVersion
+}
+
+// encode leaves out the failure, which is appended when it occurs.
+func (r *result) encode() []byte {
+	b := valuecodec.AppendText(valuecodec.AppendText(nil, r.missing), r.writes)
+	b = binary.AppendUvarint(valuecodec.AppendText(b, r.reply), uint64(len(r.parts)))
+	for _, p := range r.parts {
+		b = valuecodec.AppendText(binary.AppendUvarint(b, uint64(p.from)), borrow.String(p.reads))
+	}
+	return b
+}
+
+func decodeResult(s string, commands int) (result, error) {
+	in := valuecodec.Reader{Rest: s}
+	r := result{missing: in.Text(), writes: in.Text(), reply: in.Text()}
+	n := in.Uvarint()
+	if n != 0 && n != uint64(commands) {
+		in.Fail("a wrong number of replies")
+	}
+	for previous := uint64(0); n > 0 && in.Bad == ""; n-- {
+		from := in.Uvarint()
+		if from < previous || from > uint64(len(r.reply)) {
+			in.Fail("a reply out of place")
+		}
+		r.parts, previous = append(r.parts, part{int(from), []byte(in.Text())}), from
+	}
+	r.failure = in.Rest
+	return r, commandcodec.ReadError(&in)
+}
+
+// replyOf returns the reply of one command.
+func (r *result) replyOf(i int) string {
+	if i == len(r.parts)-1 {
+		return r.reply[r.parts[i].from:]
+	}
+	return r.reply[r.parts[i].from:r.parts[i+1].from]
+}

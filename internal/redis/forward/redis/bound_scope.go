@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
+)
+
+// A boundRun is a BoundRequest as the primary sees it.
+type boundRun struct {
+	annex
+	guest *keyspace.Guest
+	err   error // why there is no guest
+
+	parts []part                // of the commands that have begun
+	read  map[keyspace.Key]bool // by the last of them
+}
+
+// maxGuests bounds the maps that are kept. The origin of one that was dropped sends it again.
+const maxGuests = 64
+
+func (s *scope) configureBound(encoded string) {
+	b := new(boundRun)
+	s.bound = b
+	b.annex, b.err = decodeAnnex(encoded)
+	if b.err == nil {
+		b.guest, b.err = s.config.Keyspace.Guest(b.export)
+	}
+	if b.err != nil {
+		return
+	}
+	if len(s.guests) == maxGuests {
+		clear(s.guests)
+	}
+	s.guests[b.guest.MapSum()] = b.guest.Keyspace
+	b.guest.Visit(s.session)
+}
+
+// runBound writes a result in place of a reply of RESP.
+func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
+	b, err := s.bound, s.bound.err
+	if err == nil {
+		selected := s.session.TrySelect(s.database)
+		if !wellFormed || !selected || len(b.protocols) != len(u.Commands) {
+			err = forward.ErrBadUnit
+		}
+	}
+	if err == nil {
+		err = s.runUnit(u)
+	}
+	var r result
+	switch {
+	case err == errUnloaded:
+		return err
+	case b.guest.Incomplete():
+		r.missing = string(b.guest.Missing())
+	case err != nil && u.Multi:
+		r.reply = errorReply(command.Aborted(err))
+	case err != nil:
+		r.reply = errorReply(err)
+	default:
+		r = result{reply: borrow.String(s.Out.B), writes: borrow.String(b.guest.Writes()), parts: b.parts}
+	}
+	if u.Multi && strings.HasPrefix(r.reply, "-") {
+		r.parts = nil
+	}
+	s.Out.B = r.encode()
+	return nil
+}
+
+// runInDraft runs one command as a transaction, which can be dropped if it lacks a key of its origin.
+func (s *scope) runInDraft(q command.Request) {
+	err := s.session.Transaction().Run(true, func() {
+		s.Out.Truncate(0)
+		s.bound.restart()
+		s.beginCommand(q)
+		s.Runner.Run(q.Command, &s.Out, q.Args)
+	})
+	if err != nil {
+		s.Out.Truncate(0)
+		s.Runner.Fail(&s.Out, err)
+	}
+}
+
+// restart is called before each attempt of a transaction. The boundRun may be nil.
+func (b *boundRun) restart() {
+	if b != nil {
+		b.parts = nil
+	}
+}
+
+func (s *scope) beginCommand(q command.Request) {
+	b := s.bound
+	if b == nil {
+		return
+	}
+	s.Out.RESP3 = b.protocols[len(b.parts)] == 3
+	b.parts, b.read = append(b.parts, part{from: len(s.Out.B)}), nil
+	b.noteReads(s.session, q.Command, q.Args)
+}
+
+// noteReads records the keys that a client may cache. The boundRun may be nil.
+func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
+	if b == nil || !b.tracks || !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) {
+		return
+	}
+	if b.read == nil {
+		b.read = map[keyspace.Key]bool{}
+	}
+	last := &b.parts[len(b.parts)-1]
+	for arg := range cmd.Keys.In(args) {
+		if key := ks.Key(arg); !b.read[key] {
+			b.read[key.Clone()] = true
+			last.reads = key.AppendVersion(last.reads)
+		}
+	}
+}
+
+func (b *boundRun) watchedChanged() (changed bool, err error) {
+	in := valuecodec.Reader{Rest: b.watched}
+	for in.Rest != "" && !changed {
+		var key keyspace.Key
+		key, changed = b.guest.ReadVersion(&in)
+		switch {
+		case in.Bad != "":
+			return false, forward.ErrBadUnit
+		case key.Region.WhyUnloaded() != nil:
+			return false, errUnloaded
+		}
+	}
+	return changed, nil
+}
+
+// barrierTime bounds the wait for the peers of a region that the primary only replicates.
+const barrierTime = time.Second
+
+// withBarrier adds that wait, so that the origin reads its own writes. A slow peer fails no write of such a region.
+func (b *boundRun) withBarrier(await func() error, barrier func(context.Context) error) func() error {
+	if b.guest == nil || !b.guest.Unordered {
+		return await
+	}
+	return func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), barrierTime)
+		defer cancel()
+		barrier(ctx)
+		if await == nil {
+			return nil
+		}
+		return await()
+	}
+}

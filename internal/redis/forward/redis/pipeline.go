@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/wire"
+)
+
+// A pipeline is what the units of one request share. They take the same shortcuts as the requests of a client of
+// the primary itself.
+type pipeline struct {
+	latest  *command.Command // the result of the last lookup
+	clocked *command.Command // a quick one, before which the clock was read
+	keys    [][]byte         // a buffer for Prepare
+}
+
+// lookup returns nil for an unknown command, or a wrong number of words.
+func (s *scope) lookup(args [][]byte) *command.Command {
+	if c := s.latest; c == nil || !c.Takes(len(args)) || !wire.IsWord(args[0], c.Name) {
+		s.latest = s.Runner.Table.LookupValid(args)
+	}
+	return s.latest
+}
+
+// single returns the command of a unit that is no transaction, or nil.
+func (s *scope) single(u *forward.Unit) *command.Command {
+	if u.Multi || len(u.Commands) != 1 || len(u.Watched) > 0 {
+		return nil
+	}
+	return s.lookup(u.Commands[0])
+}
+
+// Prepare prefetches the first key of each command.
+func (s *scope) Prepare(units []forward.Unit) {
+	s.session.BeginBatch()
+	s.clocked = nil
+	if len(units) == 1 || s.bound != nil {
+		return
+	}
+	s.session.TrySelect(s.database)
+	for i := range units {
+		if cmd := s.single(&units[i]); cmd != nil {
+			s.keys = append(s.keys, cmd.FirstKey(units[i].Commands[0]))
+		}
+	}
+	s.session.Warm(slices.CompactFunc(s.keys, bytes.Equal), 1)
+	clear(s.keys)
+	s.keys = s.keys[:0]
+}
+
+// readClock leaves the time as it is for the repetition of a quick command.
+func (s *scope) readClock(requests []command.Request) {
+	var quick *command.Command
+	if len(requests) == 1 && requests[0].Command.Has(command.Fast|command.Stores) {
+		quick = requests[0].Command
+	}
+	if quick == nil || quick != s.clocked {
+		s.session.ReadClock()
+	}
+	s.clocked = quick
+}
+
+// RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
+func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
+	cmd, n := s.series(units)
+	if n < 2 || s.bound != nil {
+		return 0
+	}
+	ks, first := s.session, units[0].Commands[0]
+	selected := ks.TrySelect(s.database)
+	if !selected || s.refusal(cmd, first) != nil {
+		return 0
+	}
+	var member func(i int) []byte
+	if cmd.Member != nil {
+		member = func(i int) []byte { return cmd.Member(units[i].Commands[0]) }
+	}
+	ks.Hits, ks.Misses = 0, 0
+	ks.ReadClock()
+	return ks.RunSeries(first[1], n, member, func(i int) (more bool) {
+		s.Out.Truncate(0)
+		s.Runner.Run(cmd, &s.Out, units[i].Commands[0])
+		declined := len(s.Out.B) == 0
+		return !declined && answered()
+	})
+}
+
+// series counts the first units that may share an editor.
+func (s *scope) series(units []forward.Unit) (cmd *command.Command, n int) {
+	cmd = s.single(&units[0])
+	if cmd == nil || !cmd.Has(command.Series) {
+		return nil, 0
+	}
+	key := units[0].Commands[0][1]
+	for n < len(units) && s.single(&units[n]) == cmd && cmd.JoinsSeries(units[n].Commands[0], key) {
+		n++
+	}
+	return cmd, n
+}
+
+// refusal returns why a command cannot run at present.
+func (s *scope) refusal(cmd *command.Command, args [][]byte) error {
+	err := cmp.Or(s.admit(command.Request{Command: cmd, Args: args}), CheckReplicas(s.session, cmd, args))
+	if err == nil && cmd.Has(command.DenyOOM) {
+		return s.session.CheckMemory()
+	}
+	return err
+}

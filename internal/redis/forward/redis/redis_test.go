@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/testutil/ordertest"
+)
+
+// A mapStore is a region of strings, whose name is its mode.
+type mapStore struct {
+	keyspace.Store
+	mode     string
+	elements map[string]cache.Element
+	writes   uint64
+	loadedAt time.Time
+}
+
+func (s *mapStore) Name() string                      { return s.mode }
+func (s *mapStore) Mode() string                      { return s.mode }
+func (s *mapStore) Attributes() *cache.Attributes     { return &cache.Attributes{Eternal: true} }
+func (s *mapStore) Warm([]string)                     {}
+func (s *mapStore) Acks() bool                        { return false }
+func (s *mapStore) Asks() bool                        { return false }
+func (s *mapStore) Waits() bool                       { return false }
+func (s *mapStore) Now() int64                        { return time.Now().UnixMilli() }
+func (s *mapStore) Freeze() int64                     { return s.Now() }
+func (s *mapStore) Thaw()                             {}
+func (s *mapStore) Tell()                             {}
+func (s *mapStore) Removals(string) uint64            { return 0 }
+func (s *mapStore) Check(cache.Command) error         { return nil }
+func (s *mapStore) CheckMemory() error                { return nil }
+func (s *mapStore) Loaded(int64) bool                 { return !time.Now().Before(s.loadedAt) }
+func (s *mapStore) AwaitLoaded(context.Context) error { return cache.ErrLoading }
+
+func (s *mapStore) Get(_ int64, key string) (cache.Element, bool) {
+	e, found := s.elements[key]
+	return e, found
+}
+
+func (s *mapStore) Do(_ context.Context, c cache.Command) (cache.Reply, error) {
+	s.writes++
+	s.elements[c.Key] = cache.Element{Key: c.Key, Value: c.Value, Attr: s.Attributes(), Stamp: cache.Stamp{Time: s.writes, Node: 1}}
+	return cache.Reply{}, nil
+}
+
+// An origin is a client that forwards to its own member, which is alone and so the primary.
+type origin struct {
+	forward.Client
+	t        *testing.T
+	order    *order.Order
+	store    *mapStore // the ordered one
+	runner   command.Runner
+	out      wire.Writer
+	watched  keyspace.Watchlist
+	sender   *forward.Sender
+	target   forward.Target
+	requests int
+	returned int
+	closing  bool
+}
+
+func (o *origin) String() string                         { return "test" }
+func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
+
+func (o *origin) Track(*command.Command, [][]byte) {}
+func (o *origin) Returned(forward.Unit)            { o.returned++ }
+func (o *origin) NotePublished(cache.NodeID)       {}
+func (o *origin) AwaitPublished()                  {}
+func (o *origin) SendReplies()                     {}
+func (o *origin) Closing() bool                    { return o.closing }
+func (o *origin) CloseInDoubt(error)               { o.closing = true }
+
+type quietHost struct{ command.Host }
+
+func (quietHost) Failed(error) {}
+
+func (o *origin) newKeyspace(mapping string) *keyspace.Keyspace {
+	m, err := keyspace.ParseMap(mapping)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	open := func(name string) (keyspace.Backend, error) {
+		if name == o.store.mode {
+			return keyspace.Backend{Store: o.store}, nil
+		}
+		return keyspace.Backend{Store: &mapStore{mode: name}}, nil
+	}
+	space, err := keyspace.New(keyspace.Config{Map: m, Open: open, Order: o.order})
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	return space
+}
+
+func withOrigin(t *testing.T, f func(o *origin)) {
+	synctest.Test(t, func(t *testing.T) {
+		log := slog.New(slog.DiscardHandler)
+		o := &origin{t: t, store: &mapStore{mode: "ordered", elements: map[string]cache.Element{}}}
+		o.order = ordertest.New()
+		space := o.newKeyspace("0=ordered,1=local,local:*=local")
+		o.runner = command.Runner{Session: space.NewSession(t.Context(), 1, o), Table: command.NewTable(nil), Host: quietHost{}}
+		o.sender, o.target = forward.NewRouter(space, nil).NewSender(o, &o.runner, &o.out), NewTarget(o.order)
+		executor := forward.ExecutorConfig{Catalog: func() *acl.Catalog { return acl.NewCatalog(command.NewTable(nil)) },
+			Table: o.runner.Table, AnswerLimit: func() int { return 1 << 20 }, Logger: log}
+		handle := NewHandler(executor, Config{Keyspace: space})
+		o.order.Handle(order.RESP, func(r *order.Request) {
+			o.requests++
+			handle(r)
+		})
+		o.order.SetLoaded(true)
+		go o.order.Run(t.Context())
+		f(o)
+	})
+}
+
+func (o *origin) parse(requests string) (parsed []command.Request) {
+	for request := range strings.SplitSeq(requests, ";") {
+		args := bytes.Fields([]byte(request))
+		parsed = append(parsed, command.Request{Command: o.runner.Table.LookupValid(args), Args: args})
+	}
+	return parsed
+}
+
+func (o *origin) add(requests string) {
+	for _, q := range o.parse(requests) {
+		o.sender.Add(o.target, q.Command, q.Args)
+	}
+}
+
+// expect sends the pending commands, and compares the lines of their replies.
+func (o *origin) expect(want string) {
+	o.t.Helper()
+	o.sender.Flush()
+	if got := strings.Join(strings.Fields(string(o.out.B)), " "); got != want {
+		o.t.Errorf("got %q, want %q", got, want)
+	}
+	o.out.Truncate(0)
+}
+
+func TestPlaces(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		for requests, want := range map[string]Place{
+			"GET k":                Anywhere,
+			"SET local:k v":        Anywhere,
+			"SELECT 1; SET k v":    Anywhere,
+			"SET k v":              OnPrimary,
+			"EVAL script 0":        OnPrimary,
+			"GET k; SET k v":       OnPrimary,
+			"MSET k v local:k v":   Bound,
+			"GET local:k; SET k v": Bound,
+		} {
+			ks, queued := o.runner.Session, o.parse(requests)
+			if got := PlaceOfTransaction(ks, &o.watched, queued); got != want {
+				o.t.Errorf("a transaction of %s has place %d, want %d", requests, got, want)
+			}
+			if got := PlaceOf(ks, queued[0].Command, queued[0].Args); len(queued) == 1 && got != want {
+				o.t.Errorf("%s has place %d, want %d", requests, got, want)
+			}
+		}
+	})
+}
+
+func TestPipelineIsOneRequest(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		o.add("INCR n; GET n")
+		o.sender.AddTransaction(o.target, &o.watched, o.parse("INCR n; INCR n"))
+		o.expect(":1 $1 1 *2 :2 :3")
+		if o.requests != 1 {
+			o.t.Errorf("%d requests", o.requests)
+		}
+	})
+}
+
+func TestPrimaryChecksWatchedKeys(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		o.watched.Set(o.runner.Session.Key([]byte("n")), cache.Stamp{})
+		for _, want := range []string{"*1 :1", "*-1"} {
+			o.sender.AddTransaction(o.target, &o.watched, o.parse("INCR n"))
+			o.expect(want)
+		}
+	})
+}
+
+func TestRequestIsRepeatedUntilItsRegionIsLoaded(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		o.store.loadedAt = time.Now().Add(time.Second)
+		o.add("PING; INCR n")
+		o.expect("+PONG :1")
+		if !o.store.Loaded(0) {
+			o.t.Error("it ran before the load had ended")
+		}
+	})
+}
+
+func TestAnotherMapOfDatabasesReturnsTheUnit(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		o.runner.Session = o.newKeyspace("0=ordered").NewSession(o.t.Context(), 2, o)
+		o.add("INCR n")
+		o.expect("")
+		if o.returned != 1 || o.store.writes != 0 {
+			o.t.Errorf("%d units are returned, after %d writes", o.returned, o.store.writes)
+		}
+	})
+}
+
+func TestUnknownOutcomeClosesTheConnection(t *testing.T) {
+	withOrigin(t, func(o *origin) {
+		o.add("INCR n; INCR n")
+		o.sender.Answer(nil, cache.ErrInDoubt)
+		o.expect("")
+		if !o.closing {
+			o.t.Error("it stays open")
+		}
+	})
+}

@@ -1,0 +1,383 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// Config configures a handler. All fields are required.
+type Config struct {
+	Keyspace *keyspace.Keyspace
+	Scripts  *command.Scripts // of the node
+	// Publish carries out PUBLISH in a session. It calls sent if the reply has to wait for the message.
+	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
+	// Barrier waits until the peers have what this member has written to replicated regions.
+	Barrier func(context.Context) error
+	// ReplyLoan is the wire.Writer.Loan of replies.
+	ReplyLoan func() int
+}
+
+// sessionID is that of forwarded commands. Those of clients count up from 1.
+const sessionID = math.MaxUint32
+
+// NewHandler returns the handler of order.RESP. It runs the commands of other members in a session of
+// this member's Keyspace.
+func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
+	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
+	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
+	x := forward.NewExecutor(e, s, s.session)
+	return func(r *order.Request) {
+		s.request, s.Out.Loan = r, nil
+		s.relayed = r.Relayed()
+		if !s.relayed {
+			s.Out.Loan = c.ReplyLoan
+		}
+		defer s.release()
+		s.session.InGroup(func() { s.finish(x.Handle(borrow.String(r.Payload))) })
+	}
+}
+
+// A scope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
+type scope struct {
+	forward.Caller
+	config  Config
+	session *keyspace.Session
+	guests  map[uint64]*keyspace.Keyspace // the maps of other members, by their sums
+
+	pipeline
+
+	// Of the current request.
+	request  *order.Request
+	database int64
+	relayed  bool
+	origin   keyspace.OriginHost
+	bound    *boundRun    // nil unless it is a BoundRequest
+	await    func() error // what its last unit waits for after the commit, or nil
+}
+
+func (s *scope) release() {
+	if s.bound != nil && s.bound.guest != nil {
+		s.bound.guest.EndRequest()
+	}
+	s.request, s.bound, s.await = nil, nil, nil
+}
+
+// Why a unit has not been carried out.
+var (
+	errOtherMap = errors.New("the origin has another map of databases")
+	errParked   = errors.New("the command waits for an item")
+	errNoScript = errors.New("the primary lacks the script")
+	errUnloaded = errors.New("a region is being loaded")
+	errBound    = errors.New("the script uses a key of a region that is not ordered, and has not named it in KEYS")
+)
+
+// finish ends a request with the results of the executor.
+func (s *scope) finish(reply []byte, err error) {
+	s.request.NeedsReplicas = s.session.Turn.TakeQuorate()
+	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted
+	switch {
+	case err == errParked: // an origin sends a command that may block alone
+	case needsOrigin:
+		s.answer(forward.AppendReturned(reply))
+	case len(reply) > 0: // after an error the origin sends the rest again
+		s.answer(reply)
+	default:
+		s.request.Defer()
+	}
+}
+
+func (s *scope) answer(reply []byte) { answerAfter(s.request, reply, s.await, s.bound != nil) }
+
+// answerAfter answers a request when await has returned, if that is not nil. Its error is the reply of the last unit.
+func answerAfter(r *order.Request, reply []byte, await func() error, bound bool) {
+	if await == nil {
+		r.Answer(reply)
+		return
+	}
+	r.AnswerAfter(func() []byte {
+		err := await()
+		if err == nil {
+			return reply
+		}
+		return forward.ReplaceLast(reply, func(result string) string {
+			if bound { // the origin has to make its writes all the same
+				return result + errorReply(err)
+			}
+			return errorReply(err)
+		})
+	})
+}
+
+func errorReply(err error) string {
+	var w wire.Writer
+	w.Error(command.ReplyOf(err))
+	return string(w.B)
+}
+
+// Configure is the inverse of primary.AppendSettings.
+func (s *scope) Configure(settings string) error {
+	r := valuecodec.Reader{Rest: settings}
+	sum := r.Uint64()
+	s.session.Origin = r.Uint64()
+	s.session.Preempt = 0
+	s.database = int64(r.Uvarint())
+	s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
+	s.session.OriginHost = &s.origin
+	space := s.config.Keyspace
+	switch {
+	case r.Bad != "":
+		return forward.ErrBadUnit
+	case r.Rest != "":
+		s.configureBound(r.Rest)
+		return nil
+	case sum != space.MapSum():
+		space = s.guests[sum]
+	}
+	if space == nil {
+		return errOtherMap
+	}
+	space.Visit(s.session)
+	return nil
+}
+
+func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
+	if s.bound != nil {
+		return s.runBound(u, wellFormed)
+	}
+	selected := s.session.TrySelect(s.database)
+	if !wellFormed || !selected {
+		return forward.ErrBadUnit
+	}
+	err := s.runUnit(u)
+	if waiter := s.session.TakeWaiter(); waiter != nil {
+		s.park(waiter)
+		return errParked
+	}
+	return err
+}
+
+func (s *scope) EndUnit() (written int) {
+	s.session.ServeWaiters()
+	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
+	s.await = keyspace.TakeAcks(s.session)
+	if s.bound != nil {
+		s.await = s.bound.withBarrier(s.await, s.config.Barrier)
+	}
+	if s.await != nil { // it ends the request, so that a failure is that of the last unit
+		return cache.MaxValue
+	}
+	return 0
+}
+
+// park leaves a blocked pop to the session that writes one of its keys.
+func (s *scope) park(w *keyspace.Waiter) {
+	r := s.request
+	r.Park(w.Delegate(func(reply []byte, err error) {
+		if err != nil {
+			reply = []byte(errorReply(err))
+		}
+		answerAfter(r, forward.ReplyOf(reply), w.TakeAcks(), false)
+	}))
+}
+
+// runUnit has written nothing if it fails.
+func (s *scope) runUnit(u *forward.Unit) error {
+	ks := s.session
+	requests := make([]command.Request, 0, 1)
+	for _, args := range u.Commands {
+		cmd := s.lookup(args)
+		if cmd == nil || cmd.Has(command.Connection) {
+			return forward.ErrBadUnit
+		}
+		requests = append(requests, command.Request{Command: cmd, Args: args})
+	}
+	if err := command.Preview(ks, requests, s.admit); err != nil {
+		return err
+	}
+	if err := s.findScript(u, requests); err != nil {
+		return err
+	}
+	changed, err := s.watchedChanged(u.Watched)
+	if err != nil {
+		return err
+	}
+	if s.relayed && !slices.ContainsFunc(requests, mayWrite) {
+		defer s.limitReply(s.Out.Limit, nil)
+		s.limitReply(s.Out.Limit/relayedPart, errRelayedTooLong)
+	}
+	ks.Hits, ks.Misses = 0, 0
+	s.readClock(requests)
+	refusal := CheckReplicasOfAll(ks, requests)
+	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
+		refusal = ks.CheckMemory()
+	}
+	switch {
+	case refusal != nil && u.Multi:
+		s.Runner.Fail(&s.Out, command.Aborted(refusal))
+	case refusal != nil:
+		s.Runner.Fail(&s.Out, refusal)
+	case changed:
+		s.Out.NullArray()
+	case u.Multi:
+		s.runTransaction(requests)
+	case len(requests) == 1 && s.bound != nil:
+		s.runInDraft(requests[0])
+	case len(requests) == 1:
+		s.runCommand(requests[0])
+	default:
+		return forward.ErrBadUnit
+	}
+	ks.EndRequest()
+	return s.cancellation()
+}
+
+// findScript precedes each unit. That of a transaction has the texts of its scripts.
+func (s *scope) findScript(u *forward.Unit, requests []command.Request) error {
+	var sum []byte
+	if !u.Multi && len(requests) == 1 {
+		sum = requests[0].Command.ScriptHash(requests[0].Args)
+	}
+	found := s.Runner.Scripts.Borrow(sum, s.config.Scripts)
+	if sum != nil && !found {
+		return errNoScript
+	}
+	return nil
+}
+
+// relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
+// its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
+const relayedPart = 8
+
+var errRelayedTooLong = fmt.Errorf("%w: the reply is too long to be fetched from the primary", cache.ErrLoading)
+
+func (s *scope) limitReply(limit int, tooLong error) { s.Out.Limit, s.Out.TooLong = limit, tooLong }
+
+func mayWrite(q command.Request) bool { return q.Command.Has(command.Write) }
+
+func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
+
+func (s *scope) runCommand(q command.Request) {
+	several := q.Command.Has(command.Atomic) || q.Command.ReadsSeveral(q.Args)
+	if several && !q.Command.Has(command.Script) {
+		s.session.Lock()
+		defer s.session.Unlock()
+	}
+	s.Runner.Run(q.Command, &s.Out, q.Args)
+}
+
+// cancellation returns why a script has to start again.
+func (s *scope) cancellation() error {
+	why := s.session.Transaction().TakeCancellation()
+	if errors.Is(why, cache.ErrLoading) {
+		return errUnloaded
+	}
+	return why
+}
+
+// checkReach fails for a request that uses a region which this member cannot use for its origin.
+func (s *scope) checkReach(cmd *command.Command, args [][]byte) (err error) {
+	switch {
+	case ordersOnly(s.session, cmd, args):
+		return nil
+	case s.bound == nil:
+		return errBound
+	}
+	for _, r := range cmd.Regions(nil, s.session, args) {
+		err = cmp.Or(err, r.Conflict())
+	}
+	return err
+}
+
+// admit fails unless all regions of a request are within reach, and loaded.
+func (s *scope) admit(q command.Request) error {
+	ks := s.session
+	if err := s.checkReach(q.Command, q.Args); err != nil {
+		return err
+	}
+	if !q.Command.TouchesData() {
+		return nil
+	}
+	loaded := (ks.KnownLoaded() || ks.CheckLoaded()) && !q.Command.Has(command.OtherDatabases)
+	if !loaded && !q.Command.Regions(nil, ks, q.Args).Loaded() {
+		return errUnloaded
+	}
+	return nil
+}
+
+func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err error) {
+	if s.bound != nil {
+		return s.bound.watchedChanged()
+	}
+	for _, w := range keys {
+		name := valuecodec.Reader{Rest: w.Name}
+		r := s.session.Keyspace().RegionNamed(name.Text())
+		switch {
+		case r == nil || !r.HasCommonVersions():
+			return false, errBound
+		case r.WhyUnloaded() != nil:
+			return false, errUnloaded
+		}
+		changed = changed || keyspace.Key{Region: r, Name: name.Rest}.Version() != w.Version
+	}
+	return changed, nil
+}
+
+func (s *scope) runTransaction(requests []command.Request) {
+	err := s.Runner.Exec(&s.Out, requests, func() error {
+		s.bound.restart()
+		return s.Runner.RunQueued(&s.Out, requests, s.beginCommand)
+	})
+	if err != nil {
+		s.Out.Truncate(0)
+		s.Runner.Fail(&s.Out, err)
+	}
+}
+
+func (*scope) String() string { return "forwarded" }
+
+// Watch is never forwarded: the origin has the same versions.
+func (*scope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
+
+// AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.
+func (s *scope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
+	ks := s.session
+	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {
+		return keyspace.ErrNoReplicas
+	}
+	if err := CheckReplicas(ks, cmd, args); err != nil {
+		return err
+	}
+	s.bound.noteReads(ks, cmd, args)
+	if !cmd.TouchesData() || ordersOnly(ks, cmd, args) {
+		return nil
+	}
+	if forward.ReachOf(ks, cmd, args).Forwarded() {
+		return keyspace.ErrCrossRegion
+	}
+	err := s.checkReach(cmd, args)
+	if err != nil {
+		ks.Transaction().Cancel(err)
+	}
+	return err
+}
+
+func (s *scope) Publish(args [][]byte, shard bool) (receivers int, err error) {
+	return s.config.Publish(s.session, args, shard, s.notePublished)
+}
+
+func (s *scope) notePublished() { s.NotePublished(s.request.Publishes()) }

@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/commandcodec"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
+)
+
+// NewTarget returns the target of all ordered regions.
+func NewTarget(o *order.Order) forward.Target { return primary{o} }
+
+// primary is the forward.Target that leads to whichever member has that role.
+type primary struct{ order *order.Order }
+
+func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
+	return p.order.Do(ctx, order.RESP, request)
+}
+
+func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
+	p.order.Submit(order.RESP, request, done)
+}
+
+func (p primary) Flush()                                       { p.order.Flush() }
+func (primary) Result(reply []byte, err error) ([]byte, error) { return reply, err }
+
+// Count does nothing: the primary's regions have counted the reads.
+func (primary) Count(hits, misses uint64) {}
+
+func (primary) SharesScripts() bool { return true }
+
+// IsSlow reports false, since the order runs all requests in a goroutine of its own.
+func (primary) IsSlow(*command.Table, [][]byte) bool { return false }
+
+func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {
+	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
+	b = binary.BigEndian.AppendUint64(b, ks.Caller())
+	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
+	b = append(b, commandcodec.Flag(p.order.LacksReplicas()), commandcodec.Flag(p.order.LacksRoom()))
+	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
+}
+
+// hostAhead is keyspace.OriginHost.Ahead. All regions but exact ones have the same clock.
+func hostAhead(ks *keyspace.Session) int64 {
+	for _, r := range ks.Keyspace().Regions() {
+		if r.Ordered {
+			return r.Ahead()
+		}
+	}
+	return 0
+}
+
+func (primary) WatchedName(key keyspace.Key) string {
+	return string(valuecodec.AppendText(nil, key.Region.Name())) + key.Name
+}
+
+func (primary) NoteWrite(ks *keyspace.Session) {
+	for _, r := range ks.Database().Regions {
+		if r.Ordered {
+			ks.NoteForwarded(r)
+		}
+	}
+}
+
+func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
+	read, blocks := s.WaitOf(cmd, args)
+	return read.Timeout, blocks
+}
+
+// Block waits at the primary, among the blocked pops of all members.
+func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
+	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
+		reply, err := p.order.Block(ctx, wait, order.RESP, request)
+		if errors.Is(err, order.ErrWithdrawn) {
+			return nil, forward.ErrNotRun
+		}
+		return reply, err
+	})
+}
+
+// Fail closes the connection if the outcome is unknown. Client libraries take that for what it is after a
+// failover of Redis: the command may have run.
+func (p primary) Fail(s *forward.Sender, u forward.Unit, err error) (waited bool) {
+	if err == order.ErrBusy {
+		err = keyspace.ErrScriptBusy
+	}
+	if err == keyspace.ErrScriptBusy && u.Multi {
+		err = command.Aborted(err)
+	}
+	if errors.Is(err, cache.ErrLoading) {
+		s.RefuseRest(p)
+	}
+	if errors.Is(err, cache.ErrInDoubt) {
+		s.CloseInDoubt(err)
+	} else {
+		s.Refuse(err)
+	}
+	return false
+}

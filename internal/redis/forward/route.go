@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+)
+
+// A Route is the Path of one forwarded region, with this member's copy of it.
+type Route interface {
+	Path
+
+	// Joined reports whether this member has got a copy of the region since it started.
+	Joined() bool
+	// ReadsLocally reports whether reads are to use this member's copy now.
+	ReadsLocally() bool
+	// Changes returns a channel that receives when one of some keys has changed in that copy.
+	Changes(names ...string) (changed <-chan struct{}, stop func())
+	// Count adds to the region's counters of reads.
+	Count(hits, misses uint64)
+}
+
+// A Router finds the Target of a request for a forwarded region. It is immutable.
+type Router struct {
+	targets map[*keyspace.Region]*leader
+}
+
+// NewRouter returns a Router for the forwarded regions of a Keyspace.
+func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *Router {
+	router := &Router{targets: map[*keyspace.Region]*leader{}}
+	for _, r := range space.Regions() {
+		if r.Forwarded {
+			router.targets[r] = &leader{Route: routeOf(r), region: r, mapping: encodeMapping(space, r)}
+		}
+	}
+	return router
+}
+
+// Forwards reports whether a region is forwarded.
+func (r *Router) Forwards() bool { return len(r.targets) > 0 }
+
+func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
+	for _, p := range space.Prefixes() {
+		kind := byte(foreignPrefix)
+		if p.Region == r {
+			kind = ownPrefix
+		}
+		b = append(valuecodec.AppendText(b, p.Text), kind)
+	}
+	databases := space.Databases()
+	for _, index := range slices.Sorted(maps.Keys(databases)) {
+		if databases[index].Base == r {
+			b = append(valuecodec.AppendText(b, strconv.Itoa(index)), ownDatabase)
+		}
+	}
+	return b
+}
+
+// A Reach is the regions that a request uses.
+type Reach struct {
+	region *keyspace.Region // the first forwarded one; nil: the request runs on this member
+	others bool             // it uses another region too, or may
+}
+
+// Forwarded reports whether the request uses a forwarded region.
+func (r Reach) Forwarded() bool { return r.region != nil }
+
+func (r *Reach) add(region *keyspace.Region) {
+	if r.region == nil && region.Forwarded {
+		r.region = region
+	}
+	r.others = r.others || region != r.region
+}
+
+func (r *Reach) addRequest(ks *keyspace.Session, cmd *command.Command, args [][]byte) {
+	keyless := true
+	for key := range cmd.Keys.In(args) {
+		keyless = false
+		r.add(ks.Key(key).Region)
+	}
+	db := ks.Database()
+	switch {
+	case leavesDatabase(cmd, args):
+		r.others = true
+	case !keyless || !cmd.TouchesData():
+	case len(db.Regions) == 1 || cmd.Has(command.Write|command.Script):
+		r.add(db.Base)
+	default: // a listing of several regions reads this member's copies
+		r.others = true
+	}
+}
+
+func leavesDatabase(cmd *command.Command, args [][]byte) bool {
+	if cmd.Destination != nil {
+		number, _ := cmd.Destination(args)
+		return number != nil
+	}
+	return cmd.Has(command.Selects | command.OtherDatabases)
+}
+
+// ReachOf returns the regions of a request.
+func ReachOf(ks *keyspace.Session, cmd *command.Command, args [][]byte) (r Reach) {
+	r.addRequest(ks, cmd, args)
+	return r
+}
+
+// ReachOfTransaction returns the regions of a transaction and of the keys that it watches.
+func ReachOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queued []command.Request) (r Reach) {
+	for key := range watched.All() {
+		r.add(key.Region)
+	}
+	command.Preview(ks, queued, func(q command.Request) error {
+		r.addRequest(ks, q.Command, q.Args)
+		return nil
+	})
+	return r
+}
+
+// RunsHere reports whether a request is carried out on this member.
+func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
+	if !reach.Forwarded() {
+		return true
+	}
+	plainRead := cmd.Has(command.ReadOnly) && !cmd.Has(command.Script|command.Linearizable)
+	return plainRead && !reach.others && r.targets[reach.region].ReadsLocally()
+}
+
+// canForward reports whether a txScope runs a command.
+func canForward(cmd *command.Command) bool {
+	return !cmd.Has(command.Connection|command.Selects) && !cmd.UsesAllDatabases()
+}

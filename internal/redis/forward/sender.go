@@ -1,0 +1,375 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// A Client is what a Sender needs of a connection.
+type Client interface {
+	// Restrictions returns what applies to its scripts, and Denied is given a command that one was refused.
+	Restrictions() (*acl.User, acl.Renames)
+	Denied(*acl.Denial)
+	// Track is called when a command is added to the pending ones.
+	Track(cmd *command.Command, args [][]byte)
+	// Resumed is called when a command that was suspended has been answered.
+	Resumed(cmd *command.Command, args [][]byte)
+	// Failed is called with the name of a command that the other member has answered with an error.
+	Failed(name []byte)
+	// Returned answers a unit that the other member cannot run without more of this one.
+	Returned(u Unit)
+	// NotePublished is called for a unit whose messages a member is still delivering; by is 0 if that has
+	// not named itself. AwaitPublished waits for them, since the next call may go to another member.
+	NotePublished(by cache.NodeID)
+	AwaitPublished()
+	// SendReplies sends what has been written so far.
+	SendReplies()
+
+	// Closing reports whether the connection is to end. Nothing more is sent then.
+	Closing() bool
+	// CloseInDoubt ends the connection in place of a reply.
+	CloseInDoubt(why error)
+	// DelayRefusal slows down a client that would repeat a refused command at once. more says that
+	// further commands of its pipeline are about to be refused.
+	DelayRefusal(more bool)
+
+	// Suspend begins the wait of a blocked read, until resume is called. The context ends when the
+	// client is to stop waiting, and GiveUp then answers it.
+	Suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func())
+	GiveUp(cause error)
+	// Abandoned ends the connection if the client has hung up during that wait, and reports whether it has.
+	Abandoned() bool
+	// Unlocked calls wait, and lets the client be sent messages and invalidations meanwhile.
+	Unlocked(wait func())
+}
+
+// A Sender sends the commands of one client to other members, and writes their replies. It is not safe
+// for concurrent use. The arguments that it is given must stay valid while Pending reports true.
+type Sender struct {
+	router *Router
+	client Client
+	runner *command.Runner
+	out    *wire.Writer
+
+	// The commands that are sent together next.
+	target  Target // nil if there are no units
+	units   []Unit
+	singles [][][]byte // backs Unit.Commands of those that are no transactions
+	bytes   int        // of their arguments
+
+	refused  Target // see RefuseRest
+	settings []byte // a buffer for encode
+	executed bool   // the last reply that was delivered is an array, as that of a transaction that has run
+}
+
+// NewSender returns a Sender that writes replies to out.
+func (r *Router) NewSender(client Client, runner *command.Runner, out *wire.Writer) *Sender {
+	return &Sender{router: r, client: client, runner: runner, out: out}
+}
+
+// maxBatchBytes bounds the bytes of several commands that are sent together, and of their outcomes.
+const maxBatchBytes = 256 << 10
+
+// Pending reports whether commands wait to be sent or answered. The Sender may be nil.
+func (s *Sender) Pending() bool { return s != nil && len(s.units) > 0 }
+
+// PendingFor reports whether such commands are for a target. The Sender may be nil.
+func (s *Sender) PendingFor(target Target) bool { return s.Pending() && s.target == target }
+
+// Flush sends the pending commands and answers them. The Sender may be nil.
+func (s *Sender) Flush() {
+	if s.Pending() {
+		s.send(s.target, s.units)
+		s.reset()
+	}
+}
+
+func (s *Sender) reset() {
+	clear(s.singles)
+	s.singles = s.singles[:0]
+	clear(s.units)
+	s.units = s.units[:0]
+	s.target = nil
+	s.bytes = 0
+}
+
+// Add adds a request to the pending ones. It is answered by Flush at the latest.
+func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
+	if cmd.Has(command.Blocking) {
+		timeout, blocks := target.BlocksAtOnce(s, cmd, args)
+		if blocks {
+			s.Block(target, cmd, args, timeout)
+			return
+		}
+	}
+	size := wire.Size(args)
+	s.makeRoom(target, size)
+	byHash := target.SharesScripts() && s.runner.Scripts.Has(cmd.ScriptHash(args))
+	if byHash {
+		s.client.Track(cmd, args)
+	} else {
+		args = s.prepare(cmd, args)
+	}
+	admitted := s.admit(target)
+	if admitted {
+		s.singles = append(s.singles, args)
+		s.addUnit(target, Unit{Commands: slices.Clip(s.singles[len(s.singles)-1:]), byHash: byHash}, size)
+	}
+}
+
+// AddTransaction adds a transaction to the pending commands. It keeps the arguments of the queued ones.
+func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queued []command.Request) {
+	u, size := Unit{Multi: true, Watched: watchedKeys(target, watched)}, 0
+	if len(u.Watched) > 0 {
+		u.Watchlist = new(*watched)
+	}
+	selects := false
+	for _, q := range queued {
+		u.Commands = append(u.Commands, s.prepare(q.Command, q.Args))
+		size += wire.Size(q.Args)
+		selects = selects || q.Command.Has(command.Selects)
+	}
+	s.makeRoom(target, size)
+	admitted := s.admit(target)
+	if admitted {
+		s.addUnit(target, u, size)
+	}
+	if selects {
+		s.flushAndSelect(queued)
+	}
+}
+
+func watchedKeys(target Target, watched *keyspace.Watchlist) (keys []WatchedKey) {
+	for key, version := range watched.All() {
+		keys = append(keys, WatchedKey{target.WatchedName(key), version})
+	}
+	return keys
+}
+
+// flushAndSelect answers a transaction, and repeats its SELECTs here if it has been carried out.
+func (s *Sender) flushAndSelect(queued []command.Request) {
+	s.Flush()
+	if !s.executed {
+		return
+	}
+	from := len(s.out.B)
+	for _, q := range queued {
+		if q.Command.Has(command.Selects) {
+			s.runner.Run(q.Command, s.out, q.Args)
+		}
+	}
+	s.out.Truncate(from)
+}
+
+// makeRoom sends the pending commands unless so many bytes for a target can join them.
+func (s *Sender) makeRoom(target Target, size int) {
+	if target != s.target || s.bytes+size > maxBatchBytes {
+		s.Flush()
+	}
+}
+
+// admit reports whether a unit may be sent, and otherwise answers it.
+func (s *Sender) admit(target Target) bool {
+	if s.client.Closing() {
+		return false
+	}
+	if s.Refuses(target) {
+		s.executed = false
+		s.Refuse(keyspace.ErrLoading)
+		return false
+	}
+	return true
+}
+
+func (s *Sender) addUnit(target Target, u Unit, size int) {
+	s.units = append(s.units, u)
+	s.target = target
+	s.bytes += size
+}
+
+// includeScript gives a unit the text of its script.
+func (s *Sender) includeScript(u *Unit) {
+	args := u.Commands[0]
+	u.Commands[0] = s.runner.Table.Lookup(args[0]).ForForwarding(s.runner, args)
+	u.byHash = false
+}
+
+// prepare returns a request as the other member needs it.
+func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
+	s.client.Track(cmd, args)
+	if cmd.ForForwarding == nil {
+		return args
+	}
+	return cmd.ForForwarding(s.runner, args)
+}
+
+// encode returns a request, and whether an event loop would not carry it out either.
+func (s *Sender) encode(target Target, units []Unit) (request []byte, slow bool) {
+	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
+	s.settings = appendFlag(s.settings, false) // see Executor.configure
+	s.settings = target.AppendSettings(s.settings, s.runner.Session)
+
+	const framing = 16 // a guess at the bytes of a unit's lengths
+	request = make([]byte, 0, s.bytes+len(s.settings)+framing*(len(units)+2))
+	request = valuecodec.AppendText(request, borrow.String(s.settings))
+	user, renames := s.client.Restrictions()
+	for i, u := range units {
+		if user.Restricted || len(renames) > 0 {
+			u = s.guarded(u, user, renames)
+		}
+		request = u.append(request)
+		slow = slow || s.isSlow(target, &units[i])
+	}
+	return request, slow
+}
+
+func (s *Sender) isSlow(target Target, u *Unit) bool {
+	return len(u.Commands) > command.ManyWords || slices.ContainsFunc(u.Commands, func(args [][]byte) bool {
+		return target.IsSlow(s.runner.Table, args)
+	})
+}
+
+func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
+	ks := s.runner.Session
+	ks.MayWait()
+	ks.Turn.Leave()
+	s.client.AwaitPublished()
+	target.NoteWrite(ks)
+	request, slow := s.encode(target, units)
+	return target.Call(ks.Context(), request, slow)
+}
+
+func (s *Sender) callOne(target Target, args [][]byte) (reply []byte, err error) {
+	return s.call(target, []Unit{{Commands: [][][]byte{args}}})
+}
+
+// send has units carried out, and answers them.
+func (s *Sender) send(target Target, units []Unit) {
+	for len(units) > 0 && !s.client.Closing() {
+		if s.Refuses(target) {
+			s.answerFailure(target, units, cache.ErrLoading)
+			return
+		}
+		reply, err := s.call(target, units)
+		units = s.answer(target, units, reply, err)
+	}
+}
+
+// answer writes the replies of a call. It returns the units that have not been carried out.
+func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (rest []Unit) {
+	if err != nil {
+		return s.answerFailure(target, units, err)
+	}
+	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
+	for ; outcomes.Rest != "" && len(units) > 0 && !s.client.Closing(); units = units[1:] {
+		o := readOutcome(&outcomes)
+		switch {
+		case o.blocks():
+			s.answerBlocked(target, &o)
+		case o.returned() && units[0].byHash: // its outcome is the last
+			s.includeScript(&units[0])
+			return units
+		case o.returned():
+			s.client.Returned(units[0])
+			s.executed = false // the client has repeated its SELECTs
+		default:
+			s.deliver(target, &units[0], &o)
+		}
+	}
+	if len(s.out.B) >= wire.FlushSize {
+		s.client.SendReplies()
+	}
+	return units
+}
+
+// answerFailure answers units with the error of their call. It returns those that are to be sent again.
+func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []Unit) {
+	s.executed = false
+	for i, u := range units {
+		if s.client.Closing() {
+			break
+		}
+		waited := target.Fail(s, u, err)
+		if waited && errors.Is(err, cache.ErrNoMajority) {
+			return units[i+1:] // time has passed, and none of them has been carried out
+		}
+	}
+	return nil
+}
+
+// deliver writes the reply of a unit that has been committed.
+func (s *Sender) deliver(target Target, u *Unit, o *outcome) {
+	s.conclude(target, o)
+	s.WriteReply(u, o.reply)
+	s.executed = strings.HasPrefix(o.reply, "*") && !strings.HasPrefix(o.reply, "*-")
+}
+
+// conclude publishes the messages of such a unit, and counts its reads.
+func (s *Sender) conclude(target Target, o *outcome) {
+	from := len(s.out.B)
+	for _, args := range o.publish {
+		s.reportDenial(args)
+		if isPublished(args) {
+			s.client.NotePublished(publisherOf(args))
+		}
+		if cmd := s.runner.Table.LookupValid(args); cmd != nil && cmd.Has(command.MayReplicate) {
+			s.runner.Run(cmd, s.out, args)
+		}
+	}
+	s.out.Truncate(from) // the outcome has their replies
+	target.Count(o.hits, o.misses)
+	s.runner.Session.Hits += int64(o.hits)
+	s.runner.Session.Misses += int64(o.misses)
+}
+
+// WriteReply writes what another member has answered, and counts an error.
+func (s *Sender) WriteReply(u *Unit, reply string) {
+	text, failed := strings.CutPrefix(reply, "-")
+	if !failed {
+		s.out.B = borrow.Append(s.out.B, reply)
+		return
+	}
+	s.out.Error(strings.TrimSuffix(text, "\r\n"))
+	if !u.Multi {
+		s.client.Failed(u.Commands[0][0])
+	}
+}
+
+// Exchange sends one unit apart from the pending ones, and leaves the reply to use.
+func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) error {
+	reply, err := s.call(target, []Unit{u})
+	if err != nil {
+		return err
+	}
+	o := firstOutcome(reply)
+	defer s.conclude(target, &o)
+	return use(o.reply)
+}
+
+// RefuseRest answers the further commands for a target with LOADING, until it is called with nil. Otherwise
+// the end of a pipeline could run without its beginning.
+func (s *Sender) RefuseRest(target Target) { s.refused = target }
+
+// Refuses reports whether RefuseRest is in force for a target. The Sender may be nil.
+func (s *Sender) Refuses(target Target) bool {
+	return s != nil && s.refused != nil && s.refused == target
+}
+
+// Refuse writes an error as the next reply.
+func (s *Sender) Refuse(err error) { s.runner.Fail(s.out, err) }
+
+// CloseInDoubt ends the connection in place of the next reply.
+func (s *Sender) CloseInDoubt(why error) { s.client.CloseInDoubt(why) }

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package forward
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// A Tx is the view of a region in which one request runs.
+type Tx interface {
+	keyspace.Tx
+	// Atomically calls f, and takes its writes back if it aborts or exceeds a limit.
+	Atomically(f func()) error
+	// Written returns the size of the writes so far.
+	Written() int
+}
+
+// TxConfig configures the handler of a forwarded region. All fields are required.
+type TxConfig struct {
+	Region      *keyspace.Region
+	ScriptTime  time.Duration // for all scripts of a command or transaction
+	MaxMessages int           // bytes that it may publish
+}
+
+// maxScriptTime is well below the time for which other clients wait for a reply.
+const maxScriptTime = 2 * time.Second
+
+// NewTxHandler returns the function that carries out the requests for a forwarded region, each in a Tx.
+// One goroutine at a time may call it.
+func NewTxHandler(c ExecutorConfig, t TxConfig) func(tx Tx, request []byte) (reply []byte) {
+	t.ScriptTime = min(t.ScriptTime, maxScriptTime)
+	s := &txScope{config: t, session: keyspace.NewTxSession(t.Region)}
+	s.runUnit = s.run
+	x := NewExecutor(c, s, s.session.Session)
+	return func(tx Tx, request []byte) []byte {
+		lent := borrow.Lend(borrow.String(request))
+		defer borrow.Revoke(lent)
+		s.tx = tx
+		defer s.release()
+		reply, _ := x.Handle(lent) // this scope answers every unit
+		return reply
+	}
+}
+
+// A txScope is the Scope of a forwarded region. A unit that fails is taken back, and one that would block
+// is repeated by its origin.
+type txScope struct {
+	Caller
+	config   TxConfig
+	session  *keyspace.TxSession
+	settings string // of the last request; session is set up for them
+
+	// Of the current unit.
+	tx      Tx
+	unit    Unit
+	runUnit func() // s.run, bound once: a closure for Tx.Atomically would be allocated for each unit
+}
+
+// release drops what refers to the request and its Tx.
+func (s *txScope) release() {
+	s.session.End()
+	s.tx, s.unit = nil, Unit{}
+}
+
+// Configure is the inverse of leader.AppendSettings.
+func (s *txScope) Configure(settings string) error {
+	if settings == s.settings {
+		return nil
+	}
+	s.settings = strings.Clone(settings)
+	r := valuecodec.Reader{Rest: s.settings}
+	s.session.ResetMapping(readFlag(&r))
+	for r.Rest != "" {
+		text := r.Text()
+		kind := r.Byte()
+		if kind != ownDatabase {
+			s.session.MapPrefix(text, kind == ownPrefix)
+		} else if index, err := strconv.Atoi(text); err == nil {
+			s.session.MapDatabase(index)
+		}
+	}
+	return nil
+}
+
+func (s *txScope) Run(u *Unit, wellFormed bool) error {
+	s.unit = *u
+	s.session.Begin(s.tx, u.Multi)
+	err := ErrBadUnit
+	if wellFormed {
+		err = s.tx.Atomically(s.runUnit)
+	}
+	if err != nil {
+		s.reset()
+		s.Runner.Fail(&s.Out, fmt.Errorf("%w; nothing was written", err))
+	}
+	return nil
+}
+
+func (s *txScope) EndUnit() (written int) { return s.tx.Written() }
+
+func (s *txScope) run() {
+	for _, w := range s.unit.Watched {
+		if e, _ := s.tx.Get(w.Name); e.Version() != w.Version {
+			s.Out.NullArray()
+			return
+		}
+	}
+	if s.unit.Multi {
+		s.Out.Array(len(s.unit.Commands))
+	}
+	s.Runner.ScriptTime = s.config.ScriptTime
+	written := s.tx.Written()
+	for _, args := range s.unit.Commands {
+		if err := s.runCommand(args); err != nil {
+			s.tx.Abort(err)
+			return
+		}
+	}
+	if refusal := s.session.Refusal(); refusal != nil && s.tx.Written() > written {
+		s.tx.Abort(errors.New(strings.TrimPrefix(refusal.Error(), "ERR ")))
+	}
+}
+
+func (s *txScope) runCommand(args [][]byte) error {
+	cmd := s.Runner.Table.LookupValid(args)
+	switch {
+	case cmd == nil:
+		return ErrBadUnit
+	case !canForward(cmd):
+		return keyspace.ErrCrossRegion
+	case cmd.Has(command.Script):
+		began := time.Now()
+		s.Runner.Run(cmd, &s.Out, args)
+		s.Runner.ScriptTime -= time.Since(began)
+	default:
+		s.session.AllowMoves(!cmd.Has(command.DenyOOM))
+		s.Runner.Run(cmd, &s.Out, args)
+	}
+	if s.Runner.ScriptTime <= 0 {
+		return fmt.Errorf("scripts in an exact region may run for %v", s.config.ScriptTime)
+	}
+	if len(s.Out.B) > s.Out.Limit {
+		return fmt.Errorf("%w: answers of more than %d MiB", cache.ErrTooLarge, s.Out.Limit>>20)
+	}
+	if waiter := s.session.TakeWaiter(); waiter != nil {
+		s.outcome.retry = args
+		s.outcome.timeout = uint64(waiter.Timeout)
+	}
+	return nil
+}
+
+func (s *txScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
+	if cmd.Has(command.Connection) { // the state of the node is behind the lock under which this script runs
+		return wire.Error("ERR This Redis command is not allowed from a script of an exact region")
+	}
+	if cmd.UsesAllDatabases() {
+		return s.tx.Abort(keyspace.ErrCrossRegion)
+	}
+	return nil
+}
+
+func (s *txScope) Publish(args [][]byte, _ bool) (receivers int, err error) {
+	s.Published += wire.Size(args)
+	if s.Published > s.config.MaxMessages {
+		s.outcome.publish = nil
+		s.tx.Abort(fmt.Errorf("%w: messages of more than %d MiB", cache.ErrTooLarge, s.config.MaxMessages>>20))
+		return 0, nil
+	}
+	s.PublishAtOrigin(CloneArgs(args))
+	return 0, nil
+}
+
+// Watch answers with the versions of the keys in place of a reply of RESP; see Sender.Watch.
+func (s *txScope) Watch(w *wire.Writer, keys [][]byte) error {
+	for _, key := range keys {
+		v := s.session.Get(key)
+		w.B = valuecodec.AppendStamp(w.B, v.Version())
+	}
+	return nil
+}

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// Edit changes the collection of a key; an absent key is an empty collection, and an empty one is
+// removed. event names the keyspace event, or two with a + between them. If f fails, nothing is changed.
+//
+// f may be called several times, and under a lock of the region. So it must be quick, must not use
+// the session or write a reply, and must keep nothing of the collection but members that it pops.
+// Before it changes many members it asks collection.Edit.Defer.
+func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
+	if s.series.editor != nil {
+		return s.editInSeries(kind, f)
+	}
+	return s.edit(s.Key(key), kind, event, true, f)
+}
+
+// EditSlowly is Edit for an f that may inspect every member. It runs under no lock of the region.
+func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
+	return s.edit(s.Key(key), kind, event, false, f)
+}
+
+func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+	if !s.mayLeaveGate() {
+		return s.editUnderGate(k, kind, event, inPlace, f)
+	}
+	if other := s.space.large.of(k); other != nil {
+		s.outsideGate(func() { <-other.done })
+	}
+	err := s.editUnderGate(k, kind, event, inPlace, func(e *collection.Edit) error { return hurried(e, f) })
+	if err != errDeferred {
+		return err
+	}
+	err = s.editLarge(k, kind, event, f)
+	if err != errOutdated {
+		return err
+	}
+	return s.editUnderGate(k, kind, event, inPlace, f)
+}
+
+func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+	if inPlace {
+		edited := s.inPlace().edit(k, kind, f)
+		if edited {
+			return nil
+		}
+	}
+	return s.update(k, func(old Value) (Change, error) { return old.edited(s.draft.workspace(k.Region), kind, event, f) })
+}
+
+// edited returns the change that f makes to the value. w may be nil.
+func (v *Value) edited(w *collection.Workspace, kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
+	edit, err := v.edit(w, kind)
+	if err != nil {
+		return Change{}, err
+	}
+	if m := v.region.memory; m != nil && m.SequentialFor(edit.ResultSize()) {
+		edit.SetPlain()
+	}
+	err = f(edit)
+	if err != nil || !edit.Changed() {
+		return Change{}, err
+	}
+	// A collection stays when it is empty if its tombstones have to reach peers or a tier.
+	var change Change
+	if edit.Len() == 0 && (edit.IsPlain() || (!v.region.replicated && v.region.tiers == nil)) {
+		change = v.Remove()
+	} else {
+		change = v.Overwrite(edit.Value())
+	}
+	change.event = Event{classOf(kind), event}
+	return change, nil
+}
+
+func (v *Value) edit(w *collection.Workspace, kind collection.Kind) (*collection.Edit, error) {
+	if !v.found {
+		return w.Edit(collection.Empty(kind)), nil
+	}
+	if v.Kind() != kind {
+		return nil, ErrWrongType
+	}
+	if members, decoded := v.element.Value.Held.(*collection.Collection); decoded {
+		return w.Edit(members), nil
+	}
+	return collection.EditOf(v.element.Value, v.element.Stamp)
+}
+
+// Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
+func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
+	if result.HasLifetimes() {
+		if err := s.Key(key).Region.CheckExtension(FieldLifetimes); err != nil {
+			return err
+		}
+	}
+	cmd := cache.Command{Op: cache.Remove}
+	if result.Len() > 0 {
+		cmd = cache.Command{Op: cache.Put, Value: result.Value(), Caller: s.space.events.bits(Event{classOf(kind), event})}
+	}
+	_, err := s.do(s.Key(key).Clone(), cmd)
+	return err
+}
+
+// An Adder adds members to the collection of one key.
+type Adder struct{ replicated bool }
+
+// Adder returns the Adder for a key.
+func (s *Session) Adder(key []byte) Adder {
+	r := s.Key(key).Region
+	return Adder{r.replicated && !r.Ordered} // the primary has every earlier removal
+}
+
+// Add sets a member. In a replicated region it is written even if it is there, so that this write
+// beats an earlier removal that has not arrived yet.
+func (a Adder) Add(e *collection.Edit, name, value string) {
+	old, found := e.Get(name)
+	a.Replace(e, name, old, found, value)
+}
+
+// Replace is Add for a caller that has the results of Get.
+func (a Adder) Replace(e *collection.Edit, name, old string, found bool, value string) {
+	switch {
+	case !found:
+		e.Put(name, value)
+	case a.replicated || old != value:
+		e.Overwrite(name, old, value)
+	}
+}

@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"cmp"
+	"encoding/binary"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/commandcodec"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/storage/collection"
+)
+
+// The format of an Export, and of what a Guest returns. Elements and outcomes are those of package commandcodec.
+//
+//	export    list of mappings; the same of those on demand; list of settings; then contents up to the end
+//	mapping   database, text prefix, text region
+//	settings  text region, text mode; unless it is ordered: flag forwarded, an element with the default
+//	          attributes, text Outdated, and as texts the outcomes of a put and of a removal
+//	key       text region, text name
+//	content   key, flag found, element; or a key without a name, and the names of the region up to an empty one
+//	missing   keys up to the end
+//	write     key, byte operation, byte class and text name of its event; of a put or a new lifetime also
+//	          byte dependency, an element with value and attributes, and collection.Changes
+//	version   key, stamp (zero unless HasCommonVersions), stamp of portableVersion
+
+func (k Key) append(b []byte) []byte {
+	return valuecodec.AppendText(valuecodec.AppendText(b, k.Region.Name()), k.Name)
+}
+
+func (k *Keyspace) readKey(in *valuecodec.Reader) Key {
+	r := k.RegionNamed(in.Text())
+	if r == nil {
+		in.Fail("an unknown region")
+	}
+	return Key{r, in.Text()}
+}
+
+func appendMap(b []byte, mapped Map, onDemand map[int]string) []byte {
+	var further Map
+	for index, region := range onDemand {
+		further = append(further, Mapping{Database: index, Region: region})
+	}
+	for _, list := range []Map{mapped, further} {
+		b = binary.AppendUvarint(b, uint64(len(list)))
+		for _, m := range list {
+			b = binary.AppendUvarint(b, uint64(m.Database))
+			b = valuecodec.AppendText(valuecodec.AppendText(b, m.Prefix), m.Region)
+		}
+	}
+	return b
+}
+
+func readMap(in *valuecodec.Reader) (mapped Map, onDemand map[int]string) {
+	readList := func() (list Map) {
+		for n := in.Uvarint(); n > 0 && in.Bad == ""; n-- {
+			list = append(list, Mapping{Database: int(in.Uvarint() % MaxDatabase), Prefix: strings.Clone(in.Text()), Region: strings.Clone(in.Text())})
+		}
+		return list
+	}
+	mapped, onDemand = readList(), map[int]string{}
+	for _, m := range readList() {
+		onDemand[m.Database] = m.Region
+	}
+	return mapped, onDemand
+}
+
+// refusalKinds decide the code of an error reply. Wire numbers: only append.
+var refusalKinds = commandcodec.Errors{cache.ErrMemory, cache.ErrFull, cache.ErrObserved}
+
+func appendSettings(b []byte, r *Region) []byte {
+	b = valuecodec.AppendText(valuecodec.AppendText(b, r.Name()), r.Mode())
+	if r.Ordered {
+		return b
+	}
+	b = commandcodec.AppendElement(append(b, commandcodec.Flag(r.Forwarded)), cache.Element{Attr: r.defaults})
+	b = valuecodec.AppendText(b, r.Outdated())
+	for _, op := range []cache.Op{cache.Put, cache.Remove} {
+		refusal := r.Check(cache.Command{Op: op, Key: escape})
+		b = valuecodec.AppendText(b, string(refusalKinds.Join(nil, refusal)))
+	}
+	return b
+}
+
+// readSettings returns nil for an ordered region.
+func (g *Guest) readSettings(in *valuecodec.Reader) (name string, _ *Region) {
+	name, mode := strings.Clone(in.Text()), strings.Clone(in.Text())
+	if coherence.Mode(mode) == coherence.Ordered {
+		return name, nil
+	}
+	x := g.newExcerpt(name, mode)
+	forwarded := in.Byte() != 0
+	x.defaults = cmp.Or(commandcodec.ReadElement(in).Attr, x.defaults)
+	x.outdated = strings.Clone(in.Text())
+	_, x.putRefusal = refusalKinds.Split([]byte(in.Text()))
+	_, x.refusal = refusalKinds.Split([]byte(in.Text()))
+	return name, newRegion(Backend{Store: x, Forwarded: forwarded}, 0)
+}
+
+func (g *Guest) readContent(in *valuecodec.Reader) {
+	at := location{in.Text(), in.Text()}
+	if at.name == "" {
+		var names []string
+		for name := in.Text(); name != ""; name = in.Text() {
+			names = append(names, name)
+		}
+		g.names[at.region] = names
+		return
+	}
+	found := in.Byte() != 0
+	e := commandcodec.ReadElement(in)
+	if found && e.Attr == nil {
+		in.Fail("an element without attributes")
+	}
+	if e.Value.Form == cache.FormCollection {
+		members, err := collection.Of(e.Value, e.Stamp)
+		if err != nil {
+			in.Fail(err.Error())
+			return
+		}
+		e.Value = members.Value()
+	}
+	g.elements[at] = reading{element: e, found: found}
+}
+
+func (st *step) append(b []byte, k *Keyspace) []byte {
+	event := k.named(uint64(st.event)<<eventShift | k.nonce<<nonceShift)
+	b = valuecodec.AppendText(append(st.key.append(b), byte(st.op), event.Class), event.Name)
+	v := st.value
+	if v == nil {
+		return b
+	}
+	b = commandcodec.AppendElement(append(b, byte(v.depends)), cache.Element{Value: collection.Portable(v.value), Attr: v.attr})
+	return v.changes.Append(b)
+}
+
+func (k *Keyspace) readStep(in *valuecodec.Reader) step {
+	st := step{key: k.readKey(in).Clone(), op: cache.Op(in.Byte())}
+	st.event = byte(k.events.bits(Event{in.Byte(), in.TextUpTo(maxEventName)}) >> eventShift)
+	if st.op == cache.Remove || st.op == cache.RemoveAll {
+		return st
+	}
+	depends := cache.Dependency(in.Byte())
+	e := commandcodec.ReadElement(in)
+	e.Value.Bytes = strings.Clone(e.Value.Bytes) // else the region would keep the whole reply
+	st.value = &stepValue{value: e.Value, attr: e.Attr, depends: depends, changes: collection.ReadChanges(in)}
+	return st
+}

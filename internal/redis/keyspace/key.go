@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/cluster/jcs"
+)
+
+// A Key is a region and the name of an element in it.
+type Key struct {
+	Region *Region
+	Name   string
+}
+
+// Clone returns the key with its own copy of the name.
+func (k Key) Clone() Key { return Key{k.Region, strings.Clone(k.Name)} }
+
+// Key resolves a client's key in the selected database. The result shares the argument's memory:
+// Clone it to keep it.
+func (s *Session) Key(arg []byte) Key {
+	key := borrow.String(arg)
+	r := s.selected.db.Base
+	if len(s.space.prefixes) > 0 {
+		r = s.space.RegionOf(s.selected.db, key)
+	}
+	return Key{r, nameOf(key)}
+}
+
+const escape = jcs.KeyEscape
+
+// nameOf returns the name in the cache for a client's key. A Java object that is not a String
+// has a text by which clients name it (jcs.KeyName).
+func nameOf(key string) string {
+	if key == "" || key[0] == 0 || cache.IsPrefix(key) {
+		return escape + key
+	}
+	if strings.HasPrefix(key, jcs.KeyMark) {
+		return jcs.NamedKey(key)
+	}
+	return key
+}
+
+// ClientKey returns the key by which clients name an element. Members of groups have none.
+func ClientKey(name string) (key string, ok bool) {
+	return jcs.ClientKey(name)
+}

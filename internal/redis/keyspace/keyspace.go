@@ -1,0 +1,325 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/db/gate"
+	"lateral/internal/db/order"
+)
+
+// Config configures a Keyspace. Map and Open are required.
+type Config struct {
+	Map  Map
+	Open func(region string) (Backend, error)
+
+	// OnDemand names the regions of further databases, which are opened when first used. None may be
+	// forwarded. Exists reports whether the node has such a region already, because a peer uses it.
+	OnDemand map[int]string
+	Exists   func(region string) bool
+
+	// Order is required if a region is ordered. Its gate is then that of the Keyspace.
+	Order *order.Order
+	// CreateOrdered makes a region that another member has as ordered, unless the node has it. It may be nil.
+	CreateOrdered func(region string)
+	// Atomic is order.Config.Atomic for a node without an Order. It may be nil.
+	Atomic func(open bool)
+
+	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
+	FetchLimit func() int
+	// TransactionLimit returns how many bytes the writes of one transaction may take at present. nil is any.
+	TransactionLimit func() int
+	// OnEvents is called with the changes of a region, in their order, once WatchEvents has been called.
+	OnEvents func(r *Region, events []cache.Event)
+	Logger   *slog.Logger
+}
+
+// A Keyspace is the databases of a node, and what their sessions share. Its methods may be called
+// concurrently.
+type Keyspace struct {
+	*common
+	config   Config
+	prefixes []Prefix  // longest first
+	fallback *Database // stands for every database that is not open; nil except in a TxSession
+	mapSum   uint64    // see MapSum
+	guest    *Guest    // nil unless the map is that of another member
+
+	opening sync.Mutex // held to replace open, and to start watching regions
+	open    atomic.Pointer[catalog]
+}
+
+// common is what the Keyspace of a node shares with its guests.
+type common struct {
+	home   *Keyspace              // the one with the node's own map
+	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
+	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
+
+	gate   *gate.Gate             // see the package comment
+	script atomic.Pointer[Script] // the one that holds the gate, or nil
+
+	draft draft // of the transaction that holds the gate
+
+	busyThreshold atomic.Int64 // a time.Duration
+	stopping      atomic.Bool
+
+	large    largeEdits
+	waiters  waiters
+	watchers watchers
+	events   eventNames
+	unmapped unmapped
+}
+
+// A catalog is the databases and regions that are open. It is immutable once published: opening a
+// database publishes a copy.
+type catalog struct {
+	all       Regions // by Region.Number
+	regions   Regions // those of all that the map names; the others are open for guests
+	databases map[int]*Database
+}
+
+func (c *catalog) clone() *catalog {
+	return &catalog{slices.Clone(c.all), slices.Clone(c.regions), maps.Clone(c.databases)}
+}
+
+// A Database is what a client selects. It is immutable.
+type Database struct {
+	Index   int
+	Base    *Region // of the keys that have no mapped prefix
+	Regions Regions // Base first, then those of the prefixes
+}
+
+// Len counts the keys in memory.
+func (d *Database) Len() (n int) {
+	const promptly = 256 // hashes; more would hold up other clients
+	for _, r := range d.Regions {
+		if r.memory != nil {
+			r.memory.ExpireFields(r.Now(), promptly)
+		}
+		n += r.Len()
+	}
+	return n
+}
+
+// Expiring returns how many of the keys that Len counts have a lifetime.
+func (d *Database) Expiring() (n int) {
+	for _, r := range d.Regions {
+		n += r.Expiring()
+	}
+	return n
+}
+
+// A Prefix sends the keys that begin with a text to a region, in every database.
+type Prefix struct {
+	Text   string
+	Region *Region
+}
+
+// New opens the regions of the map. An error says which mapping is wrong.
+func New(c Config) (*Keyspace, error) {
+	k := newKeyspace(c)
+	if err := k.openMap(); err != nil {
+		return nil, err
+	}
+	return k, nil
+}
+
+func (k *Keyspace) openMap() error {
+	open := &catalog{databases: map[int]*Database{}}
+	bases := map[int]*Region{}
+	for _, m := range k.config.Map {
+		r, err := k.openRegion(open, m.Region)
+		if err != nil {
+			return fmt.Errorf("database %s: %w", m.from(), err)
+		}
+		if m.Prefix != "" {
+			k.prefixes = append(k.prefixes, Prefix{m.Prefix, r})
+		} else {
+			bases[m.Database] = r
+		}
+	}
+	if bases[0] == nil {
+		return errors.New("database 0, which every client starts with, is mapped to no region; add 0=REGION")
+	}
+	slices.SortFunc(k.prefixes, func(a, b Prefix) int {
+		return cmp.Or(cmp.Compare(len(b.Text), len(a.Text)), strings.Compare(a.Text, b.Text))
+	})
+	for index, base := range bases {
+		open.databases[index] = k.newDatabase(index, base)
+	}
+	k.open.Store(open)
+	return nil
+}
+
+func newKeyspace(c Config) *Keyspace {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	k := &Keyspace{config: c}
+	k.common = &common{home: k, nonce: (rand.Uint64() & callerMask) >> nonceShift}
+	k.gate = new(gate.Gate)
+	k.draft.reset()
+	if c.Order != nil {
+		k.gate, k.events.order = c.Order.Gate(), c.Order
+	}
+	k.mapSum = sumOfMap(c.Map, c.OnDemand)
+	k.waiters.wake = make(chan struct{}, 1)
+	k.waiters.byKey = map[Key][]*Waiter{}
+	k.watchers.unstarted = make(chan *regionWatcher, len(c.Map)+len(c.OnDemand)+maxGuestRegions)
+	return k
+}
+
+// openRegion returns a region that the map names, and adds it to an unpublished catalog.
+func (k *Keyspace) openRegion(open *catalog, name string) (r *Region, err error) {
+	if k.guest != nil {
+		r, err = k.guest.region(name)
+	} else {
+		r, err = k.openStore(open, name)
+	}
+	if err == nil {
+		open.regions = open.regions.With(r)
+	}
+	return r, err
+}
+
+func (k *Keyspace) openStore(open *catalog, name string) (*Region, error) {
+	if r := open.all.named(name); r != nil {
+		return r, nil
+	}
+	backend, err := k.config.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	r := newRegion(backend, len(open.all))
+	if r.Ordered && k.config.Order == nil {
+		return nil, fmt.Errorf("region %s is ordered, and the listener has no access to its primary", name)
+	}
+	open.all = append(open.all, r)
+	return r, nil
+}
+
+func (k *Keyspace) newDatabase(index int, base *Region) *Database {
+	d := &Database{Index: index, Base: base, Regions: Regions{base}}
+	for _, p := range k.prefixes {
+		d.Regions = d.Regions.With(p.Region)
+	}
+	return d
+}
+
+// Regions returns the regions that are open. The caller must not change the result.
+func (k *Keyspace) Regions() Regions { return k.open.Load().regions }
+
+// Databases returns the databases that are open, by index. The caller must not change the result.
+func (k *Keyspace) Databases() map[int]*Database { return k.open.Load().databases }
+
+// Prefixes returns the mapped prefixes, the longest first. The caller must not change the result.
+func (k *Keyspace) Prefixes() []Prefix { return k.prefixes }
+
+// Database returns a database, opening it if it is one of Config.OnDemand, or nil.
+func (k *Keyspace) Database(number int64) *Database {
+	if number < 0 || number >= MaxDatabase {
+		return k.fallback
+	}
+	index := int(number)
+	if d := k.Databases()[index]; d != nil {
+		return d
+	}
+	if k.config.OnDemand[index] == "" {
+		return k.fallback
+	}
+	d, err := k.openOnDemand(index)
+	if err != nil {
+		k.config.Logger.Error("RESP database not opened", "database", index, "error", err)
+	}
+	return d
+}
+
+func (k *Keyspace) openOnDemand(index int) (*Database, error) {
+	k.opening.Lock()
+	defer k.opening.Unlock()
+	if d := k.Databases()[index]; d != nil { // another client was first
+		return d, nil
+	}
+	open := k.open.Load().clone()
+	r, err := k.openRegion(open, k.config.OnDemand[index])
+	if err != nil {
+		return nil, err
+	}
+	if r.Forwarded { // routes are made once, for the mapped regions
+		return nil, fmt.Errorf("region %s runs its commands on another node, and has to be mapped", r.Name())
+	}
+	open.databases[index] = k.newDatabase(index, r)
+	if err := k.publish(open); err != nil {
+		return nil, err
+	}
+	return open.databases[index], nil
+}
+
+func (k *Keyspace) publish(open *catalog) error {
+	if k == k.home && k.WatchingEvents() {
+		if err := k.watchLocked(open.all); err != nil {
+			return err
+		}
+	}
+	k.open.Store(open)
+	return nil
+}
+
+// OpenUsed opens the databases that only clients of other nodes have selected so far, so that
+// what concerns all databases covers them too.
+func (k *Keyspace) OpenUsed() {
+	for index, name := range k.config.OnDemand {
+		if k.config.Exists(name) {
+			k.Database(int64(index))
+		}
+	}
+}
+
+// RegionOf returns the region of a key of a database.
+func (k *Keyspace) RegionOf(d *Database, key string) *Region {
+	for i := range k.prefixes {
+		if strings.HasPrefix(key, k.prefixes[i].Text) {
+			return k.prefixes[i].Region
+		}
+	}
+	return d.Base
+}
+
+// RegionNamed returns a region that a database is mapped to, or nil.
+func (k *Keyspace) RegionNamed(name string) *Region {
+	for index, region := range k.config.OnDemand {
+		if region == name {
+			k.Database(int64(index))
+		}
+	}
+	return k.Regions().named(name)
+}
+
+// MapSum is equal on nodes that map databases and prefixes to the same regions.
+func (k *Keyspace) MapSum() uint64 { return k.mapSum }
+
+func sumOfMap(mapped Map, onDemand map[int]string) (sum uint64) {
+	add := func(m Mapping) {
+		h := fnv.New64a()
+		fmt.Fprintf(h, "%q=%q", m.from(), m.Region)
+		sum += h.Sum64()
+	}
+	for _, m := range mapped {
+		add(m)
+	}
+	for index, region := range onDemand {
+		add(Mapping{Database: index, Region: region})
+	}
+	return sum
+}

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/wire"
+	"lateral/internal/regions/region"
+)
+
+// A Patch changes some bytes of a string. Its functions may be called several times, and under a
+// lock of the region. So they must be quick, and must not use the session.
+type Patch struct {
+	// Length returns the length that the string is to have, at least its present one.
+	Length func(present int) (int, error)
+	// Write changes the string, which has been padded with zeros, and reports whether it has. It must
+	// not keep b.
+	Write func(b []byte) (changed bool)
+	// Spans has all bytes that Write may change. It may be nil for a short string.
+	Spans []Span
+	// Frequent has the patches gathered for peers even if the string is short.
+	Frequent bool
+}
+
+// A Span is some bytes of a string.
+type Span = region.Span
+
+// Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
+// new length. event names the keyspace event; as a field it would move the functions to the heap.
+func (s *Session) Patch(key []byte, event string, p Patch) (length int, err error) {
+	k := s.Key(key)
+	length, done := p.applyInPlace(s, k)
+	if done {
+		return length, nil
+	}
+	err = s.update(k, func(old Value) (Change, error) {
+		present, err := old.Text()
+		if err != nil {
+			return Change{}, err
+		}
+		length, err = p.Length(len(present))
+		if err != nil {
+			return Change{}, err
+		}
+		if err := s.space.checkPadding(length - len(present)); err != nil {
+			return Change{}, err
+		}
+		if !k.Region.mayGrow(len(present), length) {
+			return Change{}, wire.OverLimit("the string would have %d MiB, for which maxmemory leaves no room", length>>20)
+		}
+		b := make([]byte, length)
+		borrow.Copy(b, present)
+		changed := p.Write(b)
+		change, err := old.Rewrite(borrow.String(b), event) // b is not changed again
+		if !changed && length == len(present) {
+			return Change{}, err
+		}
+		return change.Depending(cache.Appends), err
+	})
+	return length, err
+}
+
+// uncheckedGrowth is by how much a patch may lengthen a string without a look at the free memory.
+const uncheckedGrowth = 1 << 20
+
+// checkPadding keeps a short request from taking more memory than is left.
+func (k *Keyspace) checkPadding(bytes int) error {
+	if bytes <= uncheckedGrowth || k.config.TransactionLimit == nil || bytes <= k.config.TransactionLimit() {
+		return nil
+	}
+	return wire.OverLimit("the string would grow by %d MiB, for which maxmemory leaves no room", bytes>>20)
+}
+
+func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
+	m := s.inPlace().writableMemory(k.Region)
+	if m == nil {
+		return 0, false
+	}
+	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
+		Length: func(present int) (int, bool) {
+			n, err := p.Length(present)
+			length = n
+			return n, err == nil && n-present <= uncheckedGrowth && k.Region.mayGrow(present, n)
+		},
+		Write:       p.Write,
+		Spans:       p.Spans,
+		Frequent:    p.Frequent,
+		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
+	})
+	if result == region.PatchDeclined {
+		return 0, false
+	}
+	s.Hits++
+	if result != region.PatchUnchanged {
+		s.inPlace().wrote(k.Region)
+	}
+	if result == region.PatchHeld {
+		name := strings.Clone(k.Name)
+		time.AfterFunc(holdTime(length), func() { m.SendHeld(name) })
+	}
+	return length, true
+}
+
+// Inspect is Lookup for a caller that needs only the type and the lifetime. A string may come without
+// its bytes, which leaves the next patch free to change them in place.
+func (s *Session) Inspect(k Key) Value {
+	if m := s.inPlace().memory(k.Region); m != nil {
+		if head, ok := m.Head(s.now, k.Name); ok {
+			s.Hits++
+			return Value{element: head, region: k.Region, now: s.now, found: true}
+		}
+	}
+	return s.Lookup(k)
+}
+
+// holdTime is for how long the patches of a long string are gathered before peers are sent the
+// result. It bounds the traffic for one key at 128 MiB a second.
+func holdTime(length int) time.Duration {
+	return time.Duration(1+length/(128<<10)) * time.Millisecond
+}
+
+// sendHeld gives the log what patches have held back.
+func (r *Region) sendHeld() {
+	if r.memory != nil {
+		r.memory.SendAllHeld()
+	}
+}
+
+// SendHeld gives the log all writes that have been answered. It is called when the last session has
+// ended, before the node stops.
+func (k *Keyspace) SendHeld() {
+	for _, r := range k.Regions() {
+		r.sendHeld()
+	}
+}

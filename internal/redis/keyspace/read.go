@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"lateral/cache"
+	"lateral/fields"
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/collection"
+)
+
+// Get reads a key of the selected database.
+func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
+
+// Lookup reads a resolved key, from memory, from a tier or from what Fetch has brought.
+func (s *Session) Lookup(k Key) (v Value) {
+	v.region, v.now = k.Region, s.NowIn(k.Region)
+	if s.draft != nil {
+		if e, written := s.draft.lookup(k); written {
+			return v.drafted(s, e)
+		}
+	}
+	if k.Region.tiers != nil {
+		return lookupTiered(s, k)
+	}
+	v.found = k.find(s, &v.element)
+	s.draft.noteRead(k, condition{stamp: v.element.Stamp})
+	if !v.found && len(s.fetched) > 0 {
+		fetched := s.fetched[k]
+		v.element, v.found = fetched.element, fetched.found
+	}
+	if !v.found || !exists(&v.element) {
+		s.Misses++
+		return Value{region: k.Region, now: v.now}
+	}
+	s.Hits++
+	return v
+}
+
+// drafted returns an absent value with the element of a draft, which may be nil.
+func (v Value) drafted(s *Session, e *cache.Element) Value {
+	if e == nil {
+		s.Misses++
+		return v
+	}
+	s.Hits++
+	v.element, v.found = *e, true
+	return v
+}
+
+// ReadText lends the string of a key to use, if the key exists. Unlike Get, it leaves the next
+// write free to reuse the string's memory.
+func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err error) {
+	k := s.Key(key)
+	found, done := s.inPlace().read(k, use)
+	if done {
+		return found, nil
+	}
+	v := s.Lookup(k)
+	text, err := v.Text()
+	if err != nil || !v.found {
+		return false, err
+	}
+	lend(text, use)
+	return true, nil
+}
+
+// lend passes a string to a callback that must not keep it. The general path could let it, but a
+// command must be right on both paths, so the checking build revokes the string here too.
+func lend(text string, use func(string)) {
+	lent := borrow.Lend(text)
+	use(lent)
+	borrow.Revoke(lent)
+}
+
+// maxWarm is how many keys of one command are prefetched.
+const maxWarm = 32
+
+// Warm prefetches the first keys of a command, which are step arguments apart.
+func (s *Session) Warm(keys [][]byte, step int) {
+	s.warm = s.warm[:0]
+	for i := 0; i < len(keys) && len(s.warm) < maxWarm; i += step {
+		s.warm = append(s.warm, borrow.String(keys[i]))
+	}
+	s.selected.db.Base.Warm(s.warm)
+	clear(s.warm) // they would keep a large request alive
+}
+
+// Members returns the collection of a key as Value.Members does.
+func (s *Session) Members(key []byte, kinds ...collection.Kind) (*collection.Collection, error) {
+	v := s.Get(key)
+	return v.Members(kinds...)
+}
+
+// View lends the collection of a key to f, which must be quick. Unlike Members, it leaves the next
+// write free to change the collection in place.
+func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Collection)) error {
+	k := s.Key(key)
+	viewed := s.inPlace().view(k, kind, f)
+	if viewed {
+		return nil
+	}
+	v := s.Lookup(k)
+	members, err := v.Members(kind)
+	if err != nil {
+		return err
+	}
+	f(members)
+	return nil
+}
+
+// Field lends the value of a field of a hash to use, if the field exists.
+func (s *Session) Field(key, name []byte, use func(value string)) (found bool, err error) {
+	k := s.Key(key)
+	var long string // is immutable, and too long to be copied under the lock
+	viewed := s.inPlace().view(k, collection.Hash, func(hash *collection.Collection) {
+		var value string
+		value, found = hash.Get(borrow.String(name))
+		if len(value) > collection.MaxMutable {
+			long = value
+		} else if found {
+			lend(value, use)
+		}
+	})
+	if viewed {
+		if long != "" {
+			lend(long, use)
+		}
+		return found, nil
+	}
+	v := s.Lookup(k)
+	hash, err := v.Hash()
+	if err != nil {
+		return false, err
+	}
+	value, found := hash.Get(borrow.String(name))
+	if found {
+		lend(value, use)
+	}
+	return found, nil
+}
+
+// A Hash reads both encodings of a hash. A small one is searched without decoding it.
+type Hash struct {
+	flat string                 // of package fields; used if tree is nil
+	tree *collection.Collection // of a large or an absent hash
+}
+
+// Hash returns the value as a hash; an absent key is an empty one.
+func (v *Value) Hash() (Hash, error) {
+	if v.found && v.element.Value.Form == cache.FormHash {
+		return Hash{flat: v.element.Value.Bytes}, nil
+	}
+	tree, err := v.Members(collection.Hash)
+	return Hash{tree: tree}, err
+}
+
+// Get returns the value of a field.
+func (h Hash) Get(name string) (value string, found bool) {
+	if h.tree != nil {
+		return h.tree.Get(name)
+	}
+	return fields.Lookup(h.flat, name)
+}
+
+// Deadline returns when a field expires, or 0, and whether it exists.
+func (h Hash) Deadline(name string) (deadline int64, found bool) {
+	if h.tree != nil {
+		return h.tree.Deadline(name)
+	}
+	_, found = fields.Lookup(h.flat, name)
+	return 0, found
+}
+
+// ViewHash is Session.View for both encodings of a hash.
+func ViewHash(s *Session, key []byte, f func(Hash)) error {
+	k := s.Key(key)
+	viewed := s.inPlace().view(k, collection.Hash, func(tree *collection.Collection) { f(Hash{tree: tree}) })
+	if viewed {
+		return nil
+	}
+	v := s.Lookup(k)
+	hash, err := v.Hash()
+	if err != nil {
+		return err
+	}
+	f(hash)
+	return nil
+}
+
+// Len counts the fields.
+func (h Hash) Len() int {
+	if h.tree != nil {
+		return h.tree.Len()
+	}
+	return fields.Count(h.flat)
+}
+
+// Each calls f with each field, in the order in which replies have them.
+func (h Hash) Each(f func(name, value string)) error {
+	if h.tree != nil {
+		for m := range EachListed(h.tree) {
+			f(m.Name, m.Value)
+		}
+		return nil
+	}
+	decoded, err := fields.Decode(h.flat, cache.Stamp{})
+	if err != nil {
+		return err
+	}
+	for name, value := range decoded.All() {
+		f(name, value)
+	}
+	return nil
+}

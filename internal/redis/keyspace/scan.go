@@ -1,0 +1,233 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"math"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// A cursor has a region of the database and the position in it at which to continue. It has 53
+// bits, for clients that keep it in a signed integer (PHP) or a double: 45 for the position in hash
+// order (its lower bits are zero), and the rest for the index of the region.
+const (
+	regionBits    = 8
+	positionZeros = 19
+)
+
+// A lister finds the keys of a session's database.
+type lister struct{ *Session }
+
+// visible returns the client's key for an element of a region, if the selected database has it: a
+// region to which prefixes are mapped may also be another database's.
+func (l lister) visible(r *Region, name string) (key string, ok bool) {
+	key, ok = ClientKey(name)
+	return key, ok && l.space.RegionOf(l.selected.db, key) == r
+}
+
+// drafting reports whether a transaction has written what the regions do not have yet.
+func (l lister) drafting() bool { return l.draft != nil && len(l.draft.steps) > 0 }
+
+// names is Store.Scan as the session sees it.
+func (l lister) names(r *Region, from uint64, n int) (names []string, next uint64) {
+	if l.drafting() {
+		return l.draft.scan(l, r, from, n)
+	}
+	return l.stored(r, from, n)
+}
+
+// Len is Database.Len as the session sees it.
+func (s *Session) Len() (n int) {
+	if s.draft == nil || len(s.draft.steps) == 0 {
+		return s.selected.db.Len()
+	}
+	for _, r := range s.selected.db.Regions {
+		n += s.draft.len(s.now, r)
+	}
+	return n
+}
+
+// Keys calls f with each key of the selected database that this node holds, in memory or on disk.
+func (s *Session) Keys(f func(key string)) {
+	for _, r := range s.selected.db.Regions {
+		var position uint64
+		for more := true; more; more = position != 0 {
+			var names []string
+			names, position = lister{s}.names(r, position, math.MaxInt)
+			for _, name := range names {
+				key, ok := lister{s}.visible(r, name)
+				if ok {
+					f(key)
+				}
+			}
+		}
+	}
+}
+
+// ManyKeys is the count above which a call of Scan would hold up other clients.
+const ManyKeys = 2048
+
+// Scan returns about count keys that match, from a cursor on, and the next cursor, 0 at the end.
+// kind is the name of the type that they must have, or "".
+func (s *Session) Scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
+	if count <= ManyKeys && !slices.ContainsFunc(s.selected.db.Regions, (*Region).mayHaveDisk) {
+		return lister{s}.scan(cursor, count, kind, match)
+	}
+	s.outsideGate(func() { keys, next = lister{s}.scan(cursor, count, kind, match) })
+	return keys, next
+}
+
+func (r *Region) mayHaveDisk() bool { return r.asks && !r.Forwarded }
+
+func (l lister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
+	regions := l.selected.db.Regions
+	index := int(cursor & (1<<regionBits - 1))
+	position := cursor >> regionBits << positionZeros
+	for index < len(regions) {
+		r := regions[index]
+		var names []string
+		names, position = l.names(r, position, count-len(keys))
+		keys = slices.Grow(keys, len(names))
+		for _, name := range names {
+			key, ok := l.visible(r, name)
+			if !ok || !match(key) {
+				continue
+			}
+			if kind == "" || l.hasKind(r, name, kind) {
+				keys = append(keys, key)
+			}
+		}
+		if position == 0 {
+			index++
+		}
+		if position != 0 || len(keys) >= count {
+			break
+		}
+	}
+	if index >= len(regions) { // the end, or a cursor of another database
+		return keys, 0
+	}
+	return keys, position>>positionZeros<<regionBits | uint64(index)
+}
+
+func (l lister) hasKind(r *Region, name, kind string) bool {
+	if l.drafting() {
+		if e, written := l.draft.lookup(Key{r, name}); written {
+			return e != nil && collection.KindOf(&e.Value).String() == kind
+		}
+	}
+	e, found := r.Get(l.now, name)
+	if !found && r.asks {
+		e, found = l.readFromDisk(r, name)
+	}
+	return found && collection.KindOf(&e.Value).String() == kind
+}
+
+// readFromDisk asks by pattern, because a Get would also ask peers and move the element to memory.
+func (l lister) readFromDisk(r *Region, name string) (cache.Element, bool) {
+	if r.Backed() {
+		read := search(l.ctx, Key{r, name}, withoutPeers)
+		failRead(l.Session, r, read.err)
+		return read.element, read.found
+	}
+	pattern := regexp.QuoteMeta(cache.KeyText(name))
+	reply, _ := r.Do(l.ctx, cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Pattern: pattern}) // an error is a miss
+	for _, e := range reply.Elements {
+		if e.Key == name {
+			return e, true
+		}
+	}
+	return cache.Element{}, false
+}
+
+// sampleSize is among how many keys RandomKey chooses if a region's memory does not draw one. In a
+// region with no more keys all are equally likely; in a larger one the candidates follow each other
+// in hash order from a random position on.
+const sampleSize = 64
+
+// RandomKey returns a key of the selected database, if it has any.
+func (s *Session) RandomKey() (key string, found bool) {
+	regions := slices.Clone(s.selected.db.Regions)
+	for len(regions) > 0 {
+		i := drawBySize(regions)
+		key, found = lister{s}.randomKeyOf(regions[i])
+		if found {
+			return key, true
+		}
+		regions = slices.Delete(regions, i, i+1)
+	}
+	return "", false
+}
+
+func (l lister) randomKeyOf(r *Region) (key string, found bool) {
+	if r.Len() == 0 && !r.mayHaveDisk() && !l.drafting() {
+		return "", false
+	}
+	if m := l.inPlace().memory(r); m != nil {
+		if name, drawn := m.Table().RandomKey(l.now); drawn {
+			key, found = l.visible(r, name)
+		}
+		if found {
+			return key, true
+		}
+	}
+	if keys := l.sampleKeys(r); len(keys) > 0 {
+		return keys[rand.IntN(len(keys))], true
+	}
+	// Nearly all keys have expired, are on disk, or are another database's.
+	l.outsideGate(func() { key, found = l.firstKeyOf(r) })
+	return key, found
+}
+
+func (l lister) firstKeyOf(r *Region) (key string, found bool) {
+	var position uint64
+	for more := true; more; more = position != 0 {
+		var names []string
+		names, position = l.names(r, position, sampleSize)
+		for _, name := range names {
+			if key, ok := l.visible(r, name); ok {
+				return key, true
+			}
+		}
+	}
+	return "", false
+}
+
+func (l lister) sampleKeys(r *Region) (keys []string) {
+	names := r.Sample(rand.Uint64()>>positionZeros<<positionZeros, sampleSize)
+	if len(names) < sampleSize { // wrap around
+		names = append(names, r.Sample(0, sampleSize)...)
+		slices.Sort(names)
+		names = slices.Compact(names)
+	}
+	if l.drafting() {
+		names = l.draft.sample(r, names)
+	}
+	for _, name := range names {
+		if key, ok := l.visible(r, name); ok {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// drawBySize returns the index of a random region, with a probability proportional to its size.
+func drawBySize(regions Regions) int {
+	total := 0
+	for _, r := range regions {
+		total += r.Len() + 1
+	}
+	at := rand.IntN(total)
+	for i, r := range regions {
+		at -= r.Len() + 1
+		if at < 0 {
+			return i
+		}
+	}
+	return 0 // the regions have shrunk meanwhile
+}

@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/storage/collection"
+	"lateral/internal/testutil/resptest"
+)
+
+// counted counts the accesses that take the general path.
+type counted struct {
+	keyspace.Store
+	accesses *int
+}
+
+func (c counted) Get(now int64, key string) (cache.Element, bool) {
+	*c.accesses++
+	return c.Store.Get(now, key)
+}
+
+func (c counted) Do(ctx context.Context, cmd cache.Command) (cache.Reply, error) {
+	*c.accesses++
+	return c.Store.Do(ctx, cmd)
+}
+
+func (c counted) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
+	*c.accesses++
+	return c.Store.Put(ctx, whole, keyLen, attr, caller, more)
+}
+
+func newKeyspace(t *testing.T, inPlace bool) (k *keyspace.Keyspace, general *int) {
+	n, general := resptest.NewNode(t), new(int)
+	return resptest.Keyspace(t, "0=Replicated", func(name string) keyspace.Backend {
+		backend := n.Backend(name, inPlace)
+		backend.Store = counted{backend.Store, general}
+		return backend
+	}), general
+}
+
+func do(c *resptest.Client, request string) string { return c.Do(resptest.Words(request)) }
+
+func TestPathOfAnAccess(t *testing.T) {
+	k, general := newKeyspace(t, true)
+	c := resptest.NewClient(k)
+	do(c, "SADD s a")
+	for _, step := range []struct {
+		request string
+		inPlace bool
+	}{
+		{"SET k 1", true},
+		{"GET k", true},
+		{"GET absent", true},
+		{"INCR k", true},
+		{"SADD s b", true},
+		{"SISMEMBER s b", true},
+		{"INCR absent", false},
+		{"SET s text", false},
+		{`EVAL "return redis.call('get','k')" 0`, false}, // a script has to see versions
+	} {
+		*general = 0
+		reply := do(c, step.request)
+		if inPlace := *general == 0; inPlace != step.inPlace || strings.HasPrefix(reply, "-") {
+			t.Errorf("%s: in place is %t, reply %s", step.request, inPlace, reply)
+		}
+	}
+}
+
+func TestUpdateStartsAgainAfterAnotherWrite(t *testing.T) {
+	k, _ := newKeyspace(t, true)
+	c, other := resptest.NewClient(k), resptest.NewClient(k)
+	var seen []string
+	appendX := func(disturbances int) error {
+		return c.Session.Update([]byte("k"), func(old keyspace.Value) (keyspace.Change, error) {
+			text, _ := old.Text()
+			seen = append(seen, text)
+			if len(seen) <= disturbances {
+				do(other, "INCR k")
+			}
+			return old.Rewrite(text+"x", "append")
+		})
+	}
+	err := appendX(2)
+	if got := strings.Join(seen, ",") + " " + do(c, "GETDEL k"); err != nil || got != `,1,2 "2x"` {
+		t.Errorf("%s, %v", got, err)
+	}
+	seen = nil
+	err = appendX(keyspace.MaxTries)
+	if !errors.Is(err, keyspace.ErrBusy) {
+		t.Errorf("a key that is written all the time: %v", err)
+	}
+}
+
+// A command that keeps what it was lent reads poison under the race detector, on either path.
+func TestLentStringsAreRevoked(t *testing.T) {
+	if !borrow.Checked {
+		t.Skip("needs the race detector")
+	}
+	for _, inPlace := range []bool{true, false} {
+		k, _ := newKeyspace(t, inPlace)
+		c := resptest.NewClient(k)
+		do(c, "SET k value")
+		do(c, "HSET h f value")
+		var text, field string
+		c.Session.ReadText([]byte("k"), func(lent string) { text = lent })
+		c.Session.Field([]byte("h"), []byte("f"), func(lent string) { field = lent })
+		if poison := strings.Repeat("\xdb", len("value")); text != poison || field != poison {
+			t.Errorf("in place %t: kept %q and %q", inPlace, text, field)
+		}
+		if got := do(c, "GET k") + do(c, "HGET h f"); got != `"value""value"` {
+			t.Errorf("in place %t: the region has %s", inPlace, got)
+		}
+	}
+}
+
+func TestSeriesStopsAtARequestThatNeedsTheGeneralPath(t *testing.T) {
+	k, _ := newKeyspace(t, true)
+	c := resptest.NewClient(k)
+	do(c, "RPUSH l a b c")
+	var last error
+	done := c.Session.RunSeries([]byte("l"), 5, nil, func(int) bool {
+		last = c.Session.Edit([]byte("l"), collection.List, "lpop", func(e *collection.Edit) error {
+			e.RemoveAt(0)
+			return nil
+		})
+		return true
+	})
+	if left := do(c, "LRANGE l 0 -1"); done != 2 || last != keyspace.ErrDeclined || left != `["c"]` { // the last pop removes the key
+		t.Errorf("%d done, then %v; left %s", done, last, left)
+	}
+}
+
+func TestBlockedReadsAreServedInOrder(t *testing.T) {
+	k, _ := newKeyspace(t, true)
+	var blocked []*resptest.Client
+	var waiters []*keyspace.Waiter
+	for range 3 {
+		c, args := resptest.NewClient(k), resptest.Words("BLPOP q 0")
+		c.Run(c.Table.LookupValid(args), &c.Out, args)
+		blocked, waiters = append(blocked, c), append(waiters, c.Session.TakeWaiter())
+	}
+	writer := resptest.NewClient(k)
+	do(writer, "RPUSH q a b")
+	writer.Session.ServeWaiters()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for i, want := range []string{`["q" "a"]`, `["q" "b"]`, ""} {
+		served := waiters[i].Wait(ctx)
+		reply, err := blocked[i].Session.Resume(waiters[i])
+		if got := resptest.Show(reply); got != want || served != (want != "") || err != nil {
+			t.Errorf("client %d: served %t with %s, %v", i, served, got, err)
+		}
+	}
+	do(writer, "RPUSH q c")
+	writer.Session.ServeWaiters()
+	if got := do(writer, "LLEN q"); got != "1" {
+		t.Errorf("a read that was withdrawn has taken the item: length %s", got)
+	}
+}

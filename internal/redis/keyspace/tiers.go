@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"context"
+	"errors"
+
+	"lateral/cache"
+	"lateral/internal/redis/wire"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/collection"
+)
+
+// A key of a region with tiers can leave memory at any time, so a miss there proves nothing, and a
+// stamp cannot be the condition of a write. The key's generation serves for both: it is taken before
+// each read, and what was read holds for as long as it is the same.
+
+// tiers is what a Store with a disk or a remote tier adds.
+type tiers interface {
+	// Generation grows with every change of a key, and is never 0. It does not keep the key.
+	Generation(key string) uint64
+}
+
+func tiersOf(s Store) tiers {
+	t, ok := s.(tiers)
+	if !ok || t.Generation("") == 0 {
+		return nil
+	}
+	return t
+}
+
+// A reading is the outcome of a search for a key.
+type reading struct {
+	element    cache.Element
+	found      bool
+	generation uint64 // 0 in a region without tiers
+	err        error  // a tier did not answer: reads take that for a miss, and writes that depend on the key fail
+}
+
+func (r reading) value(in *Region, now int64) Value {
+	v := Value{region: in, now: now, generation: r.generation, err: r.err}
+	if r.found && exists(&r.element) {
+		v.element, v.found = r.element, true
+	}
+	return v
+}
+
+// MayFetch reports whether Fetch can have anything to do in the selected database.
+func (s *Session) MayFetch() bool { return s.selected.db.Base.asks || len(s.space.prefixes) > 0 }
+
+// Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
+// allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
+// not wait. After an error, all that was fetched is dropped.
+func (s *Session) Fetch(key []byte) error {
+	k := s.Key(key)
+	if !k.Region.asks {
+		return nil
+	}
+	if _, found := k.Region.probe(k.Region.Now(), k.Name); found {
+		return nil
+	}
+	s.MayWait()
+	k = k.Clone()
+	origin := cache.Application
+	if k.Region.Ordered && s.Turn.Held() { // a next primary would wait for the end of the turn
+		origin = withoutPeers
+	}
+	fetched := search(s.ctx, k, origin)
+	if !fetched.found && k.Region.tiers == nil {
+		return nil
+	}
+	if s.fetched == nil {
+		s.fetched = map[Key]reading{}
+	}
+	s.fetched[k] = fetched
+	s.fetchedBytes += fetched.element.Value.Size()
+	if limit := s.space.config.FetchLimit(); s.fetchedBytes > limit {
+		s.dropFetched()
+		return wire.OverLimit("what this reads from other nodes has more than %d MiB: ask for less at once", limit>>20)
+	}
+	return nil
+}
+
+func (s *Session) dropFetched() {
+	clear(s.fetched)
+	s.fetchedBytes = 0
+}
+
+// withoutPeers is the origin of a Get that asks only disks and remote tiers.
+const withoutPeers = cache.FromDisk
+
+// search looks for a key in memory and behind it. k must own its name.
+func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
+	if k.Region.tiers != nil {
+		r.generation = k.Region.tiers.Generation(k.Name)
+	}
+	reply, err := k.Region.Do(ctx, cache.Command{Op: cache.Get, Origin: origin, Key: k.Name})
+	if err == nil {
+		r.element, r.found = reply.Element, reply.Found
+	}
+	if _, ofTier := errors.AsType[region.TierError](err); ofTier || k.Region.Backed() { // a peer that does not answer is a miss
+		r.err = err
+	}
+	return r
+}
+
+// lookupTiered is Lookup in a region with tiers.
+func lookupTiered(s *Session, k Key) Value {
+	r := readTiered(s, k)
+	failRead(s, k.Region, r.err)
+	s.draft.noteRead(k, condition{r.element.Stamp, r.generation})
+	v := r.value(k.Region, s.now)
+	if v.found {
+		s.Hits++
+	} else {
+		s.Misses++
+	}
+	return v
+}
+
+// readTiered reads a key from memory, from what Fetch has brought if that is still current, or else
+// from the tiers. It keeps the gate meanwhile.
+func readTiered(s *Session, k Key) (r reading) {
+	r.generation = k.Region.tiers.Generation(k.Name)
+	r.found = k.find(s, &r.element)
+	if r.found {
+		return r
+	}
+	fetched := s.fetched[k]
+	if fetched.generation == r.generation {
+		e := &fetched.element
+		if e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), s.now, s.now) { // it has ended since
+			return r
+		}
+		if !collection.DropExpired(e, s.now) {
+			return r
+		}
+		return fetched
+	}
+	if s.loop != nil {
+		s.loop.Detach()
+		s.loop = nil
+	}
+	return search(s.ctx, k.Clone(), withoutPeers)
+}
+
+// tieredVersionOf is versionOf in a region with tiers.
+func tieredVersionOf(ctx context.Context, k Key, origin cache.Origin) (v version) {
+	if k.Region.invalidated {
+		v.removals = k.Region.Removals(k.Name)
+	}
+	r := search(ctx, k.Clone(), origin)
+	if !r.found {
+		return v
+	}
+	return version{stamp: r.element.Stamp, portable: portableVersion(&r.element)}
+}
+
+// portableVersion is the same wherever an element is found, though tiers encode collections and lifetimes
+// differently.
+func portableVersion(e *cache.Element) cache.Stamp {
+	v := e.Stamp
+	if e.Value.Form == cache.FormCollection {
+		if members, err := collection.Of(e.Value, e.Stamp); err == nil {
+			v.Node ^= cache.NodeID(members.Checksum())
+		}
+	}
+	if e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxLife > 0 {
+		v.Node ^= cache.NodeID(e.LifeBegan() + e.Attr.MaxLife.Milliseconds())
+	}
+	return v
+}
+
+// Evicted reports whether the key is of a region with tiers, and not in memory.
+func (k Key) Evicted() bool { return k.Region.tiers != nil && !k.inMemory(k.Region.Now()) }

@@ -1,0 +1,410 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/vfs"
+)
+
+func runACL(c *client, args [][]byte) error {
+	sub, rest := args[1], args[2:]
+	is := func(name string, least, most int) bool {
+		return wire.IsWord(sub, name) && least <= len(rest) && len(rest) <= most
+	}
+	switch {
+	case is("whoami", 0, 0):
+		c.out.Bulk(c.user())
+	case is("users", 0, 0):
+		c.out.Bulks(slices.Sorted(maps.Keys(c.server.users.all())))
+	case is("list", 0, 0):
+		writeUserLines(&c.out, c.server.users.all())
+	case is("getuser", 1, 1):
+		writeUser(&c.out, c.server.users.named(string(rest[0])))
+	case is("setuser", 1, math.MaxInt):
+		return runSetUser(c, string(rest[0]), textsOf(rest[1:]))
+	case is("deluser", 1, math.MaxInt):
+		return runDeleteUsers(c, textsOf(rest))
+	case is("dryrun", 2, math.MaxInt):
+		return runDryRun(c, string(rest[0]), rest[1:])
+	case is("cat", 0, 1):
+		return writeCategory(&c.out, rest)
+	case is("genpass", 0, 1):
+		return writeNewPassword(&c.out, rest)
+	case is("log", 0, 1):
+		return runDenials(c, rest)
+	case is("load", 0, 0):
+		return runLoadUsers(c)
+	case is("save", 0, 0):
+		return runSaveUsers(c)
+	case isOneOf(sub, "cat genpass log"):
+		return wire.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%s'. Try ACL HELP.", sub))
+	default:
+		return command.ErrSubcommand
+	}
+	return nil
+}
+
+func textsOf(args [][]byte) []string {
+	texts := make([]string, len(args))
+	for i, arg := range args {
+		texts[i] = string(arg)
+	}
+	return texts
+}
+
+func writeUserLines(w *wire.Writer, users acl.Users) {
+	w.Array(len(users))
+	for _, u := range users.Sorted() {
+		w.Bulk(u.String())
+	}
+}
+
+func writeUser(w *wire.Writer, u *acl.User) {
+	if u == nil {
+		w.Null()
+		return
+	}
+	w.Map(6)
+	w.Bulk("flags")
+	flags := u.Flags()
+	w.Set(len(flags))
+	for _, flag := range flags {
+		w.Bulk(flag)
+	}
+	w.Bulk("passwords")
+	w.Bulks(u.Hashes(""))
+	writeSelector(w, &u.Selectors[0])
+	w.Bulk("selectors")
+	w.Array(len(u.Selectors) - 1)
+	for _, s := range u.Selectors[1:] {
+		w.Map(3)
+		writeSelector(w, &s)
+	}
+}
+
+func writeSelector(w *wire.Writer, s *acl.Selector) {
+	w.Bulk("commands")
+	w.Bulk(strings.Join(s.Commands(), " "))
+	w.Bulk("keys")
+	w.Bulk(strings.Join(s.Keys(), " "))
+	w.Bulk("channels")
+	w.Bulk(strings.Join(s.Channels(), " "))
+}
+
+// editTimeout bounds the wait for a primary, and for a host whose disk hangs.
+const editTimeout = 10 * time.Second
+
+// editUsers makes the change that edit returns, and waits until all hosts have it. A transaction cannot wait.
+func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error {
+	store := c.server.config.Shared
+	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
+	defer cancel()
+	if c.session.Transaction().Active() {
+		if c.server.mayLackUsers() {
+			return keyspace.ErrLoading
+		}
+		return c.access.putUsers(edit)
+	}
+	before := c.access.rights()
+	c.beginWait()
+	defer c.endWait()
+	if err := store.Admit(ctx); err != nil {
+		return wire.Error("ERR " + err.Error())
+	}
+	if c.killed.Load() || c.access.rights().Permissions() != before.Permissions() {
+		return wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
+	}
+	if err := c.access.putUsers(edit); err != nil {
+		return err
+	}
+	if err := store.Confirm(ctx); err != nil {
+		return wire.Error("ERR " + err.Error())
+	}
+	return nil
+}
+
+// mayLackUsers reports whether the cluster may have changed them without this host.
+func (s *Server) mayLackUsers() bool {
+	return s.space.Regions().AnyOrdered() && !s.config.Order.Current() && !s.relays()
+}
+
+func (c *clientAccess) putUsers(edit func(*userTable) ([]shared.Entry, error)) error {
+	t := &c.server.users
+	t.editing.Lock()
+	defer t.editing.Unlock()
+	entries, err := edit(t)
+	if err != nil || len(entries) == 0 {
+		return err
+	}
+	c.editsUsers.Store(true)
+	err = c.server.config.Shared.Put(entries...)
+	c.editsUsers.Store(c.killed.Load()) // a later sweep must not take its reply either
+	c.closing = c.closing || c.killed.Load()
+	return err
+}
+
+func runSetUser(c *client, name string, rules []string) error {
+	c.out.OK()
+	return c.editUsers(func(t *userTable) (_ []shared.Entry, err error) {
+		u := t.named(name)
+		if u == nil {
+			u, err = t.parser().New(name, rules...)
+		} else {
+			u, err = t.parser().Apply(u, rules...)
+		}
+		if bad, ok := errors.AsType[*acl.RuleError](err); ok {
+			return nil, wire.Error(fmt.Sprintf("ERR Error in ACL SETUSER modifier '%.256s': %v", bad.Rule, bad.Fault))
+		}
+		if err != nil {
+			return nil, wire.Error("ERR " + err.Error())
+		}
+		c.server.log.Info("a client changes a user", "user", name, "client", c.String())
+		return t.touchedBy(rules, u), nil
+	})
+}
+
+// touchedBy returns those of entriesOf that some rules concern.
+func (t *userTable) touchedBy(rules []string, u *acl.User) []shared.Entry {
+	var passwords, others bool
+	for _, rule := range rules {
+		ofPassword := strings.IndexAny(rule, "><#!") == 0 || isOneOf([]byte(rule), "nopass resetpass")
+		passwords = passwords || ofPassword || strings.EqualFold(rule, "reset")
+		others = others || !ofPassword
+	}
+	switch entries := t.entriesOf(u); {
+	case u.Name != acl.Default, passwords && others:
+		return entries
+	case passwords:
+		return entries[:1]
+	default:
+		return entries[1:]
+	}
+}
+
+func runDeleteUsers(c *client, names []string) error {
+	if slices.Contains(names, acl.Default) {
+		return wire.Error("ERR The 'default' user cannot be removed")
+	}
+	slices.Sort(names)
+	return c.editUsers(func(t *userTable) (entries []shared.Entry, _ error) {
+		var known int64
+		for _, name := range slices.Compact(names) {
+			if t.named(name) != nil {
+				known++
+				c.server.log.Info("a client deletes a user", "user", name, "client", c.String())
+			}
+			if name != "" { // the files of another host may have it
+				entries = append(entries, shared.Entry{Name: userPrefix + name})
+			}
+		}
+		c.out.Int(known)
+		return entries, nil
+	})
+}
+
+func runDryRun(c *client, name string, request [][]byte) error {
+	u, cmd := c.server.users.named(name), c.renames.Resolve(c.server.table, request)
+	switch {
+	case u == nil:
+		return wire.Error(fmt.Sprintf("ERR User '%.128s' not found", name))
+	case cmd == nil:
+		return wire.Error(fmt.Sprintf("ERR Command '%.128s' not found", request[0]))
+	case !cmd.Takes(len(request)):
+		return cmd.Named(command.ErrArity)
+	}
+	if d := u.Check(cmd, request); d != nil {
+		c.out.Bulk(d.Explain())
+	} else {
+		c.out.OK()
+	}
+	return nil
+}
+
+func writeCategory(w *wire.Writer, args [][]byte) error {
+	if len(args) == 0 {
+		w.Bulks(acl.Categories)
+		return nil
+	}
+	i := slices.IndexFunc(acl.Categories, func(name string) bool { return wire.IsWord(args[0], name) })
+	if i < 0 {
+		return wire.Error(fmt.Sprintf("ERR Unknown category '%.128s'", args[0]))
+	}
+	w.Bulks(Catalog().InCategory(acl.Categories[i]))
+	return nil
+}
+
+func writeNewPassword(w *wire.Writer, args [][]byte) (err error) {
+	bits := int64(256)
+	if len(args) > 0 {
+		bits, err = command.ParseInt(args[0])
+	}
+	if err != nil {
+		return err
+	}
+	if bits <= 0 || bits > 4096 {
+		return wire.Error("ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096")
+	}
+	random := make([]byte, (bits+7)/8)
+	rand.Read(random)
+	w.Bulk(hex.EncodeToString(random)[:(bits+3)/4])
+	return nil
+}
+
+func runDenials(c *client, args [][]byte) (err error) {
+	log, count := &c.server.users.denials, int64(10)
+	if len(args) > 0 && wire.IsWord(args[0], "reset") {
+		log.Reset()
+		c.out.OK()
+		return nil
+	}
+	if len(args) > 0 {
+		count, err = command.ParseInt(args[0])
+	}
+	entries := log.Latest(count)
+	c.out.Array(len(entries))
+	for _, e := range entries {
+		writeDenial(&c.out, &e)
+	}
+	return err
+}
+
+func writeDenial(w *wire.Writer, e *acl.Entry) {
+	w.Map(10)
+	w.Bulk("count")
+	w.Int(e.Count)
+	for _, text := range []string{"reason", e.Kind(), "context", e.Context, "object", e.Object, "username", e.User, "age-seconds"} {
+		w.Bulk(text)
+	}
+	w.Double(float64(time.Since(e.Updated).Milliseconds()) / 1000)
+	w.Bulk("client-info")
+	w.Bulk(e.Client)
+	w.Bulk("entry-id")
+	w.Int(e.ID)
+	w.Bulk("timestamp-created")
+	w.Int(e.Created.UnixMilli())
+	w.Bulk("timestamp-last-updated")
+	w.Int(e.Updated.UnixMilli())
+}
+
+// awaitUsersFile returns the path of the aclfile, and lets the client wait for the disk.
+func (c *clientAccess) awaitUsersFile() (string, error) {
+	path := c.server.config.Logins.File
+	switch {
+	case path == "":
+		return "", wire.Error("ERR This instance is not configured to use an ACL file. The cluster keeps the users of ACL SETUSER without one.")
+	case c.session.Transaction().Active():
+		return "", wire.Error("ERR Command not allowed inside a transaction")
+	}
+	c.session.MayWait()
+	return path, nil
+}
+
+// ReadUsers reads an aclfile.
+func ReadUsers(p acl.Parser, path string) (acl.Users, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	users, err := p.ReadFile(f)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return users, nil
+}
+
+// runLoadUsers makes the users of this host's file those of the cluster.
+func runLoadUsers(c *client) error {
+	path, err := c.access.awaitUsersFile()
+	if err != nil {
+		return err
+	}
+	loaded, err := ReadUsers(c.server.users.parser(), path)
+	if err != nil {
+		return fmt.Errorf("%w; no user was changed", err)
+	}
+	c.server.log.Info("a client loads the users", "file", path, "client", c.String())
+	c.out.OK()
+	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.replacedBy(loaded), nil })
+}
+
+// replacedBy returns the change to the users of a file. As at a start, that does not take away the password of a flag.
+func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
+	flags := t.ownPasswords()
+	_, passwordIsShared := t.server.config.Shared.Get(passwordSetting)
+	entries = append(entries, shared.Entry{Name: loadedSetting})
+	for name := range t.all() {
+		builtIn := name == acl.Default || (name == acl.Reader && flags.Reader != nil)
+		if loaded[name] == nil && !builtIn {
+			entries = append(entries, shared.Entry{Name: userPrefix + name})
+		}
+	}
+	for _, u := range loaded {
+		keepsFlag := (u.NoPassword && flags != (Passwords{})) || (!passwordIsShared && flags.OfFile && hasOnly(u, flags.Default))
+		if u.Name == acl.Default && keepsFlag {
+			entries = append(entries, t.entriesOf(u)[1:]...)
+		} else {
+			entries = append(entries, t.entriesOf(u)...)
+		}
+	}
+	return entries
+}
+
+func runSaveUsers(c *client) error {
+	path, err := c.access.awaitUsersFile()
+	if err != nil {
+		return err
+	}
+	t := &c.server.users
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	text, err := t.all().File()
+	if err != nil {
+		return err
+	}
+	c.out.OK()
+	return vfs.ReplaceFile(vfs.OS{}, path, text)
+}
+
+// checkNamedIn fails if the filters of CLIENT KILL name an unknown user.
+func (t *userTable) checkNamedIn(filters [][]byte) error {
+	for ; len(filters) >= 2; filters = filters[2:] {
+		if wire.IsWord(filters[0], "user") && t.named(string(filters[1])) == nil {
+			return wire.Error(fmt.Sprintf("ERR No such user '%.64s'", filters[1]))
+		}
+	}
+	return nil
+}
+
+// maxDenials bounds acllog-max-len, as an entry may take 3 KiB.
+const maxDenials = 4096
+
+var denialsSetter = numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.users.denials.Limit.Store(min(n, maxDenials)) })
+
+var channelDefaults = map[bool]string{true: "allchannels", false: "resetchannels"}
+
+func channelDefaultSetter(s *Server, value string) (func(), error) {
+	for all, word := range channelDefaults {
+		if strings.EqualFold(value, word) {
+			return func() { s.users.allChannels.Store(all) }, nil
+		}
+	}
+	return nil, errors.New("argument(s) must be one of the following: allchannels, resetchannels")
+}

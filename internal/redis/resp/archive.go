@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/retention"
+	"lateral/internal/transfer/backup"
+)
+
+// The wiring of package archive. LATERAL.ARCHIVE takes an archive.Request as JSON, and passes it on to the other
+// hosts. Their replies begin with + before an answer, or with - before an error.
+
+func (s *Server) openArchive() {
+	s.options.backupEvery.Store(new(retention.Off))
+	s.options.keepFlushed.Store(new(retention.DefaultFlushed))
+	if s.config.Archive != nil {
+		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, Log: s.log, Write: s.writeBackup})
+	}
+}
+
+func backupEverySetter(s *Server, value string) (func(), error) {
+	setting, err := retention.ParseBackups(value)
+	return func() {
+		s.options.backupEvery.Store(&value)
+		if s.archive != nil {
+			s.archive.SetBackups(setting)
+		}
+	}, err
+}
+
+// keepFlushedSetter only stores the value for CONFIG GET. The node applies it.
+func keepFlushedSetter(s *Server, value string) (func(), error) {
+	_, err := retention.ParseFlushed(value)
+	return func() { s.options.keepFlushed.Store(&value) }, err
+}
+
+func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err error) {
+	if s.isWitness() {
+		return 0, errors.New("this host is a witness, and has no data")
+	}
+	select {
+	case s.sending <- struct{}{}:
+		defer func() { <-s.sending }()
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+	snapshot, err := s.Snapshot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer snapshot.Close()
+	plan, err := snapshot.Plan(ctx, backup.Options{})
+	if err != nil {
+		return 0, err
+	}
+	return plan.Keys, snapshot.Write(ctx, to, backup.Options{}, plan)
+}
+
+func runArchive(c *client, args [][]byte) error {
+	var r archive.Request
+	malformed := json.Unmarshal(args[1], &r)
+	switch {
+	case c.server.archive == nil:
+		return errNoBackups
+	case !c.trusted:
+		return wire.Error("ERR only lateral restore sends this, on the host of the service")
+	case malformed != nil:
+		return command.ErrSyntax
+	}
+	defer beginLongCommand(c)()
+	answer, err := c.server.routeArchive(c.server.stopped, r)
+	if err != nil {
+		return reply(c, "", err)
+	}
+	c.out.Bytes(answer)
+	return nil
+}
+
+func (s *Server) routeArchive(ctx context.Context, r archive.Request) ([]byte, error) {
+	switch {
+	case r.Action == archive.List, r.Action == archive.Delete:
+		return json.Marshal(s.gatherListings(ctx, r))
+	case r.Node == 0:
+		return s.archive.Answer(ctx, r)
+	}
+	for _, reply := range s.askArchives(ctx, r) {
+		return archiveAnswer(reply.Text)
+	}
+	return nil, errNoAnswer
+}
+
+var errNoAnswer = errors.New("the host has not answered")
+
+func (s *Server) askArchives(ctx context.Context, r archive.Request) []bus.Reply {
+	ctx, cancel := context.WithTimeout(ctx, peerTime)
+	defer cancel()
+	text, _ := json.Marshal(r)                                             // it was JSON before
+	replies, _ := s.config.Bus.Ask(ctx, r.Node, verbArchive, string(text)) // the callers notice a missing reply
+	return replies
+}
+
+func archiveAnswer(reply string) ([]byte, error) {
+	switch {
+	case reply == "":
+		return nil, errNoAnswer
+	case reply[0] != '+':
+		return nil, errors.New(reply[1:])
+	}
+	return []byte(reply[1:]), nil
+}
+
+// gatherListings returns that of this host first, and an error for each host with data that has given none.
+func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listings []archive.Listing) {
+	own := bus.Reply{Host: s.config.Archive.Name, Text: s.replyOfArchive(ctx, r)}
+	for _, reply := range append([]bus.Reply{own}, s.askArchives(ctx, r)...) {
+		l := archive.Listing{Host: hostOf(reply.Host)}
+		answer, err := archiveAnswer(reply.Text)
+		if err == nil {
+			err = json.Unmarshal(answer, &l)
+		}
+		if err != nil {
+			l.Error = err.Error()
+		}
+		listings = append(listings, l)
+	}
+	for _, h := range cmp.Or(s.nodeStatus().Order, new(cache.OrderStatus)).Hosts {
+		name := hostOf(h.Name)
+		answered := slices.ContainsFunc(listings, func(l archive.Listing) bool { return l.Host == name })
+		if !answered && !h.Witness {
+			listings = append(listings, archive.Listing{Host: name, Error: errNoAnswer.Error()})
+		}
+	}
+	return listings
+}
+
+func hostOf(node string) string {
+	host, _, _ := strings.Cut(node, "/")
+	return host
+}
+
+// answerArchive carries out the request of another host.
+func (s *Server) answerArchive(text string) (reply string) {
+	var r archive.Request
+	err := json.Unmarshal([]byte(text), &r)
+	if err != nil || s.archive == nil || !slices.Contains([]archive.Action{archive.List, archive.Read, archive.Delete}, r.Action) {
+		return ""
+	}
+	return s.replyOfArchive(s.stopped, r)
+}
+
+func (s *Server) replyOfArchive(ctx context.Context, r archive.Request) string {
+	answer, err := s.archive.Answer(ctx, r)
+	if err != nil {
+		return "-" + err.Error()
+	}
+	return "+" + string(answer)
+}

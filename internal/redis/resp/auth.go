@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"crypto/sha256"
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/cluster/netconn"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+const (
+	errPassword  = wire.Error("WRONGPASS invalid username-password pair or user is disabled.")
+	errGuesses   = wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
+	errProtected = wire.Error("DENIED The user default has no password, so it serves only this machine. Set one there, with CONFIG SET requirepass.")
+)
+
+// A login is the identity of a client. It is immutable.
+type login struct {
+	*principal
+	password acl.Password // that it has given; zero without AUTH
+}
+
+// clientAccess logs a client in, and applies the rules of its user. Other goroutines use its own fields too.
+type clientAccess struct {
+	*client
+	login      atomic.Pointer[login]           // never nil
+	blockedBy  atomic.Pointer[command.Request] // nil unless it waits for an item
+	editsUsers atomic.Bool                     // see expel
+}
+
+// rights returns the present rules of the client's user.
+func (c *clientAccess) rights() *acl.User { return c.login.Load().user.Load() }
+
+func (c *client) user() string { return c.access.rights().Name }
+
+// logInAsDefault is the login of a new connection. It reports whether that needs no password.
+func (c *clientAccess) logInAsDefault() (authenticated bool) {
+	p := c.server.users.principal(acl.Default)
+	if c.trusted {
+		p = c.server.users.owner
+	}
+	c.login.Store(&login{principal: p})
+	u := p.user.Load()
+	return u.Open() && !c.isKeptFrom(u)
+}
+
+// isKeptFrom applies Logins.Protected.
+func (c *clientAccess) isKeptFrom(u *acl.User) bool {
+	remote := c.ip.IsValid() && !c.ip.IsLoopback()
+	return remote && c.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
+}
+
+func (c *clientAccess) whyUnauthenticated() error {
+	if c.isKeptFrom(c.rights()) {
+		return errProtected
+	}
+	return wire.Error("NOAUTH Authentication required.")
+}
+
+func runAuth(c *client, args [][]byte) error {
+	user, password := []byte(acl.Default), args[1]
+	switch {
+	case len(args) > 3:
+		return command.ErrSyntax
+	case len(args) == 3:
+		user, password = args[1], args[2]
+	case c.server.users.named(acl.Default).NoPassword:
+		return wire.Error("ERR AUTH <password> called without any password configured for the default user. " +
+			"Are you sure your configuration is correct?")
+	}
+	c.out.OK()
+	return c.access.authenticate(user, password)
+}
+
+func (c *clientAccess) authenticate(name, password []byte) error {
+	l := &login{c.server.users.principal(string(name)), sha256.Sum256(password)}
+	if err := c.checkLogin(l); err != nil {
+		c.logDenial(&acl.Denial{User: borrow.String(name), Reason: acl.Login, Object: "AUTH"}, c.denialContext())
+		return err
+	}
+	c.login.Store(l)
+	if !c.rights().Admits(l.password) { // the rules have just changed, and logOutStale may have seen the former login
+		c.closing = true
+		return errPassword
+	}
+	if c.monitoring.Load() && !c.mayMonitor() {
+		c.server.monitors.leave(c.client)
+	}
+	c.setAuthenticated(true)
+	return nil
+}
+
+func (c *clientAccess) checkLogin(l *login) error {
+	if l.principal == nil {
+		return errPassword
+	}
+	u := l.user.Load()
+	switch {
+	case c.isKeptFrom(u):
+		return errProtected
+	case u.Open():
+		return nil
+	}
+	right := u.Admits(l.password)
+	answered := l.guesses.Try(c.conn.RemoteAddr().String(), l.password, right, time.Now())
+	switch {
+	case !answered:
+		c.logLockout(u)
+		return errGuesses
+	case !right:
+		return errPassword
+	}
+	return nil
+}
+
+func (c *clientAccess) logLockout(u *acl.User) {
+	due := c.server.users.lockoutLog.allow(time.Minute)
+	if due {
+		c.server.log.Warn("an address has tried many different passwords, and cannot log in for up to a minute", "client", c.String(), "user", u.Name)
+	}
+}
+
+// setAuthenticated is markAuthenticated for a client that the server knows already.
+func (c *clientAccess) setAuthenticated(authenticated bool) {
+	s := c.server
+	if authenticated != c.authenticated {
+		s.mu.Lock()
+		if authenticated {
+			s.unauthenticated.Remove(c.client)
+		} else {
+			s.addUnauthenticatedLocked(c.client)
+		}
+		s.mu.Unlock()
+	}
+	c.markAuthenticated(authenticated)
+}
+
+func (c *clientAccess) markAuthenticated(authenticated bool) {
+	c.authenticated = authenticated
+	c.in.Unauthenticated = !authenticated
+	if authenticated {
+		c.unauthenticatedSince.Store(0)
+	} else {
+		c.unauthenticatedSince.Store(c.server.second.Load() + 1)
+	}
+}
+
+// Limits for clients that have not authenticated. A normal client sends its password in its
+// first packet, so only connections that do not authenticate compete for these places.
+const (
+	// maxUnauthenticated is their maximum number; each holds 64 KiB of memory at most
+	// (wire.UnauthenticatedRequest, twice). Beyond it the oldest is disconnected.
+	maxUnauthenticated = 1024
+	// maxUnauthenticatedOfOne is the maximum per address, beyond which its own oldest is
+	// disconnected. Connection pools of one host open hundreds at once.
+	maxUnauthenticatedOfOne = 512
+)
+
+// addUnauthenticatedLocked adds an unauthenticated client, and disconnects an older one if there are too
+// many.
+func (s *Server) addUnauthenticatedLocked(c *client) {
+	displaced := s.unauthenticated.Add(c, c.ip, netconn.Limits{Total: maxUnauthenticated, PerIP: maxUnauthenticatedOfOne})
+	if displaced != nil {
+		s.disconnectUnauthenticatedLocked(displaced)
+	}
+}
+
+func (s *Server) disconnectUnauthenticatedLocked(c *client) {
+	s.counts.refused.Add(1)
+	closeAtOnce(c.conn)
+	s.unauthenticated.Remove(c)
+	delete(s.clients, c.id)
+}

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// How a client waits: for an item, for peers, for a load, or for the end of a pause.
+
+var errHungUp = errors.New("the client has closed the connection")
+
+// beginWait releases the gate and the event loop. Until endWait the client does not count as idle.
+func (c *client) beginWait() {
+	c.session.MayWait()
+	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
+		c.session.Turn.Leave()
+	}
+	c.waiting.Store(true)
+	c.watch.pause()
+}
+
+func (c *client) endWait() {
+	c.lastActive.Store(c.server.second.Load())
+	c.waiting.Store(false)
+	c.watch.resume()
+}
+
+// beginBlocking is beginWait for a command that CLIENT UNBLOCK can end. The context ends with that, and
+// at the stop. endBlocking must follow.
+func (c *client) beginBlocking(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	c.beginWait()
+	ctx, cancel := c.server.untilStop(ctx)
+	c.unblock.Store(&cancel)
+	return ctx, cancel
+}
+
+func (c *client) endBlocking(cancel context.CancelCauseFunc) {
+	c.unblock.Store(nil)
+	cancel(nil)
+	c.endWait()
+}
+
+// suspend begins the wait of a blocked read, until resume is called. The context also ends after the
+// timeout, unless that is 0, and when the client hangs up.
+func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
+	c.access.noteBlocked(args)
+	ctx, cancel := c.beginBlocking(c.session.Context())
+	stopWatching := c.watchConnection(cancel)
+	stopTimer := context.CancelFunc(func() {})
+	if timeout > 0 {
+		ctx, stopTimer = context.WithTimeout(ctx, timeout)
+	}
+	return ctx, func() {
+		c.access.blockedBy.Store(nil)
+		stopTimer()
+		stopWatching()
+		c.endBlocking(cancel)
+	}
+}
+
+// hangUpDelay is how long a client waits for peers before its connection is watched. Nearly all such
+// waits are shorter, and are spared the goroutine.
+const hangUpDelay = time.Second
+
+// awaitPeers is suspend for WAIT, which takes nothing for a client that has gone, but must not keep its place.
+func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()) {
+	ctx, cancel := c.beginBlocking(ctx)
+	if ctx.Err() != nil { // as in a transaction
+		return ctx, func() { c.endBlocking(cancel) }
+	}
+	stopWatching := make(chan func(), 1)
+	delay := time.AfterFunc(hangUpDelay, func() { stopWatching <- c.watchConnection(cancel) })
+	return ctx, func() {
+		inTime := delay.Stop()
+		if !inTime {
+			(<-stopWatching)()
+		}
+		c.endBlocking(cancel)
+	}
+}
+
+// giveUp answers a blocked read after its context has ended.
+func (c *client) giveUp(cause error) {
+	switch _, isReply := cause.(wire.Error); {
+	case cause == errHungUp, cause == errStopping:
+		c.closing = true
+	case isReply: // of CLIENT UNBLOCK, or of a new ACL rule
+		c.fail(cause)
+	default:
+		c.out.NullArray()
+	}
+}
+
+// unlocked calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
+// wait must use nothing that the lock guards.
+func (c *client) unlocked(wait func()) {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	wait()
+}
+
+// awaitRead is awaitItem on this member. After moved it has not answered: there is another primary.
+func (c *client) awaitRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
+	ctx, resume := c.suspend(args, w.Timeout)
+	ctx, release := withTermOf(ctx, w)
+	var served bool
+	c.unlocked(func() { served = w.Wait(ctx) })
+	cause := context.Cause(ctx)
+	release()
+	resume()
+	switch {
+	case served:
+		c.answerServed(w)
+	case cause == errTermEnded:
+		return true
+	default:
+		c.giveUp(cause)
+	}
+	return false
+}
+
+func (c *client) answerServed(w *keyspace.Waiter) {
+	reply, err := c.session.Resume(w)
+	switch err {
+	case nil:
+		c.out.B = append(c.out.B, reply...)
+	case wire.ErrNoRoom:
+		c.repeatRead(w)
+	default:
+		c.fail(err)
+	}
+}
+
+// repeatRead answers a blocked read that has a large reply.
+func (c *client) repeatRead(w *keyspace.Waiter) {
+	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted(), new(time.Time))
+	if !granted {
+		c.fail(wire.ErrNoRoom)
+		return
+	}
+	from := len(c.out.B)
+	c.out.B = slices.Grow(c.out.B, w.Wanted())
+	answered, err := w.Repeat(c.session, &c.out)
+	if err != nil {
+		c.out.Truncate(from)
+		c.fail(err)
+	} else if !answered {
+		c.out.NullArray()
+	}
+}
+
+// maxEarly bounds what is read from a blocked client.
+const maxEarly = 1 << 20
+
+// readEarly reads into early until that is full or the connection fails.
+func (c *client) readEarly() error {
+	for c.early.Len() < maxEarly {
+		c.early.Grow(bytes.MinRead)
+		c.memory.charge(earlyBuffer, c.early.Cap())
+		room := c.early.AvailableBuffer()
+		n, err := c.conn.Read(room[:min(cap(room), maxEarly-c.early.Len())])
+		c.early.Write(room[:n])
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// watchConnection reads until stop is called, to notice a client that goes away: an item that
+// was taken for it would be lost. Requests that arrive meanwhile are kept in early.
+func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		if err := c.readEarly(); err != nil {
+			c.hungUp = !errors.Is(err, os.ErrDeadlineExceeded)
+			cancel(errHungUp)
+		}
+	})
+	return func() {
+		c.conn.SetReadDeadline(longAgo)
+		reading.Wait()
+		c.conn.SetReadDeadline(time.Time{})
+	}
+}

@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+)
+
+// readBesideGate answers a quick read if the gate is taken for writes of other keys. After false it has written nothing.
+func readBesideGate(c *client, cmd *command.Command, args [][]byte) (answered bool) {
+	if !cmd.Has(command.Fast) || !cmd.Keys.Any() || len(args) > maxBatch || c.track.on {
+		return false
+	}
+	ks := c.session
+	bypass, possible := keyspace.BeginBypass(ks)
+	if !possible || !allowsAll(bypass, cmd, args) {
+		return false
+	}
+	from, hits, misses := len(c.out.B), ks.Hits, ks.Misses
+	c.reading = firstRead
+	c.runner.Run(cmd, &c.out, args)
+	c.reading, c.out.Wanted = notReading, 0
+	twoInstants := cmd.ReadsSeveral(args) && ks.Overtaken()
+	if len(c.out.B) > from && !twoInstants && allowsAll(bypass, cmd, args) {
+		return true
+	}
+	c.out.Truncate(from)
+	ks.Hits, ks.Misses = hits, misses
+	return false
+}
+
+func allowsAll(bypass keyspace.Bypass, cmd *command.Command, args [][]byte) bool {
+	for key := range cmd.Keys.In(args) {
+		if !bypass.Allows(key) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// A subcommand of CLIENT takes from least to most words, with both names; most is 0 for any number.
+type subcommand struct {
+	least, most int
+	run         func(c *client, args [][]byte) error // gets the words after both names
+	onNode      nodePart                             // nil if it concerns only its connection
+}
+
+// A nodePart is what each node does for a subcommand. The caller is nil on the other nodes.
+type nodePart func(s *Server, caller *client, args [][]byte) (result string, err error)
+
+func (sub subcommand) takes(words int) bool {
+	return words >= sub.least && (sub.most == 0 || words <= sub.most)
+}
+
+// everywhere carries out the part on all nodes, and returns the sum of their results.
+func (part nodePart) everywhere(c *client, name string, args [][]byte) (sum int64, err error) {
+	own, err := part(c.server, c, args)
+	if err != nil {
+		return 0, err
+	}
+	replies, err := askPeers(c, name, args)
+	for _, reply := range append(replies, bus.Reply{Text: own}) {
+		n, _ := strconv.ParseInt(reply.Text, 10, 64) // "" is 0
+		sum += n
+	}
+	return sum, err
+}
+
+var clientSubcommands = map[string]subcommand{
+	"id":           {least: 2, most: 2, run: runClientID},
+	"getname":      {least: 2, most: 2, run: runClientGetName},
+	"setname":      {least: 3, most: 3, run: runClientSetName},
+	"setinfo":      {least: 4, most: 4, run: runClientSetInfo},
+	"info":         {least: 2, most: 2, run: runClientInfo},
+	"list":         {least: 2, run: runClientList, onNode: listClients},
+	"kill":         {least: 3, run: runClientKill, onNode: killClients},
+	"tracking":     {least: 3, run: runClientTracking},
+	"trackinginfo": {least: 2, most: 2, run: runClientTrackingInfo},
+	"caching":      {least: 3, most: 3, run: runClientCaching},
+	"getredir":     {least: 2, most: 2, run: runClientGetRedir},
+	"no-evict":     {least: 3, most: 3, run: ignoreSwitch},
+	"no-touch":     {least: 3, most: 3, run: ignoreSwitch},
+	"reply":        {least: 3, most: 3, run: runClientReply},
+	"pause":        {least: 3, most: 4, run: runClientPause, onNode: pauseClients},
+	"unpause":      {least: 2, most: 2, run: runClientUnpause, onNode: unpauseClients},
+	"unblock":      {least: 3, most: 4, run: runClientUnblock, onNode: unblockClient},
+}
+
+func clientSubcommand(args [][]byte) subcommand {
+	return clientSubcommands[strings.ToLower(string(args[1][:min(len(args[1]), 32)]))]
+}
+
+func runClient(c *client, args [][]byte) error {
+	sub := clientSubcommand(args)
+	if sub.run == nil || !sub.takes(len(args)) {
+		return command.ErrSubcommand
+	}
+	return sub.run(c, args[2:])
+}
+
+func runClientID(c *client, _ [][]byte) error {
+	c.out.Int(int64(c.id))
+	return nil
+}
+
+func runClientGetName(c *client, _ [][]byte) error {
+	name := c.name.String()
+	c.out.BulkOrNull(name, name != "")
+	return nil
+}
+
+const errClientName = wire.Error("ERR Client names cannot contain spaces, newlines or special characters.")
+
+// maxLabel is the maximum length of a client's name.
+const maxLabel = 1 << 10
+
+func isValidLabel(text []byte) bool {
+	return len(text) <= maxLabel && !bytes.ContainsFunc(text, func(r rune) bool { return r < '!' || r > '~' })
+}
+
+func setLabel(w *wire.Writer, l *label, text []byte, invalid error) error {
+	if !isValidLabel(text) {
+		return invalid
+	}
+	l.set(string(text))
+	w.OK()
+	return nil
+}
+
+func runClientSetName(c *client, args [][]byte) error {
+	return setLabel(&c.out, &c.name, args[0], errClientName)
+}
+
+func runClientSetInfo(c *client, args [][]byte) error {
+	const invalid = " cannot contain spaces, newlines or special characters."
+	switch {
+	case wire.IsWord(args[0], "lib-name"):
+		return setLabel(&c.out, &c.libName, args[1], wire.Error("ERR lib-name"+invalid))
+	case wire.IsWord(args[0], "lib-ver"):
+		return setLabel(&c.out, &c.libVersion, args[1], wire.Error("ERR lib-ver"+invalid))
+	}
+	return wire.Error(fmt.Sprintf("ERR Unrecognized option '%.64s'", args[0]))
+}
+
+// ignoreSwitch accepts ON or OFF for a setting that has no counterpart here.
+func ignoreSwitch(c *client, args [][]byte) error {
+	if !wire.IsWord(args[0], "on") && !wire.IsWord(args[0], "off") {
+		return command.ErrSyntax
+	}
+	c.out.OK()
+	return nil
+}
+
+// runClientUnblock is CLIENT UNBLOCK id [TIMEOUT|ERROR].
+func runClientUnblock(c *client, args [][]byte) error {
+	n, err := nodePart(unblockClient).everywhere(c, "unblock", args)
+	c.out.Int(n)
+	return err
+}
+
+func unblockClient(s *Server, _ *client, args [][]byte) (count string, err error) {
+	cause := context.Canceled
+	switch {
+	case len(args) == 1, wire.IsWord(args[1], "timeout"):
+	case wire.IsWord(args[1], "error"):
+		cause = command.ErrUnblocked
+	default:
+		return "", wire.Error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+	}
+	id, err := command.ParseInt(args[0])
+	if err != nil {
+		return "", err
+	}
+	var cancel *context.CancelCauseFunc
+	if other := s.client(uint64(id)); other != nil {
+		cancel = other.unblock.Swap(nil)
+	}
+	if cancel == nil {
+		return "0", nil
+	}
+	(*cancel)(cause)
+	return "1", nil
+}
+
+// A replyMode is the state of CLIENT REPLY.
+type replyMode byte
+
+const (
+	replyOn       replyMode = iota
+	replyOff                // no request is answered
+	replySkipNext           // the next request is not answered
+	replySkipping           // that request is being carried out
+)
+
+// runClientReply is CLIENT REPLY ON|OFF|SKIP.
+func runClientReply(c *client, args [][]byte) error {
+	switch mode := args[0]; {
+	case c.session.Transaction().Active():
+		return wire.Error("ERR CLIENT REPLY is not possible within a transaction: each of its commands has an answer")
+	case wire.IsWord(mode, "on"):
+		c.replyMode = replyOn
+		c.out.OK()
+	case wire.IsWord(mode, "off"):
+		c.replyMode = replyOff
+	case !wire.IsWord(mode, "skip"):
+		return command.ErrSyntax
+	case c.replyMode != replyOff:
+		c.replyMode = replySkipNext
+	}
+	return nil
+}
+
+// dispatchMuted is dispatch while CLIENT REPLY is not ON. It drops the reply.
+func (c *client) dispatchMuted(args [][]byte) {
+	from := len(c.out.B)
+	if c.replyMode == replySkipNext {
+		c.replyMode = replySkipping
+	}
+	c.dispatch(args)
+	cmd := c.tally.command
+	confirmation := cmd != nil && cmd.Has(command.IgnoresReplyMode)
+	if c.replyMode != replyOn && !confirmation {
+		c.out.Truncate(from)
+	}
+	if c.replyMode == replySkipping {
+		c.replyMode = replyOn
+	}
+}

@@ -1,0 +1,309 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// CLIENT INFO, LIST and KILL.
+
+// describe returns a client's line of CLIENT LIST. own is false for other clients, of which only
+// fields that are safe to read concurrently are used.
+func describe(c *client, own bool) string {
+	now := c.server.second.Load()
+	var b strings.Builder
+	fmt.Fprintf(&b, "id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=%d flags=%s",
+		c.id, c.String(), c.localAddr(), &c.name, now-c.born, now-c.lastActive.Load(), flagsOf(c))
+	cmd := c.tally.published.Load()
+	if own {
+		cmd = c.tally.command
+	}
+	if cmd != nil {
+		b.WriteString(" cmd=" + strings.ToLower(cmd.Name))
+	}
+	if own {
+		queued := -1
+		if c.tx.open {
+			queued = len(c.tx.queued)
+		}
+		names := &c.subscriptions.names
+		fmt.Fprintf(&b, " db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d",
+			c.session.Database().Index, len(names[byChannel]), len(names[byPattern]), len(names[byShardChannel]),
+			queued, c.user(), c.track.redirectID(), c.protocolVersion())
+	} else {
+		fmt.Fprintf(&b, " db=%d user=%s", c.tally.database.Load(), c.user())
+	}
+	fmt.Fprintf(&b, " lib-name=%s lib-ver=%s\n", &c.libName, &c.libVersion)
+	return b.String()
+}
+
+// flagsOf returns Redis's letter for the state of a client.
+func flagsOf(c *client) string {
+	switch {
+	case c.monitoring.Load():
+		return "O"
+	case c.subscribed.Load():
+		return "P"
+	case c.waiting.Load():
+		return "b"
+	}
+	return "N"
+}
+
+// A ClientInfo describes a connection.
+type ClientInfo struct {
+	ID                      uint64
+	Addr, Name, User        string
+	Library                 string // with its version
+	Flags                   string // as in CLIENT LIST
+	Command                 string // the last one, in lower case
+	Database                int
+	AgeSeconds, IdleSeconds int64
+}
+
+// Clients returns at most n clients, those that were active last first, and the number of all.
+func (s *Server) Clients(n int) (clients []ClientInfo, total int) {
+	type activity struct {
+		*client
+		second int64 // a copy, which does not change while they are sorted
+	}
+	var all []activity
+	for _, c := range s.allClients() {
+		all = append(all, activity{c, c.lastActive.Load()})
+	}
+	slices.SortFunc(all, func(a, b activity) int { return cmp.Or(cmp.Compare(b.second, a.second), cmp.Compare(a.id, b.id)) })
+	now := s.second.Load()
+	for _, c := range all[:min(n, len(all))] {
+		info := ClientInfo{ID: c.id, Addr: c.String(), Name: c.name.String(), User: c.user(), Flags: flagsOf(c.client),
+			Library: strings.TrimSpace(c.libName.String() + " " + c.libVersion.String()), Database: int(c.tally.database.Load()),
+			AgeSeconds: now - c.born, IdleSeconds: now - c.second}
+		if cmd := c.tally.published.Load(); cmd != nil {
+			info.Command = strings.ToLower(cmd.Name)
+		}
+		clients = append(clients, info)
+	}
+	return clients, len(all)
+}
+
+func runClientInfo(c *client, _ [][]byte) error {
+	c.out.Verbatim(describe(c, true))
+	return nil
+}
+
+// A clientFilter selects clients, by fields that are safe to read concurrently.
+type clientFilter func(*client) bool
+
+// ofType selects the clients of a Redis client type. There are no replicas.
+func ofType(name []byte) (clientFilter, error) {
+	switch {
+	case wire.IsWord(name, "normal"):
+		return func(c *client) bool { return !c.subscribed.Load() }, nil
+	case wire.IsWord(name, "pubsub"):
+		return func(c *client) bool { return c.subscribed.Load() }, nil
+	case wire.IsWord(name, "replica"), wire.IsWord(name, "slave"), wire.IsWord(name, "master"):
+		return func(*client) bool { return false }, nil
+	}
+	return nil, wire.Error(fmt.Sprintf("ERR Unknown client type '%.64s'", name))
+}
+
+func withIDs(args [][]byte, invalid error) (clientFilter, error) {
+	ids := map[uint64]bool{}
+	for _, arg := range args {
+		id, ok := wire.ParseInt(arg)
+		if !ok || id < 1 {
+			return nil, invalid
+		}
+		ids[uint64(id)] = true
+	}
+	return func(c *client) bool { return ids[c.id] }, nil
+}
+
+// runClientList is CLIENT LIST, of all clients or those of a TYPE or with an ID.
+func runClientList(c *client, args [][]byte) error {
+	own, err := listClients(c.server, c, args)
+	if err != nil {
+		return err
+	}
+	others := c.listed[string(bytes.Join(args, []byte(" ")))]
+	if !c.session.Transaction().Active() {
+		others, err = listClientsOfPeers(c, args)
+	}
+	c.out.Verbatim(own + others)
+	return err
+}
+
+func listClientsOfPeers(c *client, args [][]byte) (lines string, err error) {
+	replies, err := askPeers(c, "list", args)
+	for _, reply := range replies {
+		lines += strings.ReplaceAll(reply.Text, "\n", " host="+url.PathEscape(reply.Host)+"\n")
+	}
+	return lines, err
+}
+
+// listAhead asks the other nodes when CLIENT LIST is queued, since a transaction cannot wait for them. It returns
+// the bytes that it keeps.
+func listAhead(c *client, cmd *command.Command, args [][]byte) (size int, err error) {
+	if !cmd.Has(command.NoPause) || len(args) < 2 || !wire.IsWord(args[1], "list") {
+		return 0, nil
+	}
+	if c.listed == nil {
+		c.listed = map[string]string{}
+	}
+	lines, err := listClientsOfPeers(c, args[2:])
+	c.listed[string(bytes.Join(args[2:], []byte(" ")))] = lines
+	return len(lines), err
+}
+
+func listClients(s *Server, c *client, args [][]byte) (lines string, err error) {
+	var selected clientFilter
+	switch {
+	case len(args) == 0:
+		selected = func(*client) bool { return true }
+	case len(args) == 2 && wire.IsWord(args[0], "type"):
+		selected, err = ofType(args[1])
+	case len(args) > 1 && wire.IsWord(args[0], "id"):
+		selected, err = withIDs(args[1:], wire.Error("ERR Invalid client ID"))
+	default:
+		err = command.ErrSyntax
+	}
+	if err != nil {
+		return "", err
+	}
+	all := s.listedClients()
+	slices.SortFunc(all, func(a, b *client) int { return cmp.Compare(a.id, b.id) })
+	var b strings.Builder
+	for _, other := range all {
+		if selected(other) {
+			b.WriteString(describe(other, other == c))
+		}
+	}
+	return b.String(), nil
+}
+
+// runClientKill closes connections: CLIENT KILL addr, or ID, TYPE, USER, ADDR, LADDR, MAXAGE, SKIPME.
+func runClientKill(c *client, args [][]byte) (err error) {
+	var killed int64
+	if namesOwnAddress(c.server, args) {
+		var count string
+		count, err = killClients(c.server, c, args)
+		killed, _ = strconv.ParseInt(count, 10, 64)
+	} else {
+		killed, err = nodePart(killClients).everywhere(c, "kill", args)
+	}
+	switch {
+	case len(args) > 1:
+		c.out.Int(killed)
+	case killed == 0 && err == nil:
+		return wire.Error("ERR No such client")
+	default:
+		c.out.OK()
+	}
+	return err
+}
+
+// namesOwnAddress reports whether CLIENT KILL means a client of this node. On loopback, one of another may have the same address.
+func namesOwnAddress(s *Server, args [][]byte) bool {
+	addr := args[0]
+	for i := 0; i+1 < len(args); i += 2 {
+		if wire.IsWord(args[i], "addr") {
+			addr = args[i+1]
+		}
+	}
+	return slices.ContainsFunc(s.listedClients(), func(c *client) bool { return c.String() == string(addr) })
+}
+
+func killClients(s *Server, caller *client, args [][]byte) (count string, err error) {
+	most := math.MaxInt
+	if len(args) == 1 {
+		args, most = [][]byte{[]byte("addr"), args[0], []byte("skipme"), []byte("no")}, 1
+	}
+	filters, skipMe, err := parseKill(args)
+	if err != nil {
+		return "", err
+	}
+	if err := s.users.checkNamedIn(args); err != nil {
+		return "", err
+	}
+	killed := 0
+	for _, other := range s.listedClients() {
+		spared := slices.ContainsFunc(filters, func(selected clientFilter) bool { return !selected(other) })
+		if spared || (skipMe && other == caller) || killed == most {
+			continue
+		}
+		kill(caller, other)
+		killed++
+	}
+	return strconv.Itoa(killed), nil
+}
+
+// kill closes a connection; the caller's own is closed after the reply is written.
+func kill(caller, other *client) {
+	if other == caller {
+		caller.closing = true
+	} else {
+		other.killed.Store(true)
+		closeAtOnce(other.conn)
+	}
+}
+
+// parseKill returns the filters that a connection must all pass to be closed.
+func parseKill(args [][]byte) (filters []clientFilter, skipMe bool, err error) {
+	skipMe = true
+	for ; len(args) >= 2; args = args[2:] {
+		word, value := args[0], args[1]
+		if wire.IsWord(word, "skipme") && (wire.IsWord(value, "yes") || wire.IsWord(value, "no")) {
+			skipMe = wire.IsWord(value, "yes")
+			continue
+		}
+		filter, err := parseKillFilter(word, value)
+		if err != nil {
+			return nil, false, err
+		}
+		filters = append(filters, filter)
+	}
+	if len(args) > 0 {
+		return nil, false, command.ErrSyntax
+	}
+	return filters, skipMe, nil
+}
+
+func parseKillFilter(word, value []byte) (clientFilter, error) {
+	text := string(value)
+	switch {
+	case wire.IsWord(word, "id"):
+		return withIDs([][]byte{value}, wire.Error("ERR client-id should be greater than 0"))
+	case wire.IsWord(word, "type"):
+		return ofType(value)
+	case wire.IsWord(word, "user"):
+		return func(c *client) bool { return c.user() == text }, nil
+	case wire.IsWord(word, "maxage"):
+		age, ok := wire.ParseInt(value)
+		if !ok {
+			return nil, wire.Error("ERR maxage is not an integer or out of range")
+		}
+		if age < 1 {
+			return nil, wire.Error("ERR maxage should be greater than 0")
+		}
+		return func(c *client) bool { return c.server.second.Load()-c.born >= age }, nil
+	case wire.IsWord(word, "addr"):
+		return func(c *client) bool { return c.String() == text }, nil
+	case wire.IsWord(word, "laddr"):
+		return func(c *client) bool { return c.localAddr() == text }, nil
+	}
+	return nil, command.ErrSyntax
+}
+
+func (s *Server) listedClients() []*client {
+	return slices.DeleteFunc(s.allClients(), func(c *client) bool { return c.killed.Load() })
+}

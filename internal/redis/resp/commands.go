@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"errors"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// newTable returns the commands of package command together with those that need a connection.
+func newTable() *command.Table {
+	return command.NewTable(map[string][]command.Command{
+		command.GroupTransactions: transactionCommands(),
+		command.GroupPubSub:       pubsubCommands(),
+		command.GroupConnection:   append(connectionCommands(), diagnosisCommands()...),
+		command.GroupBackup:       backupCommands(),
+	})
+}
+
+// ofConnection are the flags of every row that has its Control from onClient. They keep the command
+// from scripts and from other members, where there is no client and the writer is another one.
+const ofConnection = command.Connection | command.NoScript
+
+// onClient makes a command of a function that writes its reply to c.out.
+func onClient(run func(c *client, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
+	return func(r *command.Runner, _ *wire.Writer, args [][]byte) error {
+		return run(r.Host.(commandHost).c, args)
+	}
+}
+
+// ofServer are the flags of a row that describes the client's node. In a script it describes the node that runs that.
+const ofServer = command.Connection
+
+// onServer makes the Control of such a row.
+func onServer(run func(s *Server, w *wire.Writer, args [][]byte) error) func(*command.Runner, *wire.Writer, [][]byte) error {
+	return func(r *command.Runner, w *wire.Writer, args [][]byte) error { return run(serverOf(r), w, args) }
+}
+
+func serverOf(r *command.Runner) *Server { return r.Table.Server.(*Server) }
+
+// commandHost is a client as package command sees it.
+type commandHost struct{ c *client }
+
+func (h commandHost) Failed(err error) {
+	_, overLimit := err.(wire.LimitError)
+	if overLimit || errors.Is(err, cache.ErrTooLarge) {
+		h.c.server.counts.over.Add(1)
+	}
+	if errors.Is(err, cache.ErrLoading) {
+		h.c.server.logLoading(err)
+	}
+}
+
+func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error {
+	c := h.c
+	if c.sender != nil && c.server.router.Forwards() && forward.ReachOf(c.session, cmd, args).Forwarded() {
+		return keyspace.ErrCrossRegion
+	}
+	if c.server.config.Order != nil && !c.session.Turn.Held() {
+		if err := c.admitToOrder(cmd, args); err != nil {
+			return err
+		}
+	}
+	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+		return err
+	}
+	c.beforeNested(cmd, args)
+	c.server.monitors.showFromScript(c, cmd, args)
+	return nil
+}
+
+func (h commandHost) Interruptible(ctx context.Context) (context.Context, func()) {
+	return h.c.awaitPeers(ctx)
+}
+
+func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }
+
+func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
+	c := h.c
+	return c.server.broker.publish(c.session, args, shard, c.peers.noteMessage)
+}
+
+func (h commandHost) Watch(w *wire.Writer, keys [][]byte) error {
+	if h.c.tx.open {
+		return wire.Error("ERR WATCH inside MULTI is not allowed")
+	}
+	w.OK()
+	return h.c.tx.watched.Add(h.c.session, keys)
+}
+
+func (h commandHost) Unwatch() { h.c.tx.watched = keyspace.Watchlist{} }
+
+func (h commandHost) ShareScript(change command.ScriptChange, source string) {
+	h.c.peers.note(h.c.server.config.Bus.Request(verbScript+string(change), source))
+}

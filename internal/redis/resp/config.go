@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/db/order"
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/regions/exact"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/bulk"
+)
+
+// A Mesh carries the queries of PUBSUB beside nodes that have no bus.
+type Mesh interface {
+	// Ask returns what the other nodes answer before ctx ends. Answer registers f, which must
+	// not block, to answer such questions.
+	Ask(ctx context.Context, question string) (answers []string)
+	Answer(f func(question string) string)
+}
+
+// A MemoryLimit is that of the process.
+type MemoryLimit interface {
+	Status() cache.MemoryStatus
+	// Parse reads a value of CONFIG SET maxmemory, and Set applies the result.
+	Parse(text string) (bytes int64, err error)
+	Set(bytes int64)
+	// Prepare is called before a large buffer is allocated, and may collect garbage.
+	Prepare(size int)
+}
+
+// Config configures a Server. Zero numbers take the defaults.
+type Config struct {
+	Open func(region string) (keyspace.Store, error)
+	Bus  *bus.Bus // nil: messages stay on this node
+	Mesh Mesh     // required with a Bus
+	Map  keyspace.Map
+	// Exact returns the replicated state of an exact region.
+	Exact func(region string) *exact.Region
+	// Order is that of the node's ordered regions; nil if it can have none.
+	Order *order.Order
+	// CreateOrdered is that of keyspace.Config, and Barrier that of redis.Config. A primary needs them for a region
+	// that only another node has as ordered.
+	CreateOrdered func(region string)
+	Barrier       func(context.Context) error
+	// TiersMayLack reports whether only the primary can answer for a key that a region's memory lacks. It may be nil.
+	TiersMayLack func(region string) bool
+	// Backing returns the remote tier that has all keys of a region, or nil. It may be nil.
+	Backing func(region string) keyspace.Backing
+	// Atomic is called before and after writes that must reach the disk together. It may be nil.
+	Atomic func(open bool)
+	// Memory returns the memory of a result of Open. Both it and its result may be nil.
+	Memory func(keyspace.Store) *keyspace.Memory
+
+	// Image and RegionStatus serve backups and imports, which are refused if they are nil. SaveDir is the
+	// directory of SAVE's file; it is made when first needed.
+	Image        backup.Source
+	RegionStatus func(region string) cache.RegionStatus
+	SaveDir      string
+	// Archive serves lateral restore and regular backups. It may be nil.
+	Archive *archive.Host
+	// Bulk loads the files of imports, which are refused if it is nil.
+	Bulk bulk.Node
+
+	// OnDemand and Exists are those of keyspace.Config.
+	OnDemand map[int]string
+	Exists   func(region string) bool
+
+	Logins  Logins
+	Service string // for INFO
+	Version string
+	Node    string // id, for INFO and HELLO
+
+	// Status returns the node's status, and MeanLifetime an estimate of how long the keys of a region that
+	// expire have left. Both are for INFO, and may be nil.
+	Status       func() cache.Status
+	MeanLifetime func(region string) time.Duration
+
+	// Notify has the classes of keyspace notifications at the start (Redis:
+	// notify-keyspace-events). Notified is called with the classes that CONFIG SET chooses, to
+	// store them; it may be nil.
+	Notify   string
+	Notified func(classes string)
+
+	// Shared has the settings of the cluster; nil keeps them to this server.
+	Shared *shared.Store
+	// Directives are the flags of this host with their places, and Report has the hosts compare settings. Both may be nil.
+	Directives map[string]cache.Setting
+	Report     func(map[string]cache.Setting)
+	// Eviction returns the settings of package eviction that the node applies. It may be nil.
+	Eviction func() map[string]cache.Setting
+	// Options are set at the start, by the names of CONFIG SET.
+	Options map[string]string
+
+	// Limit is Redis's maxmemory; nil is none. The limits below are lowered to fit into it (budget.go).
+	Limit MemoryLimit
+	// ClientCeiling is for how many clients the process has descriptors; 0 is not known.
+	ClientCeiling int
+	// MaxClients is Redis's maxclients; 10,000.
+	MaxClients int
+	// IdleTimeout is Redis's timeout; 0 is none.
+	IdleTimeout time.Duration
+	// SendTimeout is how long a client may leave pending output unread; 60 s.
+	SendTimeout time.Duration
+	// OutputLimit bounds the replies pending for a client, which may send all its requests before it
+	// reads (Redis: client-output-buffer-limit normal); 256 MiB.
+	OutputLimit int
+	// PushLimit bounds the messages pending for a subscriber (Redis: client-output-buffer-limit
+	// pubsub); 32 MiB.
+	PushLimit int
+	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
+	AnswerLimit int
+	// ExactScriptTime is the time after which a script of an exact region is undone; 2 s, which is also the most.
+	ExactScriptTime time.Duration
+	// TrackedKeys bounds the keys in client caches (Redis: tracking-table-max-keys); 1,000,000.
+	TrackedKeys int
+
+	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
+	StopGrace time.Duration
+
+	Logger *slog.Logger
+}
+
+// withDefaults fills in the defaults. Except for times and the size of replies they are those of Redis.
+func (c Config) withDefaults() Config {
+	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
+	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
+	c.PushLimit = cmp.Or(c.PushLimit, 32<<20)
+	if c.Bus == nil {
+		c.Bus = bus.New(bus.Config{})
+	}
+	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
+	c.ExactScriptTime = cmp.Or(c.ExactScriptTime, 2*time.Second)
+	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)
+	if c.Shared == nil {
+		c.Shared = shared.New(shared.Config{})
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}

@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// diagnosisCommands are those that the tools of operators send.
+func diagnosisCommands() []command.Command {
+	const container = ofConnection | command.Container
+	return []command.Command{
+		{Name: "MONITOR", Arity: 1, Flags: ofConnection | command.NoMulti, Control: onClient(runMonitor),
+			Summary: "shows the commands of this node's clients as they arrive"},
+		{Name: "SLOWLOG", Arity: -2, Flags: ofServer | command.Container, Control: onServer(runSlowLog),
+			Usage: "GET|LEN|RESET …", Summary: "the latest slow commands of this node's clients"},
+		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency),
+			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
+		{Name: "ROLE", Arity: 1, Flags: ofConnection, Control: onClient(runRole),
+			Summary: "master, as every node takes writes"},
+		{Name: "READONLY", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
+			Summary: "has no effect: every node answers reads"},
+		{Name: "READWRITE", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
+			Summary: "has no effect: every node takes writes"},
+		{Name: "ACL", Arity: -2, Flags: container, Control: onClient(runACL),
+			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
+		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
+			Usage: "LIST", Summary: "an empty list"},
+		{Name: "MEMORY", Flags: ofServer | command.Container, Control: runMemoryOfNode}, // see Command.Keyless
+	}
+}
+
+func replyOK(s *Server, w *wire.Writer, _ [][]byte) error {
+	w.OK()
+	return nil
+}
+
+// runRole lists no replicas: a client would connect to them, and it needs only the node on its host.
+func runRole(c *client, _ [][]byte) error {
+	c.out.Array(3)
+	c.out.Bulk("master")
+	c.out.Int(0)
+	c.out.Array(0)
+	return nil
+}
+
+func isOneOf(word []byte, names string) bool {
+	return slices.ContainsFunc(strings.Fields(names), func(name string) bool { return wire.IsWord(word, name) })
+}
+
+func runModule(c *client, args [][]byte) error {
+	switch sub := args[1]; {
+	case wire.IsWord(sub, "list") && len(args) == 2:
+		c.out.Array(0)
+	case isOneOf(sub, "load loadex unload"):
+		return wire.Error("ERR lateral loads no modules; use a script (EVAL), or keep a Redis for the module's data")
+	default:
+		return command.ErrSubcommand
+	}
+	return nil
+}
+
+func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
+	switch sub := args[1]; {
+	case wire.IsWord(sub, "stats"):
+		writeMemoryStats(w, serverOf(r))
+	case wire.IsWord(sub, "doctor"):
+		w.Verbatim(memoryReport(new(serverOf(r).memoryStatus())))
+	case wire.IsWord(sub, "malloc-stats"):
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		w.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
+			m.HeapAlloc, m.HeapObjects, m.HeapInuse, m.HeapIdle, m.HeapReleased, m.NumGC))
+	case wire.IsWord(sub, "purge"):
+		if !r.Session.Transaction().Active() { // in which all clients would wait for the collection
+			r.Session.MayWait()
+			debug.FreeOSMemory()
+		}
+		w.OK()
+	default:
+		return command.ErrSubcommand
+	}
+	return nil
+}
+
+func writeMemoryStats(w *wire.Writer, s *Server) {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	st := s.memoryStatus()
+	s.space.OpenUsed()
+	var keys int64
+	for _, r := range s.space.Regions() {
+		keys += int64(r.Len())
+	}
+	allocated, resident := int64(m.HeapAlloc), int64(m.Sys-m.HeapReleased)
+	counts := []struct {
+		name  string
+		value int64
+	}{
+		{"peak.allocated", int64(m.HeapSys)},
+		{"total.allocated", allocated},
+		{"replication.backlog", st.Log},
+		{"clients.normal", s.budget.used.Load()},
+		{"overhead.total", max(allocated-st.Used(), 0)},
+		{"keys.count", keys},
+		{"keys.bytes-per-key", st.Used() / max(keys, 1)},
+		{"dataset.bytes", st.Used()},
+		{"fragmentation.bytes", resident - allocated},
+	}
+	w.Map(len(counts) + 3)
+	for _, count := range counts {
+		w.Bulk(count.name)
+		w.Int(count.value)
+	}
+	w.Bulk("dataset.percentage")
+	w.Double(min(100*float64(st.Used())/float64(allocated), 100))
+	w.Bulk("peak.percentage")
+	w.Double(100 * float64(allocated) / float64(m.HeapSys))
+	w.Bulk("fragmentation")
+	w.Double(float64(resident) / float64(allocated))
+}
+
+// memoryReport is the text of MEMORY DOCTOR.
+func memoryReport(m *cache.MemoryStatus) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "The data takes %s", megabytes(uint64(m.Used())))
+	if m.Limit == 0 {
+		b.WriteString(", and there is no limit.\n")
+	} else {
+		fmt.Fprintf(&b, " of the %s that maxmemory leaves for it.\n", megabytes(uint64(m.DataLimit)))
+	}
+	switch {
+	case m.Peer != "":
+		fmt.Fprintf(&b, "Writes are refused, because %s is full. Raise maxmemory there, or delete keys.\n", m.Peer)
+	case m.Refusing:
+		b.WriteString("Writes are refused, because nothing can be evicted. Raise maxmemory, delete keys, or give them a lifetime.\n")
+	case m.Full:
+		b.WriteString("Memory is full, so writes evict keys. Raise maxmemory if they are needed.\n")
+	}
+	for _, r := range m.Regions[:min(len(m.Regions), 5)] {
+		fmt.Fprintf(&b, "Region %s takes %s.\n", r.Region, megabytes(uint64(r.Data+r.Tombstones)))
+	}
+	return b.String()
+}

@@ -1,0 +1,315 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// dispatch answers one request, or leaves it pending in the sender.
+func (c *client) dispatch(args [][]byte) {
+	cmd := c.batch.command(0)
+	c.tally.request(&c.server.counts, cmd)
+	row := cmd
+	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
+		row = cmd.Keyless
+	}
+	refusal := c.check(row, args)
+	runs := refusal == nil && (!c.tx.open || cmd.Has(command.NoQueue))
+	if runs && !cmd.Has(command.Executes) {
+		c.server.monitors.show(c, cmd, args)
+	}
+	if refusal == nil && cmd.Has(command.Flushes) {
+		c.server.log.Info("a client flushes", "command", cmd.Name, "client", c.String())
+	}
+	before := len(c.batch.pending)
+	c.route(row, args, refusal)
+	if !runs {
+		return
+	}
+	if cmd.Has(command.Executes) { // it follows its commands
+		c.server.monitors.show(c, cmd, args)
+	}
+	series := before - len(c.batch.pending)
+	c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+}
+
+// route forwards, refuses, queues or executes a request.
+func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
+	if c.sender != nil {
+		forwarded := refusal == nil && c.tryForward(cmd, args)
+		if forwarded {
+			return
+		}
+		c.sender.Flush() // replies keep the order of their requests
+		c.watch.answered()
+		if c.closing {
+			return
+		}
+	}
+	switch {
+	case refusal != nil:
+		c.refuse(cmd, args, refusal)
+	case c.tx.open && !cmd.Has(command.NoQueue):
+		c.queue(cmd, args)
+	default:
+		c.execute(cmd, args)
+	}
+}
+
+// lookup finds the command of a request. A pipeline mostly repeats one, which spares the table.
+func (c *client) lookup(args [][]byte) *command.Command {
+	if len(args) == 0 {
+		return nil
+	}
+	if len(c.renames) > 0 {
+		return c.renames.Resolve(c.server.table, args)
+	}
+	if last := c.tally.command; last != nil && wire.IsWord(args[0], last.Name) {
+		return last
+	}
+	return c.server.table.Lookup(args[0])
+}
+
+// check returns why a request is refused, or nil. The order of the cases is that of Redis.
+func (c *client) check(cmd *command.Command, args [][]byte) error {
+	switch {
+	case cmd == nil:
+		return command.Unknown(args)
+	case !c.authenticated && !cmd.Has(command.NoAuth):
+		return c.access.whyUnauthenticated()
+	case !cmd.Takes(len(args)):
+		return command.ErrArity
+	}
+	if err := c.access.permit(cmd, args); err != nil {
+		return err
+	}
+	switch {
+	case c.session.SelectErr() != nil && cmd.TouchesData():
+		return c.session.SelectErr()
+	case c.tx.open && cmd.Has(command.NoMulti):
+		return wire.Error("ERR Command not allowed inside a transaction")
+	case c.inSubscriberMode() && !cmd.Has(command.Subscriber):
+		return notForSubscribers(cmd, args)
+	case c.server.space.Busy() && cmd.Has(command.ReadOnly|command.Write|command.Probe|command.Executes):
+		return keyspace.ErrScriptBusy
+	case cmd.Has(command.DenyOOM), cmd.Has(command.Executes) && c.tx.needsMemory():
+		return c.session.CheckMemory()
+	}
+	return nil
+}
+
+func notForSubscribers(cmd *command.Command, args [][]byte) error {
+	name := cmd.Name
+	if cmd.Has(command.Container) && len(args) > 1 {
+		name = fmt.Sprintf("%s|%.64s", name, args[1])
+	}
+	return wire.Error("ERR Can't execute '" + strings.ToLower(name) +
+		"': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context")
+}
+
+// refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
+func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
+	c.tally.stats.rejected.Add(1)
+	malformed := cmd == nil || !cmd.Takes(len(args))
+	if malformed && isForeign(args) {
+		c.closeForeign()
+		return
+	}
+	aborts := why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
+	if aborts && cmd.Has(command.Executes) {
+		c.tx = transaction{}
+		c.out.Error(string(command.Aborted(cmd.Named(why))))
+		return
+	}
+	if c.tx.open {
+		c.tx.failed = true
+	}
+	if cmd != nil {
+		why = cmd.Named(why)
+	}
+	c.fail(why)
+}
+
+// execute carries out a request on this node.
+func (c *client) execute(cmd *command.Command, args [][]byte) {
+	admitted := c.admit(cmd, args)
+	if admitted {
+		c.carryOut(cmd, args)
+	}
+}
+
+// carryOut is execute for a request that has been admitted.
+func (c *client) carryOut(cmd *command.Command, args [][]byte) {
+	if c.peers.forwarded && !c.session.Turn.Held() { // a message or a subscription must not overtake those
+		c.peers.await(c)
+	}
+	if err := c.fetch(cmd, args); err != nil {
+		c.fail(err)
+		return
+	}
+	if cmd.IsSlow(args) {
+		c.session.MayWait()
+	}
+	c.trackReads(cmd, args)
+	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
+	from := c.run(cmd, args)
+	if held.kind != heldRead {
+		held.span = c.session.Turn.EndSpan()
+	}
+	if !cmd.Has(command.NoQueue) {
+		c.track.afterCommand()
+	}
+	if cmd.Has(command.Write | command.Atomic | command.NoQueue) {
+		c.session.ServeWaiters()
+	}
+	waiter := c.session.TakeWaiter()
+	if waiter != nil {
+		c.flushBeforeWait()
+		from = len(c.out.B)
+		c.awaitItem(waiter, cmd, args)
+		c.invalidateBlockedRead(cmd, args)
+		held.span = waiter.Span
+	}
+	ofPrimary := waiter != nil && waiter.Term != nil // its reply does not come from this copy, which may be in a refill
+	if !ofPrimary && c.session.Turn.ReadsMayWait() {
+		c.commit.noteReads(cmd, args)
+	}
+	if err := c.session.Finish(); err != nil {
+		c.out.Truncate(from)
+		c.fail(err)
+	}
+	if c.session.Turn.Uncommitted() {
+		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
+		c.commit.hold(cmd, held)
+	}
+	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
+}
+
+// admit waits until a request may run. After false it has been answered, or the connection is closing.
+func (c *client) admit(cmd *command.Command, args [][]byte) bool {
+	return c.admitFor(cmd, args, ownCopy)
+}
+
+func (c *client) admitFor(cmd *command.Command, args [][]byte, n need) bool {
+	if c.server.paused.Load() != nil {
+		c.awaitUnpaused(c.runner.Effective(cmd, args))
+		if c.closing {
+			return false
+		}
+	}
+	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
+		return true
+	}
+	return c.awaitRegionsOf(cmd, args, n) && c.access.permitAgain(cmd, args)
+}
+
+// fetch brings the keys of a request from tiers and peers, if memory lacks them.
+func (c *client) fetch(cmd *command.Command, args [][]byte) error {
+	if !c.session.MayFetch() || !cmd.ReadsKeys(args) {
+		return nil
+	}
+	for key := range cmd.Keys.In(args) {
+		if err := c.session.Fetch(key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run runs a command under the gate that its row asks for, and returns where its reply begins.
+func (c *client) run(cmd *command.Command, args [][]byte) (from int) {
+	from = len(c.out.B)
+	switch {
+	case cmd.Has(command.Script | command.Executes):
+		return c.runRestartable(cmd, args)
+	case cmd.Has(command.Atomic), c.writesSeveral(cmd, args):
+		c.runExclusively(cmd, args)
+	case cmd.TouchesData():
+		answered := cmd.Has(command.ReadOnly) && !c.session.Sharing() && readBesideGate(c, cmd, args)
+		if answered {
+			return from
+		}
+		if err := c.share(cmd); err != nil {
+			c.fail(err)
+			return from
+		}
+		done := cmd.Has(command.Series) && c.runSeries(cmd, args)
+		switch {
+		case done:
+		case cmd.Has(command.ReadOnly):
+			return c.runRead(cmd, args)
+		default:
+			c.runner.Run(cmd, &c.out, args)
+		}
+	default:
+		c.session.Release()
+		c.session.ReadClock()
+		c.runner.Run(cmd, &c.out, args)
+	}
+	return from
+}
+
+func (c *client) runExclusively(cmd *command.Command, args [][]byte) {
+	if err := c.session.LockUnlessBusy(); err != nil {
+		c.fail(err)
+		return
+	}
+	defer c.session.Unlock()
+	c.runner.Run(cmd, &c.out, args)
+}
+
+// writesSeveral reports whether a request writes several keys of ordered regions, which is one step there.
+func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
+	return cmd.Keys.Last < 0 && len(args) > 2 && cmd.Has(command.Write) && c.session.Turn.Held()
+}
+
+// share takes the gate, shared. A client keeps it through a pipeline, and with it the time at which it
+// took it. A write reads the clock again after another command, which may have been slow.
+func (c *client) share(cmd *command.Command) error {
+	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
+		c.session.ReadClock()
+	}
+	c.batch.last = cmd
+	return c.session.ShareUnlessBusy()
+}
+
+// runSeries carries out the current request together with the following ones that repeat its command
+// on its key. It returns false if it has done nothing.
+func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
+	if c.replyMode != replyOn || c.track.on { // each request then needs its own steps of dispatch
+		return false
+	}
+	if c.server.monitors.active.Load() || c.server.slowLog.precise() {
+		return false
+	}
+	requests := c.batch.pending
+	n := 1
+	for n < len(requests) && c.batch.command(n) == cmd && cmd.JoinsSeries(requests[n], args[1]) {
+		n++
+	}
+	if n == 1 {
+		return false
+	}
+	var member func(i int) []byte
+	if cmd.Member != nil {
+		member = func(i int) []byte { return cmd.Member(requests[i]) }
+	}
+	done := c.session.RunSeries(args[1], n, member, func(i int) (more bool) {
+		c.runner.Run(cmd, &c.out, requests[i])
+		return len(c.out.B) < wire.FlushSize
+	})
+	if done == 0 {
+		return false
+	}
+	c.batch.pending = requests[done-1:]
+	c.tally.repeated += int64(done - 1)
+	return true
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"lateral/internal/redis/command"
+)
+
+var update = flag.Bool("update", false, "write the table of commands into docs/reference/redis.md")
+
+// DocsPath is the page with the generated tables.
+const DocsPath = "../../../docs/reference/redis.md"
+
+// InDocs expects a text after a mark in the documentation, up to "<!-- end -->"; with -update
+// it writes it there.
+func InDocs(t *testing.T, mark, text string) {
+	t.Helper()
+	begin, end := "<!-- "+mark+" -->\n", "<!-- end -->"
+	b, err := os.ReadFile(DocsPath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	head, rest, ok := strings.Cut(string(b), begin)
+	_, tail, ok2 := strings.Cut(rest, end)
+	if !ok || !ok2 {
+		t.Fatalf("%s has no place for %s", DocsPath, mark)
+	}
+	want := head + begin + "\n" + text + "\n" + end + tail
+	if *update {
+		if err := os.WriteFile(DocsPath, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	if want != string(b) {
+		t.Errorf("what %s says of %s is not what the code has: run go test ./internal/redis/resp -update and read the difference", DocsPath, mark)
+	}
+}
+
+// The documentation has the current table of commands.
+func TestTableInDocs(t *testing.T) {
+	table := "| Group | Commands |\n|---|---|\n"
+	for _, g := range newTable().Groups {
+		var names []string
+		for _, c := range g.Commands {
+			names = append(names, c.Name)
+			if sub := c.Subcommands(); sub != nil {
+				names = append(names, "("+strings.Join(sub, ", ")+")")
+			}
+		}
+		table += fmt.Sprintf("| %s | %s |\n", g.Name, strings.Join(names, " "))
+	}
+	InDocs(t, "commands", table)
+}
+
+// The rows of the table are complete, and their flags and fields agree.
+func TestTable(t *testing.T) {
+	seen := map[string]bool{}
+	for _, g := range newTable().Groups {
+		for _, c := range g.Commands {
+			for problem, has := range map[string]bool{
+				"its name is taken":                           seen[c.Name],
+				"its name is too long, or not in upper case":  c.Name != strings.ToUpper(c.Name) || len(c.Name) > command.MaxName,
+				"it lacks Arity or Summary":                   c.Arity == 0 || c.Summary == "",
+				"it needs either Run or Control":              (c.Run == nil) == (c.Control == nil),
+				"First and Step go together":                  (c.Keys.First == 0) != (c.Keys.Step == 0),
+				"it is both ReadOnly and Write":               c.Has(command.ReadOnly) && c.Has(command.Write),
+				"Blocking and ParseWait go together":          c.Has(command.Blocking) != (c.ParseWait != nil),
+				"Blocking needs Atomic":                       c.Has(command.Blocking) && !c.Has(command.Atomic),
+				"Destination needs OtherDatabases":            c.Destination != nil && !c.Has(command.OtherDatabases),
+				"Member needs Series":                         c.Member != nil && !c.Has(command.Series),
+				"Series needs its only key as first argument": c.Has(command.Series) && (c.Keys.First != 1 || c.Keys.Last != 1),
+				"Connection touches no key":                   c.Has(command.Connection) && c.TouchesData(),
+			} {
+				if has {
+					t.Errorf("%s: %s", c.Name, problem)
+				}
+			}
+			seen[c.Name] = true
+		}
+	}
+}

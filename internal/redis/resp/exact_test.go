@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/respconn"
+)
+
+// exactSite has the exact regions X, Small and Near beside those of other sites.
+func exactSite(t *testing.T, nodes int, mapping string) *site {
+	s := emptySite(t, fmt.Sprintf(`jcs.default.cacheattributes.Founders=%d
+jcs.region.X.cacheattributes.Mode=exact
+jcs.region.Small.cacheattributes.Mode=exact
+jcs.region.Small.cacheattributes.MaxObjects=2
+jcs.region.Near.cacheattributes.Mode=exact
+jcs.region.Near.cacheattributes.LocalReads=true
+`, nodes))
+	for i := range nodes {
+		s.add(i+1, func(c *resp.Config) {
+			c.Map, _ = keyspace.ParseMap(mapping)
+			c.ExactScriptTime = 800 * time.Millisecond
+		})
+	}
+	for i := range nodes {
+		for _, db := range []string{"0", "2"} {
+			s.client(i, db).Until("#0", "DEL", "ready")
+		}
+	}
+	return s
+}
+
+// dialogue sends the requests as one pipeline. Each line is "request -> start of the answer",
+// with _ for a blank within a word.
+func dialogue(c *respconn.Conn, lines ...string) {
+	c.T.Helper()
+	var all strings.Builder
+	for _, line := range lines {
+		request, _, _ := strings.Cut(line, " -> ")
+		words := strings.Fields(request)
+		fmt.Fprintf(&all, "*%d\r\n", len(words))
+		for _, w := range words {
+			fmt.Fprintf(&all, "$%d\r\n%s\r\n", len(w), strings.ReplaceAll(w, "_", " "))
+		}
+	}
+	io.WriteString(c, all.String())
+	for _, line := range lines {
+		_, want, _ := strings.Cut(line, " -> ")
+		if got := c.Receive(); got != want && !(want[0] == '-' && strings.HasPrefix(got, want)) {
+			c.T.Errorf("%s: got %s", line, got)
+		}
+	}
+}
+
+func TestExact(t *testing.T) {
+	t.Parallel()
+	s := exactSite(t, 3, "0=X,1=Rep,2=Small,3=Near,x:*=X,rep:*=Rep")
+	const cross = "a command, transaction or script that uses an exact region"
+	for name, test := range map[string]func(t *testing.T, a, b *respconn.Conn){
+		"no two clients get one number, lock or item": func(t *testing.T, a, _ *respconn.Conn) {
+			var seen sync.Map
+			var clients sync.WaitGroup
+			for i := range 6 {
+				c := respconn.Dial(t, s.socks[i%3])
+				clients.Go(func() {
+					for round := range 30 {
+						n := c.Do("INCR", "n")
+						c.Do("RPUSH", "q", "item"+n)
+						got := []string{n, c.Do("LPOP", "q")}
+						if lock := fmt.Sprint("lock", round); c.Do("SET", lock, "me", "NX") == "OK" {
+							got = append(got, lock)
+						}
+						for _, v := range got {
+							if _, twice := seen.LoadOrStore(v, true); twice || v == "nil" {
+								t.Errorf("got %s", v)
+							}
+						}
+					}
+				})
+			}
+			clients.Wait()
+			dialogue(a, "GET n -> 180", "LLEN q -> #0")
+		},
+		"pipelines keep their order": func(t *testing.T, a, _ *respconn.Conn) {
+			dialogue(a, "SET p 1 -> OK", "PING -> PONG", "INCR p -> #2", "GET -> -ERR wrong", "SET rep:p 7 -> OK", "BLPOP none 0.01 -> nil", "LPOP p -> -WRONGTYPE",
+				"SELECT 1 -> OK", "GET p -> nil", "INCR x:p -> #1", "SELECT 0 -> OK", "MGET p x:p -> [2 1]", "WAIT 1 0 -> #1")
+		},
+		"requests that arrive during a call wait for it": func(t *testing.T, a, _ *respconn.Conn) {
+			for range 200 {
+				io.WriteString(a, "INCR stream\r\n")
+			}
+			a.Conn.(*net.UnixConn).CloseWrite()
+			for n := range 200 {
+				if got := a.Receive(); got != fmt.Sprint("#", n+1) {
+					t.Fatalf("answer %d is %s", n+1, got)
+				}
+			}
+		},
+		"clients that hang up during a call harm no other": func(t *testing.T, a, _ *respconn.Conn) {
+			for range 50 {
+				c := respconn.Dial(t, s.socks[0])
+				io.WriteString(c, "INCR gone\r\n")
+				c.Close()
+				dialogue(a, "SET stays 1 -> OK")
+			}
+			a.Until("50", "GET", "gone")
+		},
+		"WATCH sees other hosts": func(t *testing.T, a, b *respconn.Conn) {
+			dialogue(a, "SET w 1 -> OK", "WATCH w none -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> [#2]", "WATCH w -> OK")
+			dialogue(b, "SET w 2 -> OK")
+			dialogue(a, "WATCH w -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> nil", "GET w -> 2")
+		},
+		"regions do not mix": func(t *testing.T, a, _ *respconn.Conn) {
+			dialogue(a, "MSET m 1 rep:m 1 -> -ERR "+cross, "MULTI -> OK", "SET m 1 -> QUEUED", "SET rep:m 1 -> QUEUED", "EXEC -> -EXECABORT "+cross,
+				"EVAL redis.call('set','m',1)redis.pcall('get','rep:m') 0 -> -ERR "+cross, "MOVE m 1 -> -ERR "+cross,
+				"SELECT 1 -> OK", "EVAL return_redis.pcall('get','x:m') 0 -> -ERR "+cross, "SET m 1 -> OK", "MOVE m 0 -> -ERR "+cross,
+				"MULTI -> OK", "SELECT 0 -> QUEUED", "SET m 1 -> QUEUED", "EXEC -> -EXECABORT "+cross, "SELECT 0 -> OK", "GET m -> nil", "GET rep:m -> nil")
+		},
+		"scripts select a database": func(t *testing.T, a, _ *respconn.Conn) {
+			const incr = "EVAL redis.pcall('select',ARGV[1])return_redis.call('incr',KEYS[1]) 1 "
+			dialogue(a, incr+"sel 0 -> #1", incr+"sel 1 -> -ERR "+cross, incr+"sel 2 -> -ERR "+cross, incr+"sel none -> #2", incr+"x:sel 1 -> #1", "INCR sel -> #3",
+				"SELECT 1 -> OK", "GET sel -> nil", incr+"x:sel 0 -> #2")
+		},
+		"a full region takes the transaction back": func(t *testing.T, a, _ *respconn.Conn) {
+			dialogue(a, "SELECT 2 -> OK", "SET a 1 -> OK", "MSET a 2 b 2 c 2 -> -OOM", "MGET a b -> [1 nil]", "SET b 3 -> OK", "SET a 4 -> OK")
+		},
+		"an endless script writes nothing": func(t *testing.T, a, _ *respconn.Conn) {
+			dialogue(a, "EVAL redis.call('set','e',1)while_true_do_end 0 -> -ERR scripts in an exact region may run", "GET e -> nil")
+		},
+		"scripts publish after the commit": func(t *testing.T, a, b *respconn.Conn) {
+			b.Do("SUBSCRIBE", "ch")
+			sum := a.Do("SCRIPT", "LOAD", "redis.call('publish','ch',ARGV[1]) return redis.call('incr',ARGV[1])")
+			dialogue(a, "EVALSHA "+sum+" 0 rep:s -> -ERR "+cross, "EVALSHA "+sum+" 0 s -> #1")
+			if got := b.Receive(); got != "[message ch s]" {
+				t.Error(got)
+			}
+		},
+		"blocked reads are served from other hosts": func(t *testing.T, a, b *respconn.Conn) {
+			for _, c := range [][3]string{{"BLPOP jobs 0", "RPUSH jobs j", "[jobs j]"}, {"XREAD BLOCK 0 STREAMS log $", "XADD log 1-1 f v", "[[log [[1-1 [f v]]]]]"}} {
+				io.WriteString(a, "GET none\r\n"+c[0]+"\r\n")
+				a.Receive() // it is sent when the second command blocks
+				b.Words(c[1])
+				if got := a.Receive(); got != c[2] {
+					t.Errorf("%s: %s", c[0], got)
+				}
+			}
+		},
+		"fencing tokens grow": func(t *testing.T, a, b *respconn.Conn) {
+			dialogue(a, "SET f a NX EX 60 -> OK", "LATERAL.FENCE f b -> nil", "LATERAL.FENCE rep:f a -> -ERR only")
+			token := a.Do("LATERAL.FENCE", "f", "a")
+			dialogue(a, "EXPIRE f 90 -> #1", "LATERAL.FENCE f a -> "+token, "PEXPIRE f 1 -> #1")
+			b.Until("OK", "SET", "f", "b", "NX")
+			first, _ := strconv.ParseInt(token[1:], 10, 54)
+			if second, err := strconv.ParseInt(b.Do("LATERAL.FENCE", "f", "b")[1:], 10, 54); err != nil || first == 0 || second <= first {
+				t.Error(first, second, err)
+			}
+		},
+		"large values": func(t *testing.T, a, b *respconn.Conn) {
+			value := strings.Repeat("0123456789", 200_000)
+			if a.Do("SET", "big", value) != "OK" || a.Do("GET", "big") != value || b.Do("GET", "big") != value {
+				t.Error("the value differs")
+			}
+			dialogue(a, "SETRANGE big 17000000 x -> -ERR too large", "STRLEN big -> #2000000")
+		},
+		"local reads see own writes": func(t *testing.T, a, _ *respconn.Conn) {
+			a.Do("SELECT", "3")
+			a.Until("OK", "SET", "k", "1")
+			dialogue(a, "SET k 2 EX 1000 -> OK", "GET k -> 2", "SADD s a -> #1", "SCARD s -> #1")
+		},
+		"client caches are invalidated": func(t *testing.T, a, b *respconn.Conn) {
+			a.Do("HELLO", "3")
+			dialogue(a, "CLIENT TRACKING on -> OK", "GET cached -> nil")
+			dialogue(b, "SET cached 1 -> OK")
+			if got := a.Receive(); got != ">invalidate [cached]<" {
+				t.Error(got)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name == "client caches are invalidated" { // tracking changes how a node answers all its clients
+				test(t, respconn.Dial(t, s.socks[2]), respconn.Dial(t, s.socks[1]))
+			} else {
+				test(t, respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[1]))
+			}
+		})
+	}
+}

@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build unix
+
+package resp_test
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"text/tabwriter"
+	"time"
+
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+var costs = flag.String("costs", "", "write what each attack costs, at full size, to this file")
+
+// An attack is what a malicious client sends. run sends it, and returns how many bytes;
+// connections that it leaves open are closed after memory was measured.
+type attack struct {
+	name string
+	stat string // of INFO: the counter that shows it
+	by   string // by how much
+	most int    // bytes of memory, besides the cost of a connection
+	run  func(a *attacker)
+}
+
+// An attacker has a server to attack, and its connections.
+type attacker struct {
+	*hall
+	scale int // 1, or 50 at full size
+	sent  int
+	conns []*respconn.Conn
+	held  int // at its maximum
+}
+
+// measure measures memory that is released before run returns.
+func (a *attacker) measure() { a.held = held() }
+
+func (a *attacker) connect() *respconn.Conn {
+	c := a.open()
+	a.conns = append(a.conns, c)
+	return c
+}
+
+// say sends bytes, as far as the server reads them, and reads no answer.
+func (a *attacker) say(c *respconn.Conn, s string) {
+	a.sent += len(s)
+	go io.WriteString(c, s)
+	synctest.Wait()
+}
+
+// pour sends n requests and reads the answers.
+func (a *attacker) pour(c *respconn.Conn, n int, request func(i int) []string) {
+	go io.Copy(io.Discard, c.In)
+	for i := 0; i < n; {
+		var b strings.Builder
+		for ; i < n && b.Len() < 1<<16; i++ {
+			words := request(i)
+			fmt.Fprintf(&b, "*%d\r\n", len(words))
+			for _, w := range words {
+				fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(w), w)
+			}
+		}
+		a.sent += b.Len()
+		if _, err := io.WriteString(c, b.String()); err != nil {
+			return
+		}
+	}
+	synctest.Wait()
+}
+
+const (
+	ofAttack = 2000      // concurrent clients
+	perConn  = 48 << 10  // bytes that a connection costs: buffers, goroutine, client
+	noise    = 256 << 10 // what the node allocates meanwhile
+	pushes   = 1 << 20
+	answers  = 8 << 20
+	unread   = 8 << 20
+)
+
+// spent is the CPU time of this process and all it has allocated; held is the memory in use.
+func spent() (cpu time.Duration, allocated uint64) {
+	var u syscall.Rusage
+	syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), m.TotalAlloc
+}
+
+func held() int {
+	runtime.GC()
+	runtime.GC() // frees objects in pools and with finalizers
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc + m.StackInuse)
+}
+
+// A cost is a row of the table.
+type cost struct {
+	attack
+	conns, sent, held, left int
+	allocated               uint64
+	cpu                     time.Duration
+}
+
+// TestHostile: whatever a malicious client sends, memory is bounded by the bytes sent or by a
+// limit, refusals are counted, nothing is left when the client has gone, and others are served
+// all the time.
+func TestHostile(t *testing.T) {
+	lab.Long(t)
+	scale := 1
+	if *costs != "" {
+		scale = 50
+	}
+	var all []cost
+	for _, at := range attacks(scale) {
+		t.Run(at.name, func(t *testing.T) {
+			inTime(t, func(c *resp.Config) {
+				c.Limit = new(testLimit)
+				c.MaxClients, c.PushLimit, c.AnswerLimit, c.OutputLimit, c.TrackedKeys, c.SendTimeout = ofAttack, pushes, answers, unread, 20_000*scale, 20*time.Second
+			}, func(t *testing.T, h *hall) {
+				a := &attacker{hall: h, scale: scale}
+				other := h.connect()
+				other.Expect("OK", "SET", "big", strings.Repeat("v", 1<<20))
+				other.Expect("#1", "HSET", "hash", "f", strings.Repeat("v", 1<<20))
+				other.Expect("0", "ECHO", statOf(other, at.stat))
+				before := held()
+				cpu, allocated := spent()
+				at.run(a)
+				cpu2, allocated2 := spent()
+				k := cost{attack: at, conns: len(a.conns), sent: a.sent, held: max(held(), a.held) - before, cpu: cpu2 - cpu, allocated: allocated2 - allocated}
+				if got := statOf(other, at.stat); got != at.by {
+					t.Errorf("%s: %s is %s, want %s", at.name, at.stat, got, at.by)
+				}
+				if most := at.most + perConn*len(a.conns) + noise; k.held > most {
+					t.Errorf("%s: %d bytes are held after %d were sent on %d connections, at most %d may be", at.name, k.held, k.sent, k.conns, most)
+				}
+				for _, c := range a.conns {
+					c.Close()
+				}
+				a.conns = nil
+				synctest.Wait()
+				other.Expect("OK", "SCRIPT", "FLUSH") // scripts are meant to outlive their connection
+				if k.left = held() - before; k.left > 2<<20 && k.left > k.held/8 {
+					t.Errorf("%s: %d bytes are left when they have gone, of %d", at.name, k.left, k.held)
+				}
+				other.Expect("1", "ECHO", statOf(other, "connected_clients"))
+				other.Expect("OK", "SET", "k", "v")
+				other.Expect("v", "GET", "k")
+				all = append(all, k)
+			})
+		})
+	}
+	if *costs != "" {
+		writeCosts(t, all)
+	}
+}
+
+func writeCosts(t *testing.T, all []cost) {
+	f, err := os.Create(*costs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	fmt.Fprintf(f, "go test ./internal/redis/resp -run Hostile -costs FILE: what attacker and front, in one process, used; held: while the attack lasts, left: after it\nMaxClients %d, PushLimit %d, AnswerLimit %d, OutputLimit %d, TrackedKeys 1000000\nmachine: %d cores, %s/%s, %s, %s\n\n",
+		ofAttack, pushes, answers, unread, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version(), time.Now().UTC().Format("2006-01-02"))
+	tw := tabwriter.NewWriter(f, 0, 0, 2, ' ', tabwriter.AlignRight)
+	fmt.Fprintln(tw, "connections\tbytes sent\tallocated\theld\tleft\tCPU\tcounted\t attack")
+	for _, k := range all {
+		fmt.Fprintf(tw, "%d\t%d\t%d\t%d\t%d\t%v\t%s %s\t %s\n", k.conns, k.sent, k.allocated, max(k.held, 0), max(k.left, 0), k.cpu.Round(100*time.Microsecond), k.by, k.stat, k.name)
+	}
+	tw.Flush()
+}

@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/testutil/cluster"
+)
+
+// withSettings gives hosts lines for their endpoint. They have no multicast, as in a cloud.
+func withSettings(hosts int, lines map[int]string) cluster.Options {
+	return cluster.Options{Hosts: hosts, File: func(host int) string { return invitation.Regions + "UdpDiscoveryEnabled=false\n" + lines[host] }}
+}
+
+func expectProblems(t *testing.T, n *lateral.Node, want ...string) {
+	t.Helper()
+	var got []string
+	for _, f := range n.Mesh().Faults {
+		got = append(got, f.Kind)
+	}
+	if !slices.Equal(got, want) || n.Mesh().Complete != (len(want) == 0) {
+		t.Errorf("want %v, got %+v", want, n.Mesh())
+	}
+}
+
+func TestWitnessHoldsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(2, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Boot(3)
+		c.Client(2).Expect("OK", "SET", "k", "w")
+		const refusal = " -> -ERR this host is a witness"
+		dialogue(c.Client(3), "PING -> PONG", "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
+		if st := c.Nodes[3].Status(); st.Regions[0].Elements != 0 || strings.Contains(c.Client(3).Words("INFO persistence"), "loading:1") {
+			t.Errorf("%+v", st.Regions)
+		}
+		time.Sleep(time.Minute)
+		expectProblems(t, c.Nodes[3].Node)
+		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Equal {
+			t.Errorf("the copies beside a witness: %+v, %v", v, err)
+		}
+	})
+}
+
+func TestHostIsMissingUntilRemoved(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Isolate(3)
+		time.Sleep(5 * time.Minute)
+		expectProblems(t, c.Nodes[2].Node, "host-missing")
+		if v, err := c.Nodes[2].Verify(c.T.Context(), "", false); err != nil || v.Verdict != cache.Unknown {
+			t.Errorf("the copies without one: %+v, %v", v, err)
+		}
+		expectProblems(t, c.Nodes[3].Node, "host-missing", "host-missing", "no-majority")
+		if _, err := c.Nodes[3].RemoveHost(c.T.Context(), "h1"); !errors.Is(err, cache.ErrHostsUnchanged) {
+			t.Errorf("a minority removes a host: %v", err)
+		}
+		if _, err := c.Nodes[2].Forget("h3"); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		c.Stop(3)
+		c.Heal()
+		c.Start(3)
+		time.Sleep(time.Minute)
+		expectProblems(t, c.Nodes[1].Node)
+		expectProblems(t, c.Nodes[3].Node, "host-removed")
+		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		c.Client(2).Expect("v", "GET", "k")
+	})
+}
+
+// A pod that has crashed returns with its volume, at another address.
+func TestCrashedHostReturnsElsewhere(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "SET", "k", "v")
+		c.Isolate(3)
+		c.Kill(3)
+		c.Disks[4] = c.Disks[3]
+		c.Boot(4)
+		time.Sleep(10 * time.Second)
+		for _, host := range c.Running() {
+			if m := c.Nodes[host].Mesh(); !m.Complete || m.Nodes != 3 {
+				t.Errorf("h%d: %+v", host, m)
+			}
+		}
+		c.Client(4).Expect("v", "GET", "k")
+	})
+}
+
+func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+		c.Isolate(3)
+		time.Sleep(time.Minute)
+		for _, host := range []int{1, 2} {
+			expectProblems(t, c.Nodes[host].Node)
+			if silent := c.Nodes[host].Silent(); len(silent) > 0 {
+				t.Errorf("%+v", silent)
+			}
+		}
+	})
+}
+
+// A host that was only cut off is dropped likewise, and must come back with all keys.
+func TestDroppedEphemeralHostReturns(t *testing.T) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+		c.Client(2).Expect("OK", "MSET", "stays", "v", "goes", "v")
+		c.Isolate(3)
+		time.Sleep(time.Minute)
+		c.Client(2).Expect("#1", "DEL", "goes")
+		time.Sleep(time.Minute)
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		c.Client(3).Expect("[v nil]", "MGET", "stays", "goes")
+	})
+}
+
+func TestInviterWithoutItsDiskIsFound(t *testing.T) {
+	options, dir := withSettings(2, nil), "/state"
+	options.ConfigureNode = func(_ int, config *lateral.Config) { config.StateDir = dir }
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		for round := range 5 {
+			c.Client(2).Expect("OK", "SET", "k", "v")
+			c.Stop(1)
+			time.Sleep(10*time.Second + time.Duration(round)*230*time.Millisecond)
+			dir += "-new"
+			c.Start(1)
+			time.Sleep(300 * time.Millisecond)
+			if c.Nodes[1].Mesh().Present == 0 {
+				t.Errorf("round %d: no link", round)
+			}
+			c.Client(1).Expect("v", "GET", "k")
+		}
+	})
+}
+
+func TestInvitedHostFoundsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(1, nil), func(c *cluster.Cluster) {
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(2 * time.Minute)
+		dialogue(c.Client(2), "SET k v -> -LOADING")
+		expectProblems(t, c.Nodes[2].Node, "host-unadmitted")
+		if _, err := c.Nodes[2].Takeover(c.T.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		dialogue(c.Client(2), "SET k v -> OK")
+	})
+}
+
+func TestRefusedWritesShowOnEveryHost(t *testing.T) {
+	limit := func(host int, config *lateral.Config) { config.MaxMemory = int64(host) * 16 << 20 }
+	cluster.Run(t, cluster.Options{ConfigureNode: limit}, func(c *cluster.Cluster) {
+		expect := func(want bool) {
+			time.Sleep(2 * time.Second)
+			for host, n := range c.Nodes {
+				if m := n.Memory(); m.RefusedLately != want {
+					t.Errorf("host %d, want %v: %+v", host, want, m)
+				}
+			}
+		}
+		client := c.Client(2)
+		for i := range 200 {
+			client.Do("SET", strconv.Itoa(i), strings.Repeat("x", 60_000))
+		}
+		expect(true)
+		client.Expect("#2", "DEL", "0", "1")
+		expect(true)
+		for i := range 30 { // as much as a garbage collection may free after a burst
+			client.Do("DEL", strconv.Itoa(i))
+		}
+		expect(true)
+		client.Expect("OK", "FLUSHALL")
+		expect(false)
+	})
+}
+
+func TestHostWithoutItsListFoundsNothing(t *testing.T) {
+	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+		time.Sleep(2 * time.Second)
+		c.Stop(1)
+		c.Client(2).Run("SET k later")
+		if err := vfs.ReplaceFile(c.Disks[1].Mount(), "/state/lateral.data/view.json", []byte("damaged")); err != nil {
+			t.Fatal(err)
+		}
+		c.Partition(1, 2)
+		for range 2 {
+			c.Start(1)
+			time.Sleep(2 * time.Minute)
+			dialogue(c.Client(1), "SET k v -> -LOADING")
+			c.Stop(1)
+		}
+		c.Heal()
+		c.Boot(1)
+		c.Client(1).Expect("later", "GET", "k")
+	})
+}

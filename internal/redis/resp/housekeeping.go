@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"time"
+
+	"lateral/internal/redis/keyspace"
+)
+
+// maxUnauthenticatedTime is for how many seconds a client may stay connected without a password.
+const maxUnauthenticatedTime = 10
+
+// housekeeper returns the work that is due once a second.
+func (s *Server) housekeeper() func() {
+	warned := map[*keyspace.Region]bool{}
+	return func() {
+		now := int64(time.Since(s.started) / time.Second)
+		s.second.Store(now)
+		s.rates.update(&s.counts, s.uptime())
+		s.budget.expireSpare(now)
+		s.budget.reviewLoan()
+		s.users.sweepAgain()
+		s.space.OpenUsed()
+		for _, r := range s.space.Regions() {
+			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
+				warned[r] = true
+				s.log.Warn("region of RESP clients is full and evicts elements", "region", r.Name(), "evicted", evicted)
+			}
+		}
+		for _, c := range s.allClients() {
+			s.closeIfOverdue(c, now)
+		}
+	}
+}
+
+// closeIfOverdue closes a client that does not authenticate, does not read, or has been idle.
+func (s *Server) closeIfOverdue(c *client, now int64) {
+	var unread int64 // for how many seconds the client has read none of its pending output
+	if since := c.output.progressed.Load(); since != 0 {
+		unread = now - since
+	}
+	since := c.unauthenticatedSince.Load()
+	overLimit := exceedsOutputLimit(c, now)
+	switch {
+	case since != 0 && now-since >= maxUnauthenticatedTime:
+	case unread > int64(s.config.SendTimeout/time.Second):
+		s.counts.slow.Add(1)
+		s.log.Info("RESP client closed: output not read", "client", c.String(), "timeout", s.config.SendTimeout)
+	case unread > stallTime && c.output.stalled.Load():
+		s.counts.slow.Add(1)
+		s.log.Warn("RESP client closed: output limit reached", "client", c.String(), "pending", c.output.pending(), "limit", s.limits.Load().output)
+	case overLimit:
+		s.counts.slow.Add(1)
+		s.log.Warn("RESP client closed: client-output-buffer-limit reached", "client", c.String())
+	case c.isHogging(now, unread):
+		s.counts.slow.Add(1)
+		s.log.Warn("RESP client closed: it neither reads nor sends, and others wait for the memory that it holds", "client", c.String())
+	case s.isIdle(c, now):
+	default:
+		return
+	}
+	c.conn.Close()
+}
+
+func (s *Server) isIdle(c *client, now int64) bool {
+	timeout := s.options.idleSeconds.Load()
+	if c.trusted {
+		return false
+	}
+	if timeout == 0 || c.subscribed.Load() || c.monitoring.Load() || c.waiting.Load() {
+		return false
+	}
+	return now-c.lastActive.Load() > timeout
+}

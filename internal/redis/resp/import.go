@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/restore"
+)
+
+// LATERAL.IMPORT, by which lateral import hands a file to package restore:
+//
+//	PART bytes     appends to the file
+//	LOAD options   starts the job, with restore.Options as JSON
+//	STATUS         answers with its restore.Status as JSON, when it has ended or after a moment
+//	CANCEL         ends it unless it has changed something, as the end of the connection does
+//	ABANDON        serves what an import that was cut off has left
+
+// An upload is a client's import.
+type upload struct {
+	file     *os.File    // nil before the first part, and once the job has it
+	keep     func() bool // stops the file from being closed with the connection
+	job      *restore.Job
+	cancel   context.CancelCauseFunc
+	hasEnded chan struct{}
+}
+
+// imports are the jobs of a server.
+type imports struct {
+	mu      sync.Mutex
+	cancels map[*restore.Job]context.CancelCauseFunc
+	closed  bool
+	running sync.WaitGroup
+}
+
+// close cancels the jobs that have changed nothing, and waits for all.
+func (all *imports) close() {
+	all.mu.Lock()
+	all.closed = true
+	for _, cancel := range all.cancels {
+		cancel(errStopping)
+	}
+	all.mu.Unlock()
+	all.running.Wait()
+}
+
+func (all *imports) start(job *restore.Job, cancel context.CancelCauseFunc, run func()) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.closed {
+		cancel(errStopping)
+		run()
+		return
+	}
+	if all.cancels == nil {
+		all.cancels = map[*restore.Job]context.CancelCauseFunc{}
+	}
+	all.cancels[job] = cancel
+	all.running.Go(func() {
+		run()
+		cancel(nil)
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		delete(all.cancels, job)
+	})
+}
+
+func runImport(c *client, args [][]byte) error {
+	u := &c.upload
+	is := func(word string, words int) bool { return len(args) == words && wire.IsWord(args[1], word) }
+	switch {
+	case c.server.config.Bulk == nil:
+		return wire.Error("ERR this listener takes no imports")
+	case is("abandon", 2):
+		return abandonImport(c)
+	case !c.trusted: // a file may fill the disk
+		return wire.Error("ERR only lateral import sends files, on the host of the service")
+	case is("part", 3):
+		c.session.MayWait()
+		c.out.OK()
+		return appendUpload(c, args[2])
+	case is("load", 3) && u.file != nil:
+		c.out.OK()
+		return loadUpload(c, args[2])
+	case is("status", 2) && u.job != nil:
+		reportImport(c)
+		return nil
+	case is("cancel", 2) && u.job != nil:
+		u.cancel(errors.New("interrupted"))
+		c.out.OK()
+		return nil
+	}
+	return command.ErrSyntax
+}
+
+// importDir returns a private directory, and a function that removes it if it is empty.
+func (s *Server) importDir() (dir string, remove func(), err error) {
+	if s.config.SaveDir != "" {
+		dir = filepath.Join(s.config.SaveDir, archive.ImportDir)
+		err = os.MkdirAll(dir, 0o700)
+		if err == nil {
+			return dir, func() {}, nil
+		}
+	}
+	dir, err = os.MkdirTemp("", "lateral-import") // a service without Persist needs no state directory
+	return dir, func() { os.Remove(dir) }, err
+}
+
+func appendUpload(c *client, part []byte) error {
+	u := &c.upload
+	if u.file == nil {
+		dir, remove, err := c.server.importDir()
+		if err != nil {
+			return err
+		}
+		defer remove()
+		file, err := os.CreateTemp(dir, "upload")
+		if err != nil {
+			return err
+		}
+		os.Remove(file.Name()) // so that a crash leaves nothing
+		u.file = file
+		u.keep = context.AfterFunc(c.session.Context(), func() { discardUpload(file) })
+	}
+	_, err := u.file.Write(part)
+	return err
+}
+
+func discardUpload(file *os.File) {
+	file.Close()
+	os.Remove(file.Name()) // not every system removes an open file
+}
+
+func loadUpload(c *client, options []byte) error {
+	var o restore.Options
+	if err := json.Unmarshal(options, &o); err != nil {
+		return command.ErrSyntax
+	}
+	file := c.upload.file
+	c.upload.file = nil
+	c.upload.keep()
+	return startImport(c, o, file, func() { discardUpload(file) })
+}
+
+// startImport calls done when it no longer needs the file.
+func startImport(c *client, o restore.Options, file io.ReaderAt, done func()) error {
+	s, u := c.server, &c.upload
+	dir, remove, err := s.importDir()
+	if err != nil {
+		done()
+		return err
+	}
+	job := restore.New(restore.Config{Space: s.space, Node: s.config.Bulk, Image: s.config.Image,
+		Forward: s.router.RunBatch, Dir: dir, Archive: s.archive, Logger: s.log}, o)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	detach := context.AfterFunc(c.session.Context(), func() { cancel(errors.New("the importer has disconnected")) })
+	ended := make(chan struct{})
+	u.job, u.cancel, u.hasEnded = job, cancel, ended
+	s.imports.start(job, cancel, func() {
+		defer close(ended)
+		job.Run(ctx, file)
+		detach()
+		done()
+		remove()
+	})
+	return nil
+}
+
+const statusInterval = 100 * time.Millisecond
+
+func reportImport(c *client) {
+	defer beginLongCommand(c)()
+	select {
+	case <-c.upload.hasEnded:
+	case <-time.After(statusInterval):
+	}
+	status, _ := json.Marshal(c.upload.job.Status())
+	c.out.Bytes(status)
+}
+
+// abandonImport merges no keys, which removes the markers.
+func abandonImport(c *client) error {
+	defer beginLongCommand(c)()
+	if err := startImport(c, restore.Options{Merge: true, Evict: true}, restore.EmptyFile(), func() {}); err != nil {
+		return reply(c, "", err)
+	}
+	<-c.upload.hasEnded
+	if failure := c.upload.job.Status().Error; failure != "" {
+		return reply(c, "", errors.New(failure))
+	}
+	return reply(c, "OK", nil)
+}
+
+// awaitAdmitted returns when the commands have run that were admitted before their region was held. A client
+// that stays busy for longer waits for a peer or for its socket, and asks again after that.
+func (s *Server) awaitAdmitted() {
+	const patience, pause = time.Second, time.Millisecond
+	s.space.Still(func() {}) // some may be queued behind a script
+	busy := slices.DeleteFunc(s.allClients(), betweenRequests)
+	for end := time.Now().Add(patience); len(busy) > 0 && time.Now().Before(end); {
+		time.Sleep(pause)
+		busy = slices.DeleteFunc(busy, betweenRequests)
+	}
+	s.space.Still(func() {})
+}
+
+func betweenRequests(c *client) bool {
+	free := c.mu.TryLock()
+	if free {
+		c.mu.Unlock()
+	}
+	return free || c.waiting.Load()
+}

@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/rdb"
+)
+
+// smallHosts have a memory limit, of which clients have share.
+func smallHosts() cluster.Options {
+	return cluster.Options{
+		ConfigureNode:   func(_ int, c *lateral.Config) { c.MaxMemory = 10 * share },
+		ConfigureServer: func(_ int, c *resp.Config) { limited(c) },
+	}
+}
+
+func expectNoLine(c *cluster.Cluster, text string) {
+	c.T.Helper()
+	for host, n := range c.Nodes {
+		if strings.Contains(n.Log(), text) {
+			c.T.Errorf("h%d has logged %q", host, text)
+		}
+	}
+}
+
+func TestLargeValuesBorrowUnusedMemory(t *testing.T) {
+	cluster.Run(t, smallHosts(), func(c *cluster.Cluster) {
+		client := c.Client(c.Followers()[0])
+		value := strings.Repeat("v", share+1)
+		client.Expect("OK", "SET", "k", value)
+		client.Expect("#5242880", "SETRANGE", "k", "5242879", "v")
+		if got := client.Do("MGET", "k", "k"); len(got) < 10<<20 {
+			t.Errorf("MGET: %.100q", got)
+		}
+		client.Run("MULTI", "INCR n", "GET k")
+		if got := client.Do("EXEC"); len(got) < 5<<20 {
+			t.Errorf("a forwarded reply: %.100q", got)
+		}
+
+		for _, n := range c.Nodes {
+			n.SetMaxMemory(8 << 20)
+		}
+		expectError(client, "that maxmemory allows", "SET", "other", value)
+		expectError(client, "ask for less", "MGET", "k")
+		expectError(client, "free memory", "GETDEL", "k")
+		expectError(client, "free memory", "GETEX", "k", "EX", "1")
+		client.Send("GET", "k")
+		client.Send("GET", "n")
+		if got := client.Receive() + client.Receive(); !strings.HasPrefix(got, value) || !strings.HasSuffix(got, "\x00v1") {
+			t.Errorf("GET without room: %.100q", got)
+		}
+		expectNoLine(c, "without a host")
+	})
+}
+
+func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
+	lab.Heavy(t)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		c.Net.SetRate(cluster.Addr(primary), cluster.Addr(follower), 20<<20)
+		c.Net.SetRate(cluster.Addr(follower), cluster.Addr(primary), 20<<20)
+		c.Disks[primary].SetWriteDelay(15 * time.Millisecond) // for each part
+		client, value := c.Client(follower), strings.Repeat("v", 60<<20)
+		client.Expect("OK", "SET", "k", value)
+		if got := client.Do("GETDEL", "k"); got != value {
+			t.Errorf("GETDEL: %.100q", got)
+		}
+		expectNoLine(c, "without a host")
+	})
+}
+
+func TestAbsentHostResumesAfterRestartOfBoth(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		sent := func() uint64 { return c.Net.Traffic(cluster.Addr(primary), cluster.Addr(follower)).Bytes }
+		const size = 200_000
+		c.Client(primary).Expect("#1", "RPUSH", "q", strings.Repeat("v", size))
+		c.Stop(follower)
+		c.Client(primary).Expect("#2", "RPUSH", "q", "missed")
+		c.Restart(primary)
+		before := sent()
+		c.Boot(follower)
+		c.AwaitPrimary()
+		c.Stop(primary)
+		c.Client(follower).Expect("missed", "LINDEX", "q", "1")
+		if got := sent() - before; got > size/2 {
+			t.Errorf("%d bytes for one command", got)
+		}
+	})
+}
+
+// largeKeys has a key of each type, in several parts.
+func largeKeys(now int64) []rdb.Entry {
+	const count = 5000
+	entries := []rdb.Entry{{Value: rdb.Value{Text: strings.Repeat("0123456", rdb.PartSize/3)}}}
+	s := &rdb.StreamValue{LastID: rdb.ID{Time: count}, Added: count, Groups: []rdb.Group{{Name: "g", Consumers: []rdb.Consumer{{Name: "c", Seen: now, Active: now}}}}}
+	var members []rdb.Member
+	for i := range count {
+		name, id := fmt.Sprintf("%0100d", i), rdb.ID{Time: uint64(i), Seq: 1}
+		members = append(members, rdb.Member{Name: name, Value: "v", Score: float64(i), Expires: 1 + 2*now*int64(i/(count/2))})
+		s.Entries = append(s.Entries, rdb.StreamEntry{ID: id, Words: []string{"f", name}})
+		s.Groups[0].Pending = append(s.Groups[0].Pending, rdb.Pending{ID: id, Consumer: "c", Delivered: now})
+	}
+	for kind := rdb.List; kind <= rdb.Hash; kind++ {
+		entries = append(entries, rdb.Entry{Value: rdb.Value{Kind: kind, Members: members}})
+	}
+	entries = append(entries, rdb.Entry{Value: rdb.Value{Kind: rdb.Stream, Stream: s}})
+	for i := range entries {
+		entries[i].Key, entries[i].Expires = fmt.Sprint("k", i), now+3_600_000
+	}
+	return entries
+}
+
+func TestLargeKeysAreImportedInParts(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		follower, entries := c.Followers()[0], largeKeys(time.Now().UnixMilli())
+		client := c.Client(follower)
+		client.Run("RPUSH k1 old", "HSET k4 old v", "CONFIG SET notify-keyspace-events KA")
+		c.Delay(follower, c.AwaitPrimary(), 50*time.Millisecond)
+		result, err := (&importRun{host: follower, existing: importer.Merge}).load(c, entries)
+		if err != nil || result.Keys != len(entries) {
+			t.Fatalf("%+v, %v", result, err)
+		}
+		client.Expect("#5000", "LLEN", "k1")
+		client.Expect("#2500", "HLEN", "k4")
+		client.Expect("[#5000 0-1 4999-1 [[c 5000]]]", "XPENDING", "k5", "g")
+		for _, e := range entries {
+			payload, _ := rdb.Payload(&e.Value, rdb.Redis74)
+			client.Expect("OK", "RESTORE", "copy", "0", string(payload), "REPLACE")
+			got := client.Do("DUMP", e.Key)
+			if got != client.Do("DUMP", "copy") || len(got) < len(payload)/3 {
+				t.Errorf("%s differs from what RESTORE makes", e.Key)
+			}
+			if ends := client.Do("PEXPIRETIME", e.Key); ends != fmt.Sprint("#", e.Expires) {
+				t.Errorf("%s ends at %s, want %d", e.Key, ends, e.Expires)
+			}
+		}
+		expectNoLine(c, "cannot take a copy")
+	})
+}
+
+func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		entries := generation(strings.Repeat("v", 1000))[:1000]
+		for i := range entries {
+			entries[i].Expires = time.Now().Add(time.Hour).UnixMilli()
+		}
+		r := &importRun{existing: importer.Flush}
+		r.mustLoad(c, entries)
+		for _, n := range c.Nodes {
+			m := n.Memory()
+			n.SetMaxMemory(m.Data * m.Limit / m.DataLimit)
+			n.SetMemoryOverhead(m.Data / 10)
+		}
+		result, err := r.load(c, entries)
+		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {
+			t.Errorf("%+v, %v", result, err)
+		}
+	})
+}
+
+func TestOversizedCollectionIsNotEncoded(t *testing.T) {
+	lab.Heavy(t)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(c.Followers()[0])
+		for range 65 {
+			client.Do("RPUSH", "q", strings.Repeat("v", 1<<20))
+		}
+		for host, n := range c.Nodes {
+			for _, op := range []cache.Op{cache.Get, cache.Take} {
+				_, err := n.Do(c.T.Context(), cache.Command{Op: op, Region: "RespDB0", Key: "q"})
+				if !errors.Is(err, cache.ErrTooLarge) {
+					t.Errorf("%v on h%d: %v", op, host, err)
+				}
+			}
+		}
+		client.Expect("OK", "RESTORE", "copy", "0", client.Do("DUMP", "q"))
+		client.Expect("#65", "LLEN", "copy")
+	})
+}
+
+// The log stands still while a large key is sent, and meanwhile gets more than its limit.
+func TestRefillOutlastsWritesToLargeKey(t *testing.T) {
+	lab.Heavy(t)
+	o := smallHosts()
+	o.Hosts = 1
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		client, job := c.Client(1), strings.Repeat("j", 50<<10)
+		for range 120 {
+			client.Do("RPUSH", "q", job)
+		}
+		c.Start(2)
+		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 2<<20)
+		for range 300 {
+			client.Run("LPOP q", "RPUSH q "+job)
+			time.Sleep(50 * time.Millisecond)
+		}
+		c.AwaitPrimary()
+		expectNoLine(c, "cannot be sent the rest")
+		c.Stop(1)
+		c.Client(2).Expect("#120", "LLEN", "q")
+	})
+}

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// spikes is Redis's latency monitor. Its events are "command" and "fast-command".
+type spikes struct {
+	millis atomic.Int64 // the threshold; 0: nothing is recorded
+
+	mu     sync.Mutex // guards events; no lock is taken under it
+	events map[string]spikeSeries
+}
+
+// A spikeSeries has the latest seconds in which an event exceeded the threshold. It is not empty.
+type spikeSeries struct {
+	samples []spike // the oldest first
+	worst   int64   // ms, since the reset
+}
+
+type spike struct{ second, millis int64 }
+
+const maxSpikes = 160 // of an event, as in Redis
+
+func (s *spikes) wants(took time.Duration) bool {
+	millis := s.millis.Load()
+	return millis > 0 && took.Milliseconds() >= millis
+}
+
+func (s *spikes) add(cmd *command.Command, took time.Duration) {
+	event := "command"
+	if cmd.Has(command.Fast) {
+		event = "fast-command"
+	}
+	sample := spike{time.Now().Unix(), took.Milliseconds()}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	series := s.events[event]
+	earlier := series.samples
+	if last := len(earlier) - 1; last >= 0 && earlier[last].second == sample.second {
+		sample.millis = max(sample.millis, earlier[last].millis)
+		earlier = earlier[:last]
+	}
+	earlier = earlier[max(len(earlier)-maxSpikes+1, 0):]
+	if s.events == nil {
+		s.events = map[string]spikeSeries{}
+	}
+	// Readers keep the old samples without the lock.
+	s.events[event] = spikeSeries{append(slices.Clip(earlier), sample), max(series.worst, sample.millis)}
+}
+
+func (s *spikes) all() map[string]spikeSeries {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.events)
+}
+
+// reset forgets some events, or all if none is named, and returns how many there were.
+func (s *spikes) reset(names [][]byte) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := len(s.events)
+	if len(names) == 0 {
+		clear(s.events)
+	}
+	for _, name := range names {
+		delete(s.events, string(name))
+	}
+	return before - len(s.events)
+}
+
+func runLatency(c *client, args [][]byte) error {
+	s, w := &c.server.spikes, &c.out
+	switch sub, rest := args[1], args[2:]; {
+	case wire.IsWord(sub, "latest") && len(rest) == 0:
+		writeLatestSpikes(w, s.all())
+	case wire.IsWord(sub, "history") && len(rest) == 1:
+		samples := s.all()[string(rest[0])].samples
+		w.Array(len(samples))
+		for _, sample := range samples {
+			w.Array(2)
+			w.Int(sample.second)
+			w.Int(sample.millis)
+		}
+	case wire.IsWord(sub, "graph") && len(rest) == 1:
+		series, found := s.all()[string(rest[0])]
+		if !found {
+			return wire.Error(fmt.Sprintf("ERR No samples available for event '%.64s'", rest[0]))
+		}
+		w.Verbatim(series.graph(string(rest[0])))
+	case wire.IsWord(sub, "reset"):
+		w.Int(int64(s.reset(rest)))
+	case wire.IsWord(sub, "doctor") && len(rest) == 0:
+		w.Verbatim(s.report())
+	case wire.IsWord(sub, "histogram"):
+		writeHistograms(w, c.server, rest)
+	default:
+		return command.ErrSubcommand
+	}
+	return nil
+}
+
+func writeLatestSpikes(w *wire.Writer, events map[string]spikeSeries) {
+	w.Array(len(events))
+	for _, name := range slices.Sorted(maps.Keys(events)) {
+		series := events[name]
+		latest := series.samples[len(series.samples)-1]
+		w.Array(4)
+		w.Bulk(name)
+		w.Int(latest.second)
+		w.Int(latest.millis)
+		w.Int(series.worst)
+	}
+}
+
+// graph draws a bar for each sample.
+func (series spikeSeries) graph(name string) string {
+	const width = 50
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: at most %d ms\n", name, series.worst)
+	for _, sample := range series.samples {
+		bar := strings.Repeat("#", int(max(sample.millis*width/series.worst, 1)))
+		fmt.Fprintf(&b, "%s %6d ms %s\n", time.Unix(sample.second, 0).UTC().Format(time.TimeOnly), sample.millis, bar)
+	}
+	return b.String()
+}
+
+// report is the text of LATENCY DOCTOR.
+func (s *spikes) report() string {
+	threshold, events := s.millis.Load(), s.all()
+	switch {
+	case len(events) > 0:
+	case threshold == 0:
+		return "The latency monitor is off. CONFIG SET latency-monitor-threshold MILLISECONDS turns it on.\n"
+	default:
+		return fmt.Sprintf("No command has taken %d ms or more.\n", threshold)
+	}
+	var b strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(events)) {
+		series := events[name]
+		var sum int64
+		for _, sample := range series.samples {
+			sum += sample.millis
+		}
+		n := int64(len(series.samples))
+		fmt.Fprintf(&b, "%s: %d latency spikes, of %d ms on average and %d ms at most.\n", name, n, sum/n, series.worst)
+	}
+	b.WriteString("SLOWLOG GET names the commands. If fast ones are slow, the host is short of CPU, " +
+		"or they wait for a peer or a storage tier: run lateral doctor.\n")
+	return b.String()
+}
+
+// writeHistograms is LATENCY HISTOGRAM, of the named commands or of all that have run.
+func writeHistograms(w *wire.Writer, s *Server, names [][]byte) {
+	commands := slices.DeleteFunc(s.table.All(), func(cmd *command.Command) bool {
+		named := slices.ContainsFunc(names, func(name []byte) bool { return wire.IsWord(name, cmd.Name) })
+		return (len(names) > 0 && !named) || s.counts.commands[cmd].times.Load() == nil
+	})
+	w.Map(len(commands))
+	for _, cmd := range commands {
+		h := s.counts.commands[cmd].histogram()
+		pairs := h.cumulative()
+		w.Bulk(strings.ToLower(cmd.Name))
+		w.Map(2)
+		w.Bulk("calls")
+		w.Int(h.total)
+		w.Bulk("histogram_usec")
+		w.Map(len(pairs))
+		for _, pair := range pairs {
+			w.Int(pair[0])
+			w.Int(pair[1])
+		}
+	}
+}

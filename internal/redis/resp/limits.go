@@ -1,0 +1,312 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"bytes"
+	"context"
+	"math"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// What the memory limit means for one client: its limits, and how it uses its account of the budget.
+
+// limits are those of Config, lowered to fit the memory limit. They do not change; the server replaces them.
+type limits struct {
+	request     int // 0: only those of package wire
+	reply       int
+	output      int
+	pushes      int // beside the largest message
+	transaction int
+	tracking    int // bytes of the table of tracked keys
+	clients     int
+}
+
+const (
+	// memoryPerClient is the part of the memory limit that admits one client. An idle one takes a sixth of it.
+	memoryPerClient = 128 << 10
+	// roomTime is how long a client waits for memory that others hold. It outlasts hogTime.
+	roomTime = 10 * time.Second
+	// hogTime is for how many seconds a client may do nothing with memory that others wait for.
+	hogTime = 2
+	// nameOverhead is what the maps take for a subscription or a prefix.
+	nameOverhead = 256
+)
+
+func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
+	l := &limits{reply: c.AnswerLimit, output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
+		tracking: math.MaxInt, clients: math.MaxInt}
+	if c.ClientCeiling > 0 {
+		l.clients = c.ClientCeiling
+	}
+	if m.Limit == 0 {
+		return l
+	}
+	share := int(min(m.ClientLimit, math.MaxInt))
+	l.request = share / 3
+	l.reply = min(l.reply, share/2)
+	l.output = min(l.output, share/2)
+	l.transaction = share / 2
+	l.pushes = max(share/4, 1<<20)
+	l.tracking = share / 4
+	l.clients = int(min(int64(l.clients), m.Limit/memoryPerClient))
+	return l
+}
+
+func (s *Server) memoryStatus() cache.MemoryStatus {
+	if s.config.Limit == nil {
+		return cache.MemoryStatus{}
+	}
+	return s.config.Limit.Status()
+}
+
+// fitLimits follows the memory limit.
+func (s *Server) fitLimits() {
+	m := s.memoryStatus()
+	s.limits.Store(limitsFor(&s.config, &m))
+	s.budget.setShare(m.ClientLimit)
+}
+
+func (s *Server) replyLimit() int { return s.limits.Load().reply }
+
+// scriptLimit returns the bytes that loaded scripts may take.
+func (s *Server) scriptLimit() int { return min(s.limits.Load().transaction, 256<<20) }
+
+// transactionLimit returns the bytes that the writes of a transaction may take before its commit. That copies them
+// into the regions, the log and the queue for the disk, so they get a quarter of the room that data has left.
+func (s *Server) transactionLimit() int {
+	m := s.memoryStatus()
+	if m.Limit == 0 {
+		return maxQueuedBytes
+	}
+	free := m.DataLimit - m.Data - m.Tombstones - m.Overhead
+	return int(min(m.ClientLimit+free/4, math.MaxInt))
+}
+
+// maxClients is the option of that name, as far as descriptors and memory allow.
+func (s *Server) maxClients() int {
+	return min(int(s.options.maxClients.Load()), s.limits.Load().clients)
+}
+
+func (s *Server) logFewerClients() {
+	wanted, fitted := s.options.maxClients.Load(), s.maxClients()
+	switch {
+	case int64(fitted) == wanted:
+	case fitted == s.config.ClientCeiling:
+		s.log.Warn("maxclients is lowered to fit the limit of open files; raise that with LimitNOFILE or ulimit -n",
+			"maxclients", fitted, "wanted", wanted)
+	default:
+		s.log.Info("maxclients is lowered to fit maxmemory", "maxclients", fitted, "wanted", wanted)
+	}
+}
+
+// closeForMemory disconnects a client that the budget has removed.
+func (c *client) closeForMemory(held int64) {
+	s := c.server
+	s.counts.slow.Add(1)
+	allowed := s.memoryLog.allow(time.Second)
+	if allowed {
+		s.log.Warn("RESP client closed: the clients' share of maxmemory is used up, and it held most",
+			"client", c.String(), "held", held, "share", s.budget.share.Load())
+	}
+	closeAtOnce(c.conn)
+}
+
+// adoptLimits is called before the client's requests are parsed.
+func (c *client) adoptLimits() {
+	l := c.server.limits.Load()
+	c.in.Limit, c.out.Limit = l.request, l.reply
+}
+
+// requestRoom and replyRoom are a client as the wire.Room of its reader and its writer.
+type (
+	requestRoom client
+	replyRoom   client
+)
+
+func (r *requestRoom) Reserve(size int) bool { return (*client)(r).reserve(requestBuffer, size) }
+
+func (r *replyRoom) Reserve(size int) bool {
+	c := (*client)(r)
+	switch {
+	case c.reading == notReading:
+		c.mayOverdraw = c.mayOverdraw || size > promptSize
+		c.memory.charge(replyBuffer, size)
+		c.server.beforeBuffer(size)
+		return true
+	case c.reading == firstRead && c.server.isLarge(size):
+		// Measuring the reply first spares the buffers on the way, and all of them if it is too long.
+		return false
+	}
+	return c.reserve(replyBuffer, size)
+}
+
+// reserve is called before a buffer is allocated that may wait.
+func (c *client) reserve(kind buffer, size int) (granted bool) {
+	c.mayOverdraw = c.mayOverdraw || size > promptSize
+	copies := 0
+	if kind == requestBuffer && c.server.isLarge(size) {
+		copies = 2 * size // storing a value copies it into the region and into the change log
+	}
+	granted = c.memory.reserve(kind, size, copies)
+	if granted && kind != queuedCommands {
+		c.server.beforeBuffer(size)
+	}
+	return granted
+}
+
+// isLarge reports whether a buffer is a notable part of the memory limit.
+func (s *Server) isLarge(size int) bool {
+	share := s.budget.share.Load()
+	return size > promptSize && share > 0 && int64(size) > share/16
+}
+
+func (s *Server) beforeBuffer(size int) {
+	if s.isLarge(size) {
+		s.config.Limit.Prepare(size)
+	}
+}
+
+// settleMemory ends a turn: it frees the buffers that are not worth keeping, and charges the others.
+func (c *client) settleMemory() {
+	tight := c.server.budget.tight()
+	if c.in.Large() || (tight && c.in.Size() > unchargedSize) {
+		c.batch = batch{} // it refers to the buffer
+		c.in.Shrink()
+	}
+	if tight && len(c.out.B) == 0 && cap(c.out.B) > unchargedSize {
+		c.out.B = nil
+	}
+	if c.early.Len() == 0 && c.early.Cap() > unchargedSize {
+		c.early = bytes.Buffer{}
+	}
+	a := &c.memory
+	a.charge(requestBuffer, c.in.Size())
+	a.charge(replyBuffer, cap(c.out.B))
+	a.charge(earlyBuffer, c.early.Cap())
+	a.charge(queuedCommands, c.tx.bytes)
+	a.charge(registeredNames, c.namesSize())
+	if c.mayOverdraw {
+		a.repay()
+		c.mayOverdraw = a.sizes[requestBuffer]+a.sizes[queuedCommands] > 0
+	}
+}
+
+func (c *client) namesSize() int {
+	size := c.subscriptions.bytes + nameOverhead*c.subscriptions.count + c.tx.watched.Size()
+	return size + totalLength(c.track.prefixes) + nameOverhead*len(c.track.prefixes)
+}
+
+// awaitMemory waits until a refused buffer may be asked for again. It returns false after a deadline,
+// which it sets if that is zero.
+func (c *client) awaitMemory(deadline *time.Time) bool {
+	if deadline.IsZero() {
+		*deadline = time.Now().Add(roomTime)
+	}
+	c.waiting.Store(true)
+	defer c.endWait()
+	ctx, cancel := c.server.untilStop(c.session.Context())
+	defer cancel(nil)
+	ctx, stop := context.WithDeadline(ctx, *deadline)
+	defer stop()
+	return c.memory.await(ctx)
+}
+
+// A readState says whether the running command can be run again.
+type readState byte
+
+const (
+	notReading readState = iota
+	firstRead
+	repeatedRead
+)
+
+// runRead runs a command that only reads. If its reply lacks room, it runs again with a buffer that fits.
+func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
+	var deadline time.Time
+	for state := firstRead; ; state = repeatedRead {
+		from = len(c.out.B)
+		hits, misses := c.session.Hits, c.session.Misses
+		c.reading = state
+		c.runner.Run(cmd, &c.out, args)
+		c.reading = notReading
+		lackedRoom := c.out.Wanted > 0 && len(c.out.B) == from
+		size := c.out.Wanted
+		c.out.Wanted = 0
+		if !lackedRoom && cmd.ReadsSeveral(args) && c.session.Sharing() && c.session.Overtaken() {
+			c.out.Truncate(from)
+			c.session.Hits, c.session.Misses = hits, misses
+			c.runExclusively(cmd, args)
+		}
+		if !lackedRoom {
+			return from
+		}
+		c.session.Hits, c.session.Misses = hits, misses
+		if !c.server.hasRoomFor(size) {
+			replyWithoutRoom(c, cmd, args, size)
+			return from
+		}
+		c.session.Release()
+		buffer := c.awaitReplyBuffer(size, &deadline)
+		if buffer == nil {
+			from = len(c.out.B)
+			c.fail(wire.ErrNoRoom)
+			return from
+		}
+		c.out.B = append(buffer, c.out.B...)
+		c.session.Share()
+	}
+}
+
+// awaitReplyBuffer returns an empty buffer that is charged to the client, or nil after the deadline.
+func (c *client) awaitReplyBuffer(size int, deadline *time.Time) []byte {
+	if spare := c.reserveSpare(size); spare != nil {
+		return spare
+	}
+	granted := c.awaitReserved(replyBuffer, size, deadline)
+	if !granted {
+		return nil
+	}
+	return make([]byte, 0, size)
+}
+
+// awaitReserved is reserve, after a wait if need be.
+func (c *client) awaitReserved(kind buffer, size int, deadline *time.Time) (granted bool) {
+	for {
+		granted = c.reserve(kind, size)
+		if granted {
+			return true
+		}
+		c.session.MayWait()
+		c.flushBeforeWait()
+		c.out.B = bytes.Clone(c.out.B) // a client that waits holds as little as it can
+		c.memory.charge(replyBuffer, cap(c.out.B))
+		available := c.awaitMemory(deadline)
+		if !available {
+			return false
+		}
+	}
+}
+
+// isHogging reports whether other clients wait for memory that this one has long done nothing with.
+func (c *client) isHogging(now, unread int64) bool {
+	idle := now-c.lastActive.Load() > hogTime && !c.waiting.Load()
+	if unread <= hogTime && !idle {
+		return false
+	}
+	if !c.memory.blocksOthers() {
+		return false
+	}
+	if !c.output.empty() {
+		return unread > hogTime
+	}
+	free := c.mu.TryLock() // else its request is being carried out
+	if free {
+		c.mu.Unlock()
+	}
+	return free
+}

@@ -1,0 +1,230 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/respconn"
+)
+
+// others are as many clients as there are loops, so that each loop has one.
+func others(s *site) []*respconn.Conn {
+	s.T.Helper()
+	_, loops := s.nodes[0].Server.Watched()
+	if loops == 0 {
+		s.T.Fatal("no loop serves the first client")
+	}
+	out := make([]*respconn.Conn, loops)
+	for i := range out {
+		out[i] = s.client(0, "0")
+	}
+	return out
+}
+
+// watched waits until the loops serve this many clients.
+func watched(s *site, want int) {
+	s.T.Helper()
+	got := 0
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
+		if got, _ = s.nodes[0].Server.Watched(); got == want {
+			return
+		}
+	}
+	s.T.Fatalf("loops serve %d clients, want %d", got, want)
+}
+
+// A client that does not read its answers does not block the others of its loop, and gets all
+// answers, in order, when it reads.
+func TestLoopAndDeafClient(t *testing.T) {
+	s := newSite(t, 1)
+	deaf := s.client(0, "0")
+	value := strings.Repeat("v", 1<<20)
+	deaf.Expect("OK", "SET", "big", value)
+	rest := others(s)
+	const asked = 50
+	io.WriteString(deaf, strings.Repeat("GET big\r\n", asked))
+	for _, c := range rest {
+		c.Expect("PONG", "PING")
+	}
+	for i := range asked {
+		if got := deaf.Receive(); got != value {
+			t.Fatalf("answer %d has %d bytes", i, len(got))
+		}
+	}
+	deaf.Expect("PONG", "PING")
+}
+
+// Requests that wait for a peer, or scan a region, are carried out beside the loop.
+func TestLoopAndWaiting(t *testing.T) {
+	for _, request := range []string{"WAIT 1 0", "KEYS *", "DBSIZE", "MGET" + strings.Repeat(" k", 600)} {
+		t.Run(strings.Fields(request)[0], func(t *testing.T) {
+			s := newSite(t, 1)
+			c := s.client(0, "0")
+			id := c.Do("CLIENT", "ID")
+			rest := others(s)
+			watched(s, 1+len(rest))
+			c.Send(strings.Fields(request)...)
+			watched(s, len(rest))
+			for _, other := range rest {
+				other.Expect("PONG", "PING")
+			}
+			rest[0].Expect("#1", "CLIENT", "KILL", "ID", id[1:])
+			if _, err := io.ReadAll(c); err != nil {
+				t.Error("the connection of the killed client does not end: ", err)
+			}
+		})
+	}
+}
+
+// A paused client waits beside the loop.
+func TestLoopAndPause(t *testing.T) {
+	s := newSite(t, 1)
+	c := s.client(0, "0")
+	rest := others(s)
+	rest[0].Expect("OK", "CLIENT", "PAUSE", "600000", "WRITE")
+	c.Send("SET", "k", "v")
+	watched(s, len(rest))
+	for _, other := range rest {
+		other.Expect("nil", "GET", "k")
+	}
+	rest[0].Expect("OK", "CLIENT", "UNPAUSE")
+	if got := c.Receive(); got != "OK" {
+		t.Error(got)
+	}
+}
+
+// A subscriber with pending messages is served by its own goroutine when it sends a request:
+// the loop does not wait until they are written.
+func TestLoopAndDeafSubscriber(t *testing.T) {
+	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 64 << 20 })
+	deaf := s.client(0, "0")
+	deaf.Expect("[subscribe c #1]", "SUBSCRIBE", "c")
+	rest := others(s)
+	message := strings.Repeat("m", 1<<19)
+	const sent = 16
+	for range sent {
+		if got := rest[0].Do("PUBLISH", "c", message); got != "#1" {
+			t.Fatal(got)
+		}
+	}
+	io.WriteString(deaf, "PING\r\n")
+	for _, c := range rest {
+		c.Expect("PONG", "PING")
+	}
+	for range sent {
+		if got, want := deaf.Receive(), "[message c "+message+"]"; got != want {
+			t.Fatalf("%.40s", got)
+		}
+	}
+	if got := deaf.Receive(); got != "[pong ]" {
+		t.Error(got)
+	}
+}
+
+// No connection leaves a descriptor open, whether or not a loop served it.
+func TestLoopDescriptors(t *testing.T) {
+	s := newSite(t, 1)
+	s.client(0, "0").Expect("PONG", "PING") // opens the loops
+	before := descriptors(t)
+	for i := range 60 {
+		c := s.client(0, "0")
+		switch i % 3 {
+		case 0:
+			c.Expect("OK", "QUIT")
+		case 1:
+			c.Do("KEYS", "*")
+		}
+		c.Close()
+	}
+	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); {
+		if descriptors(t) <= before {
+			return
+		}
+	}
+	t.Errorf("%d descriptors, before %d", descriptors(t), before)
+}
+
+func descriptors(t *testing.T) int {
+	t.Helper()
+	all, err := os.ReadDir("/proc/self/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(all)
+}
+
+// Many clients, some of which leave the loop, get their own answers.
+func TestLoopManyClients(t *testing.T) {
+	s := newSite(t, 1)
+	done := make(chan error)
+	const clients = 40
+	for i := range clients {
+		c := s.client(0, "0")
+		go func() {
+			for n := range 200 {
+				key, value := fmt.Sprint("k", i), fmt.Sprint("v", n)
+				c.Send("SET", key, value)
+				c.Send("GET", key)
+				if n == 100 && i%4 == 0 {
+					c.Send("DBSIZE")
+				}
+				want := []string{"OK", value}
+				for _, w := range want {
+					if got, err := c.TryReceive(); got != w {
+						done <- fmt.Errorf("client %d, round %d: %q, %v, want %q", i, n, got, err, w)
+						return
+					}
+				}
+				if n == 100 && i%4 == 0 {
+					c.TryReceive()
+				}
+			}
+			done <- nil
+		}()
+	}
+	for range clients {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// A request that arrives while a busy loop turns idle is answered.
+func TestLoopAfterBursts(t *testing.T) {
+	s := newSite(t, 1)
+	clients := make([]*respconn.Conn, 16)
+	for i := range clients {
+		clients[i] = s.client(0, "0")
+	}
+	for range 500 {
+		for _, c := range clients {
+			c.Send("PING")
+		}
+		for _, c := range clients {
+			expectNext(c, "PONG")
+		}
+		clients[0].Expect("PONG", "PING")
+	}
+}
+
+func TestClientReturnsToItsLoop(t *testing.T) {
+	s := newSite(t, 1)
+	c := s.client(0, "0")
+	for round := range 3 {
+		c.Do("BLPOP", "none", "0.001")
+		watched(s, 0)
+		for i := range 100 {
+			c.Expect(fmt.Sprint("#", 100*round+i+1), "INCR", "n")
+		}
+		watched(s, 1)
+	}
+	c.Close()
+	watched(s, 0)
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"slices"
+	"time"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+func transactionCommands() []command.Command {
+	return []command.Command{
+		{Name: "MULTI", Arity: 1, Flags: ofConnection | command.NoQueue, Control: onClient(runMulti),
+			Summary: "begins a transaction"},
+		{Name: "EXEC", Arity: 1, Flags: ofConnection | command.NoQueue | command.Executes, Control: onClient(runExec),
+			Summary: "carries it out while no other client of this node touches data"},
+		{Name: "DISCARD", Arity: 1, Flags: ofConnection | command.NoQueue, Control: onClient(runDiscard),
+			Summary: "ends it"},
+	}
+}
+
+// A transaction has the commands that a client has queued since MULTI, and the keys that it watches.
+type transaction struct {
+	open    bool
+	failed  bool              // a request was refused since MULTI; only while open
+	queued  []command.Request // with copies of their arguments; only while open
+	bytes   int               // of queued
+	watched keyspace.Watchlist
+}
+
+// The limits of a transaction.
+const (
+	maxQueuedBytes = 1 << 30 // without a memory limit; Redis has that for a client's requests
+	requestBytes   = 32      // counted for each command
+	sliceHeader    = 24      // counted for each argument
+)
+
+// runnable reports whether EXEC would carry out the queued commands.
+func (tx *transaction) runnable() bool { return tx.open && !tx.failed }
+
+// onlyStores reports whether the transaction does nothing but store strings, as a fill of a cache does.
+func (tx *transaction) onlyStores() bool {
+	return !slices.ContainsFunc(tx.queued, func(q command.Request) bool { return !q.Command.Has(command.Stores) })
+}
+
+// needsMemory reports whether EXEC would carry out a command that is refused at the memory limit.
+func (tx *transaction) needsMemory() bool {
+	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool { return q.Command.Has(command.DenyOOM) })
+}
+
+func runMulti(c *client, _ [][]byte) error {
+	if c.tx.open {
+		return wire.Error("ERR MULTI calls can not be nested")
+	}
+	c.tx.open, c.listed = true, nil
+	c.out.OK()
+	return nil
+}
+
+// queue keeps a command until EXEC.
+func (c *client) queue(cmd *command.Command, args [][]byte) {
+	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
+		c.refuse(cmd, args, err)
+		return
+	}
+	listed, err := listAhead(c, cmd, args)
+	if err != nil {
+		c.refuse(cmd, args, err)
+		return
+	}
+	size, most := c.tx.bytes+listed+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
+	if size > most {
+		most = max(most, min(most+c.server.requestLoan(), maxQueuedBytes))
+	}
+	if size > most {
+		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
+		return
+	}
+	granted := c.awaitReserved(queuedCommands, size, new(time.Time))
+	if !granted {
+		c.refuse(cmd, args, wire.ErrNoRoom)
+		return
+	}
+	c.tx.bytes = size
+	kept := make([][]byte, len(args))
+	for i, arg := range args {
+		kept[i] = borrow.Append([]byte{}, borrow.String(arg))
+	}
+	c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: kept})
+	c.out.Simple("QUEUED")
+}
+
+// endTransaction drops a transaction that cannot run. Without one, the watched keys stay.
+func (c *client) endTransaction() {
+	if c.tx.open {
+		c.tx = transaction{}
+	}
+}
+
+func runDiscard(c *client, _ [][]byte) error {
+	if !c.tx.open {
+		return wire.Error("ERR DISCARD without MULTI")
+	}
+	c.tx = transaction{}
+	c.out.OK()
+	return nil
+}
+
+func runExec(c *client, _ [][]byte) error {
+	tx := c.tx
+	if !tx.open {
+		return wire.Error("ERR EXEC without MULTI")
+	}
+	c.tx = transaction{}
+	if tx.failed {
+		return wire.Error("EXECABORT Transaction discarded because of previous errors.")
+	}
+	if len(tx.queued) > command.ManyWords {
+		c.session.MayWait()
+	}
+	// Nothing may wait under the gate, so all keys are fetched first.
+	err := command.Preview(c.session, tx.queued, func(q command.Request) error { return c.fetch(q.Command, q.Args) })
+	if err != nil {
+		return err
+	}
+	err = tx.run(c)
+	if c.session.Transaction().Cancelled() { // runRestartable repeats it
+		c.tx = tx
+		return nil
+	}
+	c.track.forgetCaching()
+	return err
+}
+
+// run carries out the queued commands.
+func (tx *transaction) run(c *client) error {
+	return c.runner.Exec(&c.out, tx.queued, func() error {
+		if tx.watched.Changed() {
+			for key := range tx.watched.All() {
+				c.session.Turn.NoteRead(key)
+			}
+			c.out.NullArray()
+			return nil
+		}
+		watch := queuedWatch{c: c}
+		err := c.runner.RunQueued(&c.out, tx.queued, func(q command.Request) {
+			watch.next(q)
+			c.beforeNested(q.Command, q.Args)
+		})
+		watch.next(command.Request{})
+		if tx.onlyStores() && tx.watched.Size() > 0 {
+			watched := tx.watched
+			c.session.Transaction().AtCommit(0, func() { watched.DropInvalidated(c.session) })
+		}
+		return err
+	})
+}

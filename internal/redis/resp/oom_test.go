@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"testing"
+
+	"lateral/internal/redis/resp"
+)
+
+const oom = "-OOM command not allowed when used memory > 'maxmemory'."
+
+// A queue that fills the memory can be drained, in a replicated region (0) as in an exact one (2).
+func TestCommandsAtTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	s := exactSite(t, 1, "0=R,2=X")
+	for _, db := range []string{"0", "2"} {
+		t.Run("database "+db, func(t *testing.T) {
+			c, queued := s.client(0, db), s.client(0, db)
+			s.nodes[0].SetMaxMemory(0)
+			dialogue(c, "RPUSH q a b c d e -> #5", "SADD s m -> #1", "SET k v -> OK")
+			dialogue(queued, "MULTI -> OK", "SET late v -> QUEUED")
+			s.nodes[0].SetMaxMemory(1)
+			dialogue(c,
+				"SET n v -> "+oom,
+				"RPUSH q f -> "+oom,
+				"INCR n -> "+oom,
+				"GET k -> v",
+				"LPOP q -> a",
+				"LMOVE q working LEFT RIGHT -> b",
+				"SMOVE s t m -> #1",
+				"RENAME k renamed -> OK",
+				"DEL renamed -> #1",
+				"EVAL return_redis.call('set','n','v') 0 -> -OOM",
+				"EVAL return_redis.call('set','lock',redis.call('lpop','q')) 0 -> OK",
+				"GET lock -> c",
+			)
+			dialogue(c, "MULTI -> OK", "SET n v -> "+oom, "EXEC -> -EXECABORT")
+			dialogue(c, "MULTI -> OK", "LPOP q -> QUEUED", "EXEC -> [d]")
+			dialogue(queued, "EXEC -> -EXECABORT Transaction discarded because of: OOM", "EXISTS late n -> #0")
+		})
+	}
+}
+
+func TestMovesInAFullExactRegion(t *testing.T) {
+	t.Parallel()
+	c := exactSite(t, 1, "0=R,2=Small").client(0, "2")
+	dialogue(c,
+		"RPUSH q a b c -> #3",
+		"SET k v -> OK",
+		"SET third v -> -OOM",
+		"RENAME k renamed -> OK",
+		"LMOVE q working LEFT RIGHT -> a",
+		"EVAL return_redis.call('set','lock',redis.call('lpop','q')) 0 -> OK",
+		"SET third v -> -OOM",
+	)
+}
+
+func TestNoRoomAmongKeysWithoutLifetime(t *testing.T) {
+	inTime(t, func(*resp.Config) {}, func(t *testing.T, h *hall) {
+		c := h.connect()
+		const maxObjects = 100
+		for i := range maxObjects {
+			c.Expect("OK", "SET", fmt.Sprint("job", i), "v")
+		}
+		dialogue(c, "SET page v EX 60 -> -OOM", "DEL job0 -> #1", "SET page v EX 60 -> OK", "SET other v EX 60 -> OK", "EXISTS page job1 -> #1")
+	})
+}

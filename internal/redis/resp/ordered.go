@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/internal/db/order"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
+)
+
+// Ordered regions, for a client. On the primary its writes take the usual path, and their replies wait
+// for one commit. On another member they are forwarded.
+
+// servePrimary lets this member run the commands of others while it is the primary.
+func (s *Server) servePrimary() {
+	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
+	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
+}
+
+func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }
+
+func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
+	switch {
+	case c.tx.open && cmd.Has(command.Executes) && c.tx.runnable():
+		return redis.PlaceOfTransaction(c.session, &c.tx.watched, c.tx.queued)
+	case c.tx.open:
+		return redis.Anywhere
+	case cmd.Has(command.Write):
+		return redis.PlaceOf(c.session, cmd, args)
+	case c.pendingForPrimary() && c.morePipelined() && redis.JoinsPending(c.session, cmd, args):
+		return redis.OnPrimary
+	}
+	return redis.Anywhere
+}
+
+// tryOrdered takes a request that has passed the checks, if it needs the primary.
+func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
+	place := c.placeOf(cmd, args)
+	if place == redis.Anywhere && c.session.MayFetch() && c.relay.missesMemory(cmd, args) {
+		place = redis.OnPrimary
+	}
+	if place == redis.Anywhere {
+		return !c.session.KnownLoaded() && c.relay.try(cmd, args)
+	}
+	if c.track.on && c.cachesScript(cmd) {
+		place = redis.Bound
+	}
+	if place == redis.Bound || !c.pendingForPrimary() {
+		c.sender.Flush()
+	}
+	if c.peers.forwarded { // the next message may leave from this node
+		c.peers.await(c)
+	}
+	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
+	if !admitted {
+		return true
+	}
+	isPrimary := !c.sender.Pending() && c.session.Turn.Take() // pending commands come first
+	if !isPrimary && cmd.Has(command.Script|command.Executes) {
+		awaitOwnMessages(c)
+	}
+	refusal := c.checkReplicas(cmd, args)
+	switch {
+	case refusal != nil:
+		c.route(cmd, args, refusal)
+	case isPrimary:
+		c.carryOut(cmd, args)
+	case place == redis.Bound:
+		c.bound.send(cmd, args)
+		if !cmd.Has(command.Executes) {
+			c.track.afterCommand()
+		}
+	default:
+		c.forwardToPrimary(cmd, args)
+	}
+	return true
+}
+
+func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
+	if cmd.Has(command.Executes) {
+		return redis.CheckReplicasOfAll(c.session, c.tx.queued)
+	}
+	return redis.CheckReplicas(c.session, cmd, args)
+}
+
+// cachesScript reports whether the client may cache the result of a script in a request. Which keys that
+// reads shows only where it runs.
+func (c *client) cachesScript(cmd *command.Command) bool {
+	isScript := func(q command.Request) bool { return q.Command.Has(command.Script) }
+	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
+}
+
+func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
+	if cmd.Has(command.Executes) {
+		tx := c.tx
+		c.tx = transaction{}
+		c.watch.forwardsQueued(tx.queued)
+		c.sender.AddTransaction(c.server.primary, &tx.watched, tx.queued)
+		c.track.forgetCaching()
+	} else {
+		c.sender.Add(c.server.primary, cmd, args)
+		c.track.afterCommand()
+	}
+	if c.replyMode != replyOn { // its reply has to be there to be dropped
+		c.sender.Flush()
+	}
+}
+
+var errNotPrimary = errors.New("this node is not the primary, so a script beside commands of the connection must name its keys of ordered regions in KEYS")
+
+// admitToOrder is called before a command of a script that has not named a key of an ordered region.
+func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
+	if redis.PlaceOf(c.session, cmd, args) == redis.Anywhere {
+		return nil
+	}
+	taken := c.session.Turn.Take()
+	if taken {
+		return nil
+	}
+	c.session.Transaction().Cancel(errNotPrimary) // see runRestartable
+	return errNotPrimary
+}
+
+// preemption returns after how long a script that only reads starts again on the primary, or 0. Here it would keep
+// the link from being read, and with that the primary's log and SCRIPT KILL.
+func (c *client) preemption() time.Duration {
+	o := c.server.config.Order
+	if o == nil || o.Acts() || c.session.Turn.Held() {
+		return 0
+	}
+	if !c.session.Database().Regions.AnyOrdered() {
+		return 0
+	}
+	return 100 * time.Millisecond
+}
+
+// errTermEnded ends the wait of a blocked pop, which then goes to the next primary.
+var errTermEnded = errors.New("this node is no longer the primary")
+
+// awaitItem blocks until a registered read is served or given up, and answers it.
+func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]byte) {
+	began := time.Now()
+	moved := c.awaitRead(w, args)
+	if !moved {
+		return
+	}
+	timeout := w.Timeout
+	if timeout > 0 {
+		timeout = max(timeout-time.Since(began), 1)
+	}
+	c.sender.Block(c.server.primary, cmd, args, timeout)
+}
+
+// withTermOf returns a context that also ends with the term in which a read has blocked.
+func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, release func()) {
+	if w.Term == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(w.Term.Context(), func() { cancel(errTermEnded) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+// awaitOwnMessages precedes a request whose messages leave from the primary, and must not overtake those that have
+// left from this node. They may be of another connection, as a publisher may use a pool.
+func awaitOwnMessages(c *client) {
+	if c.peers.published() {
+		c.peers.await(c)
+	}
+	if peers := c.server.config.Bus; peers.Unsettled() {
+		c.session.MayWait()
+		c.session.Turn.Leave()
+		peers.Settle(c.session.Context())
+	}
+}

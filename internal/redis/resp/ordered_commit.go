@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import "lateral/internal/redis/command"
+
+// A commitWait holds the replies of a client back until what it has written or read is committed.
+type commitWait struct{ *client }
+
+// noteReads follows a command that has run on this member while writes were under way. Under the exclusive gate it
+// may also precede it.
+func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
+	ks := c.session
+	switch {
+	case !cmd.TouchesData(), cmd.Has(command.Script): // the commands of a script count
+	case cmd.Keys.Any() && !cmd.Has(command.Indirect):
+		for key := range cmd.Keys.In(args) {
+			ks.Turn.NoteRead(ks.Key(key))
+		}
+	case ks.Database().Regions.AnyOrdered():
+		ks.Turn.NoteReadOfAll()
+	}
+}
+
+// beforeNested is called before each command of a transaction or script.
+func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
+	c.trackReads(cmd, args)
+	if c.session.Turn.ReadsMayWait() {
+		c.commit.noteReads(cmd, args)
+	}
+}
+
+// await returns when the replies may be sent.
+func (c commitWait) await() {
+	commit := c.session.Turn.Finish()
+	if !commit.Pending() {
+		c.ended(nil)
+		return
+	}
+	c.session.MayWait()
+	c.ended(commit.Await(c.session.Context()))
+}
+
+// leaveToLoop reports whether the event loop is to wait for the commit, and keep the client.
+func (c commitWait) leaveToLoop() bool {
+	if !c.session.Turn.Uncommitted() || !c.session.InLoop() {
+		return false
+	}
+	if !c.mayLeavePending() || !c.output.empty() {
+		return false
+	}
+	c.session.Release()
+	c.polled.awaited = c.session.Turn.Finish()
+	return c.polled.awaited.Pending()
+}
+
+// ended follows a commit. After an error the replies are revised, or else dropped, as they may be wrong.
+func (c commitWait) ended(err error) {
+	defer c.release()
+	if err == nil {
+		return
+	}
+	revised := c.revise(err)
+	if !revised {
+		c.out.Truncate(0)
+		forwardClient{c.client}.CloseInDoubt(err)
+	}
+}

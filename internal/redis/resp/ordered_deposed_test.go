@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+const loadingReply = "-" + string(keyspace.ErrLoading)
+
+// onThreeSmallHosts runs a test on hosts whose log outrunLog exceeds. The primary is host 1.
+func onThreeSmallHosts(t *testing.T, test func(c *cluster.Cluster)) {
+	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
+	cluster.Run(t, cluster.Options{Hosts: 3, ConfigureNode: small, ConfigureServer: allowNaps}, func(c *cluster.Cluster) {
+		expectPrimary(c, 1)
+		for _, host := range c.Running() {
+			c.Client(host).Expect("#0", "DBSIZE")
+		}
+		test(c)
+	})
+}
+
+// outrunLog writes so much that an absent host needs a refill.
+func outrunLog(conn *respconn.Conn) {
+	value := strings.Repeat("x", 1<<20)
+	for range 40 {
+		conn.Expect("OK", "SET", "filler", value)
+	}
+}
+
+// deafen drops all packets to a host.
+func deafen(c *cluster.Cluster, host int) {
+	for _, other := range c.Running() {
+		if other != host {
+			c.Block(other, host)
+		}
+	}
+}
+
+// sendPops takes the one job of the lists a, b and c, each in another way. The result expects the replies.
+func sendPops(c *cluster.Cluster, host int) (expect func()) {
+	plain, script, transaction := c.Client(host), c.Client(host), c.Client(host)
+	transaction.Run("MULTI", "RPOP c")
+	plain.Send("RPOP", "a")
+	script.Send("EVAL", "return redis.call('rpop', KEYS[1])", "1", "b")
+	transaction.Send("EXEC")
+	return func() {
+		expectReplies(plain, "job")
+		expectReplies(script, "job")
+		expectReplies(transaction, "[job]")
+	}
+}
+
+// Each list keeps a second job, which a repeated pop would take.
+func queueJobs(conn *respconn.Conn) {
+	conn.Run("LPUSH a job next", "LPUSH b job next", "LPUSH c job next")
+}
+
+func expectJobsTakenOnce(conn *respconn.Conn) {
+	for _, list := range []string{"a", "b", "c"} {
+		conn.Expect("[next]", "LRANGE", list, "0", "-1")
+	}
+}
+
+func TestOutcomesReachAHostThatWasCutOff(t *testing.T) {
+	for name, meanwhile := range map[string]func(c *cluster.Cluster){
+		"for minutes":  func(*cluster.Cluster) { time.Sleep(2 * time.Minute) },
+		"and refilled": func(c *cluster.Cluster) { outrunLog(c.Client(1)) },
+		"and refilled by another primary": func(c *cluster.Cluster) {
+			outrunLog(c.Client(1))
+			c.Kill(1)
+			c.Start(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onThreeSmallHosts(t, func(c *cluster.Cluster) {
+				one, large := c.Client(1), strings.Repeat("j", 2<<20)
+				queueJobs(one)
+				served, servedLarge, idle := c.Client(3), c.Client(3), c.Client(3)
+				served.Send("BRPOP", "small", "0")
+				servedLarge.Send("BRPOP", "large", "0")
+				idle.Send("BRPOP", "later", "0")
+				time.Sleep(moment)
+
+				deafen(c, 3)
+				expectPops := sendPops(c, 3)
+				c.Client(1).Send("LPUSH", "large", large)
+				one.Expect("#1", "LPUSH", "small", "job")
+				meanwhile(c)
+				time.Sleep(5 * time.Second)
+				c.Heal()
+
+				expectReplies(served, "[small job]")
+				expectReplies(servedLarge, "[large "+large+"]")
+				expectPops()
+				c.Client(2).Expect("#1", "LPUSH", "later", "job")
+				expectReplies(idle, "[later job]")
+				expectJobsTakenOnce(c.Client(3))
+			})
+		})
+	}
+}
+
+// The successor has the first writes of the deposed primary, whose acknowledgements were lost, and not the later ones.
+func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
+	for _, cut := range []time.Duration{5 * time.Second, 2 * time.Minute} {
+		onThreeSmallHosts(t, func(c *cluster.Cluster) {
+			queueJobs(c.Client(1))
+			c.Client(1).Run("LPUSH d job", "LPUSH e job")
+			worker, pipeline, late, blocked := c.Client(1), c.Client(1), c.Client(1), c.Client(1)
+			worker.Send("BRPOP", "small", "0")
+			time.Sleep(moment)
+
+			deafen(c, 1)
+			c.Client(1).Send("LPUSH", "small", "job")
+			expectPops := sendPops(c, 1)
+			time.Sleep(10 * time.Millisecond)
+			slow := withNap + "nap(400) return redis.call('incr', KEYS[1])"
+			fmt.Fprintf(pipeline, "RPOP d\r\nEVAL %q 1 n\r\nECHO between\r\nGET n\r\nRPUSH l x\r\nRPUSH l y\r\n", slow)
+			time.Sleep(300 * time.Millisecond)
+			c.Isolate(1)
+			time.Sleep(200 * time.Millisecond)
+			late.Send("RPOP", "e")
+			blocked.Send("BRPOP", "later", "0")
+			time.Sleep(cut)
+			c.Client(2).Expect("#1", "LPUSH", "later", "job")
+			c.Heal()
+
+			expectReplies(worker, "[small job]")
+			expectPops()
+			expectReplies(pipeline, "job", loadingReply, "between", loadingReply, loadingReply, loadingReply)
+			expectReplies(late, loadingReply)
+			expectReplies(blocked, "[later job]")
+			late.Expect("job", "RPOP", "e")
+			pipeline.Expect("#0", "EXISTS", "d", "n", "l")
+			expectJobsTakenOnce(pipeline)
+		})
+	}
+}
+
+// The pops are relayed while the deposed primary is refilled, and their link then breaks.
+func TestJobsOutlastABreakDuringARefill(t *testing.T) {
+	onThreeSmallHosts(t, func(c *cluster.Cluster) {
+		c.Client(1).Expect("OK", "SET", "filler", strings.Repeat("x", 4<<20))
+		worker := c.Client(1)
+		worker.Send("BRPOP", "jobs", "0")
+		time.Sleep(moment)
+		c.Isolate(1)
+		c.Client(1).Send("INCR", "visits")
+		time.Sleep(5 * time.Second)
+		for _, other := range []int{2, 3} {
+			c.Net.SetRate(cluster.Addr(other), cluster.Addr(1), 1<<20)
+		}
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		deafen(c, 1)
+		c.Client(2).Expect("#1", "LPUSH", "jobs", "job")
+		time.Sleep(5 * time.Second)
+		c.Heal()
+		expectReplies(worker, "[jobs job]")
+	})
+}

@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+)
+
+// These tests have real sockets, so that event loops serve the clients.
+
+// orderedSite has two nodes, of which the first is the primary. Database 0 is ordered, but for the exact keys x:*.
+func orderedSite(t *testing.T, more ...string) *site {
+	return mappedOrderedSite(t, "0=O,x:*=X", more...)
+}
+
+func mappedOrderedSite(t *testing.T, databases string, more ...string) *site {
+	s := emptySite(t, `jcs.region.O.cacheattributes.Mode=ordered
+jcs.region.O.cacheattributes.Persist=true
+jcs.region.X.cacheattributes.Mode=exact
+jcs.region.X.cacheattributes.Founders=2
+`+strings.Join(more, "\n"))
+	s.persists = true
+	for i := range 2 {
+		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(databases) })
+	}
+	for _, key := range []string{"x:ready", "ready"} { // the exact region needs the link
+		for i := range 2 {
+			s.client(i, "0").Until("#0", "DEL", key)
+		}
+	}
+	lab.Eventually(t, time.Minute, func() error {
+		if orderOf(s.nodes[0]).Replicas() != 1 {
+			return errors.New("a node is not current")
+		}
+		return errors.Join(s.nodes[0].Ready(), s.nodes[1].Ready())
+	})
+	if !orderOf(s.nodes[0]).Acts() {
+		s.swap()
+	}
+	return s
+}
+
+func (s *site) swap() {
+	slices.Reverse(s.nodes)
+	slices.Reverse(s.socks)
+	slices.Reverse(s.ports)
+}
+
+func TestOrderedCommitBeforeForwardedCommand(t *testing.T) {
+	t.Parallel()
+	s := orderedSite(t)
+	if got := s.client(0, "0").Try("SET a 1", "INCR x:n"); got != "#1" {
+		t.Errorf("the command after a write as the primary: %q", got)
+	}
+}
+
+func TestOrderedPipelinesThroughAHandover(t *testing.T) {
+	t.Parallel()
+	const clients, rounds, depth = 4, 15, 100
+	s := orderedSite(t)
+	var racing sync.WaitGroup
+	for i := range clients {
+		c := s.client(i%2, "0")
+		racing.Go(func() {
+			for round := range rounds {
+				var both sync.WaitGroup
+				if i == 0 && round == 2 {
+					both.Go(func() { leaveOrder(t, s.nodes[0]) })
+				}
+				if _, ok := number(c.Try(slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
+					t.Error("a pipeline was not answered")
+				}
+				both.Wait()
+			}
+		})
+	}
+	racing.Wait()
+	for i := range 2 {
+		s.client(i, "0").Expect(fmt.Sprint(clients*rounds*depth), "GET", "n")
+	}
+}
+
+// The readers stay in event loops, also with a forwarded command behind the read.
+func TestOrderedReadsNeverGoBack(t *testing.T) {
+	t.Parallel()
+	s := orderedSite(t)
+	s.Net.SetDelay(cluster.Addr(1), cluster.Addr(2), time.Millisecond)
+	s.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), time.Millisecond)
+	writer, first, second := s.client(0, "0"), s.client(0, "0"), s.client(1, "0")
+	for round := range 100 {
+		writer.Send("INCR", "n")
+		io.WriteString(first, "GET n\r\n"+[]string{"PING", "INCR x:n"}[round%2]+"\r\n")
+		earlier, _ := number(first.Receive())
+		later, _ := number(second.Do("GET", "n"))
+		if later < earlier {
+			t.Fatalf("%d on the primary, and then %d", earlier, later)
+		}
+		first.Receive()
+		writer.Receive()
+	}
+}
+
+func TestFollowerRunsTheWritesOfAClientThatHasClosed(t *testing.T) {
+	t.Parallel()
+	s := orderedSite(t)
+	for range 20 {
+		conn := s.client(1, "0")
+		conn.Write([]byte("SELECT 0\r\nINCR n\r\n"))
+		conn.Close()
+	}
+	s.client(0, "0").Until("20", "GET", "n")
+}

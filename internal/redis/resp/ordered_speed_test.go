@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/internal/app/node"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/cluster"
+)
+
+// The shortcuts of the default cluster, and what they must not change.
+
+func TestWriteTakesThreeHops(t *testing.T) {
+	const hop = time.Millisecond
+	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
+		writer := c.Client(2)
+		writer.Expect("#1", "INCR", "k")
+		for i, row := range []struct {
+			from, to int // a link that takes ten hops
+			want     time.Duration
+		}{{0, 0, 3 * hop}, {3, 1, 3 * hop}, {3, 2, 4 * hop}, {1, 4, 12 * hop}} {
+			for _, from := range c.Running() {
+				for _, to := range c.Running() {
+					if from != to {
+						c.Delay(from, to, hop)
+					}
+				}
+			}
+			if row.from != 0 {
+				c.Delay(row.from, row.to, 10*hop)
+			}
+			time.Sleep(50 * hop)
+			began, want := time.Now(), fmt.Sprint(i+2)
+			writer.Expect("#"+want, "INCR", "k")
+			writer.Expect(want, "GET", "k")
+			if took := time.Since(began); took != row.want {
+				t.Errorf("%+v: a write and its read took %v", row, took)
+			}
+			c.Client(4).Expect(want, "GET", "k")
+		}
+	})
+}
+
+// A pipeline shares editors on the primary, and a transaction its workspace.
+func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
+	forms := strings.Split("LPUSH l N|RPUSH l N N N N N N N N|LPOP l|RPOP l 2|LREM l 0 N|LMOVE l m LEFT RIGHT|ZADD z N N N N N N N N|ZADD z x N|"+
+		"ZPOPMIN z|ZREM z N|ZINCRBY z N N|HSET h N N N N|HINCRBY h N 1|HDEL h N|SADD l N|XADD x MAXLEN 150 1-* f N|"+
+		"INCR n|INCRBYFLOAT n 0.5|PEXPIREAT n 4000000000000|PERSIST n|DEL m n|COPY z y REPLACE|ZADD y N N|RENAME m r|LLEN l|ZRANK z N", "|")
+	dump := strings.Split("LRANGE l 0 -1|LRANGE r 0 -1|ZRANGE z 0 -1 WITHSCORES|ZRANGE y 0 -1 WITHSCORES|HGETALL h|XRANGE x - +|GET n|PEXPIRETIME n", "|")
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		random, follower := rand.New(rand.NewPCG(1, 2)), c.Followers()[0]
+		single, piped, queued := c.Client(follower), c.Client(follower), c.Client(follower)
+		piped.Run("SELECT 1", "DBSIZE")
+		queued.Run("SELECT 2", "DBSIZE")
+		for range 40 {
+			var requests, want []string
+			for range 1 + random.IntN(24) {
+				form := forms[random.IntN(len(forms))]
+				for range 1 + random.IntN(6) {
+					name, rest, _ := strings.Cut(form, " ")
+					for strings.Contains(rest, " N") {
+						rest = strings.Replace(rest, " N", fmt.Sprint(" ", random.IntN(300)), 1)
+					}
+					requests, want = append(requests, name+" "+rest), append(want, single.Words(name+" "+rest))
+				}
+			}
+			queued.Try(slices.Concat([]string{"MULTI"}, requests)...)
+			executed := queued.Do("EXEC")
+			if joined := "[" + strings.Join(want, " ") + "]"; executed != joined {
+				t.Fatalf("%q:\n%s, want\n%s", requests, executed, joined)
+			}
+			io.WriteString(piped, strings.Join(requests, "\r\n")+"\r\n")
+			for i := range want {
+				if got := piped.Receive(); got != want[i] {
+					t.Fatalf("%s in a pipeline: %s, want %s", requests[i], got, want[i])
+				}
+			}
+			for _, read := range dump {
+				if a, b, want := piped.Words(read), queued.Words(read), single.Words(read); a != want || b != want {
+					t.Fatalf("%s: %s and %s, want %s", read, a, b, want)
+				}
+			}
+		}
+	})
+}
+
+func TestReadPassesTheGate(t *testing.T) {
+	orders := map[int]*order.Order{}
+	note := func(host int, c *resp.Config) { orders[host] = c.Order }
+	cluster.Run(t, cluster.Options{ConfigureServer: note}, func(c *cluster.Cluster) {
+		c.Client(c.Followers()[0]).Run("SET k v", "HSET h f v")
+		for host, o := range orders {
+			reader := c.Client(host)
+			settle()
+			o.Gate().Lock()
+			reader.Expect("v", "GET", "k")
+			reader.Expect("v", "HGET", "h", "f")
+			reader.Expect("[v nil]", "MGET", "k", "none")
+			o.Gate().Unlock()
+		}
+	})
+}
+
+func TestReadBesideTheGateSeesNoPartOfATransaction(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		writer, passing := c.Client(c.Followers()[0]), make(chan string, 2)
+		writer.Run("MSET k whole other v")
+		for _, n := range c.Nodes {
+			store, _ := n.Store("RespDB0")
+			node.OfStore(store).DirectMemory().Watchers().OnWrite(func(key string) {
+				if key == "halfway" {
+					passing <- fmt.Sprint(n.Server.Bypasses("k"), n.Server.Bypasses("other"))
+				}
+			})
+		}
+		for first, want := range map[string]string{"GET k": "true true", "SET k part": "false true", "DEL k": "false true", "FLUSHDB": "false false"} {
+			writer.Run("MULTI", first, "SET halfway 1", "EXEC")
+			if a, b := <-passing, <-passing; a != want || b != want {
+				t.Errorf("after %s, k and another key pass: %s on the primary, and %s on the follower", first, a, b)
+			}
+		}
+	})
+}
+
+func TestScriptTravelsAsItsHash(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		client, source := c.Client(follower), "return redis.call('INCR', 'n') --"+strings.Repeat("x", 100_000)
+		call := "EVALSHA " + strings.ToUpper(client.Do("SCRIPT", "LOAD", source)) + " 0"
+		sent := func() int { return int(c.Net.Traffic(cluster.Addr(follower), cluster.Addr(primary)).Bytes) }
+		for round, texts := range []int{0, 1, 0} {
+			before := sent()
+			io.WriteString(client, strings.Repeat("INCR n\r\n"+call+"\r\n", 2))
+			for i := range 4 {
+				if got, want := client.Receive(), fmt.Sprint("#", 4*round+i+1); got != want {
+					t.Fatalf("%s, want %s", got, want)
+				}
+			}
+			if got := (sent() - before) / len(source); got != texts {
+				t.Errorf("round %d: the text was sent %d times", round, got)
+			}
+			c.Nodes[primary].Server.ForgetScripts()
+		}
+		client.Run("SCRIPT FLUSH")
+		if got := client.Words(call); !strings.Contains(got, "NOSCRIPT") {
+			t.Errorf("after a flush: %s", got)
+		}
+	})
+}
+
+func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
+	var skipped atomic.Int64
+	var primary *order.Order
+	o := cluster.Options{Hosts: 1, Skipped: func(int) time.Duration { return time.Duration(skipped.Load()) }}
+	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Order }
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		c.Client(1).Run("MSET k v other v")
+		store, _ := c.Nodes[1].Store("RespDB0")
+		primary.Gate().Lock()
+		defer primary.Gate().Unlock()
+		store.Freeze()
+		defer store.Thaw()
+		early := c.Nodes[1].Server.Bypasses("k")
+		skipped.Store(int64(5 * time.Millisecond))
+		if late := c.Nodes[1].Server.Bypasses("k"); !early || late {
+			t.Errorf("the read passes at first: %v, and 5 ms later: %v", early, late)
+		}
+	})
+}

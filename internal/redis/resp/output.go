@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/cluster/rawsock"
+)
+
+// output holds the answers that a client's socket has not accepted yet. Most client libraries
+// send a whole pipeline before they read the first answer, so a server that stopped reading
+// while it writes would deadlock with them. Redis keeps such answers as well
+// (client-output-buffer-limit).
+//
+// What the socket accepts at once is written by the caller; a goroutine runs only while
+// something is left over.
+type output struct {
+	c      *client
+	direct func(b []byte) (n int, err error) // writes without blocking; nil: writes to this connection always block
+
+	progressed atomic.Int64 // Server.second in which the client last read some of it; 0: nothing is pending
+	stalled    atomic.Bool  // no requests are read until the client has read more
+
+	mu      sync.Mutex // guards the fields below; only the budget's lock is taken under it
+	changed sync.Cond  // size, running or err
+	queue   []chunk
+	held    int  // memory of the queue and of the current write
+	size    int  // bytes in the queue and in the current write
+	running bool // a goroutine writes the queue
+	err     error
+}
+
+// A chunk is pending output, at the end of a buffer that may be larger.
+type chunk struct {
+	b      []byte
+	buffer []byte
+}
+
+const (
+	// outputChunk is the size of the buffers in which small answers are kept.
+	outputChunk = 64 << 10
+	// outputPiece is how much is written at a time, to distinguish a client that reads slowly
+	// from one that does not read at all.
+	outputPiece = 256 << 10
+	// outputTotal times Config.OutputLimit may be pending for all clients together. Beyond it
+	// only clients with less than outputShare pending are served.
+	outputTotal = 4
+	outputShare = 1 << 20
+	// stallTime is for how many seconds a client whose output is full may read nothing. No
+	// more of its requests are read then, so if it sends all before it reads, both sides would
+	// wait for ever.
+	stallTime = 5
+)
+
+func (o *output) init(c *client) {
+	o.c = c
+	o.direct = rawsock.WriteNow(c.conn)
+	o.changed.L = &o.mu
+}
+
+// add writes b, or queues what the socket does not accept at once. With own the buffer belongs
+// to the output from now on.
+func (o *output) add(b []byte, own bool) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.err != nil {
+		return o.err
+	}
+	buffer := b
+	if o.direct != nil && !o.running {
+		n, err := o.direct(b)
+		o.err = err
+		if n == len(b) && own {
+			o.c.server.recycle(buffer)
+		}
+		if n == len(b) || err != nil {
+			return err
+		}
+		b = b[n:]
+	}
+	o.keepLocked(chunk{b, buffer}, own)
+	o.startLocked()
+	return nil
+}
+
+// addShared queues a string that takes no memory of the client's.
+func (o *output) addShared(text string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.size += len(text)
+	o.c.server.unread.Add(int64(len(text)))
+	o.queue = append(o.queue, chunk{b: borrow.Bytes(text)})
+	o.startLocked()
+}
+
+func (o *output) startLocked() {
+	if !o.running {
+		o.running = true
+		o.noteProgress()
+		go o.run()
+	}
+}
+
+func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(), 1)) }
+
+func (o *output) keepLocked(rest chunk, own bool) {
+	b := rest.b
+	o.size += len(b)
+	o.c.server.unread.Add(int64(len(b)))
+	if last := len(o.queue) - 1; last >= 0 && len(o.queue[last].b)+len(b) <= cap(o.queue[last].b) {
+		o.queue[last].b = append(o.queue[last].b, b...)
+		return
+	}
+	if !own || len(b) < outputChunk {
+		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
+		buffer := append(make([]byte, 0, room), b...)
+		rest = chunk{buffer, buffer}
+	}
+	o.queue = append(o.queue, rest)
+	o.holdLocked(cap(rest.buffer))
+}
+
+func (o *output) holdLocked(more int) {
+	o.held += more
+	o.c.memory.charge(outputBuffer, o.held)
+}
+
+// run writes the queue until it is empty or the connection ends.
+func (o *output) run() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for len(o.queue) > 0 && o.err == nil {
+		b, buffer := o.queue[0].b, o.queue[0].buffer
+		o.queue[0] = chunk{}
+		o.queue = o.queue[1:]
+		for len(b) > 0 && o.err == nil {
+			piece := b[:min(len(b), outputPiece)]
+			b = b[len(piece):]
+			o.mu.Unlock()
+			_, err := o.c.conn.Write(piece)
+			o.noteProgress()
+			o.mu.Lock()
+			o.size -= len(piece)
+			o.c.server.unread.Add(-int64(len(piece)))
+			if o.err == nil {
+				o.err = err
+			}
+			o.changed.Broadcast()
+		}
+		if o.err != nil {
+			o.size -= len(b)
+			o.c.server.unread.Add(-int64(len(b)))
+		}
+		o.holdLocked(-cap(buffer))
+		o.c.server.recycle(buffer)
+	}
+	for _, unsent := range o.queue {
+		o.size -= len(unsent.b)
+		o.c.server.unread.Add(-int64(len(unsent.b)))
+	}
+	o.holdLocked(-o.held)
+	o.c.memory.repay()
+	o.queue, o.running = nil, false
+	o.progressed.Store(0)
+	o.changed.Broadcast()
+	if o.err != nil {
+		o.c.conn.Close() // wakes the goroutine that reads
+	}
+}
+
+// fullLocked reports whether the client has to read before more requests are answered.
+func (o *output) fullLocked() bool {
+	if o.size == 0 {
+		return false
+	}
+	most := o.c.server.limits.Load().output
+	if o.c.unauthenticatedSince.Load() != 0 { // not authenticated yet
+		most = outputChunk
+	}
+	if o.size >= most {
+		return true
+	}
+	if o.size >= outputChunk && !o.c.memory.mayHoldMore() {
+		return true
+	}
+	return o.size >= outputShare && o.c.server.unread.Load() >= int64(outputTotal*o.c.server.config.OutputLimit)
+}
+
+func (o *output) full() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.fullLocked()
+}
+
+// awaitRoom returns when there is room for more, or the connection has ended.
+func (o *output) awaitRoom() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.stalled.Store(true)
+	defer o.stalled.Store(false)
+	for o.running && o.err == nil && o.fullLocked() {
+		o.changed.Wait()
+	}
+}
+
+// pending is how many bytes are pending for the client.
+func (o *output) pending() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.size
+}
+
+func (o *output) empty() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.running
+}
+
+// drain returns when everything is written, or the connection has ended.
+func (o *output) drain() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.running {
+		o.changed.Wait()
+	}
+}

@@ -1,0 +1,296 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+// onTwoHosts passes a client of the primary, which is host 1, and one of host 2.
+func onTwoHosts(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		expectPrimary(c, 1)
+		test(c, c.Client(1), c.Client(2))
+	})
+}
+
+func subscriberAt(c *cluster.Cluster, host int) *respconn.Conn {
+	conn := c.Client(host)
+	conn.Run("SUBSCRIBE c")
+	return conn
+}
+
+func expectMessage(conn *respconn.Conn, text any) {
+	conn.T.Helper()
+	if got := conn.Receive(); got != fmt.Sprintf("[message c %v]", text) {
+		conn.T.Fatalf("got %.100s, want the message %.100v", got, fmt.Sprint(text))
+	}
+}
+
+func expectDisconnected(conn *respconn.Conn) {
+	conn.T.Helper()
+	if reply := conn.Try("PING"); reply != "" {
+		conn.T.Errorf("the client is still connected: %.100s", reply)
+	}
+}
+
+func TestBurstOfMessagesArrivesInOrder(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, _, two *respconn.Conn) {
+		subscriber, large := subscriberAt(c, 1), strings.Repeat("x", lab.Count(2<<20, 20_000_000))
+		var burst []string
+		for i := range lab.Count(2000, 100_000) {
+			burst = append(burst, fmt.Sprint("PUBLISH c ", i))
+		}
+		for _, around := range [][]string{{"PING"}, {"MULTI", "EXEC"}, {"MULTI", "INCR n", "EXEC"}} {
+			last := len(around) - 1
+			two.Try(slices.Concat(around[:last], burst, around[last:])...)
+			for i := range burst {
+				expectMessage(subscriber, i)
+			}
+		}
+		two.Expect("#1", "PUBLISH", "c", large)
+		expectMessage(subscriber, large)
+	})
+}
+
+func TestMessagesFollowTheirWrites(t *testing.T) {
+	const script, rounds = "return redis.call('publish', 'c', redis.call('incr', KEYS[1]))", 20
+	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		c.Delay(1, 2, 3*time.Millisecond)
+		near, far := subscriberAt(c, 1), subscriberAt(c, 2)
+		var writers sync.WaitGroup
+		for _, conn := range []*respconn.Conn{c.Client(1), c.Client(2)} {
+			writers.Go(func() {
+				for range rounds {
+					conn.Expect("#2", "EVAL", script, "1", "n")
+				}
+			})
+		}
+		for i := 1; i <= 2*rounds; i++ {
+			expectMessage(near, i)
+			if stored, _ := strconv.Atoi(two.Do("GET", "n")); stored < i {
+				c.T.Errorf("message %d has come before its write", i)
+			}
+			expectMessage(far, i)
+		}
+		writers.Wait()
+		for _, conn := range []*respconn.Conn{one, two} {
+			conn.Try("PUBLISH c 0", "MULTI", "INCR n", "PUBLISH c 1", "EXEC", "PUBLISH c 2")
+			for i := range 3 {
+				expectMessage(near, i)
+				expectMessage(far, i)
+			}
+		}
+	})
+}
+
+func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		subscriber := subscriberAt(c, 1)
+		c.Restart(2)
+		c.Kill(2)
+		time.Sleep(5 * time.Second)
+		c.Boot(2)
+		c.Client(2).Expect("#1", "PUBLISH", "c", "nothing was missed")
+		expectMessage(subscriber, "nothing was missed")
+
+		before := subscriberAt(c, 2)
+		one.Run("PUBLISH c first")
+		expectMessage(before, "first")
+		c.Partition(1, 2)
+		time.Sleep(10 * time.Second)
+		expectDisconnected(before)
+		during := subscriberAt(c, 2)
+		one.Expect("#0", "PUBLISH", "c", "lost")
+		c.Heal()
+		time.Sleep(20 * time.Second)
+		expectDisconnected(during)
+
+		last := subscriberAt(c, 2)
+		one.Try("MULTI", "INCR n", "PUBLISH c held", "EXEC")
+		expectMessage(last, "held")
+		c.Kill(1)
+		time.Sleep(5 * time.Second)
+		expectDisconnected(last)
+	})
+}
+
+func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		subscriber := subscriberAt(c, 2)
+		c.Client(3).Run("SUBSCRIBE other")
+		c.Isolate(3)
+		c.Client(1).Send("PUBLISH", "other", "waits")
+		time.Sleep(10 * time.Millisecond)
+		began := time.Now()
+		c.Client(1).Expect("#1", "PUBLISH", "c", "passes")
+		if waited := time.Since(began); waited > 100*time.Millisecond {
+			c.T.Errorf("the publisher has waited for %v", waited)
+		}
+		expectMessage(subscriber, "passes")
+		time.Sleep(10 * time.Second)
+		subscriber.Run("PING")
+	})
+}
+
+func TestMessagesOutlastAResetOfTheLink(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		subscriber := subscriberAt(c, 2)
+		c.Delay(2, 1, 10*time.Millisecond)
+		one.Send("PUBLISH", "c", "unacknowledged")
+		expectMessage(subscriber, "unacknowledged")
+		c.Net.Cut(cluster.Addr(1), cluster.Addr(2))
+		one.Receive()
+		one.Run("PUBLISH c next")
+		expectMessage(subscriber, "next")
+		time.Sleep(5 * time.Second)
+		one.Expect("#1", "PUBLISH", "c", "last")
+		expectMessage(subscriber, "last")
+	})
+}
+
+func TestGoProgramsShareTheChannels(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		program, subscriber := c.Nodes[2].Channels(), subscriberAt(c, 1)
+		defer program.Hear(func(channel, text string) { program.Publish("c", channel+text) })()
+		time.Sleep(time.Second)
+		one.Expect("#0", "PUBLISH", "a", "b")
+		expectMessage(subscriber, "ab")
+	})
+}
+
+func TestOutputBufferLimit(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 6mb 1k 5")
+		subscriberAt(c, 1)
+		one.Expect("#1", "PUBLISH", "c", strings.Repeat("x", 5<<20))
+		time.Sleep(4 * time.Second)
+		one.Expect("[c #1]", "PUBSUB", "NUMSUB", "c")
+		time.Sleep(4 * time.Second)
+		one.Expect("[c #0]", "PUBSUB", "NUMSUB", "c")
+
+		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 1k 0 0")
+		subscriber := subscriberAt(c, 1)
+		one.Expect("#1", "PUBLISH", "c", strings.Repeat("x", 1000))
+		expectDisconnected(subscriber)
+
+		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "slave 1 2 3")
+		c.Restart(2)
+		c.Client(2).Expect("[client-output-buffer-limit normal 0 0 0 slave 1 2 3 pubsub 1000 0 0]", "CONFIG", "GET", "client-output-buffer-limit")
+	})
+}
+
+func TestScriptsHoldOnAllHosts(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		sum := two.Do("SCRIPT", "LOAD", "return 42")
+		one.Expect("#42", "EVALSHA", sum, "0")
+		var loads []string
+		for i := range 1100 {
+			loads = append(loads, fmt.Sprintf("SCRIPT LOAD return(%d)", i))
+		}
+		one.Try(loads...)
+		c.Restart(2)
+		two = c.Client(2)
+		two.Expect("#42", "EVALSHA", sum, "0")
+		if info := two.Do("INFO", "everything"); !strings.Contains(info, "number_of_cached_scripts:1101") {
+			c.T.Error("loaded scripts were dropped")
+		}
+		for _, call := range []string{"'info'", "'pubsub', 'numpat'", "'lastsave'", "'command', 'count'", "'memory', 'stats'", "'slowlog', 'len'"} {
+			two.Expect("#1", "EVAL", "return redis.call("+call+") and 1", "0")
+		}
+		for _, row := range resp.Rows() { // on the primary no such command may need a client
+			if row.Has(command.Connection) {
+				two.Expect("#1", "EVAL", "redis.pcall(ARGV[1]) redis.pcall(ARGV[1], 'x') return 1", "0", row.Name)
+			}
+		}
+		two.Run("SCRIPT FLUSH")
+		one.Expect("[#0]", "SCRIPT", "EXISTS", sum)
+	})
+}
+
+func TestScriptFlags(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		expectPrefix(t, two.Do("EVAL_RO", "#!lua\nreturn 1", "0"), "-ERR Can not execute")
+		one.Run("CLIENT PAUSE 100000000 WRITE")
+		two.Expect("#1", "EVAL", "#!lua flags=no-writes\nreturn 1", "0")
+		one.Run("CLIENT UNPAUSE", "SETRANGE long 200000 x")
+		c.Nodes[1].SetMaxMemory(100 << 10)
+		expectPrefix(t, two.Do("EVAL", "#!lua\nreturn 1", "0"), "-OOM")
+		expectPrefix(t, two.Do("EVAL", "return redis.call('set', 'k', 1)", "0"), "-OOM")
+		two.Expect("OK", "EVAL", "#!lua flags=allow-oom\nreturn redis.call('set', 'k', 1)", "0")
+	})
+}
+
+// scanAll sends each call of a scan to the connection that next returns. The request has C for the cursor.
+func scanAll(next func() *respconn.Conn, request string) (found []string) {
+	for i, cursor := 0, "0"; i == 0 || (cursor != "0" && i < 10_000); i++ {
+		reply := next().Words(strings.Replace(request, " C ", " "+cursor+" ", 1))
+		words := strings.FieldsFunc(reply, func(r rune) bool { return strings.ContainsRune("[] ", r) })
+		cursor, found = words[0], append(found, words[1:]...)
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+func TestCursorsHoldOnAllHosts(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		const count = 600
+		var writes []string
+		for i := range count {
+			writes = append(writes, fmt.Sprintf("SET k%d v", i), fmt.Sprint("SADD set m", i))
+		}
+		one.Try(writes...)
+		inTurn := func() *respconn.Conn {
+			one, two = two, one
+			return one
+		}
+		for _, request := range []string{"SCAN C MATCH k*", "SSCAN set C COUNT 10"} {
+			if found := scanAll(inTurn, request); len(found) != count {
+				c.T.Errorf("%s finds %d of %d", request, len(found), count)
+			}
+		}
+	})
+}
+
+func TestClientReachesAllHosts(t *testing.T) {
+	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		one.Run("CLIENT SETNAME worker")
+		id := one.Words("CLIENT ID")[1:]
+		for _, list := range []string{two.Try("CLIENT LIST ID " + id), two.Try("MULTI", "CLIENT LIST ID "+id, "EXEC")} {
+			if strings.Count(list, "id=") != 1 || !strings.Contains(list, "name=worker") {
+				c.T.Errorf("the list: %s", list)
+			}
+		}
+		one.Send("BLPOP", "queue", "0")
+		two.Until("#1", "CLIENT", "UNBLOCK", id, "ERROR")
+		expectPrefix(t, one.Receive(), "-UNBLOCKED")
+
+		paused := time.Now()
+		two.Run("CLIENT PAUSE 3000")
+		one.Run("GET k")
+		if waited := time.Since(paused); waited < 3*time.Second {
+			c.T.Errorf("the pause took %v", waited)
+		}
+		began := time.Now()
+		two.Run("CLIENT PAUSE 30000")
+		c.Boot(3)
+		c.Client(3).Run("GET k")
+		if waited := time.Since(began); waited < 29*time.Second {
+			c.T.Errorf("the pause took %v", waited)
+		}
+		two.Expect("#1", "CLIENT", "KILL", "ID", id)
+		expectDisconnected(one)
+	})
+}

@@ -1,0 +1,488 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+const persistentFile = "jcs.default.cacheattributes.Persist=true\n" + orderedFile
+
+func inPersistentCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
+	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(persistentFile) })
+}
+
+// mergingFile has no ordered region, for which a host that is outdated would wait.
+var mergingFile = strings.ReplaceAll(persistentFile, "Mode=ordered", "Mode=replicate")
+
+func inMergingCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
+	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(mergingFile) })
+}
+
+// inBothModes runs a test on the ordered and on the replicated database.
+func inBothModes(t *testing.T, hosts int, test func(c *cluster.Cluster, on func(host int) *respconn.Conn)) {
+	for mode, database := range map[string]string{"ordered": "0", "replicated": "3"} {
+		t.Run(mode, func(t *testing.T) {
+			inPersistentCluster(t, hosts, func(c *cluster.Cluster) {
+				test(c, func(host int) *respconn.Conn {
+					client := c.Client(host)
+					client.Expect("OK", "SELECT", database)
+					return client
+				})
+			})
+		})
+	}
+}
+
+func persistenceOf(c *cluster.Cluster, host int) *cache.PersistenceStatus {
+	return c.Nodes[host].Status().Persistence
+}
+
+// purge lets the tombstones go, and has each host replace its log by a snapshot.
+func purge(c *cluster.Cluster) {
+	time.Sleep(5 * time.Second)
+	for host := range c.Nodes {
+		before, client := persistenceOf(c, host).Snapshots, c.Client(host)
+		client.Run("SELECT 2")
+		for range 21 {
+			client.Run("SET ballast " + strings.Repeat("x", 30<<10))
+		}
+		client.Run("DEL ballast")
+		time.Sleep(11 * time.Second)
+		if persistenceOf(c, host).Snapshots == before {
+			c.T.Fatalf("h%d has written no snapshot", host)
+		}
+	}
+}
+
+// contentsOf describes all keys of the selected database.
+func contentsOf(c *respconn.Conn) string {
+	c.T.Helper()
+	sorted := func(reply string) string {
+		words := strings.Fields(strings.Trim(reply, "[]{}"))
+		slices.Sort(words)
+		return strings.Join(words, " ")
+	}
+	var lines []string
+	for _, key := range strings.Fields(sorted(c.Words("KEYS *"))) {
+		request := map[string]string{"string": "GET %s", "hash": "HGETALL %s", "set": "SMEMBERS %s", "zset": "ZRANGE %s 0 -1 WITHSCORES",
+			"list": "LRANGE %s 0 -1", "stream": "XRANGE %s - +"}
+		kind := c.Words("TYPE " + key)
+		value := c.Words(fmt.Sprintf(request[kind], key))
+		if kind == "hash" || kind == "set" {
+			value = sorted(value)
+		}
+		lines = append(lines, key+"="+value)
+	}
+	return strings.Join(lines, "; ")
+}
+
+func expectContents(c *respconn.Conn, want string) {
+	c.T.Helper()
+	if got := contentsOf(c); got != want {
+		c.T.Errorf("the database has\n%s\nand should have\n%s", got, want)
+	}
+}
+
+var everyType = []string{"SET text 1", "INCRBY text 41", "SET gone 1", "DEL gone", "HSET hash a 1 b 2", "HDEL hash a", "SADD set a b c", "SREM set b",
+	"ZADD zset 1 a 2 b", "ZINCRBY zset 5 a", "RPUSH list a b c", "LPOP list", "RPUSH refilled a", "LPOP refilled", "RPUSH refilled b",
+	"XADD stream 1-1 f v", "RPUSH replaced a", "SET replaced text", "RPUSH emptied a", "RPOP emptied"}
+
+func TestDataOutlastsAnyStop(t *testing.T) {
+	stops := map[string]func(c *cluster.Cluster){
+		"in turn": func(c *cluster.Cluster) { c.Stop(1); c.Stop(2) },
+		"at once": func(c *cluster.Cluster) {
+			var all sync.WaitGroup
+			for _, h := range c.Nodes {
+				all.Go(func() {
+					h.StopServer()
+					if err := h.Close(); err != nil {
+						c.T.Error(err)
+					}
+				})
+			}
+			all.Wait()
+			clear(c.Nodes)
+		},
+		"power failure":  func(c *cluster.Cluster) { time.Sleep(time.Second); c.PowerFail(1, 2) },
+		"after snapshot": func(c *cluster.Cluster) { purge(c); c.PowerFail(1, 2) },
+	}
+	for name, stop := range stops {
+		t.Run(name, func(t *testing.T) {
+			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				want := map[string]string{}
+				for _, database := range []string{"0", "2", "3"} {
+					client := c.Client(2)
+					client.Run("SELECT "+database, "SET flushed 1", "FLUSHDB")
+					client.Run(everyType...)
+					want[database] = contentsOf(client)
+				}
+				stop(c)
+				c.Boot(2, 1)
+				for database, contents := range want {
+					for host := 2; host > 0 && (host == 2 || database != "2"); host-- {
+						client := c.Client(host)
+						client.Run("SELECT " + database)
+						expectContents(client, contents)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestLifetimesCountTheTimeOff(t *testing.T) {
+	inBothModes(t, 1, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+		on(1).Run("SET short 1 EX 100", "SET long 1 EX 1000", "SADD prolonged a", "EXPIRE prolonged 2", "EXPIRE prolonged 1000",
+			"HSET h short 1 long 2", "HEXPIRE h 100 FIELDS 1 short", "SET eternal 1")
+		c.Stop(1)
+		time.Sleep(400 * time.Second)
+		c.Boot(1)
+		client := on(1)
+		time.Sleep(housekeepingPass)
+		client.Expect("#4", "DBSIZE")
+		expectContents(client, "eternal=1; h=2 long; long=1; prolonged=a")
+		if left, _ := number(client.Words("TTL long")); left < 595 || left > 600 {
+			t.Errorf("%d s are left", left)
+		}
+		c.Stop(1)
+		time.Sleep(200 * 24 * time.Hour)
+		c.Boot(1)
+		time.Sleep(2 * time.Minute)
+		expectContents(on(1), "eternal=1; h=2 long")
+	})
+}
+
+// A week in which one host is off, and the other purges its tombstones.
+func weekWithout(c *cluster.Cluster, on func(int) *respconn.Conn, off int) (want string) {
+	stays := 3 - off
+	on(stays).Run("SET session 1 EX 9000000", "HSET profile a 1 b 2", "HSET cart a 1", "SADD set a b", "RPUSH jobs a b", "RPUSH done a",
+		"SET kept 1", "SET prolonged 1 EX 60")
+	time.Sleep(time.Second)
+	c.Stop(off)
+	on(stays).Run("DEL session cart", "HDEL profile a", "SREM set a", "LPOP jobs", "LPOP done", "SET new 1", "EXPIRE prolonged 9000000")
+	purge(c)
+	c.Stop(stays)
+	time.Sleep(7 * 24 * time.Hour)
+	c.Boot(stays)
+	on(stays).Run("HSET profile c 3") // a small hash forgets old removals when it is written
+	return "jobs=[b]; kept=1; new=1; profile=2 3 b c; prolonged=1; set=b"
+}
+
+func TestStaleHostUndoesNoRemoval(t *testing.T) {
+	returns := map[string]func(c *cluster.Cluster){
+		"to a running cluster": func(c *cluster.Cluster) { c.Boot(2) },
+		"first": func(c *cluster.Cluster) {
+			c.Stop(1)
+			c.Start(2)
+			time.Sleep(20 * time.Second)
+			if c.Nodes[2].Ready() == nil {
+				c.T.Error("it does not wait for the other host")
+			}
+			c.Boot(1)
+			c.AwaitReady(2)
+		},
+		"to a successor": func(c *cluster.Cluster) { c.Boot(3); c.Stop(1); c.Boot(2) },
+		"behind a partition": func(c *cluster.Cluster) {
+			c.Partition(1, 2)
+			c.Start(2)
+			time.Sleep(time.Minute)
+			c.Heal()
+			time.Sleep(30 * time.Second)
+		},
+	}
+	for name, comeBack := range returns {
+		t.Run(name, func(t *testing.T) {
+			inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+				want := weekWithout(c, on, 2)
+				purge(c)
+				comeBack(c)
+				for host := range c.Nodes {
+					expectContents(on(host), want)
+				}
+			})
+		})
+	}
+}
+
+func TestHostGoesOnWithoutAnother(t *testing.T) {
+	inMergingCluster(t, 2, func(c *cluster.Cluster) {
+		on := c.Client
+		weekWithout(c, on, 2)
+		c.Stop(1)
+		began := time.Now()
+		c.Boot(2)
+		if waited := time.Since(began); waited < 30*time.Second || waited > 32*time.Second {
+			t.Errorf("it has waited for %v", waited)
+		}
+		if said := fmt.Sprint(persistenceOf(c, 2).Warnings); !strings.Contains(said, "h1/lateral") {
+			t.Errorf("it says %s", said)
+		}
+		if p := persistenceOf(c, 2); len(p.Warnings) == 0 || p.Causes[p.Warnings[0]] != (cache.Cause{Code: "data-missing", Subject: "h1/lateral"}) {
+			t.Errorf("the causes are %v", p.Causes)
+		}
+		on(2).Run("DEL kept", "RPUSH jobs c", "SET later 1")
+		purge(c)
+		c.Boot(1)
+		time.Sleep(3 * time.Second)
+		for host := range c.Nodes {
+			expectContents(on(host), "jobs=[b c]; later=1; new=1; profile=2 3 b c; prolonged=1; set=b")
+			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
+				t.Errorf("h%d still says %s", host, said)
+			}
+		}
+	})
+}
+
+func TestOutdatedHostWaitsForTheOther(t *testing.T) {
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		want := weekWithout(c, c.Client, 2)
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(2 * time.Minute)
+		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "h1/lateral") {
+			t.Errorf("it says %s", said)
+		}
+		c.Boot(1)
+		c.AwaitReady(2)
+		expectContents(c.Client(2), want)
+	})
+}
+
+func TestAnsweredWriteOutlastsKillOfAll(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for n := 1; n <= 5; n++ {
+			c.Client(1+n%2).Expect(fmt.Sprint("#", n), "INCR", "n")
+			c.Kill(1)
+			c.Kill(2)
+			c.Boot(1, 2)
+		}
+	})
+}
+
+func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		c.Client(1).Run("RPUSH jobs a", "SADD set a b")
+		purge(c)
+		c.Client(1).Run("MULTI", "RPUSH jobs b", "SET job:b 1", "SREM set a", "EXEC")
+		c.Stop(1)
+		for path := range c.Disks[1].Files() {
+			if strings.HasSuffix(path, ".snapshot") {
+				c.Disks[1].Corrupt(path, 90)
+			}
+		}
+		c.Boot(1)
+		expectContents(c.Client(1), "job:b=1; jobs=[b]")
+	})
+}
+
+func TestHostKeepsARegionThatOnlyOthersUse(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		inDatabase(c, 1, "4").Run("SET kept 1")
+		c.Stop(1)
+		c.Restart(2)
+		delete(c.Disks, 1)
+		c.Boot(1)
+		expectContents(inDatabase(c, 1, "4"), "kept=1")
+	}, func(o *cluster.Options) {
+		o.File = func(host int) string {
+			return persistentFile + map[int]string{1: "jcs.region.Own.cacheattributes.Mode=ordered\n"}[host]
+		}
+		o.Map = func(host int) string { return orderedMap + map[int]string{1: ",4=Own"}[host] }
+	})
+}
+
+func TestUnansweredWriteDoesNotReturn(t *testing.T) {
+	inBothModes(t, 2, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
+		on(1).Run("RPUSH jobs a b", "SET owner first")
+		time.Sleep(2 * time.Second)
+		c.Isolate(1)
+		lost := on(1)
+		lost.Send("EVAL", "redis.call('LPOP','jobs') redis.call('SET','owner','second') redis.call('SET','lock','1')", "0")
+		time.Sleep(time.Second)
+		c.Kill(1)
+		c.Heal()
+		time.Sleep(takeoverTime)
+		c.AwaitPrimary()
+		c.Boot(1)
+		for host := range c.Nodes {
+			expectContents(on(host), "jobs=[a b]; owner=first")
+		}
+	})
+}
+
+func TestDamagedFilesAreFilledFromAPeer(t *testing.T) {
+	for _, suffix := range []string{".log", ".snapshot"} {
+		t.Run(suffix, func(t *testing.T) {
+			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				c.Client(1).Run(everyType...)
+				purge(c)
+				c.Client(1).Run("SET late 1")
+				want := contentsOf(c.Client(1))
+				c.Stop(2)
+				c.Stop(1)
+				for path := range c.Disks[1].Files() {
+					if strings.HasSuffix(path, suffix) {
+						c.Disks[1].Corrupt(path, 90)
+					}
+				}
+				c.Boot(1, 2)
+				time.Sleep(time.Second)
+				expectContents(c.Client(1), want)
+				expectContents(c.Client(2), want)
+				if said := fmt.Sprint(persistenceOf(c, 1).Warnings); !strings.Contains(said, suffix+": at byte") {
+					t.Errorf("it says %s", said)
+				}
+				if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/damaged-") {
+					t.Errorf("the files are %s", files)
+				}
+			})
+		})
+	}
+}
+
+func TestFullDiskIsAFault(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		disk, n := c.Disks[1], c.Nodes[1].Node
+		time.Sleep(time.Second)
+		disk.SetCapacity(disk.Used() + 10)
+		c.Client(1).Run("SET first 1")
+		time.Sleep(2 * time.Second)
+		if faults := n.Mesh().Faults; len(faults) != 1 || !strings.Contains(faults[0].Text, "no space left") {
+			t.Errorf("the faults are %v", faults)
+		}
+		disk.SetCapacity(0)
+		time.Sleep(time.Second)
+		if faults := n.Mesh().Faults; len(faults) > 0 {
+			t.Errorf("the faults are %v", faults)
+		}
+		disk.SetCapacity(disk.Used() + 10)
+		c.Client(1).Run("SET second 1")
+		n.AwaitSuccessors(context.Background())
+		if err := n.Close(); !errors.Is(err, cache.ErrNotPersisted) {
+			t.Errorf("the stop returns %v", err)
+		}
+		c.PowerFail(1)
+		disk.SetCapacity(0)
+		c.Boot(1)
+		expectContents(c.Client(1), "first=1")
+	})
+}
+
+func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET kept 1", "SET gone 1")
+		time.Sleep(time.Second)
+		c.Disks[3] = c.Disks[1].Clone()
+		c.Client(1).Run("DEL gone")
+		purge(c)
+		c.Boot(3)
+		c.AwaitPrimary()
+		c.Client(3).Run("INCR kept")
+		for host := range c.Nodes {
+			expectContents(c.Client(host), "kept=2")
+		}
+		if nodes := c.Nodes[1].Mesh().Nodes; nodes != 3 {
+			t.Errorf("%d nodes", nodes)
+		}
+	})
+}
+
+// The log of a running peer arrives before the comparison has brought what was written earlier.
+func TestInterruptedMergeLosesNothing(t *testing.T) {
+	shortLog := func(c *cluster.Options) {
+		c.File = cluster.Same(persistentFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1M\n")
+	}
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		c.Client(1).Run("SELECT 3", "SET first 1")
+		time.Sleep(time.Second)
+		c.Isolate(2)
+		writer := c.Client(1)
+		writer.Run("SELECT 3", "SET missed 1")
+		for range 40 { // more than the log holds
+			writer.Run("SET ballast " + strings.Repeat("x", 60<<10))
+		}
+		writer.Run("DEL ballast")
+		time.Sleep(10 * time.Second)
+		c.Disks[1].SetFailure(errors.New("broken")) // so that the files of h2 have the last writes
+		c.Delay(1, 2, 400*time.Millisecond)
+		c.Heal()
+		for range 10_000 {
+			writer.Run("INCR busy")
+			time.Sleep(10 * time.Millisecond)
+			if r, _ := c.Nodes[2].Store("Rep"); node.OfStore(r).Len() > 1 {
+				break
+			}
+		}
+		c.Isolate(2)
+		time.Sleep(time.Second)
+		c.PowerFail(1, 2)
+		c.Disks[1].SetFailure(nil)
+		c.Delay(1, 2, cluster.Hop)
+		c.Heal()
+		c.Boot(1, 2)
+		for host := range c.Nodes {
+			client := c.Client(host)
+			client.Run("SELECT 3", "DEL busy")
+			expectContents(client, "first=1; missed=1")
+		}
+	}, shortLog)
+}
+
+func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
+	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+		c.Client(1).Run("SET session 1")
+		c.Stop(1)
+		c.File = cluster.Same(orderedFile)
+		c.Boot(1)
+		c.Stop(1)
+		c.File = cluster.Same(persistentFile)
+		c.Boot(1)
+		expectContents(c.Client(1), "")
+		if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/unused-") {
+			t.Errorf("the files are %s", files)
+		}
+	})
+}
+
+// An ordered region leaves no tombstones, and its files name the sources of renames.
+func TestChangeToReplicateKeepsRemovalsAndRenames(t *testing.T) {
+	for _, first := range []int{1, 2} {
+		for _, together := range []bool{false, true} {
+			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				other, long := 3-first, strings.Repeat("v", 100)
+				client := c.Client(other)
+				client.Run("RPUSH q a b c", "SADD s x y", "HSET h f 1 g 2", "SET gone 1", "SADD lost x", "SET a "+long, "RENAME a b")
+				c.Stop(first)
+				client.Run("LPOP q", "SREM s x", "HDEL h f", "DEL gone lost", "RENAME b c", "SET new 1")
+				want := contentsOf(client)
+				c.File = cluster.Same(mergingFile)
+				if together {
+					c.Stop(other)
+					c.Boot(first, other)
+				} else {
+					c.Boot(first)
+					time.Sleep(5 * time.Second)
+					expectContents(c.Client(first), want)
+					c.Stop(other)
+					c.Boot(other)
+				}
+				time.Sleep(5 * time.Second)
+				expectContents(c.Client(1), want)
+				expectContents(c.Client(2), want)
+			})
+		}
+	}
+}

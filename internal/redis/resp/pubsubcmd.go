@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"strings"
+
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// PUBSUB reports the subscribers of all linked nodes: libraries use it to count the members of their own cluster.
+
+// A listing has what a node knows of its subscribers.
+type listing struct {
+	Names    [][]byte // of channels
+	Patterns [][]byte
+	Counts   []int64 // of subscribers, for each channel of the query
+	Long     bool    // there are more than fit into one message
+}
+
+// A listingQuery asks for one of the parts of a listing.
+type listingQuery struct {
+	What    string // channels, numsub, numpat, shardchannels, shardnumsub
+	Pattern []byte // of channels
+	All     bool   // no pattern was given; * alone misses the empty name
+	Of      [][]byte
+}
+
+func runPubSub(r *command.Runner, w *wire.Writer, args [][]byte) (err error) {
+	var all listing
+	switch what, rest := strings.ToLower(string(args[1])), args[2:]; {
+	case (what == "channels" || what == "shardchannels") && len(rest) <= 1:
+		q := listingQuery{What: what, Pattern: []byte("*"), All: len(rest) == 0}
+		if !q.All {
+			q.Pattern = rest[0]
+		}
+		all, err = listSubscribers(r, q)
+		w.Array(len(all.Names))
+		for _, name := range all.Names {
+			w.Bytes(name)
+		}
+	case what == "numsub" || what == "shardnumsub":
+		all, err = listSubscribers(r, listingQuery{What: what, Of: rest})
+		w.Array(2 * len(rest))
+		for i, channel := range rest {
+			w.Bytes(channel)
+			w.Int(all.Counts[i])
+		}
+	case what == "numpat" && len(rest) == 0:
+		all, err = listSubscribers(r, listingQuery{What: what})
+		w.Int(int64(len(all.Patterns)))
+	default:
+		return command.ErrSubcommand
+	}
+	return err
+}
+
+func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error) {
+	s := serverOf(r)
+	peers := s.config.Bus
+	if peers.Older() != "" && !r.Session.Transaction().Active() {
+		return compatList(s, r.Session, q)
+	}
+	kind := bus.Channel
+	what, shard := strings.CutPrefix(q.What, "shard")
+	if shard {
+		kind = bus.ShardChannel
+	}
+	switch what {
+	case "channels":
+		for _, name := range peers.Names(kind) {
+			if q.All || command.MatchGlob(string(q.Pattern), name) {
+				all.Names = append(all.Names, []byte(name))
+			}
+		}
+	case "numpat":
+		for _, name := range peers.Names(bus.Pattern) {
+			all.Patterns = append(all.Patterns, []byte(name))
+		}
+	case "numsub":
+		for _, name := range q.Of {
+			all.Counts = append(all.Counts, int64(peers.Subscribers(bus.Topic{Kind: kind, Name: string(name)})))
+		}
+	}
+	return all, nil
+}

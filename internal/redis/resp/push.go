@@ -1,0 +1,198 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+
+	"lateral/internal/redis/wire"
+)
+
+// pushes are what a client is sent without a request: messages and invalidations. Adding one
+// does not block; a client that does not read them is disconnected at its limit.
+type pushes struct {
+	c    *client
+	wake chan struct{}
+	done chan struct{} // closed when the writer has ended; nil: it was never started
+
+	mu         sync.Mutex // guards the fields below; only the budget's lock is taken under it
+	earlier    [][]byte   // full buffers of queue; one large buffer would be copied whenever it grows
+	size, held int        // the lengths and the capacities of those
+	largest    int        // of the messages in those and in queue
+	queue      wire.Writer
+	ended      bool
+
+	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
+}
+
+func (p *pushes) init(c *client) { p.c, p.wake = c, make(chan struct{}, 1) }
+
+// setProtocol sets RESP2 or RESP3 for all that is added from now on.
+func (p *pushes) setProtocol(resp3 bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.queue.RESP3 = resp3
+}
+
+func (p *pushes) isRESP3() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.queue.RESP3
+}
+
+// add queues what f writes.
+func (p *pushes) add(f func(w *wire.Writer)) { p.addMessage(0, f) }
+
+// addMessage is add for a message with a text of some size.
+func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ended || p.c.memory.removed.Load() {
+		return
+	}
+	if len(p.queue.B) >= outputChunk {
+		p.retireLocked()
+	}
+	p.largest = max(p.largest, size)
+	if size >= outputChunk {
+		p.queue.B = slices.Grow(p.queue.B, size+1<<10) // with the channel, so that it is copied once
+	}
+	f(&p.queue)
+	if limit := p.limitLocked(); p.size+len(p.queue.B) > limit {
+		p.ended = true
+		p.takeLocked()
+		p.c.server.counts.slow.Add(1)
+		p.c.server.log.Info("RESP client closed: messages not read", "client", p.c.String(), "limit", limit)
+		closeAtOnce(p.c.conn)
+	}
+	p.c.memory.charge(pushBuffer, p.held+cap(p.queue.B))
+	if p.done == nil {
+		p.done = make(chan struct{})
+		go p.write(p.done)
+	}
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// retireLocked empties queue into earlier. A backlog of long messages is copied into chunks, which fit between the
+// values in a full heap; a buffer for each would make it grow. Copying a very long one would hold up the publisher.
+func (p *pushes) retireLocked() {
+	const longestCopy = 4 << 20
+	keep := func(b []byte) { p.earlier, p.size, p.held = append(p.earlier, b), p.size+len(b), p.held+cap(b) }
+	b := p.queue.B
+	if len(b) < 2*outputChunk || len(b) > longestCopy {
+		keep(b)
+		p.queue.B = nil
+		return
+	}
+	for piece := range slices.Chunk(b, outputChunk) {
+		keep(slices.Clone(piece))
+	}
+	p.queue.B = b[:0]
+}
+
+// write sends what is queued while no request is being answered.
+func (p *pushes) write(done chan struct{}) {
+	defer close(done)
+	for range p.wake {
+		p.c.output.drain() // what is added meanwhile counts towards the limit
+		p.c.mu.Lock()
+		ok := p.send()
+		p.c.mu.Unlock()
+		if !ok {
+			return
+		}
+	}
+}
+
+// discard drops what is queued.
+func (p *pushes) discard() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.takeLocked()
+}
+
+// takeLocked empties the queue.
+func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
+	earlier, last = p.earlier, p.queue.B
+	p.earlier, p.queue.B = nil, nil
+	p.size, p.held, p.largest = 0, 0, 0
+	p.c.memory.charge(pushBuffer, 0)
+	return earlier, last
+}
+
+func (p *pushes) send() bool {
+	p.mu.Lock()
+	ended, empty := p.ended, len(p.queue.B) == 0 // earlier is empty then too
+	p.mu.Unlock()
+	if empty {
+		return !ended
+	}
+	p.c.awaitOutputRoom() // before the buffers are taken, so that they stay charged meanwhile
+	p.mu.Lock()
+	earlier, last := p.takeLocked()
+	p.mu.Unlock()
+	for _, b := range earlier {
+		p.c.write(b, true) // the last write fails too
+	}
+	sent := p.c.write(last, true)
+	return sent && !ended
+}
+
+// close ends the writer and waits for it. The connection is closed by then.
+func (p *pushes) close() {
+	p.mu.Lock()
+	p.ended = true
+	done := p.done
+	p.mu.Unlock()
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+	if done != nil {
+		<-done
+	}
+}
+
+func (p *pushes) limitLocked() int {
+	s := p.c.server
+	hard := int(min(cmp.Or(s.outputLimits.Load().PubSub.Hard, math.MaxInt), math.MaxInt))
+	return min(hard-p.largest, s.limits.Load().pushes) + p.largest
+}
+
+// exceedsOutputLimit applies client-output-buffer-limit to all that a client has not read. It is called once a second.
+func exceedsOutputLimit(c *client, now int64) bool {
+	classes, p := c.server.outputLimits.Load(), &c.pushes
+	limit := classes.Normal
+	if c.subscribed.Load() {
+		limit = classes.PubSub
+	}
+	unread := int64(c.output.pending())
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	unread += int64(p.size + len(p.queue.B))
+	p.overSince = cmp.Or(p.overSince, now)
+	if limit.Soft == 0 || unread < limit.Soft {
+		p.overSince = 0
+	}
+	return (limit.Hard > 0 && unread >= limit.Hard) || (p.overSince != 0 && now-p.overSince > limit.Seconds)
+}
+
+func outputLimitSetter(s *Server, value string) (func(), error) {
+	next, err := s.outputLimits.Load().With(value)
+	return func() { s.outputLimits.Store(next) }, err
+}
+
+// completeOutputLimits adds the classes that a value leaves out, since it replaces the stored one.
+func (s *Server) completeOutputLimits(value string) (string, error) {
+	all, err := s.outputLimits.Load().With(value)
+	if err != nil {
+		return "", err
+	}
+	return all.String(), nil
+}

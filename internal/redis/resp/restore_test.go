@@ -1,0 +1,331 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/importer"
+	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/restore"
+)
+
+// recallOn is lateral restore on a host. It reads a flush in as many passes as it may.
+func recallOn(c *cluster.Cluster, host int) *recall.Client {
+	conn, err := c.Dial(context.Background(), host, cluster.TrustedPort)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	ignore := func(string) {}
+	return &recall.Client{Conn: respclient.New(conn, 0), PassBytes: 1, Progress: ignore, Note: ignore}
+}
+
+func pointsOn(c *cluster.Cluster, host int, name string, want int) []recall.Entry {
+	c.T.Helper()
+	all, notes, err := recallOn(c, host).List()
+	matches := recall.Match(all, name)
+	if err != nil || len(matches) != want {
+		c.T.Fatalf("h%d lists %+v, want %d of %s: %v %v", host, all, want, name, notes, err)
+	}
+	return matches
+}
+
+func (r *importRun) restore(c *cluster.Cluster, name string, databases ...int) (importer.Result, error) {
+	c.T.Helper()
+	e := &pointsOn(c, r.host, name, 1)[0]
+	f, err := recallOn(c, r.host).Open(context.Background(), e)
+	if err != nil {
+		return importer.Result{}, err
+	}
+	defer f.Close()
+	r.existing, r.scope = e.Policy(), &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
+	return r.loadFile(c, f)
+}
+
+func restoreOn(c *cluster.Cluster, host int, name string, databases ...int) (undo string) {
+	c.T.Helper()
+	result, err := (&importRun{host: host}).restore(c, name, databases...)
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return result.Undo
+}
+
+func keptFiles(c *cluster.Cluster, host int) (paths []string) {
+	for path := range c.Disks[host].Files() {
+		if strings.Contains(path, "/flushed/") && !strings.HasSuffix(path, ".json") {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// ballast makes a snapshot due once it is flushed.
+var ballast = strings.Repeat("x", 500<<10)
+
+func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
+	for name, stop := range map[string]func(*cluster.Cluster){
+		"none":            func(*cluster.Cluster) {},
+		"stop":            func(c *cluster.Cluster) { c.Stop(1); c.Stop(2); c.Boot(1, 2) },
+		"kill -9 at once": func(c *cluster.Cluster) { c.Kill(1); c.Kill(2); c.Boot(1, 2) },
+		"power failure":   func(c *cluster.Cluster) { time.Sleep(time.Second); c.PowerFail(1, 2); c.Boot(1, 2) },
+		"lost primary":    func(c *cluster.Cluster) { c.Kill(1); time.Sleep(takeoverTime) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				inDatabase(c, 2, "5").Run(everyType...)
+				before := contentsOf(inDatabase(c, 2, "5"))
+				c.Client(2).Run("SET big "+ballast, "SET session 1 EX 9000", "SET short 1 EX 5", "FLUSHALL", "SET later 1", "SELECT 3", "SET other 1")
+				stop(c)
+				time.Sleep(15 * time.Second)
+				if files := c.Nodes[2].Status().Persistence; files.Bytes > int64(len(ballast)) {
+					t.Fatalf("no snapshot has replaced the files: %+v", files)
+				}
+				if e := pointsOn(c, 2, "", 1)[0]; *e.Keys != 11 || !slices.Equal(e.Databases, []int{0, 5}) {
+					t.Errorf("%d keys in %v", *e.Keys, e.Databases)
+				}
+
+				undo := restoreOn(c, 2, "flush")
+				for host := range c.Nodes {
+					expectContents(inDatabase(c, host, "5"), before)
+					expectContents(inDatabase(c, host, "3"), "other=1")
+					dialogue(c.Client(host), "DBSIZE -> #2", "STRLEN big -> #512000")
+				}
+				if left, _ := number(c.Client(2).Words("TTL session")); left < 8900 || left > 8985 {
+					t.Errorf("%d s are left", left)
+				}
+				inDatabase(c, 2, "3").Run("INCR other")
+				restoreOn(c, c.Running()[0], undo)
+				expectContents(c.Client(2), "later=1")
+				expectContents(inDatabase(c, 2, "5"), "")
+				expectContents(inDatabase(c, 2, "3"), "other=2")
+				pointsOn(c, 2, "flush", 1)
+			})
+		})
+	}
+}
+
+// Snapshots are written meanwhile on slow disks, and values move between keys and databases.
+func TestFlushedStateIsExact(t *testing.T) {
+	writes := []string{"SET $ @", "SET $ 1", "APPEND $ b", "SETRANGE $ 70 c", "INCR $", "DEL $", "DEL $", "RPUSH $ @ a", "LPOP $", "HSET $ $ @",
+		"HDEL $ $", "SADD $ $", "SPOP $", "ZINCRBY $ 1 $", "XADD $ * f v", "EXPIRE $ 90000", "RENAME $ $", "COPY $ $ DB 0 REPLACE",
+		"MOVE $ 0", "MOVE $ 1", "SELECT 0", "SELECT 1"}
+	for seed := range lab.Count(3, 150) {
+		mode := []string{"ordered", "replicate", "local"}[seed%3]
+		file := "jcs.region.C.cacheattributes.Mode=ordered\n" +
+			"jcs.default.cacheattributes.Persist=true\njcs.region.A.cacheattributes.Mode=" + mode + "\njcs.region.B.cacheattributes.Mode=" + mode
+		cluster.Run(t, cluster.Options{File: cluster.Same(file), Map: cluster.Same("0=A,1=B")}, func(c *cluster.Cluster) {
+			random, client := rand.New(rand.NewPCG(uint64(seed), 0)), c.Client(2)
+			c.Disks[2].SetDelay(time.Duration(random.IntN(80)) * time.Millisecond)
+			key := func(string) string { return fmt.Sprint("k", random.IntN(12)) }
+			placeholder := regexp.MustCompile(`\$`)
+			write := func(count int) {
+				for range count {
+					request := placeholder.ReplaceAllStringFunc(writes[random.IntN(len(writes))], key)
+					client.Words(strings.ReplaceAll(request, "@", key("")+ballast[:2000]))
+				}
+			}
+			write(200)
+			client.Run("SET big "+ballast+ballast, "DEL big")
+			time.Sleep(time.Duration(random.IntN(900)) * time.Millisecond)
+			write(60)
+			client.Run("SELECT 0", "SET last 1")
+			before := contentsOf(client)
+			client.Run("FLUSHDB")
+			write(60)
+			time.Sleep(12 * time.Second)
+			other := contentsOf(inDatabase(c, 2, "1"))
+			restoreOn(c, 2, "flush")
+			if contentsOf(c.Client(2)) != before || contentsOf(inDatabase(c, 2, "1")) != other {
+				c.T.Errorf("seed %d, %s: the contents differ", seed, mode)
+			}
+		})
+	}
+}
+
+func TestRepeatedFlushesSpareTheValuableState(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("SELECT 1", "SET s 1", "FLUSHDB")
+		time.Sleep(time.Second)
+		client.Run("SELECT 0", "SET big "+ballast, "FLUSHDB")
+		for i := range 300 {
+			client.Run(fmt.Sprint("SET test:", i, " ", ballast[:100]), "FLUSHALL", "FLUSHALL")
+		}
+		points := pointsOn(c, 2, "flush", 6)
+		restoreOn(c, 2, points[0].Name)
+		dialogue(client, "KEYS * -> [test:299]")
+		restoreOn(c, 2, points[4].Name)
+		restoreOn(c, 2, points[5].Name)
+		dialogue(client, "KEYS * -> [big]", "SELECT 1 -> OK", "KEYS * -> [s]")
+	})
+}
+
+func TestFlushedDataIsDeleted(t *testing.T) {
+	for name, end := range map[string]func(*cluster.Cluster){
+		"expiry": func(c *cluster.Cluster) { c.Client(2).Run("CONFIG SET keep-flushed 3s") },
+		"off":    func(c *cluster.Cluster) { c.Client(2).Run("CONFIG SET keep-flushed off", "SET k v", "FLUSHDB") },
+		"size":   func(c *cluster.Cluster) { c.Client(2).Run("CONFIG SET keep-flushed 1h,max=100kb") },
+		"room":   func(c *cluster.Cluster) { c.Disks[1].SetCapacity(100 << 20); c.Disks[2].SetCapacity(100 << 10) },
+		"delete": func(c *cluster.Cluster) { recallOn(c, 2).Delete(&pointsOn(c, 2, "flush", 1)[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				c.Client(2).Run("SET big "+ballast, "FLUSHDB")
+				time.Sleep(11 * time.Second)
+				if hosts := pointsOn(c, 2, "flush", 1)[0].Hosts; len(hosts) != 2 {
+					t.Errorf("it is on %v", hosts)
+				}
+				end(c)
+				time.Sleep(2 * time.Second)
+				for host, disk := range c.Disks {
+					if left := keptFiles(c, host); len(left) > 0 {
+						t.Errorf("h%d has %v", host, left)
+					}
+					disk.SetCapacity(0)
+				}
+				c.Client(2).Run("CONFIG SET keep-flushed 6h")
+				c.PowerFail(1, 2)
+				c.Boot(1, 2)
+				pointsOn(c, 2, "", 0)
+			})
+		})
+	}
+}
+
+func TestRestoreAvoidsADamagedCopy(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(2).Run("SET big "+ballast, "FLUSHDB")
+		time.Sleep(11 * time.Second)
+		damage := func(host int) {
+			for _, path := range keptFiles(c, host) {
+				c.Disks[host].Corrupt(path, c.Disks[host].Files()[path]/2)
+			}
+		}
+		damage(2)
+		restoreOn(c, 2, "flush")
+		dialogue(c.Client(2), "RENAME big present -> OK")
+		damage(1)
+		if _, err := (&importRun{host: 2}).restore(c, "flush"); err == nil {
+			t.Error("damaged files were restored")
+		}
+		dialogue(c.Client(2), "KEYS * -> [present]", "LATERAL.ARCHIVE {} -> -ERR only lateral restore")
+		outside := archive.Request{Action: archive.Read, Name: pointsOn(c, 2, "flush", 1)[0].Name, File: "../cluster.json"}
+		if text, err := recall.Ask(recallOn(c, 2).Conn, outside); err == nil {
+			t.Errorf("a file of no restore point was served: %s", text)
+		}
+		c.Stop(1)
+		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.Contains(notes[0], "h1") {
+			t.Errorf("the missing host is not named: %v", notes)
+		}
+	})
+}
+
+func TestRestoreThatWasCutOffIsUndone(t *testing.T) {
+	withOldData(t, "", func(c *cluster.Cluster) {
+		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
+		run := importRun{host: 2, midway: func() { c.Kill(2) }}
+		run.restore(c, "before-import")
+		c.Disks[2].SetCapacity(20 << 20) // no room for a restore point
+		c.Start(2)
+		time.Sleep(20 * time.Second)
+		expectGeneration(c, "-LOADING")
+		restoreOn(c, 1, "before-restore")
+		time.Sleep(time.Second)
+		expectGeneration(c, "new")
+	})
+}
+
+func TestRegularBackups(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		dialogue(c.Client(2), "SET k 0 -> OK", "SELECT 1 -> OK", "SET k 1 -> OK", "CONFIG SET backup-every 5 -> -ERR CONFIG SET failed",
+			"CONFIG SET backup-every 5s,keep=2 -> OK")
+		time.Sleep(17 * time.Second)
+		pointsOn(c, 2, "backup", 4)
+		c.Client(2).Run("FLUSHALL")
+		time.Sleep(17 * time.Second)
+		oldest := pointsOn(c, 2, "backup", 6)[5]
+		c.Client(2).Run("CONFIG SET backup-every 1d", "SET k later")
+		restoreOn(c, 2, oldest.Name, 1)
+		dialogue(c.Client(1), "GET k -> later", "SELECT 1 -> OK", "GET k -> 1")
+
+		last := *c.Nodes[2].Status().Backup
+		c.Restart(2)
+		time.Sleep(3 * time.Second)
+		if now := c.Nodes[2].Status().Backup; now.File != last.File || now.File == "" || now.Every != 24*time.Hour {
+			t.Errorf("%+v before the restart, and then %+v", last, now)
+		}
+	})
+}
+
+func TestRestoreAfterACutOffOneSavesOtherDatabases(t *testing.T) {
+	withOldData(t, "", func(c *cluster.Cluster) {
+		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
+		run := importRun{host: 2, existing: importer.Flush, scope: &restore.Scope{Databases: []int{0}}, midway: func() { c.Kill(2) }}
+		run.load(c, generation("old")[:importedKeys])
+		c.Start(2)
+		time.Sleep(20 * time.Second)
+		dialogue(c.Client(2), "GET k0 -> -LOADING")
+		first := pointsOn(c, 2, "before-restore", 1)[0].Name
+		undo := restoreOn(c, 2, "before-import")
+		if undo == "" {
+			c.T.Fatal("database 1 was not saved")
+		}
+		restoreOn(c, 2, undo)
+		restoreOn(c, 2, first)
+		time.Sleep(time.Second)
+		expectGeneration(c, "new")
+	})
+}
+
+func TestRestoreOnASmallDisk(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Disks[2].SetCapacity(100 << 20)
+		c.Client(2).Run("SET big "+ballast+ballast, "FLUSHDB", "SET later 1", "SELECT 1", "SET other "+ballast[:9000])
+		time.Sleep(12 * time.Second)
+		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.HasPrefix(notes[0], "h2 has not kept flush-") {
+			t.Errorf("the loss is not reported: %v", notes)
+		}
+		undo := restoreOn(c, 2, "flush")
+		time.Sleep(2 * time.Second)
+		if size := pointsOn(c, 2, undo, 1)[0].Bytes; size > 1000 {
+			t.Errorf("%d bytes were saved for one small key", size)
+		}
+		c.Disks[1].SetCapacity(20 << 20)
+		result, err := (&importRun{host: 1}).restore(c, undo)
+		if err == nil || !strings.Contains(err.Error(), "could not be undone") || result.Changed {
+			t.Errorf("without room for the present keys: %+v, %v", result, err)
+		}
+		dialogue(c.Client(1), "KEYS * -> [big]")
+		result, err = (&importRun{host: 1, force: true}).restore(c, undo)
+		if err != nil || result.Undo != "" {
+			t.Errorf("with --force: %+v, %v", result, err)
+		}
+		dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
+	})
+}
+
+func TestFlushesOfOtherDatabasesLeaveAPlace(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		for i := range 35 {
+			client.Run(fmt.Sprint("SELECT ", 1+i%7), "SET k "+ballast[:2000], "FLUSHDB")
+			time.Sleep(200 * time.Millisecond)
+		}
+		client.Run("SELECT 0", "SET k v", "FLUSHDB")
+		if latest := pointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
+			t.Errorf("the latest is %+v", latest.Summary)
+		}
+	})
+}

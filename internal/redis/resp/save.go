@@ -1,0 +1,264 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/backup"
+)
+
+func backupCommands() []command.Command {
+	const alone = ofConnection | command.NoMulti
+	return []command.Command{
+		{Name: "SAVE", Arity: 1, Flags: alone, Control: onClient(runSave),
+			Summary: "writes all databases to dump.rdb; other clients go on"},
+		{Name: "BGSAVE", Arity: -1, Flags: ofConnection, Control: onClient(runBackgroundSave),
+			Usage: "[SCHEDULE]", Summary: "the same in the background"},
+		{Name: "LASTSAVE", Arity: 1, Flags: ofServer, Control: onServer(runLastSave),
+			Summary: "when that last succeeded, or else when the node started"},
+		{Name: "SYNC", Arity: 1, Flags: alone, Control: onClient(runSync),
+			Summary: "sends such a file to redis-cli --rdb, and ends the connection; replicas are refused"},
+		{Name: "REPLCONF", Arity: -1, Flags: ofConnection, Control: onClient(runReplicaConfig),
+			Usage: "[option value …]", Summary: "precedes it"},
+		{Name: "MIGRATE", Arity: -6, Flags: alone | command.MayReplicate, Category: "keyspace", Control: onClient(runMigrate),
+			Keys:    command.Keys{Find: migratedKeys, Usual: 3},
+			Usage:   "host port key database timeout [COPY] [REPLACE] [AUTH password] [AUTH2 user password] [KEYS key …]",
+			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
+		{Name: "LATERAL.ARCHIVE", Arity: 2, Flags: alone, Control: onClient(runArchive),
+			Usage: "request", Summary: "serves lateral restore"},
+		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup),
+			Usage: "options", Summary: "serves lateral backup"},
+		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runOwnConfig),
+			Usage: "action [argument …]", Summary: "serves lateral config"},
+		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport),
+			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
+		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),
+			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},
+	}
+}
+
+// dumpFile is Redis's dbfilename. No client can change it, or the directory.
+const dumpFile = archive.SaveFile
+
+const (
+	errNoBackups = wire.Error("ERR this listener makes no backups")
+	errSaving    = wire.Error("ERR Background save already in progress")
+)
+
+// A saver writes dumpFile, for one client at a time.
+type saver struct {
+	server     *Server
+	background sync.WaitGroup
+
+	mu        sync.Mutex // guards the fields below; no other lock is taken under it
+	began     time.Time  // of the running save; zero: there is none
+	scheduled bool       // another is to follow it
+	succeeded time.Time  // zero: none has
+	took      time.Duration
+	saves     int
+	failed    bool // the last one
+}
+
+// begin reserves the file. If that is taken, schedule has another save follow the running one.
+func (v *saver) begin(schedule bool) (reserved bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.began.IsZero() {
+		v.scheduled = v.scheduled || schedule
+		return false
+	}
+	v.began = time.Now()
+	return true
+}
+
+// end records the outcome of a save, and starts one that is scheduled.
+func (v *saver) end(err error) {
+	if err != nil {
+		v.server.log.Error("databases not saved", "file", v.path(), "error", err)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.failed, v.took = err != nil, time.Since(v.began)
+	v.saves++
+	if err == nil {
+		v.succeeded = time.Now()
+	}
+	v.began = time.Time{}
+	if v.scheduled {
+		v.began, v.scheduled = time.Now(), false
+		v.background.Go(func() { v.save() })
+	}
+}
+
+func (v *saver) path() string { return filepath.Join(v.server.config.SaveDir, dumpFile) }
+
+// save follows begin.
+func (v *saver) save() error {
+	snapshot, err := v.take()
+	if err != nil {
+		return err
+	}
+	return v.write(snapshot)
+}
+
+// Snapshot returns the databases as they are now. The server need not run.
+func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
+	s.space.OpenUsed()
+	for _, r := range s.space.Regions() {
+		if r.Backed() {
+			return nil, fmt.Errorf("the remote tier has the keys of region %s, and this host only a part of them; back up the servers of that tier", r.Name())
+		}
+	}
+	return backup.Take(ctx, s.space, s.config.Image)
+}
+
+// take is the first half of save.
+func (v *saver) take() (*backup.Snapshot, error) {
+	s := v.server
+	snapshot, err := s.Snapshot(s.stopped)
+	if err != nil {
+		v.end(err)
+	}
+	return snapshot, err
+}
+
+func (v *saver) write(snapshot *backup.Snapshot) error {
+	err := v.writeFile(v.server.stopped, snapshot)
+	snapshot.Close()
+	if v.server.archive != nil {
+		v.server.archive.Refresh()
+	}
+	v.end(err)
+	return err
+}
+
+func (v *saver) writeFile(ctx context.Context, snapshot *backup.Snapshot) error {
+	dir := v.server.config.SaveDir
+	if dir == "" {
+		return errors.New("there is no state directory; set --state-dir")
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	backup.RemovePartial(dir)
+	plan, err := snapshot.Plan(ctx, backup.Options{})
+	if err != nil {
+		return err
+	}
+	err = backup.WriteFile(v.path(), func(w io.Writer) error { return snapshot.Write(ctx, w, backup.Options{}, plan) })
+	if err == nil {
+		v.server.log.Info("databases saved", "file", v.path(), "keys", plan.Keys, "loaded_by", plan.Version.Servers(), "notes", plan.Notes)
+	}
+	return err
+}
+
+func (v *saver) lastSave() int64 {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.succeeded.IsZero() {
+		return v.server.started.Unix()
+	}
+	return v.succeeded.Unix()
+}
+
+// describe writes the fields of INFO.
+func (v *saver) describe(line func(string, any)) {
+	line("rdb_last_save_time", v.lastSave())
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	running, current := 0, int64(-1)
+	if !v.began.IsZero() {
+		running, current = 1, int64(time.Since(v.began).Seconds())
+	}
+	status, last := "ok", int64(-1)
+	if v.failed {
+		status = "err"
+	}
+	if v.saves > 0 {
+		last = int64(v.took.Seconds())
+	}
+	line("rdb_bgsave_in_progress", running)
+	line("rdb_last_bgsave_status", status)
+	line("rdb_last_bgsave_time_sec", last)
+	line("rdb_current_bgsave_time_sec", current)
+	line("rdb_saves", v.saves)
+}
+
+// beginLongCommand sends the replies so far, which also commits the client's writes, and lets it wait until end is called.
+func beginLongCommand(c *client) (end func()) {
+	c.flushBeforeWait()
+	c.session.MayWait()
+	c.session.Turn.Leave()
+	c.waiting.Store(true)
+	return func() {
+		c.lastActive.Store(c.server.second.Load())
+		c.waiting.Store(false)
+	}
+}
+
+// reply answers a command that has called beginLongCommand. That has emptied the writer, so the Runner
+// cannot cut an error's reply off it.
+func reply(c *client, status string, err error) error {
+	if err != nil {
+		c.fail(err)
+	} else {
+		c.out.Simple(status)
+	}
+	return nil
+}
+
+func runSave(c *client, _ [][]byte) error {
+	if c.server.config.Image == nil {
+		return errNoBackups
+	}
+	reserved := c.server.saver.begin(false)
+	if !reserved {
+		return errSaving
+	}
+	defer beginLongCommand(c)()
+	return reply(c, "OK", c.server.saver.save())
+}
+
+func runBackgroundSave(c *client, args [][]byte) error {
+	const scheduled = "Background saving scheduled"
+	v := &c.server.saver
+	schedule := len(args) == 2 && wire.IsWord(args[1], "schedule")
+	if len(args) > 1 && !schedule {
+		return command.ErrSyntax
+	}
+	if c.server.config.Image == nil {
+		return errNoBackups
+	}
+	reserved := v.begin(schedule)
+	switch {
+	case !reserved && !schedule:
+		return errSaving
+	case !reserved:
+		return reply(c, scheduled, nil)
+	case c.session.Transaction().Active(): // the snapshot waits for the gate
+		v.background.Go(func() { v.save() })
+		return reply(c, scheduled, nil)
+	}
+	defer beginLongCommand(c)()
+	snapshot, err := v.take() // before the reply: what the client writes next is not in the file
+	if err == nil {
+		v.background.Go(func() { v.write(snapshot) })
+	}
+	return reply(c, "Background saving started", err)
+}
+
+func runLastSave(s *Server, w *wire.Writer, _ [][]byte) error {
+	w.Int(s.saver.lastSave())
+	return nil
+}

@@ -1,0 +1,255 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/netconn"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
+	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp/eventloop"
+	"lateral/internal/redis/resp/outputlimit"
+	"lateral/internal/transfer/archive"
+)
+
+// A Server serves RESP clients while Run is running. ARCHITECTURE.md has the order of its locks.
+type Server struct {
+	config  Config
+	log     *slog.Logger
+	space   *keyspace.Keyspace
+	table   *command.Table
+	scripts command.Scripts
+	router  *forward.Router
+	primary forward.Target // nil if no region is ordered
+	loops   *eventloop.Group
+
+	served  sync.WaitGroup  // the goroutines of clients that no loop has served
+	stopped context.Context // ends when no more requests are to be read
+	stop    context.CancelCauseFunc
+	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
+
+	started time.Time
+	second  atomic.Int64 // since the start; saves reading the clock for each command
+
+	mu              sync.Mutex // guards the fields below; no other lock of this package is taken under it
+	clients         map[uint64]*client
+	unauthenticated netconn.Set[*client] // a subset of clients
+	lastID          uint64
+
+	limits atomic.Pointer[limits] // set by New
+	budget budget
+
+	broker       broker
+	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
+
+	paused      atomic.Pointer[pause] // nil: no pause
+	subscribers subscribers
+	users       userTable
+	tracking    tracking
+	options     options
+	counts      counts
+	rates       rates
+	slowLog     slowLog
+	spikes      spikes
+	monitors    monitors
+	port        atomic.Int64                     // of the first TCP listener; 0: there is none
+	countError  func(text string)                // counts.noteError, bound once for all clients
+	unread      atomic.Int64                     // bytes pending for all clients together
+	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
+
+	changedSettings chan struct{} // has room for one
+
+	imports imports
+	saver   saver
+	archive *archive.Archive // nil without Config.Archive
+	sending chan struct{}    // full while a snapshot is sent to a client
+
+	foreignLog, loadingLog, memoryLog logLimiter
+}
+
+// New makes a Server; it starts nothing. An error says which mapping is wrong.
+func New(c Config) (*Server, error) {
+	c = c.withDefaults()
+	classes, err := parseClasses(c.Notify)
+	if err != nil {
+		return nil, fmt.Errorf("keyspace notifications %.40q: %w", c.Notify, err)
+	}
+	s := &Server{
+		config:  c,
+		log:     c.Logger,
+		table:   newTable(),
+		loops:   eventloop.NewGroup(c.Logger),
+		started: time.Now(),
+		clients: map[uint64]*client{},
+
+		changedSettings: make(chan struct{}, 1),
+	}
+	s.saver.server, s.sending = s, make(chan struct{}, 1)
+	s.budget.holders = map[*account]bool{}
+	s.budget.loan = s.replyLoan
+	s.fitLimits()
+	s.space, err = keyspace.New(keyspace.Config{
+		Map:              c.Map,
+		Open:             s.openRegion,
+		OnDemand:         c.OnDemand,
+		Exists:           c.Exists,
+		Order:            c.Order,
+		CreateOrdered:    c.CreateOrdered,
+		Atomic:           c.Atomic,
+		FetchLimit:       s.replyLimit,
+		TransactionLimit: s.transactionLimit,
+		OnEvents:         s.handleEvents,
+		Logger:           c.Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.router = forward.NewRouter(s.space, s.serveExact)
+	if c.Order != nil {
+		s.primary = redis.NewTarget(c.Order)
+	}
+	s.scripts.Limit = s.scriptLimit
+	s.stopped, s.stop = context.WithCancelCause(context.Background())
+	s.counts.init(s.table)
+	s.countError = s.counts.noteError
+	s.subscribers.init()
+	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
+	s.outputLimits.Store(outputlimit.Defaults(c.PushLimit))
+	s.users.init(s)
+	s.tracking.init(s)
+	s.options.init(&c)
+	s.openArchive()
+	s.space.SetBusyThreshold(defaultBusyThreshold)
+	s.slowLog.micros.Store(defaultSlowMicros)
+	s.slowLog.length.Store(defaultSlowLength)
+	s.setClasses(classes)
+	if err := s.openSettings(); err != nil {
+		return nil, err
+	}
+	s.logFewerClients()
+	if c.Bulk != nil {
+		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
+	}
+	if c.Order != nil {
+		s.servePrimary()
+	}
+	c.Bus.Serve(peerServer{s})
+	return s, nil
+}
+
+// openRegion chooses how the commands of a region are carried out, by its mode.
+func (s *Server) openRegion(name string) (keyspace.Backend, error) {
+	store, err := s.config.Open(name)
+	if err != nil {
+		return keyspace.Backend{}, err
+	}
+	if coherence.Mode(store.Mode()).Consensus() {
+		return keyspace.Backend{Store: exactCopy{store, s.config.Exact(name)}, Forwarded: true}, nil
+	}
+	backend := keyspace.Backend{Store: store}
+	if s.config.Backing != nil {
+		backend.Backing = s.config.Backing(name)
+	}
+	if s.config.Memory != nil {
+		backend.Memory = s.config.Memory(store)
+	}
+	return backend, nil
+}
+
+func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
+	s.tracking.invalidateChanged(r, events)
+	s.notify(r, events)
+}
+
+// Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
+// replies under way, and returns when all connections have ended. It may be called once.
+func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
+	defer s.options.unwatch()
+	if s.options.notifyClasses() != "" {
+		if err := s.space.WatchEvents(); err != nil {
+			return err
+		}
+	}
+	if mesh := s.config.Mesh; mesh != nil {
+
+		mesh.Answer(s.subscribers.answer)
+		defer mesh.Answer(nil)
+	}
+	stopFollowingUsers := s.config.Shared.Watch(s.users.follow)
+	defer stopFollowingUsers()
+	serving, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	var background, accepting sync.WaitGroup
+	background.Go(func() { s.space.Run(serving) })
+	background.Go(func() { s.reportSettings(serving) })
+	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
+	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
+	listeners = s.forLoops(listeners)
+	if s.archive != nil && !s.isWitness() {
+		background.Go(func() { s.archive.Run(ctx) })
+	}
+	for _, ln := range listeners {
+		if addr, ok := ln.Addr().(*net.TCPAddr); ok {
+			s.port.CompareAndSwap(0, int64(addr.Port))
+		}
+		accepting.Go(func() { s.accept(ctx, serving, ln) })
+	}
+	<-ctx.Done()
+	s.space.StopScripts()
+	s.imports.close()
+	for _, ln := range listeners {
+		ln.Close()
+	}
+	accepting.Wait()
+	s.drain(cancel)
+	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
+	s.broker.drain()
+	cancel()
+	background.Wait()
+	s.saver.background.Wait()
+	return nil
+}
+
+// Probe returns unless commands hang on the gate.
+func (s *Server) Probe() { s.space.Probe() }
+
+// allClients returns the clients, in no order.
+func (s *Server) allClients() []*client {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.AppendSeq(make([]*client, 0, len(s.clients)), maps.Values(s.clients))
+}
+
+// client returns the client with an id, or nil.
+func (s *Server) client(id uint64) *client {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.clients[id]
+}
+
+// A logLimiter keeps clients from flooding the log with one kind of line.
+type logLimiter struct {
+	last atomic.Int64 // when a line was last allowed, in ns since 1970
+}
+
+func (l *logLimiter) allow(interval time.Duration) bool {
+	now, last := time.Now().UnixNano(), l.last.Load()
+	if now-last < int64(interval) {
+		return false
+	}
+	return l.last.CompareAndSwap(last, now)
+}

@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/eviction"
+)
+
+// describeSettings returns the values in force with their sources.
+func (s *Server) describeSettings() map[string]cache.Setting {
+	all, stored := map[string]cache.Setting{}, s.config.Shared.All(shared.ConfigPrefix)
+	if _, ok := s.config.Shared.Get(passwordSetting); ok {
+		stored["requirepass"] = ""
+	}
+	for name, value := range s.reportedOptions() {
+		where := cmp.Or(s.config.Directives[name].Where, "default")
+		switch _, ofCluster := stored[name]; {
+		case aliases[name] != "":
+			continue
+		case ofCluster:
+			where = shared.Source
+		case slices.Contains(hostSettings, name) && value != s.options.own[name]:
+			where = untilRestart
+		case name == "notify-keyspace-events" && value != "" && where == "default":
+			where = "RespNotify, or an earlier CONFIG SET"
+		}
+		all[name] = cache.Setting{Value: value, Where: where}
+	}
+	maps.Copy(all, s.evictionSettings())
+	return all
+}
+
+const untilRestart = "CONFIG SET on this host, until it restarts"
+
+// comparedSettings returns what should be equal on all hosts.
+func (s *Server) comparedSettings() map[string]cache.Setting {
+	access := "open without a password"
+	if digest := s.accessDigest(); digest != "" {
+		access = "restricted by rules with the checksum " + digest
+	}
+	compared := map[string]cache.Setting{"access (requirepass, users, rename-command)": {Value: access}}
+	for name, setting := range s.describeSettings() {
+		switch own, hasFlag := s.config.Directives[name]; {
+		case eviction.IsSetting(name) && hasFlag && setting.Where != shared.Source:
+			compared[name] = own // it counts once this host is the primary
+		case setters[name] != nil, name == "databases", name == "protected-mode":
+			setting.Value = cmp.Or(setting.Value, `""`)
+			compared[name] = setting
+		}
+	}
+	return compared
+}
+
+func (s *Server) settingsChanged() {
+	select {
+	case s.changedSettings <- struct{}{}:
+	default:
+	}
+}
+
+// reportSettings runs until ctx ends.
+func (s *Server) reportSettings(ctx context.Context) {
+	for s.config.Report != nil && !s.isWitness() && ctx.Err() == nil {
+		s.config.Report(s.comparedSettings())
+		select {
+		case <-ctx.Done():
+		case <-s.changedSettings:
+		}
+	}
+}
+
+// checkKept is CONFIG REWRITE, which has nothing to write. It fails if a restart would undo a CONFIG SET.
+func (s *Server) checkKept() error {
+	if !s.config.Shared.IsKept() {
+		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
+	}
+	settings := s.describeSettings()
+	for _, name := range hostSettings {
+		if settings[name].Where == untilRestart {
+			return wire.Error("ERR The cluster's settings are kept, but " + name + " belongs to this host: put it into its flags or redis.conf")
+		}
+	}
+	return nil
+}
+
+// runOwnConfig serves lateral config, also where CONFIG is renamed.
+func runOwnConfig(c *client, args [][]byte) (err error) {
+	switch {
+	case !c.trusted:
+		return wire.Error("ERR only lateral config sends this, on the host of the service")
+	case wire.IsWord(args[1], "set"):
+		err = c.setOptions(args[2:])
+	case wire.IsWord(args[1], "unset"):
+		err = c.unsetOptions(args[2:])
+	case !wire.IsWord(args[1], "show"):
+		return command.ErrSyntax
+	}
+	if err != nil {
+		return err
+	}
+	text, _ := json.Marshal(c.server.describeSettings()) // strings cannot fail
+	c.out.Bytes(text)
+	return nil
+}
+
+// unsetOptions lets the flags of the hosts count again.
+func (c *client) unsetOptions(names [][]byte) error {
+	var entries []shared.Entry
+	unset := func(name string) { entries = append(entries, shared.Entry{Name: name, Unset: true}) }
+	for _, word := range names {
+		switch name := settingName(word); {
+		case name == "requirepass":
+			unset(passwordSetting)
+		case name == "users":
+			for user := range c.server.config.Shared.All(accessPrefix) {
+				unset(accessPrefix + user)
+			}
+		case eviction.IsSetting(name):
+			unset(shared.ConfigPrefix + name)
+			unset(shared.FlagPrefix + name) // its host may be gone
+		case setters[name] != nil && !slices.Contains(hostSettings, name):
+			unset(shared.ConfigPrefix + name)
+		default:
+			return wire.Error(fmt.Sprintf("ERR %.64q is no setting of the cluster", name))
+		}
+	}
+	return c.storeSettings(entries...)
+}

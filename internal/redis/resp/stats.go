@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"math"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+)
+
+// counts are the counters of the server. Their names are all known at the start: clients
+// cannot create counters.
+type counts struct {
+	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
+
+	commands map[*command.Command]*commandStats // nil: unknown ones
+	errors   map[string]*atomic.Int64           // by code, and otherError
+}
+
+// errorCodes are the first words of our errors.
+var errorCodes = []string{"BUSY", "BUSYGROUP", "CLUSTERDOWN", "ERR", "EXECABORT", "INDOUBT", "LOADING", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
+	"NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "UNBLOCKED", "UNKILLABLE", "WRONGPASS", "WRONGTYPE"}
+
+// Names for commands and errors that have no counter of their own.
+const (
+	unknownCommand = "unknown"
+	otherError     = "other"
+)
+
+func (n *counts) init(t *command.Table) {
+	n.commands = map[*command.Command]*commandStats{nil: {}}
+	for _, cmd := range t.All() {
+		n.commands[cmd] = &commandStats{}
+	}
+	n.errors = map[string]*atomic.Int64{otherError: {}}
+	for _, code := range errorCodes {
+		n.errors[code] = &atomic.Int64{}
+	}
+}
+
+// noteError counts a reply that is an error.
+func (n *counts) noteError(text string) {
+	code, _, _ := strings.Cut(text, " ")
+	counter := n.errors[code]
+	if counter == nil {
+		counter = n.errors[otherError]
+	}
+	counter.Add(1)
+}
+
+// tally has what a client adds to the server's counters, for several requests at a time.
+type tally struct {
+	command  *command.Command // of the last request; nil if that is unknown
+	stats    *commandStats    // of that command; nil before the first request
+	repeated int64            // such requests in a row that are not counted yet
+	read     int64            // bytes of requests that are counted
+
+	published atomic.Pointer[command.Command] // command as of the last flush, for CLIENT LIST
+	database  atomic.Int64                    // the selected one, likewise
+}
+
+func (t *tally) request(n *counts, cmd *command.Command) {
+	if t.stats == nil || cmd != t.command {
+		t.flushCommands()
+		t.command = cmd
+		t.stats = n.commands[cmd]
+	}
+	t.repeated++
+}
+
+// statsOf returns the counters of a command, which is mostly that of the last request.
+func (t *tally) statsOf(n *counts, cmd *command.Command) *commandStats {
+	if cmd == t.command {
+		return t.stats
+	}
+	return n.commands[cmd]
+}
+
+// noteReply counts a command as failed if its reply, which begins at from, is an error.
+func (t *tally) noteReply(n *counts, cmd *command.Command, replies []byte, from int) {
+	if from < len(replies) && replies[from] == '-' {
+		t.statsOf(n, cmd).failed.Add(1)
+	}
+}
+
+func (t *tally) flushCommands() {
+	if t.repeated > 0 {
+		t.stats.requests.Add(t.repeated)
+		t.repeated = 0
+	}
+}
+
+// flush adds the tally to the server's counters; read is how many bytes have arrived so far. Counters
+// that do not change are not written, as all loops share them.
+func (t *tally) flush(n *counts, session *keyspace.Session, read int64) {
+	t.flushCommands()
+	if t.published.Load() != t.command {
+		t.published.Store(t.command)
+	}
+	if index := int64(session.Database().Index); t.database.Load() != index {
+		t.database.Store(index)
+	}
+	if session.Hits > 0 {
+		n.hits.Add(session.Hits)
+	}
+	if session.Misses > 0 {
+		n.misses.Add(session.Misses)
+	}
+	session.Hits, session.Misses = 0, 0
+	if read != t.read {
+		n.in.Add(read - t.read)
+		t.read = read
+	}
+}
+
+// Status returns counters and current values. It may be called concurrently, whether or not
+// Run is running.
+func (s *Server) Status() *cache.RespStatus {
+	n := &s.counts
+	load := func(v *atomic.Int64) uint64 { return uint64(v.Load()) }
+	st := &cache.RespStatus{
+		MaxClients:  s.maxClients(),
+		Connections: load(&n.connections),
+		Refused:     load(&n.refused),
+		Slow:        load(&n.slow),
+		Protocol:    load(&n.protocol),
+		Over:        load(&n.over),
+		Hits:        load(&n.hits),
+		Misses:      load(&n.misses),
+		In:          load(&n.in),
+		Out:         load(&n.out),
+		Commands:    make(map[string]uint64, len(n.commands)),
+		Errors:      make(map[string]uint64, len(n.errors)),
+	}
+	for cmd, stats := range n.commands {
+		name := unknownCommand
+		if cmd != nil {
+			name = strings.ToLower(cmd.Name)
+		}
+		st.Commands[name] = load(&stats.requests)
+	}
+	for code, counter := range n.errors {
+		st.Errors[code] = load(counter)
+	}
+	s.mu.Lock()
+	st.Clients = len(s.clients)
+	s.mu.Unlock()
+	s.tracking.report(st)
+	st.Channels, st.Patterns = s.subscribers.count()
+	return st
+}
+
+func (s *Server) resetStats() {
+	s.statsReset.Store(s.Status())
+	for _, stats := range s.counts.commands {
+		stats.reset()
+	}
+}
+
+// rates are per second, over the last round of housekeeping.
+type rates struct {
+	commands, in, out rate
+	updated           time.Duration // only housekeeping uses it
+}
+
+type rate struct {
+	total     int64 // only housekeeping uses it
+	perSecond atomic.Int64
+}
+
+func (r *rates) update(n *counts, now time.Duration) {
+	seconds := (now - r.updated).Seconds()
+	if seconds <= 0 {
+		return
+	}
+	r.updated = now
+	var commands int64
+	for _, stats := range n.commands {
+		commands += stats.requests.Load()
+	}
+	r.commands.update(commands, seconds)
+	r.in.update(n.in.Load(), seconds)
+	r.out.update(n.out.Load(), seconds)
+}
+
+func (r *rate) update(total int64, seconds float64) {
+	r.perSecond.Store(int64(math.Round(float64(total-r.total) / seconds)))
+	r.total = total
+}
+
+// CommandRate returns how many requests arrived in the last second.
+func (s *Server) CommandRate() int64 { return s.rates.commands.perSecond.Load() }
+
+// statusSinceReset is Status as INFO reports it: since CONFIG RESETSTAT. Clients cannot reset what
+// monitoring reads.
+func (s *Server) statusSinceReset() *cache.RespStatus {
+	st, from := s.Status(), s.statsReset.Load()
+	if from == nil {
+		return st
+	}
+	st.Connections -= from.Connections
+	st.Refused -= from.Refused
+	st.Slow -= from.Slow
+	st.Protocol -= from.Protocol
+	st.Over -= from.Over
+	st.Hits -= from.Hits
+	st.Misses -= from.Misses
+	st.In -= from.In
+	st.Out -= from.Out
+	for name, n := range from.Commands {
+		st.Commands[name] -= n
+	}
+	for code, n := range from.Errors {
+		st.Errors[code] -= n
+	}
+	return st
+}

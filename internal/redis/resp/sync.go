@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/rdb"
+)
+
+// Snapshots that are sent to a client: to redis-cli --rdb, and to lateral backup.
+
+// syncOptions are what a client has said by REPLCONF.
+type syncOptions struct {
+	takesMark bool // the file may end with a mark, in place of beginning with its length
+	replica   bool // it wants the writes after the snapshot; after a refused PSYNC it tries SYNC
+}
+
+const errReplica = wire.Error("ERR lateral has no replicas, since the nodes of a mesh copy each other: " +
+	"take a snapshot with lateral backup or redis-cli --rdb (see docs/guide/backup.md)")
+
+func runReplicaConfig(c *client, args [][]byte) error {
+	if len(args)%2 == 0 {
+		return command.ErrSyntax
+	}
+	for rest := args[1:]; len(rest) > 0; rest = rest[2:] {
+		switch option, value := rest[0], rest[1]; {
+		case wire.IsWord(option, "capa"):
+			c.sync.takesMark = c.sync.takesMark || wire.IsWord(value, "eof")
+		case wire.IsWord(option, "rdb-only"):
+		case wire.IsWord(option, "ack"): // it has no reply
+			return nil
+		case wire.IsWord(option, "listening-port"), wire.IsWord(option, "ip-address"), wire.IsWord(option, "rdb-filter-only"):
+			c.sync.replica = true
+			return errReplica
+		default:
+			return wire.Error("ERR Unrecognized REPLCONF option: " + wire.Excerpt(string(option)))
+		}
+	}
+	c.out.OK()
+	return nil
+}
+
+// markSize is the length of the mark that follows a file of unknown length.
+const markSize = 40
+
+func runSync(c *client, _ [][]byte) error {
+	if c.sync.replica {
+		return errReplica
+	}
+	return sendSnapshot(c, backup.Options{}, func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error {
+		if c.sync.takesMark {
+			mark := (rand.Text() + rand.Text())[:markSize]
+			fmt.Fprintf(to, "$EOF:%s\r\n", mark)
+			if err := write(to); err != nil {
+				return err
+			}
+			_, err := io.WriteString(to, mark)
+			return err
+		}
+		var size byteCounter
+		if err := write(&size); err != nil {
+			return err
+		}
+		fmt.Fprintf(to, "$%d\r\n", size)
+		return write(to)
+	})
+}
+
+// runBackup takes backup.Options as JSON, and answers with a backup.Summary as JSON, which the file follows.
+func runBackup(c *client, args [][]byte) error {
+	var o backup.Options
+	err := json.Unmarshal(args[1], &o)
+	written := o.Version == 0 || o.Version == rdb.Valkey9 || (o.Version >= rdb.Redis6 && o.Version <= rdb.Redis74)
+	if err != nil || !written || o.PrefixDatabase < 0 {
+		return command.ErrSyntax
+	}
+	return sendSnapshot(c, o, func(to io.Writer, plan backup.Summary, write func(io.Writer) error) error {
+		summary, _ := json.Marshal(plan)
+		fmt.Fprintf(to, "$%d\r\n%s\r\n", len(summary), summary)
+		return write(to)
+	})
+}
+
+// sendSnapshot has frame send a snapshot, and then ends the connection. One is sent at a time, because each
+// keeps the old versions of what is written meanwhile.
+func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup.Summary, write func(io.Writer) error) error) error {
+	s := c.server
+	if s.config.Image == nil {
+		return errNoBackups
+	}
+	defer beginLongCommand(c)()
+	ctx := s.stopped
+	select {
+	case s.sending <- struct{}{}:
+		defer func() { <-s.sending }()
+	case <-ctx.Done():
+		return reply(c, "", context.Cause(ctx))
+	}
+	snapshot, err := s.Snapshot(ctx)
+	if err != nil {
+		return reply(c, "", err)
+	}
+	defer snapshot.Close()
+	plan, err := snapshot.Plan(ctx, o)
+	if err != nil {
+		return reply(c, "", err)
+	}
+	c.closing = true
+	err = frame(pacedOutput{c}, plan, func(to io.Writer) error { return snapshot.Write(ctx, to, o, plan) })
+	if err != nil {
+		s.log.Warn("snapshot not sent", "client", c.String(), "error", err)
+		return nil
+	}
+	s.log.Info("snapshot sent", "client", c.String(), "keys", plan.Keys, "loaded_by", plan.Version.Servers(), "notes", plan.Notes)
+	return nil
+}
+
+// pacedOutput writes to a client no faster than that reads.
+type pacedOutput struct{ c *client }
+
+func (o pacedOutput) Write(b []byte) (int, error) {
+	o.c.output.drain()
+	sent := o.c.write(b, false)
+	if !sent {
+		return 0, net.ErrClosed
+	}
+	return len(b), nil
+}
+
+type byteCounter int64
+
+func (n *byteCounter) Write(b []byte) (int, error) {
+	*n += byteCounter(len(b))
+	return len(b), nil
+}
+
+func runLayout(c *client, _ [][]byte) error {
+	if c.server.config.RegionStatus == nil {
+		return errNoBackups
+	}
+	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
+	layout.LoadsFiles = c.server.config.Bulk != nil
+	layout.MaxRequest = min(cmp.Or(c.in.Limit, wire.MaxBulk)+c.server.requestLoan(), wire.MaxBulk)
+	text, err := json.Marshal(layout)
+	c.out.Bytes(text)
+	return err
+}
+
+// Trusted returns a listener whose clients have all permissions without a password. Only the user of the
+// service may be able to connect to it.
+func Trusted(ln net.Listener) net.Listener { return trustedListener{ln} }
+
+type trustedListener struct{ net.Listener }

@@ -1,0 +1,359 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
+)
+
+// The limits for all clients together, per key that may be tracked (Config.TrackedKeys).
+const (
+	trackedBytes = 256 // of names
+	trackedPairs = 4   // of a key and a client that has read it
+)
+
+// The memory of the table for a key without its name, and for each of its readers.
+const (
+	trackedKeySize  = 128
+	trackedPairSize = 16
+)
+
+// tracking remembers which keys clients have in their own caches, and sends invalidations when
+// they change (CLIENT TRACKING).
+type tracking struct {
+	server *Server
+
+	mu sync.Mutex // guards the fields below
+	// readers has ids and not clients, so that the keys of a client that has gone do not keep it in memory.
+	readers  map[keyspace.Key][]uint64
+	pairs    int                         // the sum of the lengths in readers
+	bytes    int                         // of the names in readers
+	clients  map[uint64]trackedClient    // those that track, by id
+	prefixes map[string]map[*client]bool // of BCAST; "" is every key
+}
+
+type trackedClient struct {
+	*client
+	mode trackMode
+}
+
+// A trackMode has the options of invalidations for a client.
+type trackMode struct {
+	broadcast bool
+	noLoop    bool
+	redirect  uint64 // id of the client that receives them instead, 0: itself
+}
+
+func (t *tracking) init(s *Server) {
+	t.server = s
+	t.readers = map[keyspace.Key][]uint64{}
+	t.clients = map[uint64]trackedClient{}
+	t.prefixes = map[string]map[*client]bool{}
+}
+
+// trackReads records the keys that a command is about to read, if the client may cache them.
+func (c *client) trackReads(cmd *command.Command, args [][]byte) {
+	if c.track.on {
+		c.server.tracking.noteReads(c, cmd, args)
+	}
+}
+
+func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
+	// Of a script, the commands that it calls count.
+	if !cmd.Has(command.ReadOnly) || cmd.Has(command.Script) || !c.track.cachesNextRead() {
+		return
+	}
+	for arg := range cmd.Keys.In(args) {
+		key := c.session.Key(arg)
+		t.server.space.Settle(key.Region) // no older change is reported after this read
+		t.addReader(key, c.id)
+	}
+}
+
+// trackPastRead records a key that the primary has read for the client. A change since then has found no reader.
+func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
+	if !c.track.on || !c.track.cachesNextRead() {
+		return
+	}
+	t := &c.server.tracking
+	c.server.space.Settle(key.Region)
+	t.addReader(key, c.id)
+	if changed() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.invalidateKeyLocked(key, 0)
+	}
+}
+
+// invalidateBlockedRead follows the reply to a read that has waited. Invalidations were pushed meanwhile,
+// ahead of that reply, so the client must not go on caching it.
+func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {
+	if !c.track.on || !cmd.Has(command.ReadOnly) {
+		return
+	}
+	for key := range cmd.Keys.In(args) {
+		trackedClient{c, c.track.trackMode}.invalidate([]string{string(key)}, 0)
+	}
+}
+
+func (t *tracking) addReader(key keyspace.Key, id uint64) {
+	if len(key.Name) > cache.MaxKey {
+		return // there is nothing and never will be
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if slices.Contains(t.readers[key], id) {
+		return
+	}
+	for victim := range t.readers { // any of them
+		if t.hasRoomLocked(key) {
+			break
+		}
+		t.invalidateKeyLocked(victim, 0)
+	}
+	ids := t.readers[key]
+	if len(ids) == 0 {
+		t.bytes += len(key.Name)
+	}
+	t.readers[key.Clone()] = append(ids, id) // an assignment replaces the map's key, too
+	t.pairs++
+}
+
+// hasRoomLocked reports whether one more reader of a key may be recorded.
+func (t *tracking) hasRoomLocked(key keyspace.Key) bool {
+	limit := int(t.server.options.trackedKeys.Load())
+	if t.pairs >= trackedPairs*limit || t.sizeLocked()+len(key.Name) > t.server.limits.Load().tracking {
+		return false
+	}
+	if len(t.readers[key]) > 0 {
+		return true
+	}
+	return len(t.readers) < limit && t.bytes+len(key.Name) <= max(trackedBytes*limit, cache.MaxKey)
+}
+
+func (t *tracking) sizeLocked() int {
+	return t.bytes + trackedKeySize*len(t.readers) + trackedPairSize*t.pairs
+}
+
+// shrink invalidates the keys beyond the limit.
+func (t *tracking) shrink() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key := range t.readers {
+		if int64(len(t.readers)) <= t.server.options.trackedKeys.Load() && t.sizeLocked() <= t.server.limits.Load().tracking {
+			break
+		}
+		t.invalidateKeyLocked(key, 0)
+	}
+}
+
+// report fills in the sizes.
+func (t *tracking) report(st *cache.RespStatus) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	st.Tracking = len(t.clients)
+	st.TrackedKeys = len(t.readers)
+	st.TrackedPairs = t.pairs
+}
+
+func (t *tracking) countPrefixes() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.prefixes)
+}
+
+// add sends invalidations to a client from now on.
+func (t *tracking) add(c *client, mode trackMode, prefixes []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.clients[c.id] = trackedClient{c, mode}
+	for _, prefix := range prefixes {
+		if t.prefixes[prefix] == nil {
+			t.prefixes[prefix] = map[*client]bool{}
+		}
+		t.prefixes[prefix][c] = true
+	}
+}
+
+// remove ends that. The keys that the client read stay, with its id, until they change, are
+// dropped to make room, or no client tracks any more.
+func (t *tracking) remove(c *client) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, tracks := t.clients[c.id]; !tracks {
+		return
+	}
+	delete(t.clients, c.id)
+	if len(t.clients) == 0 {
+		t.forgetReadersLocked()
+	}
+	for _, prefix := range c.track.prefixes {
+		delete(t.prefixes[prefix], c)
+		if len(t.prefixes[prefix]) == 0 {
+			delete(t.prefixes, prefix)
+		}
+	}
+}
+
+func (t *tracking) forgetReadersLocked() {
+	t.readers = map[keyspace.Key][]uint64{} // a large map does not shrink otherwise
+	t.pairs, t.bytes = 0, 0
+}
+
+// invalidateChanged sends the invalidations for some events of a region.
+func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.clients) == 0 {
+		return
+	}
+	for i := range events {
+		e := &events[i]
+		name, removed := e.Element.Key, e.Kind == cache.Removed
+		switch {
+		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveAll, removed && e.Op == cache.RemoveTag:
+			t.invalidateAllLocked()
+		case removed && e.Op == cache.RemoveGroup: // clients cannot name groups
+		case removed && cache.IsPrefix(name):
+			t.invalidatePrefixLocked(r, name)
+		default:
+			t.invalidateKeyLocked(keyspace.Key{Region: r, Name: name}, e.Caller)
+			t.broadcastLocked(name, e.Caller)
+		}
+	}
+}
+
+// invalidateKeyLocked sends the clients that have read a key an invalidation, and forgets the key.
+func (t *tracking) invalidateKeyLocked(k keyspace.Key, caller uint64) {
+	ids, tracked := t.readers[k]
+	if !tracked {
+		return
+	}
+	delete(t.readers, k)
+	t.pairs -= len(ids)
+	t.bytes -= len(k.Name)
+	key, ok := keyspace.ClientKey(k.Name)
+	if !ok {
+		return
+	}
+	for _, id := range ids {
+		if c, tracks := t.clients[id]; tracks && !c.mode.broadcast { // it may have changed its mode since
+			c.invalidate([]string{key}, caller)
+		}
+	}
+}
+
+func (t *tracking) invalidatePrefixLocked(r *keyspace.Region, removed string) {
+	for k := range t.readers {
+		if k.Region == r && strings.HasPrefix(k.Name, removed) {
+			t.invalidateKeyLocked(k, 0)
+		}
+	}
+	for prefix, clients := range t.prefixes {
+		if !overlap(prefix, removed) {
+			continue
+		}
+		for c := range clients { // which keys were removed is not known
+			t.clients[c.id].invalidate(nil, 0)
+		}
+	}
+}
+
+func (t *tracking) broadcastLocked(name string, caller uint64) {
+	if len(t.prefixes) == 0 {
+		return
+	}
+	key, ok := keyspace.ClientKey(name)
+	if !ok {
+		return
+	}
+	for prefix, clients := range t.prefixes {
+		if !strings.HasPrefix(key, prefix) {
+			continue
+		}
+		for c := range clients {
+			t.clients[c.id].invalidate([]string{key}, caller)
+		}
+	}
+}
+
+func (t *tracking) invalidateAllLocked() {
+	t.forgetReadersLocked()
+	for _, c := range t.clients {
+		c.invalidate(nil, 0)
+	}
+}
+
+// invalidateRegion has all clients clear their caches, if one may hold a key of a region.
+func (t *tracking) invalidateRegion(r *keyspace.Region) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cached := len(t.prefixes) > 0
+	for k := range t.readers {
+		if k.Region == r {
+			cached = true
+			break
+		}
+	}
+	if cached {
+		t.invalidateAllLocked()
+	}
+}
+
+// invalidationChannel is the channel on which clients of RESP2 receive invalidations.
+const invalidationChannel = "__redis__:invalidate"
+
+// invalidate sends a client, or the one that it redirects to, the invalidation of some keys; nil is all.
+// caller is that of the change, or 0.
+func (c trackedClient) invalidate(keys []string, caller uint64) {
+	if c.mode.noLoop && caller != 0 && c.session.Caused(caller) {
+		return
+	}
+	receiver := c.client
+	if c.mode.redirect != 0 {
+		receiver = c.server.client(c.mode.redirect)
+	}
+	switch {
+	case receiver == nil:
+		c.reportBrokenRedirect()
+	case receiver.pushes.isRESP3():
+		receiver.pushes.add(func(w *wire.Writer) {
+			w.Push(2)
+			w.Bulk("invalidate")
+			writeInvalidated(w, keys)
+		})
+	case c.mode.redirect != 0 && c.server.subscribers.has(receiver, invalidationChannel):
+		receiver.pushes.add(func(w *wire.Writer) {
+			w.Push(3)
+			w.Bulk("message")
+			w.Bulk(invalidationChannel)
+			writeInvalidated(w, keys)
+		})
+	}
+}
+
+func (c trackedClient) reportBrokenRedirect() {
+	if !c.pushes.isRESP3() { // it could not distinguish the message from a reply
+		return
+	}
+	c.pushes.add(func(w *wire.Writer) {
+		w.Push(2)
+		w.Bulk("tracking-redir-broken")
+		w.Int(int64(c.mode.redirect))
+	})
+}
+
+func writeInvalidated(w *wire.Writer, keys []string) {
+	if keys == nil {
+		w.Null()
+	} else {
+		w.Bulks(keys)
+	}
+}

@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"math/big"
+	"net"
+	"testing"
+	"time"
+
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/respconn"
+)
+
+// ended waits until the other side has closed a connection.
+func ended(t *testing.T, c *respconn.Conn) {
+	t.Helper()
+	if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
+		t.Errorf("it is not closed: %q, %v", b, err)
+	}
+}
+
+// TestStrangersMakeRoom: connections without a password do not block others, however many
+// there are; authenticated ones stay.
+func TestStrangersMakeRoom(t *testing.T) {
+	s := newSite(t, 1, locked(t), func(c *resp.Config) { c.MaxClients = 4 })
+	var in []*respconn.Conn
+	enter := func() {
+		c := respconn.Dial(t, s.socks[0])
+		c.Expect("OK", "AUTH", "secret")
+		in = append(in, c)
+	}
+	enter()
+	enter()
+	first := respconn.Dial(t, s.socks[0])
+	for range 50 {
+		respconn.Dial(t, s.socks[0])
+	}
+	ended(t, first)
+	enter()
+	enter()
+	if got := respconn.Dial(t, s.socks[0]).Receive(); got != "-ERR max number of clients reached" {
+		t.Errorf("full of clients: %s", got)
+	}
+	for _, c := range in {
+		c.Expect("PONG", "PING")
+	}
+	in[0].Expect("RESET", "RESET") // unauthenticated again, and disconnected if there are too many
+	respconn.Dial(t, s.socks[0]).Expect("OK", "AUTH", "secret")
+	ended(t, in[0])
+	in[1].Expect("PONG", "PING")
+}
+
+// TestStrangersAreBounded: their number per address is limited, and the oldest is
+// disconnected.
+func TestStrangersAreBounded(t *testing.T) {
+	s := newSite(t, 1, locked(t))
+	in, first := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
+	in.Expect("OK", "AUTH", "secret")
+	first.Expect("-NOAUTH Authentication required.", "PING") // it has been accepted
+	var last *respconn.Conn
+	for range resp.MaxUnauthenticatedOfOne {
+		last = respconn.Dial(t, s.socks[0])
+	}
+	ended(t, first)
+	last.Expect("OK", "AUTH", "secret")
+	in.Expect("PONG", "PING")
+}
+
+// TestFullOfTLS: at the limit of connections, a client that connects and sends nothing blocks
+// neither existing clients nor the next one: an error message would take a handshake.
+func TestFullOfTLS(t *testing.T) {
+	m, err := keyspace.ParseMap("0=Loc")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := newSite(t, 1).nodes[0]
+	f, err := resp.New(resp.Config{Map: m, MaxClients: 1, Open: func(name string) (keyspace.Store, error) { return n.Store(name) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- f.Run(ctx, tls.NewListener(raw, selfSigned(t))) }()
+	secured := func() *respconn.Conn {
+		c, err := tls.Dial("tcp", raw.Addr().String(), &tls.Config{InsecureSkipVerify: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		c.SetDeadline(time.Now().Add(time.Minute))
+		return respconn.New(t, c)
+	}
+	in := secured()
+	in.Expect("PONG", "PING")
+	silent, err := net.Dial("tcp", raw.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	silent.SetDeadline(time.Now().Add(20 * time.Second))
+	if _, err := silent.Read(make([]byte, 1)); err != io.EOF {
+		t.Errorf("the limit is reached, and the client is not refused: %v", err)
+	}
+	in.Expect("OK", "CONFIG", "SET", "maxclients", "2")
+	secured().Expect("PONG", "PING")
+	stop()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+// selfSigned makes a self-signed certificate.
+func selfSigned(t *testing.T) *tls.Config {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, c, c, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+
+	"lateral/internal/redis/wire"
+)
+
+// limitMemory sets the runtime's soft limit for one test.
+func limitMemory(t *testing.T, bytes int64) {
+	runtime.GC()
+	before := debug.SetMemoryLimit(bytes)
+	t.Cleanup(func() { debug.SetMemoryLimit(before) })
+}
+
+// runCounted also returns the MiB that a script has allocated.
+func runCounted(t *testing.T, text string) (reply string, allocated uint64) {
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	reply = run(t, text, "")
+	runtime.ReadMemStats(&after)
+	return reply, (after.TotalAlloc - before.TotalAlloc) >> 20
+}
+
+// TestFreeMemoryIsUsable: a script may keep half of the limit, whatever garbage it makes.
+func TestFreeMemoryIsUsable(t *testing.T) {
+	limitMemory(t, 48<<20)
+	for _, text := range []string{
+		`local t = {} for i = 1, 750000 do t[i] = i end for i = 1, 200 do ('x'):rep(2^18) end return #t > 0`,
+		`local t = {} for i = 1, 100000 do t[i] = {i, i} end return #t > 0`,
+		`local t = {} for i = 1, 250000 do t[-i] = i end return t[-1]`,
+	} {
+		if got, _ := runCounted(t, text); got != ":1\r\n" {
+			t.Errorf("%s: %q", text, got)
+		}
+	}
+}
+
+// TestOneCallStaysWithinMemory: no operation multiplies its arguments unchecked.
+func TestOneCallStaysWithinMemory(t *testing.T) {
+	limitMemory(t, 24<<20)
+	const setup = `local s, many = ('\0'):rep(2^20), {} for i = 1, 60 do many[i] = s end `
+	const short = "not enough memory"
+	for _, c := range []struct {
+		text, want string
+		most       uint64 // MiB, garbage included
+	}{
+		{`redis.log(0, unpack(many)) return 1`, ":1", 2},
+		{`return redis.acl_check_cmd(unpack(many))`, ":1", 2},
+		{`return #{cmsgpack.unpack(('\129\206\0\63\0\0\1'):rep(2))}`, ":2", 2}, // tables with one large index
+		{`local function f() return ` + strings.Repeat("not ", 900) + `f() end f()`, short, 4},
+		{`return #('%q'):format(s)`, short, 2},
+		{`return #table.concat(many, s)`, short, 64},
+		{`return #struct.pack(('s'):rep(60), unpack(many))`, short, 64},
+		{`return #s:gsub('.+', ('%0'):rep(60))`, short, 64},
+		{`local t = {} for i = 1, 15 do t[s:sub(i)] = 1 end return #cjson.encode(t)`, short, 64},
+		{`local t = {} for i = 1, 20000 do t[i] = t end t.set = {[t] = 1} t.map = t return t`, "within itself", 4},
+		{`local t = {} for i = 1, 1e9 do t[i] = i end`, short, 32},
+	} {
+		got, allocated := runCounted(t, setup+c.text)
+		if !strings.Contains(got, c.want) || allocated > c.most {
+			t.Errorf("%s: %.120q after %d MiB", c.text, got, allocated)
+		}
+	}
+}
+
+// TestPartsDoNotRetainWholes: a script can collect a field from each of many large values.
+func TestPartsDoNotRetainWholes(t *testing.T) {
+	for _, part := range []string{`cjson.decode(s).id`, `(next(cjson.decode(s)))`, `s:sub(1, 5)`, `s:match('%a+')`} {
+		s, err := Compile([]byte(`redis.call('x') local kept = {}
+			for i = 1, 16 do local s = '{"id":"a","body":"' .. ('x'):rep(2^18) .. '"}' kept[i] = ` + part + ` end
+			redis.call('x')`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var h heapHost
+		s.Prepare(&h, nil, nil).Do(new(wire.Writer), 0)
+		if len(h.live) != 2 || h.live[1] > h.live[0]+2<<20 {
+			t.Errorf("%s: live heap at each command: %d", part, h.live)
+		}
+	}
+}
+
+// TestResultCanBeCancelled: writing a result may take far longer than making it.
+func TestResultCanBeCancelled(t *testing.T) {
+	s, err := Compile([]byte(`local t = {} t = {t, t, t, t, t, t} t = {t, t, t, t, t, t} return t`)) // too few steps for a check
+	if err != nil {
+		t.Fatal(err)
+	}
+	var w wire.Writer
+	r := s.Prepare(host(""), nil, nil)
+	r.Cancel(ErrTime)
+	r.Do(&w, 0)
+	if !strings.HasPrefix(string(w.B), "-ERR") || r.Refusal() != ErrTime {
+		t.Errorf("%.80q, refused for %v", w.B, r.Refusal())
+	}
+}

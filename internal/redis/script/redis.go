@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package script
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/wire"
+)
+
+// redisConstants are those of the table redis.
+var redisConstants = map[string]value{
+	"LOG_DEBUG":   number(0),
+	"LOG_VERBOSE": number(1),
+	"LOG_NOTICE":  number(2),
+	"LOG_WARNING": number(3),
+
+	"REPL_NONE":    number(0),
+	"REPL_AOF":     number(1),
+	"REPL_SLAVE":   number(2),
+	"REPL_REPLICA": number(2),
+	"REPL_ALL":     number(3),
+
+	"REDIS_VERSION":     str(RedisVersion),
+	"REDIS_VERSION_NUM": number(redisVersionNumber),
+}
+
+// The version of Redis that a node claims to be, and the same with a byte for each part.
+const (
+	RedisVersion       = "7.4.0"
+	redisVersionNumber = 0x07_04_00
+)
+
+// redisFuncs are the functions of the table redis. set_repl does nothing, as scripts do not
+// control replication here.
+var redisFuncs = map[string]nativeFunc{
+	"call":    func(l *state) int { return l.run.call(l, true) },
+	"pcall":   func(l *state) int { return l.run.call(l, false) },
+	"log":     func(l *state) int { return l.run.log(l) },
+	"setresp": func(l *state) int { return l.run.setResp(l) },
+	"error_reply": func(l *state) int {
+		text := checkString(l, 1)
+		if !strings.HasPrefix(text, "-") && !strings.Contains(text, " ") {
+			text = "ERR " + text
+		}
+		return result(l, typed(l, "err", str(strings.TrimPrefix(text, "-"))))
+	},
+	"status_reply": func(l *state) int { return result(l, typed(l, "ok", str(checkString(l, 1)))) },
+	"sha1hex": func(l *state) int {
+		if l.argCount() != 1 {
+			raise(l, "ERR wrong number of arguments")
+		}
+		return result(l, str(Sum(borrow.Bytes(checkString(l, 1)))))
+	},
+	"acl_check_cmd":      func(l *state) int { return l.run.checkCommand(l) },
+	"replicate_commands": func(l *state) int { return result(l, boolean(true)) },
+	"set_repl":           func(l *state) int { return 0 },
+	"breakpoint":         func(l *state) int { return result(l, boolean(false)) },
+	"debug":              func(l *state) int { return 0 },
+}
+
+// maxLogged is the length at which redis.log cuts its text. Its arguments may be one long string many times.
+const maxLogged = 4 << 10
+
+func (r *Run) log(l *state) int {
+	level := checkInt(l, 1)
+	var words []string
+	for i, room := 2, maxLogged; i <= l.argCount() && room > 0; i++ {
+		word := describe(l.arg(i))
+		words = append(words, word[:min(len(word), room)])
+		room -= len(word) + 1
+	}
+	r.host.Log(level, strings.Join(words, " "))
+	return 0
+}
+
+func (r *Run) checkCommand(l *state) int {
+	args := make([][]byte, max(l.argCount(), 1))
+	size := 0
+	for i := range args {
+		args[i] = borrow.Bytes(checkString(l, i+1))
+		size += len(args[i])
+		if size > wire.MaxRequest {
+			l.fail("the arguments have more than %d MiB", wire.MaxRequest>>20)
+		}
+	}
+	allowed, valid := r.host.Allows(args)
+	if !valid {
+		raise(l, "ERR Invalid command passed to redis.acl_check_cmd()")
+	}
+	return result(l, boolean(allowed))
+}
+
+// raise ends the current function of the script with a Redis error.
+func raise(l *state, text string) { l.throw(typed(l, "err", str(text))) }
+
+// call carries out a command. Its error ends the script, or is returned by pcall.
+func (r *Run) call(l *state, fails bool) int {
+	n := l.argCount()
+	if n == 0 {
+		return refuseCall(l, fails, "ERR Please specify at least one argument for this redis lib call")
+	}
+	size := 0
+	words := l.stack[l.base:l.top]
+	for i, v := range words {
+		if !v.isText() {
+			return refuseCall(l, fails, "ERR Lua redis lib command arguments must be strings or integers")
+		}
+		if v.isNumber() {
+			words[i] = l.numberString(v.n, commandDigits)
+		}
+		size += len(words[i].s)
+		if size > maxArguments {
+			l.fail("the arguments have more than %d MiB", maxArguments>>20)
+		}
+	}
+	v, err := r.ask(l, words)
+	if err != nil {
+		l.fail("%v", err)
+	}
+	if t := v.table(); t != nil && fails && !t.field("err").isNil() {
+		l.throw(v)
+	}
+	l.push(v)
+	return 1
+}
+
+// refuseCall raises an error for redis.call, and returns it for redis.pcall.
+func refuseCall(l *state, fails bool, text string) int {
+	if fails {
+		raise(l, text)
+	}
+	return result(l, typed(l, "err", str(text)))
+}
+
+// ask lets the host carry out a command, whose words are strings.
+func (r *Run) ask(l *state, words []value) (value, error) {
+	args := slices.Grow(l.command, len(words))
+	for _, word := range words {
+		if word.s == "" {
+			args = append(args, []byte{}) // nil stands for an absent argument in commands
+		} else {
+			args = append(args, borrow.Bytes(word.s))
+		}
+	}
+	answer := r.host.Call(args)
+	l.command = emptied(args, keptStack)
+	l.checkCancelled() // possibly by the host
+	l.account(len(answer))
+	v, _, err := reply(l, answer, 0)
+	return v, err
+}
+
+// maxDepth limits the nesting of replies and of what scripts return.
+const maxDepth = 64
+
+func invalidReply(b []byte) error { return fmt.Errorf("invalid reply: %.40q", b) }
+
+// reply converts a reply to a Lua value, and returns the bytes after it.
+func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
+	end := bytes.IndexByte(b, '\r')
+	if end < 1 || end+2 > len(b) || depth > maxDepth {
+		return value{}, nil, invalidReply(b)
+	}
+	kind, text, rest := b[0], b[1:end], b[end+2:]
+	switch kind {
+	case '+':
+		return typed(l, "ok", l.newString(text)), rest, nil
+	case '-':
+		return typed(l, "err", l.newString(text)), rest, nil
+	}
+	n, ok := wire.ParseInt(text)
+	switch {
+	case kind == '_':
+		return value{}, rest, nil
+	case kind == ',':
+		f, _ := numberOf(string(text))
+		return typed(l, "double", number(f)), rest, nil
+	case !ok:
+		return value{}, nil, invalidReply(b)
+	case kind == ':':
+		return number(n), rest, nil
+	case n < 0:
+		return boolean(false), rest, nil
+	case kind == '$':
+		if int64(len(rest))-2 < n {
+			return value{}, nil, invalidReply(b)
+		}
+		return l.newString(rest[:n]), rest[n+2:], nil
+	case kind == '%':
+		return keyedReply(l, "map", n, rest, depth)
+	case kind == '~':
+		return keyedReply(l, "set", n, rest, depth)
+	case kind != '*' || n > int64(len(rest)):
+		return value{}, nil, invalidReply(b)
+	}
+	l.expect(slotSize * int(n))
+	l.account(slotSize * int(n))
+	t := l.newTable(int(n), 0)
+	for range n {
+		var one value
+		if one, rest, err = reply(l, rest, depth+1); err != nil {
+			return value{}, nil, err
+		}
+		t.array.add(one)
+	}
+	return t.value(), rest, nil
+}
+
+// writeResult writes what a script has returned. It is called like a library function, so that it can be
+// ended: a small result may contain one table very often.
+var writeResult = native(func(l *state) int {
+	r := l.run
+	r.write(l.arg(1), 0, len(r.out.B)+min(MaxString, cmp.Or(r.out.Limit, MaxString)))
+	return 0
+})
+
+// write ends the run if a value is too deep, or begins after the position end of the output.
+func (r *Run) write(v value, depth, end int) {
+	w := r.out
+	if depth > maxDepth || len(w.B) > end {
+		r.state.end(errResult)
+	}
+	switch kind := v.kind(); {
+	case kind == numberKind:
+		w.Int(integer(v.n))
+	case kind == stringKind:
+		w.Bulk(v.s)
+	case kind == booleanKind && r.three:
+		w.Bool(v.isTrue())
+	case kind == booleanKind && v.isTrue():
+		w.Int(1)
+	case kind == tableKind:
+		scalar := writeScalar(w, v.table())
+		if !scalar {
+			r.writeAggregate(v.table(), depth+1, end)
+		}
+	default:
+		w.Null()
+	}
+}
+
+// maxArguments bounds the bytes of a command that a script calls: its longest string, and a key.
+const maxArguments = MaxString + 1<<20

@@ -1,0 +1,417 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"lateral/internal/base/borrow"
+)
+
+// The limits of a request, and of one by an unauthenticated client (Redis:
+// processMultibulkBuffer): a password is short, and any host that can connect may make us
+// allocate this much.
+const (
+	MaxInline  = 64 << 10  // bytes of a line: inline requests, lengths (Redis: PROTO_INLINE_MAX_SIZE)
+	MaxBulk    = 512 << 20 // bytes of an argument (Redis: proto-max-bulk-len)
+	MaxArgs    = 1 << 20   // arguments (Redis: 1024*1024 for the multibulk length)
+	MaxRequest = 1 << 30   // bytes of a request (Redis: client-query-buffer-limit)
+
+	UnauthenticatedArgs    = 10       // as Redis
+	UnauthenticatedBulk    = 16 << 10 // as Redis
+	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
+
+	firstRoom       = 16 << 10          // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
+	keptRoom        = 256 << 10         // of the buffer between requests; a larger one is released
+	argsKept        = 4 << 10           // arguments for whose offsets memory is kept between requests
+	argumentCost    = 48                // bytes for the offsets and the slice of an argument
+	unauthenticated = "unauthenticated" // in error messages, as Redis has it
+)
+
+// ErrProtocol is wrapped by every error about malformed requests. The rest of the error text
+// is what Redis answers before it closes the connection.
+var ErrProtocol = errors.New("protocol error")
+
+// A Reader reads requests from a stream. The zero Reader is ready to use; it is not safe for
+// concurrent use.
+type Reader struct {
+	// Unauthenticated says that the client is not authenticated.
+	Unauthenticated bool
+	// Arrived counts the bytes read so far.
+	Arrived int64
+	// Limit bounds the memory of a request below MaxRequest, unless it is 0. Next skips a larger one.
+	Limit int
+	// Loan, if it is not nil, returns by how much a request may exceed Limit at present.
+	Loan func() int
+	// Room, if it is not nil, is asked before the buffer grows.
+	Room Room
+
+	buf  []byte
+	r, w int // received and not consumed: buf[r:w]
+
+	// Of the request that is being read; offsets are relative to r.
+	left int   // arguments still missing; < 0 before the header is read
+	pos  int   // of the next byte to read
+	bulk int   // length of the next argument; < 0: not known yet
+	loan int   // the result of Loan, once it has been needed
+	ends []int // pairs: start and end of the arguments read
+
+	skipping bool // the request exceeds Limit; pos is 0, and left does not count the current argument
+	toSkip   int  // bytes of that argument that have not arrived
+
+	args [][]byte
+}
+
+// Fill reads once from in and returns its error. After ErrNoRoom it may be called again.
+func (p *Reader) Fill(in io.Reader) error {
+	if p.args = p.args[:0]; cap(p.args) > argsKept {
+		p.args = nil
+	}
+	borrow.Release(p.buf[:p.r])
+	if err := p.makeRoom(); err != nil {
+		return err
+	}
+	n, err := in.Read(p.buf[p.w:])
+	p.w += n
+	if p.Arrived += int64(n); n > 0 {
+		return nil
+	}
+	if err == io.EOF && p.w == 0 && len(p.buf) == firstRoom {
+		firstBuffers.Put((*[firstRoom]byte)(p.buf))
+		p.buf = nil
+	}
+	return err
+}
+
+// firstBuffers has those of streams that have ended. They would be most of the garbage of a short connection.
+var firstBuffers = sync.Pool{New: func() any { return new([firstRoom]byte) }}
+
+func newBuffer(size int) []byte {
+	if size == firstRoom {
+		return firstBuffers.Get().(*[firstRoom]byte)[:]
+	}
+	return make([]byte, size)
+}
+
+// Buffered is the number of bytes that have arrived and are not consumed.
+func (p *Reader) Buffered() int { return p.w - p.r }
+
+// Large reports whether the buffer is released by the next Fill if it is empty by then.
+func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
+
+// Size returns the memory that the reader holds.
+func (p *Reader) Size() int {
+	if len(p.ends) <= 2*argsKept {
+		return cap(p.buf)
+	}
+	return cap(p.buf) + len(p.ends)/2*argumentCost
+}
+
+// Shrink frees the buffer if most of it is unused. The arguments of earlier requests stay valid.
+func (p *Reader) Shrink() {
+	have := p.Buffered()
+	if p.r == 0 && have > 0 { // it has grown for this request
+		return
+	}
+	if have <= cap(p.buf)/4 {
+		p.buf, p.args = bytes.Clone(p.buf[p.r:p.w]), nil
+		p.r, p.w = 0, have
+	}
+}
+
+// makeRoom makes room at the end of the buffer. The buffer is at most twice as large as what
+// has arrived, and twice as large as the limit of a request.
+func (p *Reader) makeRoom() error {
+	have := p.w - p.r
+	switch {
+	case have == 0 && p.Large():
+		p.buf, p.args, p.r, p.w = nil, nil, 0, 0 // the arguments refer to the buffer
+	case have == 0:
+		p.r, p.w = 0, 0
+	case p.r > 0 && len(p.buf)-p.w < firstRoom:
+		copy(p.buf, p.buf[p.r:p.w])
+		p.r, p.w = 0, have
+	}
+	if len(p.buf)-p.w >= firstRoom/4 {
+		return nil
+	}
+	size := p.nextSize()
+	if p.Room != nil {
+		granted := p.Room.Reserve(size)
+		if !granted {
+			return ErrNoRoom
+		}
+	}
+	grown := newBuffer(size)
+	borrow.Copy(grown, borrow.String(p.buf[p.r:p.w]))
+	p.buf, p.r, p.w = grown, 0, have
+	return nil
+}
+
+// nextSize doubles the buffer, but not beyond the end of a large argument, or Limit.
+func (p *Reader) nextSize() int {
+	have := p.Buffered()
+	size := max(firstRoom, 2*have)
+	if p.pos > 0 && p.bulk > max(have/2, keptRoom) {
+		// Halving from the end leaves less garbage than doubling towards it: the last step is a whole one.
+		size = max(have, p.pos+p.bulk) + firstRoom
+		for size > 2*(have+firstRoom) {
+			size = (size + 1) / 2
+		}
+	}
+	if p.Limit > 0 {
+		size = min(size, max(have, p.Limit+p.loan)+firstRoom)
+	}
+	return size
+}
+
+// Next returns the next request if all of it has arrived. Its arguments are parts of the
+// buffer and valid until the next Fill, as are those of earlier requests. ok without arguments
+// is an empty line. A LimitError stands for a request that was skipped. After another error the stream
+// cannot be read any further.
+func (p *Reader) Next() (args [][]byte, ok bool, err error) {
+	if p.r == p.w {
+		return nil, false, nil
+	}
+	if p.skipping {
+		return nil, false, p.skip()
+	}
+	if p.pos == 0 {
+		p.left, p.bulk, p.ends = -1, -1, p.ends[:0]
+		if p.buf[p.r] != '*' {
+			return p.inline()
+		}
+		if args := p.complete(); args != nil {
+			return args, true, nil
+		}
+	}
+	if p.left < 0 {
+		if ok, err := p.head(); !ok || err != nil {
+			return nil, false, err
+		}
+	}
+	for p.left > 0 {
+		if ok, err := p.argument(); !ok || err != nil {
+			return nil, false, err
+		}
+	}
+	first := len(p.args)
+	for i := 0; i < len(p.ends); i += 2 {
+		p.args = append(p.args, p.buf[p.r+p.ends[i]:p.r+p.ends[i+1]:p.r+p.ends[i+1]])
+	}
+	p.take(p.pos)
+	if cap(p.ends) > 2*argsKept {
+		p.ends = nil
+	}
+	return p.args[first:len(p.args):len(p.args)], true, nil
+}
+
+// complete reads a small, well-formed request that has arrived whole, as nearly all do, without
+// the state that continuing later takes. It returns nil for any other.
+func (p *Reader) complete() [][]byte {
+	n, b := length(p.buf[p.r:p.w], '*')
+	if n <= 0 || n > argsKept || p.Unauthenticated {
+		return nil
+	}
+	args := p.args
+	for range n {
+		var size int
+		if size, b = length(b, '$'); size < 0 || len(b) < size+2 {
+			return nil
+		}
+		args, b = append(args, b[:size:size]), b[size+2:]
+	}
+	p.args, p.r = args, p.w-len(b)
+	return args[len(args)-n : len(args) : len(args)]
+}
+
+// length reads a line of a mark and up to four digits; -1 is anything else.
+func length(b []byte, mark byte) (n int, rest []byte) {
+	if len(b) < 4 || b[0] != mark {
+		return -1, nil
+	}
+	i := 1
+	for ; i < min(len(b)-2, 5) && b[i]-'0' <= 9; i++ {
+		n = n*10 + int(b[i]-'0')
+	}
+	if i == 1 || b[i] != '\r' || b[1] == '0' && i > 2 {
+		return -1, nil
+	}
+	return n, b[i+2:]
+}
+
+func (p *Reader) take(n int) {
+	p.r += n
+	p.pos = 0
+}
+
+// head reads "*n\r\n".
+func (p *Reader) head() (ok bool, err error) {
+	n, used, err := p.number(1, "multibulk")
+	if used == 0 || err != nil {
+		return false, err
+	}
+	most := MaxArgs
+	if p.Unauthenticated {
+		most = UnauthenticatedArgs
+	}
+	if n > int64(most) {
+		if p.Unauthenticated {
+			return false, fmt.Errorf("%w: %s multibulk length", ErrProtocol, unauthenticated)
+		}
+		return false, fmt.Errorf("%w: invalid multibulk length", ErrProtocol)
+	}
+	p.left, p.pos, p.loan = int(max(n, 0)), used, 0
+	return true, nil
+}
+
+// argument reads "$n\r\n" and n bytes.
+func (p *Reader) argument() (ok bool, err error) {
+	if p.bulk < 0 {
+		n, used, err := p.bulkHead()
+		if used == 0 || err != nil {
+			return false, err
+		}
+		fits := p.admit(used + n + len(p.ends)/2*argumentCost)
+		if !fits {
+			p.skipping, p.ends = true, nil
+			p.toSkip = used + n + 2
+			p.left--
+			return false, p.skip()
+		}
+		p.bulk, p.pos = n, used
+	}
+	if p.w-p.r < p.pos+p.bulk+2 {
+		return false, nil
+	}
+	// Like Redis, skip CR LF without checking it.
+	p.ends = append(p.ends, p.pos, p.pos+p.bulk)
+	p.pos += p.bulk + 2
+	p.bulk = -1
+	p.left--
+	return true, nil
+}
+
+// admit reports whether the request may grow to a size.
+func (p *Reader) admit(size int) bool {
+	if p.Limit == 0 {
+		return true
+	}
+	if size > p.Limit+p.loan && p.Loan != nil {
+		p.loan = p.Loan()
+	}
+	return size <= p.Limit+p.loan
+}
+
+// bulkHead reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
+func (p *Reader) bulkHead() (size, used int, err error) {
+	if p.r+p.pos == p.w {
+		return 0, 0, nil
+	}
+	if c := p.buf[p.r+p.pos]; c != '$' {
+		return 0, 0, fmt.Errorf("%w: expected '$', got '%s'", ErrProtocol, printable(c))
+	}
+	n, used, err := p.number(p.pos+1, "bulk")
+	if used == 0 || err != nil {
+		return 0, 0, err
+	}
+	if p.Unauthenticated && (n > UnauthenticatedBulk || int64(used)+n > UnauthenticatedRequest) {
+		return 0, 0, fmt.Errorf("%w: %s bulk length", ErrProtocol, unauthenticated)
+	}
+	if n < 0 || n > MaxBulk || int64(used)+n > MaxRequest {
+		return 0, 0, fmt.Errorf("%w: invalid bulk length", ErrProtocol)
+	}
+	return int(n), used, nil
+}
+
+// skip drops what has arrived of a request that exceeds Limit, and reports it at its end. A client that is
+// still sending would not read an error that closes the connection.
+func (p *Reader) skip() error {
+	for {
+		n := min(p.toSkip, p.Buffered())
+		p.take(n)
+		p.toSkip -= n
+		if p.toSkip > 0 {
+			return nil
+		}
+		if p.left == 0 {
+			p.skipping = false
+			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", (p.Limit+p.loan)>>10)
+		}
+		size, used, err := p.bulkHead()
+		if used == 0 || err != nil {
+			return err
+		}
+		p.toSkip = used + size + 2
+		p.left--
+	}
+}
+
+// number reads a decimal up to CR LF, from the given offset on. used is the offset after it, 0
+// if it has not arrived completely.
+func (p *Reader) number(from int, what string) (n int64, used int, err error) {
+	b := p.buf[p.r+from : p.w]
+	end := bytes.IndexByte(b, '\r')
+	if end < 0 || end+1 == len(b) {
+		if len(b) > p.line() {
+			return 0, 0, fmt.Errorf("%w: too big %s count string", ErrProtocol, map[string]string{"multibulk": "mbulk", "bulk": "bulk"}[what])
+		}
+		return 0, 0, nil
+	}
+	n, ok := ParseInt(b[:end])
+	if !ok {
+		return 0, 0, fmt.Errorf("%w: invalid %s length", ErrProtocol, what)
+	}
+	return n, from + end + 2, nil
+}
+
+// line is the maximum length of a line.
+func (p *Reader) line() int {
+	if p.Unauthenticated {
+		return UnauthenticatedBulk
+	}
+	return MaxInline
+}
+
+func printable(c byte) string {
+	if c < ' ' || c > '~' {
+		return fmt.Sprintf(`\x%02x`, c)
+	}
+	return string(rune(c))
+}
+
+// ParseInt reads a decimal as Redis does (string2ll): no plus sign, no leading
+// zero, no space.
+func ParseInt(b []byte) (n int64, ok bool) {
+	if len(b) == 0 || len(b) > 20 {
+		return 0, false
+	}
+	digits, negative := b, b[0] == '-'
+	if negative {
+		digits = b[1:]
+	}
+	if len(digits) == 0 || digits[0] == '0' && (len(digits) > 1 || negative) {
+		return 0, false
+	}
+	var u uint64
+	for _, c := range digits {
+		if c < '0' || c > '9' || u > (1<<64-1-9)/10 && !fits(u, c) {
+			return 0, false
+		}
+		u = u*10 + uint64(c-'0')
+	}
+	switch {
+	case negative && u <= 1<<63:
+		return -int64(u), true // of 1<<63 too, which negates to itself
+	case negative || u > 1<<63-1:
+		return 0, false
+	}
+	return int64(u), true
+}
+
+// fits reports whether another digit leaves u within 64 bits.
+func fits(u uint64, c byte) bool { return u <= (1<<64-1-uint64(c-'0'))/10 }

@@ -1,0 +1,353 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package wire
+
+import (
+	"math"
+	"math/bits"
+	"strconv"
+	"strings"
+
+	"lateral/internal/base/borrow"
+)
+
+// A Writer appends replies to a buffer in the protocol version that the client has chosen. The
+// zero Writer writes RESP2; it is not safe for concurrent use.
+type Writer struct {
+	B []byte
+	// RESP3 says that the client has asked for RESP3.
+	RESP3 bool
+	// Failed is called with each error that is written, if it is not nil.
+	Failed func(text string)
+	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
+	Limit int
+	// Loan, if it is not nil, returns by how much a reply may exceed Limit at present. It takes no lock.
+	Loan func() int
+	// TooLong, if it is not nil, is the error for a reply that exceeds Limit.
+	TooLong error
+	// Room, if it is not nil, is asked before a string makes the buffer grow.
+	Room Room
+
+	refusable bool  // see BeginReply
+	refusal   error // why the current reply is incomplete; only while refusable
+	dropped   int   // bytes of the strings that it lacks
+	// Refusals counts the replies that EndReply has refused.
+	Refusals int
+	// Wanted is the capacity that would have held the last reply which ended with ErrNoRoom.
+	Wanted int
+}
+
+// FlushSize is how many bytes of replies are collected before they are sent, even if more
+// requests are pending.
+const FlushSize = 64 << 10
+
+// MaxKeptBuffer is the largest capacity of a buffer that is kept between requests.
+const MaxKeptBuffer = keptRoom
+
+// Truncate drops what was written from a byte on.
+func (w *Writer) Truncate(from int) { w.B = w.B[:from] }
+
+// BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
+// that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
+func (w *Writer) BeginReply(refusable bool) { w.refusable, w.dropped = refusable, 0 }
+
+// EndReply returns why the reply is incomplete, or nil.
+func (w *Writer) EndReply() error {
+	w.refusable = false
+	err := w.refusal
+	if err != nil {
+		w.refusal = nil
+		w.Wanted = len(w.B) + w.dropped + bulkFraming
+		w.Refusals++
+	}
+	return err
+}
+
+// CheckSize returns an error if the reply that begins at a byte exceeds Limit.
+func (w *Writer) CheckSize(from int) error {
+	if w.refusal != nil && w.refusal != ErrNoRoom { // without room the rest is still measured
+		return w.refusal
+	}
+	return w.Allows(len(w.B) - from + w.dropped)
+}
+
+// Allows returns an error if a reply of some bytes exceeds Limit.
+func (w *Writer) Allows(size int) error {
+	if w.Limit == 0 || size <= w.LimitFor(size) {
+		return nil
+	}
+	return w.tooLong()
+}
+
+// AllowsValue is Allows for one value, which may take the room of two replies. A write asks before its change.
+func (w *Writer) AllowsValue(size int) error {
+	if w.Loan == nil || w.Allows(size-w.Limit) == nil {
+		return nil
+	}
+	return NoRoomForValue(size)
+}
+
+// NoRoomForValue refuses a reply that cannot be asked for in smaller pieces.
+func NoRoomForValue(size int) error {
+	return OverLimit("the answer would have %d MiB, for which there is no room: free memory, or raise maxmemory", size>>20)
+}
+
+// LimitFor returns Limit, with the loan if a size needs it.
+func (w *Writer) LimitFor(size int) int {
+	if size <= w.Limit || w.Loan == nil {
+		return w.Limit
+	}
+	return w.Limit + w.Loan()
+}
+
+func (w *Writer) tooLong() error {
+	if w.TooLong != nil {
+		return w.TooLong
+	}
+	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.LimitFor(math.MaxInt)>>20)
+}
+
+// bulkFraming is at least what a string takes besides its bytes.
+const bulkFraming = 32
+
+// maxWithoutRoom bounds a single value beyond Limit, if no Room is asked for it.
+const maxWithoutRoom = 64 << 20
+
+// full reports whether a string of n bytes needs a larger buffer.
+func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
+
+// grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
+// append grows it would leave four times its size as garbage.
+func (w *Writer) grow(n int) (ok bool) {
+	before := len(w.B) + w.dropped
+	need := before + n + bulkFraming
+	if need <= firstRoom && w.refusal == nil {
+		return true
+	}
+	// Less than FlushSize of earlier replies precedes this one. Its first value may exceed Limit.
+	size, most := max(need, 2*cap(w.B)), w.LimitFor(need-FlushSize)+FlushSize
+	switch {
+	case w.Limit == 0:
+	case need <= most:
+		size = min(size, most)
+	case before <= FlushSize+bulkFraming && (w.Room != nil || n <= maxWithoutRoom):
+	case w.refusable && (w.refusal == nil || w.refusal == ErrNoRoom):
+		w.refusal = w.tooLong()
+	}
+	if w.Room != nil && w.refusal == nil {
+		granted := w.Room.Reserve(size)
+		if !granted && w.refusable {
+			w.refusal = ErrNoRoom
+		}
+	}
+	if w.refusal != nil {
+		w.dropped += n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
+		return false
+	}
+	w.B = borrow.Append(make([]byte, 0, size), borrow.String(w.B))
+	return true
+}
+
+func (w *Writer) head(c byte, n int64) {
+	if 0 <= n && n < 10 { // most lengths and answers
+		w.B = append(w.B, c, byte('0'+n), '\r', '\n')
+		return
+	}
+	w.B = append(strconv.AppendInt(append(w.B, c), n, 10), '\r', '\n')
+}
+
+// Simple writes a line such as OK.
+func (w *Writer) Simple(s string) { w.B = append(append(append(w.B, '+'), s...), '\r', '\n') }
+
+// OK writes the reply of a successful command without a result.
+func (w *Writer) OK() { w.B = append(w.B, "+OK\r\n"...) }
+
+// Error writes an error. It must begin with its code; line breaks are written as spaces.
+func (w *Writer) Error(s string) {
+	if w.Failed != nil {
+		w.Failed(s)
+	}
+	w.B = append(w.B, '-')
+	for i := range len(s) {
+		c := s[i]
+		if c == '\r' || c == '\n' {
+			c = ' '
+		}
+		w.B = append(w.B, c)
+	}
+	w.B = append(w.B, '\r', '\n')
+}
+
+// Int writes an integer.
+func (w *Writer) Int(n int64) { w.head(':', n) }
+
+// IntOf writes a truth value as 1 or 0, as Redis does in most replies.
+func (w *Writer) IntOf(yes bool) {
+	if yes {
+		w.Int(1)
+		return
+	}
+	w.Int(0)
+}
+
+// Bulk writes a string of bytes.
+func (w *Writer) Bulk(s string) {
+	if w.full(len(s)) {
+		grown := w.grow(len(s))
+		if !grown {
+			return
+		}
+	}
+	w.head('$', int64(len(s)))
+	w.B = append(borrow.Append(w.B, s), '\r', '\n')
+}
+
+// BulkOrNull writes a string if it was found, and null otherwise.
+func (w *Writer) BulkOrNull(s string, found bool) {
+	if found {
+		w.Bulk(s)
+	} else {
+		w.Null()
+	}
+}
+
+// Bulks writes an array of strings.
+func (w *Writer) Bulks(all []string) {
+	w.Array(len(all))
+	for _, s := range all {
+		w.Bulk(s)
+	}
+}
+
+// Bytes is Bulk of bytes.
+func (w *Writer) Bytes(b []byte) {
+	if w.full(len(b)) {
+		grown := w.grow(len(b))
+		if !grown {
+			return
+		}
+	}
+	w.head('$', int64(len(b)))
+	w.B = append(borrow.Append(w.B, borrow.String(b)), '\r', '\n')
+}
+
+// BulkOf writes a string of n bytes, which fill appends unless the string is refused.
+func (w *Writer) BulkOf(n int, fill func([]byte) []byte) {
+	if w.full(n) {
+		grown := w.grow(n)
+		if !grown {
+			return
+		}
+	}
+	w.head('$', int64(n))
+	w.B = append(fill(w.B), '\r', '\n')
+}
+
+// Verbatim writes text to be shown to people.
+func (w *Writer) Verbatim(s string) {
+	if !w.RESP3 {
+		w.Bulk(s)
+		return
+	}
+	w.head('=', int64(len(s)+4))
+	w.B = append(append(append(w.B, "txt:"...), s...), '\r', '\n')
+}
+
+// Null writes a null string.
+func (w *Writer) Null() {
+	if w.RESP3 {
+		w.B = append(w.B, "_\r\n"...)
+		return
+	}
+	w.B = append(w.B, "$-1\r\n"...)
+}
+
+// NullArray writes a null array.
+func (w *Writer) NullArray() {
+	if w.RESP3 {
+		w.B = append(w.B, "_\r\n"...)
+		return
+	}
+	w.B = append(w.B, "*-1\r\n"...)
+}
+
+// Array begins an array of n replies.
+func (w *Writer) Array(n int) { w.head('*', int64(n)) }
+
+// Map begins a map of n pairs of replies.
+func (w *Writer) Map(n int) {
+	if w.RESP3 {
+		w.head('%', int64(n))
+		return
+	}
+	w.head('*', 2*int64(n))
+}
+
+// Set begins a set of n replies.
+func (w *Writer) Set(n int) {
+	if w.RESP3 {
+		w.head('~', int64(n))
+		return
+	}
+	w.head('*', int64(n))
+}
+
+// Push begins a push message of n replies.
+func (w *Writer) Push(n int) {
+	if w.RESP3 {
+		w.head('>', int64(n))
+		return
+	}
+	w.head('*', int64(n))
+}
+
+// FormatDouble writes a number as Redis does since 7.2: with the fewest digits that identify it.
+func FormatDouble(f float64) string {
+	switch size := math.Abs(f); {
+	case math.IsInf(f, 0) || math.IsNaN(f):
+		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))
+	case size > 1<<62:
+		const maxZeros = 7 // that Redis appends to the digits
+		plain := strconv.FormatFloat(f, 'f', -1, 64)
+		if len(plain)-len(strings.TrimRight(plain, "0")) <= maxZeros {
+			return plain
+		}
+	case size >= 1<<53:
+		return strconv.FormatInt(int64(f), 10)
+	case size == 0 || size >= 1e-6:
+		return strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e-0", "e-", 1)
+}
+
+// Double writes a floating-point number.
+func (w *Writer) Double(f float64) {
+	digits := make([]byte, 0, 32)
+	if f != 0 && math.Abs(f) < 1<<53 && f == float64(int64(f)) { // most scores
+		digits = strconv.AppendInt(digits, int64(f), 10)
+	} else {
+		digits = append(digits, FormatDouble(f)...)
+	}
+	w.Decimal(digits)
+}
+
+// Decimal writes a floating-point number that the caller has formatted.
+func (w *Writer) Decimal(digits []byte) {
+	if !w.RESP3 {
+		w.Bytes(digits)
+		return
+	}
+	w.B = append(append(append(w.B, ','), digits...), '\r', '\n')
+}
+
+// Bool writes a truth value.
+func (w *Writer) Bool(yes bool) {
+	switch {
+	case !w.RESP3:
+		w.IntOf(yes)
+	case yes:
+		w.B = append(w.B, "#t\r\n"...)
+	default:
+		w.B = append(w.B, "#f\r\n"...)
+	}
+}

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"lateral/internal/base/valuecodec"
+)
+
+// Wire numbers: only append.
+const (
+	kindBeacon    = iota + 1 // JSON
+	kindRaft                 // length and protobuf; the state of a snapshot follows
+	kindRequests             // items
+	kindReplies              // items
+	kindBusy                 // no items; see Group.keepAlive
+	kindPart                 // a part of a snapshot
+	kindReceipt              // the answer to one
+	kindRelay                // another message; see relay.go
+	kindCommitted            // items; see reportCommitted
+)
+
+// A message begins with kind, from, to and group. All numbers are uvarints.
+type message struct {
+	kind, from, to, group uint64
+
+	beacon *beacon
+	raft   *pb.Message
+	state  func([]byte) []byte // appends the data of raft's snapshot
+	items  []item
+	part   *part
+	inner  *message
+
+	// Not encoded.
+	addr     Addr          // of the receiver; only keepAlive needs it
+	lazy     bool          // an append for which no request waits
+	extended bool          // see extend
+	delivery *atomic.Int32 // of a whole snapshot, which is streamed
+}
+
+// A part belongs to a snapshot. In a receipt its number is that of the part that is due.
+type part struct {
+	term, transfer, round, number, kind uint64
+	data                                []byte
+}
+
+// Kinds of parts and of receipts. Wire numbers: only append.
+const (
+	partEndsPiece = iota
+	partContinued // the piece goes on in the next part
+	partLast      // the group's clock, whether there was a write, and Raft's message
+	partProbe     // no data; its number is that of the next part to be sent
+	receiptTaken
+	receiptMissing // a later part has arrived
+	receiptAborted
+)
+
+func bit(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+// An item is a request or its reply.
+type item struct {
+	origin, term, attempt uint64
+	data                  []byte
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+func itemsSize(items []item) (n int) {
+	for _, it := range items {
+		n += len(it.data) + 20
+	}
+	return n
+}
+
+func appendItems(b []byte, items []item) []byte {
+	b = appendNumbers(b, uint64(len(items)))
+	for _, it := range items {
+		b = append(appendNumbers(b, it.origin, it.term, it.attempt, uint64(len(it.data))), it.data...)
+	}
+	return b
+}
+
+func (m *message) append(b []byte) []byte {
+	b = appendNumbers(b, m.kind, m.from, m.to, m.group)
+	switch m.kind {
+	case kindBeacon:
+		text, err := json.Marshal(m.beacon)
+		must(err)
+		return append(b, text...)
+	case kindRaft:
+		if b = appendRaft(b, m.raft); m.state != nil {
+			b = m.state(b)
+		}
+		return b
+	case kindPart, kindReceipt:
+		p := m.part
+		return append(appendNumbers(b, p.term, p.transfer, p.round, p.number, p.kind), p.data...)
+	case kindRelay:
+		return m.inner.append(b)
+	}
+	return appendItems(b, m.items)
+}
+
+// appendRaft appends a message after its length.
+func appendRaft(b []byte, m *pb.Message) []byte {
+	b = appendNumbers(b, uint64(proto.Size(m)))
+	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
+	must(err)
+	return b
+}
+
+// decodeRaft copies the entries, so the log does not keep a whole packet in memory.
+func decodeRaft(b []byte) (*pb.Message, error) {
+	m := &pb.Message{}
+	return m, proto.Unmarshal(b, m)
+}
+
+var errMalformed = errors.New("malformed message")
+
+// decode returns a message that refers to b.
+func decode(b []byte) (*message, error) { return decodeNested(b, false) }
+
+func decodeNested(b []byte, relayed bool) (*message, error) {
+	r := newReader(b)
+	m := &message{kind: r.Uvarint64(), from: r.Uvarint64(), to: r.Uvarint64(), group: r.Uvarint64()}
+	var err error
+	switch m.kind {
+	case kindBeacon:
+		m.beacon = &beacon{}
+		err = json.Unmarshal(r.Rest, m.beacon)
+	case kindRaft:
+		m.raft, err = decodeRaft(r.bytes())
+		if m.raft.Snapshot != nil {
+			m.raft.Snapshot.Data = r.Rest
+		}
+		if m.raft.GetType() == pb.MsgSnap && len(m.raft.GetSnapshot().GetData()) == 0 {
+			err = errMalformed
+		}
+	case kindRequests, kindReplies, kindBusy, kindCommitted:
+		m.items = r.items(nil)
+	case kindPart, kindReceipt:
+		m.part = &part{term: r.Uvarint64(), transfer: r.Uvarint64(), round: r.Uvarint64(), number: r.Uvarint64(), kind: r.Uvarint64()}
+		m.part.data = r.Rest
+	case kindRelay:
+		if relayed {
+			return nil, errMalformed
+		}
+		m.inner, err = decodeNested(r.Rest, true)
+	default:
+		err = errMalformed
+	}
+	return m, errors.Join(r.err(), err)
+}
+
+// A reader takes the fields of a message or of a log entry off the front of Rest.
+type reader struct{ valuecodec.ReaderOf[[]byte] }
+
+func newReader(b []byte) *reader { return &reader{valuecodec.ReaderOf[[]byte]{Rest: b}} }
+
+func (r *reader) err() error {
+	if r.Bad != "" {
+		return errMalformed
+	}
+	return nil
+}
+
+// bytes reads a part of the input. Appending to it does not overwrite what follows.
+func (r *reader) bytes() []byte { return slices.Clip(r.Take(r.Uvarint64())) }
+
+// items appends to a slice.
+func (r *reader) items(items []item) []item {
+	n := r.Uvarint64()
+	items = slices.Grow(items, int(min(n, 256)))
+	for ; n > 0 && r.err() == nil; n-- {
+		items = append(items, item{r.Uvarint64(), r.Uvarint64(), r.Uvarint64(), r.bytes()})
+	}
+	return items
+}

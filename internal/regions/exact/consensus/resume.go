@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/internal/regions/exact/raftlog"
+	"lateral/internal/storage/vfs"
+)
+
+// A Disk is where a member keeps Raft's state.
+type Disk struct {
+	FS  vfs.FS
+	Dir string // used by no other member
+	// State, if not nil, takes the place of the Machine for the snapshots in the files.
+	State Stored
+	// Places, if not nil, returns names of this process that a successor has too, and that no copy on
+	// another machine has while this one runs. It must not block. They may be unknown without a link.
+	Places func() []string
+}
+
+// Stored is the part of a Machine that a Disk needs.
+type Stored interface {
+	Snapshot() Source
+	Load() Loader
+	// Size returns a number that is about proportional to the size of a snapshot.
+	Size() int64
+}
+
+type unsized struct{ Machine }
+
+func (unsized) Size() int64 { return 0 }
+
+func (m *member) stored() Stored {
+	if m.Disk.State == nil || m.Witness {
+		return unsized{m.Machine}
+	}
+	return m.Disk.State
+}
+
+// A note is what the files have beside Raft's state and that of the Machine.
+type note struct {
+	ID       uint64          `json:"id"`
+	Group    uint64          `json:"group"`
+	Replaces []uint64        `json:"replaces,omitempty"`
+	Witness  bool            `json:"witness,omitempty"`
+	HasData  bool            `json:"has_data,omitempty"`
+	Written  bool            `json:"written,omitempty"`
+	Released bool            `json:"released,omitempty"` // the group went on without this member
+	Places   []string        `json:"places,omitempty"`
+	Seats    map[uint64]seat `json:"seats,omitempty"`
+}
+
+func (m *member) encodeNote() []byte {
+	if now := m.placesNow(); len(now) > 0 {
+		m.places = now
+	}
+	text, err := json.Marshal(note{ID: m.id, Group: m.group, Replaces: m.replaces, Witness: m.Witness, HasData: m.hasData,
+		Written: m.written, Released: m.left() && m.released(), Places: m.places, Seats: m.seats})
+	must(err)
+	return text
+}
+
+func (m *member) placesNow() []string {
+	if m.Disk.Places == nil {
+		return nil
+	}
+	return m.Disk.Places()
+}
+
+// open reads the files, if the member has a disk. It is then what its predecessor was, and
+// claims its seat. Damaged files make it a failed member, with what could be read.
+func (m *member) open() error {
+	if m.Disk == nil {
+		return nil
+	}
+	loader := m.stored().Load()
+	files, state, err := raftlog.Open(m.Disk.FS, m.Disk.Dir, loader.Add)
+	if err != nil {
+		return err
+	}
+	m.store = &store{files: files}
+	if state == nil {
+		return nil
+	}
+	var n note
+	if state.Note != nil {
+		err = json.Unmarshal(state.Note, &n)
+	}
+	if err != nil {
+		files.Close()
+		return fmt.Errorf("%s: %w", m.Disk.Dir, err)
+	}
+	m.store.revision, m.store.durable = state.Revision, state.Revision
+	switch {
+	case state.Note == nil:
+	case n.Witness != m.Witness:
+		m.store.setAside = true
+		m.notify(slog.LevelWarn, "exact region starts as a new member, as Witness was changed; its files in %s will be set aside", m.Disk.Dir)
+	default:
+		loader.Commit()
+		m.resume(&n, state)
+	}
+	if state.Damage != nil {
+		m.salvage(state.Damage)
+	}
+	return nil
+}
+
+func (m *member) resume(n *note, state *raftlog.State) {
+	m.id, m.group, m.replaces = n.ID, n.Group, n.Replaces
+	m.hasData, m.written = n.HasData, n.Written
+	m.seats, m.places = n.Seats, n.Places
+	m.claim = &claim{released: n.Released}
+	m.resumed, m.based = true, true
+	m.store.note, m.store.baseSize = state.Note, m.stored().Size()
+
+	m.conf, m.applied, m.appliedTerm = state.Snapshot.GetConfState(), state.Snapshot.GetIndex(), state.Snapshot.GetTerm()
+	m.term, m.hard = state.Term, &pb.HardState{Term: new(state.Term), Vote: new(state.Vote), Commit: new(max(state.Commit, m.applied))}
+	m.log = &storage{MemoryStorage: raft.NewMemoryStorage(), m: m}
+	prior := m.snapshotHeader()
+	prior.Metadata.Index, prior.Metadata.Term = new(state.PriorIndex), new(state.PriorTerm)
+	must(m.log.ApplySnapshot(prior))
+	must(m.log.Append(state.Entries))
+	must(m.log.SetHardState(m.hard))
+	m.noteEntries(state.Entries)
+	for _, e := range state.Entries[:m.applied-state.PriorIndex] {
+		m.log.open += len(e.GetData()) + entryOverhead
+	}
+
+	if state.Clock != 0 {
+		passed := max(m.Wall()-state.Wall-1, 0) // both are rounded down
+		m.setClock(state.Clock + passed)
+		m.lastBatch, m.loaded, m.clockDue = m.clock, state.LastIndex(), true
+	}
+	m.startRaft()
+	m.handleReady() // applies what is known to be committed
+}
+
+// salvage keeps all that is left of damaged files for a recovery. The member may have forgotten
+// votes and acknowledgements, so it must not use their id again.
+func (m *member) salvage(damage error) {
+	if m.raft != nil {
+		m.applyTail()
+		m.Ended = m.id
+	}
+	m.fail(damage)
+	m.failure.tick -= dropTicks + 1 // nothing suggests that a copy would fail too
+	m.store.damage = damage.Error()
+}
+
+// samePlace reports whether the files were written where this process runs.
+func (m *member) samePlace() bool {
+	return slices.ContainsFunc(m.placesNow(), func(place string) bool { return slices.Contains(m.places, place) })
+}

@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package consensus
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"lateral/cache"
+	"lateral/internal/regions/exact/raftlog"
+)
+
+// A seat is an id of Raft. The process that made it holds it first, and then each that resumes from
+// its files. Files can be copied, so a process has to claim the seat, and takes no part in Raft
+// until others have accepted it. Each member accepts one process for a seat: none while the holder
+// is reachable, and none with an older revision of the files than it has seen. A process that is
+// refused, or finds the holder itself, joins as a new member.
+//
+// A revision grows with each update that Raft relies on, and to the next generation when a claim
+// succeeds, which outdates all other copies.
+//
+// A member that is cut off from the holder cannot tell a copy from a restart. So a process that
+// does not run where the files were written needs so many voters that the holder has no majority left.
+
+const generationShift = 40
+
+// seat is what a member knows of another one.
+type seat struct {
+	Name     string `json:"name"`
+	Revision uint64 `json:"revision,omitempty"`
+}
+
+// A claim is the state of a process that has resumed and does not hold its seat yet.
+type claim struct {
+	released bool   // see note
+	revision uint64 // that has to be durable, once the claim has succeeded
+	led      int    // ticks in which the group had a leader
+}
+
+// process returns the id by which messages leave this member. It has the Addr of the process.
+func (m *member) process() uint64 {
+	if addrOf(m.id) == m.Addr {
+		return m.id
+	}
+	return uint64(m.Addr)<<incarnationBits | 1
+}
+
+// addrFor returns the process that holds a seat.
+func (m *member) addrFor(id uint64) Addr {
+	if p := m.peer(id); p != nil {
+		return p.addr()
+	}
+	return addrOf(id)
+}
+
+// wants returns the seat that a peer holds or claims.
+func (p *peer) wants() uint64 { return cmp.Or(p.Seat, p.process) }
+
+func (p *peer) seated() bool { return p.id == p.wants() }
+
+// unseat gives a peer an id that no member has.
+func (p *peer) unseat() { p.id = uint64(p.addr()) << incarnationBits }
+
+func (m *member) hasOldFiles(p *peer) bool {
+	return p.Revision < m.seats[p.wants()].Revision
+}
+
+// assignSeat follows each beacon.
+func (m *member) assignSeat(p *peer) {
+	id := p.wants()
+	if p.addr() == m.Addr {
+		p.id = id
+		return
+	}
+	p.unseat()
+	holder := m.peer(id)
+	taken := id == m.id || m.reachable(holder)
+	if taken || m.hasOldFiles(p) {
+		return
+	}
+	if holder != nil {
+		holder.unseat()
+		for _, t := range m.transfers {
+			t.failed = t.failed || t.to == id
+		}
+	}
+	p.id = id
+	if m.inGroup(id) {
+		if m.seats == nil {
+			m.seats = map[uint64]seat{}
+		}
+		m.seats[id] = seat{p.name(), p.Revision}
+	}
+}
+
+// sender returns the seat from which a message has come, and whether its process holds that.
+func (m *member) sender(msg *message) (id uint64, holds bool) {
+	p := m.peerAt(addrOf(msg.from))
+	if p != nil && p.process == msg.from {
+		id, holds = p.id, p.seated() && !p.Claiming
+	} else { // its beacon is under way
+		id, holds = msg.from, m.peer(msg.from) == nil
+	}
+	return id, holds && (msg.kind != kindRaft || msg.raft.GetFrom() == id)
+}
+
+// verdicts returns the processes of this group with claims that this member accepts, and those that it refuses for good.
+func (m *member) verdicts() (accepts, refuses []Addr) {
+	for _, p := range m.peers {
+		switch {
+		case p.group != m.group, p.addr() == m.Addr, !m.reachable(p):
+		case m.hasOldFiles(p):
+			refuses = append(refuses, p.addr())
+		case p.Claiming && p.seated():
+			accepts = append(accepts, p.addr())
+		}
+	}
+	return accepts, refuses
+}
+
+// guardSeat is called at each tick of a member of a group, and may make it a new one.
+func (m *member) guardSeat() {
+	maps.DeleteFunc(m.seats, func(id uint64, _ seat) bool { return !m.inGroup(id) })
+	if m.store == nil {
+		return
+	}
+	refuses := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Refuses, m.Addr) }
+	leadsWithoutSeats := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.speaks(p, versionSeats) }
+	if twin := m.find(m.yieldsTo); twin != nil {
+		m.store.setAside = m.claim == nil
+		m.giveUpSeat(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which runs too")
+	} else if p := m.find(refuses); p != nil && m.leader == 0 {
+		m.giveUpSeat(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: a copy, a backup, or cut short")
+	} else if m.resumed && m.find(leadsWithoutSeats) != nil {
+		m.giveUpSeat(slog.LevelInfo, "the leader is of an earlier release")
+	}
+}
+
+// yieldsTo reports whether another process has this member's seat, and the better right to it. Of
+// two that hold it, the one of the earlier generation is the original.
+func (m *member) yieldsTo(p *peer) bool {
+	if p.wants() != m.id {
+		return false
+	}
+	claims, durable := m.claim != nil, m.store.durable
+	order := cmp.Compare(bit(claims), bit(p.Claiming))
+	if claims {
+		order = cmp.Or(order, cmp.Compare(p.Revision, durable))
+	} else {
+		order = cmp.Or(order, cmp.Compare(bit(p.Leader != 0), bit(m.executor() != 0)),
+			cmp.Compare(durable>>generationShift, p.Revision>>generationShift))
+	}
+	return cmp.Or(order, cmp.Compare(m.Addr, p.addr())) > 0
+}
+
+// giveUpSeat makes this a new member. Its files stay until it has a copy from the group.
+func (m *member) giveUpSeat(level slog.Level, why string) {
+	if m.store.setAside {
+		why += "; its files in " + m.Disk.Dir + " will be set aside"
+	}
+	m.notify(level, "exact region joins as a new member, as %s", why)
+	m.Ended = m.id
+	m.reset()
+}
+
+// lacksAcknowledged reports whether a heartbeat commits entries that the files should have had.
+func (m *member) lacksAcknowledged(in *pb.Message) bool {
+	if !m.resumed || in.GetType() != pb.MsgHeartbeat {
+		return false
+	}
+	_, last := m.last()
+	return in.GetCommit() > last
+}
+
+// pressClaim is called at each tick of a claim.
+func (m *member) pressClaim() {
+	c, s := m.claim, m.store
+	if m.find(func(p *peer) bool { return p.group == m.group && p.Leader != 0 }) != nil {
+		c.led++
+	}
+	successor := m.find(func(p *peer) bool { return p.group != m.group && p.Leader != 0 && m.holdsWrites(p) })
+	switch {
+	case c.revision != 0:
+		if s.durable >= c.revision {
+			m.claim = nil
+			m.requests.attempts = c.revision // the log may still bring replies to those of the predecessors
+			m.leaderHeard, m.campaignAt = m.ticks, m.ticks+2+m.rand.IntN(leaderTicks)
+		}
+	case c.released && successor != nil:
+		s.setAside = true
+		m.giveUpSeat(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another")
+	case c.led > 0 && m.oldPeer() != nil:
+		m.giveUpSeat(slog.LevelInfo, "a member is of an earlier release")
+	case m.claimObstacle() == "":
+		c.revision = (s.revision>>generationShift + 1) << generationShift
+		s.revision, s.note = c.revision, m.encodeNote()
+		m.queueUpdate(raftlog.Update{Note: s.note})
+	case c.led > 2*replaceTicks:
+		m.giveUpSeat(slog.LevelInfo, "the group works without it: "+m.claimObstacle())
+	}
+}
+
+// claimObstacle says why the claim cannot succeed yet, "" if it can.
+func (m *member) claimObstacle() string {
+	why, _ := m.diagnoseClaim()
+	return why
+}
+
+func (m *member) diagnoseClaim() (why, advice string) {
+	accepts := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Accepts, m.Addr) }
+	voters, unsure := m.conf.GetVoters(), 0
+	for _, id := range voters {
+		if p := m.peer(id); id != m.id && !(m.reachable(p) && accepts(p)) {
+			unsure++
+		}
+	}
+	alone := slices.Equal(voters, []uint64{m.id})
+	undecided := m.find(func(p *peer) bool { return p.group == m.group && m.speaks(p, versionSeats) && !accepts(p) })
+	switch {
+	case undecided != nil:
+		return "this member has restarted, and waits for " + undecided.name() + " to accept it", cache.AdviceOther
+	case unsure == 0 && !alone:
+		return "", ""
+	case m.ticks <= settleTicks, m.ticks <= replaceTicks && (m.unknownLinks() > 0 || m.unlinked != ""):
+		return "this member has restarted, and looks for the others", cache.AdviceOther
+	case alone:
+		return "", ""
+	case m.find(accepts) == nil:
+		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
+			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
+	case unsure >= len(voters)/2 && !m.samePlace():
+		return fmt.Sprintf("this member's files were written under another name, path or address, so it waits for %s, "+
+			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
+	}
+	return "", ""
+}
+
+// oldPeer returns a process that takes a seat for an address, and so cannot reach a resumed member.
+func (m *member) oldPeer() *peer {
+	return m.find(func(p *peer) bool { return !m.speaks(p, versionSeats) && !p.Leaving })
+}
+
+// shedSeats is the leader's step towards a group that an old peer can join. It removes the other
+// voters, after which a recovery loses nothing and gives all members new ids. due is false if there is no need.
+func (m *member) shedSeats() (due, stepped bool) {
+	resumed := func(p *peer) bool { return p.Seat != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
+	if m.oldPeer() == nil || !slices.ContainsFunc(m.peers, resumed) {
+		return false, false
+	}
+	if m.Witness || m.leaving || m.extended() { // with extended data the old peer stays outside anyway
+		return false, false
+	}
+	follows := func(p *peer) bool { return m.reachable(p) && m.speaks(p, versionSeats) }
+	for _, id := range m.conf.GetVoters() {
+		if id != m.id && m.keepsMajorityWithout(id, follows) {
+			return true, m.change(pb.ConfChangeRemoveNode, id)
+		}
+	}
+	if len(m.conf.GetVoters()) > 1 {
+		return false, false
+	}
+	m.notify(slog.LevelInfo, "exact region forms its group again, with all data, for a member of an earlier release")
+	m.recover()
+	return true, true
+}

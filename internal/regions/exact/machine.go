@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package exact
+
+import (
+	"errors"
+	"unsafe"
+
+	"lateral/cache"
+	"lateral/internal/base/commandcodec"
+	"lateral/internal/regions/exact/consensus"
+)
+
+// machine and batch are a Region and a Tx as package consensus uses them.
+type (
+	machine struct{ *Region }
+	batch   struct{ *Tx }
+)
+
+// text views bytes that are never changed.
+func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// scratchBytes is the room for the effects of a batch that needs no allocation.
+const scratchBytes = 64 << 10
+
+// expireBytes bounds the effects of expiry at the start of a batch.
+const expireBytes = 64 << 10
+
+func (m machine) Begin(now int64) consensus.Batch {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	tx := &Tx{r: m.Region, state: newDraft(m.state, &m.mu), now: now, effects: m.scratch[:0]}
+	for e := range m.state.byEnd.Scan {
+		if int64(e.order) > now || len(tx.effects) >= expireBytes {
+			break
+		}
+		tx.expire(e.Element)
+	}
+	for e := range m.state.byField.Scan {
+		if int64(e.order) > now || len(tx.effects) >= expireBytes {
+			break
+		}
+		if !tx.expired(e.Element) {
+			tx.expireFields(e.Element)
+		}
+	}
+	return batch{tx}
+}
+
+func (m machine) Due(now int64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if first, ok := m.state.byEnd.Min(); ok && int64(first.order) <= now {
+		return true
+	}
+	first, ok := m.state.byField.Min()
+	return ok && int64(first.order) <= now
+}
+
+func (m machine) Apply(effects []byte) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.leads = m.Group.Status().Leader == m.name
+	before := m.state.weight
+	err := m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
+	m.grown(m.state.weight - before)
+	return err
+}
+
+// The last byte of a request says what it is, that of a reply whether it is an error.
+const (
+	requestCommand = iota
+	requestHandler
+	requestSlow   // a flag
+	requestImport = 4
+)
+
+func (machine) Slow(request []byte) bool {
+	return len(request) > 0 && request[len(request)-1]&requestSlow != 0
+}
+
+// slowBytes is the size from which any request counts as slow.
+const slowBytes = 64 << 10
+
+func appendKind(request []byte, kind byte, slow bool) []byte {
+	return append(request, kind|requestSlow*commandcodec.Flag(slow || len(request) >= slowBytes))
+}
+
+// ErrNoHandler means that nothing was done, and that Call would repeat the request.
+var ErrNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
+
+func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
+	before, err := len(b.effects), errEncoding
+	switch last, handler := len(request)-1, b.r.handler.Load(); {
+	case last < 0:
+	case request[last]&^requestSlow == requestCommand:
+		err = b.Atomically(func() { reply = b.command(text(request[:last])) })
+	case request[last]&^requestSlow == requestImport:
+		err = b.Atomically(func() { b.Abort(b.importPart(text(request[:last]))) })
+	case handler == nil:
+		err = ErrNoHandler
+	default:
+		reply, err = (*handler)(b.Tx, request[:last]), nil
+	}
+	return kinds.Join(reply, err), len(b.effects) > before
+}
+
+func (b batch) command(request string) []byte {
+	c, err := commandcodec.DecodeCommand(request)
+	var rep cache.Reply
+	if err == nil {
+		rep, err = b.Do(c)
+	}
+	if err != nil {
+		b.Abort(err)
+	}
+	return commandcodec.EncodeReply(&rep)
+}
+
+func (b batch) Effects() []byte { return b.effects }

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package raftlog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"lateral/internal/storage/vfs"
+)
+
+// Kinds and suffixes of files.
+const (
+	kindLog      = "log"
+	kindSnapshot = "snap"
+
+	unfinished = "~"
+	damaged    = ".damaged"
+	setAside   = ".old"
+)
+
+// A name is that of a file of this package.
+type name struct {
+	number       uint64
+	kind, suffix string
+}
+
+func (n name) String() string { return fmt.Sprintf("%d.%s%s", n.number, n.kind, n.suffix) }
+
+func (n name) with(suffix string) name { return name{n.number, n.kind, suffix} }
+
+func parseName(text string) (name, bool) {
+	digits, _, _ := strings.Cut(text, ".")
+	number, err := strconv.ParseUint(digits, 10, 63)
+	for _, kind := range []string{kindLog, kindSnapshot} {
+		for _, suffix := range []string{"", unfinished, damaged, setAside} {
+			if n := (name{number, kind, suffix}); err == nil && n.String() == text {
+				return n, true
+			}
+		}
+	}
+	return name{}, false
+}
+
+// A directory is shared by the writer of the log and that of a snapshot.
+type directory struct {
+	fs  vfs.FS
+	dir string
+
+	mu    sync.Mutex
+	sizes map[name]int64 // of the files that make the state, without spare zeros
+}
+
+func (d *directory) path(n name) string { return filepath.Join(d.dir, n.String()) }
+
+// list returns the files in the order of their numbers.
+func (d *directory) list() (names []name, err error) {
+	texts, err := d.fs.ReadDir(d.dir)
+	for _, text := range texts {
+		if n, ok := parseName(text); ok {
+			names = append(names, n)
+		}
+	}
+	slices.SortStableFunc(names, func(a, b name) int { return cmp.Compare(a.number, b.number) })
+	return names, err
+}
+
+func (d *directory) create(n name) (*recordWriter, error) {
+	file, err := d.fs.OpenFile(d.path(n.with(unfinished)), os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	if err != nil {
+		return nil, err
+	}
+	return newRecordWriter(file), nil
+}
+
+// finish gives a file its name.
+func (d *directory) finish(n name) error {
+	if err := d.fs.Rename(d.path(n.with(unfinished)), d.path(n)); err != nil {
+		return err
+	}
+	return d.fs.SyncDir(d.dir)
+}
+
+// retire removes the files before a number, or with keep sets them aside. One that stays is
+// ignored, and tried again the next time.
+func (d *directory) retire(before uint64, keep bool) {
+	names, _ := d.list()
+	for _, n := range names {
+		switch {
+		case n.number >= before, n.suffix == damaged, n.suffix == setAside:
+		case keep && n.suffix == "":
+			d.fs.Rename(d.path(n), d.path(n.with(setAside)))
+		default:
+			d.fs.Remove(d.path(n))
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for n := range d.sizes {
+		if n.number < before {
+			delete(d.sizes, n)
+		}
+	}
+}
+
+// mark gives the files that make the state a suffix, and returns how many there were.
+func (d *directory) mark(suffix string) (marked int, err error) {
+	names, err := d.list()
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range names {
+		if n.suffix != "" {
+			continue
+		}
+		if err := d.fs.Rename(d.path(n), d.path(n.with(suffix))); err != nil {
+			return marked, err
+		}
+		marked++
+	}
+	if marked == 0 {
+		return 0, nil
+	}
+	return marked, d.fs.SyncDir(d.dir)
+}
+
+func (d *directory) setSize(n name, size int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sizes[n] = size
+}
+
+// Size returns the bytes of the snapshot and of the logs. It may be called by any goroutine.
+func (d *directory) Size() (snapshot, logs int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for n, size := range d.sizes {
+		if n.kind == kindSnapshot {
+			snapshot += size
+		} else {
+			logs += size
+		}
+	}
+	return snapshot, logs
+}
+
+// SetAside keeps the state in a directory from being opened again, and reports whether there was one.
+func SetAside(fsys vfs.FS, dir string) (found bool, err error) {
+	marked, err := (&directory{fs: fsys, dir: dir}).mark(setAside)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return marked > 0, err
+}

@@ -1,0 +1,307 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package exact
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// A Tx is a private view of a region at one time of the group's clock. On the leader its writes
+// become one log entry.
+type Tx struct {
+	r       *Region
+	state   draft
+	now     int64
+	effects []byte
+	local   bool  // it is never committed
+	begun   int   // length of effects when Atomically began
+	aborted error // see Abort
+	moving  bool  // see AllowMoves
+}
+
+// MaxWrite bounds a request, and what one command, transaction or script writes, in bytes.
+const MaxWrite = 16 << 20
+
+// Now returns the time by which lifetimes are judged, in ms.
+func (tx *Tx) Now() int64 { return tx.now }
+
+// Ahead returns by how many ms Now is ahead of this host's wall clock.
+func (tx *Tx) Ahead() int64 { return tx.now - tx.r.c.Group.Wall() }
+
+// Len counts the elements.
+func (tx *Tx) Len() int { return tx.state.count }
+
+// Written returns the size of the writes so far.
+func (tx *Tx) Written() int { return len(tx.effects) }
+
+// Abort makes the running Atomically fail. It returns the first reason given.
+func (tx *Tx) Abort(err error) error {
+	tx.aborted = cmp.Or(tx.aborted, err)
+	return tx.aborted
+}
+
+// Atomically calls f and takes its writes back if it aborts or exceeds a limit. The same holds if
+// it panics: the request would be repeated, and stop one leader after the other.
+func (tx *Tx) Atomically(f func()) (err error) {
+	tx.begun, tx.aborted = len(tx.effects), nil
+	tx.moving = false
+	defer func() {
+		if v := recover(); v != nil {
+			tx.r.c.Log.Error("command in an exact region failed", "error", v)
+			tx.Abort(fmt.Errorf("internal error: %v", v))
+		}
+		if err, tx.aborted = tx.aborted, nil; err != nil && len(tx.effects) > tx.begun && !tx.local {
+			before := tx.r.clone()
+			if err := before.apply(string(tx.effects[:tx.begun]), tx.r.c.Attr, nil); err != nil {
+				panic(err)
+			}
+			tx.state, tx.effects = newDraft(before, nil), tx.effects[:tx.begun]
+		}
+	}()
+	f()
+	return nil
+}
+
+// stampsPerMilli keeps fencing tokens below 2^53, where Lua and JavaScript have exact integers,
+// until the year 2109.
+const stampsPerMilli = 2048
+
+func (tx *Tx) stamp() cache.Stamp {
+	s := cache.Stamp{Time: max(tx.state.last+1, cache.StampAt(tx.now, 0).Time), Node: writer}
+	if uint16(s.Time) >= stampsPerMilli {
+		s = cache.StampAt(s.UnixMilli()+1, writer)
+	}
+	tx.state.last = s.Time
+	return s
+}
+
+// Fence returns the fencing token of a write. It grows with every write of a region.
+func Fence(s cache.Stamp) int64 { return s.UnixMilli()*stampsPerMilli + int64(uint16(s.Time)) }
+
+func (tx *Tx) expired(e *cache.Element) bool {
+	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, tx.now)
+}
+
+func (tx *Tx) lives(e *cache.Element) bool {
+	return !tx.expired(e) && !collection.Over(&e.Value, tx.now)
+}
+
+// live returns nil for a key that is absent or expired. A hash has no expired fields.
+func (tx *Tx) live(key string) *cache.Element {
+	e := tx.state.get(key)
+	if e != nil && tx.expired(e) {
+		tx.expire(e)
+		return nil
+	}
+	if c := membersOf(e); c != nil && c.Due(tx.now) {
+		return tx.expireFields(e)
+	}
+	return e
+}
+
+func (tx *Tx) expire(e *cache.Element) {
+	tx.effects = appendEffect(tx.effects, effectExpired, cache.Remove, cache.Element{Key: e.Key, Stamp: e.Stamp})
+	tx.state.replace(e, nil)
+}
+
+// Get returns a live element and counts as an access to it.
+func (tx *Tx) Get(key string) (cache.Element, bool) {
+	e := tx.live(key)
+	if e == nil {
+		return cache.Element{}, false
+	}
+	if !e.Attr.Eternal && e.Attr.MaxIdle > 0 && e.Accessed < tx.now && !tx.local {
+		tx.store(effectTouch, e, *e, cache.Value{})
+	}
+	return *e, true
+}
+
+// store writes an element over old, which may be nil; sent is the value of its effect.
+func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache.Value) {
+	e.Accessed = tx.now
+	effect := e
+	effect.Value = sent
+	tx.effects = appendEffect(tx.effects, kind, cache.Put, effect)
+	tx.state.replace(old, &e)
+}
+
+// Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
+func (tx *Tx) Scan(from uint64, n int) (keys []string, next uint64) {
+	tx.state.whole().byHash.Ascend(entry{order: from}, func(e entry) bool {
+		if len(keys) >= max(n, 1) && e.order != from {
+			next = e.order
+			return false
+		}
+		if from = e.order; tx.lives(e.Element) {
+			keys = append(keys, e.key)
+		}
+		return true
+	})
+	return keys, next
+}
+
+// Do carries out a command.
+func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
+	if err := cmp.Or(tx.aborted, tx.r.c.Check(c)); err != nil {
+		return rep, err
+	}
+	switch {
+	case c.Op == cache.Get, c.Op == cache.Touch:
+		if rep.Element, rep.Found = tx.Get(c.Key); c.Op == cache.Touch {
+			rep.Stamp, rep.Element = rep.Element.Stamp, cache.Element{}
+		}
+	case c.Op == cache.Keys, c.Op == cache.GetMatching:
+		return tx.matching(c.Op, c.Pattern)
+	case c.Op == cache.RemoveAll, c.Op == cache.RemoveGroup, c.Op == cache.RemoveTag, c.Op == cache.Remove && cache.IsPrefix(c.Key):
+		rep.Stamp = tx.logRemoval(c.Op, c.Key)
+		rep.Count = tx.state.removeMany(c.Op, c.Key)
+		rep.Found = rep.Count > 0
+	default:
+		rep, err = tx.write(&c, tx.live(c.Key))
+	}
+	if len(tx.effects)-tx.begun > MaxWrite {
+		return rep, tx.Abort(errTooLarge)
+	}
+	return rep, err
+}
+
+var errTooLarge = fmt.Errorf("%w: a command, transaction or script in an exact region may send and write %d MiB", cache.ErrTooLarge, MaxWrite>>20)
+
+func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err error) {
+	if old != nil {
+		rep = cache.Reply{Found: true, Element: *old, Stamp: old.Stamp}
+	}
+	if rep.Conflict = c.Seen != nil && *c.Seen != rep.Stamp; rep.Conflict || c.Op == cache.PutIfAbsent && rep.Found {
+		return rep, nil
+	}
+	attr := cmp.Or(c.Attr, tx.r.c.Attr)
+	if attr.LifeFrom > max(tx.state.last, cache.OwnLife) { // from another clock, which stamps must not follow
+		attr = new(*attr)
+		attr.LifeFrom = 0
+	}
+	switch c.Op {
+	case cache.Put, cache.PutIfAbsent, cache.Update:
+		e := cache.Element{Key: c.Key, Value: c.Value, Attr: attr, Stamp: tx.stamp()}
+		return cache.Reply{Stamp: e.Stamp}, tx.put(e, old)
+	case cache.Take:
+		if rep.Found {
+			tx.remove(old)
+		}
+		return rep, nil
+	case cache.Remove:
+		if rep.Found {
+			rep.Stamp = tx.remove(old)
+		}
+	case cache.Expire:
+		if rep.Found {
+			rep.Element.Attr = old.Attr.WithLife(&cache.Element{Attr: attr, Stamp: tx.stamp()})
+			tx.store(effectLife, old, rep.Element, cache.Value{})
+		}
+	default:
+		return cache.Reply{}, fmt.Errorf("an exact region does not support %s", c.Op)
+	}
+	return cache.Reply{Found: rep.Found, Stamp: rep.Stamp}, nil
+}
+
+func (tx *Tx) logRemoval(op cache.Op, name string) cache.Stamp {
+	s := tx.stamp()
+	tx.effects = appendEffect(tx.effects, effectPlain, op, cache.Element{Key: name, Stamp: s})
+	return s
+}
+
+func (tx *Tx) remove(e *cache.Element) cache.Stamp {
+	tx.state.replace(e, nil)
+	return tx.logRemoval(cache.Remove, e.Key)
+}
+
+// The reserve of AllowMoves: a part of MaxObjects and MaxBytes, and at least room for one move.
+const (
+	moveReservePart = 8
+	minMoveKeys     = 16
+)
+
+// AllowMoves lets the following writes exceed the region's limits by a reserve, or with false ends
+// that. It is for commands that shrink or move data: a move writes before it removes, and its
+// destination may be a new key. A full queue could not be drained otherwise.
+func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
+
+func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
+	if held := membersOf(old); held != nil {
+		e.Value = held.KeepingLifetimes(e.Value)
+	}
+	var delta *collection.Delta
+	if e.Value.Form == cache.FormCollection {
+		if e.Value, delta, err = edited(&e, old); err != nil {
+			return err
+		}
+		if err := tx.checkExtension(&e, old); err != nil {
+			return err
+		}
+	}
+	var moreKeys, moreBytes int64
+	if tx.moving {
+		moreKeys = int64(tx.r.c.MaxObjects)/moveReservePart + minMoveKeys
+		moreBytes = tx.r.c.MaxBytes/moveReservePart + MaxWrite
+	}
+	switch c, grows := &tx.r.c, sizeOf(&e)-sizeOf(old); {
+	case old == nil && c.MaxObjects >= 0 && int64(tx.Len()) >= int64(c.MaxObjects)+moreKeys:
+		return tx.Abort(fmt.Errorf("%w: it has %d keys (MaxObjects)", cache.ErrFull, c.MaxObjects))
+	case grows > 0 && tx.state.bytes+grows > c.MaxBytes+moreBytes:
+		tx.r.refused.Store(grows)
+		return tx.Abort(fmt.Errorf("%w: it may hold %d bytes (MaxBytes)", cache.ErrFull, c.MaxBytes))
+	case delta != nil:
+		tx.store(effectDelta, old, e, delta.Value())
+	default:
+		tx.store(effectPlain, old, e, e.Value)
+	}
+	return nil
+}
+
+// edited returns the result of a write to a collection, and its delta if it continues the old one.
+func edited(e, old *cache.Element) (cache.Value, *collection.Delta, error) {
+	edit, ok := e.Value.Held.(*collection.Edit)
+	if !ok {
+		whole, err := collection.Of(e.Value, e.Stamp)
+		if err != nil {
+			return cache.Value{}, nil, err
+		}
+		edit = whole.Copy()
+	}
+	if flat, ok := edit.Flat(cache.Stamp{}, false, false); ok {
+		return flat, nil, nil
+	}
+	onto := edit.Base()
+	delta := edit.Commit(onto, e.Stamp, 0)
+	next := onto.Merge(delta, 0).Value()
+	if old == nil || old.Value.Held != onto {
+		delta = nil
+	}
+	return next, delta, nil
+}
+
+func (tx *Tx) matching(op cache.Op, pattern string) (rep cache.Reply, err error) {
+	matches, err := cache.KeyPattern(pattern)
+	if err != nil {
+		return rep, err
+	}
+	for e := range tx.state.whole().byHash.Scan {
+		switch {
+		case !tx.lives(e.Element) || !matches(e.key):
+		case op == cache.Keys:
+			rep.Keys = append(rep.Keys, e.key)
+		default:
+			rep.Elements = append(rep.Elements, *e.Element)
+			collection.DropExpired(&rep.Elements[len(rep.Elements)-1], tx.now)
+		}
+	}
+	slices.Sort(rep.Keys)
+	slices.SortFunc(rep.Elements, func(a, b cache.Element) int { return strings.Compare(a.Key, b.Key) })
+	rep.Count = len(rep.Keys) + len(rep.Elements)
+	return rep, nil
+}

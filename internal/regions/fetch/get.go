@@ -1,0 +1,249 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fetch
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/storage/changelog"
+)
+
+// The frames, in the notation of package mesh:
+//
+//	 9 get       uint64 number of the request; text region; text key
+//	10 reply     uint64 number of the request; a record: a put if the element is in memory, a removal if one is known
+//	25 touches   text region; (text key, uvarint ms ago) …: elements that were read recently
+const (
+	frameGet     mesh.FrameType = 9  // requests an element
+	frameReply   mesh.FrameType = 10 // the element, or a miss
+	frameTouches mesh.FrameType = 25 // elements that were read recently
+)
+
+// Config configures a Fetcher.
+type Config struct {
+	Timeout time.Duration // for the answer to a get (JCS: SocketTimeOut); 0 is 1 s
+	// Unmerged reports whether a member may hold restored elements that have been removed here.
+	// Its answers then count as misses.
+	Unmerged func(*mesh.Member) bool
+}
+
+// A Fetcher reads from the peers of a mesh, and answers their reads.
+type Fetcher struct {
+	mesh interface {
+		Held(region string) mesh.Region
+		Apart() bool
+	}
+	supervisor interface {
+		AwaitsLinked() bool
+		ExcludeSilent(unanswered []*mesh.Link, asked int, timeout time.Duration)
+	}
+	c      *mesh.Config
+	roster *mesh.Roster
+
+	timeout  time.Duration
+	unmerged func(*mesh.Member) bool
+	requests *mesh.Requests[answer]
+	touches  touches
+}
+
+// New registers gets and touches with a mesh that is not running yet.
+func New(m *mesh.Mesh, c Config) *Fetcher {
+	f := &Fetcher{mesh: m, supervisor: m.Supervisor(), c: m.Config(), roster: m.Roster(),
+		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[answer](m)}
+	f.touches.poke = make(chan struct{}, 1)
+	m.Handle(
+		mesh.Frame{Type: frameGet, Name: "get", Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
+		mesh.Frame{Type: frameReply, Name: "reply", Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
+		mesh.Frame{Type: frameTouches, Name: "touches", Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
+		mesh.Frame{Type: frameUses, Name: "uses", Since: usesVersion, Limit: maxUsesFrame, Receive: f.receiveUses},
+	)
+	m.AddTask(f.publishTouches)
+	m.On.Status.Add(f.touches.export)
+	return f
+}
+
+// An answer is one peer's live element, or possibly a tombstone.
+type answer struct {
+	found   bool
+	element cache.Element
+}
+
+// A Common is a Region that can tell which of its elements its peers have as well. A
+// replicated region without this method answers with whatever it holds.
+type Common interface {
+	// Common returns the live element of a key if peers have it too; otherwise, as a
+	// Tombstone, the newest known removal of the key, whether of the single key or of a range;
+	// otherwise false.
+	Common(now int64, key string) (e cache.Element, ok bool)
+}
+
+// Newest asks all linked peers at once for a key of a replicated region and returns the newest
+// version of all answers, which may be a Tombstone. known is false if no peer has an element
+// or a tombstone. It waits for every answer, at most Config.Timeout; silent is the number of
+// missing answers.
+func (f *Fetcher) Newest(ctx context.Context, region, key string) (e cache.Element, known bool, silent int) {
+	return f.newest(ctx, f.roster.Linked(), region, key)
+}
+
+// NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
+// it does not ask peers that writes do not wait for either.
+func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e cache.Element, known bool) {
+	peers := f.keepingUp()
+	if f.supervisor.AwaitsLinked() {
+		peers = slices.DeleteFunc(peers, func(p *mesh.Member) bool { return !p.HasCopy(region) })
+	}
+	e, known, _ = f.newest(ctx, peers, region, key)
+	return e, known
+}
+
+// keepingUp returns the linked peers that are not excluded.
+func (f *Fetcher) keepingUp() []*mesh.Member {
+	return slices.DeleteFunc(f.roster.Linked(), (*mesh.Member).Excluded)
+}
+
+func (f *Fetcher) newest(ctx context.Context, peers []*mesh.Member, region, key string) (e cache.Element, known bool, silent int) {
+	silent = f.inquire(ctx, peers, region, key, true, func(a answer) bool {
+		if s := a.element.Stamp; !s.IsZero() && s.Compare(e.Stamp) > 0 {
+			e, known = a.element, true
+		}
+		return false
+	})
+	return e, known, silent
+}
+
+// replyOf returns the answer to a peer's get.
+func replyOf(r mesh.Region, now int64, key string) (c cache.Change, ok bool) {
+	e, ok := r.Get(now, key) // this counts as an access
+	if common, can := r.(Common); can && r.Digest() != nil {
+		e, ok = common.Common(now, key)
+	}
+	c = cache.Change{Op: cache.Put, Element: e}
+	if e.State == cache.Tombstone {
+		c.Op = cache.Remove
+	}
+	return c, ok && e.Value.Size() <= cache.MaxValue
+}
+
+// Fetch asks all linked peers at once for an element and returns the first one found. It waits
+// at most Config.Timeout. Peers also answer when they do not have it, so a miss everywhere costs
+// one round trip.
+func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
+	var found answer
+	f.inquire(ctx, f.keepingUp(), region, key, false, func(a answer) bool {
+		if a.found {
+			found = a
+		}
+		return a.found
+	})
+	return found.element, found.found, nil
+}
+
+// inquire asks the peers at once and passes each answer about the key to enough, until
+// that returns true, all have answered or Config.Timeout is over. It returns the number of missing
+// answers. With again, a peer whose link ended without a goodbye is asked once more on its
+// next link, if that is up in time: when two links are dialled at once one of them ends, and
+// requests on it get no answer.
+func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(answer) bool) (silent int) {
+	ctx, cancel := context.WithTimeout(caller, f.timeout)
+	defer cancel()
+	answers := make(chan mesh.Response[answer], len(peers))
+	number := f.requests.Open(answers)
+	defer f.requests.Close(number)
+	open := 0
+	frame := binary.BigEndian.AppendUint64(nil, number)
+	frame = mesh.AppendFrame(nil, frameGet, valuecodec.AppendText(valuecodec.AppendText(frame, region), key))
+	for _, p := range peers {
+		// a peer that applies no changes might answer with stale elements
+		switch l := p.Link(); {
+		case l == nil || !l.Receives():
+			continue
+		case f.requests.Expect(l, number):
+			l.Out.Queue(frame)
+		default:
+			answers <- mesh.Response[answer]{Lost: l} // the link has just ended, and another is about to replace it
+		}
+		open++
+	}
+	for ; open > 0; open-- {
+		select {
+		case response := <-answers:
+			a := response.Value
+			if again && response.Lost != nil && f.askNext(ctx, response.Lost, number, frame) {
+				open++
+				continue
+			}
+			if a.element.Key != key {
+				a = answer{} // a miss, or an answer for another key
+			}
+			if enough(a) {
+				return 0
+			}
+		case <-ctx.Done():
+			if caller.Err() == nil {
+				f.supervisor.ExcludeSilent(f.requests.Unanswered(number), len(peers), f.timeout)
+			}
+			return open // counted as misses, as in JCS
+		}
+	}
+	return 0
+}
+
+// askNext repeats a request on the link that follows an ended one. It returns false if none
+// follows, or if the peer sent a goodbye.
+func (f *Fetcher) askNext(ctx context.Context, l *mesh.Link, number uint64, frame []byte) bool {
+	next := l.Successor(ctx)
+	if next == nil || !next.Receives() || !f.requests.Expect(next, number) {
+		return false
+	}
+	next.Out.Queue(frame)
+	return true
+}
+
+// receiveGet handles a peer's get from memory only, as in JCS.
+func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
+	number, name, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
+	if err := s.Err(); err != nil {
+		return err
+	}
+	l.Out.HoldFrontier()
+	defer l.Out.ReleaseFrontier()
+	reply := binary.BigEndian.AppendUint64(nil, number)
+	if r := f.mesh.Held(name); r != nil && f.mayAnswer(r) { // a get creates no region
+		if c, ok := replyOf(r, f.c.Now().UnixMilli(), key); ok && !l.HidesFromGet(r, &c.Element.Value) {
+			reply = l.AppendRecord(reply, &c)
+		}
+	}
+	l.Out.Queue(mesh.AppendFrame(nil, frameReply, reply))
+	return nil
+}
+
+// mayAnswer reports whether peers may cache the answer to a get. In an invalidated region they
+// may not while there is a member that this node was never linked with: a removal by that
+// member may have reached the peers but not this node, and the answer would bring the element
+// back.
+func (f *Fetcher) mayAnswer(r mesh.Region) bool { return r.Digest() != nil || !f.mesh.Apart() }
+
+func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
+	number := s.Uint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	var a answer
+	if s.Rest != "" && !f.unmerged(l.Member()) { // else it may be an element that was removed here
+		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
+		if err != nil {
+			return fmt.Errorf("%w: a reply: %w", mesh.ErrProtocol, err)
+		}
+		a = answer{found: c.Op == cache.Put, element: c.Element}
+	}
+	f.requests.Deliver(l, number, a)
+	return nil
+}

@@ -1,0 +1,146 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fetch
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/mesh"
+)
+
+// Limits and timing of touches.
+const (
+	touchDelay   = 100 * time.Millisecond // how long touches are collected
+	maxTouches   = 1 << 16                // touches queued for sending; further ones are dropped
+	touchFrame   = 4 << 10                // size at which a frame is sent: the longest key still fits its limit
+	maxTouchWait = 64                     // frames queued on a link up to which touches are added
+	maxTouchAge  = 1 << 40                // ms, 35 years: prevents an overflow by a peer's number
+)
+
+// touches are reads on this node to report to peers.
+type touches struct {
+	poke             chan struct{} // signals new touches
+	in, out, dropped atomic.Int64
+
+	mu sync.Mutex // guards what follows
+	of map[string][]touched
+	n  int
+}
+
+type touched struct {
+	key string
+	at  int64 // ms
+}
+
+// A Toucher is a Region that uses the touches of its peers.
+type Toucher interface {
+	Touched(now int64, key string, at int64) bool
+}
+
+// Touch reports a read to the peers that replicate the region. If the queue is full it is
+// dropped: the next eighth of the idle time brings another.
+func (f *Fetcher) Touch(region, key string, at int64) {
+	t := &f.touches
+	t.mu.Lock()
+	first := t.n == 0
+	if t.n >= maxTouches {
+		t.mu.Unlock()
+		f.touches.dropped.Add(1)
+		return
+	}
+	if t.of == nil {
+		t.of = map[string][]touched{}
+	}
+	t.of[region] = append(t.of[region], touched{key, at})
+	t.n++
+	t.mu.Unlock()
+	if first {
+		select {
+		case t.poke <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// publishTouches sends the collected touches until ctx ends.
+func (f *Fetcher) publishTouches(ctx context.Context) error {
+	wait := time.NewTimer(touchDelay)
+	wait.Stop()
+	defer wait.Stop()
+	for {
+		select {
+		case <-f.touches.poke:
+			wait.Reset(touchDelay)
+		case <-wait.C:
+			f.touches.mu.Lock()
+			of := f.touches.of
+			f.touches.of, f.touches.n = nil, 0
+			f.touches.mu.Unlock()
+			for region, list := range of {
+				f.sendTouches(region, list)
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (f *Fetcher) sendTouches(region string, list []touched) {
+	var to []*mesh.Link
+	for _, l := range f.roster.Links() {
+		if l.Receives() && l.Member().Mode(region).Replicated() {
+			to = append(to, l)
+		}
+	}
+	now := f.c.Now().UnixMilli()
+	for len(list) > 0 && len(to) > 0 {
+		p := valuecodec.AppendText(nil, region)
+		n := 0
+		for n < len(list) && len(p) < touchFrame {
+			p = binary.AppendUvarint(valuecodec.AppendText(p, list[n].key), uint64(max(now-list[n].at, 0)))
+			n++
+		}
+		list = list[n:]
+		frame := mesh.AppendFrame(nil, frameTouches, p)
+		for _, l := range to {
+			if l.Out.Offer(frame, maxTouchWait) {
+				f.touches.out.Add(int64(n))
+			} else {
+				f.touches.dropped.Add(int64(n))
+			}
+		}
+	}
+}
+
+// receiveTouches merges the touches of a peer.
+func (f *Fetcher) receiveTouches(l *mesh.Link, s *mesh.Payload) error {
+	name := s.TextUpTo(cache.MaxRegion)
+	if err := s.Err(); err != nil {
+		return err
+	}
+	r, wants := f.mesh.Held(name).(Toucher) // a touch creates no region
+	now := f.c.Now().UnixMilli()
+	for s.Rest != "" {
+		key, age := s.TextUpTo(cache.MaxKey), s.Uvarint64()
+		if err := s.Err(); err != nil {
+			return err
+		}
+		f.touches.in.Add(1)
+		if wants && f.c.Receive && age < maxTouchAge {
+			r.Touched(now, key, now-int64(age))
+		}
+	}
+	return nil
+}
+
+func (t *touches) export(st *cache.EndpointStatus) {
+	st.Counters["touches_in"] = t.in.Load()
+	st.Counters["touches_out"] = t.out.Load()
+	st.Counters["touches_dropped"] = t.dropped.Load()
+}

@@ -1,0 +1,158 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/javaser"
+)
+
+// answer answers a Java node's request from memory only, and at once, also when there is
+// nothing.
+func (in *inbound) answer(m *jcs.Message, framed bool) error {
+	l := in.l
+	l.counters.questions.Add(1)
+	v := l.find(m)
+	if v == nil {
+		l.counters.misses.Add(1)
+	}
+	b, err := jcs.AppendReply(nil, framed, &in.ser, v)
+	if err != nil { // the value has no Java form: answer with a miss, so that the caller does not wait
+		l.warn("an answer can't be written", "region", m.Region, "error", err)
+		if b, err = jcs.AppendReply(nil, framed, &in.ser, nil); err != nil {
+			return err
+		}
+	}
+	in.conn.SetWriteDeadline(time.Now().Add(l.c.AnswerTime)) // a caller that does not read its answer is disconnected
+	_, err = in.conn.Write(b)
+	l.counters.bytesOut.Add(int64(len(b)))
+	return err
+}
+
+// find returns the answer, or nil for a miss. A request creates no region. With ListenOnly
+// there are no elements to return, because the caller would cache them.
+func (l *Links) find(m *jcs.Message) javaser.Value {
+	var all []Region
+	if !l.c.ListenOnly {
+		all = l.c.Regions()
+	}
+	i := slices.IndexFunc(all, func(r Region) bool { return r.Name() == m.Region })
+	var r Region
+	if i >= 0 {
+		r = all[i]
+	}
+	now := l.c.Now().UnixMilli()
+	switch m.Op {
+	case jcs.GetMatching:
+		pattern, ok := m.Key.(*javaser.String)
+		if r == nil || !ok {
+			return javaser.HashMap(nil)
+		}
+		list, err := l.matching(r, now, pattern.S)
+		if err != nil { // JCS cannot report an error to the caller
+			l.refused(m.Gen.Family, m.Region, "", err)
+			l.warn("a Java node's pattern can't be evaluated; answering with no elements", "region", m.Region, "pattern", pattern.S, "error", err)
+			return javaser.HashMap(nil)
+		}
+		return l.matches(m.Gen, m.Region, list)
+	case jcs.GetKeySet:
+		if r == nil {
+			return javaser.HashSet(nil)
+		}
+		rep, _ := r.Apply(now, cache.Command{Op: cache.Keys})
+		return keySet(m.Gen, m.Region, rep.Keys)
+	}
+	key, whole, err := jcs.KeyOf(m.Key)
+	if r == nil || err != nil || whole {
+		return nil
+	}
+	if e, ok := r.Get(now, key); ok {
+		o, err := element(m.Gen, m.Region, &e)
+		if err == nil {
+			return o
+		}
+		l.untold("", m.Gen, m.Region, key, err)
+	}
+	return nil
+}
+
+// matching returns the elements whose keys match a Java pattern.
+func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Element, err error) {
+	rep, err := r.Apply(now, cache.Command{Op: cache.GetMatching, Pattern: pattern})
+	if err == nil {
+		return rep.Elements, nil
+	}
+	java, err := jcs.NewPattern(pattern)
+	if err != nil {
+		return nil, err
+	}
+	if rep, err = r.Apply(now, cache.Command{Op: cache.GetMatching}); err != nil {
+		return nil, err
+	}
+	for end := time.Now().Add(l.c.AnswerTime); len(rep.Elements) > 0; rep.Elements = rep.Elements[1:] {
+		left := time.Until(end) // the caller waits no longer than that
+		if left <= 0 {
+			return nil, os.ErrDeadlineExceeded
+		}
+		is, err := java.Match(cache.KeyText(rep.Elements[0].Key), left)
+		if err != nil {
+			return nil, err
+		}
+		if is {
+			list = append(list, rep.Elements[0])
+		}
+	}
+	return list, nil
+}
+
+// errNull: in JCS an element without a value does not exist.
+var errNull = errors.New("its value is null")
+
+// element returns an element in the form of a JCS generation.
+func element(g *jcs.Generation, region string, e *cache.Element) (*javaser.Object, error) {
+	key, err := g.JavaKey(region, e.Key)
+	if err != nil {
+		return nil, err
+	}
+	value, err := jcs.Java(e.Value)
+	if err != nil {
+		return nil, err
+	}
+	if value == nil {
+		return nil, errNull
+	}
+	out := jcs.Element{Region: region, Key: key, Value: value, Attr: jcs.AttributesOf(e)}
+	return out.Object(g), nil
+}
+
+// matches returns the elements that have a form in the generation.
+func (l *Links) matches(g *jcs.Generation, region string, list []cache.Element) javaser.Value {
+	var flat []javaser.Value
+	for i := range list {
+		o, err := element(g, region, &list[i])
+		key, kerr := g.JavaKey(region, list[i].Key)
+		if err = cmp.Or(err, kerr); err != nil {
+			l.untold("", g, region, list[i].Key, err)
+			continue
+		}
+		flat = append(flat, key, o)
+	}
+	return javaser.HashMap(flat)
+}
+
+func keySet(g *jcs.Generation, region string, keys []string) javaser.Value {
+	var list []javaser.Value
+	for _, k := range keys {
+		if v, err := g.JavaKey(region, k); err == nil {
+			list = append(list, v)
+		}
+	}
+	return javaser.HashSet(list)
+}

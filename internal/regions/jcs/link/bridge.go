@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/storage/changelog"
+)
+
+// A bridge relays changes between Java nodes of different generations, which cannot talk to
+// each other. There are no loops: a Java node never forwards what it receives, and a relayed
+// change goes only to other generations than its own. Two bridges in one cluster would send
+// everything twice.
+
+// relayBytes bounds the changes queued for slow nodes of other generations.
+const relayBytes = 16 << 20
+
+// A feed is a log that a peer follows, and how much of it the peer's kernel has acknowledged.
+type feed struct {
+	log   *changelog.Log
+	from  string // the generation that made these changes; "" is Lateral
+	acked uint64
+	cur   *changelog.Cursor // nil between sessions
+}
+
+// relayOfLocked returns the log of one generation's changes, which it creates if needed.
+func (l *Links) relayOfLocked(family string) *changelog.Log {
+	log := l.relays[family]
+	if log == nil {
+		log = changelog.New(0, relayBytes)
+		l.relays[family] = log
+	}
+	return log
+}
+
+// relay appends a Java node's change to the log for the other generations.
+func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
+	l.counters.bridged.Add(1)
+	if len(jcs.Foreign(c.Key, c.Value)) > 0 {
+		l.counters.bridgedForeign.Add(1)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	state := cache.Tombstone
+	if c.Op == cache.Put {
+		state = cache.Live
+	}
+	l.relayOfLocked(g.Family).Append(&cache.Change{Op: c.Op, Region: c.Region,
+		Element: cache.Element{Key: c.Key, Value: c.Value, Attr: c.Attr, Stamp: c.Stamp, Accessed: c.Accessed, State: state}})
+	for _, p := range l.peers {
+		p.wake()
+	}
+}
+
+// feedsFor returns the feeds for a peer of a generation: Lateral's own changes, and with a
+// bridge those of the other generations. Existing feeds continue where they were.
+func (p *peer) feedsFor(g *jcs.Generation) []*feed {
+	p.l.mu.Lock()
+	defer p.l.mu.Unlock()
+	out := []*feed{p.own}
+	if !p.l.c.Bridge {
+		return out
+	}
+	for _, other := range jcs.Generations {
+		if other.Family == g.Family {
+			continue
+		}
+		log := p.l.relayOfLocked(other.Family)
+		f := p.relayed[log]
+		if f == nil {
+			f = &feed{log: log, from: other.Family, acked: log.Next() - 1}
+			p.relayed[log] = f
+		}
+		if len(out) == 1 || out[len(out)-1] != f {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+// wake makes the peer's session check its feeds.
+func (p *peer) wake() {
+	select {
+	case p.poke <- struct{}{}:
+	default:
+	}
+}

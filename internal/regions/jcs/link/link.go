@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/storage/changelog"
+)
+
+const (
+	maxInbound = 512 // connections from Java nodes; JCS meshes have a few dozen nodes
+	maxPeers   = 512 // Java nodes that are dialled
+	maxSkipped = 100 // invalid messages in a row after which a connection is refused
+
+	redialFirst = 100 * time.Millisecond
+	redialMost  = 5 * time.Second
+	probeTime   = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
+	messageTime = 2 * time.Minute        // the largest message at 0.8 MB/s
+)
+
+// A Region is what this package uses of a region of this endpoint.
+type Region interface {
+	Name() string
+	Apply(now int64, c cache.Command) (cache.Reply, error)
+	Get(now int64, key string) (cache.Element, bool)
+	Lookup(key string) (e cache.Element, shared bool)
+}
+
+// Config configures Links.
+type Config struct {
+	Requester  int64           // identifies this node to JCS nodes; random
+	Gen        *jcs.Generation // the generation of the classes in the ccf
+	Serializer jcs.Serializer
+	Receive    bool
+	Filter     bool // FilterRemoveByHashCode
+	Bridge     bool // relay between generations
+	ListenOnly bool // never dial, send changes or answer; see Observed
+
+	Log     *changelog.Log                   // or by Follow
+	Regions func() []Region                  // the regions of this endpoint
+	Region  func(name string) (Region, bool) // creates one from jcs.default if that assigns it to this endpoint
+	Clock   *cache.Clock
+	Now     func() time.Time
+
+	Dial       func(ctx context.Context, addr string) (net.Conn, error)
+	OpenTime   time.Duration // JCS: OpenTimeOut
+	AnswerTime time.Duration // JCS: SocketTimeOut
+	Message    time.Duration // time limit from the first to the last byte of a message; 0 is 2 minutes
+	Settle     time.Duration // how long after opening its listener a node may still be creating its regions
+	Freed      func()        // called when an address no longer belongs to a Java node; may be nil
+	Logger     *slog.Logger
+}
+
+// Links are one endpoint's connections with Java nodes. Run must be running.
+type Links struct {
+	hasPeers atomic.Bool // peers is not empty; written under mu
+
+	c Config
+
+	mu      sync.Mutex                // guards what follows
+	inbound map[*inbound]bool         // all values are true
+	peers   map[string]*peer          // by address
+	late    map[string]time.Time      // configured addresses at which a Lateral node has just answered a probe late
+	unmet   map[string]time.Time      // configured addresses that have not answered yet, and when they were last tried
+	opening map[netip.Addr]time.Time  // hosts that must not be dialled before the given time, see opening.go
+	floors  map[origin]uint64         // the last range removal of each
+	relays  map[string]*changelog.Log // by generation family, see bridge.go
+	watch   *observer                 // nil without ListenOnly
+
+	counters counters
+	ledger   ledger
+	ahead    atomic.Int64  // bytes read ahead of all connections
+	often    *rate.Limiter // of log lines that unauthenticated clients can cause
+	tagged   sync.Once     // for the log line about removals of tags
+
+	group *errgroup.Group // guarded by mu; nil while Run is not running
+	work  context.Context // of group; set by Run
+}
+
+// counters of what the links did; Counters exports them.
+type counters struct {
+	accepted, refused, messages, skipped, unapplied, filtered, questions, misses, own atomic.Int64
+	dialled, sent, untold, gaps, bytesIn, bytesOut, asked, bridged, bridgedForeign    atomic.Int64
+}
+
+// New returns Links that do nothing until Run.
+func New(c Config) *Links {
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	if c.Message == 0 {
+		c.Message = messageTime
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	l := &Links{c: c, inbound: map[*inbound]bool{}, peers: map[string]*peer{}, unmet: map[string]time.Time{}, late: map[string]time.Time{}, opening: map[netip.Addr]time.Time{},
+		floors: map[origin]uint64{}, relays: map[string]*changelog.Log{}, often: rate.NewLimiter(1, 5)}
+	if c.ListenOnly {
+		l.watch = &observer{sources: map[int64]*source{}}
+	}
+	return l
+}
+
+// Follow sets the log that is sent to Java nodes. It is called once, before Run.
+func (l *Links) Follow(log *changelog.Log) { l.c.Log = log }
+
+// Run dials Java nodes until ctx ends, and returns when all connections are closed.
+func (l *Links) Run(ctx context.Context) error {
+	g, work := errgroup.WithContext(ctx)
+	l.mu.Lock()
+	l.group, l.work = g, work
+	g.Go(func() error { // before the unlock: the first Go of a group must precede its Wait
+		<-work.Done()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.group = nil // no node is dialled any more
+		return nil
+	})
+	for _, p := range l.peers {
+		l.startLocked(p)
+	}
+	l.mu.Unlock()
+	err := g.Wait()
+	l.mu.Lock()
+	for in := range l.inbound {
+		in.conn.Close()
+	}
+	l.mu.Unlock()
+	return err
+}
+
+// Counters returns the counters by name.
+func (l *Links) Counters() map[string]int64 {
+	c := &l.counters
+	return map[string]int64{
+		"jcs_accepted": c.accepted.Load(), "jcs_refused": c.refused.Load(), "jcs_messages_in": c.messages.Load(), "jcs_skipped": c.skipped.Load(),
+		"jcs_unapplied": c.unapplied.Load(), "jcs_filtered": c.filtered.Load(), "jcs_questions": c.questions.Load(), "jcs_misses": c.misses.Load(),
+		"jcs_own": c.own.Load(), "jcs_dialled": c.dialled.Load(), "jcs_messages_out": c.sent.Load(), "jcs_untold": c.untold.Load(),
+		"jcs_gaps": c.gaps.Load(), "jcs_bytes_in": c.bytesIn.Load(), "jcs_bytes_out": c.bytesOut.Load(), "jcs_asked": c.asked.Load(),
+		"jcs_bridged": c.bridged.Load(), "jcs_bridged_foreign": c.bridgedForeign.Load(),
+		"jcs_crossings": l.watch.crossings(),
+	}
+}
+
+// warn logs a warning, at a limited rate.
+func (l *Links) warn(text string, args ...any) {
+	if l.often.Allow() {
+		l.c.Logger.Warn("jcs: "+text, args...)
+	}
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// asked is a peer's request for a lease.
+type asked struct{ sent, lease uint64 }
+
+func (l *link) receiveAsk(s *mesh.Payload) error {
+	a := &asked{sent: s.Uint64(), lease: s.Uint64()}
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if a.lease > uint64(MaxLease) || a.lease == 0 {
+		return mesh.ProtocolErrorf("a lease of %d ns is asked for, at most %d are granted", a.lease, MaxLease)
+	}
+	if l.Receives() {
+		l.wanted.Store(a)
+		l.Out.Wake()
+	}
+	return nil
+}
+
+// appendAsk appends a request for a lease. The lease counts from the time in the frame.
+func (l *link) appendAsk(buf []byte) []byte {
+	buf = mesh.AppendHeader(buf, frameAsk, 16)
+	buf = binary.BigEndian.AppendUint64(buf, uint64(l.leases.mesh.Age()))
+	return binary.BigEndian.AppendUint64(buf, uint64(l.leases.want))
+}
+
+// appendGrant appends the lease that the peer has asked for, once the peer has been sent every
+// change and every hold that a caller on this node waits for.
+func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
+	a := l.wanted.Load()
+	if a == nil || w.NextChange() == 0 {
+		return buf
+	}
+	s := l.leases
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.members[l.Member().ID()]
+	switch {
+	case e == nil || e.link != l:
+		return buf
+	case w.NextChange() <= s.fence:
+		return buf // there are more changes to send; the write loop comes back at once
+	case !w.SentMemberSet():
+		return buf // the peer must first know the members that this node counts
+	}
+	for n := range s.holds {
+		if !l.sentHolds[n] {
+			l.holdDue.Store(true)
+			l.Out.Wake()
+			return buf
+		}
+	}
+	e.granted = max(e.granted, int64(l.leases.mesh.Age())+int64(a.lease+a.lease/rateMargin))
+	l.wanted.CompareAndSwap(a, nil)
+	buf = mesh.AppendHeader(buf, frameLease, 16)
+	buf = binary.BigEndian.AppendUint64(buf, a.sent)
+	return binary.BigEndian.AppendUint64(buf, a.lease)
+}
+
+// Fence makes sure that every lease granted from now on goes to a member that has been sent
+// all changes made here until now.
+func (s *Leases) Fence() {
+	s.mu.Lock()
+	s.fenceLocked()
+	s.mu.Unlock()
+}
+
+func (s *Leases) fenceLocked() { s.fence = max(s.fence, s.mesh.Logged()) }
+
+// Settle returns when no member serves from memory what was removed here before the call: each
+// has acknowledged the removals, or its lease from this node has expired. The error wraps
+// cache.ErrUnsettled if a known member could not be linked yet or ctx ended.
+func (s *Leases) Settle(ctx context.Context) error {
+	s.mu.Lock()
+	s.fenceLocked()
+	last, granted := s.fence, s.grantedLocked()
+	s.mu.Unlock()
+	if err := s.settle(ctx, granted, func(_ cache.NodeID, p *mesh.Member) bool { return p.Acked() >= last }); err != nil {
+		return fmt.Errorf("%w: done here and on its way, but %w", cache.ErrUnsettled, err)
+	}
+	return nil
+}
+
+// grantedLocked returns when the leases currently held by the members expire. Later leases
+// need no waiting: they are granted only after the changes were sent.
+func (s *Leases) grantedLocked() map[cache.NodeID]int64 {
+	g := make(map[cache.NodeID]int64, len(s.members))
+	for id, e := range s.members {
+		g[id] = e.granted
+	}
+	return g
+}
+
+// patience is how long to wait, in addition to its lease, for a member that is known but was
+// never linked: the time it takes to detect a dead link.
+func (s *Leases) patience() time.Duration {
+	return time.Duration(s.want) + s.c.LinkTimeout
+}
+
+func (s *Leases) settle(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
+	s.ackers.Subscribe()
+	defer s.ackers.Unsubscribe()
+	giveUp := s.mesh.Age() + s.patience()
+	for _, over := range granted {
+		giveUp = max(giveUp, time.Duration(over)+1)
+	}
+	for {
+		news := s.ackers.Next() // before checking, so that no change is missed in between
+		next, reason := s.unsettled(granted, done)
+		now := s.mesh.Age()
+		switch {
+		case reason == "":
+			return nil
+		case now >= giveUp:
+			return errors.New(reason)
+		}
+		t := time.NewTimer(min(next, giveUp) - now)
+		select {
+		case <-news:
+		case <-t.C:
+		case <-ctx.Done():
+			t.Stop()
+			return fmt.Errorf("%s: %w", reason, ctx.Err())
+		}
+		t.Stop()
+	}
+}
+
+// unsettled describes one of the members being waited for, or returns "" if there is none, and
+// returns when the wait may end by time alone.
+func (s *Leases) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *mesh.Member) bool) (next time.Duration, reason string) {
+	peers := map[cache.NodeID]*mesh.Member{}
+	for _, p := range s.roster.All() {
+		peers[p.ID()] = p
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.mesh.Age()
+	next = now + s.patience()
+	if young := time.Duration(s.want); now < young {
+		next, reason = young, "this node has just started and may not have found all others"
+	}
+	if len(s.nameless) > 0 {
+		reason = "nothing has been reached at " + s.nameless[0] + ", which is configured"
+	}
+	for id, e := range s.members {
+		over := time.Duration(granted[id])
+		switch {
+		case !e.counts() || !e.receive:
+		case !e.met:
+			reason = fmt.Sprintf("%s/%s.%s is known and not linked yet", e.Host, e.Service, e.Endpoint)
+		case over <= now, peers[id] != nil && done(id, peers[id]):
+		default:
+			next, reason = min(next, over), fmt.Sprintf("%s/%s.%s has not acknowledged it", e.Host, e.Service, e.Endpoint)
+		}
+	}
+	return next, reason
+}

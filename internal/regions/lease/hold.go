@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/mesh"
+)
+
+// A keyLock keeps a key out of the memory of every member while its source changes. Without it
+// one node could load the new value while another still serves the old one.
+type keyLock struct {
+	region, key string
+	held        map[cache.NodeID]bool // members that have confirmed it
+}
+
+// maxHolds bounds how many keys one node may lock at a time.
+const maxHolds = 4096
+
+// A Holder is a Region whose keys can be locked; see region.Region.
+type Holder interface {
+	Hold(now int64, key string)
+	Release(now int64, key string)
+}
+
+// Hold returns when no other member has the key in memory, or will have it until release is
+// called: each has confirmed that, or its lease has expired. On an error, which wraps
+// cache.ErrUnsettled, the key is not locked.
+func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), err error) {
+	s.mu.Lock()
+	if s.ending {
+		s.mu.Unlock()
+		return nil, cache.ErrClosed
+	}
+	if len(s.holds) >= maxHolds {
+		s.mu.Unlock()
+		return nil, fmt.Errorf("%w: %d keys are being updated already", cache.ErrUnsettled, maxHolds)
+	}
+	s.lastHold++
+	n, h := s.lastHold, &keyLock{region: region, key: key, held: map[cache.NodeID]bool{}}
+	s.holds[n] = h
+	granted := s.grantedLocked()
+	s.mu.Unlock()
+	release = func() {
+		s.mu.Lock()
+		delete(s.holds, n)
+		s.mu.Unlock()
+		s.ackers.Wake()
+		s.sendHolds()
+	}
+	s.sendHolds()
+	// settle calls this with mu held.
+	err = s.settle(ctx, granted, func(id cache.NodeID, _ *mesh.Member) bool { return h.held[id] })
+	if err != nil {
+		release()
+		return nil, fmt.Errorf("%w: nothing was changed, since %w", cache.ErrUnsettled, err)
+	}
+	return release, nil
+}
+
+// endHolds refuses new key locks and waits until all are released, or ctx ends.
+func (s *Leases) endHolds(ctx context.Context) {
+	s.mu.Lock()
+	s.ending = true
+	s.mu.Unlock()
+	s.ackers.Subscribe()
+	defer s.ackers.Unsubscribe()
+	for {
+		news := s.ackers.Next()
+		if !s.Holding() {
+			return
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Leases) sendHolds() {
+	for _, l := range s.roster.Links() {
+		s.linkOf(l).holdDue.Store(true)
+		l.Out.Wake()
+	}
+}
+
+// appendHolds appends the locks and releases that the peer has not been sent yet.
+func (l *link) appendHolds(buf []byte) []byte {
+	if !l.Receives() {
+		return buf
+	}
+	s := l.leases
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n, h := range s.holds {
+		if !l.sentHolds[n] {
+			p := binary.BigEndian.AppendUint64(nil, n)
+			buf = mesh.AppendFrame(buf, frameHold, valuecodec.AppendText(valuecodec.AppendText(p, h.region), h.key))
+			l.sentHolds[n] = true
+		}
+	}
+	for n := range l.sentHolds {
+		if s.holds[n] == nil {
+			buf = binary.BigEndian.AppendUint64(mesh.AppendHeader(buf, frameRelease, 8), n)
+			delete(l.sentHolds, n)
+		}
+	}
+	return buf
+}
+
+func (l *link) receiveHold(s *mesh.Payload) error {
+	n, region, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if _, twice := l.held[n]; twice || len(l.held) >= maxHolds {
+		return mesh.ProtocolErrorf("hold %d, of %d", n, len(l.held))
+	}
+	release := func() {}
+	if r, ok := l.leases.c.Region(region); ok && l.leases.c.Receive {
+		if h, ok := r.(Holder); ok {
+			h.Hold(l.leases.c.Now().UnixMilli(), key)
+			release = func() { h.Release(l.leases.c.Now().UnixMilli(), key) }
+		}
+	}
+	l.held[n] = release
+	l.Out.Queue(binary.BigEndian.AppendUint64(mesh.AppendHeader(nil, frameHeld, 8), n))
+	return nil
+}
+
+func (l *link) receiveHeld(s *mesh.Payload) error {
+	n := s.Uint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	l.leases.mu.Lock()
+	if h := l.leases.holds[n]; h != nil {
+		h.held[l.Member().ID()] = true
+	}
+	l.leases.mu.Unlock()
+	l.leases.ackers.Wake()
+	return nil
+}
+
+func (l *link) receiveRelease(s *mesh.Payload) error {
+	n := s.Uint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	if release := l.held[n]; release != nil {
+		release()
+		delete(l.held, n)
+	}
+	return nil
+}
+
+// releaseAll is called when the link is no longer the peer's and the peer's lease no longer
+// counts: the locked keys may be changing.
+func (l *link) releaseAll() {
+	for n, release := range l.held {
+		release()
+		delete(l.held, n)
+	}
+}
+
+// Holding reports whether this node has locked a key.
+func (s *Leases) Holding() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.holds) > 0
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// The frames, in the notation of package mesh:
+//
+//	28 ask       uint64 age of the sender (ns) when it asks; uint64 length (ns) of the requested lease
+//	29 lease     the same two numbers: the lease is granted
+//	30 hold      uint64 number; text region; text key: keep it out of memory
+//	31 held      uint64 number: done
+//	32 release   uint64 number: ends the hold
+const (
+	frameAsk     mesh.FrameType = 28 // requests a lease
+	frameLease   mesh.FrameType = 29 // grants it
+	frameHold    mesh.FrameType = 30 // keep this key out of memory
+	frameHeld    mesh.FrameType = 31 // the key is out of memory
+	frameRelease mesh.FrameType = 32 // ends a hold
+)
+
+// endpoint is what Leases use of a mesh.Mesh.
+type endpoint interface {
+	Age() time.Duration
+	Logged() uint64
+	Reported() (map[cache.NodeID]mesh.Peer, []string)
+	DropStale() int
+}
+
+// A link is a mesh.Link with its leases and holds.
+type link struct {
+	*mesh.Link
+	leases *Leases
+
+	askDue    atomic.Bool
+	holdDue   atomic.Bool
+	wanted    atomic.Pointer[asked] // the lease requested by the peer
+	sentHolds map[uint64]bool       // owned by the write loop: this node's locks that the peer has been sent
+	held      map[uint64]func()     // owned by the read loop: number of a lock by the peer → its release
+}
+
+// New registers leases and holds with a mesh that is not running yet. length is that of the leases
+// that this node requests; with 0 it has no strict region, and only answers.
+func New(m *mesh.Mesh, length time.Duration) *Leases {
+	s := &Leases{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), ackers: m.Acknowledgements(),
+		want: int64(length), members: map[cache.NodeID]*member{}, holds: map[uint64]*keyLock{}}
+	of := mesh.PerLink(m, func(l *mesh.Link) *link {
+		return &link{Link: l, leases: s, sentHolds: map[uint64]bool{}, held: map[uint64]func(){}}
+	})
+	s.linkOf = of
+	m.Handle(
+		mesh.Frame{Type: frameAsk, Name: "ask", Receive: mesh.With(of, (*link).receiveAsk)},
+		mesh.Frame{Type: frameLease, Name: "lease", Receive: mesh.With(of, (*link).receiveLease)},
+		mesh.Frame{Type: frameHold, Name: "hold", Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
+		mesh.Frame{Type: frameHeld, Name: "held", Receive: mesh.With(of, (*link).receiveHeld)},
+		mesh.Frame{Type: frameRelease, Name: "release", Receive: mesh.With(of, (*link).receiveRelease)},
+	)
+	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })
+	m.On.LinkUp.Add(func(l *mesh.Link) { of(l).start() })
+	m.On.Unlinked.Add(func(u mesh.Unlinking) { s.setLink(u.Member.ID(), nil, u.Left) })
+	m.On.LinkReleased.Add(func(l *mesh.Link) { of(l).releaseAll() })
+	m.On.Urgent.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendDue(buf) })
+	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendGrant(w, buf) })
+	m.On.MembersReported.Add(s.refreshMembers)
+	m.On.MembersEnded.Add(s.dropDeadMembers)
+	m.On.Closing.Add(s.endHolds)
+	m.On.Leaving.Add(s.stopServing)
+	m.On.Rejoined.Add(s.restart)
+	m.On.Status.Add(func(st *cache.EndpointStatus) { st.Leases = s.status() })
+	m.SetLeases(s)
+	if s.Strict() {
+		m.AddTask(s.renew)
+		s.refreshMembers()
+	}
+	return s
+}
+
+// Strict reports whether this node requests leases.
+func (s *Leases) Strict() bool { return s.want != 0 }
+
+func (l *link) start() {
+	l.holdDue.Store(true)
+	l.ask()
+}
+
+func (l *link) appendDue(buf []byte) []byte {
+	if l.holdDue.Swap(false) {
+		buf = l.appendHolds(buf)
+	}
+	if l.askDue.Swap(false) {
+		buf = l.appendAsk(buf)
+	}
+	return buf
+}

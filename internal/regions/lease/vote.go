@@ -1,0 +1,208 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lease
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/mesh"
+)
+
+// The frames, in the notation of package mesh:
+//
+//	26 take      uint64 number of the request, 0: gives the vote back; text region; text key; 2 × uint64 version of the element, or with 0 of its removal by the sender; 2 × uint64 version of the attempt; uvarint ms for which a vote binds
+//	27 vote      uint64 number of the request; byte (0: unknown, 1: yes, 2: the element is removed, 3: a newer version exists, 4: voted for another attempt)
+const (
+	frameTake mesh.FrameType = 26 // requests a vote to take an element out exactly once
+	frameVote mesh.FrameType = 27 // the vote, or the reason for a refusal
+)
+
+// Voters are the members that decide which node takes an element.
+type Voters struct {
+	mesh interface {
+		ID() cache.NodeID
+		Held(region string) mesh.Region
+	}
+	roster   *mesh.Roster
+	receives bool
+	requests *mesh.Requests[Vote]
+}
+
+// NewVoters registers the frames of votes with a mesh that is not running yet.
+func NewVoters(m *mesh.Mesh) *Voters {
+	v := &Voters{mesh: m, roster: m.Roster(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
+	m.Handle(
+		mesh.Frame{Type: frameTake, Name: "take", Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
+		mesh.Frame{Type: frameVote, Name: "vote", Receive: v.receiveVote},
+	)
+	return v
+}
+
+// A Ballot requests the right to take a key out of a replicated region exactly once.
+type Ballot struct {
+	Region, Key string
+	Version     cache.Stamp   // of the element to take
+	ID          cache.Stamp   // of this attempt
+	Keep        time.Duration // how long a vote for it binds, at most MaxKeep
+}
+
+// MaxKeep is the longest time that a vote may bind, so that a node that crashes during a take
+// does not block the key for long.
+const MaxKeep = 20 * time.Second
+
+// A Vote is a node's answer to a ballot. Wire numbers: only append.
+type Vote byte
+
+// The votes.
+const (
+	NoVote  Vote = iota // unknown, or the member could not be asked
+	Granted             // no other ballot gets this vote until Keep is over
+	Gone                // a removal is known
+	Newer               // a newer version is held
+	Taken               // voted for another ballot
+)
+
+// An Elector is a Region that votes.
+type Elector interface {
+	Vote(b Ballot) Vote
+	Unvote(b Ballot) // see GiveBack
+}
+
+// A Tally is the result of a vote among the members that hold a region.
+type Tally struct {
+	Of      int // all members that hold it, including this node and unreachable ones
+	Granted int
+	Gone    bool
+	Newer   bool
+	Taken   bool // some have voted for another ballot
+}
+
+// Need is the majority, which two ballots cannot both have.
+func (t *Tally) Need() int {
+	return t.Of/2 + 1
+}
+
+func (t *Tally) add(v Vote) {
+	switch v {
+	case Granted:
+		t.Granted++
+	case Gone:
+		t.Gone = true
+	case Newer:
+		t.Newer = true
+	case Taken:
+		t.Taken = true
+	}
+}
+
+// Elect asks the members that hold the region for their votes; own returns this node's. The
+// member with the smallest id is asked first and alone, so that of several simultaneous
+// ballots all but one end there. Elect returns when b has a majority, when it can no longer
+// get one, or when ctx ends.
+func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
+	links, of := v.roster.ReplicaLinks(b.Region)
+	t.Of = of
+	if len(links)+1 < t.Need() {
+		return t
+	}
+	if len(links) > 1 && links[0].Member().Excluded() { // all others would wait for it
+		links = append(links[1:], links[0])
+	}
+	if len(links) > 0 && links[0].Member().ID() < v.mesh.ID() {
+		v.poll(ctx, b, links[:1], &t)
+		if t.Granted == 0 {
+			return t
+		}
+		t.add(own())
+		links = links[1:]
+	} else {
+		t.add(own())
+	}
+	if t.Granted == 0 {
+		return t
+	}
+	v.poll(ctx, b, links, &t)
+	return t
+}
+
+// poll asks the given peers for their votes, all at once.
+func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tally) {
+	answers := make(chan mesh.Response[Vote], len(links))
+	number := v.requests.Open(answers)
+	defer v.requests.Close(number)
+	frame := appendBallot(number, b)
+	open := 0
+	for _, l := range links {
+		if v.requests.Expect(l, number) {
+			l.Out.Queue(frame)
+			open++
+		}
+	}
+	for ; open > 0 && t.Granted < t.Need() && !t.Gone && !t.Newer; open-- {
+		select {
+		case a := <-answers:
+			t.add(a.Value)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// GiveBack releases the votes for a ballot that has removed nothing; or, if its Version is now
+// that of its removal, reports that it has won.
+func (v *Voters) GiveBack(b Ballot) {
+	links, _ := v.roster.ReplicaLinks(b.Region)
+	frame := appendBallot(0, b)
+	for _, l := range links {
+		l.Out.Queue(frame)
+	}
+}
+
+func appendBallot(number uint64, b Ballot) []byte {
+	p := binary.BigEndian.AppendUint64(nil, number)
+	p = valuecodec.AppendText(valuecodec.AppendText(p, b.Region), b.Key)
+	for _, s := range []cache.Stamp{b.Version, b.ID} {
+		p = binary.BigEndian.AppendUint64(p, s.Time)
+		p = binary.BigEndian.AppendUint64(p, uint64(s.Node))
+	}
+	return mesh.AppendFrame(nil, frameTake, binary.AppendUvarint(p, uint64(b.Keep.Milliseconds())))
+}
+
+// receiveBallot answers a peer's ballot, or releases the vote for it.
+func (v *Voters) receiveBallot(l *mesh.Link, s *mesh.Payload) error {
+	number := s.Uint64()
+	b := Ballot{Region: s.TextUpTo(cache.MaxRegion), Key: s.TextUpTo(cache.MaxKey)}
+	b.Version = s.Stamp()
+	b.ID = s.Stamp()
+	keep := s.Uvarint64()
+	if err := s.Err(); err != nil {
+		return err
+	}
+	b.Keep = time.Duration(min(keep, uint64(MaxKeep.Milliseconds())+1)) * time.Millisecond
+	r, votes := v.mesh.Held(b.Region).(Elector)
+	switch {
+	case number == 0 && votes:
+		r.Unvote(b)
+	case number != 0:
+		vote := NoVote
+		if votes && v.receives && b.Keep <= MaxKeep {
+			vote = r.Vote(b)
+		}
+		l.Out.Queue(mesh.AppendFrame(nil, frameVote, append(binary.BigEndian.AppendUint64(nil, number), byte(vote))))
+	}
+	return nil
+}
+
+// receiveVote passes a peer's vote to the ballot.
+func (v *Voters) receiveVote(l *mesh.Link, s *mesh.Payload) error {
+	number, vote := s.Uint64(), Vote(s.Byte())
+	if err := s.Err(); err != nil {
+		return err
+	}
+	v.requests.Deliver(l, number, vote)
+	return nil
+}

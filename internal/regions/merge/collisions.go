@@ -1,0 +1,237 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package merge
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A write that depends on what it read (cache.Dependency) collides with an earlier write of a peer
+// that arrives after it: no order of the two explains both results. Each shard therefore remembers
+// this node's latest dependent writes, and the general path compares a peer's put with them. A put
+// that is applied in place follows the version held here, and collides with nothing.
+//
+// Only the node that wrote later notices. It needs nothing from the peer but the stamp, so the peer may
+// be of any version. A plain write that comes later is no collision: it would have replaced the value
+// on one server, too.
+
+// A dependentWrite stands for a series of this node's writes to one string, member or end of a queue.
+type dependentWrite struct {
+	id    uint64 // see dependentID; 0 in a free slot
+	known uint64 // peers' writes up to this time were read, or have been counted
+	last  uint64 // the time of the latest write
+}
+
+// dependentWrites is a set-associative cache: a write displaces the oldest of its set. That loses a
+// collision only if a shard takes about 128 other dependent writes while a change is on its way.
+type dependentWrites [16][8]dependentWrite
+
+// kindBits is the width of a cache.Dependency in an id.
+const kindBits = 3
+
+// dependentID combines the hash of a key, a collection.MemberID or 0, and the kind. It is never 0.
+func dependentID(hash uint64, member uint32, kind cache.Dependency) uint64 {
+	return ((hash^uint64(member))+uint64(kind))<<kindBits | uint64(kind) // the sum gives each kind another set
+}
+
+// slot returns that of an id, or else the one that it is to take.
+func (t *dependentWrites) slot(id uint64) *dependentWrite {
+	set := &t[id>>kindBits%uint64(len(t))]
+	oldest := &set[0]
+	for i := range set {
+		w := &set[i]
+		if w.id == id {
+			return w
+		}
+		if w.last < oldest.last {
+			oldest = w
+		}
+	}
+	return oldest
+}
+
+// find returns nil if the write is not remembered.
+func (t *dependentWrites) find(hash uint64, member uint32, kind cache.Dependency) *dependentWrite {
+	id := dependentID(hash, member, kind)
+	if w := t.slot(id); w.id == id {
+		return w
+	}
+	return nil
+}
+
+// NoteDependent remembers a write of this node, if it is dependent. read is the version that the key
+// had. The caller has locked the shard.
+func (cs *Collisions) NoteDependent(hash uint64, d collection.Dependency, read, written cache.Stamp) {
+	if cs == nil || d.Kind == cache.Independent {
+		return
+	}
+	shard := cs.table.ShardOf(hash)
+	if cs.dependent[shard] == nil {
+		cs.dependent[shard] = new(dependentWrites)
+	}
+	if d.Member != 0 {
+		read = d.Read
+	}
+	id := dependentID(hash, d.Member, d.Kind)
+	w := cs.dependent[shard].slot(id)
+	if w.id != id {
+		*w = dependentWrite{id: id}
+		if d.Kind == cache.Increments || d.Kind == cache.Locks {
+			w.known = read.Time // that value has replaced all earlier ones, unlike the last change of a queue
+		}
+	}
+	// A version of this node says nothing about what it has read of its peers.
+	if read.Node != cs.node {
+		w.known = max(w.known, read.Time)
+	}
+	w.last = written.Time
+}
+
+// DependencyOf returns that of a put by this node.
+func DependencyOf(c *cache.Command) collection.Dependency {
+	if c.Origin != cache.Application {
+		return collection.Dependency{}
+	}
+	if edit, ok := c.Value.Held.(*collection.Edit); ok {
+		if edit.Replaces() {
+			return collection.Dependency{}
+		}
+		return edit.Dependency()
+	}
+	if c.Op == cache.PutIfAbsent {
+		return collection.Dependency{Kind: cache.Locks}
+	}
+	return collection.Dependency{Kind: c.Depends}
+}
+
+// find counts a peer's put if a dependent write of this node has missed it. It is called before
+// the put is merged.
+func (cs *Collisions) find(c *cache.Command, w *store.Write) {
+	if cs == nil {
+		return
+	}
+	own := cs.dependent[cs.table.ShardOf(w.Hash)]
+	if own == nil {
+		return
+	}
+	var kind cache.Dependency
+	if collection.KindOf(&c.Value) == collection.None {
+		kind = cs.stringCollision(own, c, w)
+	} else {
+		kind = cs.memberCollision(own, c, w)
+	}
+	if kind != cache.Independent {
+		cs.add(w.Now, kind, c.Key)
+	}
+}
+
+// missed reports whether the series was written without a version, and notes that this is counted.
+func (cs *Collisions) missed(w *dependentWrite, version cache.Stamp) bool {
+	if w == nil || version.Node == cs.node || version.Time <= w.known {
+		return false
+	}
+	if !version.Before(cache.Stamp{Time: w.last, Node: cs.node}) {
+		return false // the peer wrote later, and notices it if its write was dependent
+	}
+	w.known = version.Time
+	return true
+}
+
+func (cs *Collisions) stringCollision(own *dependentWrites, c *cache.Command, w *store.Write) cache.Dependency {
+	for _, kind := range [...]cache.Dependency{cache.Increments, cache.Locks, cache.Appends} {
+		series := own.find(w.Hash, 0, kind)
+		if !cs.missed(series, c.Stamp) {
+			continue
+		}
+		// A value that had expired by then would not have been read on one server either.
+		written := cache.Stamp{Time: series.last}.UnixMilli()
+		if !cs.table.Attributes().Of(c.Attr).Expired(c.Stamp.UnixMilli(), LastAccessOf(w.Now, c), written) {
+			return kind
+		}
+	}
+	return cache.Independent
+}
+
+func (cs *Collisions) memberCollision(own *dependentWrites, c *cache.Command, w *store.Write) (found cache.Dependency) {
+	kind := collection.KindOf(&c.Value)
+	if kind == collection.Hash || kind == collection.SortedSet {
+		for name, version := range collection.Written(&c.Value, c.Stamp) {
+			if cs.missed(own.find(w.Hash, collection.MemberID(name), cache.Increments), version) {
+				found = cache.Increments
+			}
+		}
+	}
+	held := w.Prev.Collection()
+	delta, ok := c.Value.Held.(*collection.Delta)
+	if !ok || held == nil || held.Kind() != kind {
+		return found
+	}
+	if pushes := own.find(w.Hash, 0, cache.Appends); pushes != nil {
+		if cs.missed(pushes, held.MissedPush(delta, pushes.known, pushes.last)) {
+			found = cache.Appends
+		}
+	}
+	if pops := own.find(w.Hash, 0, cache.Pops); pops != nil {
+		if cs.missed(pops, held.MissedPop(delta, pops.known, cs.node)) {
+			found = cache.Pops
+		}
+	}
+	return found
+}
+
+// Collisions finds and keeps those of a region. A nil one finds none.
+type Collisions struct {
+	table     *store.Table
+	node      cache.NodeID
+	dependent [store.MaxShards]*dependentWrites // under the lock of each shard; nil until it has such a write
+
+	mu     sync.Mutex
+	total  uint64
+	recent []cache.Collision // at most cache.MaxCollisions, in the order in which they last occurred
+}
+
+// NewCollisions returns the finder for the writes of a node to a table.
+func NewCollisions(t *store.Table, node cache.NodeID) *Collisions {
+	return &Collisions{table: t, node: node}
+}
+
+func (cs *Collisions) add(now int64, kind cache.Dependency, key string) {
+	head := prefixOf(key)
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.total++
+	i := slices.IndexFunc(cs.recent, func(c cache.Collision) bool {
+		return c.Kind == kind.String() && c.Prefix[:len(c.Prefix)-1] == head
+	})
+	var c cache.Collision
+	if i >= 0 {
+		c = cs.recent[i]
+		cs.recent = slices.Delete(cs.recent, i, i+1)
+	} else {
+		c = cache.Collision{Kind: kind.String(), Prefix: head + "*"}
+	}
+	if len(cs.recent) == cache.MaxCollisions {
+		cs.recent = slices.Delete(cs.recent, 0, 1)
+	}
+	c.Count++
+	c.Last = time.UnixMilli(now)
+	cs.recent = append(cs.recent, c)
+}
+
+// Recent returns the latest collisions, the most recent first, and the number of all since the start.
+func (cs *Collisions) Recent() (recent []cache.Collision, total uint64) {
+	if cs == nil {
+		return nil, 0
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	recent = slices.Clone(cs.recent)
+	slices.Reverse(recent)
+	return recent, cs.total
+}

@@ -1,0 +1,317 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package merge
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/storage/store"
+)
+
+// rangeTombstones are the removals of everything, a group, a prefix or a tag (cache.Floor in the
+// public API). Each is one stamp, and only newer elements are visible, so an older put that arrives
+// later resurrects nothing. A merge keeps the larger stamp, and one that is older than that of the
+// whole region is dropped. Both rules commute, so replicas agree.
+//
+// An element that the tombstone of the whole region covers is dropped. One that another covers
+// becomes a tombstone with its own stamp; otherwise what a bounded region evicts would depend on
+// the order of arrival.
+//
+// The digest counts each of them under its cache.FloorKey.
+type rangeTombstones struct {
+	mu       sync.RWMutex           // guards the fields down to lengths; taken after a shard's lock
+	all      cache.Stamp            // of the whole region; zero if there is none
+	groups   map[string]cache.Stamp // in these three maps every stamp is newer than all
+	prefixes map[string]cache.Stamp
+	tags     map[string]cache.Stamp
+	lengths  map[int]int // how many prefixes have each length; no count is 0
+
+	purgeAfter atomic.Uint64 // the time that must be stable before any is purged; see Layer.isLate
+	count      atomic.Int64  // of all four kinds, so that a region without any pays one load
+}
+
+// maxRangeTombstones bounds how many a region keeps. Beyond it the older half is evicted, like
+// tombstones that have no room; see Layer.resurrects.
+const maxRangeTombstones = 1 << 16
+
+// InRange reports whether a removal of many includes an element. a may be nil if that has no tags.
+func InRange(op cache.Op, name, key string, a *cache.Attributes) bool {
+	switch op {
+	case cache.RemoveGroup:
+		g, _, ok := cache.SplitGroup(key)
+		return ok && g == name
+	case cache.Remove:
+		return strings.HasPrefix(key, name)
+	case cache.RemoveTag:
+		return a != nil && a.Tagged(name)
+	}
+	return true
+}
+
+// add merges a range tombstone, keeps the digest in step and reports whether anything has changed.
+func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old := t.at(op, name)
+	if s.Compare(old) <= 0 || s.Compare(t.all) <= 0 {
+		return false
+	}
+	if !old.IsZero() {
+		d.Remove(cache.FloorKey(op, name), old)
+	}
+	t.set(op, name, s)
+	d.Add(cache.FloorKey(op, name), s)
+	if op == cache.RemoveAll {
+		t.prune(func(at cache.Stamp) bool { return at.Compare(s) <= 0 }, d)
+	}
+	t.recount()
+	return true
+}
+
+// at, set, prune, recount, coversKey and coversTags need mu.
+func (t *rangeTombstones) at(op cache.Op, name string) cache.Stamp {
+	switch op {
+	case cache.RemoveGroup:
+		return t.groups[name]
+	case cache.Remove:
+		return t.prefixes[name]
+	case cache.RemoveTag:
+		return t.tags[name]
+	}
+	return t.all
+}
+
+func (t *rangeTombstones) set(op cache.Op, name string, s cache.Stamp) {
+	if t.groups == nil {
+		t.groups = map[string]cache.Stamp{}
+		t.prefixes = map[string]cache.Stamp{}
+		t.tags = map[string]cache.Stamp{}
+		t.lengths = map[int]int{}
+	}
+	switch op {
+	case cache.RemoveGroup:
+		t.groups[name] = s
+	case cache.RemoveTag:
+		t.tags[name] = s
+	case cache.Remove:
+		if t.prefixes[name].IsZero() {
+			t.lengths[len(name)]++
+		}
+		t.prefixes[name] = s
+	default:
+		t.all = s
+	}
+}
+
+// prune drops the range tombstones that match, except that of the whole region.
+func (t *rangeTombstones) prune(drop func(s cache.Stamp) bool, d Digest) {
+	for op, named := range map[cache.Op]map[string]cache.Stamp{cache.RemoveGroup: t.groups, cache.RemoveTag: t.tags} {
+		for name, s := range named {
+			if drop(s) {
+				delete(named, name)
+				d.Remove(cache.FloorKey(op, name), s)
+			}
+		}
+	}
+	for name, s := range t.prefixes {
+		if drop(s) {
+			delete(t.prefixes, name)
+			t.lengths[len(name)]--
+			if t.lengths[len(name)] == 0 {
+				delete(t.lengths, len(name))
+			}
+			d.Remove(cache.FloorKey(cache.Remove, name), s)
+		}
+	}
+}
+
+func (t *rangeTombstones) recount() {
+	n := len(t.groups) + len(t.prefixes) + len(t.tags)
+	if !t.all.IsZero() {
+		n++
+	}
+	t.count.Store(int64(n))
+}
+
+// verdictOn returns what becomes of an element written at s; tags are joined.
+func (t *rangeTombstones) verdictOn(key, tags string, s cache.Stamp) store.Verdict {
+	if t.count.Load() == 0 {
+		return store.Keep
+	}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	switch {
+	case s.Compare(t.all) <= 0:
+		return store.Drop
+	case t.coversKey(key, s) || t.coversTags(tags, s):
+		return store.Tombstone
+	}
+	return store.Keep
+}
+
+func (t *rangeTombstones) coversKey(key string, s cache.Stamp) bool {
+	if group, _, ok := cache.SplitGroup(key); ok {
+		return s.Compare(t.groups[group]) <= 0
+	}
+	for i := range len(key) {
+		// Looking up only lengths that occur keeps a key full of separators cheap.
+		if key[i] == cache.Separator[0] && t.lengths[i+1] > 0 && s.Compare(t.prefixes[key[:i+1]]) <= 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *rangeTombstones) coversTags(tags string, s cache.Stamp) bool {
+	if len(t.tags) == 0 {
+		return false
+	}
+	for _, tag := range cache.SplitTags(tags) {
+		if s.Compare(t.tags[tag]) <= 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *rangeTombstones) covering(key, tags string, s cache.Stamp) (els []cache.Element) {
+	if t.count.Load() == 0 {
+		return nil
+	}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	t.eachNamed(key, tags, func(op cache.Op, name string, at cache.Stamp) {
+		if s.Compare(at) <= 0 {
+			els = append(els, cache.Element{Key: cache.FloorKey(op, name), Stamp: at, State: cache.Floor})
+		}
+	})
+	return els
+}
+
+// elements returns every range tombstone as an element.
+func (t *rangeTombstones) elements() []cache.Element {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.elementsLocked()
+}
+
+func (t *rangeTombstones) elementsLocked() []cache.Element {
+	els := make([]cache.Element, 0, t.count.Load())
+	add := func(op cache.Op, name string, s cache.Stamp) {
+		els = append(els, cache.Element{Key: cache.FloorKey(op, name), Stamp: s, State: cache.Floor})
+	}
+	if !t.all.IsZero() {
+		add(cache.RemoveAll, "", t.all)
+	}
+	for name, s := range t.groups {
+		add(cache.RemoveGroup, name, s)
+	}
+	for name, s := range t.prefixes {
+		add(cache.Remove, name, s)
+	}
+	for name, s := range t.tags {
+		add(cache.RemoveTag, name, s)
+	}
+	return els
+}
+
+// get returns the stamp of a range tombstone.
+func (t *rangeTombstones) get(op cache.Op, name string) (s cache.Stamp, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	s = t.at(op, name)
+	return s, !s.IsZero()
+}
+
+// expire drops the range tombstones written before a time (milliseconds).
+func (t *rangeTombstones) expire(before int64, d Digest) {
+	if t.count.Load() == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.prune(func(s cache.Stamp) bool { return s.UnixMilli() < before }, d)
+	if !t.all.IsZero() && t.all.UnixMilli() < before {
+		d.Remove(cache.FloorKey(cache.RemoveAll, ""), t.all)
+		t.all = cache.Stamp{}
+	}
+	t.recount()
+}
+
+// drop drops the range tombstones up to a stamp.
+func (t *rangeTombstones) drop(upTo cache.Stamp, d Digest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.prune(func(s cache.Stamp) bool { return s.Compare(upTo) <= 0 }, d)
+	t.recount()
+}
+
+// median returns the stamp in the middle once there are too many range tombstones.
+func (t *rangeTombstones) median() (cache.Stamp, bool) {
+	if t.count.Load() <= maxRangeTombstones {
+		return cache.Stamp{}, false
+	}
+	els := t.elements()
+	slices.SortFunc(els, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) })
+	return els[len(els)/2].Stamp, true
+}
+
+// takeAfter drops the range tombstones from after a time, and returns them.
+func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Element) {
+	for _, e := range t.elements() {
+		if e.Stamp.Time > time {
+			taken = append(taken, e)
+		}
+	}
+	if len(taken) == 0 {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	late := func(s cache.Stamp) bool { return s.Time > time }
+	t.prune(late, d)
+	if late(t.all) {
+		d.Remove(cache.FloorKey(cache.RemoveAll, ""), t.all)
+		t.all = cache.Stamp{}
+	}
+	t.recount()
+	return taken
+}
+
+// newestCovering is Layer.NewestRange.
+func (t *rangeTombstones) newestCovering(key, tags string) (s cache.Stamp, op cache.Op, name string) {
+	if t.count.Load() == 0 {
+		return s, op, name
+	}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	s, op = t.all, cache.RemoveAll
+	t.eachNamed(key, tags, func(itsOp cache.Op, itsName string, at cache.Stamp) {
+		if s.Before(at) {
+			s = at
+			op, name = itsOp, itsName
+		}
+	})
+	return s, op, name
+}
+
+// eachNamed visits the tags of an element, and its group or its prefixes, each with the stamp of
+// its range tombstone or zero. It needs mu.
+func (t *rangeTombstones) eachNamed(key, tags string, visit func(op cache.Op, name string, at cache.Stamp)) {
+	for _, tag := range cache.SplitTags(tags) {
+		visit(cache.RemoveTag, tag, t.tags[tag])
+	}
+	if group, _, ok := cache.SplitGroup(key); ok {
+		visit(cache.RemoveGroup, group, t.groups[group])
+		return
+	}
+	for i := range len(key) {
+		if key[i] == cache.Separator[0] && t.lengths[i+1] > 0 {
+			visit(cache.Remove, key[:i+1], t.prefixes[key[:i+1]])
+		}
+	}
+}

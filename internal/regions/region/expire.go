@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"lateral/cache"
+	"lateral/internal/storage/store"
+)
+
+// noteExpiry precedes the removal of something that is due at a time.
+func (r *Region) noteExpiry(at int64) {
+	r.mem.NoteExpiry(at)
+	if r.settings.Ordered {
+		r.clock.Reached(at) // see beginCommand
+	}
+}
+
+// Expire drops an element if it is over its lifetime.
+func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
+
+// onExpiry is store.Hooks.Expire. Peers are sent nothing: they hold the same lifetime.
+func (r *Region) onExpiry(now int64, key string, hash uint64) {
+	var w store.Write
+	r.begin(&w, now, key, hash)
+	if w.FoundDead() && w.Prev.State == cache.Live {
+		r.expireLocked(&w)
+	}
+}
+
+// expireLocked drops the expired element that a write has found.
+func (r *Region) expireLocked(w *store.Write) {
+	r.noteExpiry(w.Now)
+	rec := &w.Prev
+	if rec.Hidden != nil {
+		r.forgetLocally(w)
+	} else {
+		r.dropExpired(w)
+	}
+	r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
+	r.watchers.notifyGone(cache.Expired, rec)
+}
+
+func (r *Region) dropExpired(w *store.Write) {
+	rec := &w.Prev
+	leavesTombstone := r.merge.ExpiryLeavesTombstone(w.Now, rec)
+	if leavesTombstone {
+		stamp, written := r.merge.ExpiryTombstone(rec)
+		r.leaveTombstone(w, rec.Key, cache.FromSync, stamp, &cache.Attributes{Written: written})
+		return
+	}
+	r.merge.RemoveFromDigest(rec)
+	r.mem.Drop(rec.Key, w.Hash)
+}

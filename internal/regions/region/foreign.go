@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"lateral/cache"
+	"lateral/internal/regions/merge"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A foreign change comes with its stamp: from a peer, a disk or a remote tier. The merge layer decides on
+// that of a peer. Without the layer, and for the copy of a tier, the newer value replaces the older as a whole.
+
+func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, stored bool) {
+	if r.merge != nil && merge.FromPeer(c.Origin) {
+		var d merge.Decision
+		r.merge.DecidePut(c, w, &d)
+		r.carryOut(c, w, &d)
+		return d.Reply, d.Counts
+	}
+	delta, isDelta := c.Value.Held.(*collection.Delta)
+	admitted := r.admitWhole(c, w)
+	switch {
+	case !admitted:
+		return cache.Reply{Stamp: w.Prev.Stamp}, isDelta
+	case isDelta:
+		r.loadCollection(c, w, delta)
+	default:
+		r.storeForeign(c, w)
+	}
+	return cache.Reply{Stamp: c.Stamp}, true
+}
+
+// admitWhole reports whether a value is newer than what its key holds. It advances the clock.
+func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
+	if r.merge != nil {
+		return r.merge.Admit(c, w) == store.Keep
+	}
+	followed := merge.Observe(r.clock, w.Now, c)
+	admitted := followed && w.Prev.Stamp.Before(c.Stamp)
+	if !admitted && merge.FromPeer(c.Origin) {
+		r.refusals.Add(c, w, w.Prev.Stamp, followed)
+	}
+	return admitted
+}
+
+// storeForeign stores a value that is no collection.
+func (r *Region) storeForeign(c *cache.Command, w *store.Write) {
+	var rec store.Record
+	r.fillRecord(&rec, w.Now, c)
+	if r.mode.Replicated() { // else the put counts as an access, as in JCS
+		rec.Accessed = merge.LastAccessOf(w.Now, c)
+	}
+	r.storePut(c, w, &rec)
+}
+
+// loadCollection stores a collection that replaces what its key holds.
+func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collection.Delta) {
+	next := collection.Empty(delta.Kind())
+	if c.Replaced.IsZero() { // else it is a part, from a peer that replicates the region: it invalidates
+		next = r.members.Merge(next, delta, c.Stamp.Time)
+		next = next.Cut(r.merge.RemovedUpTo(c.Key, merge.TagsOf(c)))
+	}
+	rec := store.Record{Element: cache.Element{Key: c.Key, Attr: r.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: w.Now}}
+	if r.mode.Replicated() {
+		rec.Accessed = merge.LastAccessOf(w.Now, c)
+	}
+	rec.Attr = r.attrs.ForCollection(&rec.Element, false)
+	r.storeCollection(c, w, &rec, next, nil)
+}
+
+// removeForeign applies a removal. Without the merge layer it does so whatever its stamp.
+func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
+	removal := *c // a join replaces all of it
+	d := merge.Decision{Action: merge.StoreRemoval}
+	if r.merge != nil {
+		d.Action = merge.Ignore
+		r.merge.DecideRemoval(&removal, w, &d)
+	}
+	r.carryOut(&removal, w, &d)
+	if d.Action == merge.PutJoined {
+		d.Reply, _ = r.putLocked(w.Now, &removal, w.Hash)
+	}
+	return d.Reply
+}
+
+// carryOut takes a decision to memory, the journal, the tiers and the watchers.
+func (r *Region) carryOut(c *cache.Command, w *store.Write, d *merge.Decision) {
+	if d.Flattened {
+		r.journal.stored(&w.Prev)
+	}
+	rec := &d.Record
+	switch d.Action {
+	case merge.StoreValue:
+		r.storeForeign(c, w)
+	case merge.StoreCollection:
+		r.storeCollection(c, w, rec, rec.Collection(), nil)
+	case merge.StoreLifetime:
+		r.storeLifetime(c, w, rec)
+		if !rec.Live(w.LogTime) && !r.idlesByLog(rec, w.LogTime) {
+			r.expireLocked(&store.Write{Now: w.LogTime, Hash: w.Hash, Prev: *rec, Found: true})
+		}
+	case merge.StoreRemoval:
+		r.clock.Observe(w.Now, c.Stamp)
+		r.count.received.Add(1)
+		d.Reply = r.storeRemoval(c, w, c.Stamp, c.Attr)
+	case merge.StoreCovered:
+		r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
+		r.watchers.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
+	case merge.RemoveHere:
+		r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
+		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
+		r.watchers.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
+	case merge.DropFromDisks:
+		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
+	case merge.RemoveFromDisks:
+		r.aux.removeFromDisks(cache.Remove, c.Key, c.Stamp)
+	}
+}

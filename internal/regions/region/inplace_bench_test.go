@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// BenchmarkWrite has one case for each path that a write can take in a replicated region.
+func BenchmarkWrite(b *testing.B) {
+	const keyCount = 1024
+	value := strings.Repeat("v", 100)
+	setField := func(e *collection.Edit) bool {
+		e.Set("7", "new")
+		return true
+	}
+	for _, c := range []struct {
+		name   string
+		fields int // of the hash that each key holds; 0 for a text
+		write  func(r *Region, key string, i int) (ok bool)
+	}{
+		{"inplace/put", 0, func(r *Region, key string, _ int) bool { return r.PutBytes(base, key, value, nil, false) }},
+		{"inplace/count", 0, func(r *Region, key string, _ int) bool {
+			return r.Count(base, key, false, func(string) (int64, bool) { return 7, true })
+		}},
+		{"inplace/flat", 8, func(r *Region, key string, _ int) bool {
+			done, _ := r.Edit(base, key, collection.Hash, false, setField)
+			return done
+		}},
+		{"inplace/edit", 100, func(r *Region, key string, _ int) bool {
+			done, _ := r.Edit(base, key, collection.Hash, false, setField)
+			return done
+		}},
+		{"inplace/receive", 0, func(r *Region, key string, i int) bool {
+			c := peerPut(key, value, i)
+			if i >= keyCount {
+				c.Replaced = peerPut(key, value, i-keyCount).Stamp
+			}
+			rep, _ := r.Apply(base, c)
+			return rep.Stamp == c.Stamp
+		}},
+		{"general/put", 0, func(r *Region, key string, _ int) bool {
+			_, err := r.Apply(base, cache.Command{Op: cache.Update, Key: key, Value: text(value)})
+			return err == nil
+		}},
+		{"general/receive", 0, func(r *Region, key string, i int) bool {
+			c := peerPut(key, value, i)
+			rep, _ := r.Apply(base, c)
+			return rep.Stamp == c.Stamp
+		}},
+		{"general/remove", 0, func(r *Region, key string, _ int) bool {
+			_, err := r.Apply(base, cache.Command{Op: cache.Remove, Key: key})
+			return err == nil
+		}},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			r := benchRegion(b, Replicate, Settings{MaxObjects: -1})
+			keys, _ := benchFill(r, keyCount)
+			if c.fields > 0 {
+				for _, key := range keys {
+					putHash(r, key, c.fields)
+				}
+			}
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				ok := c.write(r, keys[i%keyCount], i)
+				if !ok {
+					b.Fatalf("write %d was declined", i)
+				}
+			}
+		})
+	}
+}
+
+// peerPut returns the i-th put of a peer.
+func peerPut(key, value string, i int) cache.Command {
+	stamp := at(1, 2)
+	stamp.Time += uint64(i)
+	return cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: key, Value: text(value), Stamp: stamp}
+}
+
+// putHash stores a hash with the fields "0", "1" and so on, each with the value "old". Up to 64
+// fields it is flat.
+func putHash(r *Region, key string, fields int) {
+	edit := collection.Replace(collection.Hash)
+	for i := range fields {
+		edit.Set(strconv.Itoa(i), "old")
+	}
+	r.Apply(base, cache.Command{Op: cache.Put, Key: key, Value: edit.Value()})
+}

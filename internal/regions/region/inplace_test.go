@@ -1,0 +1,228 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/fields"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+	"lateral/internal/testutil/lab"
+)
+
+// A region that may change entries in place behaves as one that may not.
+func TestInPlaceAsPut(t *testing.T) {
+	lab.Sequential(t)
+	taken := map[string]int{}
+	for seed := range lab.Count[uint64](100, 600) {
+		got, want := playWrites(t, seed, taken), playWrites(t, seed, nil)
+		for step := range got {
+			if got[step] != want[step] {
+				t.Fatalf("seed %d, step %d:\n%q, want\n%q", seed, step, got[step], want[step])
+			}
+		}
+	}
+	if min(taken["PutBytes"], taken["Count"], taken["Edit"]) < 50 {
+		t.Errorf("too little was done in place: %v", taken)
+	}
+}
+
+// playWrites returns what can be observed after each of some random writes. With a nil map they
+// take the general path.
+func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string) {
+	rnd, g := rand.New(rand.NewPCG(seed, 0)), &rig{t: t, now: base}
+	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
+	if seed%4 != 0 {
+		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	} else if seed%8 == 0 { // W-TinyLFU, whose evictions depend on the random hash
+		s.MaxObjects, s.MaxBytes = -1, 0
+	}
+	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
+	g.allowsInPlace = g.allowsInPlace && taken != nil
+	written := ""
+	g.watchers.OnWrite(func(key string) { written += key })
+	limited := *g.attrs.Default
+	limited.Eternal, limited.MaxLife, limited.LifeFrom = false, 300*time.Millisecond, cache.StampAt(base, 0).Time
+	attrs := []*cache.Attributes{nil, {Lateral: true, MaxLife: 30 * time.Millisecond}, {Lateral: true, MaxIdle: 20 * time.Millisecond}, {Eternal: true}, g.attrs.Kept, g.attrs.Kept, &limited}
+	for step := range 80 {
+		g.now += rnd.Int64N(8)
+		c := cache.Command{Op: cache.Put, Key: fmt.Sprint(rnd.IntN(4)), Value: text(strings.Repeat("v", rnd.IntN(7)*rnd.IntN(90))), Attr: attrs[(int(seed)+step/20)%len(attrs)]}
+		old, live := g.Peek(g.now, c.Key)
+		before, known := old.Value.Encoded(), []cache.Stamp{old.Stamp, old.Stamp, {}}[rnd.IntN(3)]
+		set, isSet := old.Value.Held.(*collection.Collection)
+		if !isSet || !live {
+			set = collection.Empty(collection.Set)
+		}
+		add, remove, edit := fmt.Sprint(rnd.IntN(4)), fmt.Sprint(rnd.IntN(6)), set.Edit()
+		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
+		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key, c.Value.Bytes, c.Attr, false) }
+		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
+			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
+		} else if live && rnd.IntN(3) == 0 {
+			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attrs.Default {
+				c.Attr = g.attrs.Kept
+			}
+			c.Depends = cache.Increments
+			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
+		}
+		kind := rnd.IntN(16)
+		switch kind {
+		case 0:
+			c = cache.Command{Op: cache.Remove, Key: c.Key}
+			if rnd.IntN(3) == 0 {
+				c.Op = cache.RemoveAll
+			}
+		case 1:
+			c.Origin = cache.LocalOnly
+		case 2:
+			c.Seen = &known
+		case 3, 4, 5, 6, 7:
+			c.Origin, c.Stamp, c.Replaced = cache.FromLateral, cache.StampAt(g.now-rnd.Int64N(30), cache.NodeID(1+2*rnd.IntN(2))), known
+			if name == "Edit" {
+				c.Value = edit.Commit(set, c.Stamp, 0).Value()
+			}
+		}
+		if name == "Edit" && kind > 9 && !live {
+			c.Attr = nil // an edit creates a key with the region's
+		}
+		var rep cache.Reply
+		if kind <= 9 {
+			rep, _ = g.Apply(g.now, c)
+		} else if direct() {
+			taken[name]++
+		} else {
+			g.do(c)
+		}
+		again := func(e *collection.Edit) bool { e.Set(remove, ""); return true }
+		if name == "Edit" && kind > 12 { // with no read in between
+			if done, _ := g.Edit(g.now, c.Key, collection.Set, false, again); !done {
+				if rec, _, _ := g.lookup(c.Key); rec.Collection() != nil && rec.Live(g.now) {
+					edit = rec.Collection().Edit()
+					again(edit)
+					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: rec.Attr})
+				} else if rec.Attr == nil {
+					edit = collection.Empty(collection.Set).Edit()
+					again(edit)
+					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value()})
+				}
+			}
+		}
+		if old.Value.Encoded().Bytes != before.Bytes {
+			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)
+		}
+		rec, _, _ := g.lookup(c.Key)
+		st := g.Status()
+		st.Stats.Hits = 0 // Count and Edit include the read
+		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, rec.Value.Encoded().Bytes, rec.Attr, rec.Version(), rec.Accessed, rec.Shared, rec.ShortensLife, g.digest.Load(), g.peers.take(), st, written))
+	}
+	g.mustAudit()
+	return trace
+}
+
+func TestEditCopiesNothingBetweenReads(t *testing.T) {
+	r, all := benchRegion(t, Local, Settings{MaxObjects: -1}), collection.Replace(collection.Hash)
+	for i := range 1000 {
+		all.Set(fmt.Sprint(i), "old")
+	}
+	r.Apply(base, cache.Command{Op: cache.Put, Key: "h", Value: all.Value()})
+	n := testing.AllocsPerRun(100, func() {
+		r.Edit(base, "h", collection.Hash, false, func(e *collection.Edit) bool { return !e.Set("7", "new") })
+		if !r.View(base, "h", collection.Hash, func(*collection.Collection) {}) || r.View(base, "h", collection.Set, nil) {
+			t.Fatal("View mistakes the kind")
+		}
+	})
+	rec, _, _ := r.lookup("h")
+	if v, _ := rec.Collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
+		t.Errorf("%q after %v allocations, want none", v, n)
+	}
+}
+
+func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
+	r, borrowed := benchRegion(t, Local, Settings{MaxObjects: -1}), ""
+	if n := testing.AllocsPerRun(100, func() {
+		r.PutBytes(base, "k", "first", nil, false)
+		r.mem.Borrow(base, "k", func(string) {})
+	}); n > 0 && !raceEnabled {
+		t.Errorf("%v allocations", n)
+	}
+	for name, read := range map[string]func() string{
+		"Read": func() string { s, _, _ := r.Read(base, "k"); return s },
+		"Get":  func() string { e, _ := r.Get(base, "k"); return e.Value.Bytes },
+		"Peek": func() string { e, _ := r.Peek(base, "k"); return e.Value.Bytes },
+	} {
+		for _, size := range []int{1, 6, 7, 8, 31, 32, 47, 48, store.MaxPrivate - 1, store.MaxPrivate + 1, 0} {
+			old, next := strings.Repeat("a", size), strings.Repeat("b", size)
+			r.PutBytes(base, "k", old, nil, false)
+			kept := read()
+			r.PutBytes(base, "k", next, nil, false)
+			if r.mem.Borrow(base, "k", func(s string) { borrowed = strings.Clone(s) }); kept != old || borrowed != next {
+				t.Errorf("%s of %d bytes has %.9q, the region %.9q", name, size, kept, borrowed)
+			}
+		}
+	}
+}
+
+// The writer of a collection does not record the removal of all keys that preceded it.
+func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
+	g := &rig{t: t, now: base}
+	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+	g.do(cache.Command{Op: cache.RemoveAll})
+	set, last := collection.Empty(collection.Set), cache.Stamp{}
+	for i := range int64(3) {
+		edit := set.Edit()
+		edit.Set(fmt.Sprint(i), "")
+		d := edit.Commit(set, at(1+i, 1), 0)
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.attrs.Kept, Stamp: at(1+i, 1), Replaced: last})
+		set, last = set.Merge(d, 0), at(1+i, 1)
+	}
+	var held store.Cursor
+	held.Seek(g.mem, "s", g.mem.Hash("s"))
+	if !held.Entry.Private() || held.Collection().Checksum() != set.Checksum() {
+		t.Error("the replica has copied the set, or has another one")
+	}
+}
+
+// A Go program may put a hash that it has not derived from the one that it replaces.
+func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
+	for name, floor := range map[string]cache.Stamp{"other": at(0, 1), "first": {}} {
+		g := &rig{t: t, now: base}
+		g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Join: fields.Merge,
+			Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
+		older, newer := fields.FromVersions(at(0, 1), []fields.Version{{Name: "first"}}), fields.FromVersions(floor, []fields.Version{{Name: name}})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: older.Value(), Stamp: at(1, 1)})
+		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "h", Value: newer.Value(), Stamp: at(2, 1), Replaced: at(1, 1)})
+		e, _ := g.Get(base, "h")
+		h, _ := fields.Decode(e.Value.Bytes, e.Stamp)
+		if floor, all := h.Versions(); floor != at(0, 1) || all[0].Name != "first" || all[len(all)-1].Name != name {
+			t.Errorf("after a write of %s: floor %v, fields %v", name, floor, all)
+		}
+	}
+}
+
+func TestDependentWritesAllocateNothing(t *testing.T) {
+	r := benchRegion(t, Replicate, Settings{MaxObjects: -1})
+	r.PutBytes(base, "n", "1", nil, false)
+	putHash(r, "flat", 8)
+	putHash(r, "large", 100)
+	increment := func(e *collection.Edit) bool {
+		e.Increment("7", "new")
+		return true
+	}
+	n := testing.AllocsPerRun(100, func() {
+		counted := r.Count(base, "n", false, func(string) (int64, bool) { return 7, true })
+		flat, _ := r.Edit(base, "flat", collection.Hash, false, increment)
+		large, _ := r.Edit(base, "large", collection.Hash, false, increment)
+		if !counted || !flat || !large {
+			t.Fatal("a write was declined")
+		}
+	})
+	if n > 0 && !raceEnabled {
+		t.Errorf("%v allocations", n)
+	}
+}

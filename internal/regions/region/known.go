@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// Known returns what the region knows of a key, or of a range tombstone by its name. It
+// notes no access.
+func (r *Region) Known(now int64, key string) cache.Known {
+	set := &r.settings
+	k := cache.Known{
+		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.merge.Stable(), Retention: set.RetentionOf(set.Retention).Milliseconds(),
+		Clock: now, Held: r.Held(key), Refused: r.refusals.Last(r.mem.Hash(key)),
+	}
+	live, _, bytes := r.mem.Counts()
+	k.Room = (set.MaxObjects < 0 || live < set.MaxObjects) && (set.MaxBytes <= 0 || bytes < set.MaxBytes)
+	rec, isRange, found := r.lookup(key)
+	if isRange {
+		if found {
+			k.State, k.Stamp = cache.KnownFloor, rec.Stamp
+		}
+		// A removal of everything makes older ones needless.
+		if all, found := r.merge.Range(cache.RemoveAll, ""); found {
+			k.Floor, k.FloorAt = cache.NameKey(all.Key).String(), all.Stamp
+		}
+		return k
+	}
+	k.Invalid = r.invalid.lastOf(r.mem.Hash(key))
+	tags := ""
+	if e := rec.SharedElement(); found && e.Attr != nil {
+		tags = e.Attr.Tags
+	}
+	if s, op, name := r.merge.NewestRange(key, tags); !s.IsZero() {
+		k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(op, name)).String(), s
+	}
+	if !found {
+		return k
+	}
+	e := rec.Element
+	if r.mode.Replicated() {
+		if rec.Hidden != nil || !rec.Shared {
+			k.Hidden = rec.Stamp
+		}
+		if rec.SharedStamp().IsZero() {
+			return k
+		}
+		e = rec.SharedElement()
+	}
+	Describe(&k, now, &e)
+	return k
+}
+
+// Describe says of an element what is worth knowing besides its value.
+func Describe(k *cache.Known, now int64, e *cache.Element) {
+	k.Stamp = e.Stamp
+	switch e.State {
+	case cache.Tombstone:
+		k.State = cache.KnownTombstone
+		return
+	case cache.Forgotten:
+		k.State = cache.KnownForgotten
+		return
+	}
+	k.State = cache.KnownLive
+	k.Bytes, k.Accessed = e.Value.Size(), e.Accessed
+	if c, ok := e.Value.Held.(*collection.Collection); ok {
+		k.Checksum = c.Checksum()
+	}
+	a := e.Attr
+	k.Eternal = a.Eternal
+	if k.Eternal {
+		return
+	}
+	k.MaxLife, k.MaxIdle = max(a.MaxLife, 0), max(a.MaxIdle, 0)
+	ends := []int64{}
+	if a.MaxLife > 0 {
+		ends = append(ends, e.LifeBegan()+a.MaxLife.Milliseconds())
+	}
+	if a.MaxIdle > 0 {
+		ends = append(ends, e.Accessed+a.MaxIdle.Milliseconds())
+	}
+	if len(ends) > 0 {
+		k.Left = max(time.Duration(slices.Min(ends)-now)*time.Millisecond, 1)
+	}
+	if a.Expired(e.Stamp.UnixMilli(), e.Accessed, now) {
+		k.State, k.Left = cache.KnownExpired, 0
+	}
+}
+
+// lastOf returns when a key, or one that shares its counter, was last
+// invalidated (ms); 0 is never, as far as is known.
+func (v *invalidations) lastOf(hash uint64) int64 {
+	last := v.epochAt.Load()
+	if p := v.one.Load(); p != nil {
+		last = max(last, p[stripeOf(hash)].at.Load())
+	}
+	return last
+}

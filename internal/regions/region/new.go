@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/regions/merge"
+	"lateral/internal/storage/store"
+)
+
+// CheckName returns an error if no region can have that name.
+func CheckName(name string) error {
+	if name == "" || len(name) > cache.MaxRegion {
+		return fmt.Errorf("region %.40q: a name has 1 to %d bytes", name, cache.MaxRegion)
+	}
+	return nil
+}
+
+// Check is Region.Check for a region that holds its elements outside this package.
+func Check(region string, c cache.Command) error {
+	if err := check(&c); err != nil {
+		return fmt.Errorf("%s in region %s: %w", c.Op, region, err)
+	}
+	return nil
+}
+
+// New makes a region. The clock is shared by all regions of a node; digest is
+// only used by a replicated region and may be nil for others.
+func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
+	if err := CheckName(s.Name); err != nil {
+		return nil, err
+	}
+	s.Retention = s.TierRetention()
+	if s.Quiet == 0 {
+		s.Quiet = DefaultQuiet
+	}
+	r := &Region{settings: s, clock: clock}
+	var laterals []Gates
+	for _, b := range s.Auxiliaries {
+		if b.Kind == cache.Lateral {
+			laterals = append(laterals, b.Gates)
+			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
+		}
+		r.tiered = r.tiered || b.Kind != cache.Lateral
+		r.members.TierMerges = r.members.TierMerges || b.MergesMembers
+		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
+	}
+	r.mode = ModeOf(&s.Attr, laterals)
+	if r.mode.Replicated() && digest == nil {
+		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
+	}
+	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, bindings: s.Auxiliaries, takesNotices: s.TakesNotices}
+	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
+	if r.mode.Invalidated() && r.Asks() {
+		r.invalid.counters() // what was removed before the first ticket counts for Quiet
+	}
+	r.open(r.tableConfig(), digest)
+	return r, nil
+}
+
+func (r *Region) tableConfig() store.Config {
+	p := store.ByAccess
+	switch r.policyName() {
+	case "tinylfu":
+		p = store.ByFrequency
+	case "stamp":
+		p = store.ByStamp
+	case "fifo":
+		p = store.ByArrival
+	case "mru":
+		p = store.ByMRU
+	}
+	s := &r.settings
+	order := s.Order
+	if r.aux.hasCopies() {
+		order = nil
+	}
+	return store.Config{
+		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: cmp.Or(s.Seed, r.versions.seed), Attr: s.Attr,
+		Budget: s.Budget, Order: order, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
+		Hooks: store.Hooks{
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.onChosen, Touched: r.forwardTouches(), LogTime: s.LogTime,
+			Spared: func() { r.merge.NoteUnequalEviction() },
+		},
+	}
+}
+
+// open makes the table, and the parts that stand on it.
+func (r *Region) open(c store.Config, digest merge.Digest) {
+	s := &r.settings
+	r.mem = store.New(c)
+	r.attrs = r.mem.Attributes()
+	if r.mode.Replicated() {
+		if !s.Ordered {
+			r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
+		}
+		bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
+		hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
+		r.merge = merge.New(merge.Config{
+			Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
+			Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.members.TierMerges,
+		})
+		r.members.Layer = r.merge
+	}
+	if s.Journal != nil {
+		r.journal = &journal{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.merge}
+	}
+	r.chooseInPlace(c.Policy)
+	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
+	r.timeless = s.Attr.Eternal && ignoresAccessTime
+}

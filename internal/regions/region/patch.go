@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A patch changes some bytes of a value in place, and costs by them. A sequential region logs these bytes. But peers that merge take only whole
+// values. So their log does not get each version of a long value: the region holds back the latest one
+// until its caller asks for it, or until the key is written in another way.
+
+// MaxSentAtOnce is the length of the longest value of which each patch is appended to the log.
+const MaxSentAtOnce = 32 << 10
+
+// A Patch is a change of some bytes of a value. Its functions run under the shard's lock.
+type Patch struct {
+	// Length returns the length that the value is to have, at least its present one. If ok is false
+	// nothing is changed.
+	Length func(present int) (n int, ok bool)
+	// Write changes the value, which has been padded with zeros, and reports whether it has. It must
+	// not keep b.
+	Write func(b []byte) (changed bool)
+	// Spans has all bytes that Write may change. Without it they are found by a comparison.
+	Spans []Span
+	// MayHoldBack says that the caller will call SendHeld if the result is PatchHeld.
+	MayHoldBack bool
+	// Frequent says that such patches come in long series, so that a short value is held back too.
+	Frequent bool
+}
+
+// A Span is some bytes of a patched value. A negative offset counts from its end.
+type Span struct{ Offset, Length int }
+
+// A PatchResult says what Region.Patch has done.
+type PatchResult uint8
+
+// The results.
+const (
+	PatchDeclined  PatchResult = iota // nothing; the caller must use Apply
+	PatchUnchanged                    // the value had these bytes
+	PatchStored
+	PatchHeld // stored, and the first of a series that is held back from the log
+)
+
+// An unsent is the version of a key that is held back. Only a patch changes its bytes, and that
+// updates it.
+type unsent struct {
+	change cache.Change // Replaced is the last version that the log has
+	turn   uint64       // of the clock, from the first patch of the series
+}
+
+// Patch changes a value in place and keeps its lifetime. It does not keep the key.
+func (r *Region) Patch(now int64, key string, more bool, p Patch) PatchResult {
+	var u update
+	locked := u.begin(r, now, key, more)
+	if !locked {
+		return PatchDeclined
+	}
+	result := u.patch(p)
+	u.end(result >= PatchStored)
+	return result
+}
+
+func (u *update) patch(p Patch) PatchResult {
+	if !u.holdsOrdinary(cache.FormBytes) || !u.canRewrite() {
+		return PatchDeclined
+	}
+	r, e := u.region, u.Entry
+	s := r.shard(u.hash)
+	if held := s.unsent[e.Key()]; held != nil && held.change.Element.Stamp != e.Stamp() {
+		r.sendUnsent(e.Key(), u.hash) // a peer's version has followed it, so this patch begins another series
+	}
+	length, ok := p.Length(len(e.Bytes()))
+	if !ok || length == 0 || length > MaxString || !u.fits(len(e.Key())+length) {
+		return PatchDeclined
+	}
+	u.CountEdits(1)
+	sequential := length >= minPatched && (r.log != nil || r.journal != nil) && r.SequentialFor(length)
+	if sequential && p.Spans == nil {
+		u.scratch().before = append(u.scratch().before[:0], e.Bytes()...)
+	}
+	changed := u.PatchBytes(length, p.Write)
+	if !changed {
+		u.Touch(u.now)
+		return PatchUnchanged
+	}
+	u.KeepLife()
+	replaced := e.Stamp()
+	u.restamp(u.nextStamp(), u.now, 0, 0)
+	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
+	if sequential {
+		u.sendPatch(replaced, p.Spans)
+		return PatchStored
+	}
+	mayHoldBack := p.MayHoldBack && !r.settings.Ordered // a position in that log stands for all that a copy holds
+	if e.IsShared() && mayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
+		return u.holdBack(replaced)
+	}
+	if held := s.unsent[e.Key()]; held != nil { // its bytes have just changed
+		replaced = held.change.Replaced
+		r.dropUnsent(s, held)
+	}
+	u.send(replaced, e.Bytes())
+	return PatchStored
+}
+
+func (u *update) sendPatch(base cache.Stamp, spans []Span) {
+	s, value := u.scratch(), u.Entry.Bytes()
+	s.patch = changelog.BeginPatch(s.patch[:0], len(value))
+	if spans == nil {
+		s.patch = changelog.AppendDifference(s.patch, borrow.String(s.before), value)
+	}
+	for _, span := range spans {
+		if span.Offset < 0 {
+			span.Offset += len(value)
+		}
+		s.patch = changelog.AppendRun(s.patch, span.Offset, value[span.Offset:][:span.Length])
+	}
+	u.sendEffect(effect{form: changelog.FormPatch, bytes: borrow.String(s.patch), base: base})
+	if cap(s.patch)+cap(s.before) > 2*maxEncoded {
+		s.patch, s.before = nil, nil
+	}
+}
+
+// holdBack takes the place of send. The series keeps the turn of its first patch, so no time counts
+// as settled from that on.
+func (u *update) holdBack(replaced cache.Stamp) PatchResult {
+	r, e := u.region, u.Entry
+	s := r.shard(u.hash)
+	result := PatchStored
+	held := s.unsent[e.Key()]
+	if held == nil {
+		held = &unsent{change: cache.Change{Op: cache.Put, Region: r.settings.Name, Replaced: replaced}, turn: u.turn}
+		if s.unsent == nil {
+			s.unsent = map[string]*unsent{}
+		}
+		s.unsent[e.Key()] = held
+		r.unsent.Add(1)
+		result = PatchHeld
+	} else {
+		r.clock.End(u.turn)
+	}
+	held.change.Element = cache.Element{Key: e.Key(), Value: cache.Value{Bytes: e.Bytes()}, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: u.now}
+	return result
+}
+
+// sendUnsent appends the version of a key that is held back, if there is one. It precedes any other
+// write of the key, so that peers get its versions in order. The caller has locked the shard.
+func (r *Region) sendUnsent(key string, hash uint64) {
+	s := r.shard(hash)
+	held := s.unsent[key]
+	if held == nil {
+		return
+	}
+	var at store.Cursor
+	at.Seek(r.mem, key, hash)
+	if e := at.Entry; e != nil && e.HasValue() && e.Stamp() == held.change.Element.Stamp { // else the journal has a later record
+		r.journal.changedInPlace(e, e.Bytes())
+	}
+	r.log.Append(&held.change)
+	r.dropUnsent(s, held)
+}
+
+func (r *Region) dropUnsent(s *shardState, held *unsent) {
+	delete(s.unsent, held.change.Element.Key)
+	if len(s.unsent) == 0 {
+		s.unsent = nil
+	}
+	r.clock.End(held.turn)
+	r.unsent.Add(-1)
+}
+
+// SendHeld appends the version of a key to the log that Patch has held back, unless that has happened.
+func (r *Region) SendHeld(key string) {
+	hash := r.mem.Hash(key)
+	r.mem.Lock(hash)
+	defer r.mem.Unlock(hash)
+	r.sendUnsent(key, hash)
+}
+
+// SendAllHeld is SendHeld for all keys.
+func (r *Region) SendAllHeld() {
+	if r.unsent.Load() == 0 {
+		return
+	}
+	r.mem.LockEach(func(shard int) {
+		for key := range r.shards[shard].unsent {
+			r.sendUnsent(key, r.mem.Hash(key))
+		}
+	})
+}

@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// Get returns a live element from memory.
+func (r *Region) Get(now int64, key string) (cache.Element, bool) { return r.mem.Get(now, key) }
+
+// Len counts the elements in memory; see store.Table.Len.
+func (r *Region) Len() int { return r.mem.Len() }
+
+// Head is that of store.Table, in a region that changes values in place.
+func (r *Region) Head(now int64, key string) (head cache.Element, ok bool) {
+	if !r.allowsInPlace {
+		return head, false
+	}
+	return r.mem.Head(now, key)
+}
+
+// View is that of store.Table, in a region that changes values in place.
+func (r *Region) View(now int64, key string, kind collection.Kind, f func(*collection.Collection)) bool {
+	return r.allowsInPlace && r.mem.View(now, key, kind, f)
+}
+
+// Timeless reports whether Read may be called with the time 0. Reading the clock takes as long
+// as the lookup.
+func (r *Region) Timeless() bool { return r.timeless }
+
+// Read is Get for a value of cache.FormBytes, which it returns in registers.
+func (r *Region) Read(now int64, key string) (bytes string, held any, result store.Lookup) {
+	return r.mem.Borrow(now, key, nil)
+}
+
+// Peek is Get for a caller that has counted its miss already: it notes no access.
+func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
+	e, _ := r.Lookup(key)
+	if e.Attr == nil || e.State != cache.Live || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) {
+		return e, false
+	}
+	exists := collection.DropExpired(&e, now)
+	return e, exists
+}
+
+// Lookup returns what the region knows of a key, in any state, range tombstones
+// included; shared is whether the digest counts that key.
+func (r *Region) Lookup(key string) (e cache.Element, shared bool) {
+	rec, isRange, ok := r.lookup(key)
+	if isRange {
+		return rec.Element, ok
+	}
+	return rec.Element, ok && !rec.SharedStamp().IsZero()
+}
+
+func (r *Region) lookup(key string) (rec store.Record, isRange, ok bool) {
+	if op, name, ok := cache.SplitFloor(key); ok {
+		e, found := r.merge.Range(op, name)
+		return store.Record{Element: e}, true, found
+	}
+	rec, ok = r.mem.Lookup(key)
+	return rec, false, ok
+}
+
+// matching answers Keys and GetMatching: a pattern is a regular expression
+// that the whole key must match (JCS: KeyMatcherPatternImpl).
+func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, error) {
+	matches, err := cache.KeyPattern(pattern)
+	if err != nil {
+		return cache.Reply{}, fmt.Errorf("%s in region %s: %w", op, r.settings.Name, err)
+	}
+	var rep cache.Reply
+	r.mem.Each(func(rec store.Record) bool {
+		switch {
+		case !rec.Live(now) || !matches(rec.Key) || collection.Over(&rec.Value, now):
+		case op == cache.GetMatching:
+			collection.DropExpired(&rec.Element, now)
+			rep.Elements = append(rep.Elements, rec.Element)
+		default:
+			rep.Keys = append(rep.Keys, rec.Key)
+		}
+		return true
+	})
+	slices.Sort(rep.Keys)
+	slices.SortFunc(rep.Elements, func(a, b cache.Element) int { return cmp.Compare(a.Key, b.Key) })
+	rep.Keys = slices.Compact(rep.Keys) // a pass may yield a key twice
+	rep.Elements = slices.CompactFunc(rep.Elements, func(a, b cache.Element) bool { return a.Key == b.Key })
+	rep.Count = len(rep.Keys) + len(rep.Elements)
+	return rep, nil
+}
+
+// NoteAuxHit counts an element that a miss found in an auxiliary.
+func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
+
+// NewImage returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
+func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered) }

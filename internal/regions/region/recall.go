@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"lateral/cache"
+	"lateral/internal/regions/merge"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A localTier is a disk, which answers at once for a key that it does not have.
+type localTier interface {
+	Look(key string) (cache.Element, cache.KnownState)
+}
+
+// recall brings an element back from a disk before a put that depends on it. Otherwise a peer's
+// change would pass for the whole collection, and replace it on the disk. The shard stays locked,
+// since the element would be evicted again at once; the caller evicts afterwards.
+func (r *Region) recall(c *cache.Command, w *store.Write) {
+	if !r.dependsOnDiskCopy(c) {
+		return
+	}
+	e, found := r.diskCopy(c.Key)
+	if !found {
+		return
+	}
+	rec := store.Record{Element: e, Shared: r.mode.Replicated()}
+	rec.Attr = r.attrs.Of(e.Attr)
+	if store.IsCollection(&e.Value) {
+		members, err := collection.Of(e.Value, e.Stamp)
+		if err != nil {
+			return
+		}
+		rec.Value = members.Cut(r.merge.RemovedUpTo(e.Key, e.Attr.Tags)).Value()
+	}
+	if rec.Shared {
+		r.merge.UpdateDigest(&store.Record{}, &rec)
+	}
+	r.journal.stored(&rec)
+	r.mem.Store(rec, w.Hash, w.Now)
+	r.beginCommand(w, w.Now, c, w.Hash)
+}
+
+func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {
+	if c.Op == cache.PutIfAbsent {
+		return true
+	}
+	if !r.mode.Replicated() || !merge.FromPeer(c.Origin) {
+		return false
+	}
+	return collection.KindOf(&c.Value) != collection.None
+}
+
+// diskCopy returns the live element of a key that memory has no entry for.
+func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
+	for i := range r.settings.Auxiliaries {
+		disk, ok := r.settings.Auxiliaries[i].Aux.(localTier)
+		if !ok {
+			continue
+		}
+		e, state := disk.Look(key)
+		if state == cache.KnownLive && !r.merge.Covers(key, e.Attr.Tags, e.Stamp) {
+			return e, true
+		}
+	}
+	return e, false
+}
+
+// Deny is that of merge.Layer, with the region's disks.
+func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
+	return r.merge.Deny(now, e, had, known, func(key string) bool {
+		_, found := r.diskCopy(key)
+		return found
+	})
+}

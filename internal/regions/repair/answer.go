@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// answering is the state of a sync that the peer started. It is small because the peer drives
+// the exchange.
+type answering struct {
+	part
+	n     uint64
+	salt  uint64
+	found []converge.Entry // entries still to be listed
+	ended bool             // all entries are listed
+}
+
+// answer handles a frame of a sync that the peer started.
+func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
+	if s.crossed {
+		return nil // of a round that the peer has given up in the meantime
+	}
+	if s.their == nil {
+		return fmt.Errorf("%w: a %s outside of a round", mesh.ErrProtocol, sc.Frame.Name)
+	}
+	s.active(false, true)
+	switch t {
+	case frameRoot:
+		return s.compareSums(n, sc)
+	case frameFill:
+		return s.giveShare(n, sc)
+	}
+	a := s.theirs
+	if a == nil || a.n != n {
+		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", mesh.ErrProtocol, sc.Frame.Name, n)
+	}
+	switch t {
+	case frameWhich:
+		return s.find(a, sc)
+	case frameOn:
+		return s.list(a)
+	}
+	return s.give(a, sc)
+}
+
+// compareSums answers the first step of a sync: same if the sums are equal, otherwise our
+// sketch.
+func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
+	name := sc.TextUpTo(cache.MaxRegion)
+	from, to := sc.Uvarint64(), sc.Uvarint64()
+	level, salt := int(sc.Byte()), sc.Uint64()
+	sum := converge.Sum{sc.Uint64(), sc.Uint64()}
+	if err := sc.Err(); err != nil {
+		return err
+	}
+	if from > to || to > converge.Buckets || level > converge.MaxLevel {
+		return fmt.Errorf("%w: a sync of buckets %d to %d, of %d, by a sketch of level %d", mesh.ErrProtocol, from, to, converge.Buckets, level)
+	}
+	s.theirs = nil
+	p := part{g: converge.Range{From: int(from), To: int(to)}}
+	var ok bool
+	p.r, ok = s.l.region(name)
+	if ok && !slices.Contains(s.their.regions, name) {
+		s.their.regions = append(s.their.regions, name)
+	}
+	if !ok || p.r.Digest() == nil || p.r.Digest().Sum(p.g) == sum {
+		return s.send(frameSame, ofSync(n))
+	}
+	if s.rp.bootstraps.fresh(name) && s.rp.empty(p.r) {
+		// This node's own round comes first, even if the peer has answered later to it:
+		// otherwise both would wait.
+		s.their, s.deferred = nil, false
+		return s.send(frameLater, ofSync(n))
+	}
+	s.theirs = &answering{part: p, n: n, salt: salt}
+	return s.send(frameCells, converge.AppendWords(append(ofSync(n), byte(level)), p.sketch(level, salt)))
+}
+
+// find looks up the elements that only this node has, by their digest words.
+func (s *syncer) find(a *answering, sc *mesh.Payload) error {
+	words := converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel))
+	if err := sc.Err(); err != nil {
+		return err
+	}
+	a.found, a.ended = converge.Find(a.r.Digest(), a.r, a.g, a.salt, words, sendable), false
+	for range window {
+		if err := s.list(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// list sends one more frame of keys, or next when there are no more.
+func (s *syncer) list(a *answering) error {
+	if len(a.found) == 0 {
+		if a.ended {
+			return nil
+		}
+		a.ended, a.found = true, nil
+		return s.send(frameNext, ofSync(a.n))
+	}
+	p := ofSync(a.n)
+	for len(a.found) > 0 && len(p) < mesh.BatchFrameSize {
+		p = appendEntry(p, a.found[0])
+		a.found = a.found[1:]
+	}
+	return s.send(frameKeys, p)
+}
+
+// give sends the elements that the peer asked for.
+func (s *syncer) give(a *answering, sc *mesh.Payload) error {
+	var keys []string
+	for sc.Rest != "" {
+		keys = append(keys, sc.TextUpTo(cache.MaxKey))
+	}
+	if err := sc.Err(); err != nil {
+		return err
+	}
+	if err := s.sendElements(a.r, keys); err != nil {
+		return err
+	}
+	return s.send(frameNext, ofSync(a.n))
+}

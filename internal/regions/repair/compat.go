@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// The builds up to 513e499 send no coverage.
+
+// dropBesideRelease drops what is restored if a peer of an earlier release has forgotten newer removals,
+// since that cannot refuse it.
+func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
+	if l.Version() >= coverageVersion {
+		return
+	}
+	end := cache.StampAt(rp.reunion.stored.End.UnixMilli(), 0).Time
+	for region, forgotten := range l.Forgot() {
+		_, restored := rp.reunion.stored.Coverages[region]
+		r, ok := rp.mesh.Held(region).(PersistentRegion)
+		if !ok || !restored || mesh.Guarded(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsOrdered(region) {
+			continue
+		}
+		rp.WithdrawCoverage(region)
+		dropped := r.DropIf(func(s cache.Stamp) bool { return mesh.Guarded(s.Time) <= end })
+		rp.c.Logger.Info("restored elements are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
+	}
+}

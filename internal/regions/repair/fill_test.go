@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest"
+)
+
+// donors returns linked stations with equal elements, and a joiner that knows them.
+func donors(t *testing.T, n *memnet.Net, count, elements int) (joiner *station, all []*station) {
+	t.Helper()
+	for i := range count {
+		all = append(all, newStation(t, n, i+1, cache.NodeID(i+1)))
+	}
+	value := strings.Repeat("v", 100)
+	for i := range elements {
+		e := cache.Element{Key: fmt.Sprint("key", i), Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes, Stamp: all[0].Clock.Next(time.Now().UnixMilli())}
+		for _, s := range all {
+			s.State.KeepLocked(e)
+		}
+	}
+	meshtest.Join(t, all...)
+	time.Sleep(time.Second)
+	joiner = newStation(t, n, count+1, cache.NodeID(count+1))
+	for i := range count {
+		joiner.Knows(all[i])
+		n.SetDelay(meshtest.At(i+1), meshtest.At(count+1), 5*time.Millisecond)
+		n.SetDelay(meshtest.At(count+1), meshtest.At(i+1), 5*time.Millisecond)
+	}
+	return joiner, all
+}
+
+// An empty node is bootstrapped by several peers, each element by one of them and without a
+// list of keys; a sync with each then finds no difference.
+func TestFillInShares(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		const elements = 20_000
+		j, all := donors(t, n, 3, elements)
+		j.Start()
+		meshtest.Until(t, time.Minute, "synced with all", func() bool {
+			return syncedSince(j.Member(1), 0) && syncedSince(j.Member(2), 0) && syncedSince(j.Member(3), 0)
+		})
+		sum := uint64(0)
+		for _, s := range all {
+			out := s.Synced("State").ElementsOut
+			sum += out
+			if out < elements/chunks {
+				t.Errorf("%d gave %d of %d", s.ID(), out, elements)
+			}
+			if !equal(s, j) {
+				t.Errorf("%d is not equal", s.ID())
+			}
+		}
+		if tr := j.Synced("State"); sum != elements || tr.ElementsIn != elements || tr.ElementsOut != 0 || tr.BytesOut > 2000 {
+			t.Errorf("%d were given, %+v", sum, tr)
+		}
+		if _, _, ok := j.bootstraps.percent("State"); ok || j.bootstraps.fresh("State") {
+			t.Error("the fill is not over")
+		}
+		for _, s := range append(all, j) {
+			s.Stop()
+		}
+	})
+}
+
+// The chunk of a donor that leaves in the middle is requested from another peer, while writes
+// continue.
+func TestFillSurvivesDonors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		j, all := donors(t, n, 3, 30_000)
+		j.Start()
+		meshtest.Until(t, time.Second, "giving", func() bool { _, k, ok := j.bootstraps.percent("State"); return ok && k == 3 })
+		all[2].Kill()
+		all[1].Kill()
+		all[0].Put(all[0].State, "key7", "new")
+		j.Put(j.State, "key8", "own")
+		meshtest.Until(t, time.Minute, "filled", func() bool { return equal(j, all[0]) && syncedSince(j.Member(1), 0) })
+		if e, _ := j.State.Get(0, "key7"); e.Value.Bytes != "new" {
+			t.Errorf("%+v", e)
+		}
+		for _, s := range append(all, j) {
+			s.Stop()
+		}
+	})
+}
+
+// Empty nodes that start together neither bootstrap nor wait for each other. A node that is
+// being bootstrapped sends nothing, and is not compared with before it has finished.
+func TestFillOfNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a, b := two(t, n)
+		meshtest.Until(t, time.Second, "synced", func() bool { return syncedSince(a.Member(2), 0) && syncedSince(b.Member(1), 0) })
+		full := newStation(t, n, 3, 3)
+		for i := range 500 {
+			full.Keep(full.State, fmt.Sprint("k", i))
+		}
+		full.Knows(a)
+		full.Knows(b)
+		full.Start()
+		meshtest.Until(t, time.Second, "all equal", func() bool { return equal(a, full) && equal(b, full) })
+		for _, s := range []*station{a, b, full} {
+			s.Stop()
+		}
+	})
+}
+
+// Chunks are neither lost nor sent twice when links end.
+func TestShares(t *testing.T) {
+	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
+	a, b, c := &link{}, &link{}, &link{}
+	if _, turn := f.next(a, "r", false); turn != compares {
+		t.Error("nothing is to be filled")
+	}
+	seen := map[converge.Range]int{}
+	take := func(l *link) turn {
+		g, turn := f.next(l, "r", true)
+		if turn == asks {
+			seen[g]++
+		}
+		return turn
+	}
+	take(a)
+	take(b)
+	f.progress(a, "r", 100, 50)
+	if p, n, ok := f.percent("r"); !ok || p != 100/chunks/2 || n != 2 {
+		t.Error(p, n, ok)
+	}
+	f.gave(b, "r", true)
+	f.lost(b) // between two chunks: it has none to give back
+	f.gave(a, "r", false)
+	if _, _, ok := f.percent("r"); ok || !f.fresh("r") {
+		t.Error("the bootstrap goes on without a peer that sends")
+	}
+	clear(seen)
+	for take(a) == asks { // from the beginning
+		if take(c) == asks {
+			f.lost(c)
+		}
+		f.gave(a, "r", true)
+		if !f.fresh("r") {
+			break
+		}
+	}
+	if len(seen) != chunks {
+		t.Errorf("%v", seen)
+	}
+	f.next(a, "r", true)
+	if _, turn := f.next(a, "none", false); turn != compares {
+		t.Error(turn)
+	}
+}

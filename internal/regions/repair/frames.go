@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"lateral/internal/cluster/mesh"
+)
+
+// The frames, in the notation of package mesh:
+//
+//	11 root      uvarint number of the sync; text region; 2 × uvarint: buckets from, up to; byte level and uint64 salt of the requested sketch; 2 × uint64: sum of the sender's digest there
+//	12 same      uvarint sync
+//	13 cells     uvarint sync; byte level; 3 << level × uint64: the sender's sketch
+//	14 on        uvarint sync: requests one more frame of keys
+//	15 keys      uvarint sync; (text key, uint64 time and uint64 node of the version) …
+//	16 want      uvarint sync; texts: keys
+//	17 elements  text region; records, whose region number is ignored
+//	18 next      uvarint sync: end of the keys, or of the elements for one want
+//	19 which     uvarint sync; uint64 …: words of the receiver's sketch that the sender's lacks
+//	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
+//	23 end       uvarint round: all regions are compared, and all wanted elements were sent
+//	24 ended     uvarint round: they are merged
+//	33 fill      uvarint number of a sync; text region; 2 × uvarint: buckets from, up to: requests all elements in them
+//	34 share     uvarint sync; uvarint number of elements that follow
+//	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
+//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files); uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
+//	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
+//	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
+const (
+	frameRoot     mesh.FrameType = 11                 // sync, asker: sum of the digest of a region
+	frameSame     mesh.FrameType = 12                 // sync, answerer: the sum is the same
+	frameCells    mesh.FrameType = 13                 // sync, answerer: sketch of the digest
+	frameOn       mesh.FrameType = 14                 // sync, asker: requests one more frame of keys
+	frameKeys     mesh.FrameType = 15                 // sync, answerer: keys and versions for the requested hashes
+	frameWant     mesh.FrameType = 16                 // sync, asker: keys whose elements it lacks
+	frameElements mesh.FrameType = mesh.FrameElements // sync, both: elements
+	frameNext     mesh.FrameType = 18                 // sync, answerer: the step is complete
+	frameWhich    mesh.FrameType = 19                 // sync, asker: hashes that only the answerer has
+	frameRound    mesh.FrameType = 22                 // sync, asker: starts comparing all regions
+	frameEnd      mesh.FrameType = 23                 // sync, asker: all are compared
+	frameEnded    mesh.FrameType = 24                 // sync, answerer: what it lacked is merged
+	frameFill     mesh.FrameType = 33                 // bootstrap, asker: requests all elements of some buckets
+	frameShare    mesh.FrameType = 34                 // bootstrap, answerer: number of elements that follow
+	frameLater    mesh.FrameType = 35                 // sync, answerer: it is itself being bootstrapped
+	frameCoverage mesh.FrameType = 51                 // which writes a region of the sender has had
+)
+
+func (rp *Repairer) frames() []mesh.Frame {
+	queue := mesh.With(rp.linkOf, (*link).queueSync)
+	return []mesh.Frame{
+		{Type: frameRoot, Name: "root", Receive: queue},
+		{Type: frameSame, Name: "same", Receive: queue},
+		{Type: frameCells, Name: "cells", Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameOn, Name: "on", Receive: queue},
+		{Type: frameKeys, Name: "keys", Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameWant, Name: "want", Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameNext, Name: "next", Receive: queue},
+		{Type: frameWhich, Name: "which", Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameRound, Name: "round", Receive: queue},
+		{Type: frameEnd, Name: "end", Receive: queue},
+		{Type: frameEnded, Name: "ended", Receive: queue},
+		{Type: frameFill, Name: "fill", Receive: queue},
+		{Type: frameShare, Name: "share", Receive: queue},
+		{Type: frameLater, Name: "later", Receive: queue},
+		{Type: frameElements, Name: "elements", Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
+		{Type: frameCoverage, Name: "coverage", Since: coverageVersion, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
+	}
+}

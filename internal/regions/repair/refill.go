@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"slices"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
+
+// A node that has been off for longer than MaxAbsence, while its cluster went on, takes the cluster's data in place
+// of its files. Their age alone does not decide: all nodes may have been off, or the files may have writes that no
+// other node has. Such files are merged like any others.
+
+// refills has the restored regions that have been emptied. Its lock is held while one is, so that no other link
+// begins to fill it.
+type refills struct {
+	mu      sync.Mutex
+	regions sync.Map // the keys are their names
+}
+
+func (f *refills) has(region string) bool {
+	_, found := f.regions.Load(region)
+	return found
+}
+
+// refillIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
+func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverage) bool {
+	r, ok := rp.mesh.Held(region).(PersistentRegion)
+	if !ok || !mesh.IsLongAbsence(rp.reunion.stored.End.UnixMilli(), rp.began.UnixMilli()) {
+		return false
+	}
+	rp.refills.mu.Lock()
+	defer rp.refills.mu.Unlock()
+	if rp.refills.has(region) {
+		return true
+	}
+	if !rp.supersedesFiles(l, region, theirs) || !r.Refillable() || !rp.awaitsFirstCopy(region) {
+		return false
+	}
+	rp.refills.regions.Store(region, true)
+	rp.WithdrawCoverage(region)
+	r.SetFilesAside(rp.reunion.stored.End)
+	r.DropChanges(func(cache.Stamp) bool { return true })
+	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
+	rp.Compare()
+	return true
+}
+
+// supersedesFiles reports whether a peer serves a later state of what this node has restored.
+func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
+	s := &rp.reunion.stored
+	own := s.Coverages[region]
+	if !theirs.serving || l.process.Version < mesh.AgelessVersion || theirs.lacks(rp.storedName()) {
+		return false
+	}
+	if own.Common(&theirs.Coverage) == 0 || !theirs.Exceeds(&own) {
+		return false
+	}
+	return !own.Exceeds(&theirs.Coverage) || (!s.Clean && s.wasOutlivedBy(l, theirs))
+}
+
+// awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
+func (rp *Repairer) awaitsFirstCopy(region string) bool {
+	rejoined := rp.mesh.HasRejoined()
+	copied := slices.ContainsFunc(rp.peers(rp.roster.All()), func(p *peer) bool { return p.Donated(region) })
+	return !rejoined && !copied && !rp.supervisor.IsFilled(region)
+}

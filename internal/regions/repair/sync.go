@@ -1,0 +1,199 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// Traffic counts what syncs of a region have transferred since the start, on all links.
+type Traffic struct {
+	Syncs                   uint64 // syncs that this node started
+	ElementsIn, ElementsOut uint64
+	BytesIn, BytesOut       uint64 // all frames, including elements
+	Last                    uint64 // bytes in both directions of the last sync started here that found a difference
+}
+
+// traffic has that of all regions.
+type traffic struct {
+	syncs, syncBytesIn, syncBytesOut, elementBytesIn atomic.Int64
+
+	mu      sync.Mutex // guards regions
+	regions map[string]*Traffic
+}
+
+func (t *traffic) export(st *cache.EndpointStatus) {
+	st.Counters["syncs"] = t.syncs.Load()
+	st.Counters["sync_bytes_in"] = t.syncBytesIn.Load()
+	st.Counters["sync_bytes_out"] = t.syncBytesOut.Load()
+}
+
+// Transferred counts the bytes of the elements that have arrived, and of all that syncs have sent.
+func (rp *Repairer) Transferred() (in, out uint64) {
+	return uint64(rp.traffic.elementBytesIn.Load()), uint64(rp.traffic.syncBytesOut.Load())
+}
+
+// Synced returns the sync traffic of a region.
+func (rp *Repairer) Synced(region string) Traffic {
+	rp.traffic.mu.Lock()
+	defer rp.traffic.mu.Unlock()
+	if t := rp.traffic.regions[region]; t != nil {
+		return *t
+	}
+	return Traffic{}
+}
+
+// moved adds to the sync traffic of a region.
+func (rp *Repairer) moved(region string, t Traffic) {
+	rp.traffic.mu.Lock()
+	defer rp.traffic.mu.Unlock()
+	c := rp.traffic.regions[region]
+	if c == nil {
+		if len(rp.traffic.regions) >= mesh.MaxNames {
+			return
+		}
+		c = new(Traffic)
+		rp.traffic.regions[region] = c
+	}
+	c.Syncs += t.Syncs
+	c.ElementsIn += t.ElementsIn
+	c.ElementsOut += t.ElementsOut
+	c.BytesIn += t.BytesIn
+	c.BytesOut += t.BytesOut
+	if t.Last > 0 {
+		c.Last = t.Last
+	}
+}
+
+// sent and received count a frame of a sync. The frame type tells which side of the sync sent
+// it, and so whether it belongs to the sync started here or to the peer's.
+func (s *syncer) sent(t mesh.FrameType, n int) {
+	s.rp.traffic.syncBytesOut.Add(int64(mesh.HeaderSize + n))
+	if r := s.subject(t, false); r != nil {
+		s.rp.moved(r.Name(), Traffic{BytesOut: uint64(mesh.HeaderSize + n)})
+	}
+}
+
+func (s *syncer) received(t mesh.FrameType, n int) {
+	s.rp.traffic.syncBytesIn.Add(int64(mesh.HeaderSize + n))
+	if r := s.subject(t, true); r != nil {
+		s.rp.moved(r.Name(), Traffic{BytesIn: uint64(mesh.HeaderSize + n)})
+	}
+}
+
+// subject returns the region that a sync frame is about, or nil.
+func (s *syncer) subject(t mesh.FrameType, incoming bool) mesh.Region {
+	switch t {
+	case frameSame, frameCells, frameKeys, frameNext, frameShare, frameLater:
+		incoming = !incoming // sent by the answerer
+	case frameRoot, frameWhich, frameOn, frameWant, frameFill:
+	default:
+		return nil // elements are counted with their region
+	}
+	switch {
+	case incoming && s.theirs != nil:
+		return s.theirs.r
+	case !incoming && s.ours != nil:
+		return s.ours.r
+	}
+	return nil
+}
+
+// over ends the sync started here and logs its traffic.
+func (s *syncer) over() {
+	o := s.ours
+	s.ours = nil
+	if o.mine == nil {
+		return // no difference
+	}
+	now := s.rp.Synced(o.r.Name())
+	bytes := now.BytesIn + now.BytesOut - o.before.BytesIn - o.before.BytesOut
+	s.rp.moved(o.r.Name(), Traffic{Last: bytes})
+	s.rp.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.Name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
+}
+
+// active records progress of this side's round, the peer's, or both.
+func (s *syncer) active(ours, theirs bool) {
+	now := time.Now()
+	if ours && s.round != nil {
+		s.round.progressed = now
+	}
+	if theirs && s.their != nil {
+		s.their.progressed, s.their.late = now, false
+	}
+}
+
+const (
+	// window is how many frames of keys or wants may be unanswered: enough to keep the link
+	// busy.
+	window = 4
+	// maxSyncWaiting and maxSyncBytes are more than a correct peer can have queued here: as
+	// asker a root or hashes and the window of wants, as answerer a sketch and the window of
+	// keys with their ends.
+	maxSyncWaiting = 4 * window
+	maxSyncBytes   = 2 * mesh.MaxSketchFrame // one sketch or list of hashes for each role
+)
+
+func (l *link) queueSync(s *mesh.Payload) error {
+	if n := l.syncWaiting.Add(int64(len(s.Rest))); n > maxSyncBytes {
+		return fmt.Errorf("%w: %d bytes of unanswered frames of a sync", mesh.ErrProtocol, n)
+	}
+	select {
+	case l.syncIn <- *s:
+		return nil
+	default:
+		return fmt.Errorf("%w: more than %d unanswered frames of a sync", mesh.ErrProtocol, maxSyncWaiting)
+	}
+}
+
+// A syncer is the state of a link's syncs: at most one started by each side at a time. It
+// belongs to the serveSync loop.
+type syncer struct {
+	rp     *Repairer
+	l      *link
+	ctx    context.Context
+	round  *round      // started by this side
+	their  *theirRound // started by the peer
+	syncs  uint64      // number of the last sync started here on this link
+	ours   *asking
+	theirs *answering
+
+	crossed  bool // the peer's last round crossed one of ours, which goes first
+	deferred bool // the peer must complete a round of its own first
+}
+
+// send passes a frame to the write loop and waits until that has taken the previous one.
+func (s *syncer) send(t mesh.FrameType, p []byte) error {
+	s.sent(t, len(p))
+	if err := s.l.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
+		return err
+	}
+	s.active(t == frameElements, true)
+	return nil
+}
+
+// ofSync starts the payload of a sync frame.
+func ofSync(n uint64) []byte { return binary.AppendUvarint(nil, n) }
+
+func appendSum(b []byte, s converge.Sum) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s[0]), s[1])
+}
+
+func appendEntry(b []byte, e converge.Entry) []byte {
+	b = valuecodec.AppendText(b, e.Key)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, e.Stamp.Time), uint64(e.Stamp.Node))
+}
+
+func readEntry(sc *mesh.Payload) converge.Entry {
+	return converge.Entry{Key: sc.TextUpTo(cache.MaxKey), Stamp: sc.Stamp()}
+}

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package changelog
+
+import (
+	"errors"
+	"math"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+)
+
+// An effect is a put that says how to make the new value, in place of the value. It builds on the version that
+// it replaces, or without one on nothing. Only the log of ordered regions and the files have effects.
+//
+// These are their forms, with what their bytes are. They are stored: only append to this list.
+const (
+	FormOperations cache.Form = 128 + iota // those of a plain collection
+	FormPatch                              // the new length of a string; then pairs of an offset and a text
+	FormLifetime                           // none: only the attributes are new
+	FormCopy                               // the region and the key (texts) and the stamp of the value to copy
+	FormPart                               // see Split
+)
+
+// PartSize is the length of a part, and MaxParted that of all parts of a value.
+const (
+	PartSize  = 256 << 10
+	MaxParted = math.MaxInt32
+)
+
+// IsEffect reports whether a change is an effect or a part.
+func IsEffect(c *cache.Change) bool {
+	return c.Op == cache.Put && (c.Element.Value.Form >= FormOperations || c.Hash != 0)
+}
+
+// Split passes on a put, in several records if its value is long, until yield returns false. All but the last have
+// FormPart, and change nothing, so no copy ever shows half of a write. The Hash of each is the whole length and,
+// in the lower 32 bits, its offset.
+func Split(c *cache.Change, yield func(*cache.Change) bool) {
+	whole := c.Element.Value
+	if len(whole.Bytes) <= PartSize {
+		yield(c)
+		return
+	}
+	part := *c
+	for rest := whole.Bytes; rest != ""; rest = rest[len(part.Element.Value.Bytes):] {
+		part.Hash = uint64(len(whole.Bytes))<<32 | uint64(len(whole.Bytes)-len(rest))
+		part.Element.Value = cache.Value{Bytes: rest, Form: whole.Form}
+		if len(rest) > PartSize {
+			part.Element.Value = cache.Value{Bytes: rest[:PartSize], Form: FormPart}
+		}
+		if !yield(&part) {
+			return
+		}
+	}
+}
+
+// FirstPart reports whether a Hash is that of a first part, and returns the length of all.
+func FirstPart(hash uint64) (size int, first bool) {
+	return int(hash >> 32), hash != 0 && uint32(hash) == 0
+}
+
+// A Joiner undoes Split, for one put at a time.
+type Joiner struct {
+	stamp  cache.Stamp
+	joined []byte // the key and the parts so far, with room for the rest
+}
+
+// ErrPart says that the earlier parts of a put are missing.
+var ErrPart = errors.New("a part of a value without its beginning")
+
+// Add takes a record with a Hash. After the last part it returns the key followed by the value, and else "".
+func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
+	size, offset := uint64(len(e.Key))+hash>>32, uint64(len(e.Key))+hash&math.MaxUint32
+	if offset == uint64(len(e.Key)) && size <= MaxParted && len(e.Value.Bytes) == PartSize {
+		j.stamp, j.joined = e.Stamp, append(make([]byte, 0, size), e.Key...)
+	}
+	end, last := offset+uint64(len(e.Value.Bytes)), e.Value.Form != FormPart
+	continues := j.stamp == e.Stamp && offset == uint64(len(j.joined)) && size == uint64(cap(j.joined))
+	if !continues || end > size || last != (end == size) {
+		*j = Joiner{}
+		return "", ErrPart
+	}
+	j.joined = append(j.joined, e.Value.Bytes...)
+	if last {
+		whole, *j = borrow.String(j.joined), Joiner{}
+	}
+	return whole, nil
+}

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import "lateral/internal/base/borrow"
+
+// An arena gives many short texts one allocation. The zero value is ready for use.
+type arena struct{ chunk []byte }
+
+const maxChunk = 4 << 10
+
+// take returns an empty buffer with room for so many bytes.
+func (a *arena) take(size int) []byte {
+	if size > maxChunk/2 {
+		return make([]byte, 0, size)
+	}
+	if size > cap(a.chunk)-len(a.chunk) {
+		a.chunk = make([]byte, 0, min(2*cap(a.chunk)+size, maxChunk))
+	}
+	from := len(a.chunk)
+	a.chunk = a.chunk[:from+size]
+	return a.chunk[from : from : from+size]
+}
+
+// member returns one with copies of a name and a value.
+func (a *arena) member(name, value string) Member {
+	both := view(append(append(a.take(len(name)+len(value)), name...), value...))
+	return Member{Name: both[:len(name)], Value: both[len(name):]}
+}
+
+// reset makes the memory of the latest texts available again.
+func (a *arena) reset() {
+	borrow.Release(a.chunk)
+	a.chunk = a.chunk[:0]
+}

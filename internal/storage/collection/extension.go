@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"iter"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// An extension is a member that programs before mesh protocol 8 do not know: a field with a lifetime, or
+// the state of a consumer group. Its encoding has a flag, for which they reject the whole value, so they
+// cannot misread one on a disk or a remote tier. Commands refuse to create extensions while such a program
+// is a member of the mesh. One that joins later is sent the result of WithoutExtensions, and is not
+// admitted to an exact region that has any.
+
+// isGroupState reports whether a name in a stream belongs to a consumer group.
+func isGroupState(name string) bool { return strings.HasPrefix(name, zeroID) }
+
+// extensionFlags returns the flags that mark a member as an extension, or 0.
+func (k Kind) extensionFlags(m Member) byte {
+	switch {
+	case m.timed():
+		return flagTimed
+	case k == Stream && isGroupState(m.Name):
+		return flagGroupState
+	}
+	return 0
+}
+
+// Extended reports whether a member is an extension. Tombstones do not count.
+func (c *Collection) Extended() bool {
+	return c.HasLifetimes() || c.HasGroups()
+}
+
+// HasExtensions reports whether the encoding of a collection or a delta has any, also among its tombstones.
+func HasExtensions(encoded string) bool {
+	if encoded == "" || (Kind(encoded[0]) != Hash && Kind(encoded[0]) != Stream) {
+		return false
+	}
+	for m := range encodedMembers(encoded) {
+		if m.flags&(flagTimed|flagGroupState) != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// encodedMembers yields the members of an encoding, up to the first that is malformed.
+func encodedMembers(encoded string) iter.Seq[encodedMember] {
+	return func(yield func(encodedMember) bool) {
+		r := valuecodec.Reader{Rest: encoded}
+		readHeader(&r)
+		var m encodedMember
+		for r.Rest != "" {
+			m.read(&r)
+			if r.Bad != "" || !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+// WithoutExtensions returns what an earlier program can hold of an encoded collection or delta. Nothing
+// in it replaces an extension when that program sends it back.
+//
+// A field that expires is withheld, since it would live for ever there. A tombstone directly before its
+// version removes the older ones. A field is sent again once its lifetime is taken back.
+func WithoutExtensions(encoded string) (string, error) {
+	d, err := Decode(encoded)
+	if err != nil {
+		return "", err
+	}
+	basic := &Delta{header: d.header}
+	for m, removed := range d.members {
+		switch {
+		case d.kind.extensionFlags(m) == 0:
+			basic.add(m, removed)
+		case !m.timed(): // of a consumer group
+		case m.Deadline() == 0:
+			basic.add(newMember(m.Name, m.Value, m.stamp), removed)
+		default:
+			basic.add(newMember(m.Name, "", predecessor(m.stamp)), true)
+		}
+	}
+	return basic.Encode(), nil
+}
+
+// predecessor returns the largest stamp that is older than s, or zero.
+func predecessor(s cache.Stamp) cache.Stamp {
+	switch {
+	case s.Node > 0:
+		s.Node--
+	case s.Time > 0:
+		s = cache.Stamp{Time: s.Time - 1, Node: 1<<64 - 1}
+	}
+	return s
+}

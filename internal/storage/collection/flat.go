@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"fmt"
+
+	"lateral/cache"
+	"lateral/fields"
+	"lateral/internal/base/borrow"
+)
+
+// Where replicas merge, a small hash stays in the flat form of package fields, one string that is replicated whole.
+// So a node never holds a part of a session. Go programs
+// and nodes before mesh protocol 7 see all hashes in that form. It has no lifetimes of fields.
+const (
+	maxFlatFields = 64
+	maxFlatBytes  = 64 << 10
+)
+
+// KindOf returns the type of a value, None for a string.
+func KindOf(v *cache.Value) Kind {
+	switch v.Form {
+	case cache.FormHash:
+		return Hash
+	case cache.FormCollection:
+		if h, ok := v.Held.(interface{ Kind() Kind }); ok {
+			return h.Kind()
+		}
+		if v.Bytes != "" && Kind(v.Bytes[0]) <= Stream {
+			return Kind(v.Bytes[0])
+		}
+	}
+	return None
+}
+
+// DeltaOf returns the members of a collection or a flat hash, encoded or not. s is the stamp
+// of its element.
+func DeltaOf(v cache.Value, s cache.Stamp) (*Delta, error) {
+	if v.Form == cache.FormHash {
+		h, err := fields.Decode(v.Bytes, s)
+		if err != nil {
+			return nil, err
+		}
+		return fromFlat(&h), nil
+	}
+	switch held := v.Held.(type) {
+	case *Delta:
+		return held, nil
+	case *Collection:
+		return held.Whole(), nil
+	}
+	return Decode(v.Bytes)
+}
+
+// Of is DeltaOf for a whole collection. It is free for one that a region holds.
+func Of(v cache.Value, s cache.Stamp) (*Collection, error) {
+	if c, ok := v.Held.(*Collection); ok {
+		return c, nil
+	}
+	d, err := DeltaOf(v, s)
+	if err != nil {
+		return nil, err
+	}
+	return d.Collect(), nil
+}
+
+// Collect returns the collection that has nothing but the delta.
+func (d *Delta) Collect() *Collection { return Empty(d.kind).Merge(d, 1) }
+
+// EditOf begins changes to a collection or a flat hash.
+func EditOf(v cache.Value, s cache.Stamp) (*Edit, error) {
+	if v.Form != cache.FormHash {
+		c, err := Of(v, s)
+		if err != nil {
+			return nil, err
+		}
+		return c.Edit(), nil
+	}
+	h, err := fields.Decode(v.Bytes, s)
+	e := Empty(Hash).Edit()
+	e.beginFlat(&h)
+	return e, err
+}
+
+func (e *Edit) beginFlat(h *fields.Hash) {
+	e.flat, e.len = h, h.Len()
+	for name, value := range h.All() {
+		e.bytes += len(name) + len(value) + memberOverhead
+	}
+}
+
+func (e *Edit) small() bool { return e.len <= maxFlatFields && e.bytes <= maxFlatBytes }
+
+// A FlatEditor is EditOf and Edit.Flat in memory that it reuses.
+type FlatEditor struct {
+	edit    Edit
+	hash    fields.Hash
+	encoded []byte
+
+	dependency Dependency // of edit, which does not outlast a call
+}
+
+// Edit returns the bytes of a flat hash after the changes of f, nil if there are none. They are
+// valid until the next call. ok is false if f returns false, or the result is empty or not small.
+func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edit) bool) (result []byte, ok bool) {
+	err := ed.hash.Reset(value, s)
+	if err != nil || ed.hash.Len() == 0 {
+		return nil, false
+	}
+	e := &ed.edit
+	e.Begin(Empty(Hash))
+	e.beginFlat(&ed.hash)
+	ok = e.Run(f)
+	staysFlat := e.len > 0 && e.small() && !e.timed
+	if !ok || !staysFlat {
+		e.End()
+		return nil, false
+	}
+	ok = e.applyFlat(&ed.hash, traced)
+	if ok && e.Changed() {
+		ed.encoded = ed.hash.AppendValue(ed.encoded[:0])
+		result = ed.encoded
+		ed.dependency = e.Dependency()
+	}
+	e.End()
+	return result, ok
+}
+
+// Base returns the collection as it was when the edit began.
+func (e *Edit) Base() *Collection {
+	if borrow.Checked {
+		return e.loans.collection(e.baseCollection())
+	}
+	return e.baseCollection()
+}
+
+func (e *Edit) baseCollection() *Collection {
+	if e.flat != nil {
+		return fromFlat(e.flat).Collect()
+	}
+	return e.base
+}
+
+// Flat returns the result of the edit in flat form, if it is a small hash that was flat or is
+// new, and is not emptied. With always, any size that fits the form counts as small. replaced is
+// the version that the key has; traced is whether removed fields leave tombstones.
+func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
+	small := e.small() || (always && e.len <= fields.MaxFields)
+	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
+		return v, false
+	}
+	if e.timed { // the flat form has no lifetimes
+		return v, false
+	}
+	var h fields.Hash
+	if e.flat != nil {
+		h = e.flat.Clone()
+	} else if e.replaces {
+		h = fields.FromVersions(replaced, nil)
+	}
+	fits := e.applyFlat(&h, traced)
+	if !fits {
+		return v, false
+	}
+	v = h.Value()
+	return v, len(v.Bytes) <= cache.MaxValue
+}
+
+func (e *Edit) applyFlat(h *fields.Hash, traced bool) (fits bool) {
+	for _, ch := range e.changes {
+		if ch.removed {
+			h.Remove(ch.Name, traced)
+			continue
+		}
+		_, err := h.Set(ch.Name, ch.Value)
+		if err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+func fromFlat(h *fields.Hash) *Delta {
+	cleared, versions := h.Versions()
+	d := &Delta{header: header{kind: Hash, cleared: cleared}}
+	for i, f := range versions {
+		if i == 0 || f.Stamp.Before(d.born) {
+			d.born = f.Stamp
+		}
+		d.add(newMember(f.Name, f.Value, f.Stamp), f.Removed)
+	}
+	return d
+}
+
+// Flat returns a hash in flat form, without the lifetimes of its fields, unless it is too large for that.
+func (c *Collection) Flat() (v cache.Value, ok bool) {
+	if c.kind != Hash || c.Len() > fields.MaxFields {
+		return v, false
+	}
+	versions := make([]fields.Version, 0, c.Len())
+	for m, removed := range c.Whole().members {
+		if len(versions) < fields.MaxFields { // tombstones come last
+			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp, Removed: removed})
+		}
+	}
+	h := fields.FromVersions(c.cleared, versions)
+	v = h.Value()
+	return v, len(v.Bytes) <= cache.MaxValue
+}
+
+// Flatten returns the element of a hash as a flat version that nodes before mesh protocol 7 can
+// merge. These take equal stamps for equal contents, so it gets a stamp that follows from its
+// contents, as the result of fields.Merge does. A hash with a field that expires has no such version.
+func Flatten(e cache.Element) (flat cache.Element, ok bool) {
+	c, ok := e.Value.Held.(*Collection)
+	if !ok || c.Len() == 0 || c.NextDeadline() != 0 {
+		return e, false
+	}
+	e.Value, ok = c.Flat()
+	e.Stamp = cache.Stamp{Time: e.Stamp.Time + 1, Node: cache.NodeID(c.checksum | 1)}
+	return e, ok
+}
+
+// Export returns a value as callers outside a node see it: as bytes, a hash in flat form. A collection
+// beyond cache.MaxValue stays without bytes.
+func Export(v cache.Value) cache.Value {
+	if v.Form != cache.FormCollection || IsOversized(&v) {
+		return v
+	}
+	if KindOf(&v) == Hash {
+		if c, err := Of(v, cache.Stamp{}); err == nil {
+			if flat, ok := c.Flat(); ok {
+				return flat
+			}
+		}
+	}
+	return v.Encoded()
+}
+
+// IsOversized reports whether a value is one that only a sequential region holds. It fits no record or frame.
+func IsOversized(v *cache.Value) bool {
+	if c, ok := v.Held.(*Collection); ok {
+		return c.plain && c.Size() > cache.MaxValue
+	}
+	return len(v.Bytes) > cache.MaxValue
+}
+
+// ErrOversized refuses such a value where it would have to be encoded.
+var ErrOversized = fmt.Errorf("%w: the value has more than %d MiB; use a Redis client", cache.ErrTooLarge, cache.MaxValue>>20)

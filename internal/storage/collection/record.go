@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math/bits"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// A leaf has one record for each member, in order. This format exists only in memory.
+//
+//	uvarint  length of what follows
+//	uvarint  twice the length of the name, plus 1 if there are flags
+//	byte     flags
+//	16 bytes with hasStamp; 16 more with hasLifetime
+//	varint   if names are numbered: their first eight bytes less node.base; and a uvarint: the next eight
+//	bytes    the rest of the name, and the value; in place of a long one, two bytes: its index in node.long
+const (
+	hasStamp = 1 << iota
+	hasLifetime
+	hasLongName
+	hasLongValue
+	sharesFields // the value is an entry of a stream without its field names, which are node.fields
+)
+
+const (
+	// MaxMutable is the length of the longest value that a leaf holds itself, and a write may overwrite.
+	MaxMutable = 4 << 10
+	// maxShortName is the same for names. It is low because both trees of a sorted set hold the name.
+	maxShortName = 128
+
+	numbersSize = 16
+	slotSize    = 2
+)
+
+// A record is one of a leaf, taken apart. Its texts are parts of the leaf.
+type record struct {
+	name, value string
+	version     string // stamp and lifetime
+	high, low   uint64 // of a numbered name
+	nameLen     int
+	slots       [2]int // of a long name and a long value
+	flags       byte
+}
+
+// uvarint reads a number that this package has written.
+func uvarint(s string, at int) (n uint64, next int) {
+	if b := s[at]; b < 0x80 {
+		return uint64(b), at + 1
+	}
+	for shift := 0; ; shift += 7 {
+		b := s[at]
+		at++
+		n |= uint64(b&0x7f) << (shift & 63)
+		if b < 0x80 {
+			return n, at
+		}
+	}
+}
+
+// after returns the offset of the record that follows the one at an offset.
+func (n *node) after(at int) int {
+	size, body := uvarint(view(n.data), at)
+	return body + int(size)
+}
+
+// parse reads the record at an offset, and returns the next offset.
+func (n *node) parse(o order, at int, r *record) (next int) {
+	data := view(n.data)
+	size, at := uvarint(data, at)
+	next = at + int(size)
+	head, at := uvarint(data, at)
+	r.nameLen, r.flags = int(head>>1), 0
+	if head&1 != 0 {
+		r.flags = data[at]
+		r.version = data[at+1:][:16*bits.OnesCount8(r.flags&(hasStamp|hasLifetime))]
+		at += 1 + len(r.version)
+	}
+	stored := r.nameLen
+	if o.numbered() {
+		r.high, at = uvarint(data, at)
+		r.high = n.base + (r.high>>1 ^ -(r.high & 1))
+		r.low, at = uvarint(data, at)
+		stored = max(stored-numbersSize, 0)
+	}
+	r.name, r.value = data[at:at+stored], data[at+stored:next]
+	if r.flags&hasLongName != 0 {
+		r.slots[0] = slotOf(r.name)
+		r.name = n.long[r.slots[0]]
+	}
+	if r.flags&hasLongValue != 0 {
+		r.slots[1] = slotOf(r.value)
+		r.value = n.long[r.slots[1]]
+	}
+	return next
+}
+
+func slotOf(s string) int { return int(s[0])<<8 | int(s[1]) }
+
+func (r *record) lifetime() (l lifetime) {
+	if r.flags&hasLifetime != 0 {
+		both := r.version[len(r.version)-16:]
+		l = lifetime{int64(prefix(both)), prefix(both[8:])}
+	}
+	return l
+}
+
+func (r *record) key(o order) uint64 {
+	switch {
+	case o.numbered():
+		return r.high
+	case o == byHash:
+		return hashKey(r.name)
+	case o == byScore:
+		return prefix(r.value)
+	}
+	return o.key(&Member{Name: r.name, Value: r.value, life: r.lifetime()})
+}
+
+// compare orders the record against a key and a name.
+func (r *record) compare(o order, key uint64, name string) int {
+	if own := r.key(o); own != key {
+		return cmp.Compare(own, key)
+	}
+	if !o.numbered() {
+		return compareTexts(r.name, name)
+	}
+	if low := prefix(skip(name, 8)); r.low != low {
+		return cmp.Compare(r.low, low)
+	}
+	return cmp.Or(compareTexts(r.name, skip(name, numbersSize)), r.nameLen-len(name))
+}
+
+// compareAt is record.compare for the record at an offset.
+func (n *node) compareAt(o order, at int, key uint64, name string) int {
+	var r record
+	n.parse(o, at, &r)
+	return r.compare(o, key, name)
+}
+
+// compareTexts is strings.Compare, for which its arguments would escape to the heap.
+func compareTexts(a, b string) int {
+	switch {
+	case a == b:
+		return 0
+	case a < b:
+		return -1
+	}
+	return 1
+}
+
+// member returns that of a record. Texts that the leaf does not hold in one piece are made in room.
+func (n *node) member(o order, r *record, room *arena) Member {
+	m := Member{Name: r.name, Value: n.valueOf(r, room), life: r.lifetime()}
+	if r.flags&hasStamp != 0 {
+		m.stamp = cache.Stamp{Time: prefix(r.version), Node: cache.NodeID(prefix(r.version[8:]))}
+	}
+	if o.numbered() && r.nameLen > 0 {
+		name := ID{r.high, r.low}.appendBinary(room.take(numbersSize + len(r.name)))
+		m.Name = view(append(name, r.name...))[:r.nameLen]
+	}
+	return m
+}
+
+func (n *node) valueOf(r *record, room *arena) string {
+	if r.flags&sharesFields == 0 {
+		return r.value
+	}
+	entry := room.take(len(n.fields) + len(r.value))
+	for fields, values := n.fields, r.value; fields != ""; {
+		var field, value string
+		field, fields = cutWord(fields)
+		value, values = cutWord(values)
+		entry = append(append(entry, field...), value...)
+	}
+	return view(entry)
+}
+
+// cutWord splits the first word, with its length, off the entry of a stream. Of a malformed one it returns nothing.
+func cutWord(entry string) (word, rest string) {
+	size, width := binary.Uvarint([]byte(entry[:min(len(entry), binary.MaxVarintLen32)]))
+	if width <= 0 || size > uint64(len(entry)-width) {
+		return "", ""
+	}
+	return entry[:width+int(size)], entry[width+int(size):]
+}
+
+// appendEverySecond appends the first word of an entry, the third, and so on.
+func appendEverySecond(b []byte, entry string) []byte {
+	for entry != "" {
+		word, rest := cutWord(entry)
+		b = append(b, word...)
+		_, entry = cutWord(rest)
+	}
+	return b
+}
+
+// shareFields reports whether an entry has the field names of the leaf, which are those of its first entry.
+func (n *node) shareFields(entry string) bool {
+	if n.fields == "" {
+		n.fields = string(appendEverySecond(make([]byte, 0, nameRoom), entry))
+	}
+	fields := n.fields
+	for fields != "" && entry != "" {
+		field, rest := cutWord(entry)
+		value, rest := cutWord(rest)
+		if value == "" || !strings.HasPrefix(fields, field) {
+			return false
+		}
+		fields, entry = fields[len(field):], rest
+	}
+	return fields == "" && entry == ""
+}
+
+func (n *node) flagsOf(o order, m *Member) (flags byte) {
+	if !m.stamp.IsZero() {
+		flags |= hasStamp
+	}
+	if m.timed() {
+		flags |= hasLifetime
+	}
+	if len(m.Name) > maxShortName && !o.numbered() {
+		flags |= hasLongName
+	}
+	if len(m.Value) > MaxMutable {
+		return flags | hasLongValue
+	}
+	shared := o == byID && m.Value != "" && m.ID() != (ID{}) && n.shareFields(m.Value)
+	if shared {
+		flags |= sharesFields
+	}
+	return flags
+}
+
+// write puts the record of a member in place of the bytes [from, to). It keeps long texts, and no text of
+// the member may be a part of this leaf's data.
+func (n *node) write(o order, from, to int, m *Member) {
+	flags, name, value := n.flagsOf(o, m), m.Name, m.Value
+	var slots [2][slotSize]byte
+	if flags&hasLongName != 0 {
+		slots[0] = n.keep(m.Name)
+		name = view(slots[0][:])
+	}
+	if flags&hasLongValue != 0 {
+		slots[1] = n.keep(m.Value)
+		value = view(slots[1][:])
+	}
+	head := appendHead(make([]byte, 0, 64), flags, len(name), m)
+	if o.numbered() {
+		head = binary.AppendUvarint(binary.AppendVarint(head, int64(prefix(name)-n.base)), prefix(skip(name, 8)))
+		name = skip(name, numbersSize)
+	}
+	size := len(head) + len(name) + len(value)
+	if flags&sharesFields != 0 {
+		size -= len(n.fields)
+	}
+	n.resize(from, to, (bits.Len(uint(size))+6)/7+size)
+	b := append(append(binary.AppendUvarint(n.data[:from], uint64(size)), head...), name...)
+	if flags&sharesFields == 0 {
+		copy(n.data[len(b):], value)
+		return
+	}
+	_, value = cutWord(value)
+	appendEverySecond(b, value)
+}
+
+func appendHead(b []byte, flags byte, nameLen int, m *Member) []byte {
+	if flags == 0 {
+		return binary.AppendUvarint(b, uint64(nameLen)<<1)
+	}
+	b = append(binary.AppendUvarint(b, uint64(nameLen)<<1|1), flags)
+	if flags&hasStamp != 0 {
+		b = valuecodec.AppendStamp(b, m.stamp)
+	}
+	if flags&hasLifetime != 0 {
+		b = appendInts(b, m.life.deadline, int64(m.life.set))
+	}
+	return b
+}

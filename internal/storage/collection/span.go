@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// A span is the removal of the ranks [from, to) of an edit's base, in one operation. With onlyEqual it takes
+// only the items of a list that have a value, or the pending entries of a stream that have a consumer.
+type span struct {
+	from, to  int
+	onlyEqual bool
+	text      string
+	count     int // the members that it takes; not encoded
+}
+
+func (s span) append(b []byte) []byte {
+	op := byte(opRemoveRanks)
+	if s.onlyEqual {
+		op = opRemoveEqual
+	}
+	b = binary.AppendUvarint(binary.AppendUvarint(append(b, op), uint64(s.from)), uint64(s.to))
+	if s.onlyEqual {
+		b = valuecodec.AppendText(b, s.text)
+	}
+	return b
+}
+
+func readSpan(op byte, r *valuecodec.Reader, members int) span {
+	from, to := r.Uvarint(), r.Uvarint()
+	s := span{from: int(from), to: int(to), onlyEqual: op == opRemoveEqual}
+	if s.onlyEqual {
+		s.text = r.Text()
+	}
+	if from > to || to > uint64(members) || r.Bad != "" {
+		r.Fail("ranks that the collection lacks")
+		return span{}
+	}
+	return s
+}
+
+func (s span) takes(kind Kind, m *Member) bool {
+	if kind == Stream {
+		return !s.onlyEqual || ownerOf(m.Value) == s.text
+	}
+	return !s.onlyEqual || m.Value == s.text
+}
+
+// removeSpan works from the end, where a removal moves no rank that is still to come.
+func (c *Collection) removeSpan(s span) {
+	if !s.onlyEqual {
+		c.removeRanks(s.from, min(s.to, c.Len()))
+		return
+	}
+	for end := min(s.to, c.Len()); end > s.from; {
+		start := end // of the last run of members that it takes
+		c.members.walkBack(s.from, end, func(m Member) bool {
+			taken := s.takes(c.kind, &m)
+			if !taken && start < end {
+				return false
+			}
+			start--
+			if !taken {
+				end--
+			}
+			return true
+		})
+		c.removeRanks(start, end)
+		end = start
+	}
+}
+
+// RemoveRange removes the ranks [from, to) of the base, unless it defers them. The edit must neither have
+// changed these members, nor use them afterwards.
+func (e *Edit) RemoveRange(from, to int) { e.removeSpan(span{from: from, to: to, count: to - from}) }
+
+// RemoveEqual is RemoveRange for those items of a list that have a value, which are so many.
+func (e *Edit) RemoveEqual(from, to int, value string, count int) {
+	e.removeSpan(span{from: from, to: to, onlyEqual: count < to-from, text: strings.Clone(value), count: count})
+}
+
+func (e *Edit) removeSpan(s span) {
+	if s.count <= 0 || e.Defer(s.count) {
+		return
+	}
+	if !e.plain {
+		e.removeEach(s)
+		return
+	}
+	later, _ := slices.BinarySearchFunc(e.spans, s, func(a, b span) int { return b.from - a.from })
+	e.spans = slices.Insert(e.spans, later, s)
+	e.len -= s.count
+}
+
+func (e *Edit) removeEach(s span) {
+	e.changes = slices.Grow(e.changes, s.count)
+	for m := range e.baseCollection().Range(s.from, s.to, false) {
+		if s.takes(e.Kind(), &m) {
+			e.RemoveMember(m)
+		}
+	}
+}
+
+// expandSpans names each member of the spans, as a merge needs it.
+func (e *Edit) expandSpans() {
+	for _, s := range e.spans {
+		e.len += s.count
+		e.removeEach(s)
+	}
+	e.spans = nil
+}
+
+// PopMany is RemoveRange for so many members at an end, which it returns, the outermost first.
+func (e *Edit) PopMany(end End, count int) []Member {
+	base, from := e.baseCollection(), 0
+	if end == Tail {
+		from = base.Len() - count
+	}
+	popped := make([]Member, 0, count)
+	for m := range base.Range(from, from+count, end == Tail) {
+		popped = append(popped, m.lasting())
+	}
+	e.RemoveRange(from, from+count)
+	e.depends = cache.Pops
+	return popped
+}

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package collection
+
+import "lateral/internal/base/valuecodec"
+
+// WarmAtOnce is the most names that Warm takes.
+const WarmAtOnce = 32
+
+// Cold reports whether Warm pays: the collection is large, and is not only used at its ends.
+func (c *Collection) Cold() bool { return c.Len() >= 1024 && !c.members.order.numbered() }
+
+// Warm loads the leaves of several names of a cold collection, level by level. Each search waits for three or four
+// dependent cache misses; here those of all names overlap. BenchmarkWarm measures it.
+func (c *Collection) Warm(names []string) {
+	root := c.members.root
+	if c.kind == SortedSet {
+		root = c.index.root
+	}
+	var keys [WarmAtOnce]uint64
+	var nodes [WarmAtOnce]*node
+	for i, name := range names {
+		keys[i], nodes[i] = hashKey(name), root
+	}
+	for ; root.children != nil; root = root.children[0].node { // all leaves are at one depth
+		for i, name := range names {
+			nodes[i] = nodes[i].children[nodes[i].childFor(keys[i], name)].node
+		}
+	}
+	for _, leaf := range nodes[:len(names)] {
+		leaf.load()
+	}
+}
+
+// warmWrites is Warm for the members that the first operations set.
+func (c *Collection) warmWrites(operations valuecodec.Reader) {
+	names := make([]string, 0, WarmAtOnce)
+	for op := operations.Byte(); op == opSet && len(names) < WarmAtOnce; op = operations.Byte() {
+		names = append(names, operations.Text())
+		operations.Text()
+	}
+	if len(names) > 1 {
+		c.Warm(names)
+	}
+}

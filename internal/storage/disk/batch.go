@@ -1,0 +1,379 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disk
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/bbolt"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+)
+
+// limits of what a store holds. Tombstones have their own limits, so that they never evict an
+// element; the oldest beyond these are dropped, and contents.forgot records up to when.
+type limits struct {
+	elements int   // without tombstones; < 0: unlimited
+	bytes    int64 // of their keys and records; ≤ 0: unlimited
+
+	tombstones     int
+	tombstoneBytes int64 // of keys and records, including range tombstones
+}
+
+const (
+	minTombstones = 1 << 16 // the limit is that of elements if it is higher
+	maxTombstones = 1 << 20 // if elements are unlimited
+)
+
+func limitsOf(c *Config) limits {
+	l := limits{c.MaxElements, c.MaxBytes, max(c.MaxElements, minTombstones), 64 << 20}
+	if c.MaxElements < 0 {
+		l.tombstones = maxTombstones
+	}
+	return l
+}
+
+// A batch is what one transaction writes.
+type batch struct {
+	notes  map[string]*note
+	floors floors // range tombstones, older than the notes
+	over   floors // range tombstones that need not be kept any more
+	forgot uint64 // see store.forgot
+	seq    uint64 // of the last note in it
+}
+
+func (b *batch) size() int { return len(b.notes) + len(b.floors) + len(b.over) }
+
+func (b *batch) forget(s cache.Stamp) { b.forgot = max(b.forgot, s.Time) }
+
+// change is the result of a transaction, for the counters and for the set of known keys.
+type change struct {
+	written, removed, evicted uint64
+	keys                      map[string]bool // whether they exist now
+}
+
+// writer is a transaction in progress.
+type writer struct {
+	*store // a copy, so that a failed transaction changes nothing
+	ch     change
+	order  *bbolt.Bucket
+	els    *bbolt.Bucket
+}
+
+// apply writes a batch. all are the other range tombstones in force, with byStamp only. If it
+// returns an error nothing is changed.
+func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, error) {
+	w := &writer{}
+	err := s.change(w, func(tx *bbolt.Tx) error {
+		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
+		w.fill(b, keys)
+		if err := w.sweep(tx.Bucket(bucketFloors), b.floors, byStamp); err != nil {
+			return err
+		}
+		if err := w.forgetFloors(tx.Bucket(bucketFloors), b.over); err != nil {
+			return err
+		}
+		for _, key := range keys {
+			if err := w.note(b.notes[key], all, byStamp); err != nil {
+				return err
+			}
+		}
+		w.forgot = max(w.forgot, b.forgot)
+		return w.evict(l)
+	})
+	if err != nil {
+		return change{}, err
+	}
+	return w.ch, nil
+}
+
+// change runs a transaction with w on a copy of the store, which replaces the original if it
+// succeeds.
+func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
+	err := guard(func() error {
+		return s.db.Update(func(tx *bbolt.Tx) error {
+			c := *s
+			w.store, w.ch = &c, change{keys: map[string]bool{}}
+			w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
+			if err := do(tx); err != nil {
+				return err
+			}
+			meta := tx.Bucket(bucketMeta)
+			if w.forgot != s.forgot {
+				if err := meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, w.forgot)); err != nil {
+					return err
+				}
+			}
+			return meta.Put(metaSum, w.total.encode())
+		})
+	})
+	if err == nil {
+		s.contents = w.contents
+	}
+	return err
+}
+
+// dense is how full pages are made if no keys are expected between existing ones; otherwise
+// bbolt leaves half of each free.
+const dense = 0.9
+
+// fill makes pages dense in a tree that a batch only extends at its end: that of the elements
+// when a node writes its memory in the order of keys, that of the order when it evicts the
+// oldest.
+//
+// It must precede the deletions of its transaction: bbolt's Cursor.Last does not return if a
+// bucket has several leaves and all of them are empty.
+func (w *writer) fill(b *batch, keys []string) {
+	if len(keys) == 0 {
+		return
+	}
+	if last, _ := w.els.Cursor().Last(); last == nil || keys[0] > string(last) {
+		w.els.FillPercent = dense
+	}
+	first := []byte(nil)
+	for _, n := range b.notes {
+		if n.kind != put {
+			continue
+		}
+		if at := place(&n.e); first == nil || bytes.Compare(at, first) < 0 {
+			first = at
+		}
+	}
+	if last, _ := w.order.Cursor().Last(); first != nil && (last == nil || bytes.Compare(first, last) > 0) {
+		w.order.FillPercent = dense
+	}
+}
+
+// old returns the record of a key.
+func (w *writer) old(key string) (e cache.Element, record []byte, sum uint64, err error) {
+	if record = w.els.Get([]byte(key)); record == nil {
+		return e, nil, 0, nil
+	}
+	e, sum, err = decode(key, record, nil)
+	return e, record, sum, err
+}
+
+// note merges a note with the record of its key.
+func (w *writer) note(n *note, all floors, byStamp bool) error {
+	e := &n.e
+	old, record, sum, err := w.old(e.Key)
+	if err != nil {
+		return err
+	}
+	there := record != nil
+	newer := !there || e.Stamp.Compare(old.Stamp) > 0
+	switch {
+	case n.kind == supersede && there && newer, n.kind == forget && there && e.Stamp.Compare(old.Stamp) >= 0,
+		n.kind == remove && there && !byStamp:
+		w.ch.removed++
+		return w.delete(&old, record, sum)
+	case n.kind == supersede || n.kind == forget || n.kind == remove && !byStamp:
+		return nil
+	case byStamp && newer && n.kind == put && all.covers(e, true):
+		if there {
+			err = w.delete(&old, record, sum)
+		}
+		return errors.Join(err, w.leave(e, all))
+	case there && old.State == cache.Live && e.Stamp == old.Stamp && e.State == cache.Live && (e.LaterLife(&old) || e.Accessed > old.Accessed && !e.Attr.Eternal && e.Attr.MaxIdle > 0):
+	case there && remerged(e, &old):
+	case !newer: // the record is newer: nothing is written
+		return nil
+	}
+	if there {
+		if err := w.delete(&old, record, sum); err != nil {
+			return err
+		}
+	}
+	if n.kind == remove {
+		w.ch.removed++
+	} else {
+		w.ch.written++
+	}
+	return w.put(e)
+}
+
+// leave replaces an element that a range tombstone covers by a tombstone with the element's
+// stamp, so that no older version comes back, which may lack the tag, for example. The
+// tombstone keeps the tags, as in memory, because a removal by tag applies to them.
+func (w *writer) leave(e *cache.Element, fs floors) error {
+	if fs.all(e) {
+		return nil
+	}
+	t := cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
+	if e.Attr != nil && e.Attr.Tags != "" {
+		t.Attr = &cache.Attributes{Tags: e.Attr.Tags}
+	}
+	return w.put(&t)
+}
+
+func (w *writer) put(e *cache.Element) error {
+	record, key := encode(e), []byte(e.Key)
+	_, sum, err := decode(e.Key, record, e.Attr)
+	if err != nil {
+		return fmt.Errorf("new record: %w", err)
+	}
+	w.total.add(len(record), len(key), sum)
+	w.count(e, 1, len(record)+len(key))
+	w.ch.keys[e.Key] = true
+	if err := w.els.Put(key, record); err != nil {
+		return err
+	}
+	return w.order.Put(place(e), key)
+}
+
+func (w *writer) delete(e *cache.Element, record []byte, sum uint64) error {
+	key := []byte(e.Key)
+	w.total.drop(len(record), len(key), sum)
+	w.count(e, -1, len(record)+len(key))
+	w.ch.keys[e.Key] = false
+	if err := w.els.Delete(key); err != nil {
+		return err
+	}
+	return w.order.Delete(place(e))
+}
+
+// evict deletes the oldest elements and the oldest tombstones until the store is within its
+// limits.
+func (w *writer) evict(l limits) error {
+	for w.live > 0 && (l.elements >= 0 && w.live > l.elements || l.bytes > 0 && w.liveBytes > l.bytes) {
+		if _, err := w.dropOldest(true); err != nil {
+			return err
+		}
+		w.ch.evicted++
+	}
+	for w.dead > 0 && (w.dead > l.tombstones || int64(w.total.bytes)-w.liveBytes > l.tombstoneBytes) {
+		s, err := w.dropOldest(false)
+		if err != nil {
+			return err
+		}
+		w.forgot = max(w.forgot, s.Time)
+	}
+	return nil
+}
+
+// dropOldest deletes the oldest element or the oldest tombstone, and returns its stamp.
+func (w *writer) dropOldest(live bool) (cache.Stamp, error) {
+	from := w.oldestOf(live)
+	c := w.order.Cursor()
+	for at, key := c.Seek([]byte(*from)); at != nil; at, key = c.Next() {
+		record := w.els.Get(key)
+		if len(record) < sumBytes {
+			return cache.Stamp{}, fmt.Errorf("%w: the oldest record is missing", ErrHarmed)
+		}
+		if (changelog.OpOf(record[sumBytes:]) == cache.Put) != live {
+			continue
+		}
+		*from = string(at)
+		e, record, sum, err := w.old(string(key))
+		if err != nil {
+			return cache.Stamp{}, err
+		}
+		return e.Stamp, w.delete(&e, record, sum)
+	}
+	return cache.Stamp{}, fmt.Errorf("%w: fewer records than were counted", ErrHarmed)
+}
+
+// sweep deletes what range tombstones cover. With byStamp it stores the range tombstones too.
+func (w *writer) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
+	tagged := false
+	for k, s := range fs {
+		if byStamp {
+			if err := w.keepFloor(kept, k, s); err != nil {
+				return err
+			}
+		}
+		if k.op == cache.RemoveTag {
+			tagged = true
+			continue
+		}
+		if err := w.sweepRange(k.within(), floors{k: s}, byStamp); err != nil {
+			return err
+		}
+	}
+	if tagged && w.tags > 0 {
+		return w.sweepRange("", fs, byStamp)
+	}
+	return nil
+}
+
+func (w *writer) sweepRange(prefix string, fs floors, byStamp bool) error {
+	var gone []string // a bucket must not change while a cursor is in use
+	c := w.els.Cursor()
+	for k, v := c.Seek([]byte(prefix)); k != nil && bytes.HasPrefix(k, []byte(prefix)); k, v = c.Next() {
+		e, _, err := decode(string(k), v, nil)
+		if err != nil {
+			return err
+		}
+		if fs.covers(&e, byStamp) && (e.State == cache.Live || fs.all(&e)) {
+			gone = append(gone, e.Key)
+		}
+	}
+	for _, key := range gone {
+		e, record, sum, err := w.old(key)
+		if err != nil {
+			return err
+		}
+		w.ch.removed++
+		err = w.delete(&e, record, sum)
+		if err == nil && byStamp {
+			err = w.leave(&e, fs)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// all reports whether the removal of everything covers the element: it then needs no
+// tombstone.
+func (f floors) all(e *cache.Element) bool {
+	s, ok := f[floor{op: cache.RemoveAll}]
+	return ok && e.Stamp.Compare(s) <= 0
+}
+
+// keepFloor merges a range tombstone into the stored ones.
+func (w *writer) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
+	e := cache.Element{Key: cache.FloorKey(k.op, k.name), Stamp: s, State: cache.Floor}
+	key := []byte(e.Key)
+	if record := kept.Get(key); record != nil {
+		old, sum, err := decode(e.Key, record, nil)
+		if err != nil || !old.Stamp.Before(s) {
+			return err
+		}
+		w.total.drop(len(record), len(key), sum)
+	}
+	record := encode(&e)
+	_, sum, err := decode(e.Key, record, nil)
+	if err != nil {
+		return err
+	}
+	w.total.add(len(record), len(key), sum)
+	return kept.Put(key, record)
+}
+
+// forgetFloors deletes range tombstones unless they have been renewed since the decision.
+func (w *writer) forgetFloors(kept *bbolt.Bucket, over floors) error {
+	for k, s := range over {
+		key := cache.FloorKey(k.op, k.name)
+		record := kept.Get([]byte(key))
+		if record == nil {
+			continue
+		}
+		e, sum, err := decode(key, record, nil)
+		if err == nil && e.Stamp == s {
+			w.total.drop(len(record), len(key), sum)
+			err = kept.Delete([]byte(key))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

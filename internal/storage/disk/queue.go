@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disk
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+	"go.etcd.io/bbolt"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// A kind says what a note does.
+type kind uint8
+
+const (
+	put       kind = iota // store this version
+	remove                // the element was removed
+	supersede             // versions older than the stamp are void: memory has the newer one
+	forget                // the same, including the version with the stamp: it has expired, or was dropped on this node only
+)
+
+// A note is the newest unwritten change of a key.
+type note struct {
+	e    cache.Element
+	kind kind
+	// lapsed marks a forget for a stored record that has expired. Memory may hold the same version
+	// with a later lifetime, so any other note takes its place.
+	lapsed bool
+}
+
+// maxMore is how many removals the queue accepts beyond its limit.
+const maxMore = 1 << 16
+
+// maxQueued limits the bytes of keys and values in the queue.
+const maxQueued = 64 << 20
+
+// Note queues a change. It never waits for the disk; see cache.Auxiliary.
+func (d *Disk) Note(c cache.Change) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.store == nil {
+		if c.Op == cache.Put && c.Element.State == cache.Live {
+			d.count.lost++
+		}
+		return // the next store starts empty
+	}
+	d.seq++
+	if members, ok := c.Element.Value.Held.(*collection.Collection); ok {
+		d.queue.forget(cache.Stamp{Time: members.Purged()})
+		if members.Size() > cache.MaxValue && members.Len() == 0 {
+			c.Element.Value = cache.Value{} // too large for a record: a removal of the key
+		}
+	}
+	if k, ok := floorOf(&c); ok {
+		d.noteFloorLocked(k, &c.Element)
+	} else {
+		d.noteLocked(&note{e: c.Element, kind: kindOf(&c)})
+	}
+	d.wakeLocked()
+}
+
+// kindOf translates the conventions of package region: a removal in state Forgotten applies to
+// this node only, and a put in that state has a value that must not go to disk.
+func kindOf(c *cache.Change) kind {
+	switch {
+	case c.Op == cache.Put && c.Element.State == cache.Live:
+		return put
+	case c.Op == cache.Put:
+		return supersede
+	case c.Element.State == cache.Forgotten:
+		return forget
+	}
+	return remove
+}
+
+func (d *Disk) noteLocked(n *note) {
+	if !storable(n.e.Key) { // so no version is on disk either that could come back
+		if n.kind == put {
+			d.count.lost++
+		}
+		return
+	}
+	old := d.queue.notes[n.e.Key]
+	if old == nil && (n.kind == supersede || n.kind == forget || n.kind == remove && !d.c.ByStamp) && !d.maybeLocked(n.e.Key) {
+		return
+	}
+	if old != nil {
+		if !remerged(&n.e, &old.e) {
+			n = merge(old, n, d.c.ByStamp)
+		}
+		if n == old {
+			return
+		}
+		d.queued -= weight(old)
+	}
+	if n.kind == put && (old == nil && len(d.queue.notes) >= d.room || d.queued+weight(n) > maxQueued) {
+		d.count.lost++
+		n = &note{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
+		if old == nil && !d.maybeLocked(n.e.Key) {
+			return
+		}
+	}
+	if old == nil && len(d.queue.notes) >= d.room+maxMore {
+		if n.kind == remove && !d.maybeLocked(n.e.Key) { // only its tombstone is lost
+			d.queue.forget(n.e.Stamp)
+		} else {
+			d.wipeLocked()
+		}
+		return
+	}
+	d.queue.notes[n.e.Key] = n
+	d.queued += weight(n)
+}
+
+// Limits of the queue when a node writes all of its memory to disk, see Last.
+const (
+	lastElements = 1 << 18
+	LastBytes    = maxQueued / 2 // of keys and values
+)
+
+// Last is called when the node stops and is about to write all of its memory to disk. It
+// returns how many elements may be noted between two calls of Flush, if they have LastBytes at
+// most. That is more than MaxQueued if that is small, since every batch causes writes all over
+// the file, and there are hardly any other changes at that time.
+func (d *Disk) Last() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.room = max(d.c.MaxQueued, 2*lastElements)
+	return d.room / 2
+}
+
+// Crowded reports whether half of the room for queued elements is taken.
+func (d *Disk) Crowded() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.queue.size() >= d.room/2 || d.queued >= LastBytes
+}
+
+// storable reports whether the store accepts a key. A single invalid one would make the whole
+// batch fail.
+func storable(key string) bool { return key != "" && len(key) <= bbolt.MaxKeySize }
+
+func weight(n *note) int64 { return int64(len(n.e.Key) + n.e.Value.Size()) }
+
+// maybeLocked reports whether a version of the key may be on disk, or is being written.
+func (d *Disk) maybeLocked(key string) bool {
+	if d.writing != nil && d.writing.notes[key] != nil {
+		return true
+	}
+	_, ok := d.known[xxh3.HashString(key)]
+	return ok && !d.wiping
+}
+
+// merge combines two notes of a key, of which the second came later.
+func merge(old, n *note, byStamp bool) *note {
+	c := n.e.Stamp.Compare(old.e.Stamp)
+	switch {
+	case n.lapsed && c <= 0:
+		return old
+	case old.lapsed && n.kind == put && c == 0:
+		return n
+	case n.kind == remove && !byStamp:
+		return n
+	case old.kind == remove && !byStamp && n.kind != put:
+		return old
+	case old.kind == forget && n.kind <= remove && c == 0:
+		return old
+	case n.kind == supersede && c == 0:
+		return old
+	case c >= 0:
+		return n
+	}
+	return old
+}
+
+func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
+	if d.c.ByStamp && (e.State == cache.Forgotten || !storable(cache.FloorKey(k.op, k.name))) { // it applies to this node only, or cannot be stored: everything it covers has to be deleted
+		d.wipeLocked()
+		return
+	}
+	one := floors{k: e.Stamp}
+	if !d.c.ByStamp {
+		for key, n := range d.queue.notes {
+			if one.covers(&n.e, false) { // the version on disk may have other tags
+				d.queued -= weight(n)
+				delete(d.queue.notes, key)
+				d.noteLocked(&note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove})
+			}
+		}
+	}
+	d.queue.floors.raise(k, e.Stamp)
+	if d.c.ByStamp {
+		d.floors.raise(k, e.Stamp)
+		d.boundFloorsLocked()
+	}
+	if len(d.queue.floors) > maxFloors {
+		d.wipeLocked()
+	}
+}
+
+// boundFloorsLocked drops the oldest range tombstones if there are too many. What they cover
+// has been deleted, or will be by the queue.
+func (d *Disk) boundFloorsLocked() {
+	if len(d.floors) <= maxFloors {
+		return
+	}
+	oldest := slices.SortedFunc(maps.Keys(d.floors), func(a, b floor) int { return d.floors[a].Compare(d.floors[b]) })
+	for _, k := range oldest[:maxFloors/8] {
+		d.queue.over[k] = d.floors[k]
+		d.queue.forget(d.floors[k])
+		delete(d.floors, k)
+	}
+}
+
+// wipeLocked discards all earlier changes, on disk and queued.
+func (d *Disk) wipeLocked() {
+	d.count.wiped++
+	d.wiping, d.queued = true, 0
+	forgot := d.queue.forgot
+	for _, n := range d.queue.notes {
+		if n.kind == remove {
+			forgot = max(forgot, n.e.Stamp.Time)
+		}
+	}
+	d.queue = newBatch()
+	d.queue.forgot = forgot
+}
+
+func newBatch() *batch { return &batch{notes: map[string]*note{}, floors: floors{}, over: floors{}} }
+
+func (d *Disk) wakeLocked() {
+	select {
+	case d.wake <- struct{}{}:
+	default:
+	}
+}
+
+// queuedLocked returns the unwritten note of a key, nil if there is none. void reports that
+// the contents of the store do not count. An element covered by a range tombstone is returned
+// as removed.
+func (d *Disk) queuedLocked(key string) (n *note, void bool) {
+	n = d.queue.notes[key]
+	fs := floors(nil)
+	if n == nil && d.writing != nil && !d.wiping {
+		n, fs = d.writing.notes[key], d.queue.floors
+	}
+	if n != nil && n.kind == put && (fs.covers(&n.e, d.c.ByStamp) || d.c.ByStamp && d.floors.covers(&n.e, true)) {
+		n = &note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove}
+	}
+	return n, d.wiping
+}
+
+// older reports whether a version on disk is newer than the note.
+func (n *note) older(s cache.Stamp) bool {
+	c := n.e.Stamp.Compare(s)
+	return c < 0 || c == 0 && n.kind == supersede
+}

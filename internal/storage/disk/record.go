@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package disk
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+)
+
+// ErrHarmed is wrapped by every error about a corrupt file.
+var ErrHarmed = errors.New("the file is corrupt")
+
+const sumBytes = 8
+
+// checksum covers key and body, so that a record under the wrong key is detected.
+func checksum(key string, body []byte) uint64 {
+	return xxh3.HashSeed(body, xxh3.HashString(key))
+}
+
+// encode returns the record of an element in state Live, Tombstone or Floor.
+func encode(e *cache.Element) []byte {
+	c := cache.Change{Op: cache.Put, Element: *e}
+	if e.State != cache.Live {
+		c.Op, c.Element.Value = cache.Remove, cache.Value{}
+	}
+	if isCollection(e) { // an empty one, too: its tombstones say what was removed
+		c.Element.Value = e.Value.Encoded()
+	}
+	b := make([]byte, sumBytes, sumBytes+len(e.Key)+len(c.Element.Value.Bytes)+64)
+	b = changelog.Append(b, &c, 0, 0)
+	binary.BigEndian.PutUint64(b, checksum(e.Key, b[sumBytes:]))
+	return b
+}
+
+// decode decodes a record and copies it. attr is reused if it is equal.
+func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum uint64, err error) {
+	if len(b) < sumBytes {
+		return e, 0, fmt.Errorf("%w: a record of %d bytes", ErrHarmed, len(b))
+	}
+	if sum = binary.BigEndian.Uint64(b); sum != checksum(key, b[sumBytes:]) {
+		return e, 0, fmt.Errorf("%w: wrong checksum of a record", ErrHarmed)
+	}
+	c, _, rest, err := changelog.Decode(string(b[sumBytes:]), 0, attr)
+	switch {
+	case err != nil:
+		return e, 0, fmt.Errorf("%w: %w", ErrHarmed, err)
+	case rest != "" || c.Element.Key != key || c.Op != cache.Put && c.Op != cache.Remove:
+		return e, 0, fmt.Errorf("%w: a record is under the wrong key", ErrHarmed)
+	}
+	e = c.Element
+	e.State = cache.Live
+	if _, _, floor := cache.SplitFloor(key); floor {
+		e.State = cache.Floor
+	} else if c.Op == cache.Remove {
+		e.State = cache.Tombstone
+	}
+	if e.State != cache.Live && e.Value != (cache.Value{}) && !isCollection(&e) {
+		return e, 0, fmt.Errorf("%w: a tombstone has a value", ErrHarmed)
+	}
+	return e, sum, nil
+}
+
+// place is the key of a record in the order by age.
+func place(e *cache.Element) []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), e.Stamp.Time)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.Stamp.Node))
+	return binary.BigEndian.AppendUint64(b, xxh3.HashString(e.Key))
+}
+
+// totals are the sums over all records that a file stores.
+type totals struct {
+	count, bytes, sum uint64
+}
+
+func (t *totals) add(record int, key int, sum uint64) {
+	t.count++
+	t.bytes += uint64(record + key)
+	t.sum += sum
+}
+
+func (t *totals) drop(record int, key int, sum uint64) {
+	t.count--
+	t.bytes -= uint64(record + key)
+	t.sum -= sum
+}
+
+func (t *totals) encode() []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), t.count)
+	b = binary.BigEndian.AppendUint64(b, t.bytes)
+	return binary.BigEndian.AppendUint64(b, t.sum)
+}
+
+func isCollection(e *cache.Element) bool { return e.Value.Form == cache.FormCollection }
+
+// remerged reports whether e is old with a late change merged in, which leaves the stamp of a
+// collection as it is. The region notes them in order, so the later note has more.
+func remerged(e, old *cache.Element) bool { return isCollection(e) && e.Stamp == old.Stamp }

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package eviction_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/storage/eviction"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+var value = strings.Repeat("v", 10_000)
+
+// fill returns how many keys were refused.
+func fill(conn *respconn.Conn, prefix string, n int, options ...string) (refused int) {
+	for i := range n {
+		if reply := conn.Do(append([]string{"SET", fmt.Sprint(prefix, i), value}, options...)...); strings.HasPrefix(reply, "-OOM") {
+			refused++
+		}
+	}
+	return refused
+}
+
+func count(conn *respconn.Conn, command, prefix string, n int) int {
+	request := []string{command}
+	for i := range n {
+		request = append(request, fmt.Sprint(prefix, i))
+	}
+	found, _ := strconv.Atoi(strings.TrimPrefix(conn.Do(request...), "#"))
+	return found
+}
+
+func small(_ int, c *lateral.Config) { c.MaxMemory = 2 << 20 }
+
+func TestPoliciesAtEachLimit(t *testing.T) {
+	for name, o := range map[string]cluster.Options{
+		"maxmemory":     {ConfigureNode: small},
+		"maxmemory-db0": {ConfigureNode: withFlag(1, "maxmemory-db0", "1200000")},
+		"MaxObjects":    {File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxObjects=120")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "maxmemory" {
+				lab.Long(t)
+			}
+			cluster.Run(t, o, func(c *cluster.Cluster) {
+				for _, p := range eviction.Policies {
+					if name != "MaxObjects" || !p.IsDefault() { // by default that bound refuses no key without a TTL
+						checkPolicy(c, p)
+					}
+				}
+			})
+		})
+	}
+}
+
+func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
+	conn := c.Client(2)
+	conn.Run("FLUSHALL", "CONFIG SET maxmemory-policy "+p.String())
+	time.Sleep(2 * time.Second)
+	fill(conn, "permanent", 10)
+	fill(conn, "read", 10, "EX", "1000")
+	fill(conn, "long", 10, "EX", "9000")
+	refused := 0
+	for round := range 10 {
+		count(conn, "TOUCH", "read", 10)
+		count(conn, "EXISTS", "long", 10)
+		time.Sleep(100 * time.Millisecond)
+		refused += fill(conn, fmt.Sprint(round, "flood"), 30, "EX", "2000")
+	}
+	never := p.Order == eviction.Never
+	for prefix, stays := range map[string]bool{
+		"permanent": !p.AllKeys,
+		"read":      never || p.Order == eviction.LRU || p.Order == eviction.LFU,
+		"long":      never || p.Order == eviction.TTL,
+	} {
+		if left := count(conn, "EXISTS", prefix, 10); (left == 10) != stays {
+			c.T.Errorf("%s: %d of 10 %s keys are left", p, left, prefix)
+		}
+	}
+	if (refused > 0) != never {
+		c.T.Errorf("%s: %d writes were refused", p, refused)
+	}
+	conn.Expect(c.Client(1).Do("DBSIZE"), "DBSIZE")
+}
+
+func TestCacheBesideQueue(t *testing.T) {
+	cluster.Run(t, cluster.Options{ConfigureNode: small}, func(c *cluster.Cluster) {
+		queue, pages := c.Client(2), c.Client(2)
+		pages.Run("CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 allkeys-lru maxmemory-db1 500k", "SELECT 1")
+		refused := fill(queue, "lock", 10, "EX", "100") + fill(pages, "page", 100)
+		if left := count(pages, "EXISTS", "page", 100); left != 49 || refused > 0 {
+			t.Errorf("%d pages are left, and %d writes were refused", left, refused)
+		}
+		refused = fill(queue, "job", 220)
+		if left := count(queue, "EXISTS", "lock", 10); left != 10 || refused == 0 {
+			t.Errorf("%d locks are left, and %d jobs were refused", left, refused)
+		}
+		pages.Expect("#0", "DBSIZE")
+	})
+}
+
+func TestObjectCountsReadsOfAllHosts(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		here, there := c.Client(2), c.Client(1)
+		here.Run("SET old v")
+		time.Sleep(3 * time.Second)
+		here.Run("GET old", "CONFIG SET maxmemory-policy allkeys-lru")
+		here.Expect("#0", "OBJECT", "IDLETIME", "old")
+		here.Run("GET old")
+		time.Sleep(2500 * time.Millisecond)
+		there.Expect("#2", "OBJECT", "IDLETIME", "old")
+
+		here.Run("CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0", "SET k v", "TYPE k", "TTL k", "OBJECT FREQ k")
+		here.Expect("#5", "OBJECT", "FREQ", "k")
+		here.Run("GET k", "GET k", "GET k")
+		time.Sleep(time.Second)
+		there.Expect("#8", "OBJECT", "FREQ", "k")
+		time.Sleep(2 * time.Minute)
+		there.Expect("#6", "OBJECT", "FREQ", "k")
+	})
+}
+
+func withFlag(on int, name, value string) func(int, *lateral.Config) {
+	return func(host int, c *lateral.Config) {
+		if host == on {
+			c.CCF.Directives = map[string]cache.Setting{name: {Value: value, Where: "--" + name}}
+		}
+	}
+}
+
+func TestFlagOfOneHostCountsForAll(t *testing.T) {
+	cluster.Run(t, cluster.Options{ConfigureNode: withFlag(1, "maxmemory-policy", "allkeys-lru")}, func(c *cluster.Cluster) {
+		expect := func(want string) {
+			t.Helper()
+			time.Sleep(time.Second)
+			for _, host := range c.Running() {
+				if got := c.Client(host).Words("CONFIG GET maxmemory-policy"); !strings.Contains(got, want) {
+					t.Errorf("host %d has %s, want %s", host, got, want)
+				}
+			}
+		}
+		expect("allkeys-lru")
+		c.Stop(1)
+		expect("allkeys-lru")
+		c.ConfigureNode = withFlag(1, "maxmemory-policy", "allkeys-lfu")
+		c.Boot(1)
+		expect("allkeys-lfu")
+		c.ConfigureNode = withFlag(3, "maxmemory-policy", "volatile-ttl")
+		c.Stop(1)
+		c.Boot(1)
+		expect("noeviction") // a server without a limit reports the default as noeviction
+		c.Client(1).Run("CONFIG SET maxmemory-policy allkeys-random")
+		c.Boot(3)
+		expect("allkeys-random")
+	})
+}

@@ -1,0 +1,421 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/storage/changelog"
+)
+
+// A Target is a region that is being loaded.
+type Target interface {
+	// Restore applies a record, and keeps none of its strings.
+	Restore(kind byte, c *cache.Change) error
+	// Salvage is Restore for a record of the log after a snapshot with holes.
+	Salvage(kind byte, c *cache.Change) error
+	// EndBlock follows the records of a block; stable is what Config.Stable said when it was written.
+	EndBlock(stable uint64)
+}
+
+// Loaded is what the files have beside their records.
+type Loaded struct {
+	Found bool // there were files
+	Notes map[string]string
+	Owner cache.NodeID // of the process that wrote last
+	End   time.Time    // when it did
+	Clean bool         // it has stopped with everything written
+
+	Mark      string // the last that the records include; "" if there is none
+	AfterMark bool   // an ordered region has changed after it
+
+	Torn     int64    // bytes that were cut off the end
+	Damage   []string // what is wrong with which file
+	Holes    bool     // records are missing from the middle, so the notes claim too much
+	Unused   []string // regions that have records and no Target
+	AsideDir string   // where the files go if there is Damage or Unused
+}
+
+// A listed file is a log or a snapshot by its name.
+type listed struct {
+	number uint64
+	suffix string
+	path   string
+}
+
+// list returns the Store's files by their numbers.
+func (s *Store) list() (files []listed, err error) {
+	names, err := s.c.FS.ReadDir(s.c.Dir)
+	for _, name := range names {
+		suffix := filepath.Ext(name)
+		number, bad := strconv.ParseUint(strings.TrimSuffix(name, suffix), 10, 63)
+		known := suffix == logSuffix || suffix == snapshotSuffix || suffix == temporarySuffix
+		if bad == nil && known {
+			files = append(files, listed{number, suffix, filepath.Join(s.c.Dir, name)})
+		}
+	}
+	slices.SortStableFunc(files, func(a, b listed) int { return cmp.Compare(a.number, b.number) })
+	return files, err
+}
+
+// HasFiles reports whether Load will find any.
+func (s *Store) HasFiles() bool {
+	files, _ := s.list()
+	return len(files) > 0
+}
+
+// A loader is the state of Load.
+type loader struct {
+	*writer
+	Loaded
+	open    func(region string) Target
+	targets map[string]Target // nil for a region that open has refused
+	last    uint64            // the number of the present log
+	base    uint64            // that of the snapshot, or 0
+	end     point             // of the last block
+	buf     []byte
+	change  cache.Change
+}
+
+// Load reads the files. open returns a region, or nil if the node does not keep it. Damage is no error; after an
+// error no data in the files has been changed.
+func (s *Store) Load(open func(region string) Target) (Loaded, error) {
+	l := &loader{writer: &s.writer, open: open, targets: map[string]Target{}}
+	l.Notes = map[string]string{}
+	files, err := s.list()
+	if err == nil {
+		err = l.load(files)
+	}
+	if err != nil {
+		s.Abandon()
+		return l.Loaded, err
+	}
+	s.status.Bytes = l.older
+	l.notes = maps.Clone(l.Notes)
+	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
+		s.queue.latest = marking{l.Mark, l.AfterMark}
+	} else {
+		s.queue.latest = marking{after: true}
+	}
+	s.queue.end.marking = s.queue.latest
+	switch {
+	case len(l.Damage)+len(l.Unused) > 0:
+		l.setAside()
+	case l.log == nil:
+		err = l.rotate()
+	}
+	return l.Loaded, err
+}
+
+// Abandon takes the place of Start and Close.
+func (s *Store) Abandon() {
+	if s.writer.log != nil {
+		s.writer.log.Close()
+	}
+}
+
+func (l *loader) load(files []listed) error {
+	var base uint64
+	for _, f := range files {
+		l.number = f.number
+		if f.suffix == snapshotSuffix {
+			base = f.number
+		}
+	}
+	l.base = base
+	var logs, leftovers []listed
+	for _, f := range files {
+		switch {
+		case f.number < base, f.suffix == temporarySuffix:
+			leftovers = append(leftovers, f)
+		case f.suffix == logSuffix:
+			logs = append(logs, f)
+		}
+	}
+	if base != 0 {
+		if err := l.loadSnapshot(l.path(base, snapshotSuffix)); err != nil {
+			return err
+		}
+	}
+	unused, err := l.loadLogs(base, logs)
+	if err == nil && len(l.Damage) == 0 {
+		err = l.loadTail()
+	}
+	if err != nil {
+		return err
+	}
+	for _, f := range slices.Concat(leftovers, unused) {
+		if err := l.c.FS.Remove(f.path); err != nil {
+			return err
+		}
+	}
+	return l.c.FS.SyncDir(l.c.Dir) // a log that came back would end the one that is continued now
+}
+
+// openFile returns a file, and what is wrong with its header.
+func (l *loader) openFile(path string) (f *file, damage, err error) {
+	opened, err := l.c.FS.OpenFile(path, os.O_RDWR)
+	if err != nil {
+		return nil, nil, err
+	}
+	f = &file{File: opened, path: path}
+	f.size, damage = f.Size()
+	damage = cmp.Or(damage, f.readHeader())
+	if errors.Is(damage, ErrVersion) {
+		f.Close()
+		return nil, nil, damage
+	}
+	return f, damage, nil
+}
+
+func (l *loader) damaged(path string, format string, args ...any) {
+	const named = 3
+	if len(l.Damage) < named {
+		l.Damage = append(l.Damage, filepath.Base(path)+": "+fmt.Sprintf(format, args...))
+	}
+}
+
+func (l *loader) loadSnapshot(path string) error {
+	f, damage, err := l.openFile(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	l.Found, l.older = true, f.size
+	if damage != nil {
+		l.damaged(path, "%v", damage)
+		l.Holes = true
+		return nil
+	}
+	for offset := int64(fileHeaderSize); offset < f.size; {
+		next, err := l.loadBlock(f, offset)
+		if err != nil {
+			l.damaged(path, "at byte %d: %v", offset, err)
+			next = f.nextBlock(offset)
+		}
+		offset = next
+	}
+	if !l.Clean && len(l.Damage) == 0 {
+		l.damaged(path, "its end is missing")
+	}
+	l.Holes, l.Clean = len(l.Damage) > 0, false
+	return nil
+}
+
+// loadLogs leaves the last log open that continues the data. It returns the ones after it, which never counted.
+func (l *loader) loadLogs(base uint64, logs []listed) (unused []listed, err error) {
+	if base != 0 && (len(logs) == 0 || logs[0].number != base) {
+		l.damaged(l.path(base, logSuffix), "it is missing")
+		return nil, nil
+	}
+	for i, entry := range logs {
+		f, damage, err := l.openFile(entry.path)
+		if err != nil {
+			return nil, err
+		}
+		first := entry.number == base
+		overtaken := l.log != nil && f.follows < l.log.size // its creation failed, and a power failure undid its removal
+		unborn := (damage != nil || overtaken) && f.size <= fileHeaderSize && i == len(logs)-1
+		if !first && (unborn || (damage == nil && f.follows == followsBreak)) {
+			f.Close()
+			unused = logs[i:]
+			break
+		}
+		if damage == nil && !first {
+			damage = l.checkFollows(f, logs[max(i-1, 0)].number+1 == entry.number)
+		}
+		l.Found = true
+		if damage == nil {
+			damage = l.loadLog(f, entry.number)
+		} else {
+			f.Close()
+		}
+		if damage != nil {
+			l.damaged(entry.path, "%v", damage)
+			return nil, nil
+		}
+	}
+	if len(l.Damage) > 0 {
+		return nil, nil
+	}
+	if l.log == nil && len(unused) > 0 && base == 0 {
+		l.number = 0
+	}
+	return unused, l.cutTail()
+}
+
+func (l *loader) checkFollows(f *file, adjacent bool) error {
+	switch {
+	case l.log == nil && f.follows == followsNoData:
+		return nil
+	case l.log == nil, !adjacent:
+		return errors.New("the file before it is missing")
+	case l.log.size != f.follows:
+		return fmt.Errorf("the end of %s is missing or damaged", filepath.Base(l.log.path))
+	}
+	return nil
+}
+
+// loadLog makes a log the present one, with the size of its intact blocks.
+func (l *loader) loadLog(f *file, number uint64) (damage error) {
+	if l.log != nil {
+		l.older += l.log.size
+		l.log.Close()
+	}
+	l.log, l.last, l.Torn = f, number, 0
+	for offset := int64(fileHeaderSize); offset < f.size; {
+		next, err := l.loadBlock(f, offset)
+		if err == nil {
+			offset = next
+			continue
+		}
+		incomplete := errors.Is(err, errChecksum) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		if !incomplete || f.nextBlock(offset) < f.size {
+			return fmt.Errorf("at byte %d: %w", offset, err)
+		}
+		l.Torn, f.size = f.size-offset, offset
+	}
+	return nil
+}
+
+// cutTail prepares the present log for appending. What a killed process has written may not be synced yet.
+func (l *loader) cutTail() error {
+	if l.log == nil {
+		return nil
+	}
+	l.number = l.last
+	return errors.Join(l.log.Truncate(l.log.size), l.log.Sync())
+}
+
+// loadBlock applies the block at an offset, and returns its end.
+func (l *loader) loadBlock(f *file, offset int64) (end int64, err error) {
+	l.buf, err = f.readBlock(offset, l.buf)
+	if err != nil {
+		return 0, err
+	}
+	r := valuecodec.Reader{Rest: borrow.String(l.buf)}
+	h := readHead(&r)
+	if r.Bad != "" {
+		return 0, errors.New("a block has " + r.Bad)
+	}
+	return offset + blockHeaderSize + int64(len(l.buf)), l.applyBlock(&h, r.Rest)
+}
+
+func (l *loader) applyBlock(h *head, records string) error {
+	if err := l.applyRecords(h, records); err != nil {
+		return err
+	}
+	for _, target := range l.targets {
+		if target != nil {
+			target.EndBlock(h.stable)
+		}
+	}
+	maps.Copy(l.Notes, h.notes)
+	l.Owner, l.End, l.Clean = h.owner, time.UnixMilli(h.time), h.last
+	l.end = h.end
+	switch {
+	case h.end.stream == 0:
+		l.AfterMark = l.AfterMark || records != ""
+	case !h.end.provisional || l.last == l.base:
+		l.Mark, l.AfterMark = h.end.mark, h.end.after
+	}
+	return nil
+}
+
+func (l *loader) applyRecords(h *head, records string) (err error) {
+	var attr *cache.Attributes
+	var target Target
+	for last := uint64(len(h.regions)); records != ""; {
+		kind, region := records[0], uint64(0)
+		l.change, region, records, err = changelog.Decode(records[1:], h.owner, attr)
+		if err != nil {
+			return err
+		}
+		if region >= uint64(len(h.regions)) {
+			return errors.New("a record is of no region")
+		}
+		if kind&provisionalKind != 0 && l.last != l.base {
+			continue
+		}
+		if region != last {
+			target, last = l.target(h.regions[region]), region
+		}
+		if l.change.Op == cache.Put {
+			attr = l.change.Element.Attr
+		}
+		if target == nil {
+			continue
+		}
+		restore := Target.Restore
+		if l.Holes {
+			restore = Target.Salvage
+		}
+		if err := restore(target, kind&^provisionalKind, &l.change); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *loader) target(region string) Target {
+	target, known := l.targets[region]
+	if known {
+		return target
+	}
+	target = l.open(region)
+	l.targets[region] = target
+	if target == nil {
+		l.Unused = append(l.Unused, region)
+	}
+	return target
+}
+
+// setAside has all files kept. They stay where they are until a snapshot has what was read of them.
+func (l *loader) setAside() {
+	reason := "unused"
+	if len(l.Damage) > 0 {
+		reason = "damaged"
+	}
+	l.AsideDir = l.newAsideDir(reason)
+	l.keptIn = l.AsideDir
+	l.asideDir, l.Clean = l.AsideDir, l.Clean && len(l.Damage) == 0
+	files, _ := l.list()
+	for _, f := range files {
+		l.aside, l.number = append(l.aside, f.path), f.number
+	}
+	l.Abandon()
+	l.log, l.pending, l.orphaned = nil, nil, true
+	l.unsynced = time.Now()
+}
+
+func (s *Store) newAsideDir(reason string) string {
+	return filepath.Join(s.c.Dir, reason+s.c.Now().UTC().Format("-20060102-150405"))
+}
+
+// SetAside takes the place of Load, Start and Close for a node that keeps nothing. It moves the files to a directory,
+// which it returns: a later start must not take them for the data, since they lack all that is written until then.
+func (s *Store) SetAside() (dir string, err error) {
+	files, err := s.list()
+	if err != nil {
+		return "", err
+	}
+	w := &s.writer
+	w.asideDir = s.newAsideDir("unused")
+	for _, f := range files {
+		w.aside = append(w.aside, f.path)
+	}
+	return w.asideDir, w.moveAside()
+}

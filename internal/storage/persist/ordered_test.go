@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memfs"
+)
+
+func (g *rig) kill() *rig {
+	g.disk.Kill()
+	g.Close()
+	return open(g.t, g.disk)
+}
+
+func TestWriteOutOutlastsKills(t *testing.T) {
+	for seed := range lab.Count[uint64](20, 1000) {
+		synctest.Test(t, func(t *testing.T) {
+			random, g := rand.New(rand.NewPCG(seed, 2)), open(t, memfs.New())
+			defer func() { g.abandon() }()
+			for range 8 {
+				g.padding = random.IntN(2) * random.IntN(3000)
+				g.disk.SetDelay(time.Duration(random.IntN(100)) * time.Millisecond)
+				for range random.IntN(2) * random.IntN(100) {
+					time.Sleep(time.Duration(random.IntN(40)) * time.Millisecond)
+					g.write(0)
+					g.expectWriteOut(0)
+					if random.IntN(30) == 0 {
+						g.Compact()
+					}
+				}
+				if random.IntN(4) == 0 {
+					g.padding = chunkSize
+					g.write(0)
+				}
+				answered := g.last
+				g.Atomic(true)
+				g.set(0, answered+1)
+				g.expectWriteOut(0)
+				g = g.kill()
+				g.expectMoment()
+				if g.last != answered {
+					t.Fatalf("seed %d: write %d was answered, and the files end with %d", seed, answered, g.last)
+				}
+			}
+		})
+	}
+}
+
+func (g *rig) expectWriteOut(lasting time.Duration) {
+	g.t.Helper()
+	began := time.Now()
+	g.WriteOut()
+	if took := time.Since(began); took != lasting {
+		g.t.Fatalf("WriteOut took %v, want %v", took, lasting)
+	}
+}
+
+// slowTail is a file system on which writes to the tail take a while.
+type slowTail struct {
+	vfs.FS
+	delay *atomic.Int64
+}
+
+type slowFile struct {
+	vfs.File
+	delay *atomic.Int64
+}
+
+func (s slowTail) OpenFile(path string, flag int) (vfs.File, error) {
+	f, err := s.FS.OpenFile(path, flag)
+	if err != nil || !strings.HasSuffix(path, ".tail") {
+		return f, err
+	}
+	return slowFile{f, s.delay}, nil
+}
+
+func (f slowFile) WriteAt(b []byte, offset int64) (int, error) {
+	time.Sleep(time.Duration(f.delay.Load()))
+	return f.File.WriteAt(b, offset)
+}
+
+func TestStalledDiskDelaysWriteOutOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer func() { g.abandon() }()
+		synctest.Wait()
+		g.tailDelay.Store(int64(time.Second))
+		g.write(0)
+		g.expectWriteOut(tailPatience)
+		for i := range 200 {
+			if i == 50 {
+				g.tailDelay.Store(0)
+			}
+			time.Sleep(101 * time.Millisecond)
+			g.write(0)
+			g.expectWriteOut(0)
+		}
+		g.tailDelay.Store(int64(time.Millisecond))
+		g.write(0)
+		g.expectWriteOut(time.Millisecond)
+	})
+}
+
+func TestMarkOutlastsSnapshotsAndRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer func() { g.abandon() }()
+		expect := func(mark string, after bool) {
+			t.Helper()
+			for range 2 {
+				g.Compact()
+				g.close()
+				g = open(t, g.disk)
+				if g.loaded.Mark != mark || g.loaded.AfterMark != after {
+					t.Fatalf("%+v, want %q and %v", g.loaded, mark, after)
+				}
+			}
+		}
+		g.write(0)
+		g.journal.Append(accessKind, change("1", "1"))
+		expect("1", false)
+		time.Sleep(time.Second)
+		syncs := g.disk.Syncs()
+		g.Mark([]byte("1"))
+		time.Sleep(time.Second)
+		if g.disk.Syncs() != syncs {
+			t.Error("an unchanged mark is written")
+		}
+		g.set(2, 2)
+		expect("1", true)
+		g.Mark([]byte("2"))
+		expect("2", false)
+
+		g.close()
+		path, size := g.file(snapshotSuffix)
+		g.disk.Corrupt(path, size/2)
+		g = open(t, g.disk)
+		expect("", true)
+	})
+}
+
+// refill replaces the data by that of a later history.
+func (g *rig) refill() {
+	g.BeginRefill()
+	g.mu.Lock()
+	clear(g.data)
+	g.last += 100
+	g.mu.Unlock()
+	for range keys {
+		g.write(40 * time.Millisecond)
+	}
+}
+
+func TestRefillReplacesTheFilesAtOnce(t *testing.T) {
+	for wait := time.Duration(0); wait < 400*time.Millisecond; wait += 25 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			g := open(t, memfs.New())
+			defer func() { g.abandon() }()
+			g.write(0)
+			g.Compact()
+			g.refill()
+			g.refill()
+			want := 1
+			if wait > 0 {
+				ctx, cancel := context.WithTimeout(t.Context(), wait)
+				defer cancel()
+				err := g.EndRefill(ctx)
+				if err == nil || wait > 300*time.Millisecond {
+					want = g.last + 1
+				}
+			}
+			g.write(0)
+			g.Journal("region").Append(1, change("unordered", "kept"))
+			g.WriteOut()
+			g = g.kill().kill()
+			if g.last != want || g.data["unordered"] != "kept" {
+				t.Fatalf("after %v the files have %v, want write %d", wait, g.data, want)
+			}
+			g.close()
+			delete(g.data, "unordered")
+			g.expectMoment()
+		})
+	}
+}
+
+func TestCloseDuringRefillKeepsTheOldCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.write(0)
+		g.refill()
+		g.Compact()
+		g.close()
+		g = open(t, g.disk)
+		defer g.abandon()
+		g.expectMoment()
+		if g.last != 1 {
+			t.Errorf("the files have write %d", g.last)
+		}
+	})
+}
+
+func FuzzTail(f *testing.F) {
+	h := head{regions: []string{"region"}, end: point{stream: 1, events: 1}}
+	log := h.encode()
+	record := change("key", "value")
+	records := changelog.Append([]byte{1}, &record, 0, 0)
+	h.end.events, h.end.offset = 2, int64(len(records))
+	f.Add(log, append(h.encode(), records...))
+	f.Fuzz(func(t *testing.T, log, tail []byte) {
+		disk := memfs.New()
+		writeLog(disk, log)
+		file, _ := createFile(disk.Mount(), dir+"/"+tailNames[0], Version, followsBreak)
+		file.writeBlock(tail, nil)
+		loadAnything(t, disk)
+	})
+}
+
+func BenchmarkWriteOut(b *testing.B) {
+	s := New(Config{FS: vfs.OS{}, Dir: b.TempDir(), MaxQueue: 64 << 20, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+		Notes: func() map[string]string { return nil }, Stable: func() uint64 { return 0 }, Bytes: func() int64 { return 1 << 40 }})
+	journal := s.Journal("region")
+	if _, err := s.Load(nil); err != nil {
+		b.Fatal(err)
+	}
+	s.Start()
+	defer s.Close()
+	for b.Loop() {
+		journal.Append(1, change("key", "value"))
+		s.WriteOut()
+	}
+}
+
+func TestLargeTransactionsAreWrittenOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.writeMany(4)
+		g.padding = 30 << 10
+		g.tailDelay.Store(int64(10 * time.Millisecond))
+		g.queue.loan = func() int64 { return 8 << 20 }
+		for range 2 {
+			g.Atomic(true)
+			for range 30 {
+				g.set(0, g.last+1)
+			}
+			g.Atomic(false)
+			g.padding *= 3 // records with chunks of their own
+		}
+		began := time.Now()
+		g.WriteOut()
+		if _, dropped := g.queue.oldest(); dropped {
+			t.Error("the queue has overflowed")
+		}
+		if waited := time.Since(began); waited == tailPatience {
+			t.Error("WriteOut has given up on a disk that works")
+		}
+		g.abandon()
+	})
+}

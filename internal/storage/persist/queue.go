@@ -1,0 +1,334 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/invariant"
+	"lateral/internal/storage/changelog"
+)
+
+const (
+	chunkSize = 64 << 10
+	// recordRoom is more than a record takes beside its key, value and tags.
+	recordRoom = 160
+	// earlyWrite is the size from which a block is written before its time.
+	earlyWrite = 4 << 20
+	// transactionPatience is how long a block waits for the end of a transaction.
+	transactionPatience = 50 * time.Millisecond
+)
+
+// A batch is records in chunks.
+type batch struct {
+	chunks [][]byte
+	bytes  int
+	since  time.Time // of the oldest; zero without any
+	end    point     // set when it is cut
+}
+
+// A queue has the records that the writer has not taken yet. Its methods may be called concurrently.
+type queue struct {
+	effects atomic.Bool // a record has needed version 2
+
+	owner cache.NodeID
+	limit int           // bytes
+	loan  func() int64  // Config.Spare
+	wake  chan struct{} // has room for one
+
+	mu        sync.Mutex // guards what follows
+	chunks    [][]byte
+	bytes     int
+	since     time.Time // of the oldest record; zero without any
+	held      [][]byte  // taken by the writer, and not synced yet
+	synced    point     // where held begins
+	end       point     // where chunks ends
+	anchored  bool      // the files that count have a block of this stream, so the tail can continue them
+	spare     [][]byte
+	large     int       // bytes in long records and long transactions, and behind a block of those
+	accepting bool      // false before the files are read, and from an overflow until the next log
+	dropped   time.Time // of the oldest record that an overflow has dropped; zero while accepting
+	open      bool      // a transaction is under way
+	opened    point     // where it began
+	ended     chan struct{}
+	progress  chan struct{} // closed by anchor; nil unless Sync waits
+	atEnd     batch         // what was queued at the boundary that take waits for
+
+	latest  marking // of the regions; that of end stays behind during a refill
+	refill  refillStage
+	saved   chan struct{} // closed when the refill is on disk; nil without one
+	barrier uint64        // events that must be synced before the next log begins
+}
+
+func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
+	q.noteRecord(c)
+	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
+	if a := c.Element.Attr; a != nil {
+		need += len(a.Tags)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if j.changes != nil && q.end.stream != 0 {
+		q.latest.after = q.latest.after || j.changes(kind)
+		if q.refill.mutes() {
+			return
+		}
+		q.end.after = q.latest.after
+		if q.refill == saving {
+			kind |= provisionalKind
+		}
+	}
+	if !q.accepting {
+		return
+	}
+	last := len(q.chunks) - 1
+	if last < 0 || cap(q.chunks[last])-len(q.chunks[last]) < need {
+		grown := q.grow(need)
+		if !grown {
+			return
+		}
+		last++
+	}
+	before := len(q.chunks[last])
+	q.chunks[last] = changelog.Append(append(q.chunks[last], kind), c, j.region, q.owner)
+	size := len(q.chunks[last]) - before
+	q.bytes += size
+	q.end.offset += int64(size)
+	q.end.events++
+}
+
+// blockSize is earlyWrite under a small limit. A busy queue holds two such blocks.
+func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }
+
+func (q *queue) wakeWriter() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+// grow adds a chunk, or drops the queue if the disk is too far behind.
+func (q *queue) grow(need int) bool {
+	if q.bytes >= q.blockSize() {
+		q.wakeWriter()
+	}
+	if q.overflows() {
+		q.dropLocked(q.since)
+		return false
+	}
+	if q.bytes == 0 {
+		q.since = time.Now()
+	}
+	behindLarge := q.end.offset-int64(q.bytes)-q.synced.offset > 2*int64(q.limit)
+	if need > chunkSize || q.openBytes() > chunkSize || behindLarge {
+		q.large += max(need, chunkSize)
+	}
+	var chunk []byte
+	switch spare := len(q.spare) - 1; {
+	case need > chunkSize:
+		chunk = make([]byte, 0, need)
+
+	case spare >= 0:
+		chunk, q.spare = q.spare[spare], q.spare[:spare]
+	default:
+		chunk = make([]byte, 0, chunkSize)
+	}
+	q.chunks = append(q.chunks, chunk)
+	return true
+}
+
+// openBytes returns those of the transaction that is under way.
+func (q *queue) openBytes() int { return int(q.end.offset - q.whole().offset) }
+
+// overflows reports whether the disk is too far behind. One large write comes faster than any disk takes it, and
+// says nothing about that.
+func (q *queue) overflows() bool {
+	if q.bytes <= q.limit {
+		return false
+	}
+	var loan int64
+	if q.loan != nil {
+		loan = q.loan()
+	}
+	beyond := func(allowed int64) int { return q.bytes - max(int(min(int64(q.large), allowed)), q.openBytes()) }
+	late := beyond(loan) > q.limit && time.Since(q.since) > MaxBehind
+	return late || beyond(max(loan, 2*cache.MaxValue)) > 2*q.limit
+}
+
+// Pace waits while the queue is half full, unless the disk stalls. It is for a writer that is faster than the disk.
+func (s *Store) Pace(ctx context.Context) {
+	const pause = 2 * time.Millisecond
+	for ctx.Err() == nil && s.queue.isDraining() {
+		time.Sleep(pause)
+	}
+}
+
+func (q *queue) isDraining() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes > q.limit/2 && time.Since(q.since) < 2*MaxBehind
+}
+
+// drop ends the log as an overflow does.
+func (q *queue) drop() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.dropLocked(time.Now())
+}
+
+func (q *queue) dropLocked(since time.Time) {
+	q.accepting, q.dropped = false, since
+	q.chunks, q.bytes, q.since, q.large = nil, 0, time.Time{}, 0
+	q.held, q.anchored = nil, false
+}
+
+// atomic marks the beginning or the end of a transaction.
+func (q *queue) atomic(open bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if invariant.Enabled {
+		q.checkAtomic(open)
+	}
+	q.open, q.opened = open, q.end
+	q.offerCut()
+}
+
+// whole returns the last point that is outside of a transaction.
+func (q *queue) whole() point {
+	if q.open {
+		return q.opened
+	}
+	return q.end
+}
+
+// atBoundary reports whether neither the end of a transaction nor a mark is to be expected.
+func (q *queue) atBoundary() bool {
+	awaitsMark := q.end.after && q.end.mark != "" && q.bytes > 0
+	return !q.open && !awaitsMark
+}
+
+// offerCut ends the wait of take, if a block may end here.
+func (q *queue) offerCut() {
+	if q.ended != nil && q.atBoundary() {
+		q.atEnd = q.cut(q.end)
+		close(q.ended)
+		q.ended = nil
+	}
+}
+
+// take returns the records up to where no transaction is open. all says that it has every earlier record.
+func (q *queue) take() (b batch, all bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.atBoundary() {
+		return q.cut(q.end), q.accepting
+	}
+	ended := make(chan struct{})
+	q.ended = ended
+	q.mu.Unlock()
+	patience := time.NewTimer(transactionPatience)
+	select {
+	case <-ended:
+	case <-patience.C:
+	}
+	patience.Stop()
+	q.mu.Lock()
+	if q.ended == nil {
+		b, q.atEnd = q.atEnd, batch{}
+		return b, q.accepting
+	}
+	q.ended = nil
+	return q.cut(q.whole()), q.accepting && !q.open
+}
+
+// cut takes the records before a point out of the queue.
+func (q *queue) cut(at point) batch {
+	if !q.accepting {
+		return batch{end: q.synced} // later marks describe records that were dropped
+	}
+	bytes := q.bytes - int(q.end.offset-at.offset)
+	if invariant.Enabled {
+		q.checkCut(at)
+	}
+	taken := batch{bytes: bytes, end: at}
+	if bytes > 0 {
+		taken.since = q.since
+	}
+	left := bytes
+	for len(q.chunks) > 0 && len(q.chunks[0]) <= left {
+		left -= len(q.chunks[0])
+		taken.chunks, q.chunks = append(taken.chunks, q.chunks[0]), q.chunks[1:]
+	}
+	if left > 0 {
+		taken.chunks = append(taken.chunks, q.chunks[0][:left])
+		q.chunks[0] = slices.Clone(q.chunks[0][left:])
+	}
+	q.bytes, q.held = q.bytes-bytes, taken.chunks
+	q.large = min(q.large, q.bytes)
+	q.since = time.Now() // the rest is a transaction, which has not been answered
+	if q.bytes == 0 {
+		q.chunks, q.since, q.large = nil, time.Time{}, 0
+	}
+	return taken
+}
+
+// recycle takes back the chunks of a batch that has been synced. A short one frees the spare chunks.
+func (q *queue) recycle(b batch) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.synced, q.held = b.end, nil
+	if b.bytes < chunkSize {
+		q.spare = nil
+	}
+	for _, chunk := range b.chunks {
+		if cap(chunk) == chunkSize && len(q.spare)*chunkSize < 2*q.blockSize() {
+			q.spare = append(q.spare, chunk[:0])
+		}
+	}
+}
+
+// accept begins a stream, unless one is under way.
+func (q *queue) accept() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.accepting {
+		return
+	}
+	q.accepting, q.dropped = true, time.Time{}
+	q.end.stream = rand.Uint64() | 1
+	q.synced, q.opened = q.end, q.end
+}
+
+// start returns the point up to which the log is synced, which at first is the beginning of the stream.
+func (q *queue) start() point {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.synced
+}
+
+// anchor follows each block of this stream that has reached the files that count.
+func (q *queue) anchor() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.anchored = q.accepting
+	if q.progress != nil {
+		close(q.progress)
+		q.progress = nil
+	}
+}
+
+// oldest returns the time of the oldest record that is queued or was dropped, and whether it was dropped.
+func (q *queue) oldest() (since time.Time, dropped bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.dropped.IsZero() {
+		return q.dropped, true
+	}
+	return q.since, false
+}

@@ -1,0 +1,523 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memfs"
+)
+
+const (
+	dir  = "/data"
+	keys = 8
+
+	accessKind = 2
+)
+
+// A rig is a Store of one region. Write number n sets the keys n and n+1, modulo keys, to n in one transaction.
+type rig struct {
+	*Store
+	t       *testing.T
+	disk    *memfs.Disk
+	journal *Journal
+	loaded  Loaded
+	padding int
+
+	tailDelay atomic.Int64
+
+	mu   sync.Mutex
+	data map[string]string
+	last int
+}
+
+func open(t *testing.T, disk *memfs.Disk) *rig {
+	t.Helper()
+	g, err := tryOpen(t, disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+func tryOpen(t *testing.T, disk *memfs.Disk) (g *rig, err error) {
+	g = &rig{t: t, disk: disk, data: map[string]string{}}
+	fsys := slowTail{disk.Mount(), &g.tailDelay}
+	fsys.MkdirAll(dir)
+	g.Store = New(Config{FS: fsys, Dir: dir, Owner: 1, MaxQueue: 256 << 10, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+		Notes: g.notes, Stable: func() uint64 { return 0 }, Bytes: g.bytes, Snapshot: g.snapshot})
+	g.journal = g.OrderedJournal("region", func(kind byte) bool { return kind != accessKind })
+	g.loaded, err = g.Load(func(region string) Target {
+		if region != "region" {
+			return nil
+		}
+		return g
+	})
+	if err == nil {
+		g.Start()
+	}
+	return g, err
+}
+
+func (g *rig) Restore(_ byte, c *cache.Change) error {
+	g.data[strings.Clone(c.Element.Key)] = strings.Clone(c.Element.Value.Bytes)
+	g.last = max(g.last, numberOf(c.Element.Value.Bytes))
+	return nil
+}
+
+func (g *rig) Salvage(kind byte, c *cache.Change) error { return g.Restore(kind, c) }
+
+func (g *rig) EndBlock(uint64) {}
+
+func numberOf(value string) int {
+	n, _ := strconv.Atoi(strings.TrimSpace(value))
+	return n
+}
+
+func (g *rig) notes() map[string]string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.queue.stage() != notRefilling {
+		return nil
+	}
+	return map[string]string{"last": strconv.Itoa(g.last)}
+}
+
+func (g *rig) bytes() (sum int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, value := range g.data {
+		sum += int64(len(value))
+	}
+	return sum
+}
+
+func change(key, value string) cache.Change {
+	return cache.Change{Op: cache.Put, Element: cache.Element{Key: key, Value: cache.Value{Bytes: value}, Stamp: cache.Stamp{Time: 1, Node: 1}}}
+}
+
+func (g *rig) snapshot(s *Snapshot) error {
+	err := s.Region("region")
+	for i := 0; i < keys && err == nil; i++ {
+		time.Sleep(30 * time.Millisecond)
+		key := strconv.Itoa(i)
+		g.mu.Lock()
+		value, found := g.data[key]
+		g.mu.Unlock()
+		if found {
+			s.Append(1, change(key, value))
+		}
+		err = s.Flush()
+	}
+	return err
+}
+
+func (g *rig) set(key, n int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	name, value := strconv.Itoa(key%keys), strconv.Itoa(n)+strings.Repeat(" ", g.padding)
+	g.data[name], g.last = value, n
+	g.journal.Append(1, change(name, value))
+}
+
+func (g *rig) write(lasting time.Duration) {
+	n := g.last + 1
+	g.Atomic(true)
+	g.set(n, n)
+	time.Sleep(lasting)
+	g.set(n+1, n)
+	g.Mark([]byte(strconv.Itoa(n)))
+	g.Atomic(false)
+}
+
+func (g *rig) writeMany(count int) {
+	for range count {
+		g.write(0)
+		time.Sleep(250 * time.Millisecond)
+	}
+}
+
+// expectMoment fails unless the data is that after one of the writes.
+func (g *rig) expectMoment() {
+	g.t.Helper()
+	want, got := map[string]int{}, map[string]int{}
+	for n := max(g.last-keys, 1); n <= g.last; n++ {
+		want[strconv.Itoa(n%keys)], want[strconv.Itoa((n+1)%keys)] = n, n
+	}
+	for key, value := range g.data {
+		got[key] = numberOf(value)
+	}
+	if !maps.Equal(got, want) {
+		g.t.Fatalf("after write %d the data is %v, and should be %v; %+v", g.last, got, want, g.loaded)
+	}
+	if numberOf(g.loaded.Mark) != g.last || g.loaded.AfterMark {
+		g.t.Fatalf("the data is of write %d; %+v", g.last, g.loaded)
+	}
+	if noted := numberOf(g.loaded.Notes["last"]); noted > g.last {
+		g.t.Fatalf("the notes are of write %d, the data of %d", noted, g.last)
+	}
+}
+
+func (g *rig) close() {
+	g.t.Helper()
+	if err := g.Close(); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func (g *rig) powerFail(random *rand.Rand) {
+	g.disk.PowerFail(random)
+	g.Close()
+}
+
+func (g *rig) file(suffix string) (path string, size int64) {
+	files := g.disk.Files()
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if strings.HasSuffix(name, suffix) {
+			path = name
+		}
+	}
+	return path, files[path]
+}
+
+// Whatever the disk does and whenever the power fails, the files have the state of one moment. That is at most
+// a second old, unless a problem was reported.
+func TestFilesHoldOneMoment(t *testing.T) {
+	for seed := range lab.Count[uint64](25, 3000) {
+		synctest.Test(t, func(t *testing.T) {
+			t.Log("seed", seed)
+			random, disk, promised := rand.New(rand.NewPCG(seed, 1)), memfs.New(), 0
+			for range 6 {
+				g := open(t, disk)
+				defer func() { disk.Kill(); g.abandon() }()
+				g.expectMoment()
+				if g.last < promised || len(g.loaded.Damage) > 0 {
+					t.Fatalf("write %d was to be on disk, which has %d; %+v", promised, g.last, g.loaded)
+				}
+				promised = g.play(random)
+				disk.SetFailure(nil)
+				disk.SetCapacity(0)
+				disk.SetDelay(0)
+			}
+		})
+	}
+}
+
+// abandon ends a Store that may be closed already.
+func (g *rig) abandon() {
+	select {
+	case <-g.stop:
+	default:
+		g.Close()
+	}
+}
+
+// play writes through troubles until the process ends, and returns the last write that must have reached the disk.
+func (g *rig) play(random *rand.Rand) (promised int) {
+	promised, g.padding = g.last, random.IntN(2)*random.IntN(40<<10)
+	answered := map[int]time.Time{}
+	for range random.IntN(80) {
+		g.write(time.Duration(random.IntN(2)*random.IntN(80)) * time.Millisecond)
+		answered[g.last] = time.Now()
+		time.Sleep(time.Duration(random.IntN(60)) * time.Millisecond)
+		switch random.IntN(40) {
+		case 0, 1, 2:
+			g.Compact()
+		case 3:
+			g.disk.SetDelay(time.Duration(random.IntN(1500)) * time.Millisecond)
+		case 4:
+			g.disk.SetCapacity(g.disk.Used() + random.Int64N(200<<10))
+		case 5:
+			g.disk.SetFailure(errors.New("broken"))
+		case 10, 11, 12, 13, 14, 15, 16, 17:
+			g.WriteOut()
+		case 18, 19:
+			g.refill()
+			ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+random.IntN(500))*time.Millisecond)
+			err := g.EndRefill(ctx)
+			cancel()
+			if err == nil {
+				promised = g.last
+			}
+		case 6, 7, 8, 9:
+			g.disk.SetFailure(nil)
+			g.disk.SetCapacity(0)
+			g.disk.SetDelay(0)
+		}
+	}
+	healthy := g.Status().Problem == "" && g.queue.stage() == notRefilling
+	for n, at := range answered {
+		if healthy && time.Since(at) > MaxBehind {
+			promised = max(promised, n)
+		}
+	}
+	switch random.IntN(4) {
+	case 0:
+		if g.Close() == nil {
+			promised = g.last
+		}
+		g.disk.PowerFail(random)
+	case 1:
+		g.disk.Kill()
+		g.Close()
+	default:
+		g.powerFail(random)
+	}
+	return promised
+}
+
+func TestBlockHasWholeTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.write(0)
+		g.Atomic(true)
+		g.set(2, 2)
+		g.Compact() // the snapshot has that half
+		time.Sleep(5 * time.Second)
+		if st := g.Status(); st.Problem != "" {
+			t.Errorf("a long script is reported as %q", st.Problem)
+		}
+		g.powerFail(rand.New(rand.NewPCG(1, 1)))
+		g = open(t, g.disk)
+		defer g.abandon()
+		g.expectMoment()
+		if g.last != 1 {
+			t.Errorf("the write before the transaction is missing")
+		}
+	})
+}
+
+func TestFilesStayNearTheData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer g.abandon()
+		g.padding = 100 << 10
+		var largest int64
+		for range 100 {
+			g.write(0)
+			time.Sleep(3 * time.Second)
+			largest = max(largest, g.disk.Used())
+		}
+		if data := g.bytes(); largest > 3*data {
+			t.Errorf("the files took %d bytes for %d", largest, data)
+		}
+		if st := g.Status(); st.Bytes != g.disk.Used() || st.Snapshots > 30 {
+			t.Errorf("%+v beside %d bytes", st, g.disk.Used())
+		}
+		time.Sleep(time.Minute)
+		syncs := g.disk.Syncs()
+		time.Sleep(time.Minute)
+		if g.disk.Syncs() != syncs {
+			t.Error("an idle store writes")
+		}
+	})
+}
+
+func TestSlowDiskIsReportedAndCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.padding = 100 << 10
+		g.disk.SetDelay(20 * time.Second)
+		began := time.Now()
+		g.writeMany(20)
+		if took := time.Since(began); took != 5*time.Second {
+			t.Errorf("the writes have waited: %v", took)
+		}
+		if st := g.Status(); !strings.Contains(st.Problem, "does not keep up") || g.queue.bytes > 3*g.c.MaxQueue {
+			t.Errorf("%+v with %d bytes queued", st, g.queue.bytes)
+		}
+		g.disk.SetDelay(0)
+		time.Sleep(30 * time.Second)
+		if st := g.Status(); st.Problem != "" || st.Behind != 0 {
+			t.Errorf("%+v", st)
+		}
+		g.powerFail(rand.New(rand.NewPCG(1, 1)))
+		g = open(t, g.disk)
+		defer g.abandon()
+		if g.last != 20 {
+			t.Errorf("the files end with write %d", g.last)
+		}
+	})
+}
+
+// filled returns a disk with a snapshot and a log, whose store has ended without a clean stop.
+func filled(t *testing.T) *rig {
+	g := open(t, memfs.New())
+	g.writeMany(3)
+	g.Compact()
+	g.writeMany(6)
+	time.Sleep(time.Second)
+	g.disk.Kill()
+	g.Close()
+	return g
+}
+
+func TestEveryWrongByteIsFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		whole := filled(t)
+		for _, suffix := range []string{snapshotSuffix, logSuffix} {
+			path, size := whole.file(suffix)
+			for offset := range size {
+				disk := whole.disk.Clone()
+				disk.Corrupt(path, offset)
+				g := open(t, disk)
+				found := g.loaded
+				g.close()
+				if len(found.Damage) == 0 && found.Torn > 0 && g.last == whole.last {
+					continue // the empty block at the end
+				}
+				if len(found.Damage) == 0 || !strings.HasSuffix(path, strings.Split(found.Damage[0], ":")[0]) {
+					t.Fatalf("byte %d of %s: %+v", offset, path, found)
+				}
+				if kept := disk.Files()[found.AsideDir+strings.TrimPrefix(path, dir)]; kept != size {
+					t.Fatalf("byte %d of %s: it is not kept: %v", offset, path, disk.Files())
+				}
+				again := open(t, disk)
+				again.close()
+				if len(again.loaded.Damage) > 0 || !maps.Equal(again.data, g.data) {
+					t.Fatalf("byte %d of %s: the next start has %v in place of %v; %+v", offset, path, again.data, g.data, again.loaded)
+				}
+			}
+		}
+	})
+}
+
+func TestMissingFileIsDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		whole := filled(t)
+		for _, suffix := range []string{snapshotSuffix, logSuffix} {
+			disk := whole.disk.Clone()
+			path, _ := whole.file(suffix)
+			disk.Mount().Remove(path)
+			g := open(t, disk)
+			g.close()
+			if said := fmt.Sprint(g.loaded.Damage); !strings.Contains(said, "missing") {
+				t.Errorf("without %s it says %s", path, said)
+			}
+		}
+	})
+}
+
+func TestRegionThatIsNotKeptAnyMoreIsSetAside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.write(0)
+		g.Journal("other").Append(1, change("key", "value"))
+		g.close()
+		g = open(t, g.disk)
+		g.close()
+		if fmt.Sprint(g.loaded.Unused) != "[other]" || g.disk.Files()[g.loaded.AsideDir+"/00000001.log"] == 0 {
+			t.Errorf("%+v with the files %v", g.loaded, g.disk.Files())
+		}
+		g = open(t, g.disk)
+		g.close()
+		if g.last != 1 || len(g.loaded.Unused) > 0 {
+			t.Errorf("write %d and %+v", g.last, g.loaded)
+		}
+	})
+}
+
+func TestOnlyEffectsRaiseTheVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := filled(t).disk
+		for version, form := range []cache.Form{cache.FormBytes, changelog.FormPatch} {
+			g, value := open(t, disk), fmt.Sprint("of form ", form)
+			g.journal.Append(1, cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: value, Form: form}}})
+			g.Close()
+			var versions []int
+			for path := range disk.Files() {
+				content, _ := vfs.ReadFile(disk.Mount(), path)
+				if strings.Contains(string(content), value) {
+					versions = append(versions, int(content[11]))
+				}
+			}
+			if !slices.Equal(versions, []int{version + 1}) {
+				t.Errorf("a record %s is in files of the versions %v", value, versions)
+			}
+		}
+	})
+}
+
+func TestLaterFormatIsLeftAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := filled(t)
+		path, _ := g.file(logSuffix)
+		content, _ := vfs.ReadFile(g.disk.Mount(), path)
+		content[11] = Version + 1
+		binary.BigEndian.PutUint32(content[24:], crc32.Checksum(content[:24], castagnoli))
+		vfs.ReplaceFile(g.disk.Mount(), path, content)
+		before := g.disk.Files()
+		_, err := tryOpen(t, g.disk)
+		if !errors.Is(err, ErrVersion) || !maps.Equal(before, g.disk.Files()) {
+			t.Errorf("%v, and the files %v became %v", err, before, g.disk.Files())
+		}
+	})
+}
+
+func writeLog(disk *memfs.Disk, content []byte) {
+	fsys := disk.Mount()
+	fsys.MkdirAll(dir)
+	f, _ := createFile(fsys, dir+"/00000001.log", Version, followsNoData)
+	f.writeBlock(content, nil)
+}
+
+func loadAnything(t *testing.T, disk *memfs.Disk) {
+	synctest.Test(t, func(t *testing.T) {
+		g, err := tryOpen(t, disk)
+		if err == nil {
+			g.close()
+		} else if !errors.Is(err, ErrVersion) {
+			t.Error(err)
+		}
+	})
+}
+
+func sampleBlock() []byte {
+	s := Snapshot{store: New(Config{}), records: (&head{regions: []string{"region"}, notes: map[string]string{"a": "b"}}).encode()}
+	s.Append(1, change("key", "value"))
+	return s.records
+}
+
+// FuzzBlock gets past the checksums.
+func FuzzBlock(f *testing.F) {
+	f.Add(sampleBlock())
+	f.Fuzz(func(t *testing.T, content []byte) {
+		disk := memfs.New()
+		writeLog(disk, content)
+		loadAnything(t, disk)
+	})
+}
+
+func FuzzLoad(f *testing.F) {
+	sample := memfs.New()
+	writeLog(sample, sampleBlock())
+	content, _ := vfs.ReadFile(sample.Mount(), dir+"/00000001.log")
+	f.Add(content, content)
+	f.Fuzz(func(t *testing.T, snapshot, log []byte) {
+		disk := memfs.New()
+		fsys := disk.Mount()
+		fsys.MkdirAll(dir)
+		vfs.ReplaceFile(fsys, dir+"/00000001.snapshot", snapshot)
+		vfs.ReplaceFile(fsys, dir+"/00000001.log", log)
+		loadAnything(t, disk)
+	})
+}

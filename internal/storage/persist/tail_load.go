@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/valuecodec"
+)
+
+type tailBlock struct {
+	head    head
+	records []byte
+}
+
+// loadTail applies what continues the log without a gap, and makes it the block with which Start goes on.
+func (l *loader) loadTail() error {
+	var blocks []tailBlock
+	for _, name := range tailNames {
+		found, err := l.readTail(filepath.Join(l.c.Dir, name))
+		if err != nil {
+			return err
+		}
+		blocks = append(blocks, found...)
+	}
+	slices.SortFunc(blocks, func(a, b tailBlock) int { return cmp.Compare(a.head.end.events, b.head.end.events) })
+	var all tailBlock
+	offset := l.end.offset
+	for _, b := range blocks {
+		missing := b.head.end.offset - offset
+		if missing < 0 || missing > int64(len(b.records)) {
+			break
+		}
+		all.head, offset = b.head, b.head.end.offset
+		all.records = append(all.records, b.records[len(b.records)-int(missing):]...)
+	}
+	if all.head.end.stream == 0 {
+		return nil
+	}
+	if err := l.applyBlock(&all.head, borrow.String(all.records)); err != nil {
+		l.damaged("*.tail", "%v", err)
+		return nil
+	}
+	l.pending = &block{head: all.head, records: batch{chunks: [][]byte{all.records}, bytes: len(all.records)}}
+	return nil
+}
+
+// readTail returns the blocks that end after the log. The file is never synced, so a bad block is its end.
+func (l *loader) readTail(path string) (blocks []tailBlock, err error) {
+	f, torn, err := l.openFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if torn != nil {
+		return nil, nil
+	}
+	for offset := int64(fileHeaderSize); offset < f.size; {
+		content, torn := f.readBlock(offset, nil)
+		if torn != nil {
+			break
+		}
+		offset += blockHeaderSize + int64(len(content))
+		r := valuecodec.Reader{Rest: borrow.String(content)}
+		h := readHead(&r)
+		if r.Bad == "" && h.end.stream == l.end.stream && h.end.events > l.end.events {
+			blocks = append(blocks, tailBlock{h, content[len(content)-len(r.Rest):]})
+		}
+	}
+	return blocks, nil
+}
+
+// beginStream writes the block that the tail of this process continues. It has the records of the last process's
+// tail, whose files may be overwritten from then on. The writer repeats it after a failure.
+func (w *writer) beginStream() {
+	if w.log == nil {
+		return
+	}
+	recovered := w.pending != nil
+	if !recovered {
+		w.pending = &block{head: w.newHead()}
+	}
+	b := w.pending
+	b.records.end = w.queue.start()
+	b.head.end = b.records.end
+	if recovered {
+		w.sync() // what a start has found must outlast a power failure
+		return
+	}
+	_, err := w.log.writeBlock(b.head.encode(), b.records.chunks)
+	if err == nil {
+		w.queue.anchor()
+	}
+}

@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+)
+
+// hasMembers reports whether a version is a hash or a collection, which may have been emptied.
+func hasMembers(e *cache.Element) bool {
+	return e.Value.Form == cache.FormHash || e.Value.Form == cache.FormCollection
+}
+
+func liveWithMembers(e *cache.Element) bool { return e.State == cache.Live && hasMembers(e) }
+
+// encodeValue returns the value of the field of a version.
+func encodeValue(e *cache.Element) string {
+	if c, ok := e.Value.Held.(*collection.Collection); ok {
+		return c.Shared(e.Stamp).Encode()
+	}
+	return e.Value.Encoded().Bytes
+}
+
+// versionsOf returns the versions among the fields of a hash, with their values. An emptied
+// collection is a removal that has its tombstones as the value.
+func versionsOf(key string, hash map[string]string) (versions []cache.Element) {
+	for _, field := range slices.Sorted(maps.Keys(hash)) {
+		e, err := readField(field)
+		if err != nil {
+			continue // a field of another program
+		}
+		e.Key, e.Value.Bytes = key, hash[field]
+		if e.State == cache.Tombstone && isCollection(e.Value.Bytes) {
+			e.Value.Form = cache.FormCollection
+		}
+		versions = append(versions, e)
+	}
+	return versions
+}
+
+func isCollection(value string) bool {
+	if value == "" {
+		return false
+	}
+	_, err := collection.Decode(value)
+	return err == nil
+}
+
+// concurrent sorts versions, the oldest first, and drops those that a later one contains. Of equal
+// ones the last stays.
+func concurrent(versions []cache.Element) []cache.Element {
+	slices.SortStableFunc(versions, func(a, b cache.Element) int {
+		return cmp.Or(a.Stamp.Compare(b.Stamp), cmp.Compare(a.Accessed, b.Accessed))
+	})
+	var rest []cache.Element
+	for i := range versions {
+		contained := slices.ContainsFunc(versions[i+1:], func(later cache.Element) bool { return continues(&later, &versions[i]) })
+		if !contained {
+			rest = append(rest, versions[i])
+		}
+	}
+	return rest
+}
+
+// continues reports whether a version was made from an older one. A node reads a key before it
+// changes members, so that holds for two versions by one node.
+func continues(later, older *cache.Element) bool {
+	if later.Stamp == older.Stamp {
+		return true
+	}
+	return later.Stamp.Node == older.Stamp.Node && liveWithMembers(later) && liveWithMembers(older)
+}
+
+// resolve returns the element that versions of a key amount to; zero if there are none.
+func resolve(versions []cache.Element) (e cache.Element) {
+	for i, next := range concurrent(versions) {
+		if i == 0 {
+			e = next
+			continue
+		}
+		e = join(e, next)
+	}
+	return e
+}
+
+// join merges two versions. If the newer one lacks nothing it is returned as it is. Otherwise the
+// result has a slightly larger stamp, which follows from its members, so that all nodes make the same.
+func join(older, newer cache.Element) cache.Element {
+	if !hasMembers(&newer) {
+		return newer
+	}
+	ours, err := collection.VersionOf(newer.Value, newer.Stamp)
+	if err != nil {
+		return newer
+	}
+	before := ours.Collection()
+	joined := newer
+	var after *collection.Collection
+	switch {
+	case collection.KindOf(&older.Value) == before.Kind() && !endedBefore(&older, &newer):
+		theirs, err := collection.VersionOf(older.Value, older.Stamp)
+		if err != nil {
+			return newer
+		}
+		after = theirs.Join(ours)
+		joined.Attr, joined.Accessed = joinLife(&older, &newer), max(older.Accessed, newer.Accessed)
+	case older.Stamp.Before(before.Born()): // a removal or another value, which ended all before it
+		after = before.Cut(older.Stamp)
+	default:
+		return newer
+	}
+	shared := after.Shared(newer.Stamp)
+	sameMembers := after.Checksum() == before.Checksum() && after.Cleared() == before.Cleared()
+	if sameMembers && shared.Size() == before.Shared(newer.Stamp).Size() && joined.Attr == newer.Attr {
+		return newer
+	}
+	joined.Value, joined.State = shared.Value(), cache.Live
+	switch {
+	case after.Len() == 0:
+		joined.State, joined.Attr = cache.Tombstone, nil
+	case joined.Attr == nil: // both were emptied
+		return newer
+	case newer.Value.Form == cache.FormHash:
+		if flat, ok := after.Flat(); ok {
+			joined.Value = flat
+		}
+	}
+	if len(joined.Value.Bytes) > cache.MaxValue {
+		return newer
+	}
+	joined.Stamp = above(newer.Stamp, after.Checksum()+uint64(len(joined.Value.Bytes)))
+	return joined
+}
+
+// endedBefore reports whether a version had expired when another was written.
+func endedBefore(e, newer *cache.Element) bool {
+	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, newer.Stamp.UnixMilli())
+}
+
+// joinLife returns the attributes of the join. They are the newer version's, unless the older one was
+// given a lifetime afterwards. A join has the time of the version that it was made from.
+func joinLife(older, newer *cache.Element) *cache.Attributes {
+	if older.State != cache.Live {
+		return newer.Attr
+	}
+	later := older.Accessed > newer.Accessed || (older.Accessed == newer.Accessed && older.Stamp.Time == newer.Stamp.Time)
+	if newer.State == cache.Live && !later {
+		return newer.Attr
+	}
+	moved := cache.Element{Attr: older.Attr.WithLife(older), Stamp: newer.Stamp}
+	attr := moved.PlainAttr()
+	if newer.Attr != nil && *attr == *newer.Attr {
+		return newer.Attr
+	}
+	return attr
+}
+
+// withOwnLife gives a join the lifetime of own, the latest version of this node, unless another was set
+// later. Times are in milliseconds, so only its writer knows the order of lifetimes that were set within one.
+func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
+	if !liveWithMembers(&joined) || joined.Stamp.Time != own.Stamp.Time {
+		return joined
+	}
+	attr := joinLife(own, &joined)
+	if attr != joined.Attr {
+		joined.Attr, joined.Stamp = attr, above(joined.Stamp, 0)
+	}
+	return joined
+}
+
+// above returns a stamp that is larger than s and smaller than its writer's next.
+func above(s cache.Stamp, checksum uint64) cache.Stamp {
+	node := s.Node + cache.NodeID(1+checksum>>24+checksum&(1<<24-1))
+	if node < s.Node {
+		s.Time++
+	}
+	s.Node = node
+	return s
+}
+
+// needsJoin reports whether the fields of a hash, to which written was added, may have versions
+// with members that the newest lacks.
+func needsJoin(written *cache.Element, names []string) bool {
+	var versions []cache.Element
+	for _, name := range names {
+		if e, err := readField(name); err == nil && e.Stamp != written.Stamp {
+			versions = append(versions, e)
+		}
+	}
+	versions = concurrent(append(versions, *written))
+	top := &versions[len(versions)-1]
+	mayBeEmptied := top.State == cache.Tombstone && top.Stamp != written.Stamp && hasMembers(written)
+	return len(versions) > 1 && (hasMembers(top) || mayBeEmptied)
+}
+
+// reconcile replaces the versions of each key by their join. It deletes only versions that it has read,
+// and only after their join is stored. If it fails they stay, and readers join them.
+func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.Element, now int64) {
+	var reads []valkey.Completed
+	for i := range written {
+		reads = append(reads, cl.B().Hgetall().Key(t.key(written[i].Key)).Build())
+	}
+	var joins []cache.Element
+	var replaced [][]string
+	var adds []valkey.Completed
+	for i, reply := range cl.DoMulti(ctx, reads...) {
+		hash, err := reply.AsStrMap()
+		if err != nil {
+			continue
+		}
+		joined, fields := t.joinFields(&written[i], hash)
+		if len(fields) == 0 {
+			continue
+		}
+		joins, replaced = append(joins, joined), append(replaced, fields)
+		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(fieldOf(&joined)).Build() // only keeps the replies in step
+		if _, stored := hash[fieldOf(&joined)]; !stored {
+			add = cl.B().Hset().Key(t.key(joined.Key)).FieldValue().FieldValue(fieldOf(&joined), encodeValue(&joined)).Build()
+		}
+		adds = append(adds, add)
+	}
+	if len(adds) == 0 {
+		return
+	}
+	var cleanup []valkey.Completed
+	for i, reply := range cl.DoMulti(ctx, adds...) {
+		if reply.Error() == nil {
+			k := t.key(joins[i].Key)
+			cleanup = append(cleanup, cl.B().Hdel().Key(k).Field(replaced[i]...).Build(), t.expiring(cl, k, &joins[i], now))
+		}
+	}
+	if len(cleanup) > 0 {
+		cl.DoMulti(ctx, cleanup...)
+	}
+	t.touched(written)
+	for i := range joins {
+		if !slices.ContainsFunc(written, func(e cache.Element) bool { return e.Stamp == joins[i].Stamp }) {
+			t.differs(ctx, joins[i].Key) // a node that writes without a pause would never compare
+		}
+	}
+}
+
+// joinFields returns the join of the versions in a hash, and the fields that it replaces.
+func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joined cache.Element, replaced []string) {
+	versions := versionsOf(written.Key, hash)
+	own := fieldOf(written)
+	for i := range versions {
+		if fieldOf(&versions[i]) == own { // last, since it has the latest lifetime of its stamp
+			versions = append(versions, versions[i])
+		}
+	}
+	joined = withOwnLife(t.resolve(versions), written)
+	if joined.Stamp.IsZero() {
+		return joined, nil
+	}
+	kept := fieldOf(&joined)
+	for field := range hash {
+		if _, err := readField(field); err == nil && field != kept {
+			replaced = append(replaced, field)
+		}
+	}
+	return joined, replaced
+}
+
+// resolve is the function of that name for the versions that no range tombstone covers. If there
+// are none it returns the newest.
+func (t *Tier) resolve(versions []cache.Element) cache.Element {
+	if len(versions) == 0 {
+		return cache.Element{}
+	}
+	newest := slices.MaxFunc(versions, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) }).Stamp
+	t.mu.Lock()
+	versions = slices.DeleteFunc(versions, func(e cache.Element) bool { return e.Stamp != newest && (t.Backs() || t.coveredLocked(&e)) })
+	t.mu.Unlock()
+	return resolve(versions)
+}

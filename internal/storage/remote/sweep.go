@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"context"
+	"maps"
+	"strings"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+)
+
+// sweepsUp deletes what range tombstones cover, until ctx ends. Such versions are not served
+// in any case; strings, which have no version, are served by other nodes until they are
+// deleted.
+func (t *Tier) sweepsUp(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.sweeps:
+		}
+		if !t.sweepAll(ctx) {
+			sleep.For(ctx, retryMost)
+			poke(t.sweeps)
+		}
+	}
+}
+
+// awaitsSweep reports whether a string of this key is removed, but may still be on the server.
+func (t *Tier) awaitsSweep(key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.strings.means(key)
+}
+
+// sweepAll scans the keys of all masters, and reports whether it has completed.
+func (t *Tier) sweepAll(ctx context.Context) bool {
+	cl, err := t.s.data()
+	if err != nil {
+		return false
+	}
+	t.mu.Lock()
+	removed := maps.Clone(t.strings)
+	t.mu.Unlock()
+	done := true
+	for addr, node := range cl.Nodes() {
+		t.s.mu.Lock()
+		_, master := t.s.trackers[addr]
+		single := len(t.s.trackers) < 2
+		t.s.mu.Unlock()
+		if master || single {
+			done = t.sweep(ctx, cl, node, removed) && done
+		}
+	}
+	if done {
+		t.mu.Lock()
+		maps.DeleteFunc(t.strings, func(k floor, s cache.Stamp) bool { return removed[k] == s })
+		t.mu.Unlock()
+	}
+	return done
+}
+
+// sweep scans the keys of one master.
+func (t *Tier) sweep(ctx context.Context, cl, node valkey.Client, removed floors) bool {
+	for cursor := uint64(0); ctx.Err() == nil; {
+		scan, err := node.Do(ctx, node.B().Scan().Cursor(cursor).Match(glob(t.hash)+":*").Count(chunk).Build()).AsScanEntry()
+		if err != nil {
+			return false
+		}
+		if len(scan.Elements) > 0 && !t.sweepKeys(ctx, cl, scan.Elements, removed) {
+			return false
+		}
+		if cursor = scan.Cursor; cursor == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, removed floors) bool {
+	var ask, clean []valkey.Completed
+	for _, k := range keys {
+		ask = append(ask, cl.B().Hkeys().Key(k).Build())
+	}
+	for i, r := range cl.DoMulti(ctx, ask...) {
+		names, err := r.AsStrSlice()
+		name := strings.TrimPrefix(keys[i], t.hash+":")
+		if isKind(err, "WRONGTYPE") { // it has no version; it existed at the time of the removal, or was made a moment later
+			if removed.means(name) {
+				clean = append(clean, cl.B().Del().Key(keys[i]).Build())
+			}
+			continue
+		}
+		if err != nil {
+			return false
+		}
+		if void := t.voidFields(name, names); len(void) > 0 {
+			clean = append(clean, cl.B().Hdel().Key(keys[i]).Field(void...).Build())
+		}
+	}
+	for _, r := range cl.DoMulti(ctx, clean...) {
+		if r.Error() != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// voidFields returns the versions that a range tombstone covers.
+func (t *Tier) voidFields(key string, names []string) (void []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range names {
+		if e, err := readField(f); err == nil {
+			if e.Key = key; t.floors.covers(&e) || t.writing.floors.covers(&e) || e.Stamp.Compare(t.stale) <= 0 {
+				void = append(void, f)
+			}
+		}
+	}
+	return void
+}
+
+// glob returns a pattern that matches only a given text.
+func glob(text string) string {
+	return strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`, `\`, `\\`).Replace(text)
+}

@@ -1,0 +1,306 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+)
+
+const (
+	chunk      = 256     // elements per request
+	chunkBytes = 1 << 20 // bytes per request, which holds a copy of each collection
+	retry      = 100 * time.Millisecond
+	retryMost  = time.Second
+	// minExpiry gives the writer of a short-lived version the time to find a newer one by another node, and to restore
+	// its expiry. Readers judge lifetimes themselves.
+	minExpiry = time.Second
+)
+
+// writes writes the queue until ctx ends.
+func (t *Tier) writes(ctx context.Context) {
+	pause := retry
+	for ctx.Err() == nil {
+		if !t.take() {
+			select {
+			case <-ctx.Done():
+			case <-t.wake:
+			}
+			continue
+		}
+		left := t.write(ctx)
+		t.finish(left)
+		if left.size() == 0 {
+			pause = retry
+			continue
+		}
+		sleep.For(ctx, pause)
+		pause = min(2*pause, retryMost)
+	}
+}
+
+// write writes the batch and returns what has to be tried again. Only the goroutine of writes
+// changes t.writing.
+func (t *Tier) write(ctx context.Context) (left batch) {
+	left = newBatch()
+	b := t.writing
+	committed := t.awaitCommit(ctx)
+	if !committed {
+		return b
+	}
+	if len(b.floors) > 0 && t.writeFloors(ctx, b.floors) != nil {
+		left.floors = b.floors
+	}
+	var part []cache.Element
+	size := int64(0)
+	flush := func() {
+		for _, e := range t.writePart(ctx, part) {
+			left.notes[e.Key] = e
+		}
+		part, size = part[:0], 0
+	}
+	for _, key := range slices.Collect(maps.Keys(b.notes)) {
+		e := b.notes[key]
+		part = append(part, e)
+		if size += weight(&e); len(part) == chunk || size >= chunkBytes {
+			flush()
+		}
+	}
+	if len(part) > 0 {
+		flush()
+	}
+	return left
+}
+
+// perElement is the number of commands for writing one element.
+const perElement = 3
+
+// writePart adds the versions, and deletes those that they, or later ones, replace.
+func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cache.Element) {
+	cl, err := t.s.data()
+	if err != nil {
+		return slices.Clone(part)
+	}
+	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	defer cancel()
+	now := t.s.c.Now().UnixMilli()
+	cmds := make([]valkey.Completed, 0, perElement*len(part))
+	for i := range part {
+		cmds = append(cmds, t.adding(cl, &part[i], now)...)
+	}
+	res := cl.DoMulti(ctx, cmds...)
+	var clean []valkey.Completed
+	var diverged []cache.Element
+	var refused error
+	for i := range part {
+		e := &part[i]
+		r := res[perElement*i : perElement*(i+1)]
+		err := cmp.Or(r[0].Error(), r[1].Error())
+		added := err == nil
+		dispensable := !t.Backs() || e.State != cache.Live
+		if isKind(err, "WRONGTYPE") || (isKind(err, "OOM") && dispensable) {
+			if isKind(err, "OOM") {
+				refused = err
+			}
+			err = t.replace(ctx, cl, e, now, isKind(err, "OOM"))
+		}
+		if err != nil {
+			refused = err
+			t.s.failed(err)
+			left = append(left, *e)
+			continue
+		}
+		exists, _ := r[1].AsBool()
+		if added && !exists { // the expiry of an older version came between HSET and PEXPIRE
+			left = append(left, *e)
+			continue
+		}
+		t.wrote(e)
+		names, err := r[2].AsStrSlice()
+		switch {
+		case err != nil || len(names) <= 1:
+		case !t.Backs() && needsJoin(e, names):
+			diverged = append(diverged, *e)
+		default:
+			clean = append(clean, t.cleaning(cl, e, names, now)...)
+		}
+	}
+	t.s.judge(refused)
+	t.countLeft(len(left))
+	if len(clean) > 0 {
+		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
+		t.touched(part)
+	}
+	if len(diverged) > 0 {
+		t.reconcile(ctx, cl, diverged, now)
+	}
+	return left
+}
+
+func (t *Tier) adding(cl valkey.Client, e *cache.Element, now int64) []valkey.Completed {
+	k := t.key(e.Key)
+	set := cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), encodeValue(e))
+	if end, ok := t.writing.ends[e.Key]; ok {
+		set = set.FieldValue(fieldOf(&end), encodeValue(&end))
+	}
+	return []valkey.Completed{
+		set.Build(),
+		t.expiring(cl, k, e, now),
+		cl.B().Hkeys().Key(k).Build(),
+	}
+}
+
+// replace deletes the key, if it is a string or the server is full, and then writes the
+// element. If the server is full it writes nothing.
+func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, now int64, full bool) error {
+	if err := cl.Do(ctx, cl.B().Del().Key(t.key(e.Key)).Build()).Error(); err != nil {
+		return err
+	}
+	if full {
+		if e.State == cache.Live {
+			t.mu.Lock()
+			t.count.lost++
+			t.mu.Unlock()
+		}
+		return nil
+	}
+	return cl.DoMulti(ctx, t.adding(cl, e, now)...)[0].Error()
+}
+
+// cleaning returns commands that delete the versions of a key other than the newest.
+func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, names []string, now int64) (cmds []valkey.Completed) {
+	// Of two lifetimes of one version that were set within a millisecond, the one just written stays.
+	own := fieldOf(e)
+	if i := slices.Index(names, own); i > 0 {
+		names[0], names[i] = names[i], names[0]
+	}
+	field, top, older := newest(names)
+	if len(older) == 0 {
+		return nil
+	}
+	k := t.key(e.Key)
+	cmds = append(cmds, cl.B().Hdel().Key(k).Field(older...).Build())
+	if field != own { // the key has the expiry of what was written last
+		top.Key = e.Key
+		cmds = append(cmds, t.expiring(cl, k, &top, now))
+	}
+	return cmds
+}
+
+// expiring sets the expiry of a key relative to now: the server's clock may differ.
+func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
+	least := minExpiry.Milliseconds()
+	if t.Backs() { // it has one writer
+		least = 1
+	}
+	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, least)).Build()
+}
+
+// wrote updates the counters, and records that the next invalidation of the key is caused by
+// this node.
+func (t *Tier) wrote(e *cache.Element) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e.State == cache.Live {
+		t.count.written++
+	} else {
+		t.count.removed++
+	}
+	t.backing.lastWrite = t.s.c.Now()
+	t.ownLocked(e.Key)
+}
+
+func (t *Tier) touched(part []cache.Element) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range part {
+		t.ownLocked(part[i].Key)
+	}
+}
+
+func (t *Tier) countLeft(n int) {
+	t.mu.Lock()
+	t.count.failures += uint64(min(n, 1))
+	t.mu.Unlock()
+}
+
+// writeFloors adds range tombstones, and has deleted what they cover: at once if the server is
+// full.
+func (t *Tier) writeFloors(ctx context.Context, fs floors) error {
+	err := t.addFloors(ctx, fs)
+	if isKind(err, "OOM") {
+		t.makeRoom(ctx, fs)
+		err = t.addFloors(ctx, fs)
+	}
+	return err
+}
+
+func (t *Tier) addFloors(ctx context.Context, fs floors) error {
+	cl, err := t.s.data()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	defer cancel()
+	t.mu.Lock()
+	asked := t.asked
+	t.mu.Unlock()
+	set := cl.B().Hset().Key(t.hash).FieldValue()
+	for k, s := range fs {
+		set = set.FieldValue(k.field(s), "")
+	}
+	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(never.Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
+	for _, r := range res[:2] {
+		if err := r.Error(); err != nil {
+			t.s.judge(err)
+			return t.s.failed(err)
+		}
+	}
+	names, err := res[2].AsStrSlice()
+	if err != nil {
+		return t.s.failed(err)
+	}
+	all, idle := readFloors(names)
+	if len(all) > maxFloors {
+		everything := floor{op: cache.RemoveAll}.field(all.median())
+		if err := cl.Do(ctx, cl.B().Hset().Key(t.hash).FieldValue().FieldValue(everything, "").Build()).Error(); err != nil {
+			return t.s.failed(err)
+		}
+		all, idle = readFloors(append(names, everything))
+	}
+	if len(idle) > 0 {
+		cl.Do(ctx, cl.B().Hdel().Key(t.hash).Field(idle...).Build())
+	}
+	t.adopt(all, asked)
+	t.mu.Lock()
+	t.count.removed += uint64(len(fs))
+	t.swept = floors{}
+	t.mu.Unlock()
+	poke(t.sweeps)
+	return nil
+}
+
+// makeRoom carries out removals at once, as a full server cannot store range tombstones. They
+// are stored when there is room, for the sake of nodes whose memory still has what the server
+// lacks.
+func (t *Tier) makeRoom(ctx context.Context, fs floors) {
+	t.mu.Lock()
+	done := true
+	for k, s := range fs {
+		done = done && s.Compare(t.swept[k]) <= 0
+	}
+	t.mu.Unlock()
+	if !done && t.sweepAll(ctx) {
+		t.mu.Lock()
+		maps.Copy(t.swept, fs)
+		t.mu.Unlock()
+	}
+}

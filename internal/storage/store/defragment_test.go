@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"fmt"
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+func spansInUse() int64 {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapInuse)
+}
+
+func TestDefragmentFreesSpans(t *testing.T) {
+	for _, size := range []int{200, 3000, 9000} {
+		const bytes = 8 << 20
+		b := NewBudget(func() int64 { return base })
+		g := open(t, Config{Policy: ByAccess, MaxObjects: -1, Budget: b})
+		g.putMany("k", bytes/size, size, forAnHour)
+		kept := func(key string) bool { return g.Hash(key)%4 == 0 }
+		for i := range bytes / size {
+			if key := fmt.Sprint("k", i); !kept(key) {
+				g.remove(key)
+			}
+		}
+		before := spansInUse()
+		b.Defragment()
+		if freed := before - spansInUse(); freed < bytes/3 {
+			t.Errorf("values of %d bytes: %d bytes of spans were freed", size, freed)
+		}
+		for i := range bytes / size {
+			key := fmt.Sprint("k", i)
+			if e, _ := g.Get(base, key); kept(key) && (e.Value.Bytes != strings.Repeat("v", size) || *e.Attr != *forAnHour) {
+				t.Fatalf("%s holds %.20q with %+v", key, e.Value.Bytes, e.Attr)
+			}
+		}
+	}
+}
+
+func TestDefragmentMovesLeavesUnlessPinned(t *testing.T) {
+	const keys, bytes = 400, 8 << 20
+	b := NewBudget(func() int64 { return base })
+	g := open(t, Config{Policy: ByAccess, MaxObjects: -1, Budget: b})
+	for i := range keys {
+		edit := collection.Replace(collection.List)
+		edit.SetPlain()
+		for range bytes / keys / 20 {
+			edit.Push(collection.End(1), "sixteen bytes ..")
+		}
+		g.write(cache.Element{Key: fmt.Sprint("k", i), Value: Stored(edit.Value(), base)})
+	}
+	for i := range keys {
+		if i%4 != 0 {
+			g.remove(fmt.Sprint("k", i))
+		}
+	}
+	before := spansInUse()
+	b.Pin()
+	if freed := b.Defragment(); freed > bytes/100 {
+		t.Errorf("%d bytes were moved during a pin", freed)
+	}
+	b.Unpin()
+	b.Defragment()
+	if freed := before - spansInUse(); freed < bytes/16 {
+		t.Errorf("%d bytes of spans were freed", freed)
+	}
+	g.Check()
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"lateral/internal/base/invariant"
+	"lateral/internal/storage/eviction"
+)
+
+// Check tests all invariants of a table that is not in use, in any build.
+func (t *Table) Check() {
+	var elements, dead, markers, bytes, deadBytes int64
+	for i := range t.shards {
+		s := &t.shards[i]
+		t.checkShard(s)
+		for slot := range s.used {
+			e := s.at(slot)
+			if e.free() {
+				continue
+			}
+			t.checkRank(s, e, slot)
+			if isLive(e.state) {
+				elements, bytes = elements+1, bytes+e.Size()
+			} else {
+				dead, deadBytes = dead+1, deadBytes+e.Size()
+			}
+			if e.state == evictedMarker {
+				markers++
+			}
+		}
+	}
+	found := [...]int64{elements, dead, markers, bytes, deadBytes}
+	counted := [...]int64{t.elements.Load(), t.dead.Load(), t.markers.Load(), t.bytes.Load(), t.deadBytes.Load()}
+	invariant.Check(counted == found, "the counters are %v, the entries give %v", counted, found)
+	invariant.Check(elements == 0 || !t.full(), "over the bounds with %d elements of %d bytes", elements, bytes)
+	invariant.Check(!t.tooManyTombstones(), "over the bounds with %d tombstones", dead)
+}
+
+// checkShard compares the index, the heaps and the tally of a locked shard with its entries.
+func (t *Table) checkShard(s *shard) {
+	weighed := tally{spare: s.tally.spare, unreported: s.tally.unreported}
+	var elements, ranked, cells int
+	for slot := range s.used {
+		e := s.at(slot)
+		if e.free() {
+			continue
+		}
+		if found, _ := s.find(e.Key(), s.hashOf(e)); found != e {
+			invariant.Fail("the index does not lead to %q", e.Key())
+		}
+		if t.inHeap(s, slot) {
+			ranked++
+		}
+		invariant.Check(e.time <= s.newest, "an entry is newer than the newest")
+		weighed.add(e, e.weight())
+		if isLive(e.state) {
+			elements++
+		}
+		if isLive(e.state) && IsVolatile(e.attr) {
+			weighed.volatile++
+		}
+	}
+	for _, cell := range s.index {
+		if cell != 0 {
+			cells++
+		}
+	}
+	invariant.Check(cells == s.count(), "%d cells for %d entries", cells, s.count())
+	invariant.Check(elements == s.elements(), "%d elements are counted as %d", elements, s.elements())
+	invariant.Check(ranked == len(s.live.ranks)+len(s.dead.ranks), "the heaps do not have the %d ranked entries", ranked)
+	invariant.Check(s.tally == weighed, "the tally is %+v, the entries give %+v", s.tally, weighed)
+}
+
+// inHeap reports whether an entry belongs in a heap.
+func (t *Table) inHeap(s *shard, slot uint32) bool {
+	return s.ranked && (t.policy != ByFrequency || s.pos[slot] != unranked)
+}
+
+// checkRank is not part of checkShard, since readers that race may set the time of an access back.
+func (t *Table) checkRank(s *shard, e *Entry, slot uint32) {
+	if !t.inHeap(s, slot) {
+		return
+	}
+	h, pos := s.heapOf(e.state), int(s.pos[slot])
+	switch parent := (pos - 1) / 2; {
+	case pos >= len(h.slots) || h.slots[pos] != slot:
+		invariant.Fail("%q is not at %d in its heap", e.Key(), pos)
+	case s.before(slot, h.ranks[pos], h.slots[parent], h.ranks[parent]):
+		invariant.Fail("%q is smaller than its parent in the heap", e.Key())
+	case t.policy != ByFrequency && s.order(t.policy, e) < h.ranks[pos]:
+		invariant.Fail("%q has rank %d, which is no lower bound of %d", e.Key(), h.ranks[pos], s.order(t.policy, e))
+	}
+}
+
+func (s *shard) checkLocked() {
+	unlocked := s.mu.TryRLock()
+	if unlocked {
+		s.mu.RUnlock()
+		invariant.Fail("a shard is written without its lock")
+	}
+}
+
+func (s *shard) checkWrite(rec *Record) {
+	s.checkLocked()
+	if rec.Shared && rec.Hidden != nil {
+		invariant.Fail("the shared version of %q hides another", rec.Key)
+	}
+}
+
+func (y *tally) check() {
+	if min(y.dead, y.volatileBytes, y.live-y.volatileBytes, int64(y.volatile)) < 0 {
+		invariant.Fail("a shard has lost more than it held: %+v", *y)
+	}
+}
+
+// checkVictim leaves out databases, whose rule may change at any time.
+func (t *Table) checkVictim(e *Entry) {
+	if t.Rule() == (eviction.Rule{}) && !t.hasCopies && !IsVolatile(e.attr) {
+		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.Key())
+	}
+}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/testutil/memfs"
+	"lateral/internal/transfer/archive/retention"
+)
+
+// run gives a test an Archive whose backups wait for their outcomes.
+func run(t *testing.T, test func(a *Archive, outcomes chan<- error, data *atomic.Int64)) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var data atomic.Int64
+		outcomes := make(chan error)
+		host := Host{FS: vfs.OS{}, Now: time.Now, Bytes: data.Load, Attach: func(*Archive) {}, KeepFlushed: func() retention.Flushed { return retention.Flushed{} }}
+		a := New(Config{Host: host, Dir: dir, Log: slog.New(slog.DiscardHandler), Write: func(context.Context, io.Writer) (int, error) { return 1, <-outcomes }})
+		go a.Run(t.Context())
+		defer close(outcomes)
+		test(a, outcomes, &data)
+	})
+}
+
+func TestStatusOfBackups(t *testing.T) {
+	run(t, func(a *Archive, outcomes chan<- error, data *atomic.Int64) {
+		expect := func(failure string, overdue bool, files int) {
+			t.Helper()
+			synctest.Wait()
+			st := a.Status()
+			if !strings.Contains(st.Error, failure) || (st.Error == "") != (failure == "") || st.Overdue != overdue || len(a.points()) != files {
+				t.Errorf("%+v with %+v", st, a.points())
+			}
+		}
+		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 1})
+		time.Sleep(9 * time.Minute)
+		expect("", false, 0)
+		time.Sleep(2 * time.Minute)
+		expect("", true, 0)
+		outcomes <- errors.New("broken")
+		expect("broken", false, 0)
+		outcomes <- nil
+		expect("", false, 1)
+		data.Store(vfs.Unlimited)
+		time.Sleep(2 * time.Minute)
+		expect("no room", false, 1)
+		a.SetBackups(retention.Backups{})
+		expect("", false, 1)
+	})
+}
+
+func TestPruningSparesOtherFiles(t *testing.T) {
+	run(t, func(a *Archive, outcomes chan<- error, _ *atomic.Int64) {
+		stays := map[string]bool{"mine.rdb": true, "manual-19990101-000000-0000.rdb": true,
+			"backup-19990101-000000-0000.rdb": false, "backup-19990102-000000-0000.rdb~": false}
+		dir := filepath.Join(a.c.Dir, backupsDir)
+		os.Mkdir(dir, 0o700)
+		for name := range stays {
+			os.WriteFile(filepath.Join(dir, name), nil, 0o600)
+		}
+		a.SetBackups(retention.Backups{Every: time.Hour, Keep: 1})
+		outcomes <- nil
+		synctest.Wait()
+		for name, want := range stays {
+			if _, err := os.Stat(filepath.Join(dir, name)); (err == nil) != want {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestUndoIsBounded(t *testing.T) {
+	run(t, func(a *Archive, _ chan<- error, data *atomic.Int64) {
+		saved := Replaced{File: filepath.Join(a.c.Dir, "saved")}
+		os.WriteFile(saved.File, []byte("keys"), 0o600)
+		expect := func(kind Kind, made int, wait time.Duration, want int) {
+			t.Helper()
+			for range made {
+				a.KeepReplaced(kind, saved)
+			}
+			time.Sleep(wait + 2*time.Second)
+			if got := len(a.points()); got != want {
+				t.Errorf("%d points, want %d", got, want)
+			}
+		}
+		expect(BeforeImport, 1, 0, 0) // keep-flushed is off
+		expect(BeforeRestore, 1, leastUndoTime, 0)
+		expect(BeforeRestore, maxUndo+1, 0, maxUndo)
+		data.Store(vfs.Unlimited)
+		expect(BeforeRestore, 0, 0, 0)
+	})
+}
+
+func TestSettings(t *testing.T) {
+	backups, _ := retention.ParseBackups("2D,keep=30")
+	flushed, _ := retention.ParseFlushed("1h30m,max=2gb")
+	if got := fmt.Sprint(backups, flushed); got != "{48h0m0s 30} {1h30m0s 2147483648}" {
+		t.Error(got)
+	}
+	for _, text := range []string{"", "6", "-1h", "1ms", "367d", "999999d", "1h,keep=0", "1h,keep=x", "1h,max=", "1h,7"} {
+		if retention.Check(retention.BackupsName, text) == nil || retention.Check(retention.FlushedName, text) == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+func FuzzSettings(f *testing.F) {
+	f.Add("1d,keep=30")
+	f.Add("6h,max=2gb")
+	f.Fuzz(func(t *testing.T, text string) {
+		if b, _ := retention.ParseBackups(text); b != (retention.Backups{}) && (b.Every < time.Second || b.Keep < 1) {
+			t.Error(b)
+		}
+		if k, _ := retention.ParseFlushed(text); k != (retention.Flushed{}) && (k.For < time.Second || k.Max < 1) {
+			t.Error(k)
+		}
+	})
+}
+
+func TestOnlyDirectoriesWithDataAreListed(t *testing.T) {
+	fsys := memfs.New().Mount()
+	for _, name := range []string{"damaged", "unused"} {
+		dir := "/s.data/" + name + "-20000101-000000"
+		fsys.MkdirAll(dir)
+		persist.New(persist.Config{FS: fsys, Dir: dir}).Load(nil) // makes an empty log
+	}
+	vfs.ReplaceFile(fsys, "/s.data/damaged-20000101-000000/00000001.log", []byte("unreadable"))
+	a := New(Config{Host: Host{FS: fsys, DataDir: "/s.data"}})
+	if points := a.asidePoints(); len(points) != 1 || points[0].Kind != Damaged {
+		t.Errorf("%+v", points)
+	}
+}
+
+func TestFewerBackupsMakeRoom(t *testing.T) {
+	run(t, func(a *Archive, outcomes chan<- error, data *atomic.Int64) {
+		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 3})
+		for range 3 {
+			outcomes <- nil
+		}
+		synctest.Wait()
+		data.Store(vfs.Unlimited)
+		a.SetBackups(retention.Backups{Every: time.Minute, Keep: 2})
+		time.Sleep(3 * time.Minute)
+		if points := a.points(); len(points) != 2 {
+			t.Errorf("%+v", points)
+		}
+	})
+}
+
+func TestFirstOfManyRestoresIsUndone(t *testing.T) {
+	run(t, func(a *Archive, _ chan<- error, _ *atomic.Int64) {
+		saved := Replaced{File: filepath.Join(a.c.Dir, "saved")}
+		os.WriteFile(saved.File, []byte("keys"), 0o600)
+		first, _, _ := a.KeepReplaced(BeforeRestore, saved)
+		for i := range maxUndo + 1 {
+			time.Sleep(time.Second)
+			latest, _, _ := a.KeepReplaced(BeforeRestore, saved)
+			if !a.CanUndo(first) || !a.CanUndo(latest) {
+				t.Fatalf("after %d more: %+v", i+1, a.points())
+			}
+		}
+	})
+}

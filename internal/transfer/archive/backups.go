@@ -1,0 +1,253 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive/retention"
+)
+
+const (
+	backupsDir = "backups"
+	// externalFile describes the last file that lateral backup has written elsewhere.
+	externalFile = "last-external.json"
+
+	// A failed backup is repeated after a pause, which doubles up to the longest.
+	firstPause, longestPause = 10 * time.Second, 30 * time.Minute
+	// A backup is overdue when it has taken its interval, within these bounds.
+	leastPatience, mostPatience = 10 * time.Minute, time.Hour
+)
+
+// A Record says that a backup was made.
+type Record struct {
+	Name  string    `json:"name,omitempty"` // of its Point, if it is one
+	Time  time.Time `json:"time"`
+	File  string    `json:"file"`
+	Keys  int       `json:"keys"`
+	Bytes int64     `json:"bytes"`
+}
+
+func (p *Point) record() Record {
+	return Record{p.Name, p.Time, p.Path(), *cmp.Or(p.Keys, new(int)), p.Bytes}
+}
+
+// A schedule decides when the next regular backup is made.
+type schedule struct {
+	retention.Backups
+	last    Record    // of any kind
+	regular time.Time // of the last regular one
+	began   time.Time // of the regular one that is under way, or zero
+
+	failure error
+	pause   time.Duration
+	retryAt time.Time
+}
+
+// isDue divides the time since midnight UTC into intervals, so that neither restarts nor slow backups shift them.
+func (s *schedule) isDue(now time.Time) bool {
+	return s.Every > 0 && !now.Truncate(s.Every).Equal(s.regular.Truncate(s.Every)) && !time.Now().Before(s.retryAt)
+}
+
+func (s *schedule) forgetFailure() { s.failure, s.pause, s.retryAt = nil, 0, time.Time{} }
+
+func (a *Archive) update(change func(*schedule)) schedule {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.schedule)
+	return a.schedule
+}
+
+func (a *Archive) current() schedule { return a.update(func(*schedule) {}) }
+
+// SetBackups applies a value of backup-every.
+func (a *Archive) SetBackups(b retention.Backups) {
+	a.update(func(s *schedule) {
+		s.Backups = b
+		s.forgetFailure()
+	})
+}
+
+// Status does not wait for the disk. It is nil if the Archive is.
+func (a *Archive) Status() *cache.BackupStatus {
+	if a == nil {
+		return nil
+	}
+	s := a.current()
+	st := &cache.BackupStatus{Every: s.Every, Keep: s.Keep, Last: s.last.Time, File: s.last.File, Keys: s.last.Keys, Bytes: s.last.Bytes}
+	switch {
+	case s.Every == 0:
+	case s.failure != nil:
+		st.Error = s.failure.Error()
+	case !s.began.IsZero():
+		st.Overdue = time.Since(s.began) > min(max(s.Every, leastPatience), mostPatience)
+	}
+	return st
+}
+
+func (a *Archive) backups() []Point {
+	points := a.filesIn(backupsDir)
+	if info, err := os.Stat(filepath.Join(a.c.Dir, SaveFile)); err == nil && a.c.Dir != "" {
+		p := a.newPoint(Saved, info.ModTime(), vfs.OS{}, a.c.Dir)
+		p.addFile(SaveFile, info.Size())
+		points = append(points, p)
+	}
+	return points
+}
+
+// Refresh finds the last backup anew, after the files have changed.
+func (a *Archive) Refresh() {
+	if a.c.Dir == "" {
+		return
+	}
+	var last Record
+	var regular time.Time
+	readJSON(filepath.Join(a.c.Dir, backupsDir, externalFile), &last)
+	for _, p := range a.backups() {
+		if p.Time.After(last.Time) {
+			last = p.record()
+		}
+		if p.Kind == Regular && regular.IsZero() {
+			regular = p.Time
+		}
+	}
+	a.update(func(s *schedule) { s.last, s.regular = last, cmp.Or(s.regular, regular) })
+}
+
+func (a *Archive) noteExternal(r Record) error {
+	r.Time = a.c.Now()
+	a.update(func(s *schedule) { s.last = r })
+	if a.c.Dir == "" {
+		return nil
+	}
+	dir := filepath.Join(a.c.Dir, backupsDir)
+	return errors.Join(vfs.OS{}.MkdirAll(dir), writeJSON(filepath.Join(dir, externalFile), r))
+}
+
+func (a *Archive) backUpIfDue(ctx context.Context) {
+	before := a.current()
+	if !before.isDue(a.c.Now()) {
+		return
+	}
+	a.update(func(s *schedule) { s.began = time.Now() })
+	if before.failure != nil { // a lower number may have been set to make room
+		a.pruneBackups("", before.Keep)
+	}
+	made, err := a.backUp(ctx, Regular)
+	if ctx.Err() != nil {
+		return
+	}
+	after := a.update(func(s *schedule) {
+		s.began = time.Time{}
+		if err == nil {
+			s.regular = made.Time
+			return
+		}
+		s.failure, s.pause = err, min(max(2*s.pause, firstPause), longestPause, s.Every)
+		s.retryAt = time.Now().Add(s.pause)
+	})
+	switch {
+	case err == nil && after.Every > 0:
+		a.pruneBackups(made.Name, after.Keep)
+	case err != nil && before.failure == nil:
+		a.c.Log.Error("the regular backup has failed; it is tried again", "error", err)
+	}
+}
+
+func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
+	select {
+	case a.writing <- struct{}{}:
+		defer func() { <-a.writing }()
+	case <-ctx.Done():
+		return Record{}, context.Cause(ctx)
+	}
+	p, err := a.newFile(kind, backupsDir)
+	if err != nil {
+		return Record{}, err
+	}
+	out := sparingWriter{dir: p.Dir, reserve: retention.Reserve(a.c.Bytes())}
+	if err := out.check(0); err != nil {
+		return Record{}, err
+	}
+	err = vfs.WriteFile(p.fs, p.Path(), func(to io.Writer) error {
+		out.to = to
+		keys, err := a.c.Write(ctx, &out)
+		if err != nil {
+			return err
+		}
+		p.Keys, p.Bytes = &keys, out.written
+		return p.writeDetails()
+	})
+	if err != nil {
+		return Record{}, err
+	}
+	a.c.Log.Info("backup written", "file", p.Path(), "keys", *p.Keys)
+	a.update(func(s *schedule) {
+		s.last = p.record()
+		s.forgetFailure()
+	})
+	return p.record(), nil
+}
+
+// pruneBackups spares the one just made, if any. The backups of flushed databases do not displace the last that has keys.
+func (a *Archive) pruneBackups(made string, keep int) {
+	kept, hasKeys := 0, false
+	if made != "" {
+		kept++
+	}
+	for _, p := range a.filesIn(backupsDir) {
+		if p.Kind != Regular {
+			continue
+		}
+		lastWithKeys := !hasKeys && (p.Keys == nil || *p.Keys > 0)
+		hasKeys = hasKeys || lastWithKeys
+		if p.Name == made { // it is not the latest if the clock was set back
+			continue
+		}
+		kept++
+		if kept <= keep || lastWithKeys {
+			continue
+		}
+		if err := p.removeFile(); err != nil {
+			a.c.Log.Warn("an old backup cannot be deleted", "error", err)
+		}
+	}
+}
+
+// A sparingWriter fails before it takes the disk space that the node's own files may need.
+type sparingWriter struct {
+	to               io.Writer
+	dir              string
+	reserve          int64
+	written, checked int64
+}
+
+func (w *sparingWriter) Write(b []byte) (int, error) {
+	const stride = 4 << 20
+	w.written += int64(len(b))
+	if w.written-w.checked >= stride {
+		w.checked = w.written
+		if err := w.check(int64(len(b))); err != nil {
+			return 0, err
+		}
+	}
+	return w.to.Write(b)
+}
+
+func (w *sparingWriter) check(more int64) error {
+	free, err := vfs.OS{}.Free(w.dir)
+	if err == nil && free-more < w.reserve {
+		return fmt.Errorf("the disk of %s has no room for it beside the %s that stay free for the data", w.dir, textfmt.Bytes(w.reserve))
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/internal/storage/vfs"
+)
+
+// The RDB files that an Archive writes itself.
+
+const (
+	rdbSuffix     = ".rdb"
+	detailsSuffix = ".json"
+)
+
+// ownFile matches their names. Any other file in their directories is left alone.
+var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import)-(\d{8}-\d{6})-[0-9a-f]{4})(\.rdb|\.json)(~?)$`)
+
+var errNoDir = errors.New("there is no state directory; set --state-dir")
+
+// details are what an RDB file does not show at once.
+type details struct {
+	Time      time.Time `json:"time"`
+	Keys      *int      `json:"keys,omitempty"`
+	Databases []int     `json:"databases,omitempty"`
+	Regions   []string  `json:"regions,omitempty"`
+}
+
+// filesIn returns the points of a directory below Config.Dir, the latest first.
+func (a *Archive) filesIn(subdirectory string) (points []Point) {
+	if a.c.Dir == "" {
+		return nil
+	}
+	dir := filepath.Join(a.c.Dir, subdirectory)
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		match := ownFile.FindStringSubmatch(e.Name())
+		if match == nil || !strings.HasSuffix(e.Name(), rdbSuffix) {
+			continue
+		}
+		info, err := os.Stat(filepath.Join(dir, e.Name()))
+		if err != nil {
+			continue
+		}
+		var d details
+		d.Time, _ = time.Parse(timeLayout, match[3])
+		readJSON(filepath.Join(dir, match[1]+detailsSuffix), &d)
+		p := Point{Regions: d.Regions, Dir: dir, fs: vfs.OS{}}
+		p.Summary = Summary{Name: match[1], Kind: Kind(match[2]), Time: d.Time, Keys: d.Keys, Databases: d.Databases}
+		p.addFile(e.Name(), info.Size())
+		points = append(points, p)
+	}
+	slices.SortStableFunc(points, func(a, b Point) int { return b.Time.Compare(a.Time) })
+	return points
+}
+
+// newFile returns a Point whose file is still to be written. The directory has no other writer meanwhile.
+func (a *Archive) newFile(kind Kind, subdirectory string) (Point, error) {
+	if a.c.Dir == "" {
+		return Point{}, errNoDir
+	}
+	dir := filepath.Join(a.c.Dir, subdirectory)
+	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
+		return Point{}, err
+	}
+	names, err := vfs.OS{}.ReadDir(dir)
+	removeUnfinished(dir, names)
+	p := a.newPoint(kind, a.c.Now(), vfs.OS{}, dir)
+	for slices.Contains(names, p.Name+rdbSuffix) {
+		p = a.newPoint(kind, p.Time.Add(1), p.fs, dir)
+	}
+	p.addFile(p.Name+rdbSuffix, 0)
+	return p, err
+}
+
+// removeUnfinished removes what crashes have left among the sorted names of a directory.
+func removeUnfinished(dir string, names []string) {
+	for _, name := range names {
+		match := ownFile.FindStringSubmatch(name)
+		if match == nil {
+			continue
+		}
+		if _, finished := slices.BinarySearch(names, match[1]+rdbSuffix); !finished {
+			os.Remove(filepath.Join(dir, name))
+		}
+	}
+}
+
+func (p *Point) detailsPath() string { return filepath.Join(p.Dir, p.Name+detailsSuffix) }
+
+// writeDetails comes before the RDB file gets its name.
+func (p *Point) writeDetails() error {
+	return writeJSON(p.detailsPath(), details{p.Time, p.Keys, p.Databases, p.Regions})
+}
+
+func (p *Point) removeFile() error {
+	if err := vfs.RemoveAll(p.fs, p.Path()); err != nil {
+		return err
+	}
+	return vfs.RemoveAll(p.fs, p.detailsPath())
+}
+
+// readJSON leaves a value as it is if the file is missing.
+func readJSON(path string, value any) {
+	if text, err := os.ReadFile(path); err == nil {
+		json.Unmarshal(text, value)
+	}
+}
+
+func writeJSON(path string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return vfs.ReplaceFile(vfs.OS{}, path, append(text, '\n'))
+}

@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package flushed
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"lateral/internal/base/textfmt"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive/retention"
+)
+
+// The directory of a Keeper. The callers hold Keeper.disk.
+
+// DirName is that of the directory, within the data directory.
+const DirName = "flushed"
+
+const indexName = "index.json"
+
+// Dir returns the directory of the links.
+func (k *Keeper) Dir() string { return filepath.Join(k.c.DataDir, DirName) }
+
+func (k *Keeper) path(name string) string { return filepath.Join(k.Dir(), name) }
+
+func (k *Keeper) load() error {
+	names, _ := k.c.FS.ReadDir(k.Dir())
+	k.changed = slices.ContainsFunc(names, func(name string) bool { return name != indexName })
+	text, err := vfs.ReadFile(k.c.FS, k.path(indexName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var found index
+	if err := json.Unmarshal(text, &found); err != nil {
+		return err
+	}
+	k.stored.take(&found)
+	return nil
+}
+
+func (k *Keeper) addCollected(files func() (persist.Chain, error)) (err error) {
+	var chain persist.Chain
+	if len(k.collected.States) > 0 && k.c.Setting().For > 0 {
+		chain, err = k.link(files)
+	}
+	if err != nil {
+		k.noteLoss(&k.collected.States[len(k.collected.States)-1], err.Error())
+	}
+	if err != nil || len(chain.Files) == 0 {
+		k.collected.States = nil
+	}
+	for _, s := range k.collected.States {
+		for i := range s.Flushes {
+			s.Flushes[i].Files, s.Flushes[i].Behind = chain.Files, chain.Behind
+		}
+	}
+	k.stored.take(&k.collected)
+	k.changed = true
+	return err
+}
+
+func (k *Keeper) link(files func() (persist.Chain, error)) (persist.Chain, error) {
+	chain, err := files()
+	if err != nil {
+		return chain, err
+	}
+	if err := k.c.FS.MkdirAll(k.Dir()); err != nil {
+		return chain, err
+	}
+	linked := false
+	for _, p := range chain.Files {
+		path := k.path(LinkName(p))
+		if size, _ := vfs.Size(k.c.FS, path); size >= p.Size {
+			continue
+		}
+		k.c.FS.Remove(path) // a copy of the directory has made it a file of its own
+		if err := k.c.FS.Link(filepath.Join(k.c.DataDir, p.Name), path); err != nil {
+			return chain, err
+		}
+		linked = true
+	}
+	if linked {
+		err = k.c.FS.SyncDir(k.Dir())
+	}
+	return chain, err
+}
+
+// prune drops the states that have expired, and those for which there is no room.
+func (k *Keeper) prune(files func() (persist.Chain, error)) error {
+	setting, now, before := k.c.Setting(), k.c.Now(), len(k.stored.States)
+	if before == 0 {
+		return nil
+	}
+	defer func() { k.changed = k.changed || len(k.stored.States) < before }()
+	if setting.For == 0 {
+		k.stored.States = nil
+		k.c.Compact()
+		return nil
+	}
+	k.stored.States = slices.DeleteFunc(k.stored.States, func(s State) bool { return now.Sub(s.Time) >= setting.For })
+	costs, err := k.costs(files)
+	if err != nil {
+		return err
+	}
+	free, err := k.c.FS.Free(k.c.DataDir)
+	if err != nil {
+		return err
+	}
+	for _, cost := range costs {
+		free += cost
+	}
+	k.fit(costs, min(setting.Max, retention.Room(free, k.c.Bytes())))
+	return nil
+}
+
+// costs returns the space that each link takes. One to a present file of the node takes none.
+func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, error) {
+	names, err := k.c.FS.ReadDir(k.Dir())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	present, _ := files() // after an error more links count
+	costs := map[string]int64{}
+	for _, name := range names {
+		costs[name], err = vfs.Size(k.c.FS, k.path(name))
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(present.Files, func(p persist.Part) bool { return LinkName(p) == name }) {
+			costs[name] = 0
+		}
+	}
+	return costs, nil
+}
+
+func (k *Keeper) fit(costs map[string]int64, room int64) {
+	k.stored.States = choose(k.stored.States, func(s *State) bool {
+		links := s.Links()
+		var need int64
+		for name := range links {
+			cost, exists := costs[name]
+			if !exists {
+				return false
+			}
+			need += cost
+		}
+		if need > room {
+			k.c.Log.Warn("a flush can no longer be undone, for lack of disk space", "name", s.Name, "bytes", need, "room", room)
+			k.noteLoss(s, fmt.Sprintf("it takes %s, and the free disk space and %s allow %s", textfmt.Bytes(need), retention.FlushedName, textfmt.Bytes(room)))
+			return false
+		}
+		room -= need
+		for name := range links {
+			costs[name] = 0
+		}
+		return true
+	})
+}
+
+// save writes the index, and removes all files that it does not name.
+func (k *Keeper) save() error {
+	if !k.changed {
+		return nil
+	}
+	text, err := json.Marshal(k.stored)
+	if err == nil {
+		err = errors.Join(k.c.FS.MkdirAll(k.Dir()), vfs.ReplaceFile(k.c.FS, k.path(indexName), text))
+	}
+	needed := map[string]int64{indexName: 0}
+	for _, s := range k.stored.States {
+		maps.Copy(needed, s.Links())
+	}
+	names, unread := k.c.FS.ReadDir(k.Dir())
+	for _, name := range names {
+		if _, stays := needed[name]; !stays {
+			err = errors.Join(err, k.c.FS.Remove(k.path(name)))
+		}
+	}
+	err = errors.Join(err, unread)
+	k.changed = err != nil
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.listed = slices.Clone(k.stored.States)
+	return err
+}

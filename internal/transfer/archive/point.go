@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"fmt"
+	"hash/crc32"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"lateral/internal/storage/vfs"
+	"lateral/internal/transfer/archive/flushed"
+)
+
+// A Kind says where a Point comes from, and begins its name.
+type Kind string
+
+// The kinds.
+const (
+	Flush         Kind = "flush"
+	Regular       Kind = "backup"
+	Manual        Kind = "manual"
+	Saved         Kind = "save"
+	BeforeRestore Kind = "before-restore"
+	BeforeImport  Kind = "before-import"
+	Partition     Kind = "partition"
+	BeforeJoin    Kind = "before-join"
+	Outdated      Kind = "outdated"
+	Damaged       Kind = "damaged"
+	Unused        Kind = "unused"
+)
+
+// IsSetAside reports whether such a Point is a data directory.
+func (k Kind) IsSetAside() bool {
+	return slices.Contains([]Kind{BeforeJoin, Outdated, Damaged, Unused}, k)
+}
+
+// A Summary is what a user sees of a Point.
+type Summary struct {
+	Name      string    `json:"name"`
+	Kind      Kind      `json:"kind"`
+	Time      time.Time `json:"time,omitzero"`
+	Expires   time.Time `json:"expires,omitzero"`
+	Keys      *int      `json:"keys,omitempty"`      // nil: not known
+	Databases []int     `json:"databases,omitempty"` // nil: all
+	Bytes     int64     `json:"bytes"`
+	Caveats   []string  `json:"caveats,omitempty"`
+}
+
+// A Point is a state that can be restored. Unless it has Flushes or was set aside, it is one RDB file.
+type Point struct {
+	Summary
+	Regions []string         `json:"regions,omitempty"` // that it replaces; nil: all
+	Dir     string           `json:"dir,omitempty"`
+	Files   map[string]int64 `json:"files,omitempty"` // how many bytes it needs of each
+	Flushes []flushed.Flush  `json:"flushes,omitempty"`
+
+	fs vfs.FS
+}
+
+// Path returns that of the RDB file.
+func (p *Point) Path() string {
+	for name := range p.Files {
+		return filepath.Join(p.Dir, name)
+	}
+	return ""
+}
+
+func (p *Point) addFile(name string, size int64) {
+	if p.Files == nil {
+		p.Files = map[string]int64{}
+	}
+	p.Files[name] = size
+	p.Bytes += size
+}
+
+const timeLayout = "20060102-150405"
+
+// newPoint gives a name that differs from those of other hosts and other moments.
+func (a *Archive) newPoint(kind Kind, at time.Time, fsys vfs.FS, dir string) Point {
+	id := crc32.ChecksumIEEE(fmt.Append(nil, a.c.Name, "/", a.c.Service, "/", at.UnixNano()))
+	name := fmt.Sprintf("%s-%s-%04x", kind, at.UTC().Format(timeLayout), uint16(id))
+	return Point{Summary: Summary{Name: name, Kind: kind, Time: at}, Dir: dir, fs: fsys}
+}
+
+func (a *Archive) points() []Point {
+	return slices.Concat(a.flushPoints(), a.backups(), a.undoPoints(), a.asidePoints())
+}
+
+func (a *Archive) flushPoints() (points []Point) {
+	keep := a.c.KeepFlushed().For
+	if a.c.Flushes == nil || keep == 0 {
+		return nil
+	}
+	for _, s := range a.c.Flushes.States() {
+		p := Point{Dir: a.c.Flushes.Dir(), Flushes: s.Flushes, fs: a.c.FS}
+		p.Summary = Summary{Name: s.Name, Kind: Flush, Time: s.Time, Expires: s.Time.Add(keep), Keys: new(int)}
+		for name, size := range s.Links() {
+			p.addFile(name, size)
+		}
+		for _, f := range s.Flushes {
+			p.addFlush(&f)
+		}
+		slices.Sort(p.Databases)
+		p.Databases = slices.Compact(p.Databases)
+		points = append(points, p)
+	}
+	return points
+}
+
+func (p *Point) addFlush(f *flushed.Flush) {
+	*p.Keys += f.Keys
+	p.Regions, p.Databases = append(p.Regions, f.Region), append(p.Databases, f.Database)
+	if f.Behind {
+		p.Caveats = append(p.Caveats, fmt.Sprintf("database %d may lack its last writes, because the disk was behind", f.Database))
+	}
+	if f.Tiered {
+		p.Caveats = append(p.Caveats, fmt.Sprintf("database %d lacks the keys that were only in a tier", f.Database))
+	}
+}
+
+func (a *Archive) delete(p *Point) error {
+	defer a.Refresh()
+	a.c.Log.Info("deleting a restore point", "name", p.Name)
+	switch {
+	case p.Kind == Flush:
+		return a.c.Flushes.Delete(p.Name)
+	case p.Kind.IsSetAside():
+		return vfs.RemoveAll(p.fs, p.Dir)
+	}
+	return p.removeFile()
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/transfer/archive/retention"
+)
+
+// An Action is what a Request asks for. These are wire names.
+type Action string
+
+// The actions, with their answers. The first two go to all hosts.
+const (
+	List   Action = "list"   // a Listing
+	Delete Action = "delete" // the Listing afterwards
+	Read   Action = "read"   // some bytes of a file
+	BackUp Action = "backup" // a Record
+	Note   Action = "note"   // nothing; it reports a backup that was written elsewhere
+)
+
+// A Request travels as JSON.
+type Request struct {
+	Action Action       `json:"action"`
+	Node   cache.NodeID `json:"node,omitempty"` // that answers a Read; 0 is the one that is asked
+	Name   string       `json:"name,omitempty"` // of a Point
+	File   string       `json:"file,omitempty"`
+	Offset int64        `json:"offset,omitempty"`
+	Record Record       `json:"record,omitzero"`
+}
+
+// A Listing is the points of a host.
+type Listing struct {
+	Host   string       `json:"host"`
+	Node   cache.NodeID `json:"node"`
+	Ahead  int64        `json:"ahead"` // see Host
+	Points []Point      `json:"points"`
+	Error  string       `json:"error,omitempty"`
+	Note   string       `json:"note,omitempty"`
+}
+
+const (
+	// readSize holds up the other traffic of a link only briefly.
+	readSize = 256 << 10
+	// flushPatience is how long a List waits for the disk to have the last flush.
+	flushPatience = 3 * time.Second
+)
+
+// Answer carries out a request on this host.
+func (a *Archive) Answer(ctx context.Context, r Request) ([]byte, error) {
+	switch r.Action {
+	case List:
+		return json.Marshal(a.listing(ctx))
+	case Delete:
+		if p, found := a.find(r.Name); found {
+			if err := a.delete(&p); err != nil {
+				return nil, err
+			}
+		}
+		return json.Marshal(a.listing(ctx))
+	case Read:
+		return a.read(r)
+	case BackUp:
+		made, err := a.backUp(ctx, Manual)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(made)
+	case Note:
+		return nil, a.noteExternal(r.Record)
+	}
+	return nil, fmt.Errorf("unknown action %.40q", r.Action)
+}
+
+func (a *Archive) listing(ctx context.Context) Listing {
+	l := Listing{Host: a.c.Name, Node: a.c.Node, Ahead: a.c.Ahead()}
+	switch {
+	case a.c.Flushes == nil:
+		l.Note = "keeps nothing after a flush, because it has no data on disk"
+	case a.c.KeepFlushed().For == 0:
+		l.Note = "keeps nothing after a flush, because " + retention.FlushedName + " is off"
+	default:
+		ctx, cancel := context.WithTimeout(ctx, flushPatience)
+		defer cancel()
+		a.c.Flushes.Await(ctx)
+		l.Note = a.c.Flushes.Loss()
+		if ctx.Err() != nil {
+			l.Note = "does not list the last flush yet, because its disk is behind"
+		}
+	}
+	l.Points = a.points()
+	return l
+}
+
+func (a *Archive) find(name string) (_ Point, found bool) {
+	for _, p := range a.points() {
+		if p.Name == name {
+			return p, true
+		}
+	}
+	return Point{}, false
+}
+
+// read serves only the files of points. It remembers the last one, since a file takes thousands of requests.
+func (a *Archive) read(r Request) ([]byte, error) {
+	p := a.reading.Load()
+	if p == nil || p.Name != r.Name || r.Offset == 0 {
+		found, _ := a.find(r.Name)
+		p = &found
+		a.reading.Store(p)
+	}
+	size, listed := p.Files[r.File]
+	if !listed || r.Offset < 0 || r.Offset > size {
+		return nil, fmt.Errorf("%.80q is gone, or has no such file", r.Name)
+	}
+	f, err := p.fs.OpenFile(filepath.Join(p.Dir, r.File), os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.NewSectionReader(f, r.Offset, min(size-r.Offset, readSize)))
+}

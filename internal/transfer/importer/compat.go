@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"io"
+	"maps"
+	"slices"
+
+	"lateral/internal/transfer/rdb"
+)
+
+// A service of c582e3b loads no files, so it is sent one key after the other.
+
+func (j *job) storeEach(ctx context.Context, file io.Reader, existing Policy, c *census) error {
+	if err := c.checkCounts(existing); err != nil {
+		return err
+	}
+	j.note("the service runs an earlier build: its memory is not checked first, and its clients see the keys arrive")
+	if existing == Flush {
+		if err := j.target.flushAll(); err != nil {
+			return err
+		}
+	}
+	j.result.Keys, j.result.Expired = 0, 0
+	err := j.eachEntry(context.WithoutCancel(ctx), file, func(e *rdb.Entry, _ int64) error {
+		j.report(Loading, int64(j.result.Keys+j.result.Expired), int64(c.total))
+		if expired(e) {
+			j.result.Expired++
+			return nil
+		}
+		j.result.Keys++
+		return j.target.store(e)
+	})
+	if err == nil {
+		err = j.target.settle()
+	}
+	if err != nil {
+		return err
+	}
+	return j.target.checkLosses()
+}
+
+func (c *census) checkCounts(existing Policy) error {
+	for _, name := range slices.Sorted(maps.Keys(c.keys)) {
+		switch r, keys := c.job.target.layout.Regions[name], c.keys[name]; {
+		case r.MaxKeys < 0:
+		case keys > r.MaxKeys:
+			return advise("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
+		case existing == Merge && r.Keys+keys > r.MaxKeys: // its own keys would be evicted
+			return advise("raise its MaxObjects, or use --flush",
+				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,258 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"hash/maphash"
+	"maps"
+	"math"
+	"strconv"
+	"strings"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/transfer/rdb"
+)
+
+// deadlines are the times at which the keys and hash fields of a source expire, in ms. An entry that is
+// out of date may only be too early: that costs a repair, where one that is too late could lose a key.
+type deadlines struct {
+	keys   map[uint64]int64 // by the hash of the place
+	fields map[uint64]map[string]int64
+}
+
+func newDeadlines() *deadlines {
+	return &deadlines{keys: map[uint64]int64{}, fields: map[uint64]map[string]int64{}}
+}
+
+func (p place) hash() uint64 { return maphash.Comparable(seed, p) }
+
+func (d *deadlines) forget(p place) {
+	delete(d.keys, p.hash())
+	delete(d.fields, p.hash())
+}
+
+// learn replaces what is known of a key. d may be nil.
+func (d *deadlines) learn(e *rdb.Entry) {
+	if d == nil {
+		return
+	}
+	p := place{e.Database, e.Key}
+	if !e.Later {
+		d.forget(p)
+	}
+	if e.Expires != 0 {
+		d.keys[p.hash()] = e.Expires
+	}
+	for part := range e.Each {
+		for _, m := range part.Members {
+			if m.Expires != 0 {
+				d.setField(p, m.Name, m.Expires)
+			}
+		}
+	}
+}
+
+func (d *deadlines) setField(p place, name string, at int64) {
+	if d.fields[p.hash()] == nil {
+		d.fields[p.hash()] = map[string]int64{}
+	}
+	d.fields[p.hash()][strings.Clone(name)] = at
+}
+
+// passed reports whether the target may have expired a key at a time, or a field that a write names. A hash
+// goes with its last field, and takes its own lifetime along.
+func (d *deadlines) passed(p place, w *write, now int64) bool {
+	at, expires := d.keys[p.hash()]
+	if expires && at <= now {
+		return true
+	}
+	fields := d.fields[p.hash()]
+	if len(fields) == 0 {
+		return false
+	}
+	for _, word := range w.words[1:] {
+		if at, found := fields[word]; found && at <= now {
+			return true
+		}
+	}
+	for _, at := range fields {
+		if at > now {
+			return false
+		}
+	}
+	return true
+}
+
+// forgetEmptied forgets a key that a write has left absent, unless it may have expired by a time. The source
+// sends a removal for those, however late.
+func (d *deadlines) forgetEmptied(p place, now int64) {
+	if d.keys[p.hash()] > now && len(d.fields[p.hash()]) == 0 {
+		d.forget(p)
+	}
+}
+
+func (d *deadlines) forgetFields(p place, words []string, step int) {
+	fields := d.fields[p.hash()]
+	for i := 0; i < len(words); i += step {
+		delete(fields, words[i])
+	}
+	if len(fields) == 0 {
+		delete(d.fields, p.hash())
+	}
+}
+
+// A timeForm says how a number of a command is to be read.
+type timeForm struct {
+	unit     int64 // ms
+	absolute bool
+}
+
+// timeForms has commands and options. Redis 6 sends lifetimes as its clients did; later servers send deadlines.
+var timeForms = map[string]timeForm{
+	"EX": {1000, false}, "EXPIRE": {1000, false}, "SETEX": {1000, false}, "HEXPIRE": {1000, false},
+	"PX": {1, false}, "PEXPIRE": {1, false}, "PSETEX": {1, false}, "HPEXPIRE": {1, false},
+	"EXAT": {1000, true}, "EXPIREAT": {1000, true}, "HEXPIREAT": {1000, true},
+	"PXAT": {1, true}, "PEXPIREAT": {1, true}, "HPEXPIREAT": {1, true},
+}
+
+func (f timeForm) deadline(number string, now int64) int64 {
+	n, _ := strconv.ParseInt(number, 10, 64)
+	n = min(max(n, 0), math.MaxInt64/2/f.unit) * f.unit
+	if f.absolute {
+		return n
+	}
+	return now + n
+}
+
+// deadlineOption finds a lifetime among options.
+func deadlineOption(options []string, now int64) (at int64, found bool) {
+	for i := 0; i+1 < len(options); i++ {
+		switch option := strings.ToUpper(options[i]); option {
+		case "EX", "PX", "EXAT", "PXAT":
+			return timeForms[option].deadline(options[i+1], now), true
+		case "IFEQ", "IFNE", "IFDEQ", "IFDNE":
+			i++
+		}
+	}
+	return 0, false
+}
+
+func indexOfWord(words []string, word string) int {
+	for i, w := range words {
+		if strings.EqualFold(w, word) {
+			return i
+		}
+	}
+	return -1
+}
+
+// independent reports whether a write has the same outcome if its keys have expired.
+func (w *write) independent() bool {
+	switch w.name {
+	case "DEL", "UNLINK", "HDEL", "SETEX", "PSETEX", "MSET":
+		return true
+	case "SET":
+		_, onlyLifetime := deadlineOption(w.words[min(3, len(w.words)):], 0)
+		return len(w.words) == 3 || (len(w.words) == 5 && onlyLifetime)
+	}
+	return false
+}
+
+// apply follows a write that the source has run no earlier than at now. It has a valid form, and keys are its own.
+func (d *deadlines) apply(w *write, keys []place, now int64) {
+	switch w.name {
+	case "DEL", "UNLINK", "MSET":
+		for _, p := range keys {
+			d.forget(p)
+		}
+	case "SET":
+		d.store(keys, w.words[3:], now)
+	case "MSETEX":
+		d.store(keys, w.words[min(2+2*len(keys), len(w.words)):], now)
+	case "GETEX":
+		d.setFromOptions(keys, w.words[2:], now)
+	case "SETEX", "PSETEX", "EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT":
+		d.keys[keys[0].hash()] = timeForms[w.name].deadline(w.words[2], now)
+	case "PERSIST":
+		delete(d.keys, keys[0].hash())
+	case "RENAME", "RENAMENX", "MOVE":
+		d.copy(keys[0], keys[len(keys)-1])
+		if keys[0] != keys[len(keys)-1] {
+			d.forget(keys[0])
+		}
+	case "COPY":
+		d.copy(keys[0], keys[len(keys)-1])
+	case "RESTORE":
+		d.restore(keys[0], w.words, now)
+	case "HDEL":
+		d.forgetFields(keys[0], w.words[2:], 1)
+	case "HSET", "HMSET":
+		d.forgetFields(keys[0], w.words[2:], 2)
+	case "HPERSIST":
+		d.forgetFields(keys[0], w.words[min(4, len(w.words)):], 1)
+	case "HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT", "HSETEX", "HGETEX":
+		d.expireFields(keys[0], w, now)
+	}
+}
+
+func (d *deadlines) store(keys []place, options []string, now int64) {
+	if indexOfWord(options, "KEEPTTL") < 0 {
+		for _, p := range keys {
+			d.forget(p)
+		}
+	}
+	d.setFromOptions(keys, options, now)
+}
+
+func (d *deadlines) setFromOptions(keys []place, options []string, now int64) {
+	if at, found := deadlineOption(options, now); found {
+		for _, p := range keys {
+			d.keys[p.hash()] = at
+		}
+	}
+}
+
+func (d *deadlines) copy(from, to place) {
+	at, expires := d.keys[from.hash()]
+	fields := maps.Clone(d.fields[from.hash()])
+	d.forget(to)
+	if expires {
+		d.keys[to.hash()] = at
+	}
+	if len(fields) > 0 {
+		d.fields[to.hash()] = fields
+	}
+}
+
+func (d *deadlines) restore(p place, words []string, now int64) {
+	e := rdb.Entry{Database: p.database, Key: p.key}
+	e.Value, _ = rdb.OpenPayload(borrow.Bytes(words[3]), rdb.MaxPiece) // the target has decoded it
+	if words[2] != "0" {
+		e.Expires = timeForm{1, indexOfWord(words[4:], "ABSTTL") >= 0}.deadline(words[2], now)
+	}
+	d.learn(&e)
+}
+
+// expireFields keeps the earlier of two deadlines if the write has a condition, which may have held for some fields only.
+func (d *deadlines) expireFields(p place, w *write, now int64) {
+	i := 2 + indexOfWord(w.words[2:], "FIELDS")
+	if i < 2 || i+2 > len(w.words) {
+		return
+	}
+	options, names := w.words[2:i], w.words[i+2:]
+	at, found := deadlineOption(options, now)
+	conditional := false
+	if form, named := timeForms[w.name]; named {
+		at, found = form.deadline(w.words[2], now), true
+		conditional = len(options) > 1
+	}
+	for n, name := range names {
+		if !found || (w.name == "HSETEX" && n%2 == 1) {
+			continue
+		}
+		old, had := d.fields[p.hash()][name]
+		if !conditional || !had || at < old {
+			d.setField(p, name, at)
+		}
+	}
+}

@@ -1,0 +1,242 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+// A follower applies the writes after one snapshot.
+type follower struct {
+	*job
+	control *control
+	stream  *stream
+	applied int64 // offset
+	stale   staleKeys
+
+	// The follower has caught up when it has applied goal, which was the source's offset at goalTime, and has
+	// repaired the keys that were stale by then.
+	goal     int64
+	goalTime time.Time // zero: there is no goal
+	goalMark int       // of those keys; -1 until goal is applied
+	reached  time.Time // the last goalTime for which it has
+	since    time.Time // the source has run the writes that are not applied yet after this time
+}
+
+// startOver is the remedy for an import that has ended while applications may have been moving.
+const startOver = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
+
+func (j *job) follow(ctx context.Context, from *Source) error {
+	c := &control{source: from}
+	defer c.close()
+	if err := j.inspect(ctx, c); err != nil {
+		return err
+	}
+	l, err := from.replicate(ctx, "", 0)
+	if errors.Is(err, errNoReplica) {
+		return &Error{err, "allow the user PSYNC and REPLCONF; or stop the writers and import with --once, which then reads key by key; " +
+			"or import a file that the provider has exported"}
+	}
+	for existing := j.config.Existing; err == nil && l != nil; existing = Flush {
+		f := &follower{job: j, control: c, applied: l.offset, since: l.asked}
+		l, err = f.run(ctx, l, existing)
+	}
+	return err
+}
+
+// run follows a link from its snapshot on. It returns the next, if the source has begun a new snapshot.
+func (f *follower) run(ctx context.Context, l *link, existing Policy) (next *link, err error) {
+	f.deadlines, f.origins = newDeadlines(), origins{}
+	err = f.start(ctx, l, existing)
+	if err == nil {
+		err = f.keepUp(ctx)
+	}
+	if f.stream == nil {
+		l.conn.Close()
+		return nil, err
+	}
+	next = f.stream.close()
+	if next == nil {
+		return nil, err
+	}
+	_, overrun := errors.AsType[resync](err)
+	if overrun && f.config.Existing != Merge && !f.caughtUp && ctx.Err() == nil {
+		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
+		return next, nil
+	}
+	next.conn.Close()
+	if overrun {
+		err = advise("raise its repl-backlog-size; "+startOver, "the source has overrun its backlog, so writes are missing")
+	}
+	return nil, err
+}
+
+// start receives and loads the snapshot.
+func (f *follower) start(ctx context.Context, l *link, existing Policy) error {
+	snapshot, err := f.newTempFile()
+	if err != nil {
+		return err
+	}
+	defer snapshot.discard()
+	if err := f.receiveSnapshot(ctx, l, snapshot); err != nil {
+		return err
+	}
+	backlog, err := f.newTempFile()
+	if err != nil {
+		return err
+	}
+	f.stream = newStream(f.control.source, l, backlog, rdb.StreamDatabase(snapshot))
+	return f.load(ctx, snapshot.File, existing)
+}
+
+const (
+	tick = 100 * time.Millisecond
+	// currentTime is for how long the follower counts as caught up after it was.
+	currentTime = 3 * time.Second
+	// drainTime is for how long it may make no progress after the stop.
+	drainTime = 10 * time.Second
+)
+
+// keepUp applies writes until ctx ends, and then drains.
+func (f *follower) keepUp(ctx context.Context) error {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for ctx.Err() == nil {
+		if err := f.step(ctx, ticker.C); err != nil {
+			return err
+		}
+		switch {
+		case !f.stream.connected.Load():
+			f.report(Disconnected, f.applied, 0)
+		case time.Since(f.reached) < currentTime:
+			f.caughtUp = true
+			f.report(CaughtUp, f.applied, f.goal)
+		default:
+			f.report(CatchingUp, f.applied, f.goal)
+		}
+	}
+	return f.drain(ticker.C)
+}
+
+// drain applies what the source has taken until now.
+func (f *follower) drain(ticks <-chan time.Time) error {
+	stopped := time.Now()
+	deadline := stopped.Add(drainTime)
+	f.goalTime = time.Time{}
+	// Writes that go on may spread a stale key to others. Those get some time too.
+	for f.reached.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < currentTime) {
+		f.report(Draining, f.applied, f.goal)
+		if time.Now().After(deadline) {
+			return advise("if the source had no writers at the end, nothing; "+startOver,
+				"%s does not answer, so its last writes may be missing", f.control.source.Address)
+		}
+		before := f.result.Commands + f.result.Recopied
+		ctx, cancel := context.WithDeadline(context.Background(), deadline)
+		err := f.step(ctx, ticks)
+		cancel()
+		if err != nil {
+			return err
+		}
+		if f.result.Commands+f.result.Recopied > before {
+			deadline = time.Now().Add(drainTime)
+		}
+	}
+	if !f.stale.repaired(f.stale.mark()) {
+		return advise("stop the writers; "+startOver, "the source is still being written, and some keys have not been copied again")
+	}
+	return f.target.checkLosses()
+}
+
+// step waits for units or a tick, and handles that.
+func (f *follower) step(ctx context.Context, ticks <-chan time.Time) (err error) {
+	select {
+	case u, open := <-f.stream.units:
+		if !open {
+			return f.stream.err
+		}
+		err = f.applyUnits(ctx, f.collect(u))
+	case <-ticks:
+		err = f.setGoal(ctx)
+	case <-ctx.Done():
+		return nil
+	}
+	if err == nil {
+		err = f.repair(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	f.checkGoal()
+	return f.target.watchLosses()
+}
+
+// collect adds the units that have arrived to one.
+func (f *follower) collect(first unit) []unit {
+	units := []unit{first}
+	for size := first.size; len(f.stream.units) > 0 && len(units) < batchCommands && size < batchBytes; {
+		u := <-f.stream.units
+		units = append(units, u)
+		size += u.size
+	}
+	return units
+}
+
+// passing reports whether an error of the source may end by itself.
+func passing(err error) bool {
+	if _, refused := errors.AsType[respclient.Error](err); refused {
+		return respclient.Is(err, "LOADING") || respclient.Is(err, "BUSY") || respclient.Is(err, "MASTERDOWN")
+	}
+	return !errors.Is(err, respclient.ErrProtocol)
+}
+
+func offsetOf(info respclient.Reply) (int64, error) {
+	offset, err := strconv.ParseInt(info.Field("master_repl_offset"), 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%w: its INFO has no master_repl_offset", respclient.ErrProtocol)
+	}
+	return offset, nil
+}
+
+func (f *follower) setGoal(ctx context.Context) error {
+	if !f.goalTime.IsZero() || !f.stream.connected.Load() {
+		return nil
+	}
+	asked := time.Now()
+	info, err := f.control.do(ctx, "INFO", "replication")
+	if err != nil && passing(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if !f.stream.isOf(info) {
+		return nil
+	}
+	f.goal, err = offsetOf(info)
+	if !f.caughtUp { // earlier evictions do not count
+		f.sampleEvictions(ctx)
+	}
+	f.goalTime, f.goalMark = asked, -1
+	return err
+}
+
+func (f *follower) checkGoal() {
+	if f.goalTime.IsZero() || f.applied < f.goal {
+		return
+	}
+	if f.goalMark < 0 {
+		f.goalMark = f.stale.mark()
+	}
+	if !f.stale.repaired(f.goalMark) {
+		return
+	}
+	f.reached, f.goalTime = f.goalTime, time.Time{}
+	f.since = f.reached
+}

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/regions/exact"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/restore"
+)
+
+// load checks a whole file, and then stores its keys.
+func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	size := info.Size()
+	c := census{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
+	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
+		j.report(Checking, offset, size)
+		j.deadlines.learn(e)
+		return c.add(e)
+	})
+	if err == nil {
+		err = j.target.readLayout()
+	}
+	if err == nil && existing == Refuse && j.config.Scope == nil { // the service knows the regions of a scope
+		err = c.checkEmpty()
+	}
+	if err != nil {
+		return err
+	}
+	if !j.target.layout.LoadsFiles {
+		return j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
+	}
+	return j.upload(ctx, io.NewSectionReader(f, 0, size), existing, c.total)
+}
+
+func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
+
+// eachEntry passes a large key to f in parts, if the target can load such a key.
+func (j *job) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
+	r := rdb.NewReader(file)
+	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
+	part := func(e *rdb.Entry) error {
+		if ctx.Err() != nil {
+			return errInterrupted
+		}
+		return f(e, r.Offset())
+	}
+	for ctx.Err() == nil {
+		e, err := r.NextInParts(whole, part)
+		if err == io.EOF {
+			for _, text := range r.Notes() {
+				j.note("%s", text)
+			}
+			return r.CheckEnd()
+		}
+		if err == nil {
+			err = f(&e, r.Offset())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errInterrupted
+}
+
+// A census is what the first pass learns of a file.
+type census struct {
+	job    *job
+	total  int
+	keys   map[string]int       // by region, without those that have expired
+	shared map[uint64]sharedKey // by the hash of region and key, for keys that several databases see
+
+	// Of the parts of the current key.
+	size int
+	sum  maphash.Hash
+}
+
+type sharedKey struct {
+	database int
+	value    uint64 // a hash
+}
+
+var seed = maphash.MakeSeed()
+
+func (c *census) add(e *rdb.Entry) error {
+	t := c.job.target
+	if !e.Later {
+		c.total++
+		c.size = 0
+		c.sum.Reset()
+	}
+	if err := t.open(e.Database); err != nil {
+		return err
+	}
+	p := place{e.Database, e.Key}
+	if err := c.job.origins.claim(t, p); err != nil {
+		return err
+	}
+	if expired(e) {
+		return nil
+	}
+	region, prefix := t.regionOf(p)
+	if err := c.checkFits(e, region); err != nil {
+		return err
+	}
+	if prefix != "" || t.isShared(region) {
+		repeated, err := c.addShared(e, region)
+		if repeated {
+			return err
+		}
+	}
+	if !e.More {
+		c.keys[region]++
+	}
+	return nil
+}
+
+// isShared reports whether a region is that of several databases.
+func (t *target) isShared(region string) bool {
+	n := 0
+	for _, name := range t.layout.Databases {
+		if name == region {
+			n++
+		}
+	}
+	return n > 1
+}
+
+// addShared refuses a key that would replace another database's. A backup has equal ones.
+func (c *census) addShared(e *rdb.Entry, region string) (repeated bool, err error) {
+	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
+	c.sum.Write(payload)
+	if e.More {
+		return false, err
+	}
+	id := maphash.Comparable(seed, [2]string{region, e.Key})
+	key := sharedKey{e.Database, c.sum.Sum64()}
+	other, repeated := c.shared[id]
+	c.shared[id] = key
+	if repeated && other.value != key.value {
+		err = advise("remove one of them, or change RespMap", "databases %d and %d have different values under the key %.100q, which is one key in region %s",
+			other.database, e.Database, e.Key, region)
+	}
+	return repeated, err
+}
+
+// checkFits refuses a key that its region would.
+func (c *census) checkFits(e *rdb.Entry, region string) error {
+	const memberCost = 16 // of a member in a write, at least
+	const escape = 2      // of a key that is empty or ends with a colon
+	r := c.job.target.layout.Regions[region]
+	mode, p := coherence.Mode(r.Mode), place{e.Database, e.Key}
+	if len(e.Key) > cache.MaxKey-escape {
+		return fmt.Errorf("%v is longer than %d KiB", p, cache.MaxKey>>10)
+	}
+	c.size += e.Size(memberCost)
+	if mode.Consensus() && c.size > exact.MaxWrite {
+		return advise("map it to an ordered region", "%v has more than the %d MiB that one write to the exact region %s may have",
+			p, exact.MaxWrite>>20, region)
+	}
+	if e.Kind == rdb.Stream && len(e.Stream.Groups) > 0 && (mode == coherence.Replicate || mode.Invalidated()) {
+		return advise("give the region Mode=ordered", "%v has consumer groups, which region %s cannot hold with Mode=%s", p, region, mode)
+	}
+	if e.Expires == 0 && r.LifetimeMs > 0 {
+		c.job.note("keys without a lifetime get that of region %s, %v", region, time.Duration(r.LifetimeMs)*time.Millisecond)
+	}
+	return nil
+}
+
+func (c *census) checkEmpty() error {
+	regions := c.job.target.layout.Regions
+	// A source that is followed may yet write to any database, or clear all.
+	follows := c.job.deadlines != nil
+	for _, name := range slices.Sorted(maps.Keys(regions)) {
+		if keys := regions[name].Keys; keys > 0 && (c.keys[name] > 0 || follows) {
+			refusal := restore.NotEmpty(name, int64(keys))
+			return &Error{refusal, refusal.Remedy}
+		}
+	}
+	return nil
+}

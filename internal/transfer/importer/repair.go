@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+// staleKeys are those that may differ between source and target. They are repaired in rounds, one at a time.
+type staleKeys struct {
+	waiting []place        // for a round, oldest first
+	isNext  map[place]bool // has the keys of waiting
+	added   int            // to waiting, ever
+	taken   int            // from waiting for a round, ever
+	stored  int            // of those
+
+	// The current round: what the keys held at an offset that the follower has not passed. nil is absence.
+	fetched map[place]*rdb.Entry
+	offset  int64
+}
+
+// roundKeys bounds a round, during which the source serves no other client.
+const roundKeys = 256
+
+func (s *staleKeys) add(keys []place) {
+	if s.isNext == nil {
+		s.isNext = map[place]bool{}
+	}
+	for _, p := range keys {
+		if !s.isNext[p] {
+			s.isNext[p] = true
+			s.waiting = append(s.waiting, p)
+			s.added++
+		}
+	}
+}
+
+// touch reports whether a write has used a stale key. Its keys are then all stale, and have to be fetched
+// again unless the current round has them all. So keys that are written together end up in one round.
+func (s *staleKeys) touch(keys []place) (stale bool) {
+	covered := 0
+	for _, p := range keys {
+		if _, fetched := s.fetched[p]; fetched {
+			covered++
+		}
+		stale = stale || s.isNext[p]
+	}
+	if covered < len(keys) && (stale || covered > 0) {
+		s.add(keys)
+	}
+	return stale || covered > 0
+}
+
+// dueBefore reports whether the current round has to be stored before a unit with an end.
+func (s *staleKeys) dueBefore(end int64) bool { return s.fetched != nil && s.offset < end }
+
+// mark returns a number for which repaired holds once the keys that are stale now have been stored.
+func (s *staleKeys) mark() int              { return s.added }
+func (s *staleKeys) repaired(mark int) bool { return s.stored >= mark }
+
+// repair begins a round if there is none, and stores one that is due.
+func (f *follower) repair(ctx context.Context) error {
+	s := &f.stale
+	for {
+		if s.fetched == nil && len(s.waiting) > 0 && f.stream.connected.Load() {
+			if err := f.fetch(ctx); err != nil {
+				return err
+			}
+		}
+		if s.fetched == nil || s.offset > f.applied {
+			return nil
+		}
+		if err := f.storeRepairs(); err != nil {
+			return err
+		}
+	}
+}
+
+// fetch reads the oldest stale keys from the source. If that does not answer, they stay as they are.
+func (f *follower) fetch(ctx context.Context) error {
+	s := &f.stale
+	keys := s.waiting[:min(len(s.waiting), roundKeys)]
+	requests := [][]string{{"MULTI"}, {"INFO", "replication"}, {"TIME"}}
+	for _, p := range keys {
+		requests = append(requests, []string{"SELECT", strconv.Itoa(p.database)}, []string{"DUMP", p.key}, []string{"PTTL", p.key})
+	}
+	replies, err := f.control.pipeline(ctx, append(requests, []string{"EXEC"})...)
+	if err == nil {
+		err = respclient.Reply{Items: replies}.Err()
+	}
+	if err != nil && passing(err) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%v has to be copied again, and the source does not dump it: %w", keys[0], err)
+	}
+	results := replies[len(replies)-1].Items
+	if len(results) != len(requests)-1 {
+		return f.control.source.failed(respclient.ErrProtocol)
+	}
+	if !f.stream.isOf(results[0]) {
+		return nil
+	}
+	s.offset, err = offsetOf(results[0])
+	now, _ := timeOf(results[1])
+	s.fetched = map[place]*rdb.Entry{}
+	for i := 0; i < len(keys) && err == nil; i++ {
+		s.fetched[keys[i]], err = entryOf(keys[i], results[3+3*i], results[4+3*i], now)
+		delete(s.isNext, keys[i])
+	}
+	s.taken += len(keys)
+	s.waiting = s.waiting[len(keys):]
+	return err
+}
+
+// storeRepairs ends the current round.
+func (f *follower) storeRepairs() error {
+	s := &f.stale
+	byDatabase := func(a, b place) int { return a.database - b.database }
+	keys := slices.SortedFunc(maps.Keys(s.fetched), byDatabase)
+	for _, p := range keys {
+		var err error
+		if e := s.fetched[p]; e == nil {
+			f.deadlines.forget(p)
+			err = f.target.remove(p)
+		} else {
+			f.deadlines.learn(e)
+			err = f.storeAgain(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.result.Recopied += len(s.fetched)
+	s.fetched, s.stored = nil, s.taken
+	if err := f.target.settle(); err != nil {
+		return err
+	}
+	return f.noteStored(keys)
+}
+
+// storeAgain sends a key that is too large for a request as a file. The service loads that in parts, while its
+// clients wait.
+func (f *follower) storeAgain(e *rdb.Entry) error {
+	const memberCost = 32
+	t := f.target
+	if !t.layout.LoadsFiles || e.Size(memberCost) < t.layout.MaxRequest/2 {
+		return t.store(e)
+	}
+	file, err := f.newTempFile()
+	if err != nil {
+		return err
+	}
+	defer file.discard()
+	w := rdb.NewWriter(file, rdb.Redis74, 0)
+	if err := cmp.Or(t.settle(), w.Write(e), w.Close()); err != nil {
+		return err
+	}
+	size, err := file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return err
+	}
+	_, err = f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), Merge, 1)
+	return err
+}

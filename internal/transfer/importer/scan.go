@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+// copyOnce loads a snapshot of the source, or else makes a file of its keys.
+func (j *job) copyOnce(ctx context.Context, from *Source) error {
+	c := &control{source: from}
+	defer c.close()
+	if err := j.inspect(ctx, c); err != nil {
+		return err
+	}
+	f, err := j.newTempFile()
+	if err != nil {
+		return err
+	}
+	defer f.discard()
+	l, err := from.replicate(ctx, "", 0)
+	if errors.Is(err, errNoReplica) {
+		j.note("the source allows no replica, so its keys are read one by one: writes during the copy may be missing")
+		c.close() // it has been idle
+		err = j.scan(ctx, c, f)
+	} else if err == nil {
+		err = j.receiveSnapshot(ctx, l, f)
+		l.conn.Close()
+	}
+	if err != nil {
+		return err
+	}
+	return j.load(ctx, f.File, j.config.Existing)
+}
+
+// scan writes the keys of all databases as a file.
+func (j *job) scan(ctx context.Context, c *control, to io.Writer) error {
+	info, err := c.do(ctx, "INFO", "keyspace")
+	if err != nil {
+		return err
+	}
+	var databases []int
+	var done, total int64
+	for line := range strings.Lines(info.Text) {
+		var database int
+		var keys int64
+		if n, _ := fmt.Sscanf(line, "db%d:keys=%d", &database, &keys); n == 2 {
+			databases = append(databases, database)
+			total += keys
+		}
+	}
+	w := rdb.NewWriter(to, rdb.Redis74, time.Now().UnixMilli())
+	for _, database := range databases {
+		err := scanDatabase(ctx, c, database, func(e *rdb.Entry) error {
+			done++
+			j.report(Scanning, done, total)
+			return w.Write(e)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return w.Close()
+}
+
+func scanDatabase(ctx context.Context, c *control, database int, f func(*rdb.Entry) error) error {
+	if database != 0 { // they come in order; a server that has only this one may lack SELECT
+		if _, err := c.do(ctx, "SELECT", strconv.Itoa(database)); err != nil {
+			return err
+		}
+	}
+	for cursor := "0"; ; {
+		page, err := c.do(ctx, "SCAN", cursor, "COUNT", "200")
+		if err != nil {
+			return err
+		}
+		if len(page.Items) != 2 {
+			return c.source.failed(respclient.ErrProtocol)
+		}
+		err = dumpKeys(ctx, c, database, page.Items[1].Texts(), f)
+		cursor = page.Items[0].Text
+		if err != nil || cursor == "0" {
+			return err
+		}
+	}
+}
+
+func dumpKeys(ctx context.Context, c *control, database int, keys []string, f func(*rdb.Entry) error) error {
+	var requests [][]string
+	for _, key := range keys {
+		requests = append(requests, []string{"DUMP", key}, []string{"PTTL", key})
+	}
+	replies, err := c.pipeline(ctx, requests...)
+	if err != nil {
+		return err
+	}
+	now := time.Now().UnixMilli()
+	for i, key := range keys {
+		e, err := entryOf(place{database, key}, replies[2*i], replies[2*i+1], now)
+		if err == nil && e != nil {
+			err = f(e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// entryOf reads the replies of DUMP and PTTL at a time. It returns nil for a key that does not exist.
+func entryOf(p place, payload, lifetime respclient.Reply, now int64) (*rdb.Entry, error) {
+	const gone = -2
+	if err := errors.Join(payload.Err(), lifetime.Err()); err != nil {
+		return nil, fmt.Errorf("the source does not dump %v: %w", p, err)
+	}
+	if payload.Null() || lifetime.Int() == gone {
+		return nil, nil
+	}
+	value, err := rdb.OpenPayload(borrow.Bytes(payload.Text), rdb.MaxPiece)
+	if err != nil {
+		return nil, fmt.Errorf("%v: %w", p, err)
+	}
+	e := &rdb.Entry{Database: p.database, Key: p.key, Value: value}
+	if lifetime.Int() >= 0 {
+		e.Expires = now + lifetime.Int()
+	}
+	return e, nil
+}

@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/internal/transfer/respclient"
+)
+
+// A Source is a running server.
+type Source struct {
+	Address        string
+	TLS            *tls.Config // nil: none
+	User, Password string      // may be empty
+}
+
+const (
+	dialTimeout = 10 * time.Second
+	// sourceTimeout is Redis's repl-timeout. A primary sends a PING every ten seconds.
+	sourceTimeout = time.Minute
+)
+
+func (s *Source) failed(err error) error { return fmt.Errorf("%s: %w", s.Address, err) }
+
+// dial connects and logs in. The connection ends with ctx, unless the caller calls keep.
+func (s *Source) dial(ctx context.Context, timeout time.Duration) (_ *respclient.Conn, keep func() bool, err error) {
+	dialer := &net.Dialer{Timeout: dialTimeout}
+	dial := dialer.DialContext
+	if s.TLS != nil {
+		dial = (&tls.Dialer{NetDialer: dialer, Config: s.TLS}).DialContext
+	}
+	raw, err := dial(ctx, "tcp", s.Address)
+	if err != nil {
+		return nil, nil, s.failed(err)
+	}
+	conn := respclient.New(raw, timeout)
+	keep = context.AfterFunc(ctx, conn.Close)
+	_, err = conn.Do(s.greeting()...)
+	if err == nil {
+		return conn, keep, nil
+	}
+	keep()
+	conn.Close()
+	if respclient.Is(err, "NOAUTH") || respclient.Is(err, "WRONGPASS") {
+		return nil, nil, &Error{s.failed(err), "name the user in the URL, and give the password by --password-file or $REDISCLI_AUTH"}
+	}
+	return nil, nil, s.failed(err)
+}
+
+func (s *Source) greeting() []string {
+	switch {
+	case s.User != "":
+		return []string{"AUTH", s.User, s.Password}
+	case s.Password != "":
+		return []string{"AUTH", s.Password}
+	}
+	return []string{"PING"}
+}
+
+// A link is a connection on which the source sends its writes.
+type link struct {
+	conn    *respclient.Conn
+	history string    // the source's replication ID
+	offset  int64     // of the first byte of the writes
+	asked   time.Time // before the source has begun its snapshot
+	full    bool      // a snapshot comes first
+}
+
+// errNoReplica is wrapped if a source refuses PSYNC for good.
+var errNoReplica = errors.New("the server allows no replica")
+
+// replicate asks for the writes after an offset of a history, or with "" for a snapshot and those after it.
+func (s *Source) replicate(ctx context.Context, history string, offset int64) (*link, error) {
+	conn, keep, err := s.dial(ctx, sourceTimeout)
+	if err != nil {
+		return nil, err
+	}
+	defer keep()
+	request := []string{"PSYNC", "?", "-1"}
+	if history != "" {
+		request = []string{"PSYNC", history, strconv.FormatInt(offset+1, 10)}
+	}
+	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2") // if this is refused, PSYNC is too, or works without
+	conn.Do("REPLCONF", "version", "9.0.0")              // else Valkey 9 takes this for a replica that cannot load field lifetimes
+	l := &link{conn: conn, history: history, offset: offset, asked: time.Now()}
+	reply, err := conn.Do(request...)
+	if err == nil {
+		err = l.accept(strings.Fields(reply.Text))
+	}
+	if err == nil {
+		return l, nil
+	}
+	conn.Close()
+	if respclient.Is(err, "ERR") || respclient.Is(err, "NOPERM") {
+		err = fmt.Errorf("%w: %w", errNoReplica, err)
+	}
+	return nil, s.failed(err)
+}
+
+// accept reads the reply to PSYNC.
+func (l *link) accept(words []string) (err error) {
+	switch {
+	case len(words) == 3 && words[0] == "FULLRESYNC":
+		l.history, l.full = words[1], true
+		l.offset, err = strconv.ParseInt(words[2], 10, 64)
+		return err
+	case len(words) == 0 || words[0] != "CONTINUE" || l.history == "":
+		return respclient.ErrProtocol
+	case len(words) > 1: // a replica has taken over
+		l.history = words[1]
+	}
+	return nil
+}
+
+// markSize is the length of the mark that ends a snapshot of unknown size.
+const markSize = 40
+
+// receiveSnapshot copies the snapshot of a full link.
+func (j *job) receiveSnapshot(ctx context.Context, l *link, to io.Writer) error {
+	defer context.AfterFunc(ctx, l.conn.Close)()
+	j.report(Receiving, 0, 0)
+	head, err := l.conn.Line()
+	if err == nil {
+		err = copySnapshot(l.conn.Reader, head, to, func(done, total int64) { j.report(Receiving, done, total) })
+	}
+	if ctx.Err() != nil {
+		return errInterrupted
+	}
+	if err != nil {
+		return advise("see the source's log, and import again", "the snapshot is incomplete: %w", err)
+	}
+	return nil
+}
+
+// copySnapshot copies the bytes that follow a line with their number, or with the mark that follows them.
+func copySnapshot(from *respclient.Reader, head string, to io.Writer, progress func(done, total int64)) error {
+	mark, marked := strings.CutPrefix(head, "$EOF:")
+	if marked && len(mark) == markSize {
+		return copyUpToMark(from, []byte(mark), to, progress)
+	}
+	total, err := strconv.ParseInt(strings.TrimPrefix(head, "$"), 10, 64)
+	if err != nil || head[0] != '$' {
+		return fmt.Errorf("the server sent %.100q", head)
+	}
+	const piece = 1 << 20
+	for done := int64(0); done < total; {
+		n, err := io.CopyN(to, from, min(total-done, piece))
+		if err != nil {
+			return err
+		}
+		done += n
+		progress(done, total)
+	}
+	return nil
+}
+
+func copyUpToMark(from *respclient.Reader, mark []byte, to io.Writer, progress func(done, total int64)) error {
+	for done := int64(0); ; progress(done, 0) {
+		if _, err := from.Peek(markSize); err != nil {
+			return err
+		}
+		arrived, _ := from.Peek(from.Buffered())
+		data, _, found := bytes.Cut(arrived, mark)
+		if !found {
+			data = arrived[:len(arrived)-markSize+1] // the rest may begin the mark
+		}
+		if _, err := to.Write(data); err != nil {
+			return err
+		}
+		from.Discard(len(data))
+		done += int64(len(data))
+		if found {
+			from.Discard(markSize)
+			return nil
+		}
+	}
+}
+
+// A control is a connection for ordinary commands. It is made again when it has failed.
+type control struct {
+	source *Source
+	conn   *respclient.Conn // or nil
+}
+
+const controlTimeout = 30 * time.Second
+
+// pipeline returns the replies of requests. If ctx ends meanwhile, it fails.
+func (c *control) pipeline(ctx context.Context, requests ...[]string) (replies []respclient.Reply, err error) {
+	if c.conn == nil {
+		conn, keep, err := c.source.dial(ctx, controlTimeout)
+		if err != nil {
+			return nil, err
+		}
+		keep()
+		c.conn = conn
+	}
+	defer context.AfterFunc(ctx, c.conn.Close)()
+	replies, err = c.conn.Pipeline(requests...)
+	if err != nil {
+		c.close()
+		return nil, c.source.failed(err)
+	}
+	return replies, nil
+}
+
+func (c *control) do(ctx context.Context, words ...string) (respclient.Reply, error) {
+	replies, err := c.pipeline(ctx, words)
+	if err != nil {
+		return respclient.Reply{}, err
+	}
+	if err := replies[0].Err(); err != nil {
+		return respclient.Reply{}, c.source.failed(err)
+	}
+	return replies[0], nil
+}
+
+func (c *control) close() {
+	if c.conn != nil {
+		c.conn.Close()
+		c.conn = nil
+	}
+}
+
+// timeOf reads a reply of TIME, in ms.
+func timeOf(r respclient.Reply) (ms int64, ok bool) {
+	if len(r.Items) != 2 {
+		return 0, false
+	}
+	return 1000*r.Items[0].Int() + r.Items[1].Int()/1000, true
+}
+
+// inspect notes what is unusual about a source.
+func (j *job) inspect(ctx context.Context, c *control) error {
+	before := time.Now().UnixMilli()
+	replies, err := c.pipeline(ctx, []string{"INFO", "cluster"}, []string{"TIME"})
+	if err != nil {
+		return err
+	}
+	if replies[0].Field("cluster_enabled") == "1" {
+		j.note("the source is one shard of a Redis Cluster: import each primary, with --merge")
+	}
+	const tolerance = 1000
+	theirs, known := timeOf(replies[1])
+	if known {
+		j.source.ahead = max(theirs-before, 0)
+	}
+	if known && (theirs < before-tolerance || theirs > time.Now().UnixMilli()+tolerance) {
+		j.note("the clocks of the source and this host differ by %v, and so will lifetimes", time.Duration(theirs-before)*time.Millisecond)
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+
+	"lateral/internal/transfer/restore"
+)
+
+// minPart is less than a request may have under the lowest memory limit.
+const minPart, maxPart = 64 << 10, 1 << 20
+
+// upload sends a file to the service, and has it loaded there.
+func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
+	status, err := j.sendFile(ctx, file, existing, keys)
+	if err != nil {
+		return err
+	}
+	j.result.Keys, j.result.Expired = status.Keys, status.Expired
+	j.result.Undo = cmp.Or(j.result.Undo, status.Undo)
+	j.versions = newVersions(status.Versions)
+	if j.deadlines == nil {
+		return nil
+	}
+	clear(j.target.lost) // the service has judged the evictions so far
+	return j.target.readLayout()
+}
+
+func (j *job) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
+	partSize := int64(min(max(j.target.layout.MaxRequest/64, minPart), maxPart))
+	part := make([]byte, partSize)
+	for sent := int64(0); sent < file.Size(); {
+		if ctx.Err() != nil {
+			return status, errInterrupted
+		}
+		j.report(Sending, sent, file.Size())
+		n, err := file.ReadAt(part[:min(partSize, file.Size()-sent)], sent)
+		if err != nil {
+			return status, err
+		}
+		if _, err := j.target.do("LATERAL.IMPORT", "PART", string(part[:n])); err != nil {
+			return status, err
+		}
+		sent += int64(n)
+	}
+	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope})
+	status, err = j.awaitLoad(ctx, string(options), keys)
+	if err != nil {
+		j.target.changed = true
+		return status, &Error{err, "the service's log says whether it has loaded the keys; if not, import again with --flush or --merge"}
+	}
+	j.target.changed = j.target.changed || status.Changed
+	if status.Error != "" {
+		return status, &Error{errors.New(status.Error), status.Remedy}
+	}
+	return status, nil
+}
+
+var phasesOfLoad = map[restore.Phase]Phase{
+	restore.Measuring: Measuring, restore.Waiting: Waiting, restore.Saving: Saving, restore.Loading: Loading, restore.Undoing: Undoing,
+}
+
+func (j *job) awaitLoad(ctx context.Context, options string, keys int) (status restore.Status, err error) {
+	_, err = j.target.do("LATERAL.IMPORT", "LOAD", options)
+	for err == nil {
+		status, err = j.target.loadStatus(ctx.Err() != nil)
+		for _, text := range status.Notes {
+			j.note("%s", text)
+		}
+		if err != nil || status.Phase == restore.Ended {
+			break
+		}
+		if ctx.Err() != nil && status.Changed {
+			j.note("the service has begun to store the keys, and completes that with or without this command")
+		}
+		j.report(phasesOfLoad[status.Phase], int64(status.Keys+status.Expired), int64(keys))
+	}
+	return status, err
+}
+
+func (t *target) loadStatus(cancel bool) (status restore.Status, err error) {
+	if cancel {
+		if _, err := t.do("LATERAL.IMPORT", "CANCEL"); err != nil {
+			return status, err
+		}
+	}
+	reply, err := t.do("LATERAL.IMPORT", "STATUS")
+	if err != nil {
+		return status, err
+	}
+	err = json.Unmarshal([]byte(reply.Text), &status)
+	return status, err
+}

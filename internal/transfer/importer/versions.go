@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"fmt"
+
+	"lateral/internal/transfer/respclient"
+)
+
+// versions are those of the keys as the import has left them, in the digits of LATERAL.CHANGED. A key with a
+// later one has been changed by an application.
+type versions struct {
+	loaded map[string]string // by region: no key of the snapshot has a later one
+	keys   map[uint64]string // by the hash of the place, of those that have been written since
+}
+
+func newVersions(loaded map[string]uint64) versions {
+	v := versions{loaded: map[string]string{}, keys: map[uint64]string{}}
+	for region, time := range loaded {
+		v.loaded[region] = fmt.Sprintf("%016x", time)
+	}
+	return v
+}
+
+func (f *follower) versionOf(p place) string {
+	region, _ := f.target.regionOf(p)
+	return max(f.versions.keys[p.hash()], f.versions.loaded[region])
+}
+
+// A probe has the replies of LATERAL.CHANGED around a unit. before is null if the unit replaces the key.
+type probe struct {
+	place
+	replaced      bool
+	before, after respclient.Reply
+}
+
+// replaces reports whether a write leaves nothing of its keys, nor of their lifetimes.
+func (s *sent) replaces() bool { return s.guarded == nil && s.name != "HDEL" && s.independent() }
+
+// probesOf has one for each key of a unit.
+func (t *target) probesOf(writes []sent) (probes []probe) {
+	if !t.layout.LoadsFiles {
+		return nil
+	}
+	seen := map[place]bool{}
+	for i := range writes {
+		for _, p := range writes[i].keys {
+			if !seen[p] {
+				seen[p] = true
+				probes = append(probes, probe{place: p, replaced: writes[i].replaces()})
+			}
+		}
+	}
+	return probes
+}
+
+// noteVersion records a write of the import, unless the key also has a change by an application.
+func (f *follower) noteVersion(p *probe) {
+	switch {
+	case p.after.Null():
+		delete(f.versions.keys, p.hash())
+	case p.after.Err() == nil && p.before.Text <= f.versionOf(p.place):
+		f.versions.keys[p.hash()] = p.after.Text
+	}
+}
+
+// noteStored records the versions of keys that have just been replaced.
+func (f *follower) noteStored(keys []place) error {
+	if !f.target.layout.LoadsFiles {
+		return nil
+	}
+	probes := make([]probe, len(keys))
+	line := pipeline{target: f.target}
+	for i, p := range keys {
+		probes[i].place = p
+		line.probe(p, &probes[i].after)
+	}
+	if _, err := line.run(); err != nil {
+		return err
+	}
+	for i := range probes {
+		f.noteVersion(&probes[i])
+	}
+	return nil
+}

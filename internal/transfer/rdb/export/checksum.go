@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package export
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/rdb"
+)
+
+// Checksum returns a hash of what clients see of a live element at a time of its region's clock: its key, its value and
+// the end of its life. It does not depend on how the value is held. exists is false if all its members have expired.
+func Checksum(e cache.Element, now int64) (sum uint64, exists bool) {
+	exists = collection.DropExpired(&e, now)
+	if !exists {
+		return 0, false
+	}
+	end, _ := e.Ends()
+	sum = xxh3.HashStringSeed(e.Key, uint64(end))
+	if collection.KindOf(&e.Value) == collection.None {
+		return xxh3.HashStringSeed(e.Value.Bytes, sum+uint64(e.Value.Form)), true
+	}
+	all, err := collection.Of(e.Value, e.Stamp)
+	if err != nil { // a damaged encoding
+		return xxh3.HashStringSeed(e.Value.Bytes, sum), true
+	}
+	value := Collection(all, (*collection.Collection).All, 0)
+	return valueChecksum(&value, sum+uint64(value.Kind)), all.Len() > 0
+}
+
+// valueChecksum chains what has an order, and adds up what has none.
+func valueChecksum(v *rdb.Value, seed uint64) uint64 {
+	chain, unordered := seed, uint64(0)
+	if s := v.Stream; s != nil {
+		chain = xxh3.HashSeed(fmt.Append(nil, s.LastID, s.MaxDeleted, s.Added), chain)
+		for _, g := range s.Groups {
+			chain = xxh3.HashSeed(fmt.Append(nil, g), chain)
+		}
+	}
+	for part := range v.Each {
+		for _, m := range part.Members {
+			if v.Kind == rdb.List {
+				chain = xxh3.HashStringSeed(m.Name, chain)
+				continue
+			}
+			name := xxh3.HashStringSeed(m.Name, seed+math.Float64bits(m.Score)+uint64(m.Expires))
+			unordered += xxh3.HashStringSeed(m.Value, name)
+		}
+		if part.Stream != nil {
+			chain = chainEntries(part.Stream.Entries, chain)
+		}
+	}
+	return chain + unordered
+}
+
+func chainEntries(entries []rdb.StreamEntry, chain uint64) uint64 {
+	for _, entry := range entries {
+		chain = xxh3.HashStringSeed("", chain+entry.ID.Time) + entry.ID.Seq
+		for _, word := range entry.Words {
+			chain = xxh3.HashStringSeed(word, chain)
+		}
+	}
+	return chain
+}

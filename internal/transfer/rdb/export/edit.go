@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package export
+
+import (
+	"math"
+	"slices"
+
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/rdb"
+)
+
+// A Clock is a time of a region's clock, and by how much that is ahead of the host's, both in ms. Files and
+// payloads have the host's times.
+type Clock struct{ Now, Ahead int64 }
+
+// MaxFieldDeadline is the latest time at which a field of a hash may expire, as in Redis.
+const MaxFieldDeadline = 1<<46 - 1
+
+// KindOf returns the type of the collection that holds a value.
+func KindOf(v *rdb.Value) collection.Kind {
+	return collection.Kind(slices.Index(exportedKinds[:], v.Kind))
+}
+
+// Add adds the members of a value, or of a part of one, to an edit. It leaves out the fields that have expired,
+// and reports whether all others were new.
+func Add(e *collection.Edit, v *rdb.Value, at Clock) (distinct bool) {
+	distinct = true
+	for part := range v.Each {
+		if part.Kind == rdb.Stream {
+			addStream(e, part.Stream, at.Ahead)
+		}
+		first := e.Len() == 0 // the decoder has compared the names of one part
+		for i := range part.Members {
+			added := addMember(e, &part.Members[i], at, first)
+			distinct = distinct && added
+		}
+	}
+	return distinct
+}
+
+func addMember(e *collection.Edit, m *rdb.Member, at Clock, isNew bool) (added bool) {
+	value, deadline := m.Value, Shifted(min(m.Expires, MaxFieldDeadline), at.Ahead)
+	if e.Kind() == collection.SortedSet {
+		value = collection.Score(m.Score)
+	}
+	switch {
+	case e.Kind() == collection.List:
+		e.Push(collection.Tail, m.Name)
+	case deadline != 0 && deadline <= at.Now:
+	case !isNew:
+		return e.SetUntil(m.Name, value, deadline)
+	case deadline != 0:
+		e.AddUntil(m.Name, value, deadline)
+	default:
+		e.Add(m.Name, value)
+	}
+	return true
+}
+
+func addStream(e *collection.Edit, s *rdb.StreamValue, ahead int64) {
+	for _, g := range s.Groups {
+		e.SetGroup(collection.Group{Name: g.Name, LastDelivered: collection.ID(g.LastID), EntriesRead: g.Read})
+		for _, c := range g.Consumers {
+			e.SetConsumer(g.Name, collection.Consumer{Name: c.Name, Seen: Shifted(c.Seen, ahead), Active: Shifted(c.Active, ahead)})
+		}
+		for _, p := range g.Pending {
+			e.SetPending(g.Name, collection.Pending{
+				ID: collection.ID(p.ID), Consumer: p.Consumer, Delivered: Shifted(p.Delivered, ahead), Deliveries: asCount(p.Deliveries),
+			})
+		}
+	}
+	var words [][]byte
+	for _, entry := range s.Entries {
+		words = words[:0]
+		for _, word := range entry.Words {
+			words = append(words, borrow.Bytes(word))
+		}
+		e.Append(collection.ID(entry.ID), words)
+	}
+	e.SetStreamState(collection.StreamState{LastID: collection.ID(s.LastID), Added: asCount(s.Added), MaxDeleted: collection.ID(s.MaxDeleted)})
+}
+
+func asCount(n uint64) int64 { return int64(min(n, math.MaxInt64)) }

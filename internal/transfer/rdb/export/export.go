@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package export gives the collections of a region the form of package rdb, and back (edit.go).
+package export
+
+import (
+	"iter"
+	"math"
+
+	"lateral/internal/storage/collection"
+	"lateral/internal/transfer/rdb"
+)
+
+var exportedKinds = [...]rdb.Kind{
+	collection.None:      rdb.String,
+	collection.Hash:      rdb.Hash,
+	collection.Set:       rdb.Set,
+	collection.SortedSet: rdb.SortedSet,
+	collection.List:      rdb.List,
+	collection.Stream:    rdb.Stream,
+}
+
+// Shifted moves a time from one clock to another. Zero and less stand for none, and stay.
+func Shifted(t, by int64) int64 {
+	if t <= 0 || t > math.MaxInt64/2 {
+		return t
+	}
+	return max(t+by, 1)
+}
+
+// Collection returns a value that shares the strings of the collection, in parts if that is large. list gives the
+// order of the members, and ahead is by how many ms the region's clock is ahead of that of the file.
+func Collection(all *collection.Collection, list func(*collection.Collection) iter.Seq[collection.Member], ahead int64) rdb.Value {
+	out := rdb.Value{Kind: exportedKinds[all.Kind()]}
+	if out.Kind == rdb.Stream {
+		out.Stream, out.Parts = exportStream(all, ahead), entryParts(all)
+		return out
+	}
+	if all.Size() > rdb.PartSize {
+		out.Parts = memberParts(all.Kind(), list(all), ahead)
+		return out
+	}
+	out.Members = make([]rdb.Member, 0, all.Len())
+	for m := range list(all) {
+		out.Members = append(out.Members, exportMember(all.Kind(), m, ahead))
+	}
+	return out
+}
+
+// perPart bounds the members of a part. Their texts are those of the collection, and take no memory.
+const perPart = 1000
+
+func memberParts(kind collection.Kind, members iter.Seq[collection.Member], ahead int64) iter.Seq[*rdb.Value] {
+	return func(yield func(*rdb.Value) bool) {
+		part := rdb.Value{Kind: exportedKinds[kind]}
+		for m := range members {
+			if len(part.Members) == perPart {
+				if !yield(&part) {
+					return
+				}
+				part.Members = part.Members[:0]
+			}
+			part.Members = append(part.Members, exportMember(kind, m, ahead))
+		}
+		yield(&part)
+	}
+}
+
+func entryParts(all *collection.Collection) iter.Seq[*rdb.Value] {
+	return func(yield func(*rdb.Value) bool) {
+		var s rdb.StreamValue
+		var previous collection.ID
+		part, size := rdb.Value{Kind: rdb.Stream, Stream: &s}, 0
+		for m := range all.Range(all.Seek(collection.ID{}, false), all.Len(), false) {
+			if len(s.Entries) == perPart || size >= rdb.PartSize {
+				if !yield(&part) {
+					return
+				}
+				s.Entries, size = s.Entries[:0], 0
+			}
+			id, words := m.Entry()
+			if id.Compare(previous) <= 0 { // two nodes of a replicated region gave out one ID, which no file may have
+				id = collection.ID{Time: previous.Time, Seq: previous.Seq + 1}
+			}
+			s.Entries = append(s.Entries, rdb.StreamEntry{ID: rdb.ID(id), Words: words})
+			previous, size = id, size+len(m.Value)
+		}
+		yield(&part)
+	}
+}
+
+func exportMember(kind collection.Kind, m collection.Member, ahead int64) rdb.Member {
+	switch kind {
+	case collection.List:
+		return rdb.Member{Name: m.Value}
+	case collection.SortedSet:
+		return rdb.Member{Name: m.Name, Score: collection.ParseScore(m.Value)}
+	}
+	return rdb.Member{Name: m.Name, Value: m.Value, Expires: Shifted(m.Deadline(), -ahead)}
+}
+
+// exportStream leaves out the entries.
+func exportStream(all *collection.Collection, ahead int64) *rdb.StreamValue {
+	state := all.StreamState()
+	s := &rdb.StreamValue{LastID: rdb.ID(state.LastID), MaxDeleted: rdb.ID(state.MaxDeleted), Added: uint64(state.Added)}
+	for _, g := range all.Groups() {
+		group := rdb.Group{Name: g.Name, LastID: rdb.ID(g.LastDelivered), Read: g.EntriesRead}
+		for _, c := range all.Consumers(g.Name) {
+			group.Consumers = append(group.Consumers, rdb.Consumer{Name: c.Name, Seen: Shifted(c.Seen, -ahead), Active: Shifted(c.Active, -ahead)})
+		}
+		for p := range all.Pending(g.Name).All() {
+			group.Pending = append(group.Pending, rdb.Pending{
+				ID: rdb.ID(p.ID), Consumer: p.Consumer, Delivered: Shifted(p.Delivered, -ahead), Deliveries: uint64(p.Deliveries),
+			})
+		}
+		s.Groups = append(s.Groups, group)
+	}
+	return s
+}

@@ -1,0 +1,237 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rdb
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"lateral/internal/base/borrow"
+)
+
+// An output encodes values in one version.
+type output struct {
+	to      io.Writer // nil: b keeps all
+	b       []byte
+	sum     uint64 // of what has left b
+	flushed int    // its length
+	version Version
+	err     error // the first of to
+}
+
+// spill passes the buffer on if it is full.
+func (o *output) spill() {
+	if o.to != nil && len(o.b) >= bufferSize {
+		o.flush()
+	}
+}
+
+func (o *output) flush() {
+	o.flushed += len(o.b)
+	if o.to != io.Discard {
+		o.sum = updateSum(o.sum, o.b)
+	}
+	if o.err == nil {
+		_, o.err = o.to.Write(o.b)
+	}
+	o.b = o.b[:0]
+}
+
+func (o *output) little(n uint64) { o.b = binary.LittleEndian.AppendUint64(o.b, n) }
+func (o *output) count(n int)     { o.length(uint64(n)) }
+
+func (o *output) length(n uint64) {
+	switch {
+	case n < 1<<6:
+		o.b = append(o.b, byte(n))
+	case n < 1<<14:
+		o.b = append(o.b, length14|byte(n>>8), byte(n))
+	case n <= math.MaxUint32:
+		o.b = binary.BigEndian.AppendUint32(append(o.b, length32), uint32(n))
+	default:
+		o.b = binary.BigEndian.AppendUint64(append(o.b, length64), n)
+	}
+}
+
+func (o *output) text(s string) {
+	o.count(len(s))
+	o.bytes(s)
+}
+
+func (o *output) bytes(s string) {
+	for o.to != nil && len(s) > bufferSize {
+		o.b = append(o.b, s[:bufferSize]...)
+		s = s[bufferSize:]
+		o.flush()
+	}
+	o.b = borrow.Append(o.b, s)
+	o.spill()
+}
+
+// typeOf returns the type as which a version has a value.
+func typeOf(v *Value, version Version) (byte, error) {
+	switch {
+	case v.Kind == Stream && version >= Valkey8:
+		return typeStreamActive, nil
+	case v.Kind == Stream && version >= Redis7:
+		return typeStreamCounted, nil
+	case v.Kind != Hash || !v.HasFieldLifetimes():
+		return plainTypes[v.Kind], nil
+	case !version.HoldsFieldLifetimes():
+		return 0, ErrFieldLifetimes
+	case version.ofValkey():
+		return typeValkeyHashTimes, nil
+	}
+	return typeHashTimes, nil
+}
+
+var plainTypes = [...]byte{String: typeString, List: typeList, Set: typeSet, SortedSet: typeSorted, Hash: typeHash, Stream: typeStream}
+
+func (o *output) value(v *Value, encoding byte) {
+	if v.Kind == Stream {
+		o.stream(v)
+		return
+	}
+	var earliest int64
+	if encoding == typeHashTimes {
+		earliest = earliestOf(v)
+		o.little(uint64(earliest))
+	}
+	o.count(v.Len())
+	for part := range v.Each {
+		switch v.Kind {
+		case String:
+			o.bytes(part.Text)
+		case Hash:
+			o.fields(part.Members, encoding, earliest)
+		default:
+			o.members(part)
+		}
+		if o.err != nil {
+			break
+		}
+	}
+}
+
+func (o *output) members(v *Value) {
+	for i := range v.Members {
+		o.text(v.Members[i].Name)
+		if v.Kind == SortedSet {
+			o.little(math.Float64bits(v.Members[i].Score))
+		}
+	}
+}
+
+func earliestOf(hash *Value) int64 {
+	earliest := int64(math.MaxInt64)
+	for part := range hash.Each {
+		for i := range part.Members {
+			if at := part.Members[i].Expires; at != 0 {
+				earliest = min(earliest, at)
+			}
+		}
+	}
+	return earliest
+}
+
+func (o *output) fields(fields []Member, encoding byte, earliest int64) {
+	for _, f := range fields {
+		afterEarliest, at := int64(0), int64(noValkeyTime)
+		if f.Expires != 0 {
+			afterEarliest, at = f.Expires-earliest+1, f.Expires
+		}
+		if encoding == typeHashTimes {
+			o.length(uint64(afterEarliest))
+		}
+		o.text(f.Name)
+		o.text(f.Value)
+		if encoding == typeValkeyHashTimes {
+			o.little(uint64(at))
+		}
+	}
+}
+
+// Payload returns a value as DUMP does. The error is ErrFieldLifetimes.
+func Payload(v *Value, version Version) ([]byte, error) {
+	return AppendPayload(make([]byte, 0, 64+len(v.Text)), v, version)
+}
+
+// AppendPayload is Payload into a buffer.
+func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
+	encoding, err := typeOf(v, version)
+	if err != nil {
+		return nil, err
+	}
+	o := output{b: append(b, encoding), version: version}
+	o.value(v, encoding)
+	o.b = binary.LittleEndian.AppendUint16(o.b, uint16(version))
+	o.little(updateSum(0, o.b[len(b):]))
+	return o.b, nil
+}
+
+// PayloadSize returns the length of a Payload that does not fail, without holding it.
+func PayloadSize(v *Value, version Version) int {
+	encoding, _ := typeOf(v, version)
+	o := output{to: io.Discard, version: version}
+	o.value(v, encoding)
+	return 1 + o.flushed + len(o.b) + trailerSize
+}
+
+// A Writer writes a file. The same entries give the same bytes.
+type Writer struct {
+	out      output
+	database int // -1 before the first entry
+}
+
+// NewWriter begins a file. created is in ms since 1970.
+func NewWriter(to io.Writer, version Version, created int64) *Writer {
+	w := &Writer{out: output{to: to, version: version}, database: -1}
+	if version.ofValkey() {
+		w.out.b = fmt.Appendf(nil, "VALKEY%03d", version)
+	} else {
+		w.out.b = fmt.Appendf(nil, "REDIS%04d", version)
+	}
+	w.Aux("ctime", strconv.FormatInt(created/1000, 10))
+	return w
+}
+
+// Aux writes a setting that servers log or ignore.
+func (w *Writer) Aux(name, value string) {
+	w.out.b = append(w.out.b, opAux)
+	w.out.text(name)
+	w.out.text(value)
+}
+
+// Write adds a key. After ErrFieldLifetimes nothing of it has been written.
+func (w *Writer) Write(e *Entry) error {
+	o := &w.out
+	encoding, err := typeOf(&e.Value, o.version)
+	if err != nil {
+		return fmt.Errorf("key %.100q of database %d: %w", e.Key, e.Database, err)
+	}
+	if e.Database != w.database {
+		w.database = e.Database
+		o.b = append(o.b, opSelect)
+		o.count(e.Database)
+	}
+	if e.Expires != 0 {
+		o.b = append(o.b, opExpiresMs)
+		o.little(uint64(e.Expires))
+	}
+	o.b = append(o.b, encoding)
+	o.text(e.Key)
+	o.value(&e.Value, encoding)
+	return o.err
+}
+
+// Close ends the file. It does not close what that is written to.
+func (w *Writer) Close() error {
+	o := &w.out
+	o.b = append(o.b, opEnd)
+	o.little(updateSum(o.sum, o.b))
+	o.flush()
+	return o.err
+}

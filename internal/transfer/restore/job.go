@@ -1,0 +1,323 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/base/sleep"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/bulk"
+)
+
+// Config is the service as a Job uses it.
+type Config struct {
+	Space *keyspace.Keyspace
+	Node  bulk.Node
+	Image backup.Source
+	// Forward carries out commands in a forwarded region.
+	Forward func(ctx context.Context, r *keyspace.Region, commands [][][]byte) error
+	Dir     string           // for PreviousFile
+	Archive *archive.Archive // keeps that file afterwards; may be nil
+	Logger  *slog.Logger
+}
+
+// PreviousFile is the name of the backup that an import makes before its first change.
+const PreviousFile = "before-import.rdb"
+
+// intactFile takes its place after an import that was cut off.
+const intactFile = "intact.rdb"
+
+// Options say what happens to the keys that the cluster has. Without Merge or Flush, a region that gets keys
+// must be empty.
+type Options struct {
+	Merge bool `json:"merge"`
+	Flush bool `json:"flush"`
+	Evict bool `json:"evict"` // keys with a lifetime may be evicted
+
+	Scope *Scope `json:"scope,omitempty"`
+}
+
+// A Phase is what a Job is doing.
+type Phase string
+
+// The phases.
+const (
+	Measuring Phase = "measuring"
+	Waiting   Phase = "waiting" // for another import
+	Saving    Phase = "saving"
+	Loading   Phase = "loading"
+	Undoing   Phase = "undoing"
+	Ended     Phase = "ended"
+)
+
+// Status is the state of a Job.
+type Status struct {
+	Phase   Phase    `json:"phase"`
+	Keys    int      `json:"keys"`    // that this phase has handled; at the end, that were stored
+	Expired int      `json:"expired"` // further keys, which it has skipped
+	Notes   []string `json:"notes,omitempty"`
+
+	Changed  bool              `json:"changed"`            // the cluster no longer has the old data
+	Versions map[string]uint64 `json:"versions,omitempty"` // the result of bulk.Node.Settle
+	Undo     string            `json:"undo,omitempty"`     // the restore point that has the old data
+	Error    string            `json:"error,omitempty"`
+	Remedy   string            `json:"remedy,omitempty"`
+}
+
+// A Job is one import.
+type Job struct {
+	config  Config
+	options Options
+	chosen  []*keyspace.Region // of Scope.Databases
+	plan    bulk.Plan
+	hold    *bulk.Hold
+
+	mu     sync.Mutex // guards status
+	status Status
+}
+
+// New returns a Job that has not begun.
+func New(c Config, o Options) *Job {
+	return &Job{config: c, options: o, status: Status{Phase: Measuring}}
+}
+
+// Status may be called while the Job runs.
+func (j *Job) Status() Status {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.status
+}
+
+func (j *Job) update(change func(*Status)) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	change(&j.status)
+}
+
+func (j *Job) enter(p Phase) {
+	j.update(func(s *Status) { s.Phase, s.Keys, s.Expired = p, 0, 0 })
+}
+
+func (j *Job) note(format string, args ...any) {
+	j.update(func(s *Status) { s.Notes = append(s.Notes, fmt.Sprintf(format, args...)) })
+}
+
+// Run loads a file, and leaves the outcome in the Status. ctx cancels it until its first change.
+func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
+	err := j.run(bulk.Exempt(ctx), file)
+	if status := j.Status(); err != nil {
+		j.config.Logger.Warn("import failed", "error", err, "changed", status.Changed)
+	} else {
+		j.config.Logger.Info("import loaded", "keys", status.Keys, "notes", status.Notes)
+	}
+	j.update(func(s *Status) {
+		s.Phase = Ended
+		if err != nil {
+			s.Error = err.Error()
+		}
+		if full, ok := errors.AsType[*bulk.RoomError](err); ok {
+			s.Remedy = full.Remedy
+		}
+	})
+}
+
+func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
+	if err := j.resolveScope(); err != nil {
+		return err
+	}
+	err := j.prepare(ctx, file)
+	for errors.Is(err, bulk.ErrBusy) { // what a merge adds depends on the other import's keys
+		j.awaitOtherImport(ctx)
+		err = j.prepare(ctx, file)
+	}
+	if err != nil {
+		return err
+	}
+	defer j.hold.Release()
+	if err := j.check(j.hold.First.Reports); err != nil {
+		return err
+	}
+	if n := j.hold.First.Outdated; n > 0 {
+		j.note("hosts of an earlier build, whose room is not checked and whose clients see the keys arrive: %d", n)
+	}
+	if err := j.save(ctx); err != nil {
+		return fmt.Errorf("the present keys cannot be saved: %w", err)
+	}
+	return j.replace(ctx, file)
+}
+
+// prepare takes the hold, unless it is evident without one that the file does not fit.
+func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
+	if err := j.measure(ctx, file); err != nil {
+		return err
+	}
+	holds := j.config.Node.Holds()
+	survey, err := holds.Survey(ctx, j.plan.Regions())
+	if err != nil {
+		return err
+	}
+	if err := j.check(survey.Reports); err != nil {
+		return err
+	}
+	j.hold, err = holds.Acquire(ctx, j.plan.Regions())
+	return err
+}
+
+// awaitOtherImport pauses at random, so that two imports that have each held some nodes do not meet again.
+func (j *Job) awaitOtherImport(ctx context.Context) {
+	j.enter(Waiting)
+	for err := bulk.ErrBusy; errors.Is(err, bulk.ErrBusy) && ctx.Err() == nil; {
+		sleep.For(ctx, rand.N(time.Second))
+		_, err = j.config.Node.Holds().Survey(ctx, nil)
+	}
+}
+
+// NotEmpty refuses a region that has keys.
+func NotEmpty(region string, keys int64) *bulk.RoomError {
+	return &bulk.RoomError{Text: fmt.Sprintf("region %s is not empty; it has keys: %d", region, keys),
+		Remedy: "add --merge to keep those that the source lacks, or --flush to clear all databases first"}
+}
+
+func (j *Job) check(reports []bulk.Report) error {
+	for _, region := range j.plan.Regions() {
+		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush {
+			refusal := NotEmpty(region, keys)
+			if j.options.Scope != nil {
+				refusal.Remedy = "add --merge to keep the present keys, or --replace to remove them; both can be undone"
+			}
+			return refusal
+		}
+	}
+	return j.plan.Check(reports)
+}
+
+// had reports whether one of the regions had a property on this node when the hold began.
+func (j *Job) had(property func(bulk.Usage) bool) bool {
+	own := j.hold.First.Reports[0]
+	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })
+}
+
+func isMarked(u bulk.Usage) bool { return u.Marked }
+
+func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
+
+// savedFile spares the file of an import that was cut off, which has the last data that was whole.
+func (j *Job) savedFile() string {
+	if j.had(isMarked) {
+		return filepath.Join(j.config.Dir, intactFile)
+	}
+	return j.previousFile()
+}
+
+func (j *Job) usage(region string) bulk.Usage { return j.hold.First.Reports[0].Regions[region] }
+
+// intact returns the regions of the plan that no earlier import has left half loaded.
+func (j *Job) intact() []string {
+	return slices.DeleteFunc(j.plan.Regions(), func(region string) bool { return j.usage(region).Marked })
+}
+
+// saves is true for a restore even if the regions are empty, so that it can be undone.
+func (j *Job) saves() bool {
+	return slices.ContainsFunc(j.intact(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
+}
+
+func (j *Job) save(ctx context.Context) error {
+	if !j.saves() {
+		return nil
+	}
+	j.enter(Saving)
+	snapshot, err := backup.Take(ctx, j.config.Space, j.image)
+	if err != nil {
+		return err
+	}
+	defer snapshot.Close()
+	backup.RemovePartial(j.config.Dir)
+	return backup.WriteFile(j.savedFile(), func(w io.Writer) error {
+		return snapshot.Write(ctx, w, backup.Options{}, backup.Summary{Version: fileVersion})
+	})
+}
+
+// replace loads the file, or else the saved keys again.
+func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
+	defer func() {
+		switch {
+		case err == nil:
+			os.Remove(j.previousFile())
+			os.Remove(filepath.Join(j.config.Dir, intactFile))
+			j.confirmUndo()
+		case j.saves() && !j.Status().Changed:
+			os.Remove(j.savedFile())
+		}
+	}()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	discard, err := j.keepPrevious()
+	if err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx)
+	j.config.Logger.Info("import begins; clients wait", "regions", j.plan.Regions(), "flush", j.options.Flush)
+	j.enter(Loading)
+	j.update(func(s *Status) { s.Changed = true })
+	err = j.load(ctx, file, &j.plan, j.verify)
+	if err == nil {
+		j.noteEvictions()
+		return nil
+	}
+	// Clearing a region would take the keys that only a tier has, which the saved file may lack.
+	undoLoses := !j.options.Flush && j.had(func(u bulk.Usage) bool { return u.Remote })
+	if errors.Is(err, bulk.ErrDisplaced) || j.had(isMarked) || undoLoses {
+		return err
+	}
+	if failure := j.undo(ctx); failure != nil {
+		return fmt.Errorf("%w; the previous keys, which are in %s, were not put back: %v", err, cmp.Or(j.Status().Undo, j.previousFile()), failure)
+	}
+	discard()
+	j.update(func(s *Status) { s.Changed, s.Undo = false, "" })
+	return fmt.Errorf("%w; the import was undone", err)
+}
+
+func (j *Job) verify(reports []bulk.Report) error {
+	return j.plan.Verify(j.hold.First.Reports, reports)
+}
+
+func (j *Job) noteEvictions() {
+	reports, _ := j.hold.Latest()
+	strict := bulk.Plan{}
+	if err := strict.Verify(j.hold.First.Reports, reports); err != nil {
+		j.note("%v", err)
+	}
+}
+
+func (j *Job) undo(ctx context.Context) error {
+	j.enter(Undoing)
+	file := EmptyFile()
+	if j.saves() {
+		saved, err := os.Open(j.previousFile())
+		if err != nil {
+			return err
+		}
+		defer saved.Close()
+		file = saved
+	}
+	plan := bulk.Plan{Growth: map[string]bulk.Size{}, Clears: true}
+	for region, u := range j.hold.First.Reports[0].Regions {
+		plan.Growth[region] = u.Size
+	}
+	return j.load(ctx, file, &plan, func([]bulk.Report) error { return nil })
+}

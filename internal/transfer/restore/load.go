@@ -1,0 +1,365 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/rdb"
+)
+
+// fileVersion holds every value.
+const fileVersion = rdb.Redis74
+
+// EmptyFile returns a file without keys.
+func EmptyFile() io.ReaderAt {
+	var b bytes.Buffer
+	rdb.NewWriter(&b, fileVersion, 0).Close()
+	return bytes.NewReader(b.Bytes())
+}
+
+// A record is a key of a file that has not expired, or a part of one.
+type record struct {
+	entry  rdb.Entry
+	region *keyspace.Region
+	put    bulk.Put
+	next   bulk.Part // what the next part of the key begins with
+}
+
+// each calls f with the records of a file, and counts them in the Status.
+func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error) error {
+	in := rdb.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
+	whole := func(e *rdb.Entry) bool {
+		key, err := j.config.Space.Resolve(e.Database, e.Key)
+		return err == nil && !key.Region.Sequential()
+	}
+	var r record
+	var failure error
+	take := func(e *rdb.Entry) error {
+		failure = context.Cause(ctx)
+		for rest, more := *e, true; more && failure == nil; {
+			r.entry, more = cutMembers(&rest)
+			failure = j.take(&r, f)
+		}
+		return failure
+	}
+	for failure == nil {
+		last, err := in.NextInParts(whole, take)
+		if err == io.EOF {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			return cmp.Or(failure, err)
+		}
+		take(&last)
+	}
+	return failure
+}
+
+// cutMembers takes from a part of a large key as much as one write should have. Each member may belong into another
+// leaf, which the write copies.
+func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
+	const most = 512
+	first = *rest
+	isPart := rest.Later || rest.More
+	if !isPart || rest.Kind == rdb.List || len(rest.Members) <= most {
+		return first, false
+	}
+	first.Members, first.More = rest.Members[:most], true
+	rest.Members, rest.Later = rest.Members[most:], true
+	return first, true
+}
+
+func (j *Job) take(r *record, f func(*record) error) error {
+	if j.options.Scope != nil {
+		key, err := j.config.Space.Resolve(r.entry.Database, r.entry.Key)
+		if err == nil && !j.affects(key.Region) {
+			return nil
+		}
+	}
+	lives, err := r.resolve(j.config.Space)
+	if err != nil {
+		return r.failed(err)
+	}
+	if lives {
+		err = f(r)
+	}
+	switch {
+	case err != nil, r.entry.More:
+	case lives:
+		j.update(func(s *Status) { s.Keys++ })
+	default:
+		j.update(func(s *Status) { s.Expired++ })
+	}
+	return err
+}
+
+func (r *record) resolve(space *keyspace.Keyspace) (lives bool, err error) {
+	e := &r.entry
+	if e.Expires != 0 && e.Expires <= time.Now().UnixMilli() {
+		return false, nil
+	}
+	key, err := space.Resolve(e.Database, e.Key)
+	if err != nil {
+		return false, err
+	}
+	r.region = key.Region
+	r.put = bulk.Put{Region: key.Region.Name(), Key: key.Name, Expires: e.Expires}
+	if e.Later || e.More || (e.Size(0) > rdb.PartSize && r.region.Sequential()) {
+		return true, r.resolvePart()
+	}
+	r.put.Value, lives, err = command.Import(&e.Value, key.Region.Present())
+	return lives, err
+}
+
+func (r *record) resolvePart() error {
+	e, region := &r.entry, r.region.Present()
+	if !e.Later {
+		r.next = bulk.Part{Length: e.Length, Ahead: region.Ahead(), Creates: true, Measured: new(cache.Value)}
+	}
+	payload, err := rdb.Payload(&e.Value, fileVersion)
+	r.put.Part = new(r.next)
+	r.put.Part.Payload = borrow.String(payload)
+	permanent := e.Kind != rdb.Hash || slices.ContainsFunc(e.Members, func(m rdb.Member) bool { return m.Expires == 0 })
+	r.next.Later, r.next.Creates = true, r.next.Creates && !permanent
+	r.next.Offset += len(e.Text)
+	return err
+}
+
+func (r *record) failed(err error) error {
+	return fmt.Errorf("key %.100q of database %d: %w", r.entry.Key, r.entry.Database, err)
+}
+
+// measure makes the plan.
+func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
+	j.enter(Measuring)
+	j.plan = bulk.Plan{Growth: map[string]bulk.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
+	seen := newRepetitions(j.config.Space)
+	var size bulk.Size
+	err := j.each(ctx, file, func(r *record) error {
+		part, replaced, err := j.config.Node.Measure(&r.put)
+		if err != nil {
+			return r.failed(err)
+		}
+		if !r.entry.Later {
+			size = bulk.Size{}
+		}
+		size.Add(part)
+		if r.entry.More {
+			return nil
+		}
+		repeated := seen.add(r)
+		if repeated {
+			return nil
+		}
+		j.plan.Largest = max(j.plan.Largest, size.Memory)
+		if j.plan.Clears {
+			replaced = bulk.Size{}
+		}
+		growth := j.plan.Growth[r.put.Region]
+		growth.Grow(size, replaced)
+		j.plan.Growth[r.put.Region] = growth
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return j.completePlan(ctx)
+}
+
+// completePlan adds the regions that get no keys but are cleared, or that an earlier import has left marked.
+// It waits until all are loaded.
+func (j *Job) completePlan(ctx context.Context) error {
+	j.config.Space.OpenUsed()
+	for _, r := range j.config.Space.Regions() {
+		if !j.affects(r) {
+			continue
+		}
+		growth, getsKeys := j.plan.Growth[r.Name()]
+		if !getsKeys && !j.plan.Clears && !j.config.Node.Marked(r.Name()) {
+			continue
+		}
+		j.plan.Growth[r.Name()] = growth
+		if err := r.AwaitLoaded(ctx); err != nil {
+			return err
+		}
+		if err := j.config.Node.CheckWritable(r.Name()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// repetitions finds the keys that a file has in several databases, and that are one key here.
+type repetitions struct {
+	mappings map[*keyspace.Region]int
+	seed     maphash.Seed
+	seen     map[uint64]bool
+}
+
+func newRepetitions(space *keyspace.Keyspace) *repetitions {
+	s := &repetitions{mappings: map[*keyspace.Region]int{}, seed: maphash.MakeSeed(), seen: map[uint64]bool{}}
+	for _, d := range space.Databases() {
+		for _, r := range d.Regions {
+			s.mappings[r]++
+		}
+	}
+	return s
+}
+
+func (s *repetitions) add(r *record) (repeated bool) {
+	if s.mappings[r.region] < 2 {
+		return false
+	}
+	id := maphash.Comparable(s.seed, keyspace.Key{Region: r.region, Name: r.put.Key})
+	repeated = s.seen[id]
+	s.seen[id] = true
+	return repeated
+}
+
+// load writes the keys that a file has for the regions of a plan. verify is called again and again meanwhile.
+func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verify func([]bulk.Report) error) error {
+	node, regions := j.config.Node, plan.Regions()
+	var cleared []string
+	if plan.Clears {
+		cleared = regions
+	}
+	if err := node.Begin(ctx, cleared, plan.Markable(j.hold.First.Reports)); err != nil {
+		return err
+	}
+	w := writer{job: j, verify: verify, batches: map[*keyspace.Region]*batch{}}
+	defer w.drain()
+	err := j.each(ctx, file, func(r *record) error {
+		if _, planned := plan.Growth[r.put.Region]; !planned {
+			return nil
+		}
+		return w.add(ctx, r)
+	})
+	if err != nil {
+		return err
+	}
+	for _, b := range w.batches {
+		if err := w.flush(ctx, b); err != nil {
+			return err
+		}
+	}
+	if err := w.await(0); err != nil {
+		return err
+	}
+	versions, err := node.Settle(ctx, regions)
+	if err != nil {
+		return err
+	}
+	j.update(func(s *Status) { s.Versions = versions })
+	j.hold.Renew(ctx)
+	if err := w.check(); err != nil {
+		return err
+	}
+	return node.Unmark(ctx, regions)
+}
+
+// A writer stores records in batches.
+type writer struct {
+	job      *Job
+	verify   func([]bulk.Report) error
+	batches  map[*keyspace.Region]*batch
+	underWay []<-chan error // the oldest first
+}
+
+type batch struct {
+	region   *keyspace.Region
+	puts     []bulk.Put
+	commands [][][]byte // in place of puts, if the region is forwarded
+	bytes    int
+}
+
+// A batch holds up the clients of other regions only briefly. Peers apply some while the next is written, and
+// together they fit the smallest change log.
+const batchKeys, batchBytes, batchesUnderWay = 512, 128 << 10, 4
+
+func (w *writer) add(ctx context.Context, r *record) error {
+	b := w.batches[r.region]
+	if b == nil {
+		b = &batch{region: r.region}
+		w.batches[r.region] = b
+	}
+	const memberCost = 40
+	size := len(r.entry.Key) + r.entry.Size(memberCost)
+	if len(b.puts)+len(b.commands) >= batchKeys || b.bytes+size > batchBytes || r.entry.Later {
+		if err := w.flush(ctx, b); err != nil {
+			return err
+		}
+	}
+	if r.entry.Later { // a batch that is sent again may be overtaken
+		if err := w.await(0); err != nil {
+			return err
+		}
+	}
+	b.bytes += size
+	if !r.region.Forwarded {
+		b.puts = append(b.puts, r.put)
+		return nil
+	}
+	payload, err := rdb.Payload(&r.entry.Value, fileVersion)
+	deadline := strconv.AppendInt(nil, r.entry.Expires, 10)
+	b.commands = append(b.commands, [][]byte{[]byte("RESTORE"), []byte(r.entry.Key), deadline, payload, []byte("REPLACE"), []byte("ABSTTL")})
+	return err
+}
+
+func (w *writer) flush(ctx context.Context, b *batch) error {
+	if err := w.check(); err != nil {
+		return err
+	}
+	defer func() {
+		clear(b.puts)
+		b.puts, b.commands, b.bytes = b.puts[:0], nil, 0
+	}()
+	if b.region.Forwarded {
+		return w.job.config.Forward(ctx, b.region, b.commands)
+	}
+	if len(b.puts) > 0 {
+		w.underWay = append(w.underWay, w.job.config.Node.Write(ctx, b.puts))
+	}
+	if b.bytes > batchBytes { // one large key
+		return w.await(0)
+	}
+	return w.await(batchesUnderWay)
+}
+
+// await returns when at most so many batches are under way.
+func (w *writer) await(most int) (err error) {
+	for len(w.underWay) > most && err == nil {
+		err = <-w.underWay[0]
+		w.underWay = w.underWay[1:]
+	}
+	return err
+}
+
+// drain keeps a batch that is on its way to the primary from arriving after the load has been undone.
+func (w *writer) drain() {
+	for _, outcome := range w.underWay {
+		<-outcome
+	}
+}
+
+func (w *writer) check() error {
+	reports, err := w.job.hold.Latest()
+	if err != nil {
+		return err
+	}
+	return w.verify(reports)
+}

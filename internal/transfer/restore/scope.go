@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/backup"
+	"lateral/internal/transfer/bulk"
+)
+
+// A Scope makes an import the return to a restore point. It changes only the regions that both lists allow, and
+// an empty list allows all.
+type Scope struct {
+	Regions   []string `json:"regions,omitempty"`
+	Databases []int    `json:"databases,omitempty"`
+	Force     bool     `json:"force,omitempty"` // it need not be undoable
+}
+
+// resolveScope opens the databases of the Scope.
+func (j *Job) resolveScope() error {
+	if j.options.Scope == nil {
+		return nil
+	}
+	for _, index := range j.options.Scope.Databases {
+		d := j.config.Space.Database(int64(index))
+		if d == nil {
+			return fmt.Errorf("there is no database %d", index)
+		}
+		j.chosen = append(j.chosen, d.Base)
+	}
+	return nil
+}
+
+func (j *Job) affects(r *keyspace.Region) bool {
+	scope := j.options.Scope
+	if scope == nil {
+		return true
+	}
+	named := len(scope.Regions) == 0 || slices.Contains(scope.Regions, r.Name())
+	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
+}
+
+// image is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
+func (j *Job) image(ctx context.Context, region string) (backup.Image, string, error) {
+	savesAll := j.options.Scope == nil && !j.had(isMarked)
+	if savesAll || slices.Contains(j.intact(), region) {
+		return j.config.Image(ctx, region)
+	}
+	return emptyImage{}, "", nil
+}
+
+type emptyImage struct{}
+
+func (emptyImage) Take()                                       {}
+func (emptyImage) Detach() error                               { return nil }
+func (emptyImage) Each(int64, func(*cache.Element) bool) error { return nil }
+func (emptyImage) Close()                                      {}
+
+// checkUndo refuses a restore whose saved file would be deleted for lack of room as soon as it has ended.
+func (j *Job) checkUndo() error {
+	if j.options.Scope == nil || j.options.Scope.Force {
+		return nil
+	}
+	var written, growth, present int64
+	for region, size := range j.plan.Growth {
+		written += max(size.Bytes, 0)
+		growth += size.Bytes
+		present += j.usage(region).Bytes
+	}
+	if j.plan.Clears {
+		growth -= present
+	}
+	lacking := j.config.Archive.UndoShortage(written, growth)
+	if lacking == 0 || present == 0 {
+		return nil
+	}
+	return &bulk.RoomError{Text: fmt.Sprintf("the restore could not be undone: the disk lacks %d MiB to keep the present keys", lacking>>20+1),
+		Remedy: "make room, or restore on another host; to give up the present keys, add --force"}
+}
+
+// confirmUndo keeps the command from naming a restore point that is deleted a moment later.
+func (j *Job) confirmUndo() {
+	name := j.Status().Undo
+	if name == "" {
+		return
+	}
+	kept := j.config.Archive.CanUndo(name)
+	if !kept {
+		j.update(func(s *Status) { s.Undo = "" })
+		j.note("this cannot be undone, because the disk has no room to keep the previous keys")
+	}
+}
+
+// keepPrevious makes a restore point of the saved file, before the first change. A restore needs one.
+func (j *Job) keepPrevious() (discard func(), err error) {
+	if j.config.Archive == nil || !j.saves() {
+		return func() {}, nil
+	}
+	if err := j.checkUndo(); err != nil {
+		return nil, err
+	}
+	kind := archive.BeforeImport
+	if j.options.Scope != nil {
+		kind = archive.BeforeRestore
+	}
+	name, discard, err := j.config.Archive.KeepReplaced(kind, j.replaced())
+	switch {
+	case err != nil && kind == archive.BeforeRestore:
+		return nil, fmt.Errorf("the present keys cannot be saved: %w", err)
+	case err != nil:
+		j.note("the import cannot be undone: %v", err)
+		return func() {}, nil
+	}
+	j.update(func(s *Status) { s.Undo = name })
+	return discard, nil
+}
+
+func (j *Job) replaced() archive.Replaced {
+	r := archive.Replaced{File: j.savedFile(), Regions: j.intact(), Keys: new(int)}
+	for _, region := range r.Regions {
+		*r.Keys += int(j.usage(region).Keys)
+	}
+	if j.had(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
+		r.Keys = nil
+	}
+	for index, d := range j.config.Space.Databases() {
+		if slices.Contains(r.Regions, d.Base.Name()) {
+			r.Databases = append(r.Databases, index)
+		}
+	}
+	slices.Sort(r.Databases)
+	return r
+}
