@@ -46,7 +46,15 @@ type attempt struct {
 	position uint64 // from the reply message: to's log has to be applied up to here
 }
 
+// calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
 type calls struct {
+	*core
+	roster    *roster
+	lead      *lead
+	following *following
+	executor  *executor
+	syncs     *syncs
+
 	lastID   uint64
 	waiting  []*Call
 	sent     map[uint64]*Call
@@ -55,7 +63,6 @@ type calls struct {
 	orphans  []*Call      // some of sent: their link has ended, and no barrier is under way for them
 	buffer   []byte
 
-	settling    bool   // a barrier for a settlement is under way
 	ended       uint64 // counts attempts
 	confirmedAt time.Time
 }
@@ -67,20 +74,20 @@ var (
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
 	// errLogSkipped comes with the reply of a barrier whose place in the log this member does not wait for.
 	errLogSkipped = errors.New("the copy is being refilled")
-	errUnsuited   = errors.New("the primary cannot run this request; give its region the same mode on all hosts")
+	errUnsuited   = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 )
 
 // Submit has the primary run a request once, and keeps the payload. The request leaves with the next
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
-func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
+func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
 	c := &Call{service: s, payload: payload, done: done, since: time.Now()}
-	o.mu.Lock()
-	closed := o.closed
+	cs.mu.Lock()
+	closed := cs.closed
 	if !closed {
-		o.calls.waiting = append(o.calls.waiting, c)
+		cs.waiting = append(cs.waiting, c)
 	}
-	o.mu.Unlock()
+	cs.mu.Unlock()
 	if closed {
 		done(nil, cache.ErrClosed)
 	}
@@ -88,25 +95,25 @@ func (o *Order) Submit(s Service, payload []byte, done func(reply []byte, err er
 }
 
 // Flush sends the requests that have been submitted, and the changes that commits wait for.
-func (o *Order) Flush() {
-	o.flushLog()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.sendWaiting(time.Now())
-	if len(o.calls.waiting) > 0 {
-		o.wake()
+func (cs *calls) Flush() {
+	cs.lead.flushLog()
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.sendWaiting(time.Now())
+	if len(cs.waiting) > 0 {
+		cs.wake()
 	}
 }
 
 // Do submits a request and waits for its reply. When ctx ends, it fails with cache.ErrInDoubt unless the
 // request is known not to run.
-func (o *Order) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
-	return o.await(ctx, ctx, s, payload)
+func (cs *calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
+	return cs.Block(ctx, ctx, s, payload)
 }
 
 // Reach waits until a primary has answered an empty request.
-func (o *Order) Reach(ctx context.Context) error {
-	err := o.Barrier(ctx)
+func (cs *calls) Reach(ctx context.Context) error {
+	err := cs.Barrier(ctx)
 	if errors.Is(err, cache.ErrInDoubt) { // it has answered, or has a successor
 		return ctx.Err()
 	}
@@ -115,24 +122,20 @@ func (o *Order) Reach(ctx context.Context) error {
 
 // Block is Do for a request that may be parked. When wait ends, the request is withdrawn, and the result
 // is ErrWithdrawn unless it has been answered meanwhile.
-func (o *Order) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
-	return o.await(ctx, wait, s, payload)
-}
-
-func (o *Order) await(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
+func (cs *calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
 	type result struct {
 		reply []byte
 		err   error
 	}
 	results := make(chan result, 1)
-	c := o.Submit(s, payload, func(reply []byte, err error) { results <- result{reply, err} })
-	o.Flush()
+	c := cs.Submit(s, payload, func(reply []byte, err error) { results <- result{reply, err} })
+	cs.Flush()
 	select {
 	case r := <-results:
 		return r.reply, r.err
 	case <-wait.Done():
 	}
-	unsent := o.withdraw(c)
+	unsent := cs.withdraw(c)
 	if unsent {
 		return nil, fmt.Errorf("%w: %w", ErrWithdrawn, context.Cause(wait))
 	}
@@ -145,35 +148,35 @@ func (o *Order) await(ctx, wait context.Context, s Service, payload []byte) ([]b
 }
 
 // withdraw keeps a call from being sent again. If it is not under way, done is never called.
-func (o *Order) withdraw(c *Call) (unsent bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (cs *calls) withdraw(c *Call) (unsent bool) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
 	c.withdrawn = true
-	i := slices.Index(o.calls.waiting, c)
+	i := slices.Index(cs.waiting, c)
 	if i >= 0 {
-		o.calls.waiting = slices.Delete(o.calls.waiting, i, i+1)
+		cs.waiting = slices.Delete(cs.waiting, i, i+1)
 		return true
 	}
-	if o.calls.sent[c.id] == c {
-		o.sendWithdrawal(c)
+	if cs.sent[c.id] == c {
+		cs.sendWithdrawal(c)
 	}
 	return false
 }
 
-func (o *Order) sendWithdrawal(c *Call) {
+func (cs *calls) sendWithdrawal(c *Call) {
 	switch {
 	case c.to == nil:
-		o.queue.push(job{withdraw: requestKey{id: c.id}})
+		cs.executor.queue.push(job{withdraw: requestKey{id: c.id}})
 	case c.link != nil:
 		c.link.Send(binary.AppendUvarint([]byte{withdrawMessage}, c.id), true)
 	}
 }
 
 // parkedOwn notes that a call waits for an item, which does not count as waiting for a primary.
-func (o *Order) parkedOwn(id uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if c := o.calls.sent[id]; c != nil {
+func (cs *calls) parkedOwn(id uint64) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if c := cs.sent[id]; c != nil {
 		c.parked = true
 	}
 }
@@ -181,48 +184,48 @@ func (o *Order) parkedOwn(id uint64) {
 // retryAfter is the pause before a primary is sent a request again that it has not run.
 const retryAfter = 10 * time.Millisecond
 
-func (o *Order) sendWaiting(now time.Time) {
+func (cs *calls) sendWaiting(now time.Time) {
 	var to *member
-	claim := o.state.Claim
-	if o.primaryActs() {
-		to, claim = o.primary, o.primary.state.Claim
+	claim := cs.state.Claim
+	if cs.roster.primaryActs() {
+		to, claim = cs.roster.primary, cs.roster.primary.state.Claim
 	}
-	vacant := to == nil && !o.state.Acting
-	last := len(o.calls.waiting) - 1
-	kept := o.calls.waiting[:0]
-	for i, c := range o.calls.waiting {
+	vacant := to == nil && !cs.state.Acting
+	last := len(cs.waiting) - 1
+	kept := cs.waiting[:0]
+	for i, c := range cs.waiting {
 		tooSoon := c.claim == claim && now.Sub(c.at) < retryAfter
 		if vacant || tooSoon {
 			kept = append(kept, c)
 			continue
 		}
-		o.send(c, attempt{to: to, claim: claim, at: now}, i == 0 && i == last)
+		cs.send(c, attempt{to: to, claim: claim, at: now}, i == 0 && i == last)
 	}
-	clear(o.calls.waiting[len(kept):])
-	o.calls.waiting = kept
+	clear(cs.waiting[len(kept):])
+	cs.waiting = kept
 }
 
 // maxCopied is the size up to which a request or reply is copied into its message.
 const maxCopied = 4 << 20
 
-func (o *Order) send(c *Call, a attempt, single bool) {
-	o.calls.lastID++
-	a.id = o.calls.lastID
+func (cs *calls) send(c *Call, a attempt, single bool) {
+	cs.lastID++
+	a.id = cs.lastID
 	if a.claim != c.claim { // a blocked pop may outlast many primaries
 		c.since = a.at
 	}
 	c.attempt = a
-	o.calls.sent[c.id] = c
+	cs.sent[c.id] = c
 	if a.to == nil {
-		r := &Request{Payload: c.payload, order: o, requestKey: requestKey{id: c.id}, node: o.config.Node, claim: a.claim, service: c.service}
-		o.queue.push(job{request: r})
+		r := &Request{Payload: c.payload, executor: cs.executor, requestKey: requestKey{id: c.id}, node: cs.config.Node, claim: a.claim, service: c.service}
+		cs.executor.queue.push(job{request: r})
 		return
 	}
-	c.link, c.gaps = a.to.link, o.following.gaps
+	c.link, c.gaps = a.to.link, cs.following.gaps
 	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
 		c.notBefore = p.Index
 	}
-	message := binary.AppendUvarint(append(o.calls.buffer[:0], requestMessage), c.id)
+	message := binary.AppendUvarint(append(cs.buffer[:0], requestMessage), c.id)
 	message = append(binary.AppendUvarint(message, a.claim), byte(c.service))
 	if len(c.payload) > maxCopied {
 		c.link.SendLong(slices.Clone(message), c.payload)
@@ -231,161 +234,163 @@ func (o *Order) send(c *Call, a attempt, single bool) {
 	message = append(message, c.payload...)
 	c.link.Send(message, single)
 	if cap(message) <= maxRecorded {
-		o.calls.buffer = message
+		cs.buffer = message
 	}
 }
 
-func (o *Order) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
-	c := o.calls.sent[in.Uvarint64()]
+func (cs *calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
+	c := cs.sent[in.Uvarint64()]
 	s := status(in.Byte())
 	position := in.Uvarint64()
 	if in.Bad != "" || c == nil || c.link != from.link || c.answered {
 		return
 	}
 	if s != statusDone {
-		o.takeRefusal(c, s, then)
+		cs.takeRefusal(c, s, then)
 		return
 	}
 	c.reply, c.hasReply = in.Rest, true
 	c.answered, c.position = true, position
-	o.calls.answered = append(o.calls.answered, c)
-	o.deliverAnswered(then)
+	cs.answered = append(cs.answered, c)
+	cs.deliverAnswered(then)
 }
 
-func (o *Order) takeOwnReply(id uint64, s status, reply []byte) {
+func (cs *calls) takeOwnReply(id uint64, s status, reply []byte) {
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	switch c := o.calls.sent[id]; {
+	cs.mu.Lock()
+	defer cs.unlock(&then)
+	switch c := cs.sent[id]; {
 	case c == nil:
 	case s == statusDone:
-		o.finish(c, reply, nil, &then)
+		cs.finish(c, reply, nil, &then)
 	default:
-		o.takeRefusal(c, s, &then)
+		cs.takeRefusal(c, s, &then)
 	}
 }
 
-func (o *Order) takeRefusal(c *Call, s status, then *callbacks) {
+func (cs *calls) takeRefusal(c *Call, s status, then *callbacks) {
 	switch {
 	case s == statusNotRun:
-		o.resend(c, then)
+		cs.resend(c, then)
 	case s == statusUnsuited:
-		o.finish(c, nil, errUnsuited, then)
+		cs.finish(c, nil, errUnsuited, then)
 	case c.to != nil && c.service.isPatient(): // a primary that stops does not know, but the next one does
-		o.orphan(c)
-		o.wake()
+		cs.orphan(c)
+		cs.wake()
 	default:
-		o.finish(c, nil, ErrDeposed, then)
+		cs.finish(c, nil, ErrDeposed, then)
 	}
 }
 
 // resend follows an attempt that has had no effect.
-func (o *Order) resend(c *Call, then *callbacks) {
+func (cs *calls) resend(c *Call, then *callbacks) {
 	if c.withdrawn {
-		o.finish(c, nil, ErrWithdrawn, then)
+		cs.finish(c, nil, ErrWithdrawn, then)
 		return
 	}
-	o.endAttempt(c)
-	if now := time.Now(); c.parked || now.Sub(c.at) > o.config.LinkTimeout { // it has waited for an item
+	cs.endAttempt(c)
+	if now := time.Now(); c.parked || now.Sub(c.at) > cs.config.LinkTimeout { // it has waited for an item
 		c.since = now
 	}
-	o.calls.waiting = append(o.calls.waiting, c)
-	o.wake()
+	cs.waiting = append(cs.waiting, c)
+	cs.wake()
 }
 
-func (o *Order) finish(c *Call, reply []byte, err error, then *callbacks) {
-	o.endAttempt(c)
+func (cs *calls) finish(c *Call, reply []byte, err error, then *callbacks) {
+	cs.endAttempt(c)
 	then.add(func() { c.done(reply, err) })
 }
 
-func (o *Order) endAttempt(c *Call) {
-	delete(o.calls.sent, c.id)
-	o.calls.ended++
+func (cs *calls) endAttempt(c *Call) {
+	delete(cs.sent, c.id)
+	cs.ended++
 }
 
 // deliverAnswered delivers each reply once its changes have been applied here.
-func (o *Order) deliverAnswered(then *callbacks) {
-	f := &o.following
-	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
-		if (c.position > 0 || c.service == barrier) && (!f.whole || o.deliverable() < c.position) {
+func (cs *calls) deliverAnswered(then *callbacks) {
+	f := cs.following
+	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
+		if (c.position > 0 || c.service == barrier) && (!f.whole || cs.syncs.deliverable() < c.position) {
 			return false
 		}
-		o.finish(c, bytesOf(c.reply), nil, then)
+		cs.finish(c, bytesOf(c.reply), nil, then)
 		return true
 	})
 }
 
 // deliverAll delivers the replies whose changes will not come by the log.
-func (o *Order) deliverAll(then *callbacks) {
-	for _, c := range o.calls.answered {
-		o.finish(c, bytesOf(c.reply), nil, then)
+func (cs *calls) deliverAll(then *callbacks) {
+	for _, c := range cs.answered {
+		cs.finish(c, bytesOf(c.reply), nil, then)
 	}
-	o.calls.answered = nil
+	cs.answered = nil
 }
 
-// orphanCalls is called when the link with a member ends, or another has become the primary.
-func (o *Order) orphanCalls(m *member) {
-	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool { return c.to == m })
+// orphanAll gives up the replies of a member whose link has ended, or that is the primary no longer.
+func (cs *calls) orphanAll(m *member) {
+	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool { return c.to == m })
 	var orphans []*Call
-	for _, c := range o.calls.sent {
+	for _, c := range cs.sent {
 		if c.link == m.link {
 			orphans = append(orphans, c)
 		}
 	}
 	slices.SortFunc(orphans, func(a, b *Call) int { return cmp.Compare(a.id, b.id) }) // blocked clients keep their order
 	for _, c := range orphans {
-		o.orphan(c)
+		cs.orphan(c)
 	}
 }
 
 // orphan gives up the wait for the reply message of a call.
-func (o *Order) orphan(c *Call) {
+func (cs *calls) orphan(c *Call) {
 	c.link = nil
 	if c.service == barrier {
-		o.resend(c, nil)
+		cs.resend(c, nil)
 		return
 	}
-	if f := &o.following; !c.ran && c.gaps == f.gaps && c.claim == f.appliedIn {
+	if f := cs.following; !c.ran && c.gaps == f.gaps && c.claim == f.appliedIn {
 		c.notBefore = max(c.notBefore, f.applied)
 	}
-	o.calls.orphans = append(o.calls.orphans, c)
+	cs.orphans = append(cs.orphans, c)
 }
 
-func (o *Order) reviewCalls(now time.Time, then *callbacks) {
-	if orphans := o.calls.orphans; len(orphans) > 0 {
-		o.calls.orphans = nil
-		done := func(answer []byte, err error) { o.resolve(orphans, answer, err) }
-		o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, payload: inquiryAbout(orphans), since: now, done: done})
+func (cs *calls) review(now time.Time, then *callbacks) {
+	if orphans := cs.orphans; len(orphans) > 0 {
+		cs.orphans = nil
+		cs.addBarrier(inquiryAbout(orphans), now, func(answer []byte, err error) { cs.resolve(orphans, answer, err) })
 	}
-	o.abandonBarriers(then)
-	o.deliverAnswered(then)
-	o.sendWaiting(now)
-	o.calls.waiting = slices.DeleteFunc(o.calls.waiting, func(c *Call) bool {
+	cs.abandonBarriers(then)
+	cs.deliverAnswered(then)
+	cs.sendWaiting(now)
+	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
 		overdue := now.Sub(c.since) > maxVacancy
 		if overdue {
-			o.finish(c, nil, errNoPrimary, then)
+			cs.finish(c, nil, errNoPrimary, then)
 		}
 		return overdue
 	})
-	for _, c := range o.calls.sent {
+	for _, c := range cs.sent {
 		if c.withdrawn && len(c.payload) > maxOvertaken { // the first may have overtaken the request
-			o.sendWithdrawal(c)
+			cs.sendWithdrawal(c)
 		}
 	}
+}
+
+func (cs *calls) addBarrier(inquiry []byte, now time.Time, done func(answer []byte, err error)) {
+	cs.waiting = append(cs.waiting, &Call{service: barrier, payload: inquiry, since: now, done: done})
 }
 
 // maxOvertaken is the size up to which a message is sure to count as small.
 const maxOvertaken = 64 << 10
 
 // abandonBarriers spares orphans the wait for a refill, which brings no marks.
-func (o *Order) abandonBarriers(then *callbacks) {
-	if o.following.whole || (!o.following.unfinished && o.state.Refused == "") {
+func (cs *calls) abandonBarriers(then *callbacks) {
+	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "") {
 		return
 	}
-	o.calls.answered = slices.DeleteFunc(o.calls.answered, func(c *Call) bool {
+	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
 		if c.service == barrier {
-			o.finish(c, bytesOf(c.reply), errLogSkipped, then)
+			cs.finish(c, bytesOf(c.reply), errLogSkipped, then)
 		}
 		return c.service == barrier
 	})
@@ -393,39 +398,38 @@ func (o *Order) abandonBarriers(then *callbacks) {
 
 // resolve decides on calls that have lost their link, when a later barrier has ended. answer is that of
 // the primary's ledger, and may be empty.
-func (o *Order) resolve(orphans []*Call, answer []byte, barrierErr error) {
+func (cs *calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	cs.mu.Lock()
+	defer cs.unlock(&then)
 	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
 		known := outcome{fate: fate(in.Byte()), reply: in.Text()}
 		if in.Bad != "" || known.fate == fateUnknown {
-			known = o.outcomeInLog(c, barrierErr)
+			known = cs.outcomeInLog(c, barrierErr)
 		}
 		switch {
-		case o.calls.sent[c.id] != c: // the Order is closed
-		case !wasAnswered(barrierErr) && c.service.isPatient() && !o.isRemoved():
-			o.calls.orphans = append(o.calls.orphans, c)
-			o.wake()
+		case cs.sent[c.id] != c: // the Order is closed
+		case !wasAnswered(barrierErr) && c.service.isPatient() && !cs.isRemoved():
+			cs.orphans = append(cs.orphans, c)
+			cs.wake()
 		case known.fate == fateNotRun: // also if it was answered, but no survivor has its changes
-			o.resend(c, &then)
+			cs.resend(c, &then)
 		case known.fate == fateAnswered:
-			o.finish(c, bytesOf(known.reply), nil, &then)
+			cs.finish(c, bytesOf(known.reply), nil, &then)
 		case known.fate == fateReplyLost && c.hasReply:
-			o.finish(c, bytesOf(c.reply), nil, &then)
+			cs.finish(c, bytesOf(c.reply), nil, &then)
 		default:
-			o.finish(c, nil, errOutcomeLost, &then)
+			cs.finish(c, nil, errOutcomeLost, &then)
 		}
 	}
 }
 
 // outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
 // a primary of 7ef80dee lacks, and one that has restarted meanwhile.
-func (o *Order) outcomeInLog(c *Call, barrierErr error) outcome {
+func (cs *calls) outcomeInLog(c *Call, barrierErr error) outcome {
 	switch {
-	case barrierErr != nil, c.gaps != o.following.gaps:
+	case barrierErr != nil, c.gaps != cs.following.gaps:
 		return outcome{}
 	case c.ran:
 		return outcome{fate: fateOfMarked(c.hasReply), reply: c.reply}
@@ -433,18 +437,28 @@ func (o *Order) outcomeInLog(c *Call, barrierErr error) outcome {
 	return outcome{fate: fateNotRun}
 }
 
-func (o *Order) failCalls(then *callbacks) {
-	for _, c := range o.calls.sent {
-		o.finish(c, nil, errClosedInDoubt, then)
+// failWaiting ends the calls of clients that have not been sent. Barriers stay, as other calls depend on them.
+func (cs *calls) failWaiting(why error, then *callbacks) {
+	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
+		if c.service != barrier {
+			cs.finish(c, nil, why, then)
+		}
+		return c.service != barrier
+	})
+}
+
+func (cs *calls) failAll(then *callbacks) {
+	for _, c := range cs.sent {
+		cs.finish(c, nil, errClosedInDoubt, then)
 	}
-	for _, c := range o.calls.waiting {
-		o.finish(c, nil, cache.ErrClosed, then)
+	for _, c := range cs.waiting {
+		cs.finish(c, nil, cache.ErrClosed, then)
 	}
-	o.calls = calls{}
+	cs.waiting, cs.sent, cs.answered, cs.logged, cs.orphans, cs.buffer = nil, nil, nil, nil, nil, nil
 }
 
 // Barrier returns when a write that changes nothing has reached all current copies.
-func (o *Order) Barrier(ctx context.Context) error {
-	_, err := o.Do(ctx, emptyWrites, nil)
+func (cs *calls) Barrier(ctx context.Context) error {
+	_, err := cs.Do(ctx, emptyWrites, nil)
 	return err
 }

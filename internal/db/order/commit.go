@@ -10,7 +10,102 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db/order/view"
 )
+
+// A Term is a time in which this member acts as the primary.
+type Term struct {
+	lead   *lead
+	claim  uint64
+	epoch  view.EpochID
+	doubts uint64 // core.doubts at its beginning
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
+func (t *Term) Lasts() bool { return t.lead.term.Load() == t }
+
+// Context ends with the term.
+func (t *Term) Context() context.Context { return t.ctx }
+
+// Enter returns the current term, or nil if this member does not act. Until Leave, no linked member
+// runs writes. The caller must not wait for other members or for clients meanwhile.
+func (e *executor) Enter() *Term {
+	if e.term.Load() == nil {
+		return nil
+	}
+	e.writers.Add(1)
+	t := e.term.Load() // a resignation that has not seen this writer has ended the term before
+	if t == nil {
+		e.Leave()
+	}
+	return t
+}
+
+// Join is Enter for a change that the primary makes by itself. It also succeeds while the last writers of a term
+// finish, since they may need room.
+func (e *executor) Join() (entered bool) {
+	for writers := e.writers.Load(); writers > 0; writers = e.writers.Load() {
+		joined := e.writers.CompareAndSwap(writers, writers+1)
+		if joined {
+			return true
+		}
+	}
+	return e.Enter() != nil
+}
+
+// Writing reports whether this member acts, or still has writers.
+func (e *executor) Writing() bool { return e.Acts() || e.writers.Load() > 0 }
+
+// Leave follows an Enter that has returned a term.
+func (e *executor) Leave() {
+	last := e.writers.Add(-1) == 0
+	if last && e.term.Load() == nil {
+		e.wake()
+	}
+}
+
+// maxVacancy bounds the wait of a command for a primary. It outlasts the default of TakeoverAfter.
+const maxVacancy = 40 * time.Second
+
+var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxVacancy)
+
+func (l *lead) beginTerm() {
+	t := &Term{lead: l, claim: l.state.Claim, epoch: l.View().Epoch(), doubts: l.doubts.Load()}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	l.state.Acting, l.drained = true, false
+	l.term.Store(t)
+}
+
+func (l *lead) endTerm() {
+	t := l.term.Swap(nil)
+	if t == nil {
+		return
+	}
+	l.state.Acting = false
+	t.cancel()
+	l.executor.queue.push(job{endOfTerm: true})
+}
+
+type enteredKey struct{}
+
+// WithEntered returns the context of a caller that holds the gate and has entered a term whenever it
+// writes to an ordered region, and that commits its writes itself.
+func WithEntered(ctx context.Context) context.Context {
+	return context.WithValue(ctx, enteredKey{}, true)
+}
+
+// Entered reports whether a context comes from WithEntered.
+func Entered(ctx context.Context) bool { return ctx.Value(enteredKey{}) != nil }
+
+type relayKey struct{}
+
+// WithRelay returns the context of a caller that waits for this member's copy only until Order.Relays.
+func WithRelay(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
+
+// MayRelay reports whether a context comes from WithRelay.
+func MayRelay(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }
 
 // A commit is a reply that waits until every member that answers reads has the log up to a position.
 // A command that has changed nothing waits too, since what it has read may not be committed yet.
@@ -26,7 +121,7 @@ type commit struct {
 }
 
 // ErrDeposed ends a commit whose writes the next primary may lack. Span.Fate then tells which.
-var ErrDeposed = fmt.Errorf("%w: another node has become the primary meanwhile", cache.ErrInDoubt)
+var ErrDeposed = fmt.Errorf("%w: another host has become the primary meanwhile", cache.ErrInDoubt)
 
 var (
 	errNoCopies      = fmt.Errorf("%w: the other hosts have not confirmed it within %v", cache.ErrInDoubt, maxVacancy)
@@ -35,7 +130,7 @@ var (
 
 // Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
 func (t *Term) Alone() bool {
-	return t.order.alone.Load() && !t.doubted()
+	return t.lead.alone.Load() && !t.doubted()
 }
 
 // Err returns an error if another member is known to have acted as the primary since the term began.
@@ -46,7 +141,7 @@ func (t *Term) Err() error {
 	return nil
 }
 
-func (t *Term) doubted() bool { return t.doubts != t.order.doubts.Load() }
+func (t *Term) doubted() bool { return t.doubts != t.lead.doubts.Load() }
 
 // Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.
 // Any goroutine may call done, which must not block. The changes leave with the next Flush.
@@ -57,13 +152,11 @@ func (t *Term) Commit(done func(error)) { t.commit(false, done) }
 func (t *Term) CommitPatiently(done func(error)) { t.commit(true, done) }
 
 func (t *Term) commit(patient bool, done func(error)) {
-	o := t.order
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.addCommit(commit{position: o.logEnd(), term: t, patient: patient, done: done}, &then)
-	o.advanceLocked(&then)
+	t.lead.mu.Lock()
+	defer t.lead.unlock(&then)
+	t.lead.addCommit(commit{position: t.lead.logEnd(), term: t, patient: patient, done: done}, &then)
+	t.lead.advanceLocked(&then)
 }
 
 // Await is Commit for a caller that can wait.
@@ -78,7 +171,7 @@ func (t *Term) await(ctx context.Context, patient bool) error {
 	}
 	result := make(chan error, 1)
 	t.commit(patient, func(err error) { result <- err })
-	t.order.flushLog()
+	t.lead.flushLog()
 	select {
 	case err := <-result:
 		return err
@@ -87,18 +180,15 @@ func (t *Term) await(ctx context.Context, patient bool) error {
 	}
 }
 
-func (o *Order) addCommit(c commit, then *callbacks) {
-	if o.closed {
+func (l *lead) addCommit(c commit, then *callbacks) {
+	if l.closed {
 		then.add(func() { c.done(errClosedInDoubt) })
 		return
 	}
-	c.number, c.since = o.lastCommit.Add(1), time.Now()
+	c.number, c.since = l.lastCommit.Add(1), time.Now()
 	c.late = c.term.doubted()
-	o.commits = append(o.commits, c)
+	l.commits = append(l.commits, c)
 }
-
-// isRemoved reports whether this member will never have a primary again.
-func (o *Order) isRemoved() bool { return o.View().HasRemoved(o.views.self) }
 
 // A quorum is how far the members that are waited for have acknowledged.
 type quorum struct {
@@ -106,9 +196,9 @@ type quorum struct {
 	least, second uint64
 }
 
-func (o *Order) quorum() quorum {
+func (l *lead) quorum() quorum {
 	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
-	for _, f := range o.followers {
+	for _, f := range l.followers {
 		if f.awaited() {
 			q.add(f.member, f.acked)
 		}
@@ -134,21 +224,21 @@ func (q *quorum) without(m *member) uint64 {
 
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
-func (o *Order) advanceLocked(then *callbacks) {
-	q, leads, durable := o.quorum(), o.leading.Load(), o.durable()
-	shown := min(o.flushed, durable.index)
-	o.log.Pin(q.least)
+func (l *lead) advanceLocked(then *callbacks) {
+	q, leads, durable := l.quorum(), l.leading.Load(), l.syncs.durable()
+	shown := min(l.flushed, durable.index)
+	l.log.Pin(q.least)
 	if leads {
-		o.log.Commit(min(q.least, shown))
+		l.log.Commit(min(q.least, shown))
 	}
-	o.commits = slices.DeleteFunc(o.commits, func(c commit) bool {
+	l.commits = slices.DeleteFunc(l.commits, func(c commit) bool {
 		var err error
 		switch inLog := !c.term.doubted(); {
 		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
-		case inLog && !leads && c.position <= o.log.Committed():
+		case inLog && !leads && c.position <= l.log.Committed():
 		case c.term.settled():
 			err = c.verdict()
-		case o.reviewed.Sub(c.since) > maxVacancy && (!c.patient || o.isRemoved()):
+		case l.reviewed.Sub(c.since) > maxVacancy && (!c.patient || l.isRemoved()):
 			err = errNoCopies
 		default:
 			return false
@@ -157,14 +247,14 @@ func (o *Order) advanceLocked(then *callbacks) {
 		then.add(func() { done(err) })
 		return true
 	})
-	o.advanceReads(then)
-	for _, f := range o.followers {
+	l.reads.advance(then)
+	for _, f := range l.followers {
 		if f.feed != nil && f.notified < min(q.without(f.member), shown) {
 			then.add(f.member.link.Wake)
 		}
 	}
-	if leads && !o.Acts() && len(o.commits) == 0 && q.least >= o.log.Index() && !o.views.drained {
-		o.views.drained = true
-		o.wake()
+	if leads && !l.Acts() && len(l.commits) == 0 && q.least >= l.log.Index() && !l.drained {
+		l.drained = true
+		l.wake()
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -42,8 +43,16 @@ type Comparison struct {
 	Differing []string `json:"differing,omitempty"` // they are being refilled
 }
 
-// comparisons is the state of this host's part. Order.mu guards all but turn.
+// comparisons has the comparison that is under way, and begins those in the background. core.mu does not guard turn.
 type comparisons struct {
+	*core
+	lead      *lead
+	following *following
+	calls     *calls
+	executor  *executor
+	reads     *reads
+	ticks     *ticks
+
 	turn chan struct{} // has room for one, which the primary takes for each
 
 	lastID uint64
@@ -57,85 +66,83 @@ type comparisons struct {
 
 // Compare has the primary compare the current copies of a region. The result is empty if there is nothing to compare,
 // and if the primary is of 7ef80dee.
-func (o *Order) Compare(ctx context.Context, region string) (c Comparison, err error) {
-	reply, err := o.Do(ctx, comparison, []byte(region))
+func (c *comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
+	reply, err := c.calls.Do(ctx, comparison, []byte(region))
 	if errors.Is(err, errUnsuited) {
-		return c, nil
+		return result, nil
 	}
 	if err != nil {
-		return c, err
+		return result, err
 	}
-	err = json.Unmarshal(reply, &c)
-	return c, err
+	err = json.Unmarshal(reply, &result)
+	return result, err
 }
 
-func (o *Order) answerComparison(r *Request) {
+func (c *comparisons) answer(r *Request) {
 	r.AnswerAfter(func() []byte {
-		text, _ := json.Marshal(o.compare(string(r.Payload))) // texts cannot fail
+		text, _ := json.Marshal(c.compare(string(r.Payload))) // texts cannot fail
 		return text
 	})
 }
 
-// reviewComparisons begins one in the background when that is due.
-func (o *Order) reviewComparisons(now time.Time) {
-	c := &o.comparisons
-	if c.running || !o.Current() {
+// review begins a comparison in the background when that is due.
+func (c *comparisons) review(now time.Time) {
+	if c.running || !c.reads.Current() {
 		return
 	}
 	switch {
-	case c.outvoted != "" && o.following.whole: // the next primary is to find it too
-		o.compareInBackground(c.outvoted)
+	case c.outvoted != "" && c.following.whole: // the next primary is to find it too
+		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
-	case !o.Acts() || len(o.followers) == 0:
+	case !c.Acts() || len(c.lead.followers) == 0:
 		c.lastAt = now
-	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(o.host.Copy.Keys()):
+	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(c.host.Copy.Keys()):
 		c.lastAt = now
-		o.compareInBackground(o.host.Copy.Regions()...)
+		c.compareInBackground(c.host.Copy.Regions()...)
 	}
 }
 
-func (o *Order) compareInBackground(regions ...string) {
-	o.comparisons.running = true
-	o.tasks.Go(func() {
+func (c *comparisons) compareInBackground(regions ...string) {
+	c.running = true
+	c.tasks.Go(func() {
 		for _, region := range regions {
-			o.Compare(o.life, region) // it reports what it finds, and one that fails is made up for by the next
+			c.Compare(c.life, region) // it reports what it finds, and one that fails is made up for by the next
 		}
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.comparisons.running = false
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.running = false
 	})
 }
 
 // compare runs on the primary.
-func (o *Order) compare(region string) Comparison {
-	c := &o.comparisons
+func (c *comparisons) compare(region string) Comparison {
 	c.turn <- struct{}{}
 	defer func() { <-c.turn }()
-	id, asked := o.beginComparison()
+	id, asked := c.begin()
 	if len(asked) == 0 {
 		return Comparison{}
 	}
-	term, sum := o.markComparison(id, region)
+	term, sum := c.takeImage(id, region)
 	if term == nil {
 		return Comparison{}
 	}
-	o.flushLog()
+	c.lead.flushLog()
 	own := sum()
 	if !own.Known {
 		return Comparison{}
 	}
-	o.awaitView(term.Context(), maxSumWait, func() bool {
+	c.awaitView(term.Context(), maxSumWait, func() bool {
 		return !slices.ContainsFunc(asked, func(a askedCopy) bool {
 			_, answered := c.sums[a.process]
-			return !answered && o.stillFollows(a) != nil
+			return !answered && c.stillFollows(a) != nil
 		})
 	})
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !term.Lasts() {
 		return Comparison{}
 	}
-	return o.judgeSums(region, own, asked)
+	return c.judgeSums(region, own, asked)
 }
 
 // An askedCopy is a follower as it was when the mark was logged.
@@ -145,20 +152,19 @@ type askedCopy struct {
 }
 
 // stillFollows returns nil if the copy has been left out since, or has subscribed anew.
-func (o *Order) stillFollows(a askedCopy) *follower {
-	f := o.followers[a.process]
+func (c *comparisons) stillFollows(a askedCopy) *follower {
+	f := c.lead.followers[a.process]
 	if f == nil || !f.listed || f.feed == nil || f.subscription != a.subscription {
 		return nil
 	}
 	return f
 }
 
-func (o *Order) beginComparison() (id uint64, asked []askedCopy) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	c := &o.comparisons
+func (c *comparisons) begin() (id uint64, asked []askedCopy) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
-	for process, f := range o.followers {
+	for process, f := range c.lead.followers {
 		if f.listed && f.feed != nil && f.member.state.Compares {
 			asked = append(asked, askedCopy{process, f.subscription})
 		}
@@ -166,47 +172,47 @@ func (o *Order) beginComparison() (id uint64, asked []askedCopy) {
 	return c.lastID, asked
 }
 
-// markComparison takes the primary's image. The term is nil if this host does not act, or cannot be compared.
-func (o *Order) markComparison(id uint64, region string) (*Term, func() Sum) {
-	o.gate.Lock()
-	defer o.gate.Unlock()
-	term := o.Enter()
+// takeImage takes the primary's image. The term is nil if this host does not act, or cannot be compared.
+func (c *comparisons) takeImage(id uint64, region string) (*Term, func() Sum) {
+	c.gate.Lock()
+	defer c.gate.Unlock()
+	term := c.executor.Enter()
 	if term == nil {
 		return nil, nil
 	}
-	defer o.Leave()
-	now := max(o.config.Now().UnixMilli(), o.ticks.reached.Load()) // no copy has removed what expires later
-	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(o.config.Node))
+	defer c.executor.Leave()
+	now := max(c.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
+	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
-	sum := o.host.Copy.Image(region, now, func() { o.mark(string(mark) + region) })
+	sum := c.host.Copy.Image(region, now, func() { c.mark(string(mark) + region) })
 	if sum == nil {
 		return nil, nil
 	}
 	return term, sum
 }
 
-func (o *Order) judgeSums(region string, own Sum, asked []askedCopy) (result Comparison) {
+func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (result Comparison) {
 	sums := map[*follower]Sum{}
 	votes := map[Sum]int{own: 1}
 	for _, a := range asked {
-		f, sum := o.stillFollows(a), o.comparisons.sums[a.process]
+		f, sum := c.stillFollows(a), c.sums[a.process]
 		if f != nil && sum.Known {
 			sums[f] = sum
 			votes[sum]++
 		}
 	}
-	right := own
+	right, database := own, strings.TrimPrefix(region, "RespDB") // a Redis user knows the number
 	for sum, n := range votes {
 		if 2*n > len(sums)+1 {
 			right = sum
 		}
 	}
 	if right == own {
-		result.Equal = []string{o.host.Name}
+		result.Equal = []string{c.host.Name}
 	} else {
-		o.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", region)
-		result.Differing, o.comparisons.outvoted = []string{o.host.Name}, region
-		o.wake()
+		c.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "database", database)
+		result.Differing, c.outvoted = []string{c.host.Name}, region
+		c.wake()
 	}
 	for f, sum := range sums {
 		name := f.member.received.Name
@@ -215,8 +221,8 @@ func (o *Order) judgeSums(region string, own Sum, asked []askedCopy) (result Com
 			continue
 		}
 		result.Differing = append(result.Differing, name)
-		o.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", region, "keys", sum.Keys, "expected_keys", right.Keys)
-		o.loseFeed(f, fmt.Errorf("its content of %s differs", region))
+		c.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "database", database, "keys", sum.Keys, "expected_keys", right.Keys)
+		c.lead.loseFeed(f, fmt.Errorf("its content of database %s differs", database))
 	}
 	slices.Sort(result.Equal)
 	slices.Sort(result.Differing)
@@ -228,7 +234,7 @@ func (t target) Compare(mark string) {
 	in := valuecodec.Reader{Rest: mark[1:]}
 	primary, id, now := cache.NodeID(in.Uint64()), in.Uvarint64(), int64(in.Uvarint64())
 	t.mu.Lock()
-	link, awaited := t.following.link, t.following.epoch.Process == primary
+	link, awaited := t.link, t.epoch.Process == primary
 	t.mu.Unlock()
 	if in.Bad != "" || link == nil || !awaited {
 		return
@@ -249,11 +255,10 @@ func (t target) Compare(mark string) {
 	}()
 }
 
-func (o *Order) receiveSum(m *member, in *valuecodec.Reader) {
-	c := &o.comparisons
+func (c *comparisons) receiveSum(m *member, in *valuecodec.Reader) {
 	id, sum := in.Uvarint64(), Sum{in.Uvarint64(), in.Uint64(), in.Byte() == 1}
 	if in.Bad == "" && id == c.lastID && c.sums != nil {
 		c.sums[m.process] = sum
-		o.wake()
+		c.wake()
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"io"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -19,7 +19,28 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// A follower is another copy as the primary sees it. Order.mu guards it.
+// lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
+type lead struct {
+	*core
+	calls    *calls
+	executor *executor
+	reads    *reads
+	syncs    *syncs
+
+	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
+	alone         atomic.Bool                // it leads, and has neither followers nor files
+	allPresent    time.Time                  // when no host was absent last
+	flushed       uint64                     // the end of the log that is in the files; no feed goes beyond it
+	writtenCommit uint64                     // the last commit whose changes are in the files
+
+	commits    []commit                   // by position; they may outlast the lead
+	lastCommit atomic.Uint64              // the number of the last commit
+	drained    bool                       // the end of the last term's writes has caused a review
+	settling   bool                       // a barrier for a settlement is under way
+	settlement atomic.Pointer[settlement] // the latest, or nil
+}
+
+// A follower is another copy as the primary sees it. core.mu guards it.
 type follower struct {
 	member       *member // nil while it has no subscription
 	subscription uint64
@@ -27,7 +48,7 @@ type follower struct {
 	filled       *replica.Feed // that of a refill, until the follower has all of it
 	filling      *replica.Feed // that of a refill under way
 	endRefill    context.CancelFunc
-	needsRefill  bool // and has not been offered one yet
+	needsRefill  bool // it needs one, and has not been offered one yet
 
 	acked    uint64
 	whole    bool   // it has a whole copy, up to acked
@@ -39,99 +60,94 @@ type follower struct {
 
 	sample    uint64        // an index that it is to acknowledge in time
 	sampledAt time.Time     // zero if none is under way
-	transfer  time.Duration // which it is given on top, for the bytes up to sample
-	late      bool          // it has not, since the last that it has
+	transfer  time.Duration // the extra time that it gets for the bytes up to sample
+	late      bool          // it has missed a sample, and has acknowledged none in time since
 	slowSince time.Time     // from when on its heartbeats have been slow; zero if the last was not
 }
 
 func (f *follower) awaited() bool { return f.listed || f.joined }
 
-func (o *Order) beginLead() {
-	v := o.View()
-	if own, _ := o.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
-		o.log.Reset(v.Epochs[0].Start, false)
+func (l *lead) begin() {
+	v := l.View()
+	if own, _ := l.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
+		l.log.Reset(v.Epochs[0].Start, false)
 	}
-	o.log.Continue(v.Epoch())
-	o.ledger.begin(logPlace{claim: v.Epoch().First})
-	o.marker.mark(o.log, true)
-	o.state.Claim, o.state.Refused = v.Epoch().First, ""
-	o.followers, o.flushed = map[cache.NodeID]*follower{}, 0
-	o.resetSyncs()
-	o.leading.Store(true)
+	l.log.Continue(v.Epoch())
+	l.ledger.begin(logPlace{claim: v.Epoch().First})
+	l.marker.mark(l.log, true)
+	l.state.Claim, l.state.Refused = v.Epoch().First, ""
+	l.followers, l.flushed = map[cache.NodeID]*follower{}, 0
+	l.syncs.reset()
+	l.leading.Store(true)
 }
 
-func (o *Order) endLead() {
-	o.endTerm()
-	for _, f := range o.followers {
+func (l *lead) end() {
+	l.endTerm()
+	for _, f := range l.followers {
 		f.unsubscribe()
 	}
-	o.followers, o.state.Claim = nil, 0
-	o.resetSyncs()
-	o.leading.Store(false)
-	o.alone.Store(false)
-	o.host.Copy.Limit(0, "")
+	l.followers, l.state.Claim = nil, 0
+	l.syncs.reset()
+	l.leading.Store(false)
+	l.alone.Store(false)
+	l.host.Copy.Limit(0, "")
 }
 
-func (o *Order) followerOf(process cache.NodeID) *follower {
-	if o.followers[process] == nil {
-		o.followers[process] = new(follower)
-		o.alone.Store(false)
+func (l *lead) followerOf(process cache.NodeID) *follower {
+	if l.followers[process] == nil {
+		l.followers[process] = new(follower)
+		l.alone.Store(false)
 	}
-	return o.followers[process]
+	return l.followers[process]
 }
 
 var errTooSmall = errors.New("its maxmemory was set below the size of the data")
 
 // awaitCopies is given the processes that every write must reach.
-func (o *Order) awaitCopies(listed []cache.NodeID) {
+func (l *lead) awaitCopies(listed []cache.NodeID) {
 	for _, process := range listed {
-		o.followerOf(process).joined = false
+		l.followerOf(process).joined = false
 	}
 	var limit int64
 	var smallest string
-	for process, f := range o.followers {
+	for process, f := range l.followers {
 		f.listed = slices.Contains(listed, process)
 		switch {
 		case f.member == nil && !f.listed:
-			delete(o.followers, process)
+			delete(l.followers, process)
 		case f.member == nil:
 		case f.member.state.TooSmall && f.feed != nil:
-			o.loseFeed(f, errTooSmall)
-		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == o.View().Epoch():
+			l.loseFeed(f, errTooSmall)
+		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == l.View().Epoch():
 			// No host drops a copy that counts, or one whose position the rules have not seen.
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
-			f.member.link.Send(binary.AppendUvarint(offer, uint64(o.host.Copy.Size())), true)
+			f.member.link.Send(binary.AppendUvarint(offer, uint64(l.host.Copy.Size())), true)
 		case f.listed && f.member.state.Limit > 0 && (limit == 0 || f.member.state.Limit < limit):
 			limit, smallest = f.member.state.Limit, f.member.received.Name
 		}
 	}
-	o.host.Copy.Limit(limit, smallest)
-	o.alone.Store(len(o.followers) == 0 && o.host.Files == nil)
+	l.host.Copy.Limit(limit, smallest)
+	l.alone.Store(len(l.followers) == 0 && l.host.Files == nil)
 }
 
 // maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
-func (o *Order) maxDelay() time.Duration { return max(o.host.AckTimeout, o.config.Silence/2) }
+func (l *lead) maxDelay() time.Duration { return max(l.host.AckTimeout, l.config.Silence/2) }
 
 // transferTime keeps a current copy in the view through a long write, unless the writes behind it would fail.
-func (o *Order) transferTime(f *follower) time.Duration {
+func (l *lead) transferTime(f *follower) time.Duration {
 	const bytesPerSecond = 16 << 20
 	if !f.listed || f.feed == nil {
 		return 0
 	}
-	return min(time.Duration(o.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
+	return min(time.Duration(l.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
 }
 
-// promptTime is the longest round trip of a heartbeat over a good link. It includes the wait for the next.
-func (o *Order) promptTime() time.Duration {
-	return o.host.AckTimeout + o.config.Silence/beatsPerSilence
-}
-
-// noteRoundTrip is given that of a heartbeat.
-func (o *Order) noteRoundTrip(m *member, took time.Duration) {
-	switch f := o.followers[m.process]; {
+// noteRoundTrip records from when on a follower's heartbeats have been slow.
+func (l *lead) noteRoundTrip(m *member, took time.Duration) {
+	switch f := l.followers[m.process]; {
 	case f == nil:
-	case took <= o.promptTime():
+	case took <= l.promptTime():
 		f.slowSince = time.Time{}
 	case f.slowSince.IsZero():
 		f.slowSince = time.Now()
@@ -139,12 +155,12 @@ func (o *Order) noteRoundTrip(m *member, took time.Duration) {
 }
 
 // reviewCopies returns view.Input.InSync and Late.
-func (o *Order) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
-	for process, f := range o.followers {
-		if f.sampledAt.IsZero() || f.sampledAt.Before(o.resumed) {
-			f.sample, f.sampledAt, f.transfer = o.flushed, now, o.transferTime(f)
+func (l *lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
+	for process, f := range l.followers {
+		if f.sampledAt.IsZero() || f.sampledAt.Before(l.resumed) {
+			f.sample, f.sampledAt, f.transfer = l.flushed, now, l.transferTime(f)
 		}
-		o.judge(f, now)
+		l.judge(f, now)
 		if f.late || f.needsRefill {
 			late = append(late, process)
 		}
@@ -156,13 +172,13 @@ func (o *Order) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 }
 
 // judge ends a sample. A follower that has taken one in time is waited for from then on.
-func (o *Order) judge(f *follower, now time.Time) {
+func (l *lead) judge(f *follower, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
 	waited := now.Sub(f.sampledAt) - f.transfer
-	slow := !f.slowSince.IsZero() && (f.late || (waited > o.host.AckTimeout && now.Sub(f.slowSince) > o.maxDelay()))
-	overdue := slow || waited > o.maxDelay()
+	slow := !f.slowSince.IsZero() && (f.late || (waited > l.host.AckTimeout && now.Sub(f.slowSince) > l.maxDelay()))
+	overdue := slow || waited > l.maxDelay()
 	if overdue {
 		f.late, f.joined = true, false
 	}
@@ -171,7 +187,7 @@ func (o *Order) judge(f *follower, now time.Time) {
 	}
 	f.sampledAt, f.late = time.Time{}, overdue
 	if !overdue && !f.awaited() && f.member != nil && !f.member.received.Stopping {
-		f.joined, f.joinAt = true, o.log.Index()
+		f.joined, f.joinAt = true, l.log.Index()
 	}
 }
 
@@ -183,37 +199,37 @@ type subscribe struct {
 	Cleared  bool          `json:"cleared,omitempty"` // it is ready for a refill
 }
 
-func (o *Order) receiveSubscribe(m *member, text string) error {
+func (l *lead) receiveSubscribe(m *member, text string) error {
 	var s subscribe
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return errMessage
 	}
-	o.endFeed(m)
-	v := o.View()
-	if s.ID == 0 || !o.leading.Load() || s.Epoch != v.Epoch() || v.HasRemoved(m.received.ID) {
+	l.endFeed(m)
+	v := l.View()
+	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || v.HasRemoved(m.received.ID) {
 		return nil
 	}
-	f := o.followerOf(m.process)
+	f := l.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
-	fits := f.listed || m.state.Limit == 0 || o.host.Copy.Size() <= m.state.Limit // else it refuses the offer
+	fits := f.listed || m.state.Limit == 0 || l.host.Copy.Size() <= m.state.Limit // else it refuses the offer
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
-		f.feed, _ = o.log.Resume(s.ID, s.Position) // nil if the log is too short
+		f.feed, _ = l.log.Resume(s.ID, s.Position) // nil if the log is too short
 	}
 	switch {
 	case f.feed != nil:
 		m.link.Wake()
 	case s.Cleared:
-		o.beginRefill(f)
+		l.beginRefill(f)
 	default:
 		f.needsRefill = true
 	}
-	o.wake()
+	l.wake()
 	return nil
 }
 
-func (o *Order) endFeed(m *member) {
-	if f := o.followers[m.process]; f != nil && f.member == m {
+func (l *lead) endFeed(m *member) {
+	if f := l.followers[m.process]; f != nil && f.member == m {
 		f.unsubscribe()
 	}
 }
@@ -226,59 +242,59 @@ func (f *follower) unsubscribe() {
 	f.filling, f.needsRefill, f.joined = nil, false, false
 }
 
-func (o *Order) beginRefill(f *follower) {
-	ctx, cancel := context.WithCancel(o.life)
+func (l *lead) beginRefill(f *follower) {
+	ctx, cancel := context.WithCancel(l.life)
 	f.endRefill, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
-	o.tasks.Go(func() {
+	l.tasks.Go(func() {
 		emit, flush := link.Bulk(ctx)
-		refill, err := o.log.Refill(id, &o.gate, emit, func() error {
-			o.transferred.Add(1)
+		refill, err := l.log.Refill(id, &l.gate, emit, func() error {
+			l.transferred.Add(1)
 			return flush(false)
 		})
 		if err == nil {
-			o.noteFilling(f, id, refill.Feed)
-			err = o.host.Copy.Export(refill)
+			l.noteFilling(f, id, refill.Feed)
+			err = l.host.Copy.Export(refill)
 		}
 		if err == nil {
 			err = refill.Finish()
 		}
-		o.endRefill(f, id, refill, err)
+		l.endRefill(f, id, refill, err)
 		flush(true) // it fails only with the subscription
 	})
 }
 
-func (o *Order) noteFilling(f *follower, id uint64, feed *replica.Feed) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (l *lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if f.subscription == id {
 		f.filling = feed
-		o.retainLog()
+		l.retainLog()
 	}
 }
 
-func (o *Order) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (l *lead) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	switch {
 	case f.subscription != id:
 	case err != nil:
-		o.loseFeed(f, err)
+		l.loseFeed(f, err)
 	default:
 		f.filled, f.filling = refill.Feed, nil
 	}
 }
 
-func (o *Order) loseFeed(f *follower, why error) {
-	o.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
+func (l *lead) loseFeed(f *follower, why error) {
+	l.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
 	f.feed, f.filling = nil, nil
 	f.whole, f.joined, f.needsRefill = false, false, true
-	o.wake()
+	l.wake()
 }
 
-func (o *Order) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
+func (l *lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, index, whole := in.Uvarint64(), in.Uvarint64(), in.Byte() == 1
-	f := o.followers[m.process]
+	f := l.followers[m.process]
 	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
 		return
 	}
@@ -289,42 +305,42 @@ func (o *Order) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	if f.feed == nil {
 		return
 	}
-	f.acked, f.whole = max(f.acked, min(index, o.log.Index())), f.whole || whole
+	f.acked, f.whole = max(f.acked, min(index, l.log.Index())), f.whole || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
-		o.judge(f, time.Now())
+		l.judge(f, time.Now())
 		if f.whole && (f.late || !f.listed) {
-			o.wake()
+			l.wake()
 		}
 	}
-	o.advanceLocked(then)
+	l.advanceLocked(then)
 }
 
 // SendLog emits what is due for a member. The writer of its link calls it until it emits nothing.
-func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
-	if !o.leading.Load() {
+func (l *lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
+	if !l.leading.Load() {
 		return
 	}
-	o.mu.Lock()
-	f := o.followers[to]
-	if f == nil || f.feed == nil || f.member.link != l {
-		o.mu.Unlock()
+	l.mu.Lock()
+	f := l.followers[to]
+	if f == nil || f.feed == nil || f.member.link != link {
+		l.mu.Unlock()
 		return
 	}
-	q := o.quorum()
-	feed, upTo := f.feed, o.flushed
-	committed := min(q.without(f.member), upTo, o.durable().index)
+	q := l.quorum()
+	feed, upTo := f.feed, l.flushed
+	committed := min(q.without(f.member), upTo, l.syncs.durable().index)
 	f.notified = committed
-	awaited := o.appendAwaited(make([]cache.NodeID, 0, 8), f)
-	o.mu.Unlock()
+	awaited := l.appendAwaited(make([]cache.NodeID, 0, 8), f)
+	l.mu.Unlock()
 	feed.Await(upTo, awaited, emit)
 	_, err := feed.Next(upTo, committed, emit)
 	if err == nil {
 		return
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if f.feed == feed {
-		o.loseFeed(f, err)
+		l.loseFeed(f, err)
 	}
 }
 
@@ -332,48 +348,44 @@ func (o *Order) SendLog(to cache.NodeID, l Link, emit replica.Emit) {
 const keptForAbsent = 24 * time.Hour
 
 // trimLongLog does not wait for the next review, until which a burst of writes would fill the log's share of memory.
-func (o *Order) trimLongLog() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.trimLog()
+func (l *lead) trimLongLog() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.trimLog()
 }
 
 // retainLog lends the log spare memory for the followers that writes do not wait for. The log of a refill
 // stands still while a large key is sent.
-func (o *Order) retainLog() {
-	if o.host.Spare == nil {
+func (l *lead) retainLog() {
+	if l.host.Spare == nil {
 		return
 	}
 	sent := uint64(math.MaxUint64)
-	for _, f := range o.followers {
+	for _, f := range l.followers {
 		if feed := cmp.Or(f.feed, f.filled, f.filling); feed != nil {
 			sent = min(sent, feed.Sent())
 		}
 	}
-	o.log.Retain(sent, int(min(o.host.Spare(), math.MaxInt/2)))
+	l.log.Retain(sent, int(min(l.host.Spare(), math.MaxInt/2)))
 }
-
-// WriteBacklog follows Run. It writes the end of the log, by which a host that is absent can resume after the
-// restart of this one.
-func (o *Order) WriteBacklog(to io.Writer) error { return o.log.WriteBacklog(to) }
 
 // HasAbsent reports whether a host of the view may lack a part of the log.
-func (o *Order) HasAbsent() bool {
-	return o.HasViews() && slices.ContainsFunc(o.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+func (l *lead) HasAbsent() bool {
+	return l.HasViews() && slices.ContainsFunc(l.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
 }
 
-func (o *Order) trimLog() {
-	o.retainLog()
-	needed := o.log.Committed()
-	for _, f := range o.followers {
+func (l *lead) trimLog() {
+	l.retainLog()
+	needed := l.log.Committed()
+	for _, f := range l.followers {
 		needed = min(needed, f.acked)
 	}
-	absent := o.HasAbsent()
-	now := o.config.Now()
-	if !absent || o.allPresent.IsZero() {
-		o.allPresent = now
+	absent := l.HasAbsent()
+	now := l.config.Now()
+	if !absent || l.allPresent.IsZero() {
+		l.allPresent = now
 	}
-	if !absent || now.Sub(o.allPresent) > keptForAbsent {
-		o.log.Trim(needed)
+	if !absent || now.Sub(l.allPresent) > keptForAbsent {
+		l.log.Trim(needed)
 	}
 }

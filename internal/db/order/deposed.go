@@ -5,6 +5,7 @@ package order
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"lateral/internal/db/order/view"
@@ -17,11 +18,11 @@ import (
 // A settlement is the view in force when such a barrier was answered.
 type settlement struct {
 	view   *view.View
-	doubts uint64 // Order.doubts when the barrier was sent
+	doubts uint64 // core.doubts when the barrier was sent
 }
 
 // errUndone ends a commit whose last record the history lacks. Earlier writes of the same commit may count.
-var errUndone = fmt.Errorf("%w, without the end of this node's log", ErrDeposed)
+var errUndone = fmt.Errorf("%w, without the end of this host's log", ErrDeposed)
 
 // A Span is the part of a term's log that has the changes of a command, if it has made any.
 type Span struct {
@@ -29,22 +30,19 @@ type Span struct {
 	From, To uint64 // Order.Index before and after the command
 }
 
-// Index returns that of the last record of the log.
-func (o *Order) Index() uint64 { return o.log.Index() }
-
 // Fate follows a commit that has failed with ErrDeposed. It reports whether the history has all of the span, or
 // none of it. If both are false, that is not known.
 func (s Span) Fate() (kept, undone bool) {
 	if s.Term == nil || !s.Term.settled() {
 		return false, false
 	}
-	end, exact := s.Term.order.settlement.Load().view.End(s.Term.epoch)
+	end, exact := s.Term.lead.settlement.Load().view.End(s.Term.epoch)
 	kept = s.To <= end
 	return kept, exact && !kept && s.From >= end
 }
 
 func (t *Term) settled() bool {
-	s := t.order.settlement.Load()
+	s := t.lead.settlement.Load()
 	return s != nil && s.doubts > t.doubts
 }
 
@@ -64,29 +62,24 @@ func (c *commit) verdict() error {
 }
 
 // reviewSettlement sends a barrier if a commit waits for one.
-func (o *Order) reviewSettlement(now time.Time) {
-	needed := false
-	for i := range o.commits {
-		needed = needed || o.commits[i].term.doubted()
-	}
-	if !needed || o.calls.settling {
+func (l *lead) reviewSettlement(now time.Time) {
+	needed := slices.ContainsFunc(l.commits, func(c commit) bool { return c.term.doubted() })
+	if !needed || l.settling {
 		return
 	}
-	o.calls.settling = true
-	doubts := o.doubts.Load()
-	done := func(_ []byte, err error) { o.settle(doubts, err) }
-	o.calls.waiting = append(o.calls.waiting, &Call{service: barrier, since: now, done: done})
+	l.settling = true
+	doubts := l.doubts.Load()
+	l.calls.addBarrier(nil, now, func(_ []byte, err error) { l.settle(doubts, err) })
 }
 
-func (o *Order) settle(doubts uint64, barrierErr error) {
+func (l *lead) settle(doubts uint64, barrierErr error) {
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.calls.settling = false
+	l.mu.Lock()
+	defer l.unlock(&then)
+	l.settling = false
 	if wasAnswered(barrierErr) {
-		o.settlement.Store(&settlement{o.View(), doubts})
-		o.advanceLocked(&then)
+		l.settlement.Store(&settlement{l.View(), doubts})
+		l.advanceLocked(&then)
 	}
 }
 

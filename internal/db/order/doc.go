@@ -15,7 +15,8 @@
 // members a write takes one round trip on either. With more, the other copies acknowledge to the origin too, which
 // then takes the reply from the log: three hops in place of four (peer_acks.go).
 //
-// The packages below this one are its parts:
+// The parts of an Order are roster, views, lead, following, calls, executor, reads, syncs, comparisons, ticks, scripts
+// and notes. They share a core, and each has a field for every other part that it uses. These packages are below it:
 //
 //	view       the primary, the current copies, and their leases
 //	ballot     the agreement on one view
@@ -28,7 +29,7 @@
 // # Views
 //
 // One goroutine reviews the state: it steps the rules, stores their record, puts the result in force,
-// and only then sends heartbeats, and votes once the record is on disk (views.go). A link with the primary
+// and only then sends heartbeats, and votes once the record is on disk (review.go). A link with the primary
 // ends after Config.Silence without a frame, which is also the length of a lease.
 //
 // Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
@@ -97,8 +98,8 @@
 //
 // # Locks
 //
-// The gate comes first, then group.mu, Order.mu, marker.mu, and those of the log and the mesh. Callbacks run
-// under neither group.mu nor Order.mu, but may run under the gate.
+// The gate comes first, then group.mu, core.mu, marker.mu, and those of the log and the mesh. Callbacks run
+// under neither group.mu nor core.mu, but may run under the gate.
 //
 // # Large writes and full hosts
 //

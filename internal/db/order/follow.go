@@ -16,8 +16,19 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// following is this member's subscription to the primary's log. Order.mu guards it.
+// following is this member's subscription to the primary's log. It applies the log, and acknowledges it.
 type following struct {
+	*core
+	roster   *roster
+	views    *views
+	lead     *lead
+	calls    *calls
+	executor *executor
+	reads    *reads
+	syncs    *syncs
+	ticks    *ticks
+	notes    *notes
+
 	subscription *replica.Subscription // nil without one
 	id           uint64
 	link         Link
@@ -39,145 +50,138 @@ type following struct {
 	retryAt    time.Time          // after a refusal
 }
 
-func (o *Order) reviewSubscription() {
-	f, v := &o.following, o.View()
-	wanted := o.views.out.Follows && o.primary != nil && o.primary.state.Claim == v.Epoch().First && !o.host.Witness
+func (f *following) review() {
+	v := f.View()
+	wanted := f.views.out.Follows && f.roster.primary != nil && f.roster.primary.state.Claim == v.Epoch().First && !f.host.Witness
 	if !wanted {
-		o.unsubscribe()
+		f.unsubscribe()
 	}
-	if !wanted || f.subscription != nil || !o.isIdle() || time.Now().Before(f.retryAt) {
+	if !wanted || f.subscription != nil || !f.isIdle() || time.Now().Before(f.retryAt) {
 		return
 	}
 	f.id++
 	f.epoch, f.awaited = v.Epoch(), nil
-	f.link, f.subscription = o.primary.link, o.log.Subscribe(f.id, v.Epoch(), target{o})
-	position, _ := o.log.Position()
-	o.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared})
+	f.link, f.subscription = f.roster.primary.link, f.log.Subscribe(f.id, v.Epoch(), target{f})
+	position, _ := f.log.Position()
+	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared})
 	f.cleared = false
 }
 
-func (o *Order) sendSubscribe(s subscribe) {
+func (f *following) sendSubscribe(s subscribe) {
 	text, _ := json.Marshal(&s) // numbers cannot fail
-	o.following.link.Send(append([]byte{subscribeMessage}, text...), true)
+	f.link.Send(append([]byte{subscribeMessage}, text...), true)
 }
 
-func (o *Order) unsubscribe() {
-	f := &o.following
+func (f *following) unsubscribe() {
 	if f.subscription != nil {
-		o.sendSubscribe(subscribe{})
-		o.resetSyncs()
+		f.sendSubscribe(subscribe{})
+		f.syncs.reset()
 	}
 	f.subscription, f.link, f.whole = nil, nil, false
-	o.calls.logged = nil
-	for _, m := range o.members {
+	f.calls.logged = nil
+	for _, m := range f.roster.members {
 		m.tick = Tick{}
 	}
 }
 
 // ReceiveLog applies a frame of package replica. It waits for the gate.
-func (o *Order) ReceiveLog(l Link, frame string) error {
-	f := &o.following
-	o.mu.Lock()
+func (f *following) ReceiveLog(l Link, frame string) error {
+	f.mu.Lock()
 	s := f.subscription
 	if f.link != l {
-		o.mu.Unlock()
+		f.mu.Unlock()
 		return nil
 	}
 	f.busy++
-	o.mu.Unlock()
-	began, index := time.Now(), o.log.Index()
+	f.mu.Unlock()
+	began, index := time.Now(), f.log.Index()
 	err := s.Receive(frame)
-	if o.host.Files != nil && s.Whole() && o.log.Index() != index {
-		o.host.Files.WriteOut()
+	if f.host.Files != nil && s.Whole() && f.log.Index() != index {
+		f.host.Files.WriteOut()
 	}
 
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	f.mu.Lock()
+	defer f.unlock(&then)
 	f.busy--
-	if time.Since(began) >= o.config.Silence { // no heartbeat was read meanwhile
-		o.views.machine.Suspended(o.views.now())
+	if time.Since(began) >= f.config.Silence { // no heartbeat was read meanwhile
+		f.views.machine.Suspended(f.views.now())
 	}
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
 	case err != nil:
-		o.views.lease.Store(0)
-		o.log.Reset(view.Position{}, true)
+		f.reads.lease.Store(0)
+		f.log.Reset(view.Position{}, true)
 		pause := failedRefillPause
 		if s.Whole() { // the copy has come to differ, which a refill mends
 			pause = 0
 		}
-		o.refuse(err, pause)
-		o.changeCopy(func() error { o.clearCopy(); return nil })
+		f.refuse(err, pause)
+		f.changeCopy(func() error { f.clearCopy(); return nil })
 	case s != f.subscription:
-		o.wake()
+		f.wake()
 	case s.Whole():
-		o.noteApplied(&then)
+		f.noteApplied(&then)
 	default:
-		o.transferred.Add(1)
+		f.transferred.Add(1)
 	}
 	return nil
 }
 
-func (o *Order) noteApplied(then *callbacks) {
-	f := &o.following
+func (f *following) noteApplied(then *callbacks) {
 	first := !f.whole
-	f.whole, f.applied, f.appliedIn = true, o.log.Index(), f.epoch.First
+	f.whole, f.applied, f.appliedIn = true, f.log.Index(), f.epoch.First
 	if first {
-		o.becomeWhole()
+		f.becomeWhole()
 	}
 	f.awaited = f.subscription.Awaited()
-	o.beginSync()
-	o.commitByPeers(then)
-	o.acknowledge(first, then)
+	f.syncs.begin()
+	f.commitByPeers(then)
+	f.acknowledge(first, then)
 }
 
 // acknowledge tells the origins and the primary how far this whole copy has come, if that is news.
-func (o *Order) acknowledge(first bool, then *callbacks) {
-	f := &o.following
-	o.ackToOrigins(then)
-	if first || o.stored() > f.acked {
-		link, ack := f.link, o.ack()
+func (f *following) acknowledge(first bool, then *callbacks) {
+	f.ackToOrigins(then)
+	if first || f.syncs.stored() > f.acked {
+		link, ack := f.link, f.ack()
 		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait
 	}
 }
 
-func (o *Order) ack() []byte {
-	f := &o.following
-	f.acked = o.stored()
+func (f *following) ack() []byte {
+	f.acked = f.syncs.stored()
 	ack := binary.AppendUvarint(append(make([]byte, 0, 16), ackMessage), f.id)
 	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.unfinished)))
 }
 
 // becomeWhole follows the first frame of a subscription, or the last of a refill.
-func (o *Order) becomeWhole() {
-	f := &o.following
-	o.marker.mark(o.log, true)
-	o.ledger.begin(logPlace{f.appliedIn, f.applied})
-	o.state.Refused = ""
-	o.wake()
+func (f *following) becomeWhole() {
+	f.marker.mark(f.log, true)
+	f.ledger.begin(logPlace{f.appliedIn, f.applied})
+	f.state.Refused = ""
+	f.wake()
 	if !f.unfinished {
-		o.views.machine.Fork = nil
+		f.views.machine.Fork = nil
 	}
-	if !f.unfinished || f.endFilled != nil || o.closed {
+	if !f.unfinished || f.endFilled != nil || f.closed {
 		return
 	}
-	ctx, cancel := context.WithCancel(o.life)
+	ctx, cancel := context.WithCancel(f.life)
 	f.endFilled = cancel
 	f.gaps++
-	o.tasks.Go(func() {
+	f.tasks.Go(func() {
 		defer cancel()
-		o.host.Copy.Filled(ctx)
-		o.mu.Lock()
-		defer o.mu.Unlock()
+		f.host.Copy.Filled(ctx)
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		if ctx.Err() != nil {
 			return
 		}
-		f.unfinished, f.endFilled, o.views.machine.Fork = false, nil, nil
+		f.unfinished, f.endFilled, f.views.machine.Fork = false, nil, nil
 		if f.whole {
-			f.link.Send(o.ack(), true)
+			f.link.Send(f.ack(), true)
 		}
 	})
 }
@@ -188,78 +192,72 @@ const (
 	failedRefillPause = 30 * time.Second
 )
 
-// LacksRoom reports whether this follower's memory is too small for its copy. The primary does not evict for
-// that, so the follower's own clients may add nothing.
-func (o *Order) LacksRoom() bool { return o.host.LacksRoom != nil && o.host.LacksRoom() }
-
-func (o *Order) refuse(why error, pause time.Duration) {
-	if o.state.Refused == "" {
-		o.config.Logger.Error("this host cannot take a copy of the data", "because", why)
+func (f *following) refuse(why error, pause time.Duration) {
+	if f.state.Refused == "" {
+		f.config.Logger.Error("this host cannot take a copy of the data", "because", why)
 	}
-	o.state.Refused, o.following.retryAt = why.Error(), time.Now().Add(pause)
+	f.state.Refused, f.retryAt = why.Error(), time.Now().Add(pause)
 }
 
 // receiveOffer prepares a refill. The primary waits for this member no longer, so its replies are final.
-func (o *Order) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
-	f := &o.following
+func (f *following) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, size := in.Uvarint64(), int64(in.Uvarint64())
 	if in.Bad != "" || f.link != m.link || f.id != id {
 		return
 	}
-	o.deliverAll(then)
-	o.views.lease.Store(0)
-	position, partial := o.log.Position()
-	fork := cmp.Or(o.views.machine.Fork, o.View().Loss(position))
-	diverged := fork != nil && !partial && !f.unfinished && !o.View().Contains(position)
-	o.changeCopy(func() error {
-		err := o.host.Copy.Fits(size)
+	f.calls.deliverAll(then)
+	f.reads.lease.Store(0)
+	position, partial := f.log.Position()
+	fork := cmp.Or(f.views.machine.Fork, f.View().Loss(position))
+	diverged := fork != nil && !partial && !f.unfinished && !f.View().Contains(position)
+	f.changeCopy(func() error {
+		err := f.host.Copy.Fits(size)
 		if err == nil && diverged {
-			err = o.host.Copy.SetAside(*fork)
+			err = f.host.Copy.SetAside(*fork)
 		}
 		if err == nil {
-			o.clearCopy()
+			f.clearCopy()
 		}
 		return err
 	})
 }
 
 // changeCopy ends the subscription, and has a goroutine clear the copy before the next.
-func (o *Order) changeCopy(clear func() error) {
-	f := &o.following
-	o.unsubscribe()
+func (f *following) changeCopy(clear func() error) {
+	f.unsubscribe()
 	if f.endFilled != nil {
 		f.endFilled()
 	}
 	f.endFilled = nil
 	f.busy++
 	f.gaps++
-	o.doubts.Add(1)
-	o.wake() // commits now wait for a settlement
-	o.tasks.Go(func() {
+	f.doubts.Add(1)
+	f.wake() // commits now wait for a settlement
+	f.tasks.Go(func() {
 		err := clear()
-		o.mu.Lock()
-		defer o.mu.Unlock()
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		f.busy--
 		if err != nil {
-			o.refuse(err, refusedPause)
+			f.refuse(err, refusedPause)
 		} else {
 			f.cleared, f.unfinished = time.Now().After(f.retryAt), true
 		}
-		o.wake()
+		f.wake()
 	})
 }
 
-func (o *Order) clearCopy() {
-	o.gate.Lock()
-	defer o.gate.Unlock()
-	o.log.Reset(view.Position{}, true)
-	o.ledger.reset()
-	o.ticks.reached.Store(0)
-	o.host.Copy.Clear()
+func (f *following) clearCopy() {
+	f.gate.Lock()
+	defer f.gate.Unlock()
+	f.log.Reset(view.Position{}, true)
+	f.ledger.reset()
+	f.ticks.reached.Store(0)
+	f.host.Copy.Clear()
 }
 
 // target is the replica.Target of the subscription.
-type target struct{ *Order }
+type target struct{ *following }
 
 func (t target) Restore(kind byte, c *cache.Change) error { return t.host.Copy.Restore(kind, c) }
 
@@ -273,9 +271,12 @@ func (t target) Apply(changes []replica.Change, endMark string) error {
 		return err
 	}
 	if endMark != "" {
-		return t.Order.Apply(endMark, apply)
+		return t.executor.Apply(endMark, apply)
 	}
 	t.gate.RLock() // a transaction that only reads runs here, and must see no change
 	defer t.gate.RUnlock()
 	return apply()
 }
+
+// isIdle reports whether nothing is changing the copy.
+func (f *following) isIdle() bool { return !f.Acts() && f.executor.writers.Load() == 0 && f.busy == 0 }

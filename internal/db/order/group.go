@@ -4,7 +4,6 @@ package order
 
 import (
 	"encoding/binary"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -50,38 +49,28 @@ const (
 	maxLongMark        = 32 << 20 // beyond it a mark takes only replies up to maxRecorded
 )
 
-// Gate returns the lock under which ordered regions are read and written: shared for one change, and
-// exclusively, between Begin and End, for several that belong together.
-func (o *Order) Gate() *gate.Gate { return &o.gate }
-
 // Begin begins a group. The caller has locked the gate exclusively.
-func (o *Order) Begin() {
-	o.group.term = o.Enter()
-	o.Resume()
+func (e *executor) Begin() {
+	e.group.term = e.Enter()
+	e.Resume()
 }
 
 // Resume begins the group that follows Suspend.
-func (o *Order) Resume() {
+func (e *executor) Resume() {
 	if invariant.Enabled {
-		o.checkGroup(false)
+		e.checkGroup(false)
 	}
-	o.noteWhole()
-	o.group.open.Store(true)
-	o.atomic(true)
-}
-
-func (o *Order) atomic(open bool) {
-	if o.config.Atomic != nil {
-		o.config.Atomic(open)
-	}
+	e.noteWhole()
+	e.group.open.Store(true)
+	e.config.Atomic(true)
 }
 
 // Term returns that in which the current group began, or nil. It lasts for the group as for a writer.
-func (o *Order) Term() *Term { return o.group.term }
+func (e *executor) Term() *Term { return e.group.term }
 
 // Changing is called before a change of an ordered region is appended to the log.
-func (o *Order) Changing() {
-	g := &o.group
+func (e *executor) Changing() {
+	g := &e.group
 	if !g.open.Load() {
 		return
 	}
@@ -91,65 +80,65 @@ func (o *Order) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	needed := o.writers.Load() > 0 // a writer may outlast its term, and the group then has none
+	needed := e.writers.Load() > 0 // a writer may outlast its term, and the group then has none
 	g.marked = needed
 	if g.marked {
-		o.mark(beginMark)
+		e.mark(beginMark)
 	}
 }
 
 // End ends a group, and sends it. The caller unlocks the gate next.
-func (o *Order) End() {
-	o.Suspend()
-	o.leaveGroup()
+func (e *executor) End() {
+	e.Suspend()
+	e.leaveGroup()
 }
 
-func (o *Order) leaveGroup() {
-	if o.group.term != nil {
-		o.group.term = nil
-		o.Leave()
+func (e *executor) leaveGroup() {
+	if e.group.term != nil {
+		e.group.term = nil
+		e.Leave()
 	}
 }
 
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
-func (o *Order) Suspend() {
-	due := o.closeGroup()
+func (e *executor) Suspend() {
+	due := e.closeGroup()
 	if due {
-		o.flushLog()
+		e.lead.flushLog()
 	}
 }
 
 // closeGroup reports whether something waits for the next flush.
-func (o *Order) closeGroup() (due bool) {
+func (e *executor) closeGroup() (due bool) {
 	if invariant.Enabled {
-		o.checkGroup(true)
+		e.checkGroup(true)
 	}
-	g := &o.group
+	g := &e.group
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
-		o.mark(o.recordAnswers())
+		e.mark(e.recordAnswers())
 	}
 	g.marked = false
 	g.open.Store(false)
 	g.partial.Store(false)
 	g.mu.Unlock()
-	o.noteWhole()
+	e.noteWhole()
 	if marked {
-		o.marker.mark(o.log, true)
+		e.marker.mark(e.log, true)
 	}
-	o.atomic(false)
+	e.config.Atomic(false)
 
 	answered := len(g.answers) > 0
 	if answered {
-		o.commitAnswers()
+		e.commitAnswers()
 	}
 	return answered
 }
 
 // recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.
-func (o *Order) recordAnswers() string {
-	g := &o.group
+func (e *executor) recordAnswers() string {
+	g := &e.group
 	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
 	mark[0] = endMark
 	for _, a := range g.answers {
@@ -165,7 +154,7 @@ func (o *Order) recordAnswers() string {
 		mark = binary.AppendUvarint(mark, a.request.id)
 		mark = valuecodec.AppendText(append(mark, byte(bit(included))), reply)
 		if !a.request.Local() {
-			o.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
+			e.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
 		}
 	}
 	return string(mark)
@@ -179,84 +168,96 @@ func (a *answer) fitsAfter(bytes int) bool {
 	return a.hasEffect && len(a.reply) <= maxRecordedOfWrite && bytes+len(a.reply) <= maxLongMark
 }
 
-func (o *Order) commitAnswers() {
+func (e *executor) commitAnswers() {
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	g, position := &o.group, o.logEnd()
+	e.mu.Lock()
+	defer e.unlock(&then)
+	g, position := &e.group, e.logEnd()
 	for _, a := range g.answers {
 		origin, awaits := a.request.from, position
-		if o.repliesAtOnce(a.request) {
+		if e.repliesAtOnce(a.request) {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
 		patient := a.request.Local() && a.request.service.isPatient() // another origin inquires by itself
-		o.addCommit(commit{position: position, origin: origin, term: g.term, patient: patient, done: done}, &then)
+		e.lead.addCommit(commit{position: position, origin: origin, term: g.term, patient: patient, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0
-	o.advanceLocked(&then)
+	e.lead.advanceLocked(&then)
 }
 
 // Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
-func (o *Order) Apply(mark string, f func() error) error {
-	o.gate.Lock()
+func (e *executor) Apply(mark string, f func() error) error {
+	e.gate.Lock()
 	if invariant.Enabled {
-		o.checkGroup(false)
+		e.checkGroup(false)
 	}
-	o.group.partial.Store(true)
-	o.atomic(true)
+	e.group.partial.Store(true)
+	e.config.Atomic(true)
 	err := f()
-	o.atomic(false)
-	o.group.partial.Store(false)
-	o.gate.Unlock()
+	e.config.Atomic(false)
+	e.group.partial.Store(false)
+	e.gate.Unlock()
 	if err == nil && len(mark) > 1 {
-		o.recordOutcomes(mark[1:])
+		e.calls.recordOutcomes(mark[1:])
 	}
 	return err
 }
 
-// recordOutcomes notes which requests of this member have had an effect, and keeps the outcomes of others.
-func (o *Order) recordOutcomes(outcomes string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
-		node := cache.NodeID(r.Uint64())
-		id := r.Uvarint64()
-		included := r.Byte() == 1
-		reply := r.Text()
-		o.noteOrigin(node)
-		if r.Bad != "" {
-			return
-		}
-		if node != o.config.Node {
-			o.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)}) // the frame may be large
-			continue
-		}
-		c := o.calls.sent[id]
-		if c == nil {
-			continue
-		}
-		c.notBefore = o.log.Index() - 1
-		c.ran = true
-		if included && !c.hasReply {
-			c.reply, c.hasReply = reply, true
-			o.noteLogged(c)
-		}
-	}
-}
-
 // AwaitWhole returns when the regions have no part of a group. A read of one key that begins with it
 // needs no gate: if it sees a change of the next group, the next read waits for the rest.
-func (o *Order) AwaitWhole() {
-	if o.group.partial.Load() {
-		o.gate.RLock()
-		defer o.gate.RUnlock()
+func (e *executor) AwaitWhole() {
+	if e.group.partial.Load() {
+		e.gate.RLock()
+		defer e.gate.RUnlock()
 	}
 }
 
 // repliesAtOnce reports whether the origin of a request need not wait for the log, as it reads no copy of its own.
-func (o *Order) repliesAtOnce(r *Request) bool {
-	return !r.Local() && r.service != barrier && !o.View().IsCurrent(r.node)
+func (e *executor) repliesAtOnce(r *Request) bool {
+	return !r.Local() && r.service != barrier && !e.View().IsCurrent(r.node)
+}
+
+// noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
+func (e *executor) noteWhole() {
+	if e.group.term != nil {
+		e.log.NoteWhole()
+	}
+}
+
+// Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
+// logs, so other members drop the change.
+func (e *executor) Append(c *cache.Change) {
+	e.Changing()
+	if e.writers.Load() > 0 {
+		e.log.Append(c)
+		return
+	}
+	term := e.Enter() // a change that the region makes by itself has none
+	if term != nil {
+		e.log.Append(c)
+		e.Leave()
+	}
+}
+
+// checkGroup verifies that the gate is held exclusively, and whether a group of this member is open.
+// Checking builds call it, and no message of another member can make it fail.
+func (e *executor) checkGroup(open bool) {
+	shared := e.gate.Try(gate.Shared)
+	if shared {
+		e.gate.RUnlock()
+	}
+	invariant.Check(!shared, "a group is used without the gate")
+	invariant.Check(e.group.open.Load() == open, "groups nest, or one is used after its end")
+}
+
+// checkAnswer verifies that an answer will be committed with its changes, and only once.
+func (r *Request) checkAnswer() {
+	g := &r.executor.group
+	r.executor.checkGroup(true)
+	invariant.Check(g.term != nil, "a request is answered outside a term")
+	for _, a := range g.answers {
+		invariant.Check(a.request != r, "a request is answered twice")
+	}
 }

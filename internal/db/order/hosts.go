@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -30,15 +31,15 @@ type HostState struct {
 }
 
 // Hosts returns those of the view, and then the newcomers.
-func (o *Order) Hosts() (list []HostState) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	v := o.View()
-	if v == nil {
+func (v *views) Hosts() (list []HostState) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	inForce := v.View()
+	if inForce == nil {
 		return nil
 	}
-	for _, h := range v.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == v.Primary, Silent: o.views.machine.Misses(h.ID)})
+	for _, h := range inForce.Hosts {
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.machine.Misses(h.ID)})
 	}
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
@@ -52,75 +53,238 @@ func (o *Order) Hosts() (list []HostState) {
 		}
 		return &list[i]
 	}
-	for _, id := range slices.Sorted(maps.Keys(o.members)) {
-		m := o.members[id]
-		if m.link != nil && m.received.ID != 0 && !o.isOutsider(m) {
+	for _, id := range slices.Sorted(maps.Keys(v.roster.members)) {
+		m := v.roster.members[id]
+		if m.link != nil && m.received.ID != 0 && !v.roster.isOutsider(m) {
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		}
 	}
-	position, _ := o.log.Position()
-	self := view.Identity{ID: o.views.self, Process: o.config.Node, Name: o.host.Name, Witness: o.host.Witness, Ephemeral: o.host.Ephemeral}
-	own := linked(self, nil, o.state.Refused, position)
-	own.Self, own.CannotVote = true, o.views.out.CannotVote
+	position, _ := v.log.Position()
+	self := view.Identity{ID: v.self, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral}
+	own := linked(self, nil, v.state.Refused, position)
+	own.Self, own.CannotVote = true, v.out.CannotVote
 	return list
 }
 
-// isOutsider reports whether a member will not become a host of this cluster by itself.
-func (o *Order) isOutsider(m *member) bool {
-	v, theirs := o.View(), m.received.View
-	return v.HasRemoved(m.received.ID) || (v != nil && theirs != nil && !v.IsRelated(theirs))
+// Why a request of the operator is refused.
+var (
+	ErrLastCopy   = errors.New("no other host has the latest writes")
+	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
+	ErrHasPrimary = errors.New("this host has a primary")
+	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
+)
+
+// Remove takes a listed host off the list for good.
+func (v *views) Remove(ctx context.Context, id view.HostID) error {
+	if v.View().Host(id).Current && v.Replicas() == 0 {
+		return ErrLastCopy
+	}
+	v.update(func() { v.removals = append(slices.Clip(v.removals), id) })
+	defer v.update(func() {
+		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
+	})
+	err := v.awaitView(ctx, v.config.LinkTimeout, func() bool { return v.View().Host(id).ID == 0 })
+	if err != nil && ctx.Err() == nil {
+		return ErrNoPrimary
+	}
+	return err
 }
 
-// RecordProblem says why the view is not on disk, or returns "".
-func (o *Order) RecordProblem() string { return *cmp.Or(o.views.recorder.problem.Load(), new(string)) }
+// Takeover makes this host the primary, with the data that it has and without a vote.
+func (v *views) Takeover(ctx context.Context) error {
+	_, partial := v.log.Position()
+	switch {
+	case (v.reads.Current() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
+		return ErrHasPrimary
+	case v.host.Witness || (partial && !v.host.Ephemeral):
+		return ErrNoCopy
+	}
+	v.update(func() { v.takeover = true })
+	defer v.update(func() { v.takeover = false })
+	return v.awaitView(ctx, v.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
+}
 
-// Replicas returns the number of current copies beside the primary.
-func (o *Order) Replicas() (n int) {
+// AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
+// without progress, and then returns the name of that host.
+func (v *views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
+	settled := func() bool {
+		m := v.roster.find(func(m *member) bool {
+			return m.stays() && !m.received.Witness && m.state.Refused == "" && !v.roster.isOutsider(m)
+		})
+		if m == nil || !v.leading.Load() || v.Replicas() > 0 {
+			return true
+		}
+		lacking = m.peer.Name()
+		return false
+	}
+	for range maxSuccessorRounds {
+		before := v.Transferred()
+		err := v.awaitView(ctx, patience, settled)
+		if err == nil {
+			return ""
+		}
+		if ctx.Err() != nil || v.Transferred() == before {
+			break
+		}
+	}
+	return lacking
+}
+
+// maxSuccessorRounds ends the wait for a refill that starts over again and again.
+const maxSuccessorRounds = 60
+
+func (m *member) stays() bool { return m.votes() && !m.received.Stopping }
+
+// Stop has the others go on without this member, and waits briefly until they do.
+func (v *views) Stop(ctx context.Context) {
+	v.update(func() { v.stopping = true })
+	v.awaitView(ctx, v.config.Silence*5/4, func() bool {
+		inForce := v.View()
+		heir := v.roster.find(func(m *member) bool { return m.stays() && inForce.IsCurrent(m.process) })
+		return heir == nil || inForce.Host(v.self).ID == 0 || v.out.Spared
+	})
+}
+
+// Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
+func (v *views) Succeeded() (list []cache.NodeID) {
+	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for id, m := range v.roster.members {
+		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
+		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
+			list = append(list, id)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// Status returns the host as operators see it.
+func (h *HostState) Status() cache.HostStatus {
+	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
+		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote}
+	switch {
+	case !h.Linked, h.Silent:
+		st.State = cache.HostMissing
+	case h.Refused != "" && !h.Listed: // the cluster does not count on it
+		st.State = cache.HostRefused
+	case h.Restarted:
+	case h.Current, h.Witness && h.Listed:
+		st.State = cache.HostCurrent
+	}
+	return st
+}
+
+// Status returns this member's view of the order, without partitions.
+func (o *Order) Status() cache.OrderStatus {
+	st := o.primaryStatus()
+	hosts := o.views.Hosts()
+	if hosts == nil {
+		return st
+	}
 	v := o.View()
-	if v == nil {
-		return 0
+	st.View, st.MinReplicas = v.Number, o.MinReplicas()
+	st.Unsaved = *cmp.Or(o.views.recorder.problem.Load(), new(string))
+	if o.reads.Current() && o.LacksReplicas() {
+		st.UnmetMinReplicas = st.MinReplicas
 	}
-	for i := range v.Hosts {
-		n += int(bit(v.Hosts[i].Current))
+	if v.IsPair() && v.TakeoverAfter != view.Never {
+		st.TakeoverAfter = v.TakeoverAfter
 	}
-	return n - 1
+	self := hosts[slices.IndexFunc(hosts, func(h HostState) bool { return h.Self })]
+	out := o.views.output()
+	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
+	switch {
+	case v.HasRemoved(self.ID):
+		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
+		return st
+	case out.Apart:
+		st.Obstacle = cache.ObstacleUnrelated
+	case self.Refused != "":
+		st.Obstacle, st.Problem = cache.ObstacleRefused, self.Refused
+	case isDeadlocked(hosts):
+		st.Obstacle = cache.ObstacleNoMajority
+	case o.reads.Current(), st.Primary != "" && !st.IsPrimary:
+	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
+		st.Obstacle = cache.ObstacleLacksWrites
+	case !votersMissing:
+	case self.Current, self.Witness:
+		st.Obstacle = cache.ObstacleNoMajority
+	default:
+		st.Obstacle = cache.ObstacleOutdated
+	}
+	for _, h := range hosts {
+		st.Hosts = append(st.Hosts, h.Status())
+	}
+	slices.SortStableFunc(st.Hosts, func(a, b cache.HostStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return st
 }
 
-// Transferred returns a number that changes while a refill gets on.
-func (o *Order) Transferred() uint64 { return o.transferred.Load() }
+func (v *views) output() view.Output {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.out
+}
+
+// isDeadlocked reports whether writes wait for a missing copy, which too few hosts can store a vote to leave out.
+// The primary may have its lease meanwhile, since promises need no disk.
+func isDeadlocked(hosts []HostState) bool {
+	voters, able := 0, 0
+	for _, h := range hosts {
+		voters += int(bit(h.Votes))
+		able += int(bit(h.Votes && h.Linked && !h.CannotVote))
+	}
+	awaited := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Current && !h.Linked })
+	return awaited && able <= voters/2 && slices.ContainsFunc(hosts, func(h HostState) bool { return h.CannotVote })
+}
+
+func (o *Order) primaryStatus() cache.OrderStatus {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting}
+	if st.Primary == "" && o.views.loaded.Load() && !o.roster.vacant.IsZero() && time.Since(o.roster.vacant) > o.config.Silence {
+		st.Problem = "no host has been the primary for " + time.Since(o.roster.vacant).Round(time.Second).String() + ", so writes wait"
+	}
+	st.Problem = cmp.Or(o.views.awaited(), st.Problem)
+	if name := o.scripts.busyMember(); name != "" {
+		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
+	}
+	return st
+}
 
 // Unready says why this member has no lease, or returns "". A witness only has to be listed.
 func (o *Order) Unready() string {
-	if o.Current() {
+	if o.reads.Current() {
 		return ""
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := o.View()
-	own := v.Host(o.views.self)
+	own := v.Host(o.self)
 	switch {
 	case v == nil:
-		return cmp.Or(o.awaited(), "this host has not reached its cluster yet")
-	case v.HasRemoved(o.views.self):
+		return cmp.Or(o.views.awaited(), "this host has not reached its cluster yet")
+	case v.HasRemoved(o.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.views.out.Apart:
 		return apartText
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
-	case o.primaryActs() && o.host.Witness && own.Process == o.config.Node:
+	case o.roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
-	case o.primaryActs() && o.following.unfinished:
-		return "copying the data from " + o.primary.received.Name
-	case o.primaryActs():
-		return "catching up with " + o.primary.received.Name
+	case o.roster.primaryActs() && o.following.unfinished:
+		return "copying the data from " + o.roster.primary.received.Name
+	case o.roster.primaryActs():
+		return "catching up with " + o.roster.primary.received.Name
 	case !own.Current && !own.Witness:
-		return "this host lacks the latest writes, and waits for " + o.nameOf(v.Host(v.Primary))
+		return "this host lacks the latest writes, and waits for " + o.views.nameOf(v.Host(v.Primary))
 	}
 	var missing []string
 	for _, h := range v.Hosts {
-		linked := o.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
+		linked := o.roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
 		if h.ID != own.ID && !linked {
-			missing = append(missing, o.nameOf(h))
+			missing = append(missing, o.views.nameOf(h))
 		}
 	}
 	waiting := "waiting for " + strings.Join(missing, ", ")
@@ -138,141 +302,9 @@ func (o *Order) Unready() string {
 const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
 
 // nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
-func (o *Order) nameOf(h view.Host) string {
-	if h.Name != o.host.Name || len(h.Addrs) == 0 {
+func (v *views) nameOf(h view.Host) string {
+	if h.Name != v.host.Name || len(h.Addrs) == 0 {
 		return h.Name
 	}
 	return h.Name + " at " + h.Addrs[0]
-}
-
-// update changes the input of the rules.
-func (o *Order) update(change func()) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	change()
-	o.wake()
-}
-
-// awaitView returns when a condition holds, which is tested under Order.mu after each review.
-func (o *Order) awaitView(ctx context.Context, limit time.Duration, holds func() bool) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		changed := o.Changed()
-		o.mu.Lock()
-		done := holds()
-		o.mu.Unlock()
-		if done {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-o.life.Done():
-			return cache.ErrClosed
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
-// Why a request of the operator is refused.
-var (
-	ErrLastCopy   = errors.New("no other host has the latest writes")
-	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
-	ErrHasPrimary = errors.New("this host has a primary")
-	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
-)
-
-// Remove takes a listed host off the list for good.
-func (o *Order) Remove(ctx context.Context, id view.HostID) error {
-	v := &o.views
-	if o.View().Host(id).Current && o.Replicas() == 0 {
-		return ErrLastCopy
-	}
-	o.update(func() { v.removals = append(slices.Clip(v.removals), id) })
-	defer o.update(func() {
-		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
-	})
-	err := o.awaitView(ctx, o.config.LinkTimeout, func() bool { return o.View().Host(id).ID == 0 })
-	if err != nil && ctx.Err() == nil {
-		return ErrNoPrimary
-	}
-	return err
-}
-
-// Takeover makes this host the primary, with the data that it has and without a vote.
-func (o *Order) Takeover(ctx context.Context) error {
-	_, partial := o.log.Position()
-	switch {
-	case (o.Current() || o.Relays()) && !isDeadlocked(o.Hosts()):
-		return ErrHasPrimary
-	case o.host.Witness || (partial && !o.host.Ephemeral):
-		return ErrNoCopy
-	}
-	o.update(func() { o.views.takeover = true })
-	defer o.update(func() { o.views.takeover = false })
-	return o.awaitView(ctx, o.config.LinkTimeout, func() bool { return !o.views.takeover && o.Current() })
-}
-
-// AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
-// without progress, and then returns the name of that host.
-func (o *Order) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
-	settled := func() bool {
-		m := o.find(func(m *member) bool {
-			return m.stays() && !m.received.Witness && m.state.Refused == "" && !o.isOutsider(m)
-		})
-		if m == nil || !o.leading.Load() || o.Replicas() > 0 {
-			return true
-		}
-		lacking = m.peer.Name()
-		return false
-	}
-	for range maxSuccessorRounds {
-		before := o.Transferred()
-		err := o.awaitView(ctx, patience, settled)
-		if err == nil {
-			return ""
-		}
-		if ctx.Err() != nil || o.Transferred() == before {
-			break
-		}
-	}
-	return lacking
-}
-
-// maxSuccessorRounds ends the wait for a refill that starts over again and again.
-const maxSuccessorRounds = 60
-
-func (m *member) stays() bool { return m.votes() && !m.received.Stopping }
-
-// Stop has the others go on without this member, and waits briefly until they do.
-func (o *Order) Stop(ctx context.Context) {
-	o.update(func() { o.views.stopping = true })
-	o.awaitView(ctx, o.config.Silence*5/4, func() bool {
-		v := o.View()
-		heir := o.find(func(m *member) bool { return m.stays() && v.IsCurrent(m.process) })
-		return heir == nil || v.Host(o.views.self).ID == 0 || o.views.out.Spared
-	})
-}
-
-// Self returns the id of this host.
-func (o *Order) Self() view.HostID {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.views.self
-}
-
-// Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
-func (o *Order) Succeeded() (list []cache.NodeID) {
-	hosts := slices.DeleteFunc(o.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for id, m := range o.members {
-		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
-		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
-			list = append(list, id)
-		}
-	}
-	slices.Sort(list)
-	return list
 }

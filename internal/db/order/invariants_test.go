@@ -37,7 +37,7 @@ func TestInvariants(t *testing.T) {
 			check: func(x *openGroup) { x.checkRole() }, // a review would begin a new term before it checks
 		},
 		"without a view": {
-			fault: func(x *openGroup) { x.views.view.Store(nil) },
+			fault: func(x *openGroup) { x.view.Store(nil) },
 			check: func(x *openGroup) { x.checkRole() },
 		},
 		"left more often": {
@@ -71,7 +71,7 @@ func newOpenGroup() *openGroup {
 	o := newHost(nil, nil)
 	o.gate.Lock()
 	o.Begin()
-	return &openGroup{o, &Request{order: o}}
+	return &openGroup{o, &Request{executor: &o.executor}}
 }
 
 func TestGroupsDoNotNest(t *testing.T) {

@@ -17,8 +17,13 @@ type Tick struct {
 	Logged uint64 `json:"logged,omitempty"`
 }
 
-// ticks is the time of the log, as primary and as follower. Order.mu guards all but reached.
+// ticks is the time of the log, as primary and as follower.
 type ticks struct {
+	*core
+	roster    *roster
+	following *following
+	executor  *executor
+
 	own     Tick
 	takenAt time.Time
 	queued  bool // a job is to take the next
@@ -28,75 +33,67 @@ type ticks struct {
 
 // LogTime returns the time by which this member may remove what has expired. It is now on the primary,
 // and never later.
-func (o *Order) LogTime(now int64) int64 {
-	if o.Acts() {
+func (t *ticks) LogTime(now int64) int64 {
+	if t.Acts() {
 		return now
 	}
-	return min(now, o.ticks.reached.Load())
+	return min(now, t.reached.Load())
 }
 
-// CommonAhead returns by how many ms the shared clock is ahead of the time of day that all hosts use alike.
-func (o *Order) CommonAhead() int64 {
-	if o.host.CommonAhead == nil {
-		return 0
-	}
-	return o.host.CommonAhead()
-}
-
-// renewTick takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
-func (o *Order) renewTick(now time.Time) {
-	free := o.gate.Try(gate.Exclusive)
+// renew takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
+func (t *ticks) renew(now time.Time) {
+	free := t.gate.Try(gate.Exclusive)
 	if free {
-		o.takeTick()
-		o.gate.Unlock()
-	} else if !o.ticks.queued && now.Sub(o.ticks.takenAt) > o.config.Silence/2 {
-		o.ticks.queued = true
-		o.queue.push(job{tick: true})
+		t.take()
+		t.gate.Unlock()
+	} else if !t.queued && now.Sub(t.takenAt) > t.config.Silence/2 {
+		t.queued = true
+		t.executor.queue.push(job{tick: true})
 	}
 }
 
-// takeTick needs the gate, exclusively: every writer reads the clock after it has taken that.
-func (o *Order) takeTick() {
-	o.ticks.own = Tick{Time: o.config.Now().UnixMilli(), Logged: o.logEnd()}
-	if o.leading.Load() {
-		o.ticks.reached.Store(o.ticks.own.Time)
-		o.marker.mark(o.log, true)
+// take makes a tick. It needs the gate exclusively, because every writer reads the clock under the gate.
+func (t *ticks) take() {
+	t.own = Tick{Time: t.config.Now().UnixMilli(), Logged: t.logEnd()}
+	if t.leading.Load() {
+		t.reached.Store(t.own.Time)
+		t.marker.mark(t.log, true)
 	}
-	o.ticks.takenAt = time.Now()
+	t.takenAt = time.Now()
 }
 
-func (o *Order) runTickJob() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.ticks.queued = false
-	o.takeTick()
+func (t *ticks) runJob() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.queued = false
+	t.take()
 }
 
-// receiveTick keeps a tick unless an earlier one is still ahead: a member that always lags would reach none.
-func (o *Order) receiveTick(from *member, t Tick) {
-	if from != o.primary || !from.state.Acting {
+// receive keeps a tick unless an earlier one is still ahead: a member that always lags would reach none.
+func (t *ticks) receive(from *member, tick Tick) {
+	if from != t.roster.primary || !from.state.Acting {
 		return
 	}
-	o.reviewTick()
+	t.review()
 	if from.tick == (Tick{}) {
-		from.tick = t
+		from.tick = tick
 	}
-	o.reviewTick()
+	t.review()
 }
 
-func (o *Order) reviewTick() {
-	m := o.primary
+func (t *ticks) review() {
+	m := t.roster.primary
 	if m == nil || m.tick == (Tick{}) {
 		return
 	}
-	if f := &o.following; f.whole && f.applied >= m.tick.Logged {
-		o.ticks.reached.Store(m.tick.Time)
+	if f := t.following; f.whole && f.applied >= m.tick.Logged {
+		t.reached.Store(m.tick.Time)
 		m.tick = Tick{}
 	}
 }
 
 // Settled returns a version time up to which the log has no further change, or 0. Earlier tombstones are of no use.
-func (o *Order) Settled() uint64 {
+func (t *ticks) Settled() uint64 {
 	const margin = 1000 // ms by which the next primary's clock may be behind
-	return cache.StampAt(max(o.ticks.reached.Load()-margin, 0), 0).Time
+	return cache.StampAt(max(t.reached.Load()-margin, 0), 0).Time
 }

@@ -13,6 +13,9 @@ import (
 // caches depend on that. While another member watches its regions, the primary therefore puts a note into
 // the log before each change.
 type notes struct {
+	*core
+	roster *roster
+
 	wanted atomic.Bool // by another member
 	reader atomic.Pointer[NoteReader]
 }
@@ -23,34 +26,34 @@ type NoteReader func(note string) (caller uint64)
 const noteMark = 3
 
 // ReadNotes asks for notes. The primary learns of that before any later request of this member.
-func (o *Order) ReadNotes(read NoteReader) {
-	o.notes.reader.Store(&read)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.state.Watches = true
-	o.announce(time.Now(), false)
+func (n *notes) ReadNotes(read NoteReader) {
+	n.reader.Store(&read)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.state.Watches = true
+	n.roster.announce(time.Now(), false)
 }
 
 // NotesWanted reports whether changes are to have notes.
-func (o *Order) NotesWanted() bool { return o.notes.wanted.Load() }
+func (n *notes) NotesWanted() bool { return n.wanted.Load() }
 
-func (o *Order) reviewNotes() {
-	o.notes.wanted.Store(o.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
+func (n *notes) review() {
+	n.wanted.Store(n.roster.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
 }
 
 // Note appends a note for the next change of a key.
-func (o *Order) Note(key string, note []byte) {
-	o.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
+func (n *notes) Note(key string, note []byte) {
+	n.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
 }
 
 // ReadNote decodes a mark if it is a note.
-func (o *Order) ReadNote(mark string) (key string, caller uint64, isNote bool) {
+func (t target) ReadNote(mark string) (key string, caller uint64, isNote bool) {
 	r := valuecodec.Reader{Rest: mark}
 	if r.Byte() != noteMark {
 		return "", 0, false
 	}
 	key = r.Text()
-	if read := o.notes.reader.Load(); read != nil && r.Bad == "" {
+	if read := t.notes.reader.Load(); read != nil && r.Bad == "" {
 		caller = (*read)(r.Rest)
 	}
 	return key, caller, true

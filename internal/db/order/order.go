@@ -5,98 +5,60 @@ package order
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/base/invariant"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/gate"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
 )
 
 // An Order is one member's part in ordering the writes of a cluster. Its methods may be called
 // concurrently. Run must be running.
+//
+// It hands messages and links to its parts, and reviews them in turn. The parts have all state, and most of the exported methods.
 type Order struct {
-	config Config
-	poke   chan struct{} // a review is due
-
-	host   Host
-	log    *replica.Log // nil before Open
-	marker marker
-	life   context.Context // of tasks; it ends with Run
-	end    context.CancelFunc
-	tasks  sync.WaitGroup
-
-	gate   gate.Gate
-	group  group
-	queue  queue
-	notes  notes
-	ticks  ticks
-	ledger ledger
-
-	term    atomic.Pointer[Term] // nil unless this member acts
-	writers atomic.Int64         // between Enter and Leave
-	doubts  atomic.Uint64        // how often the copy has been given up, with the writes under way
-	company atomic.Bool          // a member has a link, or has not been given up yet
-	loaded  atomic.Bool          // see SetLoaded
-	busy    atomic.Bool          // see PrimaryBusy
-
-	settlement atomic.Pointer[settlement] // the latest, or nil
-
-	leading     atomic.Bool   // it is the primary of the view
-	alone       atomic.Bool   // and has neither followers nor files
-	lastCommit  atomic.Uint64 // the number of the last commit
-	transferred atomic.Uint64
-	minReplicas atomic.Int64
-
-	mu      sync.Mutex // guards the fields below, and those of members and calls
-	closed  bool
-	state   State
-	members map[cache.NodeID]*member
-	primary *member // the one that this member follows; nil: none, or itself
-	kills   []*kill
-	commits []commit // by position
-	calls   calls
-	reads   []read
-
-	views         views
-	restored      bool // the copy has begun with keys from files
-	following     following
-	syncs         syncs
-	comparisons   comparisons
-	followers     map[cache.NodeID]*follower // by process; nil unless it leads
-	allPresent    time.Time                  // when no host was absent last
-	flushed       uint64                     // the end of the log that is in the files, and may be sent
-	writtenCommit uint64                     // the last commit whose changes are in the files
-
-	announced State
-	reviewed  time.Time // zero while reviews are not periodic
-	resumed   time.Time // the end of the last pause of this process
-	vacant    time.Time // since when no primary acts; zero while one does
+	core
+	roster      // the other members, their links and heartbeats, and which of them is the primary
+	views       // the rules of package view, their ballots and their record; the operator's requests
+	lead        // the primary's side: followers, feeds, refills and commits
+	following   // the follower's side: the subscription and the acknowledgements
+	calls       // the origin's side of requests: attempts, barriers and outcomes
+	executor    // writers, groups, and the requests that run here
+	reads       // the lease, and the reads that wait for a commit
+	syncs       // how far the disk has the log
+	comparisons // the comparison of copies by content
+	ticks       // the primary's time in the log
+	scripts     // long scripts, and SCRIPT KILL
+	notes       // which client has made a change
 }
 
 // New returns an Order that is not running yet. Open must follow.
 func New(c Config) *Order {
-	o := &Order{config: c, poke: make(chan struct{}, 1), members: map[cache.NodeID]*member{}}
-	o.queue.poke = make(chan struct{}, 1)
-	o.queue.parked = map[requestKey]*Request{}
-	o.comparisons.turn = make(chan struct{}, 1)
-	o.calls.sent = map[uint64]*Call{}
-	o.state.compatState, o.state.Outcomes, o.state.Compares = ownCompatState, true, true
-	o.life, o.end = context.WithCancel(context.Background())
-	o.vacant = time.Now()
-	return o
-}
-
-func (o *Order) wake() {
-	select {
-	case o.poke <- struct{}{}:
-	default:
+	if c.Atomic == nil {
+		c.Atomic = func(bool) {}
 	}
+	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
+	o.roster = roster{core: &o.core, views: &o.views, calls: &o.calls, ticks: &o.ticks, members: map[cache.NodeID]*member{}, vacant: time.Now()}
+	o.views = views{core: &o.core, roster: &o.roster, reads: &o.reads}
+	o.lead = lead{core: &o.core, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs}
+	o.following = following{core: &o.core, roster: &o.roster, views: &o.views, lead: &o.lead, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, ticks: &o.ticks, notes: &o.notes}
+	o.calls = calls{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, executor: &o.executor, syncs: &o.syncs}
+	o.executor = executor{core: &o.core, lead: &o.lead, calls: &o.calls, comparisons: &o.comparisons, ticks: &o.ticks}
+	o.reads = reads{core: &o.core, views: &o.views, lead: &o.lead}
+	o.syncs = syncs{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, reads: &o.reads}
+	o.comparisons = comparisons{core: &o.core, lead: &o.lead, following: &o.following, calls: &o.calls, executor: &o.executor, reads: &o.reads, ticks: &o.ticks, turn: make(chan struct{}, 1)}
+	o.ticks = ticks{core: &o.core, roster: &o.roster, following: &o.following, executor: &o.executor}
+	o.scripts = scripts{core: &o.core, roster: &o.roster, calls: &o.calls, executor: &o.executor}
+	o.notes = notes{core: &o.core, roster: &o.roster}
+	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
+	o.calls.sent = map[uint64]*Call{}
+	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true}
+	o.life, o.endLife = context.WithCancel(context.Background())
+	return o
 }
 
 const (
@@ -106,17 +68,50 @@ const (
 	beatsPerSilence = 10
 )
 
+// Open gives the order its host, whose files have been read. It is called before Run.
+func (o *Order) Open(h Host) {
+	v := &o.views
+	stored, err := decodeRecord(h.Record)
+	if err != nil && h.Record != nil {
+		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
+	}
+	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
+	position := decodeMark(h.Mark)
+	position.Lacking = h.Lacking || h.Damaged
+	position.Inexact = position.Inexact || h.Inexact || position.Lacking
+	position.Writes = cmp.Or(position.Writes, uint64(h.Copy.Keys()))
+	o.log.Reset(position, false)
+	o.log.ReadBacklog(h.Backlog)
+	o.host.Backlog = ""
+
+	c := view.Config{Lease: o.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*o.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
+	c.Prompt, c.TakeoverAtStart = o.promptTime(), h.TakeoverAtStart
+	if h.TakeoverAfter < 0 {
+		c.TakeoverAfter = view.Never
+	}
+	self := view.Identity{ID: view.HostID(o.config.Node) & view.MaxHostID, Process: o.config.Node, Name: h.Name, Witness: h.Witness, Ephemeral: h.Ephemeral}
+	v.clock.began, v.clock.last = time.Now(), 1
+	v.machine = view.New(v.clock.last, c, self, stored.Record)
+	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
+	o.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)
+	v.restored = h.Copy.Keys() > 0
+	if stored.View != nil {
+		v.openBallot(stored.Ballot)
+		o.adopt(stored.View)
+	}
+}
+
 // Run elects, and serves requests, until ctx ends.
 func (o *Order) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
-	serving.Go(func() { o.serve(ctx) })
+	serving.Go(func() { o.executor.serve(ctx) })
 	defer o.views.recorder.close(o.config.LinkTimeout)
 	defer o.tasks.Wait()
 	defer o.close()
 	defer serving.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	flusher := flusher{order: o, tasks: &serving}
+	flusher := flusher{lead: &o.lead, tasks: &serving}
 	var long <-chan struct{}
 	if o.host.Records != nil {
 		long = o.host.Records.Long()
@@ -126,7 +121,7 @@ func (o *Order) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-long:
-			o.trimLongLog()
+			o.lead.trimLongLog()
 			continue
 		case <-o.poke:
 		case <-timer.C:
@@ -137,104 +132,25 @@ func (o *Order) Run(ctx context.Context) error {
 	}
 }
 
-// review returns the time until the next is due.
-func (o *Order) review() (next time.Duration) {
-	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	now := time.Now()
-	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
-		o.resumed = now
-	}
-	unsettled := o.reviewMembers(now, &then)
-	o.reviewNotes()
-	o.reviewScripts(&then)
-	o.reviewRole()
-	now = time.Now() // the disk may have taken its time
-	o.reviewTick()
-	o.reviewSyncs(&then)
-	o.announce(now, true)
-	o.sendVotes()
-	o.advanceLocked(&then)
-	o.reviewSettlement(now)
-	o.reviewCalls(now, &then)
-	o.reviewOutcomes(now)
-	o.reviewComparisons(now)
-	if invariant.Enabled {
-		o.checkRole()
-	}
-
-	o.reviewed = now
-	if changed := o.views.changed; changed != nil {
-		close(changed)
-		o.views.changed = nil
-	}
-	return o.nextReview(unsettled)
-}
-
-func (o *Order) reviewRole() {
-	out := o.stepViews()
-	if o.views.machine.View == nil {
-		return
-	}
-	o.enforce(out)
-	room := o.host.Room()
-	o.state.Limit, o.state.TooSmall = room.Bytes, room.TooSmall
-	o.trimLog()
-	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
-		o.renewTick(time.Now())
-	}
-}
-
-func (o *Order) nextReview(unsettled bool) time.Duration {
-	electing := !o.vacant.IsZero() && o.hasClaimant()
-	switch {
-	case unsettled, electing, o.primaryName() != "" && len(o.calls.waiting)+len(o.calls.orphans) > 0:
-		return reviewSoon
-	case o.company.Load(), len(o.commits) > 0, !o.Acts(), view.Time(o.views.lease.Load()) != view.Never:
-		return o.config.Silence / beatsPerSilence / 2
-	}
-	o.reviewed = time.Time{}
-	return o.config.Silence / 2
-}
-
-// hasClaimant reports whether a member leads a view, and so is about to act.
-func (o *Order) hasClaimant() bool {
-	return o.state.Claim != 0 || o.find(func(m *member) bool { return m.votes() && m.state.Claim != 0 }) != nil
-}
-
-// callbacks are collected under Order.mu, and called after it is released.
-type callbacks []func()
-
-func (c *callbacks) add(f func()) { *c = append(*c, f) }
-
-func (c *callbacks) run() {
-	for _, f := range *c {
-		f()
-	}
-}
-
 // close fails everything that waits.
 func (o *Order) close() {
 	var then callbacks
-	defer then.run()
 	o.mu.Lock()
-	defer o.mu.Unlock()
+	defer o.unlock(&then)
 	o.closed = true
-	o.end()
-	o.endTerm()
+	o.endLife()
+	o.lead.endTerm()
 	if o.HasViews() {
-		o.marker.mark(o.log, o.isIdle())
-		o.endLead()
-		o.unsubscribe()
-		o.advanceReads(&then)
+		o.marker.mark(o.log, o.following.isIdle())
+		o.lead.end()
+		o.following.unsubscribe()
+		o.reads.advance(&then)
 	}
-	for _, c := range o.commits {
+	for _, c := range o.lead.commits {
 		then.add(func() { c.done(errClosedInDoubt) })
 	}
-	o.commits = nil
-	o.failCalls(&then)
+	o.lead.commits = nil
+	o.calls.failAll(&then)
 }
 
 // The kinds of messages.
@@ -258,10 +174,9 @@ var errMessage = errors.New("a malformed message")
 // Receive handles a message of a linked member. It does not block.
 func (o *Order) Receive(from cache.NodeID, message string) error {
 	var then callbacks
-	defer then.run()
 	o.mu.Lock()
-	defer o.mu.Unlock()
-	m := o.members[from]
+	defer o.unlock(&then)
+	m := o.roster.members[from]
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
@@ -270,27 +185,27 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	case stateMessage:
 		return o.receiveHeartbeat(m, r.Rest, &then)
 	case voteMessage:
-		return o.receiveVote(m, r.Rest)
+		return o.views.receiveVote(m, r.Rest)
 	case subscribeMessage:
-		return o.receiveSubscribe(m, r.Rest)
+		return o.lead.receiveSubscribe(m, r.Rest)
 	case offerMessage:
-		o.receiveOffer(m, &r, &then)
+		o.following.receiveOffer(m, &r, &then)
 	case ackMessage:
-		o.receiveAck(m, &r, &then)
+		o.lead.receiveAck(m, &r, &then)
 	case peerAckMessage:
-		o.receivePeerAck(m, &r, &then)
+		o.following.receivePeerAck(m, &r, &then)
 	case confirmMessage:
-		o.receiveConfirmation(m, &r)
+		o.ledger.receiveConfirmation(m.process, &r)
 	case syncedMessage:
-		o.receiveSynced(m, &r)
+		o.syncs.receiveSynced(m, &r)
 	case sumMessage:
-		o.receiveSum(m, &r)
+		o.comparisons.receiveSum(m, &r)
 	case requestMessage:
-		o.takeRequest(m, &r)
+		o.executor.takeRequest(m, &r)
 	case replyMessage:
-		o.takeReply(m, &r, &then)
+		o.calls.takeReply(m, &r, &then)
 	case withdrawMessage:
-		o.takeWithdrawal(m, &r)
+		o.executor.takeWithdrawal(m, &r)
 	default:
 		return errMessage
 	}
@@ -300,42 +215,87 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	return nil
 }
 
-// Status returns this member's view of the order, without partitions.
-func (o *Order) Status() cache.OrderStatus {
-	st := o.primaryStatus()
-	o.describeHosts(&st)
-	return st
-}
-
-func (o *Order) primaryStatus() cache.OrderStatus {
+// Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
+func (o *Order) Linked(p Peer, l Link, hello *State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st := cache.OrderStatus{Primary: o.primaryName(), IsPrimary: o.state.Acting}
-	if st.Primary == "" && o.loaded.Load() && !o.vacant.IsZero() && time.Since(o.vacant) > o.config.Silence {
-		st.Problem = "no node has been the primary for " + time.Since(o.vacant).Round(time.Second).String() + ", so writes wait"
+	now := time.Now()
+	m := o.roster.members[p.ID()]
+	if m != nil && m.link != nil { // the end of the link that this one replaces is reported later
+		o.unlink(m, now)
 	}
-	st.Problem = cmp.Or(o.awaited(), st.Problem)
-	if name := o.busyMember(); name != "" {
-		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
+	if m == nil || m.peer != p {
+		m = &member{id: p.ID(), peer: p, gone: true}
+		o.roster.members[m.id] = m
 	}
-	return st
+	m.link, m.ordered = l, hello != nil
+	m.beaten, m.confirmed = time.Time{}, 0
+	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
+	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
+	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
+	o.roster.company.Store(true)
+	if hello != nil {
+		o.takeState(m, *hello)
+	}
+	m.gone = false
+	o.wake()
 }
 
-// primaryName is "" while none acts.
-func (o *Order) primaryName() string {
-	switch {
-	case o.state.Acting:
-		return o.config.Name
-	case o.primaryActs():
-		return o.primary.peer.Name()
+// Unlinked is called when nothing more is read from a link.
+func (o *Order) Unlinked(id cache.NodeID, l Link) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if m := o.roster.members[id]; m != nil && m.link == l {
+		o.unlink(m, time.Now())
+		o.wake()
 	}
-	return ""
 }
 
-func (o *Order) primaryActs() bool {
-	p := o.primary
-	if p == nil || p.link == nil || !p.state.Acting {
-		return false
+func (o *Order) unlink(m *member, now time.Time) {
+	o.executor.queue.push(job{abandon: m.link})
+	o.calls.orphanAll(m)
+	o.lead.endFeed(m)
+	if o.following.link == m.link {
+		o.following.unsubscribe()
 	}
-	return p.state.Claim == o.View().Epoch().First
+	m.heardAt = now.Add(-m.link.Silence())
+	m.link, m.lostAt, m.watched = nil, now, time.Time{}
+}
+
+func (o *Order) takeState(m *member, s State) {
+	if s == m.state && !m.beaten.IsZero() { // a heartbeat
+		return
+	}
+	m.state = s
+	if s.Watches {
+		o.notes.wanted.Store(true)
+	}
+	o.wake()
+}
+
+func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error {
+	var h heartbeat
+	if err := json.Unmarshal([]byte(text), &h); err != nil {
+		return errMessage
+	}
+	o.takeState(m, h.State)
+	o.ticks.receive(m, h.Tick)
+	o.scripts.review(then)
+	m.clock, m.clockAt = h.Clock, time.Now()
+	rules, v := h.Rules, &o.views
+	if rules == nil {
+		return nil
+	}
+	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || cmp.Or(rules.View.Check(), rules.Proposal.Check()) != nil {
+		return errMessage
+	}
+	rules.View = cmp.Or(rules.View, m.received.View)
+	answer := v.machine.Receive(v.now(), *rules, m.addrs)
+	m.unanswered = m.unanswered || answer
+	if answer || isNews(rules, &m.received) || !o.reads.Current() {
+		o.wake()
+	}
+	m.received = *rules
+	o.lead.noteRoundTrip(m, v.clock.last-rules.Ack)
+	return nil
 }

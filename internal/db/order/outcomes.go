@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -137,6 +138,17 @@ func (a *account) shrink(bytes int) {
 	}
 }
 
+func (l *ledger) receiveConfirmation(origin cache.NodeID, in *valuecodec.Reader) {
+	c := confirmation{last: in.Uvarint64()}
+	for id := uint64(0); in.Rest != "" && in.Bad == ""; {
+		id += in.Uvarint64()
+		c.open = append(c.open, id)
+	}
+	if in.Bad == "" {
+		l.confirm(origin, c)
+	}
+}
+
 func (l *ledger) confirm(origin cache.NodeID, c confirmation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -211,65 +223,87 @@ func inquiryAbout(calls []*Call) (inquiry []byte) {
 }
 
 // answerBarrier answers an inquiry after the commit, when the ledger has the barrier's own group too.
-func (o *Order) answerBarrier(r *Request) {
+func (e *executor) answerBarrier(r *Request) {
 	if r.Local() || len(r.Payload) == 0 {
 		r.Answer(nil)
 		return
 	}
 	r.AnswerAfter(func() []byte {
-		if o.LacksReplicas() { // a write may then be answered only by an origin that has it too
+		if e.LacksReplicas() { // a write may then be answered only by an origin that has it too
 			return nil
 		}
-		return o.ledger.answer(r.node, string(r.Payload))
+		return e.ledger.answer(r.node, string(r.Payload))
 	})
 }
 
-// reviewOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
-func (o *Order) reviewOutcomes(now time.Time) {
-	if now.Sub(o.calls.confirmedAt) < o.config.Silence/beatsPerSilence/2 {
-		return
-	}
-	o.calls.confirmedAt = now
-	o.sendConfirmations()
-	for _, origin := range o.ledger.origins() {
-		confirms := func(m *member) bool { return m.process == origin && m.state.Outcomes }
-		if o.find(confirms) == nil {
-			o.ledger.forget(origin)
+// recordOutcomes notes which requests of this member have had an effect, and keeps the outcomes of others.
+func (cs *calls) recordOutcomes(outcomes string) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
+		node := cache.NodeID(r.Uint64())
+		id := r.Uvarint64()
+		included := r.Byte() == 1
+		reply := r.Text()
+		cs.following.noteOrigin(node)
+		if r.Bad != "" {
+			return
+		}
+		if node != cs.config.Node {
+			cs.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)}) // the frame may be large
+			continue
+		}
+		c := cs.sent[id]
+		if c == nil {
+			continue
+		}
+		c.notBefore = cs.log.Index() - 1
+		c.ran = true
+		if !included || c.hasReply {
+			continue
+		}
+		c.reply, c.hasReply = reply, true
+		if cs.following.whole && c.service != barrier {
+			cs.logged = append(cs.logged, loggedCall{c.id, cs.log.Index()})
 		}
 	}
 }
 
-func (o *Order) sendConfirmations() {
+// reviewOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
+func (cs *calls) reviewOutcomes(now time.Time) {
+	if now.Sub(cs.confirmedAt) < cs.config.Silence/beatsPerSilence/2 {
+		return
+	}
+	cs.confirmedAt = now
+	cs.sendConfirmations()
+	for _, origin := range cs.ledger.origins() {
+		confirms := func(m *member) bool { return m.process == origin && m.state.Outcomes }
+		if cs.roster.find(confirms) == nil {
+			cs.ledger.forget(origin)
+		}
+	}
+}
+
+func (cs *calls) sendConfirmations() {
 	var message []byte
-	for _, m := range o.members {
-		if !m.votes() || !m.state.Outcomes || m.confirmed == o.calls.ended {
+	for _, m := range cs.roster.members {
+		if !m.votes() || !m.state.Outcomes || m.confirmed == cs.ended {
 			continue
 		}
 		if message == nil {
-			message = o.confirmation()
+			message = cs.confirmation()
 		}
-		m.confirmed = o.calls.ended
+		m.confirmed = cs.ended
 		m.link.Send(message, false)
 	}
 }
 
-func (o *Order) confirmation() []byte {
-	message := binary.AppendUvarint([]byte{confirmMessage}, o.calls.lastID)
+func (cs *calls) confirmation() []byte {
+	message := binary.AppendUvarint([]byte{confirmMessage}, cs.lastID)
 	previous := uint64(0)
-	for _, id := range slices.Sorted(maps.Keys(o.calls.sent)) {
+	for _, id := range slices.Sorted(maps.Keys(cs.sent)) {
 		message = binary.AppendUvarint(message, id-previous)
 		previous = id
 	}
 	return message
-}
-
-func (o *Order) receiveConfirmation(from *member, in *valuecodec.Reader) {
-	c := confirmation{last: in.Uvarint64()}
-	for id := uint64(0); in.Rest != "" && in.Bad == ""; {
-		id += in.Uvarint64()
-		c.open = append(c.open, id)
-	}
-	if in.Bad == "" {
-		o.ledger.confirm(from.process, c)
-	}
 }

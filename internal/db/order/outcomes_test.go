@@ -119,11 +119,11 @@ func TestFateOfASpan(t *testing.T) {
 		{view.Epoch{Start: at(own), Lossy: true}, 10, 11, false, false},
 		{view.Epoch{Start: view.Position{Epoch: own, Index: 10, Inexact: true}}, 10, 11, false, false},
 	} {
-		o := new(Order)
+		o := New(Config{})
 		c.successor.EpochID = next
 		epochs := []view.Epoch{{EpochID: before}, {EpochID: own, Start: at(before)}, c.successor}
 		o.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, doubts: 1})
-		kept, undone := Span{&Term{order: o, epoch: own}, c.from, c.to}.Fate()
+		kept, undone := Span{&Term{lead: &o.lead, epoch: own}, c.from, c.to}.Fate()
 		if kept != c.kept || undone != c.undone {
 			t.Errorf("%+v: kept %v, undone %v", c, kept, undone)
 		}

@@ -28,11 +28,11 @@ type loggedCall struct{ id, index uint64 }
 
 // appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
 // primary's disk, of which only its replies tell.
-func (o *Order) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
-	if o.state.Syncs {
+func (l *lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
+	if l.state.Syncs {
 		return list
 	}
-	for process, f := range o.followers {
+	for process, f := range l.followers {
 		if f != except && f.awaited() {
 			list = append(list, process)
 		}
@@ -41,65 +41,46 @@ func (o *Order) appendAwaited(list []cache.NodeID, except *follower) []cache.Nod
 	return list
 }
 
-// noteOrigin is given that of each request in an end mark.
-func (o *Order) noteOrigin(process cache.NodeID) {
-	f := &o.following
+// noteOrigin has the next acknowledgement go to the origin of a request too, if the primary waits for that origin.
+func (f *following) noteOrigin(process cache.NodeID) {
 	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
 		f.origins = append(f.origins, process)
 	}
 }
 
-func (o *Order) noteLogged(c *Call) {
-	if o.following.whole && c.service != barrier {
-		o.calls.logged = append(o.calls.logged, loggedCall{c.id, o.log.Index()})
-	}
-}
-
-// linkedProcess returns nil if a process has no link.
-func (o *Order) linkedProcess(process cache.NodeID) *member {
-	for _, m := range o.members {
-		if m.process == process && m.votes() {
-			return m
-		}
-	}
-	return nil
-}
-
-func (o *Order) ackToOrigins(then *callbacks) {
-	f := &o.following
+func (f *following) ackToOrigins(then *callbacks) {
 	for _, process := range f.origins {
-		m := o.linkedProcess(process)
+		m := f.roster.linkedProcess(process)
 		if m == nil {
 			continue
 		}
 		ack := binary.AppendUvarint(append(make([]byte, 0, 32), peerAckMessage), f.epoch.First)
-		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), o.stored())
+		ack = binary.AppendUvarint(binary.AppendUvarint(ack, uint64(f.epoch.Process)), f.syncs.stored())
 		link := m.link
 		then.add(func() { link.Send(ack, true) })
 	}
 	f.origins = f.origins[:0]
 }
 
-func (o *Order) receivePeerAck(m *member, in *valuecodec.Reader, then *callbacks) {
+func (f *following) receivePeerAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	ack := peerAck{in.Uvarint64(), cache.NodeID(in.Uvarint64()), in.Uvarint64()}
 	if in.Bad != "" {
 		return
 	}
 	m.acked = ack
-	if o.following.whole {
-		o.commitByPeers(then)
+	if f.whole {
+		f.commitByPeers(then)
 	}
 }
 
 // ackedByPeers returns up to where this follower knows all copies to have the log.
-func (o *Order) ackedByPeers() uint64 {
-	f := &o.following
+func (f *following) ackedByPeers() uint64 {
 	if len(f.awaited) == 0 { // the primary has not named them yet, or says so itself with each record
 		return 0
 	}
 	index := f.applied
 	for _, process := range f.awaited {
-		m := o.linkedProcess(process)
+		m := f.roster.linkedProcess(process)
 		if m == nil || m.acked.first != f.epoch.First || m.acked.primary != f.epoch.Process {
 			return 0
 		}
@@ -109,29 +90,29 @@ func (o *Order) ackedByPeers() uint64 {
 }
 
 // commitByPeers ends the reads and calls of a whole copy that wait no longer.
-func (o *Order) commitByPeers(then *callbacks) {
-	o.log.Commit(o.ackedByPeers())
-	o.advanceLocked(then)
-	o.answerLogged()
-	o.deliverAnswered(then)
+func (f *following) commitByPeers(then *callbacks) {
+	f.log.Commit(f.ackedByPeers())
+	f.lead.advanceLocked(then)
+	f.calls.answerLogged()
+	f.calls.deliverAnswered(then)
 }
 
 // answerLogged does for the calls that are committed what their reply messages would.
-func (o *Order) answerLogged() {
-	if len(o.calls.logged) == 0 {
+func (cs *calls) answerLogged() {
+	if len(cs.logged) == 0 {
 		return
 	}
-	isReplica := o.View().IsCurrent(o.config.Node) // see Request.recordsReply
-	o.calls.logged = slices.DeleteFunc(o.calls.logged, func(l loggedCall) bool {
-		c := o.calls.sent[l.id]
-		if c == nil || c.answered || c.link != o.following.link || !isReplica {
+	isReplica := cs.View().IsCurrent(cs.config.Node) // see Request.recordsReply
+	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
+		c := cs.sent[l.id]
+		if c == nil || c.answered || c.link != cs.following.link || !isReplica {
 			return true
 		}
-		if l.index > o.log.Committed() {
+		if l.index > cs.log.Committed() {
 			return false
 		}
 		c.answered, c.position = true, l.index
-		o.calls.answered = append(o.calls.answered, c)
+		cs.answered = append(cs.answered, c)
 		return true
 	})
 }

@@ -5,61 +5,68 @@ package order
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/db/order/view"
 )
 
+// reads decides whether this member may answer from its copy, and holds back results that are not committed yet.
 // A read is linearizable if this member had a lease when it began, and if its result is shown only when
 // all current copies have the changes that it has seen.
+type reads struct {
+	*core
+	views *views
+	lead  *lead
+
+	lease   atomic.Int64 // the view.Time until which the copy is current; 0 once it is given up
+	relays  atomic.Bool  // a primary acts, and would run the commands of this member
+	served  atomic.Bool  // it has had a lease or relayed since the start, and has not been removed
+	waiting []read
+}
+
+// renew takes the lease from a step of the rules, whose view is in force.
+func (rs *reads) renew(out view.Output, relays bool) {
+	rs.lease.Store(int64(out.Lease))
+	rs.relays.Store(relays)
+	serves := relays || rs.Current()
+	rs.served.Store((serves || rs.served.Load()) && !rs.View().HasRemoved(rs.self) && !out.Apart)
+}
 
 // Current reports whether this member has a lease.
-func (o *Order) Current() bool {
-	until := view.Time(o.views.lease.Load())
+func (rs *reads) Current() bool {
+	until := view.Time(rs.lease.Load())
 	if until == view.Never {
 		return true
 	}
-	now, step := o.views.clock.read()
+	now, step := rs.views.clock.read()
 	return now+max(step, 0) < until
 }
 
 // Relays reports whether a member without a lease can have the primary run its commands.
-func (o *Order) Relays() bool { return o.views.relays.Load() && !o.Current() }
+func (rs *reads) Relays() bool { return rs.relays.Load() && !rs.Current() }
 
 // Interrupted reports whether this member has had a lease or relayed commands, and now waits for a lease.
-func (o *Order) Interrupted() bool { return o.views.served.Load() && !o.Current() }
-
-// Follows reports whether only the primary's log may change this member's copy. Before its first view a member
-// loads the regions from peers that have them in another mode.
-func (o *Order) Follows() bool { return !o.Acts() && o.HasViews() }
-
-// Changed returns a channel that is closed when Current, Relays or View may have changed.
-func (o *Order) Changed() <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.views.changed == nil {
-		o.views.changed = make(chan struct{})
-	}
-	return o.views.changed
-}
+func (rs *reads) Interrupted() bool { return rs.served.Load() && !rs.Current() }
 
 // Uncommitted follows the read of a key. It returns 0 if the result may be shown, and else a ticket. Of several
 // tickets the largest counts.
-func (o *Order) Uncommitted(key string) (ticket uint64) {
-	if o.alone.Load() {
+func (rs *reads) Uncommitted(key string) (ticket uint64) {
+	if rs.lead.alone.Load() {
 		return 0
 	}
-	return o.log.Uncommitted(key)
+	return rs.log.Uncommitted(key)
 }
 
 // UncommittedAny is Uncommitted for a read of any keys.
-func (o *Order) UncommittedAny() (ticket uint64) {
-	if o.alone.Load() {
+func (rs *reads) UncommittedAny() (ticket uint64) {
+	if rs.lead.alone.Load() {
 		return 0
 	}
-	return o.log.UncommittedAny()
+	return rs.log.UncommittedAny()
 }
 
 // A read is a result that waits for the other copies.
@@ -72,26 +79,25 @@ type read struct {
 var errUnconfirmed = fmt.Errorf("%w: the read has seen a write that the cluster has not confirmed", cache.ErrLoading)
 
 // CommitRead calls done as Term.Commit does. After an error the result must not be shown.
-func (o *Order) CommitRead(ticket uint64, done func(error)) {
+func (rs *reads) CommitRead(ticket uint64, done func(error)) {
 	var then callbacks
-	defer then.run()
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	rs.mu.Lock()
+	defer rs.unlock(&then)
 	r := read{ticket, time.Now(), done}
-	ended := o.endRead(r, &then)
+	ended := rs.end(r, &then)
 	if !ended {
-		o.reads = append(o.reads, r)
+		rs.waiting = append(rs.waiting, r)
 	}
 }
 
 // AwaitRead is CommitRead for a caller that can wait.
-func (o *Order) AwaitRead(ctx context.Context, ticket uint64) error {
+func (rs *reads) AwaitRead(ctx context.Context, ticket uint64) error {
 	if ticket == 0 {
 		return nil
 	}
 	result := make(chan error, 1)
-	o.CommitRead(ticket, func(err error) { result <- err })
-	o.flushLog()
+	rs.CommitRead(ticket, func(err error) { result <- err })
+	rs.lead.flushLog()
 	select {
 	case err := <-result:
 		return err
@@ -100,13 +106,13 @@ func (o *Order) AwaitRead(ctx context.Context, ticket uint64) error {
 	}
 }
 
-func (o *Order) endRead(r read, then *callbacks) (ended bool) {
+func (rs *reads) end(r read, then *callbacks) (ended bool) {
 	var err error
-	switch index, valid := o.log.IndexOf(r.ticket); {
-	case valid && index <= o.log.Committed():
-	case o.closed:
+	switch index, valid := rs.log.IndexOf(r.ticket); {
+	case valid && index <= rs.log.Committed():
+	case rs.closed:
 		err = cache.ErrClosed
-	case !valid || o.reviewed.Sub(r.since) > maxVacancy:
+	case !valid || rs.reviewed.Sub(r.since) > maxVacancy:
 		err = errUnconfirmed
 	default:
 		return false
@@ -115,23 +121,39 @@ func (o *Order) endRead(r read, then *callbacks) (ended bool) {
 	return true
 }
 
-func (o *Order) advanceReads(then *callbacks) {
-	o.reads = slices.DeleteFunc(o.reads, func(r read) bool { return o.endRead(r, then) })
+func (rs *reads) advance(then *callbacks) {
+	rs.waiting = slices.DeleteFunc(rs.waiting, func(r read) bool { return rs.end(r, then) })
+}
+
+// AwaitWrites returns when all current copies have the writes that have run on this member.
+func (rs *reads) AwaitWrites(ctx context.Context) error {
+	ticket := rs.UncommittedAny()
+	switch {
+	case ticket == 0 || !rs.leading.Load(): // a forwarded write returns only then
+		return nil
+	case ctx.Err() != nil: // as within a transaction
+		return context.Cause(ctx)
+	}
+	return rs.AwaitRead(ctx, ticket)
+}
+
+// AwaitReplicas waits until so many Replicas have those writes, or ctx ends, and returns how many are known to.
+func (rs *reads) AwaitReplicas(ctx context.Context, want int) int {
+	if err := rs.AwaitWrites(ctx); err != nil {
+		return 0
+	}
+	if rs.Replicas() < want {
+		rs.awaitView(ctx, math.MaxInt64, func() bool { return rs.Replicas() >= want })
+	}
+	return rs.Replicas()
 }
 
 // A read needs no gate if the changes under way concern other keys. It calls LastWhole first, and UnchangedSince last.
 
 // LastWhole returns a ticket of the last moment at which the regions had no part of a group.
-func (o *Order) LastWhole() (ticket uint64) { return o.log.LastWhole() }
+func (rs *reads) LastWhole() (ticket uint64) { return rs.log.LastWhole() }
 
 // UnchangedSince reports whether no change of a key has begun since then.
-func (o *Order) UnchangedSince(ticket uint64, key string) bool {
-	return o.log.UnchangedSince(ticket, key)
-}
-
-// noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
-func (o *Order) noteWhole() {
-	if o.group.term != nil {
-		o.log.NoteWhole()
-	}
+func (rs *reads) UnchangedSince(ticket uint64, key string) bool {
+	return rs.log.UnchangedSince(ticket, key)
 }

@@ -84,7 +84,7 @@ type recorder struct {
 	writing record
 	result  chan error // nil unless a write is under way
 	retryAt time.Time
-	problem atomic.Pointer[string]
+	problem atomic.Pointer[string] // why the latest is not on disk, or nil
 }
 
 // store waits for the disk, unless that has failed to keep up already.
@@ -143,11 +143,11 @@ func (r *recorder) close(patience time.Duration) {
 }
 
 // FilesClosed follows Run, if the files have taken every change. A disk that was slow or full may have caught up only then.
-func (o *Order) FilesClosed() {
-	r := &o.views.recorder
-	if r.latest.Behind && r.latest.View.IsCurrent(o.config.Node) {
+func (v *views) FilesClosed() {
+	r := &v.recorder
+	if r.latest.Behind && r.latest.View.IsCurrent(v.config.Node) {
 		r.latest.Behind = false
-		r.close(o.config.LinkTimeout)
+		r.close(v.config.LinkTimeout)
 	}
 }
 

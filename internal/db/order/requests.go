@@ -18,6 +18,20 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
+// executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
+// core.mu guards none of its fields.
+type executor struct {
+	*core
+	lead        *lead
+	calls       *calls
+	comparisons *comparisons
+	ticks       *ticks
+
+	writers atomic.Int64 // between Enter and Leave; the role does not move before it is 0
+	group   group
+	queue   queue
+}
+
 // A Service is what understands the payload of a request. These are wire numbers.
 type Service byte
 
@@ -41,7 +55,7 @@ func (s Service) isPatient() bool { return s == RESP }
 type Handler func(r *Request)
 
 // Handle sets the handler of a service. A primary without one declines its requests.
-func (o *Order) Handle(s Service, h Handler) { o.queue.handlers[s].Store(&h) }
+func (e *executor) Handle(s Service, h Handler) { e.queue.handlers[s].Store(&h) }
 
 // A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
 type Request struct {
@@ -50,7 +64,7 @@ type Request struct {
 	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
 	NeedsReplicas bool
 
-	order *Order
+	executor *executor
 	requestKey
 	from      *member // nil: this member
 	node      cache.NodeID
@@ -91,18 +105,18 @@ func statusOf(err error) status {
 func (r *Request) Local() bool { return r.from == nil }
 
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
-func (r *Request) Relayed() bool { return !r.order.View().IsCurrent(r.node) }
+func (r *Request) Relayed() bool { return !r.executor.View().IsCurrent(r.node) }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
 	if invariant.Enabled {
 		r.checkAnswer()
 	}
-	g := &r.order.group
-	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.order.log.Index() != r.began})
+	g := &r.executor.group
+	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.executor.log.Index() != r.began})
 	g.bytes += len(reply)
 	if r.withdraw != nil {
-		delete(r.order.queue.parked, r.requestKey)
+		delete(r.executor.queue.parked, r.requestKey)
 	}
 }
 
@@ -110,8 +124,8 @@ func (r *Request) Answer(reply []byte) {
 // returns the process that has its messages.
 func (r *Request) Publishes() cache.NodeID {
 	r.published = true
-	r.order.Changing()
-	return r.order.config.Node
+	r.executor.Changing()
+	return r.executor.config.Node
 }
 
 // AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
@@ -124,39 +138,38 @@ func (r *Request) AnswerAfter(reply func() []byte) {
 // recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
 // replica that has it.
 func (r *Request) recordsReply() bool {
-	return !r.Local() && r.after == nil && (!r.NeedsReplicas || r.order.MinReplicas() <= 1)
+	return !r.Local() && r.after == nil && (!r.NeedsReplicas || r.executor.MinReplicas() <= 1)
 }
 
 func (r *Request) committed(err error, position uint64, reply []byte) {
-	o := r.order
 	if err == nil && r.NeedsReplicas {
-		err = o.ConfirmReplicas()
+		err = r.executor.ConfirmReplicas()
 	}
 	if err != nil || r.after == nil {
-		o.reply(r, statusOf(err), position, reply)
+		r.executor.reply(r, statusOf(err), position, reply)
 		return
 	}
-	go func() { o.reply(r, statusDone, position, r.after()) }()
+	go func() { r.executor.reply(r, statusDone, position, r.after()) }()
 }
 
 // Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
 func (r *Request) Park(withdraw func()) {
 	r.withdraw = withdraw
-	r.order.queue.parked[r.requestKey] = r
+	r.executor.queue.parked[r.requestKey] = r
 	if r.Local() {
-		r.order.parkedOwn(r.id)
+		r.executor.calls.parkedOwn(r.id)
 	}
 }
 
 // Defer has the origin send the request again soon. It has had no effect.
-func (r *Request) Defer() { r.order.reply(r, statusNotRun, 0, nil) }
+func (r *Request) Defer() { r.executor.reply(r, statusNotRun, 0, nil) }
 
 // Decline fails a request that has had no effect.
-func (r *Request) Decline() { r.order.reply(r, statusUnsuited, 0, nil) }
+func (r *Request) Decline() { r.executor.reply(r, statusUnsuited, 0, nil) }
 
-func (o *Order) reply(r *Request, s status, position uint64, reply []byte) {
+func (e *executor) reply(r *Request, s status, position uint64, reply []byte) {
 	if r.Local() {
-		o.takeOwnReply(r.id, s, reply)
+		e.calls.takeOwnReply(r.id, s, reply)
 		return
 	}
 	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+min(len(reply), maxRecorded))
@@ -175,7 +188,7 @@ type job struct {
 	withdraw  requestKey
 	abandon   Link // it has ended, and its parked requests with it
 	endOfTerm bool // all parked requests go to the next primary
-	tick      bool // see renewTick
+	tick      bool // see ticks.renew
 }
 
 // queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
@@ -234,27 +247,27 @@ func (q *queue) takeRequests() (taken []*Request) {
 	return taken
 }
 
-func (o *Order) takeRequest(from *member, in *valuecodec.Reader) {
-	r := &Request{order: o, from: from, node: from.process}
+func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
+	r := &Request{executor: e, from: from, node: from.process}
 	r.link, r.id = from.link, in.Uvarint64()
 	r.claim = in.Uvarint64()
 	r.service = Service(in.Byte())
-	if o.state.Busy {
-		o.wake() // it is sent back
+	if e.state.Busy {
+		e.wake() // it is sent back
 	}
-	if from.received.View.Epoch() != o.View().Epoch() {
+	if from.received.View.Epoch() != e.View().Epoch() {
 		r.claim = 0 // it is sent back
 	}
 	if in.Bad == "" {
 		r.Payload = bytesOf(in.Rest)
-		o.queue.push(job{request: r})
+		e.queue.push(job{request: r})
 	}
 }
 
-func (o *Order) takeWithdrawal(from *member, in *valuecodec.Reader) {
+func (e *executor) takeWithdrawal(from *member, in *valuecodec.Reader) {
 	id := in.Uvarint64()
 	if in.Bad == "" {
-		o.queue.push(job{withdraw: requestKey{from.link, id}})
+		e.queue.push(job{withdraw: requestKey{from.link, id}})
 	}
 }
 
@@ -271,90 +284,83 @@ const (
 	maxGroupTime = 2 * time.Millisecond
 )
 
-func (o *Order) serve(ctx context.Context) {
+func (e *executor) serve(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-o.queue.poke:
+		case <-e.queue.poke:
 		}
-		for more := o.queue.pending(); more; {
-			more = o.runGroup()
-			o.flushLog() // outside the gate, as it waits for the files
+		for more := e.queue.pending(); more; {
+			more = e.runGroup()
+			e.lead.flushLog() // outside the gate, as it waits for the files
 		}
 	}
 }
 
-func (o *Order) runGroup() (more bool) {
-	o.gate.Lock()
-	defer o.gate.Unlock()
-	o.Begin()
-	defer o.leaveGroup()
-	defer o.closeGroup()
+func (e *executor) runGroup() (more bool) {
+	e.gate.Lock()
+	defer e.gate.Unlock()
+	e.Begin()
+	defer e.leaveGroup()
+	defer e.closeGroup()
 	began := time.Now()
-	for done := 0; done < maxGroupJobs && o.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
-		j, found := o.queue.pop()
+	for done := 0; done < maxGroupJobs && e.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
+		j, found := e.queue.pop()
 		if !found {
 			return false
 		}
-		o.runJob(&j)
+		e.runJob(&j)
 	}
-	return o.queue.pending()
+	return e.queue.pending()
 }
 
-func (o *Order) runJob(j *job) {
+func (e *executor) runJob(j *job) {
 	switch {
 	case j.request != nil:
-		o.runRequest(j.request)
+		e.runRequest(j.request)
 	case j.tick:
-		o.runTickJob()
+		e.ticks.runJob()
 	case j.withdraw.id != 0:
-		o.unpark(o.queue.parked[j.withdraw])
+		e.unpark(e.queue.parked[j.withdraw])
 	default:
 		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
-		for _, r := range slices.SortedFunc(maps.Values(o.queue.parked), byID) {
+		for _, r := range slices.SortedFunc(maps.Values(e.queue.parked), byID) {
 			if j.endOfTerm || r.link == j.abandon {
-				o.unpark(r)
+				e.unpark(r)
 			}
 		}
 	}
 }
 
-func (o *Order) unpark(r *Request) {
+func (e *executor) unpark(r *Request) {
 	if r == nil { // it has been answered
 		return
 	}
-	delete(o.queue.parked, r.requestKey)
+	delete(e.queue.parked, r.requestKey)
 	r.withdraw()
 	r.Defer()
 }
 
-func (o *Order) runRequest(r *Request) {
-	if t := o.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
+func (e *executor) runRequest(r *Request) {
+	if t := e.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
 		r.Defer()
 		return
 	}
-	r.began = o.log.Index()
-	if r.service == emptyWrites {
-		o.Changing()
+	r.began = e.log.Index()
+	switch {
+	case r.service == emptyWrites:
+		e.Changing()
 		r.Answer(nil)
-		return
-	}
-	if r.service == comparison {
-		o.answerComparison(r)
-		return
-	}
-	if r.service == barrier {
-		o.answerBarrier(r)
-		return
-	}
-	if r.service == RESP && o.queue.handlers[RESP].Load() == nil { // the role goes to a host with a listener
+	case r.service == comparison:
+		e.comparisons.answer(r)
+	case r.service == barrier:
+		e.answerBarrier(r)
+	case r.service == RESP && e.queue.handlers[RESP].Load() == nil: // the role goes to a host with a listener
 		r.Defer()
-		return
-	}
-	if r.service >= services || o.queue.handlers[r.service].Load() == nil {
+	case r.service >= services || e.queue.handlers[r.service].Load() == nil:
 		r.Decline()
-		return
+	default:
+		(*e.queue.handlers[r.service].Load())(r)
 	}
-	(*o.queue.handlers[r.service].Load())(r)
 }

@@ -5,34 +5,33 @@ package order
 import (
 	"cmp"
 	"encoding/json"
+	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/db/order/ballot"
-	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
 )
 
-// views runs the rules of package view. Order.mu guards all but the atomic fields and the recorder.
+// views runs the rules of package view. The machine may be ahead of core.view, since a step is in force only after
+// its record has gone to the recorder. core.mu does not guard the recorder.
 type views struct {
+	*core
+	roster *roster
+	reads  *reads
+
 	machine  *view.Machine  // nil before Open
 	ballot   *ballot.Ballot // nil until it is needed
 	ballotOf view.ID
 	recorder recorder
 	clock    monotonic
 	places   places
+	out      view.Output // of the step that is in force
 
-	// What is in force: the last step whose record has been stored.
-	view    atomic.Pointer[view.View]
-	self    view.HostID
-	out     view.Output
-	lease   atomic.Int64 // a view.Time
-	relays  atomic.Bool
-	served  atomic.Bool   // since the start, and it has not been removed
-	changed chan struct{} // closed at the next review; may be nil
-
-	drained  bool // the end of the last term's writes has caused a review
+	loaded   atomic.Bool // see SetLoaded
+	restored bool        // the copy has begun with keys from files
 	stopping bool
 	removals []view.HostID
 	takeover bool
@@ -64,51 +63,12 @@ func (v *views) now() view.Time {
 	}
 	v.clock.last = max(now, v.clock.last+1)
 	if step > maxDrift {
-		v.lease.Store(0)
+		v.reads.lease.Store(0)
 		v.machine.Suspended(v.clock.last)
 	}
 	v.clock.drift.Add(int64(step))
 	return v.clock.last
 }
-
-// Open gives the order its host, whose files have been read. It is called before Run.
-func (o *Order) Open(h Host) {
-	v := &o.views
-	stored, err := decodeRecord(h.Record)
-	if err != nil && h.Record != nil {
-		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
-	}
-	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
-	position := decodeMark(h.Mark)
-	position.Lacking = h.Lacking || h.Damaged
-	position.Inexact = position.Inexact || h.Inexact || position.Lacking
-	position.Writes = cmp.Or(position.Writes, uint64(h.Copy.Keys()))
-	o.log.Reset(position, false)
-	o.log.ReadBacklog(h.Backlog)
-	o.host.Backlog = ""
-
-	c := view.Config{Lease: o.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*o.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart = o.promptTime(), h.TakeoverAtStart
-	if h.TakeoverAfter < 0 {
-		c.TakeoverAfter = view.Never
-	}
-	self := view.Identity{ID: view.HostID(o.config.Node) & view.MaxHostID, Process: o.config.Node, Name: h.Name, Witness: h.Witness, Ephemeral: h.Ephemeral}
-	v.clock.began, v.clock.last = time.Now(), 1
-	v.machine = view.New(v.clock.last, c, self, stored.Record)
-	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
-	v.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)
-	o.restored = h.Copy.Keys() > 0
-	if stored.View != nil {
-		v.openBallot(stored.Ballot)
-		o.adopt(stored.View)
-	}
-}
-
-// HasViews reports whether this member has a view. It keeps one from then on.
-func (o *Order) HasViews() bool { return o.View() != nil }
-
-// View returns the one in force, or nil.
-func (o *Order) View() *view.View { return o.views.view.Load() }
 
 func (v *views) openBallot(stored *ballot.State) {
 	var voters []uint64
@@ -133,7 +93,7 @@ type vote struct {
 	Raft []byte  `json:"raft"`
 }
 
-func (o *Order) receiveVote(from *member, text string) error {
+func (v *views) receiveVote(from *member, text string) error {
 	var in vote
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
 		return errMessage
@@ -142,12 +102,11 @@ func (o *Order) receiveVote(from *member, text string) error {
 	if err != nil {
 		return errMessage
 	}
-	v := &o.views
 	allowed := v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
 	if !allowed {
 		return nil
 	}
-	defer o.wake()
+	defer v.wake()
 	err = v.ensureBallot().Receive(message)
 	if err != nil || len(v.ballot.Decided()) == 0 {
 		return err
@@ -160,14 +119,13 @@ func (o *Order) receiveVote(from *member, text string) error {
 	return nil
 }
 
-func (o *Order) sendVotes() {
-	v := &o.views
+func (v *views) sendVotes() {
 	if !v.hasBallot() || v.machine.Abstains() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {
 		text, _ := json.Marshal(vote{v.ballotOf, message.Encode()})
-		for _, m := range o.members {
+		for _, m := range v.roster.members {
 			if m.link != nil && uint64(m.received.ID) == message.To() {
 				m.link.Send(append([]byte{voteMessage}, text...), true)
 			}
@@ -176,57 +134,22 @@ func (o *Order) sendVotes() {
 }
 
 // Ended is given a process that has provably ended.
-func (o *Order) Ended(process cache.NodeID) {
-	o.ledger.close(process)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if v := &o.views; v.machine != nil {
+func (v *views) Ended(process cache.NodeID) {
+	v.ledger.close(process)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.machine != nil {
 		v.machine.Ended(v.now(), process)
-		o.wake()
+		v.wake()
 	}
 }
 
 // Refused is given an address at which a process has answered a dial, but no link has come of it.
-func (o *Order) Refused(addr string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if v := &o.views; v.machine != nil {
+func (v *views) Refused(addr string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.machine != nil {
 		v.machine.Refused(v.now(), addr)
-	}
-}
-
-// stepViews applies the rules until their record is stored. It releases Order.mu meanwhile.
-func (o *Order) stepViews() view.Output {
-	v := &o.views
-	for {
-		epoch := v.machine.View.Epoch()
-		in := o.input()
-		out := v.machine.Step(v.now(), in)
-		if v.machine.View.Epoch() != epoch {
-			v.takeover = false
-		}
-		if out.Campaign {
-			v.campaign(out.After, out.Proposal)
-		}
-		r := o.record()
-		startsEmpty := out.Leads && in.Partial
-		if r == v.recorder.latest && !startsEmpty {
-			return out
-		}
-		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
-			for _, process := range out.Awaited {
-				o.followerOf(process).listed = true
-			}
-		}
-		o.mu.Unlock()
-		v.recorder.store(r, o.config.Silence/8)
-		if startsEmpty {
-			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the ordered regions start empty")
-			o.clearCopy()
-			o.log.Reset(view.Position{}, false)
-			o.tasks.Go(func() { o.host.Copy.Filled(o.life) })
-		}
-		o.mu.Lock()
 	}
 }
 
@@ -238,38 +161,11 @@ func (v *views) campaign(after uint64, proposal *view.View) {
 	v.ensureBallot().Campaign(after, value)
 }
 
-func (o *Order) input() view.Input {
-	v := &o.views
-	in := view.Input{Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
-	in.Moved, in.Vacated = o.reviewAddresses()
-	in.Unsaved = !v.recorder.isSaved()
-	if v.hasBallot() {
-		in.Ballot = v.ballot.State().Progress()
-	}
-	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
-	o.syncs.lagging = in.Behind
-	in.Preferred = o.queue.handlers[RESP].Load() != nil && o.comparisons.outvoted == ""
-	in.Idle = o.isIdle() && !v.out.Follows
-	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
-	if o.leading.Load() {
-		in.InSync, in.Late = o.reviewCopies(time.Now())
-		in.Drained = len(o.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
-	}
-	if !o.HasViews() {
-		o.describeFounder(&in)
-	}
-	return in
-}
-
-// isIdle reports whether nothing is changing the copy.
-func (o *Order) isIdle() bool { return !o.Acts() && o.writers.Load() == 0 && o.following.busy == 0 }
-
-func (o *Order) record() record {
-	v := &o.views
+func (v *views) record() record {
 	if v.machine.View == nil {
 		return v.recorder.latest
 	}
-	o.reviewPlace()
+	v.reviewPlace()
 	r := record{Version: recordVersion, Record: v.machine.Record, Place: v.places.own}
 	if v.hasBallot() && r.Voted {
 		r.Ballot = v.ballot.State()
@@ -277,70 +173,10 @@ func (o *Order) record() record {
 	return r
 }
 
-// enforce puts the result of a step in force.
-func (o *Order) enforce(out view.Output) {
-	v := &o.views
-	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
-	if next != o.View() {
-		o.adopt(next)
-	}
-	if out.Apart && !v.out.Apart {
-		o.config.Logger.Error(apartText)
-	}
-	v.self, v.out = v.machine.Host, out
-	if out.Leads && !o.leading.Load() {
-		o.beginLead()
-	}
-	if !out.Leads && o.leading.Load() {
-		o.endLead()
-	}
-	if out.Leads {
-		o.awaitCopies(out.Awaited)
-	}
-	if out.Leads && o.host.Leads != nil {
-		o.host.Leads(len(next.Hosts) > 1)
-	}
-	if !out.Writes {
-		o.endTerm()
-	} else if !o.Acts() {
-		o.beginTerm()
-	}
-	o.choosePrimary()
-	o.reviewSubscription()
-
-	position, _ := o.log.Position()
-	if !next.Contains(position) {
-		out.Lease = 0
-	}
-	v.lease.Store(int64(out.Lease))
-	v.relays.Store(o.primaryActs() && next.Host(v.self).ID != 0 && !o.host.Witness)
-	serves := v.relays.Load() || o.Current()
-	v.served.Store((serves || v.served.Load()) && !next.HasRemoved(v.self) && !out.Apart)
-	if !wasIdle && !out.Writes && !out.Follows {
-		o.wake()
-	}
-}
-
-// adopt makes a view the one in force.
-func (o *Order) adopt(next *view.View) {
-	was := o.View()
-	if was == nil {
-		o.state.InView = true
-		o.config.ViewsBegin()
-	}
-	if was.Epoch() != next.Epoch() {
-		o.endLead()
-		o.unsubscribe()
-		o.log.Rename(was)
-	}
-	o.views.view.Store(next)
-	o.logView(was, next)
-}
-
-func (o *Order) logView(was, next *view.View) {
-	log := o.config.Logger.With("view", next.Number)
-	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == o.config.Node) {
-		log.Info("primary of the ordered regions", "node", next.Host(next.Primary).Name)
+func (v *views) logView(was, next *view.View) {
+	log := v.config.Logger.With("view", next.Number)
+	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == v.config.Node) {
+		log.Info("primary of the databases", "host", next.Host(next.Primary).Name)
 	}
 	if was == nil {
 		return
@@ -362,33 +198,114 @@ func (o *Order) logView(was, next *view.View) {
 	}
 }
 
-// choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
-func (o *Order) choosePrimary() {
-	v := o.View()
-	next := o.linkedMember(v.Epoch().Process)
-	if v.HasRemoved(o.views.self) {
-		next = nil
-	}
-	if was := o.primary; was != next && was != nil && was.link != nil {
-		o.orphanCalls(was)
-	}
-	o.primary = next
-	if next != nil && next.clock != 0 {
-		o.host.PrimaryClock(next.clock + time.Since(next.clockAt).Milliseconds())
-		next.clock = 0
-	}
-	if o.primaryName() != "" {
-		o.vacant = time.Time{}
-	} else if o.vacant.IsZero() {
-		o.vacant = time.Now()
+// A member without a view neither reads nor writes. It takes the view of a peer, or founds the first (view/found.go).
+
+// SetLoaded says whether the mesh has looked for other members, and has loaded the regions from those that have
+// them in another mode.
+func (v *views) SetLoaded(loaded bool) {
+	was := v.loaded.Swap(loaded)
+	if was != loaded {
+		v.wake()
 	}
 }
 
-func (o *Order) linkedMember(process cache.NodeID) *member {
-	for _, m := range o.members {
-		if m.link != nil && m.process == process {
-			return m
+// describeFounder completes the input of a member without a view.
+func (v *views) describeFounder(in *view.Input) {
+	in.Position = view.Position{Writes: uint64(v.host.Copy.Keys()), Time: v.host.Newest}
+	in.Unshared = v.restored
+	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.roster.find(v.mayBringView) == nil
+	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
+	joins := v.host.Merged && v.roster.find(func(m *member) bool { return m.received.View != nil }) != nil
+	in.Founder = !v.host.Witness && v.host.MayFound() && !joins
+}
+
+// awaited says why a member without a view may not found one yet, or returns "".
+func (v *views) awaited() string {
+	if v.host.Awaits == nil || v.HasViews() {
+		return ""
+	}
+	return v.host.Awaits()
+}
+
+// mayBringView reports whether a member's first heartbeat is still due. If its hello has named a view, that also holds
+// between two links: when both hosts dial at once, the first link ends before the second begins.
+func (v *views) mayBringView(m *member) bool {
+	if m.link != nil {
+		return (m.ordered && m.received.Sent == 0) || m.electsWithoutView()
+	}
+	return m.state.InView && time.Since(m.lostAt) < max(v.host.Patience, v.config.LinkTimeout)
+}
+
+// A place is where a host was when the view last listed its process. A clone has another.
+type place struct {
+	Name string `json:"name"`
+	IP   string `json:"ip,omitempty"` // "" before its first link
+}
+
+// places is what a host knows of its own address, and of those of the others.
+type places struct {
+	own      place
+	moved    bool          // this process runs at another place
+	resolved []view.HostID // the listed hosts whose address Host.Resolved has had
+}
+
+func newPlaces(stored place, h *Host) places {
+	readdressed := stored.IP != "" && !h.HasIP(stored.IP)
+	return places{own: stored, moved: stored != place{} && (stored.Name != h.Name || readdressed)}
+}
+
+// reviewPlace also covers a network that has come up after this process.
+func (v *views) reviewPlace() {
+	p := &v.places
+	here := place{Name: v.host.Name}
+	for _, m := range v.roster.members {
+		if m.link != nil && (here.IP != p.own.IP || here.IP == "") {
+			here.IP = m.localIP
 		}
 	}
-	return nil
+	machine := v.machine
+	entry := machine.View.Host(machine.Host)
+	// The view may know of a move that this host's disk has not taken.
+	succeeds := p.moved && entry.Name == here.Name && hasIP(entry.Addrs, here.IP) && !hasIP(entry.Addrs, p.own.IP)
+	listed := entry.Process == v.config.Node || succeeds
+	if listed && (here.IP != "" || p.moved || p.own.Name == "") {
+		p.own = here
+	}
+	p.moved = p.moved && here != p.own
+}
+
+// reviewAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
+// platform says which addresses exist. A host whose old address is gone from that name has no original that still runs.
+func (v *views) reviewAddresses() (moved bool, vacated []view.HostID) {
+	p, latest := &v.places, v.machine.View
+	if v.host.Resolved == nil || latest == nil {
+		return p.moved, nil
+	}
+	ips := v.host.Resolved()
+	if len(ips) == 0 {
+		return p.moved, nil
+	}
+	p.resolved = slices.DeleteFunc(p.resolved, func(id view.HostID) bool { return latest.Host(id).ID == 0 })
+	for _, h := range latest.Hosts {
+		exists := slices.ContainsFunc(ips, func(ip string) bool { return hasIP(h.Addrs, ip) })
+		known := slices.Contains(p.resolved, h.ID)
+		switch {
+		case exists && !known:
+			p.resolved = append(p.resolved, h.ID)
+		case known && !exists:
+			vacated = append(vacated, h.ID)
+		}
+	}
+	inherited := v.roster.find(func(m *member) bool {
+		return m.link != nil && m.received.ID != 0 && m.received.ID != v.machine.Host && hasIP(m.addrs, p.own.IP)
+	})
+	succeeds := p.own.Name == v.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)
+	return p.moved && !succeeds, vacated
+}
+
+func hasIP(addrs []string, ip string) bool {
+	return slices.ContainsFunc(addrs, func(addr string) bool {
+		host, _, _ := net.SplitHostPort(addr)
+		return host == ip
+	})
 }

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"time"
+
+	"lateral/internal/base/invariant"
+	"lateral/internal/db/order/view"
+)
+
+// review lets each part act on what has changed, and returns the time until the next review is due.
+func (o *Order) review() (next time.Duration) {
+	var then callbacks
+	o.mu.Lock()
+	defer o.unlock(&then)
+	now := time.Now()
+	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
+		o.resumed = now
+	}
+	unsettled := o.roster.review(now, &then)
+	o.notes.review()
+	o.scripts.review(&then)
+	o.reviewRole()
+	now = time.Now() // the disk may have taken its time
+	o.ticks.review()
+	o.syncs.review(&then)
+	o.roster.announce(now, true)
+	o.views.sendVotes()
+	o.lead.advanceLocked(&then)
+	o.lead.reviewSettlement(now)
+	o.calls.review(now, &then)
+	o.calls.reviewOutcomes(now)
+	o.comparisons.review(now)
+	if invariant.Enabled {
+		o.checkRole()
+	}
+
+	o.reviewed = now
+	if o.changed != nil {
+		close(o.changed)
+		o.changed = nil
+	}
+	return o.nextReview(unsettled)
+}
+
+func (o *Order) reviewRole() {
+	out := o.stepViews()
+	if o.views.machine.View == nil {
+		return
+	}
+	o.enforce(out)
+	room := o.host.Room()
+	o.state.Limit, o.state.TooSmall = room.Bytes, room.TooSmall
+	o.lead.trimLog()
+	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
+		o.ticks.renew(time.Now())
+	}
+}
+
+func (o *Order) nextReview(unsettled bool) time.Duration {
+	electing := !o.roster.vacant.IsZero() && o.roster.hasClaimant()
+	switch {
+	case unsettled, electing, o.roster.primaryName() != "" && len(o.calls.waiting)+len(o.calls.orphans) > 0:
+		return reviewSoon
+	case o.roster.company.Load(), len(o.lead.commits) > 0, !o.Acts(), view.Time(o.reads.lease.Load()) != view.Never:
+		return o.config.Silence / beatsPerSilence / 2
+	}
+	o.reviewed = time.Time{}
+	return o.config.Silence / 2
+}
+
+// stepViews applies the rules until their record is stored. It releases core.mu meanwhile.
+func (o *Order) stepViews() view.Output {
+	v := &o.views
+	for {
+		epoch := v.machine.View.Epoch()
+		in := o.input()
+		out := v.machine.Step(v.now(), in)
+		if v.machine.View.Epoch() != epoch {
+			v.takeover = false
+		}
+		if out.Campaign {
+			v.campaign(out.After, out.Proposal)
+		}
+		r := v.record()
+		startsEmpty := out.Leads && in.Partial
+		if r == v.recorder.latest && !startsEmpty {
+			return out
+		}
+		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
+			for _, process := range out.Awaited {
+				o.lead.followerOf(process).listed = true
+			}
+		}
+		o.mu.Unlock()
+		v.recorder.store(r, o.config.Silence/8)
+		if startsEmpty {
+			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the databases start empty")
+			o.following.clearCopy()
+			o.log.Reset(view.Position{}, false)
+			o.tasks.Go(func() { o.host.Copy.Filled(o.life) })
+		}
+		o.mu.Lock()
+	}
+}
+
+func (o *Order) input() view.Input {
+	v := &o.views
+	in := view.Input{Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in.Moved, in.Vacated = v.reviewAddresses()
+	in.Unsaved = !v.recorder.isSaved()
+	if v.hasBallot() {
+		in.Ballot = v.ballot.State().Progress()
+	}
+	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
+	o.syncs.lagging = in.Behind
+	in.Preferred = o.executor.queue.handlers[RESP].Load() != nil && o.comparisons.outvoted == ""
+	in.Idle = o.following.isIdle() && !v.out.Follows
+	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
+	if o.leading.Load() {
+		in.InSync, in.Late = o.lead.reviewCopies(time.Now())
+		in.Drained = len(o.lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
+	}
+	if !o.HasViews() {
+		v.describeFounder(&in)
+	}
+	return in
+}
+
+// enforce puts the result of a step in force.
+func (o *Order) enforce(out view.Output) {
+	v := &o.views
+	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
+	if next != o.View() {
+		o.adopt(next)
+	}
+	if out.Apart && !v.out.Apart {
+		o.config.Logger.Error(apartText)
+	}
+	o.self, v.out = v.machine.Host, out
+	if out.Leads && !o.leading.Load() {
+		o.lead.begin()
+	}
+	if !out.Leads && o.leading.Load() {
+		o.lead.end()
+	}
+	if out.Leads {
+		o.lead.awaitCopies(out.Awaited)
+	}
+	if out.Leads && o.host.Leads != nil {
+		o.host.Leads(len(next.Hosts) > 1)
+	}
+	if !out.Writes {
+		o.lead.endTerm()
+	} else if !o.Acts() {
+		o.lead.beginTerm()
+	}
+	o.roster.choosePrimary()
+	o.following.review()
+
+	position, _ := o.log.Position()
+	if !next.Contains(position) {
+		out.Lease = 0
+	}
+	o.reads.renew(out, o.roster.primaryActs() && next.Host(o.self).ID != 0 && !o.host.Witness)
+	if !wasIdle && !out.Writes && !out.Follows {
+		o.wake()
+	}
+}
+
+// adopt makes a view the one in force.
+func (o *Order) adopt(next *view.View) {
+	was := o.View()
+	if was == nil {
+		o.state.InView = true
+		o.config.ViewsBegin()
+	}
+	if was.Epoch() != next.Epoch() {
+		o.lead.end()
+		o.following.unsubscribe()
+		o.log.Rename(was)
+	}
+	o.view.Store(next)
+	o.views.logView(was, next)
+}
+
+// checkRole verifies what holds after every review, whatever other members send. Checking builds call it under core.mu.
+func (o *Order) checkRole() {
+	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
+	invariant.Check(!o.Acts() || o.HasViews(), "a host acts without a view")
+	invariant.Check(o.executor.writers.Load() >= 0, "a term was left more often than it was entered")
+}
