@@ -102,7 +102,7 @@ func noRoute(group netip.Addr, err error, remedy string) string {
 }
 
 // sixGroup is the remedy for a host without an IPv4 address.
-const sixGroup = "no interface has an IPv4 address: give all members an IPv6 group, such as UdpDiscoveryAddr=ff02::4:77"
+const sixGroup = "no interface has an IPv4 address: give all hosts an IPv6 group, such as UdpDiscoveryAddr=ff02::4:77"
 
 // remedy returns the command that adds a route for the group: for 224.x the usual one, for
 // others the smallest well-known range that contains it.

@@ -169,12 +169,12 @@ type Change struct {
 var (
 	ErrNoRegion = errors.New("no such region")
 	ErrKey      = errors.New("bad key")
-	ErrNoMember = errors.New("no unreachable member is called")
+	ErrNoMember = errors.New("no unreachable peer is called")
 	ErrTooLarge = errors.New("too large")
 	ErrClosed   = errors.New("node is closed")
 	// ErrStopping: the node hands its sessions over before it stops, and accepts no new ones;
 	// other nodes of the cluster do.
-	ErrStopping = errors.New("node is stopping")
+	ErrStopping = errors.New("host is stopping")
 	// ErrNotReplicated: the write is applied here and sent to peers, but fewer of them than
 	// demanded have acknowledged it.
 	ErrNotReplicated = errors.New("not replicated")
@@ -182,7 +182,7 @@ var (
 	ErrNotReady = errors.New("not ready")
 	// ErrLoading: the region did not have the cluster's data in time, so nothing was done. It
 	// wraps ErrNotReady.
-	ErrLoading = fmt.Errorf("%w: the region is loading", ErrNotReady)
+	ErrLoading = fmt.Errorf("%w: the data is loading", ErrNotReady)
 	// ErrModeChange: the region is exact on some nodes only, and is not served here until all have
 	// the same mode. It wraps ErrLoading.
 	ErrModeChange = fmt.Errorf("%w, as its mode is being changed", ErrLoading)

@@ -2,11 +2,15 @@
 
 package cache
 
-import "fmt"
-
 // ErrMemory says that the node is at its memory limit and can evict nothing, so a write that needs
 // memory was not carried out. It wraps ErrFull.
-var ErrMemory = fmt.Errorf("%w, as the memory limit is reached and nothing can be evicted", ErrFull)
+var ErrMemory error = memoryError{}
+
+// A memoryError leaves out the text of ErrFull, which speaks of a region.
+type memoryError struct{}
+
+func (memoryError) Error() string { return "the memory limit is reached and nothing can be evicted" }
+func (memoryError) Unwrap() error { return ErrFull }
 
 // MemoryStatus says how much memory a node may use, and what uses it. Sizes are bytes of the heap,
 // with the overhead of each key and member.

@@ -2,7 +2,11 @@
 
 package cache
 
-import "slices"
+import (
+	"slices"
+
+	"lateral/internal/base/textfmt"
+)
 
 // OnDisk returns Persistence together with the files of the exact regions, or nil if the node keeps nothing.
 func (s *Status) OnDisk() *PersistenceStatus {
@@ -21,10 +25,10 @@ func (s *Status) OnDisk() *PersistenceStatus {
 		all.Regions = append(all.Regions, r.Region)
 		all.Bytes += disk.Bytes
 		if disk.Problem != "" {
-			all.Problems = append(all.Problems, "region "+r.Region+": "+disk.Problem)
+			all.Problems = append(all.Problems, textfmt.Region(r.Region)+": "+disk.Problem)
 		}
 		if disk.Damage != "" {
-			all.Warnings = append(all.Warnings, "region "+r.Region+": "+disk.Damage)
+			all.Warnings = append(all.Warnings, textfmt.Region(r.Region)+": "+disk.Damage)
 		}
 	}
 	if s.Persistence == nil && all.Regions == nil {

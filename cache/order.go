@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"lateral/internal/base/textfmt"
 )
 
 // OrderStatus says which node runs the writes of the regions with Mode=ordered, as one node sees it.
@@ -63,7 +65,7 @@ func (o *OrderStatus) PrimaryText() string {
 	if o.Primary == "" {
 		return "a primary is being chosen"
 	}
-	return "the primary is " + o.Primary
+	return "the primary is " + textfmt.Host(o.Primary)
 }
 
 // Outcome says in words what has become of the writes of the Loser, or is "" without one.
@@ -71,7 +73,7 @@ func (p *Partition) Outcome() string {
 	if p.Loser == "" {
 		return ""
 	}
-	text := fmt.Sprintf("the writes of %s were given up (keys changed: %d, deletions repeated: %d)", p.Loser, p.Changed, p.Revoked)
+	text := fmt.Sprintf("the writes of %s were given up (keys changed: %d, deletions repeated: %d)", textfmt.Host(p.Loser), p.Changed, p.Revoked)
 	switch {
 	case len(p.Files) > 0:
 		text += "; that host has them in " + strings.Join(p.Files, ", ")
@@ -93,5 +95,5 @@ func (p *Partition) Summary() string {
 		keys = "at least " + keys
 	}
 	lasted := p.Ended.Sub(p.Began).Round(100 * time.Millisecond)
-	return fmt.Sprintf("a partition from %s ended after %v; %s written on both sides", p.With, lasted, keys)
+	return fmt.Sprintf("a partition from %s ended after %v; %s written on both sides", textfmt.Host(p.With), lasted, keys)
 }

@@ -2,6 +2,8 @@
 
 package cache
 
+import "lateral/internal/base/textfmt"
+
 // A Reason is why a node is not ready for work.
 type Reason struct {
 	Name   string `json:"reason"`           // one of ReasonNames
@@ -22,7 +24,7 @@ var ReasonNames = []string{ReasonStopping, ReasonRegion, ReasonMesh}
 // String returns the reason in words.
 func (r Reason) String() string {
 	if r.Region != "" {
-		return "region " + r.Region + ": " + r.Why
+		return textfmt.Region(r.Region) + ": " + r.Why
 	}
 	return r.Why
 }

@@ -52,7 +52,7 @@ func JoinTags(tags ...string) (string, error) {
 	slices.Sort(tags)
 	tags = slices.Compact(tags)
 	if len(tags) > MaxTags {
-		return "", fmt.Errorf("%w: %d of them, an element has at most %d", ErrTag, len(tags), MaxTags)
+		return "", fmt.Errorf("%w: %d of them, a key has at most %d", ErrTag, len(tags), MaxTags)
 	}
 	return strings.Join(tags, tagSeparator), nil
 }

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // A sheet is the keys of all files of a service, merged: each key once, in
@@ -128,13 +128,13 @@ func (s *sheet) decode(f Source, first bool) ([]entry, bool) {
 	lines := s.lex(f.Name, data)
 	var list []entry
 	for _, e := range lines {
-		if clean := textenc.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pasted(e.key) != "" && isOwnKey(clean)) {
+		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pasted(e.key) != "" && isOwnKey(clean)) {
 			e.key = clean
 		}
 		if isUTF8 {
 			e.value = asUTF8(e.value)
 		}
-		if textenc.Trim(asUTF8(e.key+e.value)) == "" {
+		if textfmt.Trim(asUTF8(e.key+e.value)) == "" {
 			continue
 		}
 		s.checkText(e)
@@ -179,7 +179,7 @@ func (s *sheet) lex(name string, data []byte) []entry {
 		}
 		e.pos.File = name
 		bare := bytes.IndexByte(l.text, '=') <= 0 && !strings.Contains(e.key, "jcs.region") && place(e.key).part == partOther &&
-			textenc.Trim(asUTF8(e.key+e.value)) != "" && !variables[e.key]
+			textfmt.Trim(asUTF8(e.key+e.value)) != "" && !variables[e.key]
 		if bare && e.pos.Line == last.pos.Line+1 && isValueOf(last, e) {
 			_, full := lookUpShort(last.key)
 			s.incomplete[cmp.Or(full, last.key)], s.incomplete[last.key] = true, true
@@ -213,7 +213,7 @@ func (s *sheet) text(f Source, first bool) (data []byte, isUTF8, ok bool) {
 		s.fs.add(Error, Pos{File: f.Name}, "", fmt.Sprintf("more than %d bytes", maxFile), "that is the limit for a cache.ccf", "name the right file")
 		return nil, false, false
 	}
-	data, found := textenc.Decode(f.Data)
+	data, found := textfmt.Decode(f.Data)
 	if i := bytes.IndexByte(data, 0); i >= 0 {
 		s.fs.add(Error, Pos{f.Name, lineAt(data[:i])}, "", "a NUL byte", "the file is binary, damaged or in an unknown encoding", "name the right file, or save it as UTF-8")
 		return nil, false, false
@@ -222,7 +222,7 @@ func (s *sheet) text(f Source, first bool) (data []byte, isUTF8, ok bool) {
 	if found != "" && !native {
 		s.fs.add(Warning, Pos{f.Name, 1}, "", found, "Lateral reads it, but JCS misreads it", "save the file with the encoding ANSI, or UTF-8 without a byte order mark")
 	}
-	return data, native || found == textenc.UTF16, true
+	return data, native || found == textfmt.UTF16, true
 }
 
 // isNative reports whether a file has a Mode, or is a first file without any key of JCS.

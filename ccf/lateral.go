@@ -116,15 +116,15 @@ func (r *reader) precedence(b *block) {
 func (r *reader) checkPeers(b *block, l *Lateral) {
 	if l.UdpDiscoveryEnabled {
 		if l.UdpDiscoveryAddr.IsLinkLocalMulticast() {
-			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: nodes must be on one network segment",
+			r.tell(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: hosts must be on one network segment",
 				"choose a 239.x.x.x address and UdpTTL to reach further")
 		}
 	} else if !l.listsPeers() && !l.Standalone && len(b.failed) == 0 {
-		r.tell(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this endpoint finds no peer; one that knows it may still connect",
+		r.tell(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this host finds no peer; one that knows it may still connect",
 			"enable discovery or list peers")
 	}
 	if l.Receive && l.TcpListenerPort == 0 {
-		r.tell(b, Warning, "TcpListenerPort", "port 0", "any free port is taken: peers that list this node cannot reach it, and firewalls cannot let it through",
+		r.tell(b, Warning, "TcpListenerPort", "port 0", "any free port is taken: peers that list this host cannot reach it, and firewalls cannot let it through",
 			"write "+b.prefix+".TcpListenerPort=… with a port of this service's own")
 	}
 	if l.UdpTTL < 0 || l.UdpTTL > 255 {
@@ -160,13 +160,13 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 	}
 	discovers := l.UdpDiscoveryEnabled && b.written(scopeLateral, "UdpDiscoveryEnabled")
 	if l.listsPeers() || discovers || l.ListenOnly {
-		r.tell(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone node links with no other", "remove one of the lines")
+		r.tell(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone host links with no other", "remove one of the lines")
 	}
 	if l.Witness {
-		r.tell(b, Error, "Witness", "Witness=true on a standalone node", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
+		r.tell(b, Error, "Witness", "Witness=true on a standalone host", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
 	}
 	if l.FoundingHosts > 1 {
-		r.tell(b, Error, "FoundingHosts", "several founding hosts on a standalone node", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
+		r.tell(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
 	}
 	l.UdpDiscoveryEnabled = false
 	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])
@@ -180,7 +180,7 @@ func (r *reader) checkTimes(b *block, l *Lateral) {
 	}
 	if l.MemberTimeout <= l.AnnounceInterval {
 		r.tell(b, Error, "MemberTimeout", fmt.Sprintf("%s, with an announcement every %s", l.MemberTimeout, l.AnnounceInterval),
-			"members would be forgotten between two announcements", "make MemberTimeout several times AnnounceInterval")
+			"peers would be forgotten between two announcements", "make MemberTimeout several times AnnounceInterval")
 	}
 	if l.SocketTimeOut <= 0 {
 		r.tell(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever on a silent peer", "write 1000, or what a caller can wait")

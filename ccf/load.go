@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // Limits. A cache.ccf of Open-Xchange has 300 lines of 80 characters.
@@ -48,7 +48,7 @@ func (o Options) Load(paths ...string) (*Config, error) {
 			fs.add(Error, Pos{File: p}, "", err.Error(), "the configuration is incomplete without it",
 				"name an existing, readable cache.ccf")
 		}
-		if text, _ := textenc.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
+		if text, _ := textfmt.Decode(data); len(text) > 0 && !isEOL(text[len(text)-1]) {
 			fs.add(Note, Pos{p, lineAt(text)}, "", "the last line does not end",
 				"the file may be truncated", "compare it with the original; if it is complete, add a newline")
 		}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 const notGuessed = "Lateral does not guess what was meant"
@@ -21,8 +21,8 @@ const notGuessed = "Lateral does not guess what was meant"
 func readOwn(k *key, sp *spelling, raw string) (any, *problem) {
 	switch sp.typ {
 	case tString, tClass:
-		if decoded := asUTF8(raw); textenc.Trim(decoded) != javaTrim(decoded) {
-			return textenc.Trim(decoded), nil
+		if decoded := asUTF8(raw); textfmt.Trim(decoded) != javaTrim(decoded) {
+			return textfmt.Trim(decoded), nil
 		}
 		return javaTrim(raw), nil
 	case tList:
@@ -76,12 +76,12 @@ func refuse(text, what, do string) (any, *problem) {
 	return nil, &problem{quote(text) + " " + what, notGuessed, do, Error}
 }
 
-func unquote(s string) string { return textenc.Trim(strings.Trim(textenc.Trim(s), quotes)) }
+func unquote(s string) string { return textfmt.Trim(strings.Trim(textfmt.Trim(s), quotes)) }
 
 // splitList splits at commas, semicolons and blanks, and drops quotes.
 func splitList(raw string) []string {
 	list := strings.FieldsFunc(hashComment.ReplaceAllString(" "+asUTF8(raw), ""), func(r rune) bool {
-		return textenc.Blank(r) || strings.ContainsRune(",;"+quotes, r)
+		return textfmt.Blank(r) || strings.ContainsRune(",;"+quotes, r)
 	})
 	if len(list) == 0 {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // A short key is an attribute without its prefix, such as MaxBytes. It stands for the key of
@@ -144,7 +144,7 @@ func shortAdvice(text string) string {
 	if _, full := lookUpShort(text); full != "" {
 		return "write " + full
 	}
-	name, usual := textenc.Trim(text), ""
+	name, usual := textfmt.Trim(text), ""
 	switch strings.ToLower(name) {
 	case "respmap":
 		return "write jcs.region.NAME.cacheattributes.RespMap"

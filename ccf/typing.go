@@ -10,7 +10,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // This file recognises typing and pasting errors, so that a finding names the
@@ -62,7 +62,7 @@ func pasted(s string) string {
 		case r <= unicode.MaxASCII:
 		case r == '\u00a0':
 			return "an invisible non-breaking space (U+00A0)"
-		case textenc.Blank(r):
+		case textfmt.Blank(r):
 			return fmt.Sprintf("an invisible character (%U)", r)
 		case strings.ContainsRune(quotes, r), r >= 0x91 && r <= 0x94: // Windows-1252
 			return "a curly quote"

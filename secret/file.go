@@ -18,7 +18,7 @@ func Create(path string, now time.Time) (Secret, error) {
 	s := New()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return s, fmt.Errorf("%s already exists and is not overwritten: nodes that use it would be cut off from the cluster: %w", path, err)
+		return s, fmt.Errorf("%s already exists and is not overwritten: hosts that use it would be cut off from the cluster: %w", path, err)
 	}
 	if err != nil {
 		return s, err
@@ -84,7 +84,7 @@ func Read(path string) ([]Secret, error) { return Me().Read(path) }
 func (u User) Read(path string) ([]Secret, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: copy the file of another node there, or make a first secret", err)
+		return nil, fmt.Errorf("%w: copy the file of another host there, or make a first secret", err)
 	}
 	if err != nil {
 		return nil, u.unreadable(path, err)

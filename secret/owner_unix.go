@@ -118,10 +118,10 @@ func (u User) unreadable(path string, err error) error {
 // unchanged refuses a file that others than the user or root could have changed.
 func (u User) unchanged(path string, st fs.FileInfo) error {
 	if m := st.Mode().Perm(); m&0o022 != 0 {
-		return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can write it can become a member; run: chmod go-w %s", path, ErrWritable, m, path)
+		return fmt.Errorf("%s: %w: its mode is %04o. Anyone who can write it can become a peer; run: chmod go-w %s", path, ErrWritable, m, path)
 	}
 	if s, ok := st.Sys().(*syscall.Stat_t); ok && u != Owner && s.Uid != 0 && User(s.Uid) != u {
-		return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Anyone who can write it can become a member; run: chown root %s",
+		return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Anyone who can write it can become a peer; run: chown root %s",
 			path, ErrWritable, s.Uid, u, path)
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // The limits of a file.
@@ -47,7 +47,7 @@ func Parse(text []byte) ([]Secret, error) {
 			}
 		}
 		if len(out) == maxSecrets {
-			return nil, fmt.Errorf("line %d: %w: there are more than %d secrets; remove those that no node sends any more", n, ErrFile, maxSecrets)
+			return nil, fmt.Errorf("line %d: %w: there are more than %d secrets; remove those that no host sends any more", n, ErrFile, maxSecrets)
 		}
 		out = append(out, s)
 	}
@@ -59,10 +59,10 @@ func Parse(text []byte) ([]Secret, error) {
 
 // textLines returns the trimmed lines of a file, whatever its encoding and line ends.
 func textLines(data []byte) []string {
-	data, _ = textenc.Decode(data)
+	data, _ = textfmt.Decode(data)
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), "\n")
 	for i, line := range lines {
-		lines[i] = textenc.Trim(line)
+		lines[i] = textfmt.Trim(line)
 	}
 	return lines
 }

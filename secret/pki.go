@@ -63,7 +63,7 @@ func (p *PKI) Reload() error {
 	}
 	for _, role := range [...]x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
 		if err := n.check([]*x509.Certificate{n.cert.Leaf}, role, p.now()); err != nil {
-			return fmt.Errorf("%s: no peer would accept it (nodes dial and are dialled, so it needs clientAuth and serverAuth): %w", p.cert, err)
+			return fmt.Errorf("%s: no peer would accept it (hosts dial and are dialled, so it needs clientAuth and serverAuth): %w", p.cert, err)
 		}
 	}
 	p.tlsMaterial.Store(n)
@@ -139,7 +139,7 @@ func (n *tlsMaterial) check(shown []*x509.Certificate, role x509.ExtKeyUsage, no
 // has expired, that is the cause.
 func (p *PKI) words(n *tlsMaterial, err error) error {
 	if ends := n.cert.Leaf.NotAfter; isRemote(err) && p.now().After(ends) {
-		return fmt.Errorf("this node's certificate has expired, it was good until %s: put a new one into %s and %s; they are reloaded automatically",
+		return fmt.Errorf("this host's certificate has expired, it was good until %s: put a new one into %s and %s; they are reloaded automatically",
 			ends.UTC().Format(time.RFC3339), p.cert, p.key)
 	}
 	return words(err)

@@ -140,7 +140,7 @@ func (r *Ring) adopt(c *conn) (net.Conn, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.validLocked(c) {
-		return nil, fmt.Errorf("the secret %s has just been removed from this node's file", c.theirs.secret.Fingerprint())
+		return nil, fmt.Errorf("the secret %s has just been removed from this host's file", c.theirs.secret.Fingerprint())
 	}
 	r.links[c] = struct{}{}
 	return c, nil
@@ -163,12 +163,12 @@ func (r *Ring) closeForeignLocked() {
 }
 
 // ErrTheyRefuse is wrapped if the other side has refused without a detailed reason.
-var ErrTheyRefuse = errors.New("it does not accept this node's certificate")
+var ErrTheyRefuse = errors.New("it does not accept this host's certificate")
 
 // words converts a TLS error into one that an operator can act on.
 func words(err error) error {
 	if plain := (tls.RecordHeaderError{}); errors.As(err, &plain) {
-		return fmt.Errorf("it answers without TLS: that node has no cluster secret; give it this cluster's with ClusterSecretFile (%w)", err)
+		return fmt.Errorf("it answers without TLS: that host has no cluster secret; give it this cluster's with ClusterSecretFile (%w)", err)
 	}
 	if op := (*net.OpError)(nil); isRemote(err) && errors.As(err, &op) {
 		if op.Err.Error() == "tls: access denied" { // sent by package mesh before any cryptography

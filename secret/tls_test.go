@@ -130,14 +130,14 @@ func TestRefusals(t *testing.T) {
 		cerr, serr        string
 	}{
 		{"another secret", NewRing(nil, theirs), NewRing(nil, ours), "it uses another secret, fingerprint " + ours.Fingerprint(), "it uses another secret, fingerprint " + theirs.Fingerprint()},
-		{"a secret that the listener does not know yet", NewRing(nil, theirs, ours), NewRing(nil, ours), "does not accept this node's certificate", "it uses another secret, fingerprint " + theirs.Fingerprint()},
+		{"a secret that the listener does not know yet", NewRing(nil, theirs, ours), NewRing(nil, ours), "does not accept this host's certificate", "it uses another secret, fingerprint " + theirs.Fingerprint()},
 		{"clocks that differ", NewRing(nil, ours), NewRing(late, ours), "", ""},
 		{"a forged authority", shows(forged.issue()), NewRing(nil, ours), "bad certificate", "forged"},
 		{"a good certificate shown so", shows(newAuthority(ours).issue()), NewRing(nil, ours), "", ""},
 		{"no certificate", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}}), NewRing(nil, ours), "", "didn't provide a certificate"},
 		{"TLS 1.2", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{protocol}, MaxVersion: tls.VersionTLS12}), NewRing(nil, ours), "protocol version", "does not offer TLS 1.3"},
 		{"another protocol", clientOf(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}), NewRing(nil, ours), "application protocol", "application protocol"},
-		{"no TLS", NewRing(nil, ours), plain{}, "it answers without TLS: that node has no cluster secret", ""},
+		{"no TLS", NewRing(nil, ours), plain{}, "it answers without TLS: that host has no cluster secret", ""},
 	} {
 		_, _, cerr, serr := meet(t, c.dialler, c.listener)
 		if c.cerr == "" && c.serr == "" && (cerr != nil || serr != nil) {
@@ -362,7 +362,7 @@ func TestExpiredPKI(t *testing.T) {
 		t.Fatal(cerr, serr)
 	}
 	now = now.Add(2 * time.Hour)
-	own := "this node's certificate has expired, it was good until " + late.Ends().UTC().Format(time.RFC3339)
+	own := "this host's certificate has expired, it was good until " + late.Ends().UTC().Format(time.RFC3339)
 	const its = "it has expired, or the clocks differ"
 	if _, _, cerr, serr := meet(t, good, late); cerr == nil || !strings.Contains(cerr.Error(), its) || serr == nil || !strings.Contains(serr.Error(), own) {
 		t.Errorf("it is dialled: %v; %v", cerr, serr)

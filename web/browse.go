@@ -17,7 +17,6 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -249,14 +248,10 @@ func (b *board) why(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	words, remedy := health.VocabularyOf(b.front.Status()), history.Remedy(&e)
-	for i, sentence := range e.Why {
-		e.Why[i] = words.Text(sentence)
-	}
 	answer(w, http.StatusOK, struct {
 		cache.Explanation
 		Do string `json:"do"`
-	}{e, words.Text(remedy)})
+	}{e, history.Remedy(&e)})
 }
 
 // An Action is a change that the page requests, after its user confirmed it.

@@ -46,20 +46,20 @@ func (f *Failure) Unwrap() error {
 var ErrRequest = errors.New("bad request")
 
 // errMiss is used only within this package: for clients a miss is an answer.
-var errMiss = errors.New("no such element")
+var errMiss = errors.New("no such key")
 
 // failures are the kinds of failures. Codes are a stable interface.
 var failures = []struct {
 	is error
 	Failure
 }{
-	{errMiss, Failure{Status: http.StatusNotFound, Code: "miss", Why: "it was never put, was removed or evicted, or is over its lifetime",
+	{errMiss, Failure{Status: http.StatusNotFound, Code: "miss", Why: "it was never put, was removed or evicted, or is over its TTL",
 		Do: "lateral keys REGION lists what is there"}},
 	{errNoText, Failure{Status: http.StatusNotAcceptable, Code: "no_text", Why: "text would not say what it is",
 		Do: "ask without Accept: text/plain for its bytes, or see it with lateral get REGION KEY --tree"}},
 	{cache.ErrNoRegion, Failure{Status: http.StatusNotFound, Code: "no_region", Why: "regions are declared in the ccf files of the service",
 		Do: "lateral stats lists the regions there are"}},
-	{cache.ErrNoMember, Failure{Status: http.StatusNotFound, Code: "no_member", Why: "members that are connected, or have left the cluster, cannot be forgotten",
+	{cache.ErrNoMember, Failure{Status: http.StatusNotFound, Code: "no_member", Why: "peers that are connected, or have left the cluster, cannot be forgotten",
 		Do: "lateral forget lists the unreachable ones; lateral remove also takes out a host that runs"}},
 	{cache.ErrNoHost, Failure{Status: http.StatusNotFound, Code: "no_host", Why: "nothing was changed", Do: "lateral status lists the hosts"}},
 	{cache.ErrHostsUnchanged, Failure{Status: http.StatusConflict, Code: "hosts_unchanged", Why: "a change of the hosts must keep the data and one primary",
@@ -67,34 +67,34 @@ var failures = []struct {
 	{cache.ErrWitness, Failure{Status: http.StatusMisdirectedRequest, Code: "witness", Why: "a witness only votes", Do: "lateral status lists the hosts with a copy"}},
 	{cache.ErrKey, Failure{Status: http.StatusBadRequest, Code: "bad_key", Why: `a key is not empty, and one that ends in ":" names a prefix, which can only be removed`,
 		Do: "use another key"}},
-	{cache.ErrTag, Failure{Status: http.StatusBadRequest, Code: "bad_tag", Why: "tags are sent with each version of an element, and each is looked up when it arrives",
+	{cache.ErrTag, Failure{Status: http.StatusBadRequest, Code: "bad_tag", Why: "tags are sent with each version of a key, and each is looked up when it arrives",
 		Do: "use at most 16 tags of 1 to 255 bytes, UTF-8 without NUL"}},
 	{cache.ErrTooLarge, Failure{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Why: "limits keep one caller from taking the memory of all",
 		Do: "split the value, or keep it elsewhere and a reference to it here"}},
 	{cache.ErrClosed, Failure{Status: http.StatusServiceUnavailable, Code: "closed", Why: "the service is stopping", Do: "ask again when it is back"}},
 	{cache.ErrStopping, Failure{Status: http.StatusServiceUnavailable, Code: "stopping", Why: "it hands its sessions over, and a new write might not be included",
-		Do: "ask another node of the cluster"}},
+		Do: "ask another host of the cluster"}},
 	{ErrRunning, Failure{Status: http.StatusConflict, Code: "running", Why: "two would answer for each other", Do: "stop that one, or choose another --service or --runtime-dir"}},
 	{cache.ErrObserved, Failure{Status: http.StatusForbidden, Code: "observed", Why: "the region is another cluster's, which this service only listens to (ListenOnly)",
 		Do: "write on a node of that cluster; or remove ListenOnly=true from the ccf to become one"}},
-	{cache.ErrNotReplicated, Failure{Status: http.StatusServiceUnavailable, Code: "not_replicated", Why: "if this node were lost now, so would be what was written",
+	{cache.ErrNotReplicated, Failure{Status: http.StatusServiceUnavailable, Code: "not_replicated", Why: "if this host were lost now, so would be what was written",
 		Do: "lateral status shows which peers are linked, and their lag; or ask for fewer with --acks"}},
 	{cache.ErrNoMajority, Failure{Status: http.StatusServiceUnavailable, Code: "no_majority", Why: "an exact region needs a majority of its voters; nothing was done",
 		Do: "lateral mesh shows the voters; lateral recover goes on without those that have ended"}},
 	{cache.ErrInDoubt, Failure{Status: http.StatusGatewayTimeout, Code: "in_doubt", Why: "the command takes effect once or not at all",
 		Do: "read the key before you repeat a write; lateral mesh shows the voters"}},
-	{cache.ErrMemory, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "keys without a lifetime fill the memory",
-		Do: "remove keys, or raise --maxmemory on all nodes"}},
+	{cache.ErrMemory, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "keys without a TTL fill the memory",
+		Do: "remove keys, or raise --maxmemory on all hosts"}},
 	{cache.ErrFull, Failure{Status: http.StatusInsufficientStorage, Code: "full", Why: "an exact region never evicts", Do: "remove keys, or raise the limit on all members"}},
 	{cache.ErrNotRecovered, Failure{Status: http.StatusConflict, Code: "not_recovered", Why: "a recovery here and now would lose data needlessly", Do: "lateral mesh shows the voters"}},
 	{errors.ErrUnsupported, Failure{Status: http.StatusBadRequest, Code: "unsupported", Why: "the region's mode does not offer this", Do: "lateral mesh shows the members of an exact region and their lag"}},
 	{errHangs, Failure{Status: http.StatusServiceUnavailable, Code: "hangs", Why: "a lock that commands need is not released",
 		Do: "send the process SIGQUIT, which logs its stacks and ends it, and start it again"}},
-	{cache.ErrLoading, Failure{Status: http.StatusServiceUnavailable, Code: "loading", Why: "the region lacks the cluster's data, so an answer could be wrong; nothing was done",
+	{cache.ErrLoading, Failure{Status: http.StatusServiceUnavailable, Code: "loading", Why: "this host lacks the cluster's data, so an answer could be wrong; nothing was done",
 		Do: "ask again, or wait with lateral ready --wait 60s"}},
-	{cache.ErrNotReady, Failure{Status: http.StatusServiceUnavailable, Code: "not_ready", Why: "the region is still being filled, so a miss could be wrong",
+	{cache.ErrNotReady, Failure{Status: http.StatusServiceUnavailable, Code: "not_ready", Why: "the data is still being loaded, so a miss could be wrong",
 		Do: "wait; lateral status shows how far it is"}},
-	{cache.ErrNotCurrent, Failure{Status: http.StatusServiceUnavailable, Code: "not_current", Why: "no connected node has the write that the token names",
+	{cache.ErrNotCurrent, Failure{Status: http.StatusServiceUnavailable, Code: "not_current", Why: "no connected host has the write that the token names",
 		Do: "lateral status shows which peers are linked, and their lag; ask again without the token to accept an older value"}},
 	{cache.ErrToken, Failure{Status: http.StatusBadRequest, Code: "bad_token", Why: "the token does not identify a write",
 		Do: "hand in a token as it was returned by a put or a removal of the same key, or none"}},

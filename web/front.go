@@ -13,6 +13,7 @@ import (
 	"unicode/utf16"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // A Front answers HTTP requests for one node, through the functions below.
@@ -218,7 +219,7 @@ func (f *Front) touch(w http.ResponseWriter, r *http.Request) {
 }
 
 func missed(c cache.Command) error {
-	return fmt.Errorf("%w: region %s has nothing under %q", errMiss, c.Region, cache.KeyText(c.Key))
+	return fmt.Errorf("%w: %s has nothing under %q", errMiss, textfmt.Region(c.Region), cache.KeyText(c.Key))
 }
 
 // body reads a value. The buffer grows as bytes arrive: the declared length is not trusted.

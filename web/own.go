@@ -132,7 +132,7 @@ func gridOf(e *cache.EndpointStatus) Grid {
 	}
 	g := Grid{Cluster: e.Cluster, Group: e.Group, Members: []GridMember{}}
 	for i, m := range e.Members {
-		gm := GridMember{Name: health.PartyName(cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr}), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: m.ID == e.ID}
+		gm := GridMember{Name: health.PartyName(health.MemberParty(m)), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: m.ID == e.ID}
 		row := make([]Cell, len(e.Members))
 		for j, o := range e.Members {
 			c := Cell{State: CellMissing}

@@ -36,7 +36,7 @@ const (
 	probeReuse = 100 * time.Millisecond
 )
 
-var errHangs = errors.New("the node does not respond")
+var errHangs = errors.New("the host does not respond")
 
 // A prober runs one probe at a time, so that a hanging node collects no goroutines.
 type prober struct {

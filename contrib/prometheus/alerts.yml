@@ -360,7 +360,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Limit reached"
-          description: "lateral status has the details. Why it matters: writes that need room in it are refused. What to do: remove keys, or raise that limit on all nodes."
+          description: "lateral status has the details. Why it matters: writes that need room in it are refused. What to do: remove keys, or raise that limit on all hosts."
 
       - alert: LateralRegionUnwritable
         expr: lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0

@@ -182,7 +182,7 @@ say "restarted $(lateral stats --json --service b | sed -n 's/.*"version": *"\([
 # Stopped, with a goodbye; removed.
 systemctl stop lateral@b
 say stopped "$(prop b Result) $(prop b ExecMainStatus)" and the other one "$(prop a ActiveState)", sockets "$(ls /run/lateral | tr '\n' ' ')"
-wait_for grep 'discover: member left.*/b' /run/far.log && say goodbye
+wait_for grep 'discover: peer left.*/b' /run/far.log && say goodbye
 systemctl start lateral@b
 printf 'jcs.region.R.cacheattributes.Mode=NOTHERE\n' >>/etc/lateral/b/cache.ccf
 systemctl restart lateral@b && say started with a broken file

@@ -118,7 +118,7 @@ func TestExpiredCertificate(t *testing.T) {
 	first.Kill()
 	s.run(one, "groupware").WaitLine("msg=started", lab.Patience)
 	s.told(one, "neighbour "+late.Addr.String()+": its certificate is good from")
-	s.told(late, "neighbour "+one.Addr.String()+": this node's certificate has expired, it was good until")
+	s.told(late, "neighbour "+one.Addr.String()+": this host's certificate has expired, it was good until")
 	s.doctor(one, nil, func(out string, _ int) bool { return strings.Contains(out, "it has expired, or the clocks differ") })
 	s.doctor(late, s.files(late, "groupware"), func(out string, code int) bool {
 		return code == 2 && strings.Contains(out, "node.pem: no peer would accept it") && strings.Contains(out, "it has expired")

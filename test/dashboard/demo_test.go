@@ -154,7 +154,7 @@ func TestStandaloneDashboard(t *testing.T) {
 	p.wait(tile("mesh", "✓ Standalone") + "&&" + tile("agreement", "✓") + "&&" + judged + `.includes("lateral invite")`)
 	p.wait(`document.querySelector("#notes").hidden`)
 	p.run(`location.hash = "#mesh"`)
-	p.wait(shows("#mesh", `This node is standalone`) + `&& !document.querySelector("#grids table")`)
+	p.wait(shows("#mesh", `This host is standalone`) + `&& !document.querySelector("#grids table")`)
 	p.do("Page.navigate", object{"url": "about:blank"})
 }
 

@@ -165,7 +165,7 @@ var traps = []trap{
 	}},
 	{name: "no address", setUp: []string{"ip addr flush dev eth0"}, check: "interfaces", texts: []string{"eth0 has no address of the family its groups need"}, mend: fillIn("ip ")},
 	{name: "only IPv6 addresses", setUp: []string{"printf '::1 localhost\\n%s %s\\n' $(ip -6 -o addr show dev eth0 scope global | sed 's/.*inet6 //; s/\\/.*//') $(hostname) >hosts", "mount --bind hosts /etc/hosts",
-		"ip addr del @ADDR/24 dev eth0"}, check: "multicast-route", texts: []string{"IPv4 packets need an IPv4 address", "give all members of the cluster an IPv6 group"}},
+		"ip addr del @ADDR/24 dev eth0"}, check: "multicast-route", texts: []string{"IPv4 packets need an IPv4 address", "give all hosts of the cluster an IPv6 group"}},
 	{name: "port of a bridge", ccf: with("Interface=eth0"), setUp: []string{"ip link add br0 type bridge", "ip addr flush dev eth0", "ip link set eth0 master br0", "ip addr add @ADDR/24 dev br0", "ip link set br0 up",
 		"for i in $(seq 1200); do ip link show br0 | grep -q LOWER_UP && break; sleep 0.05; done"}, check: "interfaces", texts: []string{"eth0 is a port of bridge br0"}},
 	{name: "loopback down", setUp: []string{"ip link set lo down"}, check: "interfaces", texts: []string{"lo is down"}},

@@ -94,7 +94,7 @@ func TestChangeOfModeByTheManual(t *testing.T) {
 					restartWith(c, i, file)
 					gate(c, i)
 					if i == 0 {
-						answers(c, i, "SET lock second NX -> LOADING not ready: the region is loading, as its mode is being changed: X: it has Mode=",
+						answers(c, i, "SET lock second NX -> LOADING not ready: the data is loading, as its mode is being changed: X: it has Mode=",
 							"INFO persistence -> # Persistence\r\nloading:0")
 						c.Hosts[i].AwaitOutput("mesh", 1, "region X: Mode is exact on")
 						c.Hosts[last].AwaitOutput("mesh", 1, "region X: Mode is exact on")
@@ -139,7 +139,7 @@ func TestAddingASecretByTheManual(t *testing.T) {
 	c.Hosts[1].Write("other", secret.New().Text())
 	restartWith(c, 1, replicatedX+"jcs.auxiliary.LTCP.attributes.ClusterSecretFile="+c.Hosts[1].Path("other"))
 	c.Hosts[1].AwaitOutput("ready", 1, "uses another secret")
-	c.Hosts[1].AwaitOutput("mesh", 1, "alone beside members")
+	c.Hosts[1].AwaitOutput("mesh", 1, "alone beside hosts")
 	answers(c, 1, "GET session -> LOADING")
 	c.Hosts[0].AwaitOutput("ready", 0, "")
 	answers(c, 0, "GET session -> anna")

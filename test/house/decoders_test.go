@@ -19,7 +19,7 @@ var decodes = regexp.MustCompile(`^(Decode|Parse|Open|decode|parse)([A-Z]|$)`)
 // sent.
 var notFromOthers = map[string]string{
 	"internal/testutil/lab": "it reads what tests have captured",
-	"internal/base/textenc": "it reads local files, and is fuzzed through ccf",
+	"internal/base/textfmt": "it reads local files, and is fuzzed through ccf",
 }
 
 // TestDecoders: what reads bytes of others is in the table of CONTRIBUTING.md,

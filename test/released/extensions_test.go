@@ -55,7 +55,7 @@ func TestExtensionsInMesh(t *testing.T) {
 		must(t, here, command("HSET", "plain", "1"), setTimed)
 		old.start(p.old)
 		c.awaitMesh()
-		current.Proc.WaitLine("is not sent hash fields with a lifetime", lab.Patience)
+		current.Proc.WaitLine("is not sent hash fields with a TTL", lab.Patience)
 		awaitRefused(t, here, old, setTimed, expireField)
 
 		// The log has a field with a lifetime, and then one without.

@@ -140,7 +140,7 @@ func TestOrderedUpgrade(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			n.awaitOutput("3 of 3 equal", "verify", database0.name)
-			n.awaitOutput("3 of 3 members have it", "why", database0.name, counterKey)
+			n.awaitOutput("is the newest known version: 3 of 3 ", "why", database0.name, counterKey)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import * as overview from './overview.js'
 import * as history from './history.js'
 import * as memory from './memory.js'
 import * as hosts from './hosts.js'
-import { choose, redis, named, term } from './words.js'
+import { choose, redis, named, nouns } from './words.js'
 
 /** The views that need the node's history. Each makes requests only while it is visible. */
 const recorded = new Map(Object.entries({ overview, history, memory }))
@@ -80,7 +80,7 @@ function lostHealth(error) {
 /** @param {string} why */
 function lost(why) {
   verdict('lost', 'Connection lost', why + '. Reconnecting.' + (last ? ` Showing the state of ${clock(last.now)}.` : '') +
-    (last && last.nodes > 1 && views.includes('history') ? term(' The dashboards of the other nodes have the history, too.') : ''))
+    (last && last.nodes > 1 && views.includes('history') ? ` The dashboards of the other ${nouns.node}s have the history, too.` : ''))
   document.body.classList.toggle('stale', Boolean(last))
   disconnect()
   feed.lost()

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, fill, field, offer, nameOf, number, clock } from './dom.js'
-import { redis, named, term, titled } from './words.js'
+import { redis, named, nouns, titled } from './words.js'
 
 const longest = 200 // rows
 /** @type {Change[]} */
@@ -48,7 +48,7 @@ export function learn(v) {
 /** Notes which regions the stream follows. @param {Hello} hello */
 export function begin(hello) {
   if (!on) return
-  what = (hello.feed.length === 1 ? titled(hello.feed[0]) : hello.feed.length + term(' regions')) + (hello.more ? ` (${hello.more} more exceed the limit: choose one)` : '')
+  what = (hello.feed.length === 1 ? titled(hello.feed[0]) : `${hello.feed.length} ${nouns.region}s`) + (hello.more ? ` (${hello.more} more exceed the limit: choose one)` : '')
   count()
 }
 
@@ -68,12 +68,12 @@ export function add(batch) {
 const draw = () => fill($('#feed tbody'), rows, e => e, row)
 
 /** @param {Change} e */
-const peer = e => names.has(e.node) ? (redis ? '' : 'a peer, ') + named(names.get(e.node) ?? '') : term('another node')
+const peer = e => names.has(e.node) ? (redis ? '' : 'a peer, ') + named(names.get(e.node) ?? '') : 'another ' + nouns.node
 
 /** @param {Change} e */
 function row(e) {
   const many = e.op && e.op !== 'remove'
   const texts = [named(e.region), e.kind === 'missed' ? '' : many && !e.name.key ? 'everything' : (many ? e.op?.replace('remove-', '') + ' ' : '') + nameOf(e.name),
-    e.kind === 'missed' ? 'some changes were missed' : many ? 'bulk removal' : e.kind, e.kind === 'missed' ? '' : e.peer ? peer(e) : term('this node'), e.kind === 'written' ? number(e.bytes ?? 0) : '']
+    e.kind === 'missed' ? 'some changes were missed' : many ? 'bulk removal' : e.kind, e.kind === 'missed' ? '' : e.peer ? peer(e) : 'this ' + nouns.node, e.kind === 'written' ? number(e.bytes ?? 0) : '']
   return el('tr', { class: e.kind }, el('th', { scope: 'row' }, el('time', { datetime: e.at }, clock(e.at))), ...texts.map((t, i) => el('td', { class: i === 4 ? 'number' : undefined }, el('bdi', {}, t))))
 }

@@ -7,7 +7,7 @@ import { table } from './table.js'
 import { format } from './units.js'
 import { state } from './mesh.js'
 import { stateOf, roleOf, share } from './status.js'
-import { named, term } from './words.js'
+import { named, nouns } from './words.js'
 
 const clientsPause = 2000 // ms
 const poll = new Poll(() => get('clients', {}), showClients, error => put($('#clients-error'), error))
@@ -80,12 +80,12 @@ const seconds = s => s < 60 ? s + ' s' : millis(s * 1000)
 /** @param {RedisClients} all */
 function showClients({ served, total, clients, slow }) {
   const listed = (clients ?? []).sort((a, b) => a.id - b.id)
-  table($('#clients'), 'Clients of this node', ['Address', 'Name', 'Library', 'User', 'Database', 'Last command', 'State', 'Idle', 'Age'], listed, c => c.id,
+  table($('#clients'), 'Clients of this ' + nouns.node, ['Address', 'Name', 'Library', 'User', 'Database', 'Last command', 'State', 'Idle', 'Age'], listed, c => c.id,
     c => [address(c.addr), c.name || '–', c.library || '–', c.user, String(c.database), c.command.toUpperCase() || '–', states[c.flags] ?? 'connected', seconds(c.idle_s), seconds(c.age_s)])
-  put($('#clients-said'), term(!served ? 'This node does not serve the Redis protocol.' : total === 0 ? 'No Redis client is connected to this node.'
-    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : ''))
-  table($('#slow'), 'Slow commands on this node', ['Time', 'Took', 'Command', 'Client'], slow ?? [], e => e.id + e.at,
+  put($('#clients-said'), !served ? `This ${nouns.node} does not serve the Redis protocol.` : total === 0 ? `No Redis client is connected to this ${nouns.node}.`
+    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : '')
+  table($('#slow'), 'Slow commands on this ' + nouns.node, ['Time', 'Took', 'Command', 'Client'], slow ?? [], e => e.id + e.at,
     e => [clock(e.at), format(e.took_ns / 1e9, 'seconds'), [e.words.join(' '), 'words'], e.name || address(e.addr)])
-  put($('#slow-said'), served && !slow ? term('The slow log of this node is empty.') : '')
+  put($('#slow-said'), served && !slow ? `The slow log of this ${nouns.node} is empty.` : '')
   return clientsPause
 }

@@ -4,7 +4,7 @@ import { $, el, put, fill, field, visible, line, nameOf, bytes, number, date, mi
 import { get, act, confirmed, message } from './ask.js'
 import { explain } from './why.js'
 import { Branch, keyRow, lifetime } from './tree.js'
-import { redis, named, term, titled, words } from './words.js'
+import { redis, named, nouns, titled } from './words.js'
 
 let writes = false
 let hasTree = false
@@ -108,8 +108,8 @@ async function list() {
     const found = await get('keys', { region: where, pattern: pattern(), limit: input('limit').value })
     if (mine !== listings) return
     $('#keys-list').replaceChildren(...found.keys.map(k => keyRow(k, open)))
-    say(found.total === 0 ? words`This node holds no such key in ${named(where)}.`
-      : found.keys.length < found.total ? words`The first ${number(found.keys.length)} of ${number(found.total)} keys on this node.` : found.total === 1 ? term('1 key on this node.') : words`${number(found.total)} keys on this node.`)
+    say(found.total === 0 ? `This ${nouns.node} holds no such key in ${named(where)}.`
+      : found.keys.length < found.total ? `The first ${number(found.keys.length)} of ${number(found.total)} keys on this ${nouns.node}.` : found.total === 1 ? `1 key on this ${nouns.node}.` : `${number(found.total)} keys on this ${nouns.node}.`)
   } catch (err) {
     if (mine === listings) say(message(err))
   }
@@ -122,7 +122,7 @@ async function browse(where, open) {
   const root = new Branch($('#keys-list'), { region: where, prefix: '', elements, open, wanted: () => mine === listings })
   if (!await root.load() || mine !== listings) return
   const n = root.cursor ? elements() : root.scanned
-  say(n === 0 ? words`This node holds no key in ${named(where)}.` : words`${number(n)} ${n === 1 ? 'key' : 'keys'} on this node, by prefix, with type, size and lifetime.`)
+  say(n === 0 ? `This ${nouns.node} holds no key in ${named(where)}.` : `${number(n)} ${n === 1 ? 'key' : 'keys'} on this ${nouns.node}, by prefix, with type, size and TTL.`)
 }
 
 /** @param {string} where @param {Listed} k @param {EventTarget | null} [button] */
@@ -155,7 +155,7 @@ const kinds = { text: 'as text', tree: 'as a tree', hex: 'as bytes', json: 'as i
 function element(e) {
   const facts = [['Value', `${bytes(e.bytes)}, ${e.facts?.type ?? e.form}, shown ${kinds[e.kind]}${e.cut ? ' (truncated)' : ''}`],
     ['Written', date(e.written)], ['Last access', date(e.accessed)], ['Version', e.stamp],
-    [term('Lifetime'), e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')]]
+    [redis ? 'TTL' : 'Lifetime', e.eternal ? 'no expiry' : (e.facts?.left_ms === undefined ? '' : lifetime(e.facts) + ' left of ') + life(e.max_life_s) + (e.max_idle_s > 0 ? ', idle ' + life(e.max_idle_s) : '')]]
   if (!redis) facts.push(['Replicated', e.lateral ? 'yes' : 'no'])
   if (e.tags?.length) facts.push(['Tags', e.tags.join(', ')])
   if (e.name.binary) facts.push(['Key', 'not UTF-8: invalid bytes are replaced'])
@@ -165,14 +165,14 @@ function element(e) {
 }
 
 /** @type {Record<string, [string, string]>} */
-const nouns = { hash: ['field', 'fields'], list: ['item', 'items'], stream: ['entry', 'entries'] }
+const partsOf = { hash: ['field', 'fields'], list: ['item', 'items'], stream: ['entry', 'entries'] }
 
 /** @type {Record<string, string>} */
 const which = { list: 'The first ', zset: 'The lowest ', stream: 'The latest ' }
 
 /** Shows a hash, set, sorted set, list or stream as a table. @param {Facts} f @param {Record<string, string>} box */
 function members({ type, members = 0, columns = [], rows = [] }, box) {
-  const all = `${number(members)} ${(nouns[type] ?? ['member', 'members'])[members === 1 ? 0 : 1]}`
+  const all = `${number(members)} ${(partsOf[type] ?? ['member', 'members'])[members === 1 ? 0 : 1]}`
   return [el('p', { class: 'legend' }, rows.length < members ? `${which[type] ?? ''}${rows.length} of ${all}` : all),
     el('div', { ...box, class: 'scroll members' }, el('table', {}, el('thead', {}, el('tr', {}, ...columns.map(c => el('th', { scope: 'col' }, c)))),
       el('tbody', {}, ...rows.map(row => el('tr', {}, ...row.map(text => el('td', {}, el('bdi', {}, visible(text)))))))))]
@@ -195,7 +195,7 @@ async function perform(action, describe) {
 /** @param {string} where @param {Listed} k */
 async function remove(where, k) {
   const name = nameOf(k.name)
-  if (!await confirmed('Remove a key?', words`${name} of ${titled(where)} will be removed on every node of the cluster.`, 'Remove')) return
+  if (!await confirmed('Remove a key?', `${name} of ${titled(where)} will be removed on every ${nouns.node} of the cluster.`, 'Remove')) return
   await perform({ do: 'remove', region: where, id: k.id }, d => d.found ? `${name} was removed.` : `${name} no longer existed.`)
   $('#element').hidden = true
   document.querySelector('#keys-list [aria-current]')?.closest('li')?.setAttribute('hidden', '')
@@ -204,8 +204,8 @@ async function remove(where, k) {
 
 async function clear() {
   const where = region()
-  if (!await confirmed(term('Clear a region?'), words`Everything in ${titled(where)} will be removed on every node of the cluster.`, 'Clear', redis ? named(where) : where)) return
-  await perform({ do: 'clear', region: where }, d => words`${number(d.count)} elements of ${named(where)} were removed here, and the other nodes clear it too.`)
+  if (!await confirmed(`Clear a ${nouns.region}?`, `Everything in ${titled(where)} will be removed on every ${nouns.node} of the cluster.`, 'Clear', redis ? named(where) : where)) return
+  await perform({ do: 'clear', region: where }, d => `${number(d.count)} ${nouns.element}s of ${named(where)} were removed here, and the other ${nouns.node}s clear it too.`)
   listings++
   $('#keys-list').replaceChildren()
   $('#element').hidden = true
@@ -213,7 +213,7 @@ async function clear() {
 
 async function verify() {
   const where = region()
-  if (!await confirmed(term('Compare replicas?'), words`All nodes compare their replicas of ${titled(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
+  if (!await confirmed('Compare copies?', `All ${nouns.node}s compare their copies of ${titled(where)}. Nothing is changed; it costs some traffic.`, 'Compare')) return
   await perform({ do: 'verify', region: where }, verdicts)
 }
 
@@ -222,5 +222,5 @@ function verdicts(v) {
   return v.regions.map(r => {
     const keys = (r.differences ?? []).slice(0, 5).map(d => `${line(d.key)} is missing on ${d.lacked.map(named).join(', ')}`).join('; ')
     return `${named(r.region)}: ${r.verdict}` + (r.total ? `, ${r.more ? 'at least ' : ''}${r.total} keys differ: ${keys}` : '') + (r.why?.length ? ` (${r.why.join('; ')})` : '')
-  }).join(' · ') || term('not applicable: the region is not replicated')
+  }).join(' · ') || `not applicable: the ${nouns.region} is not replicated`
 }

@@ -5,7 +5,7 @@ import { get, message } from './ask.js'
 import { format } from './units.js'
 import * as keys from './keys.js'
 import { share } from './status.js'
-import { named, term } from './words.js'
+import { named, nouns } from './words.js'
 
 let request = 0 // only the answer to the latest request is shown
 
@@ -38,8 +38,8 @@ export async function start() {
     rank($('#top-prefixes'), u.prefixes, 'bytes', s => keys.choose(s.region, s.name.key.endsWith(')') ? '' : s.name.key)) // "(other)" is no prefix
     rank($('#top-largest'), u.largest, 'bytes', s => keys.open(s.region, s))
     rank($('#top-hottest'), u.hottest, 'rate', s => keys.open(s.region, s))
-    put($('#memory-said'), term(`This node at ${clock(Date.now())}: ${number(u.elements)} elements` +
-      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.'))
+    put($('#memory-said'), `This ${nouns.node} at ${clock(Date.now())}: ${number(u.elements)} ${nouns.element}s` +
+      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.')
   } catch (err) {
     if (mine === request) put($('#memory-said'), message(err))
   }
@@ -50,9 +50,9 @@ function rank(list, shares, unit, open) {
   list.replaceChildren(...shares.map(s => {
     const bar = el('i')
     bar.style.width = 100 * s.value / shares[0].value + '%'
-    const about = [s.id && named(s.region), s.elements && number(s.elements) + term(s.elements === 1 ? ' element' : ' elements')].filter(Boolean).join(', ')
+    const about = [s.id && named(s.region), s.elements && `${number(s.elements)} ${nouns.element}${s.elements === 1 ? '' : 's'}`].filter(Boolean).join(', ')
     return el('li', {}, el('span', {}, el('button', { type: 'button', class: 'link', onclick: () => open(s) }, s.id ? nameOf(s.name) : named(s.region)), ' ', el('small', {}, about)),
       el('b', {}, format(Math.round(s.value), unit)), bar)
   }))
-  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : term('No elements.')))
+  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : `No ${nouns.element}s.`))
 }

@@ -4,7 +4,7 @@ import { $, el, put, mark, fill, cells, millis, number, clock, date, line, annou
 import * as exact from './exact.js'
 import * as order from './order.js'
 import { table } from './table.js'
-import { redis, named, term } from './words.js'
+import { redis, named, nouns } from './words.js'
 
 const longest = 50 // lines of history
 /** The previous state of each service and missing link. @type {Map<string, string> | undefined} */
@@ -81,7 +81,7 @@ function update(box, g) {
   const where = redis ? 'Cluster ' + g.cluster : (g.group ? 'Group ' + g.group : 'Static peers') + ', cluster ' + g.cluster
   put($('h3', box), where)
   const sum = $('.grid-sum', box)
-  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${term(g.members.length === 1 ? 'node' : 'nodes')}` + (g.rows ? '' : ': too many for a matrix'))
+  put(sum, `${g.present} of ${g.expected} links, ${g.members.length} ${nouns.node}${g.members.length === 1 ? '' : 's'}` + (g.rows ? '' : ': too many for a matrix'))
   mark(sum, 'class', 'grid-sum ' + (g.present < g.expected ? 'bad' : 'up'))
   put($('caption', box), `Links: ${where}. A row sends to a column.`)
   /** @param {GridMember} m @param {number} i */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, cells, millis, number, date, line } from './dom.js'
-import { named, term } from './words.js'
+import { named, nouns } from './words.js'
 
 /** Shows the primary and the hosts of the ordered regions, and the partitions that they have had. @param {OrderStatus | undefined} order */
 export function show(order) {
@@ -9,7 +9,7 @@ export function show(order) {
   if (!order) return
   const state = $('#order p')
   if (order.problem) put(state, line(order.problem))
-  else if (order.primary) put(state, `The primary is ${named(order.primary)}${order.is_primary ? term(', this node') : ''}`)
+  else if (order.primary) put(state, `The primary is ${named(order.primary)}${order.is_primary ? ', this ' + nouns.node : ''}`)
   else put(state, 'A primary is being chosen')
   mark(state, 'class', order.problem || !order.primary ? 'bad' : 'up')
   showHosts(order.hosts ?? [])

@@ -7,7 +7,7 @@ import { Poll, timelinePause, fittingSpan } from './poll.js'
 import { showFindings, showNotes, signs } from './findings.js'
 import { explain } from './why.js'
 import * as status from './status.js'
-import { named, term } from './words.js'
+import { named, nouns } from './words.js'
 
 const hour = 3600
 const maxFindings = 12 // of a topic
@@ -46,7 +46,7 @@ export function init() {
   $('#doctor button').onclick = async () => {
     const out = $('#doctor pre')
     out.hidden = false
-    put(out, term('Testing all nodes; this takes a few seconds …'))
+    put(out, `Testing all ${nouns.node}s; this takes a few seconds …`)
     put(out, await act({ do: 'diagnose' }).catch(message))
   }
 }
@@ -80,11 +80,11 @@ export function showHealth(h) {
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)
-    put($('.headline', box), signs[t.level] + ' ' + term(t.headline))
+    put($('.headline', box), signs[t.level] + ' ' + t.headline)
     put($('.detail', box), line(t.detail))
     $('.why', box).hidden = t.level === 0
   }
-  const now = tiles.map(t => term(`${t.title}: ${t.headline}`)).join('. ')
+  const now = tiles.map(t => `${$('#tile-' + t.topic + ' h3').textContent}: ${t.headline}`).join('. ')
   if (headlines && now !== headlines) announce(now)
   headlines = now
   const listed = tiles.flatMap(t => h.findings.filter(f => f.topic === t.topic).slice(0, maxFindings))

@@ -2,7 +2,7 @@
 
 import { $, el, put, mark, fill, line, clock } from './dom.js'
 import { format, ceiling, ticks } from './units.js'
-import { named, term } from './words.js'
+import { named } from './words.js'
 
 const colours = 6 // classes c0 to c5 of the style sheet
 const minSpan = 10 // seconds
@@ -78,9 +78,9 @@ class Plot {
     this.chart = chart
     this.timeline = timeline
     this.canvas = svg('svg', { preserveAspectRatio: 'none', 'aria-hidden': 'true' })
-    this.area = el('div', { class: 'area', role: 'slider', tabindex: '0', 'aria-label': term(chart.title), 'aria-valuemin': '0', 'aria-describedby': 'plot-help' },
+    this.area = el('div', { class: 'area', role: 'slider', tabindex: '0', 'aria-label': chart.title, 'aria-valuemin': '0', 'aria-describedby': 'plot-help' },
       this.canvas, el('div', { class: 'cursor', hidden: true }), el('div', { class: 'tip', hidden: true }))
-    this.box = el('figure', { class: 'plot', 'data-chart': chart.id }, el('figcaption', {}, term(chart.title)),
+    this.box = el('figure', { class: 'plot', 'data-chart': chart.id }, el('figcaption', {}, chart.title),
       el('div', { class: 'y', 'aria-hidden': 'true' }, el('span'), el('span'), el('span')), this.area,
       el('div', { class: 'x', 'aria-hidden': 'true' }), el('ul', { class: 'series' }))
     group.parent(chart).append(this.box)

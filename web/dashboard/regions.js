@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, field, number, bytes, millis, line } from './dom.js'
-import { redis, named, term } from './words.js'
+import { redis, named, nouns } from './words.js'
 
 /** @param {RegionView} r */
 const ratio = r => r.gets ? r.hits / r.gets : -1
@@ -28,6 +28,9 @@ const columns = [
   ['Staleness', r => stale(r), r => r.stale_now_ns ?? 0, true],
   ['Remarks', r => r.trouble ?? '', r => r.trouble ?? ''],
 ]
+
+/** @type {Record<string, string>} */
+const redisHeads = { Region: 'Database', Node: 'Host', Elements: 'Keys' }
 
 /** These columns say nothing about the Redis databases of one service without tiers. */
 const ofJCS = ['Redis database', 'Node', 'Mode', 'Disk tier', 'Staleness']
@@ -66,8 +69,8 @@ export function init(browse) {
   open = browse
   const head = $('#regions-table thead tr')
   columns.forEach((column, i) => {
-    const th = el('th', { scope: 'col', class: classOf(column) }, el('button', { type: 'button', onclick: () => sort(i) }, column[0]))
-    head.append(th)
+    const button = el('button', { type: 'button', 'data-redis': redisHeads[column[0]] ?? column[0], onclick: () => sort(i) }, column[0])
+    head.append(el('th', { scope: 'col', class: classOf(column) }, button))
   })
   sort(0)
   $('#regions-filter').addEventListener('input', show)
@@ -100,7 +103,7 @@ export function show() {
     columns.forEach(([, text], i) => i > 0 && put(tr.children[i], line(text(r))))
     mark(tr.children[4], 'class', r.unready ? 'bad' : 'up')
   })
-  put($('#regions-count'), term(`${list.length} of ${all.length} regions on this host. Lag is that of the slowest peer.`) +
+  put($('#regions-count'), `${list.length} of ${all.length} ${nouns.region}s on this host. Lag is that of the slowest peer.` +
     (redis ? '' : ' Staleness: current ≤ maximum if a link fails.'))
 }
 

@@ -4,7 +4,7 @@
 
 import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, millis, line } from './dom.js'
 import { table } from './table.js'
-import { term } from './words.js'
+import { redis, nouns } from './words.js'
 
 const maxProblems = 5
 const maxDatabases = 8
@@ -76,7 +76,7 @@ function showFigures({ hosts, databases }) {
   setGauge($('#figure-memory'), fullest?.memory, fullest?.memory_limit)
 
   const used = databases.filter(d => d.keys).length
-  figure('keys', number(sum(databases.map(d => d.keys))), used ? term(`in ${used} ${used === 1 ? 'region' : 'regions'}`) : '')
+  figure('keys', number(sum(databases.map(d => d.keys))), used ? `in ${used} ${nouns.region}${used === 1 ? '' : 's'}` : '')
   figure('clients', number(sum(hosts.map(h => h.clients))), 'connected')
 }
 
@@ -102,7 +102,8 @@ function hostRow() {
 /** @param {StatusDatabase[]} all */
 function showDatabases(all) {
   const largest = [...all].sort((a, b) => b.memory - a.memory).slice(0, maxDatabases)
-  table($('#status-databases'), 'Regions', ['Region', 'Keys', 'Memory', 'When memory is full'], all.filter(d => largest.includes(d)), d => d.service + '|' + d.region,
+  const head = redis ? 'Database' : 'Region'
+  table($('#status-databases'), head + 's', [head, 'Keys', 'Memory', 'When memory is full'], all.filter(d => largest.includes(d)), d => d.service + '|' + d.region,
     d => [d.name, number(d.keys), bytes(d.memory), d.policy || '–'])
   put($('#databases-more'), all.length > maxDatabases ? `The ${maxDatabases} largest of ${all.length}.` : all.length ? '' : 'No key has been written yet.')
 }

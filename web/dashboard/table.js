@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { $, el, put, mark, fill, cells, line } from './dom.js'
-import { term } from './words.js'
 
 /**
  * Shows a list as a table, or nothing if it is empty. A cell is a text, or a text and its class.
@@ -18,8 +17,8 @@ export function table(box, name, heads, list, key, texts) {
   if (!list.length) return
   if (!box.firstChild) {
     const id = box.id + '-h'
-    box.append(el('h3', { id }, term(name)), el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-labelledby': id },
-      el('table', {}, el('caption', { class: 'unseen' }, term(name)), el('thead', {}, el('tr', {}, ...heads.map(h => el('th', { scope: 'col' }, term(h))))), el('tbody'))))
+    box.append(el('h3', { id }, name), el('div', { class: 'scroll', role: 'region', tabindex: '0', 'aria-labelledby': id },
+      el('table', {}, el('caption', { class: 'unseen' }, name), el('thead', {}, el('tr', {}, ...heads.map(h => el('th', { scope: 'col' }, h)))), el('tbody'))))
   }
   fill($('tbody', box), list, key, () => cells(heads.length), (tr, row) => texts(row).forEach((cell, i) => {
     const [text, kind] = typeof cell === 'string' ? [cell, ''] : cell

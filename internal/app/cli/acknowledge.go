@@ -48,7 +48,6 @@ func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(all)
 	}
-	s.Use(c.Vocabulary(ctx, c.Service))
 	if len(all) == 0 {
 		s.Out.Printf("nothing to acknowledge\n")
 	}

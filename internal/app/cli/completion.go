@@ -137,9 +137,9 @@ func (c *completeCmd) here(ctx context.Context, words []string) (services, regio
 	for _, h := range inspect.Ask(ctx, cs) {
 		h.Client.Close()
 		services = append(services, h.Client.Service)
-		vocabulary := health.VocabularyOf(h.Status)
+		nouns := health.NounsOf(h.Status)
 		for _, r := range h.Status.Regions {
-			regions = append(regions, vocabulary.Text(r.Region))
+			regions = append(regions, nouns.Name(r.Region))
 		}
 	}
 	slices.Sort(regions)

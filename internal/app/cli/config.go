@@ -222,7 +222,7 @@ func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
 		}
 		return err
 	}
-	if len(c.Paths) == 0 && !c.All && service.VocabularyOf(cfg) == textfmt.Redis {
+	if len(c.Paths) == 0 && !c.All && service.NounsOf(cfg) == textfmt.Redis {
 		list = slices.DeleteFunc(list, func(e ccf.Setting) bool { return strings.HasPrefix(e.Key, "jcs.") })
 	}
 	t := &console.Table{}

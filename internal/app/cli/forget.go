@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
@@ -45,7 +46,6 @@ type silence struct {
 }
 
 func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
-	s.Use(c.Vocabulary(ctx, c.Service))
 	list, err := c.ask(ctx)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 		out.Printf("no unreachable peers\n")
 		return
 	}
-	t := &console.Table{Head: []string{"node", "endpoint", "peer", "id", "effect"}}
+	t := &console.Table{Head: []string{"service", "endpoint", "peer", "id", "effect"}}
 	if c.Member != "" {
 		t.Head[4] = "forgotten"
 	}
@@ -113,16 +113,16 @@ func (c *forgetCmd) show(out *console.Screen, list []silence) {
 		case x.Listed:
 			text = "the host is missing"
 		case c.Member != "":
-			text = fmt.Sprintf("%d elements dropped", x.Dropped)
+			text = fmt.Sprintf("%d keys dropped", x.Dropped)
 		case x.ID == "":
 			text = "the data on its disk is missing"
 		case x.Strict:
 			text += ", strict regions bypass memory"
 		}
-		t.Add(x.Service, x.Endpoint, console.OrDash(x.Name), console.OrDash(x.ID), text)
+		t.Add(x.Service, x.Endpoint, textfmt.Host(x.Name), x.ID, text)
 	}
-	if out.Vocabulary == textfmt.Redis {
-		t.Head[0] = "service"
+	hasOwnNames := func(x silence) bool { return textfmt.Host(x.Name) == x.Name }
+	if !slices.ContainsFunc(list, hasOwnNames) { // all have the default endpoint
 		t.Drop(1)
 	}
 	out.Table("", t)

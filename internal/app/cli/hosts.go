@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"lateral/internal/app/console"
-	"lateral/internal/ops/health"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
 )
 
@@ -36,7 +36,6 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer node.Client.Close()
-	s.Use(health.VocabularyOf(node.Status))
 	host, err := node.Client.RemoveHost(ctx, c.Host)
 	if err != nil {
 		return err
@@ -44,7 +43,7 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(host)
 	}
-	s.Out.Printf("removed %s\n", console.Escape(host.Name))
+	s.Out.Printf("removed %s\n", console.Escape(textfmt.Host(host.Name)))
 	return nil
 }
 
@@ -77,7 +76,6 @@ func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer node.Client.Close()
-	s.Use(health.VocabularyOf(node.Status))
 	t, err := node.Client.Takeover(ctx, c.Force)
 	switch {
 	case err != nil:

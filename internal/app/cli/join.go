@@ -19,7 +19,6 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 )
 
@@ -272,7 +271,6 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered boo
 		st = now
 		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
 	})
-	s.Use(health.VocabularyOf(*st))
 	switch {
 	case len(peersOf(st)) > 0:
 		s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))

@@ -59,7 +59,7 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {
-			return &console.Problem{Saw: c.File + " already exists", Why: "nodes that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
+			return &console.Problem{Saw: c.File + " already exists", Why: "hosts that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
 		}
 		if err != nil {
 			return err

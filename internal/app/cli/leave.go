@@ -13,7 +13,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
 )
@@ -62,7 +61,6 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
 			Do:  "start its other hosts, and wait until lateral status shows them; to leave all the same, add --force"}
 	}
-	s.Use(health.VocabularyOf(node.Status))
 	files, unfit := c.standaloneFiles(node)
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/invitation"
 )
 
@@ -24,7 +24,7 @@ func (m *member) line(key, value string) string {
 }
 
 func (m *member) text() string {
-	text, _ := textenc.Decode(m.sources[0].Data)
+	text, _ := textfmt.Decode(m.sources[0].Data)
 	return string(text)
 }
 

@@ -40,11 +40,11 @@ Examples:
 const meshPoll = 50 * time.Millisecond
 
 func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
-	r, err := awaitReport(ctx, s, c.Wait, c.ask, func(r *inspect.Report) string { return r.Vocabulary.Text(r.Summary()) })
+	r, err := awaitReport(ctx, s, c.Wait, c.ask, (*inspect.Report).Summary)
 	if err != nil {
 		return err
 	}
-	s.Use(r.Vocabulary)
+	s.Out.Nouns = r.Nouns
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else {

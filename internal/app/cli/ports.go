@@ -79,7 +79,7 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 	for _, u := range uses {
 		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
 	}
-	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.VocabularyOf(v.Config) == textfmt.JCS }) {
+	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.NounsOf(v.Config) == textfmt.JCS }) {
 		t.Head[1] = "listener" // scripts count the columns, so it stays
 		for i, u := range uses {
 			if clientUses[u.Endpoint] == "" {

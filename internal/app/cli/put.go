@@ -15,7 +15,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/console"
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
@@ -130,8 +130,8 @@ func javaValue(kind, text string) (cache.Value, error) {
 			text = line
 		}
 	default:
-		decoded, _ := textenc.Decode([]byte(text))
-		text = textenc.Trim(string(decoded))
+		decoded, _ := textfmt.Decode([]byte(text))
+		text = textfmt.Trim(string(decoded))
 	}
 	v, err := jcs.Parse(kind, text)
 	if errors.Is(err, jcs.ErrText) {

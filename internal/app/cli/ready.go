@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -64,10 +63,6 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(list)
 	} else {
-		explains := func(r readiness) bool { return len(r.Reasons)+len(r.Notes)+len(r.Disk) > 0 }
-		if slices.ContainsFunc(list, explains) {
-			s.Use(c.Vocabulary(ctx, c.Service))
-		}
 		c.print(s.Out, list)
 	}
 	if err == nil && !allReady(list, nil) {

@@ -42,7 +42,7 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 	list := []cache.Status{}
 	found := c.Region == ""
 	answers := inspect.Ask(ctx, cs)
-	s.Use(health.VocabularyOf(inspect.Statuses(answers)...))
+	s.Out.Nouns = health.NounsOf(inspect.Statuses(answers)...)
 	for _, h := range answers {
 		h.Client.Close()
 		if h.Err != nil {
@@ -59,7 +59,8 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 		list = append(list, h.Status)
 	}
 	if !found {
-		return &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions"}
+		noun := s.Out.Nouns.Region()
+		return &console.Problem{Saw: "no service has a " + noun + " " + c.Region, Do: "lateral stats lists the " + noun + "s"}
 	}
 	if c.JSON {
 		return s.Out.JSON(list)
@@ -75,7 +76,7 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 
 // printStats prints the status of a node.
 func printStats(s *console.Screen, st cache.Status) {
-	s.Printf("%s  pid %d, version %s, up %s\n", s.Paint(console.Bold, st.Host+"/"+st.Service), st.PID, st.Version, st.Now.Sub(st.Started).Round(time.Second))
+	s.Printf("%s  pid %d, version %s, up %s\n", s.Paint(console.Bold, s.Nouns.Name(st.Host+"/"+st.Service)), st.PID, st.Version, st.Now.Sub(st.Started).Round(time.Second))
 	printMemory(s, &st.Memory)
 	printPersistence(s, st.Persistence, st.Now)
 	if len(st.Warnings) > 0 {
@@ -101,7 +102,7 @@ func printSection(s *console.Screen, heading string, t *console.Table) {
 // printRegions prints the sizes and counters of regions. Those of replication are left out while all are zero.
 func printRegions(s *console.Screen, st *cache.Status) {
 	const ownColumns = 10
-	t := &console.Table{Right: map[int]bool{}, Head: []string{"region", "mode", "elements", "bytes", "hits", "misses",
+	t := &console.Table{Right: map[int]bool{}, Head: []string{s.Nouns.Region(), "mode", s.Nouns.Element() + "s", "bytes", "hits", "misses",
 		"puts", "removes", "evicted", "expired", "received", "outdated", "synced"}}
 	for i := 2; i < len(t.Head); i++ {
 		t.Right[i] = true
@@ -113,14 +114,14 @@ func printRegions(s *console.Screen, st *cache.Status) {
 		if gens := java[r.Region]; len(gens) > 0 {
 			mode += " with " + strings.Join(gens, ", ")
 		}
-		t.Add(r.Region, mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses,
+		t.Add(s.Nouns.Name(r.Region), mode, r.Elements, console.Bytes(r.Bytes), x.Hits+x.AuxHits, x.Misses,
 			x.Puts, x.Removes, x.Evictions, x.Expired+x.Shrunk, x.Received, x.Stale, x.SyncIn)
 		replicated = replicated || x.Received+x.Stale+x.SyncIn > 0
 	}
 	for !replicated && len(t.Head) > ownColumns {
 		t.Drop(len(t.Head) - 1)
 	}
-	printSection(s, "Regions, with counts since the start", t)
+	printSection(s, s.Nouns.Either("Regions", "Databases")+", with counts since the start", t)
 	if replicated {
 		s.Printf("  %s\n", s.Paint(console.Faint, "received: changes from peers; outdated: ignored, as a newer version was here; synced: copied to catch up"))
 	}
@@ -135,16 +136,16 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 		s.Printf("\n  %s\n", inspect.StandaloneText)
 		return
 	}
-	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of endpoint "+e.Endpoint), e.Cluster, console.OrDash(e.Listen), e.Discovery)
-	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared regions", "clock skew", "up"}, Right: map[int]bool{5: true}}
+	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of "+s.Nouns.Endpoint(e.Endpoint)), e.Cluster, console.OrDash(e.Listen), e.Discovery)
+	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared " + s.Nouns.Region() + "s", "clock skew", "up"}, Right: map[int]bool{5: true}}
 	for _, l := range e.Links {
-		t.Add(health.PartyName(l.To), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
+		t.Add(s.Nouns.Name(health.PartyName(l.To)), l.Protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
 			len(l.Regions), l.Skew.Round(time.Millisecond), now.Sub(l.Since).Round(time.Second))
 	}
 	if len(t.Rows) > 0 {
 		s.Table("    ", t)
 	}
-	if s.Vocabulary == textfmt.JCS { // databases wait for no member
+	if s.Nouns == textfmt.JCS { // databases wait for no member
 		s.Printf("    %s\n", inspect.StableText(e.Stable))
 	}
 	s.Printf("    recent changes, kept for peers that reconnect: %s of %s\n", console.Bytes(int64(e.Log.Bytes)), console.Bytes(int64(e.Log.Limit)))
@@ -178,7 +179,7 @@ func printPersistence(s *console.Screen, p *cache.PersistenceStatus, now time.Ti
 		return
 	}
 	s.Printf("  on disk: %s\n", inspect.PersistenceText(p, now))
-	if len(p.Regions) > 0 && s.Vocabulary == textfmt.JCS {
+	if len(p.Regions) > 0 && s.Nouns == textfmt.JCS {
 		s.Printf("    regions: %s\n", console.Printable(strings.Join(p.Regions, ", ")))
 	}
 	for _, problem := range p.Problems {
@@ -321,7 +322,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 
 // printEvents prints the rare events of each region.
 func printEvents(s *console.Screen, regions []cache.RegionStatus) {
-	t := &console.Table{Head: []string{"region", "max staleness", "current", "events"}}
+	t := &console.Table{Head: []string{s.Nouns.Region(), "max staleness", "current", "events"}}
 	for _, r := range regions {
 		parts := inspect.RegionEvents(r.Stats)
 		if len(parts) == 0 && r.StaleMost == 0 {
@@ -331,7 +332,7 @@ func printEvents(s *console.Screen, regions []cache.RegionStatus) {
 		if r.StaleMost > 0 {
 			most, now = r.StaleMost.String(), r.StaleNow.Round(time.Millisecond).String()
 		}
-		t.Add(r.Region, most, now, strings.Join(parts, ", "))
+		t.Add(s.Nouns.Name(r.Region), most, now, strings.Join(parts, ", "))
 	}
 	printSection(s, "Staleness and rare events", t)
 }

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,13 +59,13 @@ type frame struct {
 	colours       bool
 	width, height int // of the window; 0 for no limit
 	keys          bool
-	vocabulary    textfmt.Vocabulary
+	nouns         textfmt.Nouns
 }
 
 // draw returns the lines of a look that fit into the window.
 func (f *frame) draw(now, before *look) []byte {
 	var b bytes.Buffer
-	f.vocabulary = health.VocabularyOf(now.nodes...)
+	f.nouns = health.NounsOf(now.nodes...)
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
 	f.persistence(s, now)
@@ -98,13 +99,13 @@ func (f *frame) summary(s *console.Screen, now *look) {
 		}
 	}
 	if len(now.nodes) == 0 {
-		s.Printf("%s\n", s.Paint(console.Red, f.cut("no node answers")))
+		s.Printf("%s\n", s.Paint(console.Red, f.cut("no service answers")))
 		return
 	}
-	r := inspect.Report{MeshStatus: now.mesh}
+	r := inspect.Report{MeshStatus: now.mesh, Nouns: f.nouns}
 	c := console.Green
 	head := at.Format("15:04:05") + "  "
-	if f.vocabulary == textfmt.JCS {
+	if f.nouns == textfmt.JCS {
 		head += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
 	}
 	text := head + r.Summary()
@@ -145,11 +146,14 @@ func (f *frame) persistence(s *console.Screen, now *look) {
 	}
 }
 
+// redisHeads has the heads that differ for databases, by the name of the column.
+var redisHeads = map[string]string{"service": "service", "region": "database", "elements": "keys"}
+
 func (f *frame) regions(s *console.Screen, rows []topRow) {
 	t := &console.Table{Right: map[int]bool{}}
 	var ranks []int
 	for i, c := range columns {
-		head := c.head
+		head := f.nouns.Either(c.head, cmp.Or(redisHeads[c.name], c.head))
 		if c.name == f.by.name {
 			head = "▾" + head
 		}
@@ -165,6 +169,9 @@ func (f *frame) regions(s *console.Screen, rows []topRow) {
 		var cells []any
 		for _, c := range columns {
 			x := console.Cell{Text: c.text(&rows[i])}
+			if c.name == "region" {
+				x.Text = f.nouns.Name(x.Text)
+			}
 			if c.name == "region" && !rows[i].now.Ready {
 				x.Color = console.Yellow
 			}
@@ -179,7 +186,7 @@ func (f *frame) regions(s *console.Screen, rows []topRow) {
 var linkRanks = []int{2, 0, 0, 3, 1, 4}
 
 func (f *frame) links(now *look) *console.Table {
-	t := &console.Table{Head: []string{"node", "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
+	t := &console.Table{Head: []string{f.nouns.Either("node", "service"), "peer", "lag", "behind", "latency (p50, p99, max)", "clock skew"}}
 	for _, n := range now.nodes {
 		for _, e := range n.Endpoints {
 			for _, l := range e.Links {
@@ -187,7 +194,7 @@ func (f *frame) links(now *look) *console.Table {
 				if l.Lag.Millis > 1000 && l.Lag.Changes > 0 {
 					lag.Color = console.Yellow
 				}
-				t.Add(n.Service, console.Printable(health.PartyName(l.To)), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
+				t.Add(n.Service, console.Printable(f.nouns.Name(health.PartyName(l.To))), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
 			}
 		}
 	}
@@ -204,10 +211,6 @@ func skewText(l cache.LinkStatus) string {
 // fit removes columns until the table is no wider than the window. Then it
 // shortens texts.
 func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
-	if f.vocabulary == textfmt.Redis && t.Head[0] == "node" { // all are of this host
-		t.Head[0] = "service"
-	}
-	t.Translate(f.vocabulary)
 	if f.width <= 0 {
 		return t
 	}
@@ -227,7 +230,6 @@ func (f *frame) fit(t *console.Table, ranks []int) *console.Table {
 }
 
 func (f *frame) cut(text string) string {
-	text = f.vocabulary.Text(text)
 	if f.width <= 0 {
 		return text
 	}

@@ -66,7 +66,7 @@ func (f *frame) hour(s *console.Screen, now *look) {
 	}
 	line := func(c console.Color, text string) { s.Printf("%s\n", s.Paint(c, f.cut(console.Printable(text)))) }
 	if h.err != nil {
-		line(console.Faint, "no history (the node may be an older version): "+h.err.Error())
+		line(console.Faint, "no history (the host may be an older version): "+h.err.Error())
 		return
 	}
 	cells := 30

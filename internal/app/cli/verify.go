@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
 )
@@ -57,7 +58,6 @@ func (c *verifyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(all)
 	} else {
-		s.Use(c.Vocabulary(ctx, c.Service))
 		printVerification(s.Out, &all)
 	}
 	if err != nil {
@@ -106,7 +106,8 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 			asked++
 		}
 	}
-	name := "region " + r.Region
+	name, nouns := textfmt.Region(r.Region), textfmt.NounsFor(r.Region)
+	answered := fmt.Sprintf("%d of %d %ss answered", asked, len(r.Members), nouns.Node())
 	switch r.Verdict {
 	case cache.Equal:
 		word := "equal"
@@ -119,11 +120,11 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		if r.More {
 			n = "at least " + n
 		}
-		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s elements; %d of %d nodes answered, at %s", n, asked, len(r.Members), r.At.Format(time.RFC3339Nano))))
+		s.Printf("%s: %s\n", name, s.Paint(console.Red, fmt.Sprintf("different in %s %ss; %s, at %s", n, nouns.Element(), answered, r.At.Format(time.RFC3339Nano))))
 	default:
 		text := "not applicable"
 		if len(r.Members) > 0 {
-			text = fmt.Sprintf("unknown: %d of %d nodes answered", asked, len(r.Members))
+			text = "unknown: " + answered
 		}
 		s.Printf("%s: %s\n", name, s.Paint(console.Yellow, text))
 	}
@@ -133,7 +134,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	if len(r.Differences) == 0 {
 		return
 	}
-	t := &console.Table{Head: []string{"key", "node", "holds", "version", "writer"}, Keys: map[int]bool{0: true}}
+	t := &console.Table{Head: []string{"key", nouns.Node(), "holds", "version", "writer"}}
 	for _, d := range r.Differences {
 		key := d.String()
 		for _, h := range d.Held {
@@ -143,7 +144,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 					state = console.Cell{Text: string(h.State) + ", lacks it", Color: console.Red}
 				}
 			}
-			t.Add(key, h.Member, state, h.Newest().String(), writerText(h))
+			t.Add(key, textfmt.Host(h.Member), state, h.Newest().String(), writerText(h, nouns))
 			key = " "
 		}
 	}
@@ -155,22 +156,22 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		s.Hint("why", setting)
 	}
 	if len(r.Settings) > 0 {
-		s.Hint("do", "give all nodes the same settings and restart those that changed; a repair does not last before that")
+		s.Hint("do", "give all hosts the same settings and restart those that changed; a repair does not last before that")
 		return
 	}
-	s.Hint("do", "lateral verify "+r.Region+" --repair repairs them; lateral why "+r.Region+" KEY explains one key")
+	arg := textfmt.Number(r.Region)
+	s.Hint("do", "lateral verify "+arg+" --repair repairs them; lateral why "+arg+" KEY explains one key")
 }
 
-func writerText(h cache.Holding) string {
+func writerText(h cache.Holding, nouns textfmt.Nouns) string {
 	if h.Writer != "" || h.Stamp.IsZero() {
-		return h.Writer
+		return textfmt.Host(h.Writer)
 	}
-	return "node " + strings.TrimLeft(h.Stamp.Node.String(), "0")
+	return nouns.Node() + " " + strings.TrimLeft(h.Stamp.Node.String(), "0")
 }
 
 // crossedMeans and inTurnMeans say in words what an observer has found.
 const (
-	// crossedMeans and inTurnMeans explain the findings of an observer.
 	crossedMeans = "crossed: concurrent writes. JCS keeps the last to arrive, so each node probably holds the other's value until the key is written again"
 	inTurnMeans  = "in-turn: sequential writes. Both hold the later value if it was delivered, which an observer cannot check"
 )

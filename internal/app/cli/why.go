@@ -8,7 +8,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/console"
-	"lateral/internal/ops/health"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
 )
 
@@ -40,7 +40,6 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 	client := node.Client
 	defer client.Close()
 	c.Region = region
-	s.Out.Vocabulary = health.VocabularyOf(node.Status)
 	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
 	defer cancel()
 	x, err := client.Explain(ctx, c.Region, keyOf(c.Key, c.Group))
@@ -55,12 +54,12 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {
-	s.Verbatim().Printf("%s", s.Paint(console.Bold, console.Escape(x.KeyName.String())))
-	s.Printf(" in region %s (%s)\n", console.Escape(x.Region), x.Mode)
-	t := &console.Table{Head: []string{"node", "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
+	nouns := textfmt.NounsFor(x.Region)
+	s.Printf("%s in %s (%s)\n", s.Paint(console.Bold, console.Escape(x.KeyName.String())), console.Escape(textfmt.Region(x.Region)), x.Mode)
+	t := &console.Table{Head: []string{nouns.Node(), "holds", "version", "writer", "age", "left", "last access", "bytes"}, Right: map[int]bool{7: true}}
 	for _, h := range x.Held {
 		if h.Err != "" {
-			t.Add(h.Member, console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")
+			t.Add(textfmt.Host(h.Member), console.Cell{Text: h.Err, Color: console.Yellow}, "", "", "", "", "", "")
 			continue
 		}
 		age, left, access, bytes := "", "", "", ""
@@ -78,7 +77,7 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 		if !h.Hidden.IsZero() {
 			state += ", hidden by a local value"
 		}
-		t.Add(h.Member, state, h.Newest().String(), writerText(h), age, left, access, bytes)
+		t.Add(textfmt.Host(h.Member), state, h.Newest().String(), writerText(h, nouns), age, left, access, bytes)
 	}
 	s.Table("  ", t)
 	for _, why := range x.Why {

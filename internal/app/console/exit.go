@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-
-	"lateral/internal/base/textfmt"
 )
 
 // Streams are the standard input and outputs of a command.
@@ -15,9 +13,6 @@ type Streams struct {
 	In       io.Reader
 	Out, Err *Screen
 }
-
-// Use sets the vocabulary of both outputs.
-func (s *Streams) Use(v textfmt.Vocabulary) { s.Out.Vocabulary, s.Err.Vocabulary = v, v }
 
 // Finish prints the error with which a command ended, if there is one, and
 // returns the exit status.
@@ -27,9 +22,6 @@ func (s *Streams) Finish(err error) int {
 	}
 	if a := ExitStatus(0); errors.As(err, &a) {
 		return int(a)
-	}
-	if s.Err.Vocabulary == textfmt.JCS {
-		s.Err.Vocabulary = textfmt.VocabularyOfError(err.Error())
 	}
 	s.Err.Problem(err)
 	return 2

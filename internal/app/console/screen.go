@@ -25,15 +25,7 @@ type Screen struct {
 	Colours  bool
 	Width    int // columns; 0 if it is no terminal
 
-	// Vocabulary is that of Printf and Table. A command that sets it prints keys and values through Verbatim.
-	Vocabulary textfmt.Vocabulary
-}
-
-// Verbatim returns the same output without translation.
-func (s *Screen) Verbatim() *Screen {
-	plain := *s
-	plain.Vocabulary = textfmt.JCS
-	return &plain
+	Nouns textfmt.Nouns // of the services that a command reports on
 }
 
 // NewScreen returns a Screen for standard output or standard error.
@@ -69,7 +61,7 @@ func (s *Screen) Paint(c Color, text string) string {
 
 // Printf prints as fmt.Printf does.
 func (s *Screen) Printf(format string, args ...any) {
-	io.WriteString(s, s.Vocabulary.Text(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(s, format, args...)
 }
 
 // Text returns a text of clients as it may be printed: escaped for a terminal, and unchanged for a program.

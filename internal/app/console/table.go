@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"lateral/internal/base/textfmt"
 )
 
 // A Table is rows with aligned columns. The colour of a cell does not count for
@@ -17,7 +15,6 @@ type Table struct {
 	Head  []string // may be left out
 	Rows  [][]Cell
 	Right map[int]bool // columns of numbers
-	Keys  map[int]bool // columns that are never translated
 }
 
 // A Cell is a text in a colour.
@@ -52,23 +49,8 @@ func (t *Table) columns() int {
 	return len(t.Head)
 }
 
-// Translate changes the texts of a table to a vocabulary.
-func (t *Table) Translate(v textfmt.Vocabulary) {
-	for i := range t.Head {
-		t.Head[i] = v.Text(t.Head[i])
-	}
-	for _, row := range t.Rows {
-		for i := range row {
-			if !t.Keys[i] {
-				row[i].Text = v.Text(row[i].Text)
-			}
-		}
-	}
-}
-
 // Table prints a table with an indent before each row.
 func (s *Screen) Table(indent string, t *Table) {
-	t.Translate(s.Vocabulary)
 	widths := make([]int, t.columns())
 	measure := func(i int, text string) { widths[i] = max(widths[i], utf8.RuneCountInString(text)) }
 	head := make([]Cell, len(t.Head))
@@ -102,7 +84,7 @@ func (s *Screen) Table(indent string, t *Table) {
 				b.WriteString("  ")
 			}
 		}
-		s.Verbatim().Printf("%s\n", strings.TrimRight(b.String(), " "))
+		s.Printf("%s\n", strings.TrimRight(b.String(), " "))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -64,7 +65,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	ctx, cancel := context.WithTimeout(ctx, m.ackTimeout)
 	defer cancel()
 	if have := m.order.AwaitReplicas(ctx, want); have < want {
-		return fmt.Errorf("%w: region %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, m.Name(), have, want)
+		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Name()), have, want)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (s *authenticator) logStart() {
 	log := s.e.n.log.With("endpoint", s.e.name)
 	switch {
 	case st.Optional: // there are no links yet
-		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the line when all nodes run with the secret",
+		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the line when all hosts run with the secret",
 			"at", s.e.c.Where["AllowUnauthenticatedPeers"].String(), "fingerprints", st.Secrets)
 	case st.Open != "":
 		log.Warn(st.Open)
@@ -126,8 +126,8 @@ func (s *authenticator) status() (st cache.Security) {
 	switch a, ok := s.listens(); {
 	case c.ListenOnly: // nothing of the cluster can be read or changed through it
 	case s.guard == nil && ok && !a.IP.IsLoopback():
-		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove everything in this endpoint's regions; "+
-			"traffic is not encrypted. Create a secret, copy its file to all nodes and set ClusterSecretFile; %s", a, addingAdvice)
+		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove all keys; "+
+			"traffic is not encrypted. Create a secret, copy its file to all hosts and set ClusterSecretFile; %s", a, addingAdvice)
 	case s.guard != nil && c.AllowUnauthenticatedJCS:
 		st.Java = "Java nodes are accepted without authentication or encryption (AllowUnauthenticatedJCS), from " + s.javaFrom()
 	}

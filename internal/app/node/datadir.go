@@ -48,7 +48,7 @@ func (n *Node) lockDataDir() (err error) {
 		n.dataLock, err = n.fs.Lock(filepath.Join(n.dataDir(), "lock"))
 	}
 	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("%s is in use by another node: give each its own service name or state directory", n.dataDir())
+		return fmt.Errorf("%s is in use by another service: give each its own name or state directory", n.dataDir())
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStateDir, err)

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -59,17 +60,18 @@ func (n *Node) drain() []leftover {
 func (n *Node) lost(left []leftover) error {
 	var errs []error
 	for _, l := range left {
+		nouns := textfmt.NounsFor(l.Region)
 		log := n.log.With("endpoint", l.endpoint, "region", l.Region, "elements", l.elements)
 		switch {
 		case l.replica.kept.Load():
-			log.Info("no peer took over the region: it is on disk for the next start")
+			log.Info("no peer took over the " + nouns.Region() + ": it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
-			log.Warn("this is the last node with the region: its elements in memory end with it; Persist=true or --persist would keep them")
+			log.Warn("this is the last " + nouns.Node() + " with the " + nouns.Region() + ": its keys in memory end with it; Persist=true or --persist would keep them")
 		default:
-			log.Error("a region was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
-			errs = append(errs, fmt.Errorf("%w: region %s, with %d elements, is held in full by %d peers, and not by %s: %d changes of this node have not been acknowledged",
-				cache.ErrNotReplicated, l.Region, l.elements, l.Held, l.Lacking, l.Changes))
+			log.Error("a "+nouns.Region()+" was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
+			errs = append(errs, fmt.Errorf("%w: %s, with %d keys, is held in full by %d peers, and not by %s: %d changes of this host have not been acknowledged",
+				cache.ErrNotReplicated, textfmt.Region(l.Region), l.elements, l.Held, textfmt.Host(l.Lacking), l.Changes))
 		}
 	}
 	return errors.Join(errs...)

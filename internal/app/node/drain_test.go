@@ -74,7 +74,7 @@ func TestDrainInVain(t *testing.T) {
 		if took := time.Since(began); took < 3*time.Second || took > 6*time.Second {
 			c.T.Errorf("closed after %v", took)
 		}
-		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "region Rep, with 2 elements") || !strings.Contains(err.Error(), "1 changes") {
+		if !errors.Is(err, cache.ErrNotReplicated) || !strings.Contains(err.Error(), "region Rep, with 2 keys") || !strings.Contains(err.Error(), "1 changes") {
 			c.T.Errorf("%v", err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/regions/region"
 )
@@ -86,10 +87,10 @@ func reasons(x *cache.Explanation) (why []string) {
 	}
 	for i := range x.Held {
 		if h := &x.Held[i]; h.Refused != nil {
-			say("%s refused %s at %s: %s", h.Member, h.Refused.Stamp, h.Refused.At.Format(time.TimeOnly), h.Refused.Why)
+			say("%s refused %s at %s: %s", textfmt.Host(h.Member), h.Refused.Stamp, h.Refused.At.Format(time.TimeOnly), h.Refused.Why)
 		}
 		if h := &x.Held[i]; h.Err != "" {
-			say("%s could not be asked: %s", h.Member, h.Err)
+			say("%s could not be asked: %s", textfmt.Host(h.Member), h.Err)
 		}
 	}
 	return why
@@ -140,21 +141,21 @@ func replicaReasons(x *cache.Explanation) (why []string) {
 		case h.Newest() == newest:
 			holders++
 		default:
-			lack += " " + h.Member
+			lack += " " + textfmt.Host(h.Member)
 		}
 	}
 	if newest.IsZero() {
-		return []string{"no member that answered has the key"}
+		return []string{"no host that answered has the key"}
 	}
-	why = append(why, fmt.Sprintf("%s is the newest known version: %d of %d members have it", newest, holders, len(x.Held)))
+	why = append(why, fmt.Sprintf("%s is the newest known version: %d of %d hosts have it", newest, holders, len(x.Held)))
 	if lack != "" {
-		why = append(why, "not (yet) on:"+lack+" (in transit, or missing: verify the region)")
+		why = append(why, "not (yet) on:"+lack+" (in transit, or missing: lateral verify tells)")
 	}
 	own := &x.Held[0].Known
 	if newest.Time <= own.Stable {
-		why = append(why, "replicated to all members up to this version: no tombstones that old are kept")
+		why = append(why, "replicated to all hosts up to this version: no tombstones that old are kept")
 	} else if own.Removed() {
-		why = append(why, fmt.Sprintf("tombstone kept until all members have it (at most %s)", retentionText(own.Retention)))
+		why = append(why, fmt.Sprintf("tombstone kept until all hosts have it (at most %s)", retentionText(own.Retention)))
 	}
 	return why
 }
@@ -175,7 +176,7 @@ func (m *memoryEngine) capacityReasons(own *cache.Known) []string {
 	if own.State != cache.KnownAbsent || s.Stats.Evictions == 0 {
 		return nil
 	}
-	reason := fmt.Sprintf("the region has been full: %d evicted since the start", s.Stats.Evictions)
+	reason := fmt.Sprintf("the %s has been full: %d evicted since the start", textfmt.NounsFor(m.Name()).Region(), s.Stats.Evictions)
 	if s.MaxObjects >= 0 {
 		reason += fmt.Sprintf(" (MaxObjects=%d)", s.MaxObjects)
 	}

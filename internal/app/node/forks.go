@@ -17,6 +17,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/fork"
 	"lateral/internal/regions/merge"
@@ -179,7 +180,7 @@ func (n *Node) compareFork(ctx context.Context, lost *lostHistory) error {
 			revoked, err = lost.Revoke(r.Name, deleted, ask)
 		}
 		if err != nil {
-			return fmt.Errorf("region %s: %w", r.Name, err)
+			return fmt.Errorf("%s: %w", textfmt.Region(r.Name), err)
 		}
 		record.Revoked += revoked
 	}

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/repair"
 )
@@ -86,7 +87,7 @@ func unchanged(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, fmt.Errorf(format, args...))
 }
 
-var errNoOrder = unchanged("this node has no ordered regions, and so no list of hosts")
+var errNoOrder = unchanged("this host has no databases or ordered regions, and so no list of hosts")
 
 // isCalled reports whether a word is the id of a host, its name with or without service and endpoint, or an address.
 func (e *endpoint) isCalled(h order.HostState, word string) bool {
@@ -183,7 +184,7 @@ func (e *endpoint) takeoverRisk() (string, error) {
 	case st.Obstacle == cache.ObstacleRemoved:
 		return "", unchanged("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
-		return "", unchanged("no takeover is needed, as %s is the primary", st.Primary)
+		return "", unchanged("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
 	}
@@ -193,9 +194,9 @@ func (e *endpoint) takeoverRisk() (string, error) {
 		switch {
 		case h.Witness:
 		case !h.Linked:
-			missing = append(missing, h.Name)
+			missing = append(missing, textfmt.Host(h.Name))
 		case h.Position.Writes > self.Position.Writes:
-			return "", unchanged("%s has later writes; run this there", h.Name)
+			return "", unchanged("%s has later writes; run this there", textfmt.Host(h.Name))
 		}
 	}
 	if len(missing) == 0 {

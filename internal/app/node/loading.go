@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
 )
@@ -77,7 +78,7 @@ func loadingError(e engine) error {
 	if why := e.modeRefusal(); why != "" {
 		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
 	}
-	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, e.Name(), cmp.Or(e.whyLoading(), e.whyImporting(), "it is catching up"))
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.whyLoading(), e.whyImporting(), "it is catching up"))
 }
 
 // whySeparated says why a node that has just started may be cut off from its cluster, or returns

@@ -56,7 +56,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
-			n.log.Warn("member removed by operator",
+			n.log.Warn("peer removed by operator",
 				"member", s.Name, "id", s.ID, "endpoint", e.name, "dropped", s.Dropped)
 			gone = append(gone, s)
 		}
@@ -127,7 +127,7 @@ func (m *memoryEngine) dropForgotten(forgot uint64) {
 	}
 	n := m.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
 	m.wipeDisks()
-	m.n.log.Info("elements are fetched again: they may have been removed while members took this node for dead", "region", m.Name(), "dropped", n)
+	m.n.log.Info("keys are fetched again: they may have been removed while peers took this host for dead", "region", m.Name(), "dropped", n)
 }
 
 // An absence is a time in which members did not count this node, as they took it for dead.

@@ -22,6 +22,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/repair"
 	"lateral/internal/storage/vfs"
@@ -124,9 +125,9 @@ func (n *Node) claimDataDir() error {
 		n.recordClaim()
 		return nil
 	case c.Standalone && len(was.Peers) > 0:
-		return fmt.Errorf("the data in %s belongs to cluster %s, but this node is standalone and would serve it apart from %s: "+
+		return fmt.Errorf("the data in %s belongs to cluster %s, but this host is standalone and would serve it apart from %s: "+
 			"name the cluster's cache.ccf or invitation, with which lateral leave takes it out; or choose another state directory",
-			n.dataDir(), was.Cluster, strings.Join(slices.Sorted(maps.Keys(was.Peers)), ", "))
+			n.dataDir(), was.Cluster, strings.Join(textfmt.Redis.Names(slices.Sorted(maps.Keys(was.Peers))), ", "))
 	case isInvited(c):
 		if err := n.setDataDirAside(); err != nil {
 			return err
@@ -158,7 +159,7 @@ func (n *Node) setDataDirAside() error {
 		return fmt.Errorf("%w: %w", ErrStateDir, err)
 	}
 	n.dropFlushes(aside)
-	n.log.Warn("this node starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
+	n.log.Warn("this host starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
 	return n.lockDataDir()
 }
 

@@ -119,7 +119,7 @@ func TestMemberDoesNotServeStandalone(t *testing.T) {
 		s.start(2, s.invitedBy(1))
 		s.wait(2)
 		s.put("1", "R", "session", "anna")
-		if _, err := s.open(1, ""); err == nil || !strings.Contains(err.Error(), "belongs to cluster shop") || !strings.Contains(err.Error(), "h2/lateral") {
+		if _, err := s.open(1, ""); err == nil || !strings.Contains(err.Error(), "belongs to cluster shop") || !strings.Contains(err.Error(), "apart from h2:") {
 			t.Fatalf("standalone: %v", err)
 		}
 		s.start(1, s.founding()) // as the error says
@@ -192,7 +192,7 @@ func TestHostsWithOneNameWaitForEachOther(t *testing.T) {
 
 		n := s.start(1, s.founding())
 		time.Sleep(10 * time.Second)
-		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "ubuntu/lateral at 10.0.0.2:") {
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "ubuntu at 10.0.0.2:") {
 			t.Errorf("without the newer files: %v", err)
 		}
 		began := time.Now()

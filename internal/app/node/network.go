@@ -81,7 +81,7 @@ func portError(l *ccf.Lateral, err error) error {
 	if p, oerr := host.OwnerOf("tcp", addr, uint16(l.TcpListenerPort)); oerr == nil {
 		owner = fmt.Sprintf("; it is held by pid %d (%s)", p.PID, p.Name)
 	}
-	return fmt.Errorf("%s: TcpListenerPort %d cannot be opened: %w%s: peers could not reach this node; stop the other process or give one of the two another port",
+	return fmt.Errorf("%s: TcpListenerPort %d cannot be opened: %w%s: peers could not reach this host; stop the other process or give one of the two another port",
 		l.Where["TcpListenerPort"], l.TcpListenerPort, err, owner)
 }
 

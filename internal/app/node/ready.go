@@ -85,7 +85,7 @@ func (e *endpoint) apart() (why string, served bool) {
 		return "", false
 	}
 	if why := e.mesh.Dialer().Refused(); why != "" {
-		return "other members refuse this node: " + why, false
+		return "other hosts refuse this host: " + why, false
 	}
 	if why, served := e.rejected(); why != "" && e.mesh.Roster().Lonely() {
 		return why, served
@@ -103,7 +103,7 @@ func (e *endpoint) apart() (why string, served bool) {
 	switch {
 	case len(addrs) > 0 && all(addrs, func(a string) bool { return e.mesh.Dialer().Led(a) == mesh.ToSelfOnly }):
 		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
-			"which is not headless (set clusterIP: None); list addresses of the members themselves", strings.Join(addrs, ", ")), false
+			"which is not headless (set clusterIP: None); list addresses of the hosts themselves", strings.Join(addrs, ", ")), false
 	case len(addrs) > 0 && e.unnamed():
 		return fmt.Sprintf("no peer is known, as no name in TcpServers has an address: %s", strings.Join(addrs, ", ")), waited
 	case len(addrs) == 0 && len(e.c.DnsPeers) == 0 && !e.group.IsValid():

@@ -96,7 +96,7 @@ func (e *endpoint) rejected() (why string, served bool) {
 	if first.Addr == "" {
 		return "", false
 	}
-	return fmt.Sprintf("alone beside members of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
+	return fmt.Sprintf("alone beside hosts of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
 		e.cluster(), first.Stranger, first.advice), !holds
 }
 
@@ -114,4 +114,4 @@ const rejoiningAdvice = "if one of the two was reinstalled or has missed a chang
 // addingAdvice follows every advice to set a secret, as a restart with nothing but the secret
 // cuts a node off from the others.
 const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
-	`and remove that when all nodes have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`
+	`and remove that when all hosts have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`

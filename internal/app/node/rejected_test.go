@@ -46,7 +46,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 					n := c.run("3/web", file+lines[starting])
 					for _, wait := range []time.Duration{1100 * time.Millisecond, 25 * time.Second} {
 						time.Sleep(wait)
-						if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "alone beside members") || !strings.Contains(err.Error(), "neighbour 10.0.0.1") {
+						if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "alone beside hosts") || !strings.Contains(err.Error(), "neighbour 10.0.0.1") {
 							t.Errorf("ready: %v", err)
 						}
 						if one, two := c.nodes["1/web"].Ready(), c.nodes["2/web"].Ready(); one != nil || two != nil {
@@ -55,7 +55,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 					}
 					for _, wait := range []time.Duration{5 * time.Second, time.Minute} {
 						time.Sleep(wait)
-						if st := n.Mesh(); n.Ready() != nil || st.Complete || !strings.Contains(fmt.Sprint(st.Missing), "alone beside members") {
+						if st := n.Mesh(); n.Ready() != nil || st.Complete || !strings.Contains(fmt.Sprint(st.Missing), "alone beside hosts") {
 							t.Errorf("later: ready %v, missing %v", n.Ready(), st.Missing)
 						}
 					}

@@ -113,7 +113,7 @@ func TestSecuredStatic(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		want := map[string][]string{
 			"1/groupware": {"neighbour 10.0.0.2 uses another secret, fingerprint " + theirs.Fingerprint(), "neighbour 10.0.0.3 does not authenticate as a member"},
-			"3/groupware": {"neighbour 10.0.0.1 has a cluster secret (it opens with TLS), and this node has none"},
+			"3/groupware": {"neighbour 10.0.0.1 has a cluster secret (it opens with TLS), and this host has none"},
 		}
 		for name, lines := range want {
 			for _, l := range lines {

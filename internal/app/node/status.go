@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/regions/lease"
 )
@@ -202,7 +203,7 @@ func Incomplete(st cache.MeshStatus, nodes int) error {
 		errs = append(errs, fmt.Errorf("%d of %d nodes are known", st.Nodes, nodes))
 	}
 	for _, m := range st.Missing {
-		errs = append(errs, fmt.Errorf("%s – %s: %s", partyText(m.From), partyText(m.To), m.Reason))
+		errs = append(errs, fmt.Errorf("%s – %s: %s", textfmt.Host(partyText(m.From)), textfmt.Host(partyText(m.To)), m.Reason))
 	}
 	for _, f := range st.Faults {
 		errs = append(errs, errors.New(f.Text))

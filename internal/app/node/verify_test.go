@@ -265,7 +265,7 @@ func TestExplain(t *testing.T) {
 			}
 			return x
 		}
-		x := explain("2", "Rep", "k1", "3 of 3 members have it")
+		x := explain("2", "Rep", "k1", "3 of 3 hosts have it")
 		for _, h := range x.Held {
 			if h.State != cache.KnownLive || h.Writer != "h1/s1" || h.Bytes != 1 || h.Left <= 0 || h.Left > 10*time.Minute || h.MaxLife != 10*time.Minute {
 				t.Errorf("%+v", h)
@@ -277,12 +277,12 @@ func TestExplain(t *testing.T) {
 		}
 		c.remove("2", "Rep", "k2")
 		time.Sleep(10 * time.Millisecond)
-		explain("3", "Rep", "k2", "tombstone kept until all members have it")
+		explain("3", "Rep", "k2", "tombstone kept until all hosts have it")
 		c.put("1", "Rep", "p:x", "v")
 		c.remove("1", "Rep", "p:")
 		time.Sleep(10 * time.Millisecond)
 		explain("3", "Rep", "p:y", "(removal of prefix p:)")
-		explain("3", "Rep", "never", "no member that answered has the key")
+		explain("3", "Rep", "never", "no host that answered has the key")
 		now := time.Now().UnixMilli()
 		c.plant("2", cache.Put, "k3", "old", cache.StampAt(now-60_000, 9))
 		explain("1", "Rep", "k3", "a newer version is stored here")

@@ -23,7 +23,7 @@ import (
 	"unicode"
 
 	"lateral/ccf"
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/wire"
 )
 
@@ -134,10 +134,10 @@ func (r *reader) file(path string, use func(Line)) error {
 var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u2028", "\n", "\u2029", "\n", "\u0085", "\n")
 
 func textLines(data []byte) []string {
-	data, _ = textenc.Decode(data)
+	data, _ = textfmt.Decode(data)
 	lines := strings.Split(lineEnds.Replace(string(data)), "\n")
 	for i, line := range lines {
-		lines[i] = strings.TrimLeftFunc(line, textenc.Blank)
+		lines[i] = strings.TrimLeftFunc(line, textfmt.Blank)
 	}
 	return lines
 }
@@ -179,7 +179,7 @@ func nameOf(text string) string {
 }
 
 func isInvisible(c rune) bool {
-	return c != ' ' && c != '\t' && (textenc.Blank(c) || unicode.IsControl(c))
+	return c != ' ' && c != '\t' && (textfmt.Blank(c) || unicode.IsControl(c))
 }
 
 func hasCurlyQuotes(word string) bool {

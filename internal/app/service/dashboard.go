@@ -31,7 +31,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			v := newView(append([]inspect.Answer{own}, inspect.Ask(ctx, others)...))
 			if err != nil {
 				v.Complete = false
-				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other nodes of this host cannot be asked: " + err.Error()})
+				v.Warnings = append(v.Warnings, web.Warning{Kind: web.WarnNote, Text: "the other services of this host cannot be asked: " + err.Error()})
 			}
 			return v
 		},
@@ -44,7 +44,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			var text strings.Builder
 			r := doctor.Cluster(n.Survey(ctx))
 			err := errors.Join(doctor.WriteTable(&text, r.Surveys), r.Write(&text, false))
-			return health.VocabularyOf(n.Status()).Text(text.String()), err
+			return text.String(), err
 		},
 		// Access to the socket gives all rights.
 		Writes: func(*http.Request) bool { return true },
@@ -59,16 +59,17 @@ func newView(answers []inspect.Answer) web.View {
 	v := web.View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Complete: r.Complete, Expected: r.Expected, Present: r.Present, Nodes: r.Nodes,
 		Warnings: warnings(r, nodes), Grids: []web.Grid{}, Missing: []web.MissingView{}, Java: []web.JavaView{}, Losses: []web.LossView{}, Disputes: []web.DisputeView{}, Hosts: []web.HostView{}, Regions: []web.RegionView{}, Stable: []string{}}
 	v.SettingsDiffer = health.SettingsDiffer(r.Faults)
+	v.Redis = r.Nouns == textfmt.Redis
 	v.Standalone = inspect.AllStandalone(nodes)
 	v.AddOrder(&own)
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {
-		grid, up := d.grid(g)
+		grid := d.grid(g)
 		if !g.Standalone {
 			v.Grids = append(v.Grids, grid)
 		}
 		v.Hosts = addHosts(v.Hosts, g, grid)
-		v.Missing = append(v.Missing, d.missing(g, up, nodes)...)
+		v.Missing = append(v.Missing, d.missing(g, grid, nodes)...)
 	}
 	for _, l := range r.Links {
 		if l.Protocol != "mesh" {
@@ -89,32 +90,7 @@ func newView(answers []inspect.Answer) web.View {
 	for _, s := range r.Replicated {
 		v.Stable = append(v.Stable, s.Name+": "+inspect.ProgressText(s.Stable))
 	}
-	translateView(&v, r.Vocabulary)
 	return v
-}
-
-// translateView changes the sentences of a view. The page changes the names, which it also needs for requests.
-func translateView(v *web.View, to textfmt.Vocabulary) {
-	v.Redis = to == textfmt.Redis
-	for i, w := range v.Warnings {
-		v.Warnings[i].Text = to.Text(w.Text)
-	}
-	for i, m := range v.Missing {
-		v.Missing[i].Reason, v.Missing[i].Remedy = to.Text(m.Reason), to.Text(m.Remedy)
-	}
-	for i, r := range v.Regions {
-		v.Regions[i].Unready, v.Regions[i].Trouble = to.Text(r.Unready), to.Text(r.Trouble)
-	}
-	for _, h := range v.Hosts {
-		for _, s := range h.Services {
-			for i, reason := range s.Unready {
-				s.Unready[i] = to.Text(reason)
-			}
-		}
-	}
-	if v.Order != nil {
-		v.Order.Problem = to.Text(v.Order.Problem)
-	}
 }
 
 // warnings are shown at the top: first the faults, then full memory, then the endpoints that others could join.
@@ -129,12 +105,12 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {
 			s := e.Security
-			where := n.Host + "/" + n.Service + " " + e.Endpoint + ": "
+			where := r.Nouns.Name(n.Host+"/"+n.Service+" "+e.Endpoint) + ": "
 			switch {
 			case e.ListenOnly: // connections to it cannot change the cluster
 			case e.Standalone: // it has no port
 			case s.Open != "":
-				seen["endpoint "+e.Endpoint+": "+s.Open] = true
+				seen[r.Nouns.Endpoint(e.Endpoint)+": "+s.Open] = true
 				out = append(out, web.Warning{Kind: web.WarnSecret, Text: where + s.Open})
 			case len(s.Secrets) == 0 && s.CertFile == "":
 				out = append(out, web.Warning{Kind: web.WarnLoopback, Text: where + "no cluster secret; only this machine reaches it"})

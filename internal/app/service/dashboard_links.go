@@ -9,22 +9,18 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
 )
 
-// missing lists the missing links of a group with reason and remedy. up is the
-// number of links of each member.
-func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []web.MissingView {
+// missing lists the missing links of a group with reason and remedy.
+func (d linkReports) missing(g inspect.Group, grid web.Grid, nodes []cache.Status) []web.MissingView {
 	var part []cache.Status
 	for _, n := range nodes {
 		n.Endpoints = slices.DeleteFunc(slices.Clone(n.Endpoints), func(e cache.EndpointStatus) bool { return e.Cluster != g.Cluster || e.Group != g.Group })
 		part = append(part, n)
-	}
-	links := map[string]int{}
-	for i, m := range g.Members {
-		links[inspect.MemberKey(m)] = up[i]
 	}
 	var out []web.MissingView
 	for _, m := range health.Of(part...).Links().Missing {
@@ -33,7 +29,7 @@ func (d linkReports) missing(g inspect.Group, up []int, nodes []cache.Status) []
 			if i < 0 {
 				return linkEnd{Party: p, processLinked: true}
 			}
-			return linkEnd{Party: p, known: g.Members[i].ID != "", alive: d.answered[g.Members[i].ID], links: links[inspect.PartyKey(p)]}
+			return linkEnd{Party: p, known: g.Members[i].ID != "", alive: d.answered[g.Members[i].ID], links: grid.Members[i].Up}
 		}
 		out = append(out, web.MissingView{From: health.PartyName(m.From), To: health.PartyName(m.To), Reason: m.Reason, Remedy: remedy(end(m.From), end(m.To), refusedPeers(part))})
 	}
@@ -75,16 +71,16 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 	}
 	for _, e := range []linkEnd{a, b} {
 		if e.processLinked {
-			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyName(e.Party), e.host())
+			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyText(e.Party), e.host())
 		}
 		if !e.known && !e.alive {
-			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyName(e.Party)))
+			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyText(e.Party)))
 		}
 	}
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
-		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", health.PartyName(a.Party), health.PartyName(b.Party))
+		return fmt.Sprintf("no peer is linked with either: check that %s and %s are running and have a network (on each: lateral mesh, lateral doctor)", health.PartyText(a.Party), health.PartyText(b.Party))
 	case lonely(a):
 		return restartRemedy(a)
 	case lonely(b):
@@ -98,8 +94,8 @@ func remedy(a, b linkEnd, refused []cache.Stranger) string {
 }
 
 func restartRemedy(e linkEnd) string {
-	return fmt.Sprintf("no peer is linked with %s/%s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
-		"if not, %s. It reconnects automatically", e.host(), e.Service, e.host(), inspect.StartAdvice(e.Service))
+	return fmt.Sprintf("no peer is linked with %s: check on %s whether it runs (lateral mesh). If so, run lateral doctor there; "+
+		"if not, %s. It reconnects automatically", textfmt.Host(e.host()+"/"+e.Service), e.host(), inspect.StartAdvice(e.Service))
 }
 
 // linkReports are what both ends report about each link, by the ids of sender
@@ -123,31 +119,28 @@ func newLinkReports(nodes []cache.Status) linkReports {
 	return d
 }
 
-// grid is the matrix of a group. It also returns the number of links of each
-// member.
-func (d linkReports) grid(g inspect.Group) (web.Grid, []int) {
+// grid is the matrix of a group.
+func (d linkReports) grid(g inspect.Group) web.Grid {
 	out := web.Grid{Cluster: g.Cluster, Group: g.Group, Expected: g.Expected, Present: g.Present, Members: []web.GridMember{}}
-	up := make([]int, len(g.Members))
 	for i, m := range g.Members {
 		row := make([]web.Cell, len(g.Members))
-		gm := web.GridMember{Name: memberName(m), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: d.answered[m.ID] && m.ID != ""}
+		gm := web.GridMember{Name: health.PartyName(health.MemberParty(m)), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: d.answered[m.ID] && m.ID != ""}
 		for j, o := range g.Members {
 			row[j] = d.cell(g, m, o, i == j)
 			switch row[j].State {
 			case web.CellUp:
-				up[i]++
+				gm.Up++
 				gm.Want++
 			case web.CellMissing:
 				gm.Want++
 			}
 		}
-		gm.Up = up[i]
 		out.Members = append(out.Members, gm)
 		if len(g.Members) <= web.MaxGrid {
 			out.Rows = append(out.Rows, row)
 		}
 	}
-	return out, up
+	return out
 }
 
 func (d linkReports) cell(g inspect.Group, from, to cache.Member, self bool) web.Cell {
@@ -167,12 +160,4 @@ func (d linkReports) cell(g inspect.Group, from, to cache.Member, self bool) web
 		c.Protocol, c.Lag, c.Most = l.Protocol, &l.Behind.Heard, true
 	}
 	return c
-}
-
-// memberName names a member where its address and process are shown beside the
-// name.
-func memberName(m cache.Member) string { return health.PartyName(memberParty(m)) }
-
-func memberParty(m cache.Member) cache.Party {
-	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}
 }

@@ -20,6 +20,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/health"
 	"lateral/internal/redis/keyspace"
@@ -75,7 +76,7 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 	summary, err = writeDatabases(ctx, n, plan, to)
 	for _, r := range x.Regions {
 		if r.Mode == ccf.ModeExact {
-			summary.Notes = append(summary.Notes, "region "+r.Name+" is left out, because it is exact")
+			summary.Notes = append(summary.Notes, textfmt.Region(r.Name)+" is left out, because it is exact")
 		}
 	}
 	files := n.Status().Persistence

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // faultGrace is how long a fault may last before it is logged. An exact region has no majority
@@ -53,7 +54,7 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 			log.Error("the data is still not safe on disk", "because", text) // the node has logged the beginning, unless its disk hangs
 			o.since = now
 		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:
-			log.Error("region takes no writes", "region", fault.Region, "because", text)
+			log.Error(textfmt.NounsFor(fault.Region).Region()+" takes no writes", "region", fault.Region, "because", text)
 			o.since, o.logged = now, text
 		case fault.Kind != cache.FaultDisk && o.logged == "" && now.Sub(o.since) >= faultGrace:
 			log.Error("fault", "code", fault.Kind, "because", text)
@@ -66,7 +67,7 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		case fault.Kind == cache.FaultSettings:
 			log.Info("no linked peer differs in the setting any more", "region", fault.Region, "key", fault.Key)
 		case fault.Kind == cache.FaultUnwritable:
-			log.Info("region takes writes again", "region", fault.Region)
+			log.Info(textfmt.NounsFor(fault.Region).Region()+" takes writes again", "region", fault.Region)
 		default:
 			log.Info("fault has ended", "code", fault.Kind, "was", o.logged)
 		}

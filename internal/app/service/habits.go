@@ -19,7 +19,6 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
 	"lateral/internal/app/redisconf"
-	"lateral/internal/base/textfmt"
 )
 
 // habitOptions are the flags of redis-server, and two settings of the cluster. They are read as the lines of a redis.conf are.
@@ -218,10 +217,7 @@ func (v *service) logHabits() error {
 		return err
 	}
 	o := v.options
-	v.log = newLog(o.Log, v.logQueue, &v.level)
-	if o.Log != "json" && VocabularyOf(v.config) == textfmt.Redis { // programs match the fields of JSON
-		v.log = slog.New(translator{v.log.Handler()})
-	}
+	v.log = newLog(o.Log, v.logQueue, &v.level, NounsOf(v.config))
 	if o.redis.HidesUserData {
 		v.log = slog.New(redactor{v.log.Handler()})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/coreos/go-systemd/v22/journal"
 
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 )
 
 // inJournal reports whether systemd's journal reads standard error. It takes
@@ -116,16 +117,20 @@ func (o *Options) report(stderr *console.Screen, err error) {
 		stderr.Problem(err)
 		return
 	}
-	log := newLog(o.Log, stderr, slog.LevelError)
+	log := newLog(o.Log, stderr, slog.LevelError, textfmt.JCS)
 	for _, p := range console.Problems(err) {
 		log.Error(p.Saw, "why", p.Why, "do", p.Do)
 	}
 }
 
 // newLog returns the log of a service in the form text or json.
-func newLog(form string, s io.Writer, level slog.Leveler) *slog.Logger {
+func newLog(form string, s io.Writer, level slog.Leveler, nouns textfmt.Nouns) *slog.Logger {
 	out := &prefixWriter{Writer: s}
-	var h slog.Handler = slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})
+	text := &slog.HandlerOptions{Level: level}
+	if nouns == textfmt.Redis {
+		text.ReplaceAttr = redisField
+	}
+	var h slog.Handler = slog.NewTextHandler(out, text)
 	if form == "json" {
 		h = slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: asText})
 	}

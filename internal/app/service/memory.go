@@ -90,7 +90,7 @@ func (all memoryBounds) parseFlag(text string) (int64, error) {
 	}
 	limit := int64(float64(whole) * percent / 100)
 	if limit < ccf.MinMemory {
-		return 0, fmt.Errorf("%s of %s is too small: a node needs %s", text, console.Bytes(whole), console.Bytes(ccf.MinMemory))
+		return 0, fmt.Errorf("%s of %s is too small: a host needs %s", text, console.Bytes(whole), console.Bytes(ccf.MinMemory))
 	}
 	return limit, nil
 }

@@ -159,7 +159,7 @@ func (o *Options) joinKeys() (map[string]string, error) {
 	}
 	v, err := invitation.Read(o.Join)
 	if errors.Is(err, invitation.ErrNone) {
-		return nil, &console.Problem{Saw: "--join: " + err.Error(), Why: "an address is not enough: a node needs the cluster's name and secret", Err: err,
+		return nil, &console.Problem{Saw: "--join: " + err.Error(), Why: "an address is not enough: a host needs the cluster's name and secret", Err: err,
 			Do: "run lateral invite on a host of the cluster, and paste its line here; a cluster without a secret lists its hosts in TcpServers"}
 	}
 	if err != nil {

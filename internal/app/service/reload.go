@@ -63,7 +63,7 @@ func (v *service) reload() {
 			v.log.Info("reload: the files name a cluster; restarting to be a part of it", "files", plan.Files)
 			return
 		}
-		v.log.Warn("reload: the files name a cluster, but the node does not restart by itself", "because", why)
+		v.log.Warn("reload: the files name a cluster, but the host does not restart by itself", "because", why)
 	}
 	for _, f := range newFindings(slices.Concat(v.config.Findings, v.options.findings), now.Findings) {
 		level := slog.LevelWarn

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"lateral/ccf"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 )
@@ -206,7 +207,7 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 		seen[x.Region] = true
 		settings, _ := v.config.Region(x.Region)
 		if most := settings.MaxObjects; most >= 0 && most <= few {
-			v.log.Warn("a region that RESP clients write to holds few elements, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
+			v.log.Warn("a "+textfmt.NounsFor(x.Region).Region()+" that RESP clients write to holds few keys, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
 		}
 	}
 }

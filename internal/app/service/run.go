@@ -19,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/host"
 	"lateral/metrics"
 	"lateral/web"
@@ -104,7 +105,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 			Do: "make room in the state directory or repair its disk, and start this service again while its peers are still running"})
 		return Reported{closed}
 	case errors.Is(closed, cache.ErrNotReplicated):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this node held is lost",
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this host held is lost",
 			Do: "stop one service at a time, with lateral ready on the others before the next; or give a peer longer to make progress with DrainTimeout"})
 		return Reported{closed}
 	case closed != nil:
@@ -121,7 +122,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if err = v.setLevel(); err != nil {
 		return nil, lns, err
 	}
-	v.log = newLog(o.Log, queue, &v.level)
+	v.log = newLog(o.Log, queue, &v.level, textfmt.JCS)
 	queue.onResume(v.logDropped)
 	if err := v.enableBusyPoll(); err != nil {
 		return nil, lns, err

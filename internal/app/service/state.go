@@ -12,6 +12,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -111,7 +112,7 @@ func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, w
 		}
 		c.regions[r.Region] = true
 		if r.Incomplete == "" { // otherwise the node has logged an error
-			c.log.Info("region filled", "region", r.Region, "elements", r.Elements)
+			c.log.Info(textfmt.NounsFor(r.Region).Region()+" filled", "region", r.Region, "elements", r.Elements)
 		}
 	}
 	if ready := len(why) == 0; ready != c.ready {
@@ -145,7 +146,7 @@ func isMissingHost(f cache.Fault) bool { return f.Kind == health.HostMissing }
 func missingText(list []cache.MissingLink) string {
 	var parts []string
 	for _, l := range list[:min(len(list), maxMissingNamed)] {
-		parts = append(parts, health.PartyName(l.From)+" – "+health.PartyName(l.To)+": "+l.Reason)
+		parts = append(parts, health.MissingText(l))
 	}
 	if len(list) > maxMissingNamed {
 		parts = append(parts, "…")

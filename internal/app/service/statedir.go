@@ -63,7 +63,7 @@ func (o Options) dirForData() (string, error) {
 }
 
 func stateDirProblem(err error) error {
-	return &console.Problem{Saw: err.Error(), Why: "regions with Persist=true keep their data in the state directory", Err: err,
+	return &console.Problem{Saw: err.Error(), Why: "data with Persist=true is kept in the state directory", Err: err,
 		Do: "give --state-dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
 }
 

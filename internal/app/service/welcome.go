@@ -22,7 +22,7 @@ func (v *service) welcome(screen *console.Screen) {
 	}
 	if !o.forPeople() {
 		if v.plan.Standalone() {
-			v.log.Info("standalone: no other node can join; lateral invite adds a host")
+			v.log.Info("standalone: no other host can join; lateral invite adds a host")
 		}
 		return
 	}

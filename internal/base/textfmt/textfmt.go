@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package textfmt formats counts, sizes and names for messages.
+// Package textfmt formats counts, sizes and names for messages. It also undoes what editors and shells do to
+// small text files: byte order marks, UTF-16 and invisible characters.
 package textfmt
 
 import (

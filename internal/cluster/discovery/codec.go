@@ -75,7 +75,7 @@ var (
 	ErrAlien     = errors.New("no Lateral section")
 	ErrMalformed = errors.New("malformed section")
 	ErrVersion   = errors.New("section of another version")
-	ErrSealed    = errors.New("section is sealed with a cluster secret, and this node has none")
+	ErrSealed    = errors.New("section is sealed with a cluster secret, and this host has none")
 )
 
 // Append appends a datagram to buf: the message for JCS nodes (may be empty) and the section.
@@ -148,7 +148,7 @@ func (p *Packet) decode(b []byte) error {
 	case len(b) < 2:
 		return fmt.Errorf("%w: %d bytes", ErrMalformed, len(b))
 	case b[0] != version:
-		return fmt.Errorf("%w: %d, this node knows %d", ErrVersion, b[0], version)
+		return fmt.Errorf("%w: %d, this host knows %d", ErrVersion, b[0], version)
 	case b[1]&flagSealed != 0:
 		return ErrSealed
 	case len(b) < fixedSize:

@@ -48,7 +48,7 @@ func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
 	}
 	e, fresh := t.enter(now, p.ID, Multicast)
 	if e == nil {
-		o.odd = "too many members: " + strconv.Itoa(MaxMembers) + " are known, new ones are refused"
+		o.odd = "too many peers: " + strconv.Itoa(MaxMembers) + " are known, new ones are refused"
 		return o
 	}
 	delete(t.gone, p.ID)
@@ -82,7 +82,7 @@ func (t *table) withdrawn(now time.Time, p Packet) (changed bool) {
 		e.leaving = true
 		return false
 	}
-	t.note(slog.LevelInfo, "member left", "member", name(&e.m), "id", p.ID)
+	t.note(slog.LevelInfo, "peer left", "member", name(&e.m), "id", p.ID)
 	t.remove(now, p.ID)
 	return true
 }

@@ -101,7 +101,7 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 	case !sealed, !secured && len(section) < sealedHead+secret.Overhead:
 		return p, p.decode(section)
 	case !secured:
-		return p, d.unopened(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this node has none: set ClusterSecretFile",
+		return p, d.unopened(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
 			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)

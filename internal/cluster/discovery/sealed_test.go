@@ -103,7 +103,7 @@ func TestSealedAndPlain(t *testing.T) {
 		if !told.has("10.0.0.2 it announces itself without the cluster's secret") {
 			t.Errorf("told: %q", told.told)
 		}
-		if want := fmt.Sprintf("10.0.0.1 it has a cluster secret, fingerprint %s, and this node has none", s.Fingerprint()); !plainTold.has(want) {
+		if want := fmt.Sprintf("10.0.0.1 it has a cluster secret, fingerprint %s, and this host has none", s.Fingerprint()); !plainTold.has(want) {
 			t.Errorf("told: %q", plainTold.told)
 		}
 		if one.Heard().Unproven == 0 || two.Heard().Unproven == 0 {

@@ -103,7 +103,7 @@ func (t *table) found(e *entry, addrs []string, on string) {
 		return
 	}
 	e.logged = true
-	t.note(slog.LevelInfo, "member found", "member", name(&e.m), "id", e.m.ID, "addr", strings.Join(addrs, " "), "by", e.m.Source, "interface", on)
+	t.note(slog.LevelInfo, "peer found", "member", name(&e.m), "id", e.m.ID, "addr", strings.Join(addrs, " "), "by", e.m.Source, "interface", on)
 }
 
 // rank orders the sources: how a member was found is more informative than a later hello on a
@@ -177,7 +177,7 @@ func (t *table) linked(now time.Time, id cache.NodeID, up bool) (changed bool) {
 	}
 	e.seen = now
 	if !up && e.leaving {
-		t.note(slog.LevelInfo, "member left", "member", name(&e.m), "id", id)
+		t.note(slog.LevelInfo, "peer left", "member", name(&e.m), "id", id)
 		t.remove(now, id)
 		return true
 	}
@@ -188,7 +188,7 @@ func (t *table) linked(now time.Time, id cache.NodeID, up bool) (changed bool) {
 // are not ordered with the link, and a node announces itself until its links have ended.
 func (t *table) left(now time.Time, id cache.NodeID) (changed bool) {
 	if e := t.members[id]; e != nil {
-		t.note(slog.LevelInfo, "member left", "member", name(&e.m), "id", id)
+		t.note(slog.LevelInfo, "peer left", "member", name(&e.m), "id", id)
 	}
 	t.depart(now, id, math.MaxUint32)
 	return t.ended(now, id)
@@ -207,7 +207,7 @@ func (t *table) retract(id cache.NodeID) (changed bool) {
 	if e == nil || t.links[id] || e.m.Source != Peer {
 		return false
 	}
-	t.note(slog.LevelInfo, "member dropped: no peer reports it any more", "member", name(&e.m), "id", id)
+	t.note(slog.LevelInfo, "peer dropped: no peer reports it any more", "member", name(&e.m), "id", id)
 	delete(t.members, id)
 	t.unbind(id)
 	return true
@@ -217,7 +217,7 @@ func (t *table) retract(id cache.NodeID) (changed bool) {
 func (t *table) expire(now time.Time) (changed bool) {
 	for id, e := range t.members {
 		if !t.links[id] && now.Sub(e.seen) >= t.timeout {
-			t.note(slog.LevelInfo, "member dropped: no packet and no link", "member", name(&e.m), "id", id, "since", e.seen)
+			t.note(slog.LevelInfo, "peer dropped: no packet and no link", "member", name(&e.m), "id", id, "since", e.seen)
 			delete(t.members, id)
 			t.unbind(id)
 			changed = true

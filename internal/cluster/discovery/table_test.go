@@ -301,7 +301,7 @@ func TestFoundAndLeftAreLoggedOnce(t *testing.T) {
 		for _, n := range tab.notes {
 			lines = append(lines, fmt.Sprint(n.text, " ", n.args[1]))
 		}
-		want := []string{"discover: member found host-a/s.e", "discover: member left host-a/s.e"}
+		want := []string{"discover: peer found host-a/s.e", "discover: peer left host-a/s.e"}
 		if !slices.Equal(lines, want) || len(tab.members) != 0 {
 			r.Fatalf("logged %q, and knows %q", lines, show(tab, t0))
 		}

@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"path/filepath"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 )
 
 // The comments by which a cache.ccf shows that a command has written it. Files of earlier releases have the same.
@@ -19,7 +19,7 @@ const (
 
 // HasComment reports whether a cache.ccf, in any encoding, has one of these comments.
 func HasComment(file []byte, comment string) bool {
-	text, _ := textenc.Decode(file)
+	text, _ := textfmt.Decode(file)
 	return bytes.Contains(text, []byte(comment))
 }
 

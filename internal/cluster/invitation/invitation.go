@@ -22,7 +22,7 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/internal/base/textenc"
+	"lateral/internal/base/textfmt"
 	"lateral/secret"
 )
 
@@ -76,12 +76,12 @@ func Parse(text string) (Invitation, error) {
 	if len(text) > maxText {
 		return Invitation{}, fmt.Errorf("%w: the text has more than %d bytes", ErrNone, maxText)
 	}
-	decoded, _ := textenc.Decode([]byte(text))
+	decoded, _ := textfmt.Decode([]byte(text))
 	found := word.FindStringSubmatch(string(decoded))
 	if found == nil {
 		return Invitation{}, ErrNone
 	}
-	credentials, addresses, _ := strings.Cut(textenc.Trim(found[1]), "@")
+	credentials, addresses, _ := strings.Cut(textfmt.Trim(found[1]), "@")
 	name, key, _ := strings.Cut(credentials, ":")
 	if addresses == "" {
 		return Invitation{}, errors.New("the invitation is cut off; copy it as one line")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // A Write is a change of this endpoint's log that waits for acknowledgements. An acknowledgement
@@ -189,11 +190,11 @@ func unpausedHosts(peers []*Member) hostSet {
 
 func (w *waiter) failure(t tally, cause error) error {
 	if w.isolated {
-		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, w.s.c.name(), cause)
+		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, textfmt.Host(w.s.c.name()), cause)
 	}
 	var names []string
 	for _, p := range t.late {
-		names = append(names, p.Name())
+		names = append(names, textfmt.Host(p.Name()))
 	}
 	slices.Sort(names)
 	return fmt.Errorf("%w: stored here and on its way, but only %d of %d peers have acknowledged it, and not %s: %w",

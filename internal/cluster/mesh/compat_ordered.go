@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/storage/changelog"
 )
@@ -30,7 +31,7 @@ func (p *Member) refusalLocked() string {
 	if !p.isRefusedLocked() {
 		return ""
 	}
-	return fmt.Sprintf("the release of %s is %s", p.known.name(), health.TooOld)
+	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.known.name()), health.TooOld)
 }
 
 // Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
 )
@@ -32,7 +33,7 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err
 		case errors.Is(err, errSelf):
-			err = errElsewhere{a, "this node itself"}
+			err = errElsewhere{a, "this host itself"}
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
 			err = errElsewhere{a, d.roster.ensure(linked.id).Name()}
 		case errors.Is(err, errDuplicate):
@@ -50,7 +51,7 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 type errElsewhere struct{ addr, member string }
 
 func (e errElsewhere) Error() string {
-	return e.addr + " leads to " + e.member + ": if the member that is missing is behind the same address, or behind NAT, set AdvertiseHost there to an address of its own"
+	return e.addr + " leads to " + textfmt.Host(e.member) + ": if the host that is missing is behind the same address, or behind NAT, set AdvertiseHost there to an address of its own"
 }
 
 // dial connects, exchanges hellos and adopts the link. Once adopted, the link belongs to the
@@ -89,7 +90,7 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *leave)
 		m.rejoin(addr)
 	}
 	if m.c.Rejected != nil && wantsSecret(err) {
-		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this node has none: set ClusterSecretFile"))
+		m.c.Rejected(netconn.RemoteIP(conn), errors.New("it has a cluster secret, and this host has none: set ClusterSecretFile"))
 	}
 	if m.c.Refused != nil && isRefusal(err) {
 		m.c.Refused(conn.RemoteAddr().String())

@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"lateral/internal/base/textfmt"
 )
 
 // With Acks=linked a write waits for every peer that is loaded and keeps up. A peer that lets a
@@ -237,9 +239,9 @@ func (p *Member) holdsUsLocked(now time.Time) string {
 	}
 	switch {
 	case h.in.Overruled && h.exclusion.cause != "":
-		return fmt.Sprintf("this node's changes do not reach %s in time", p.known.name())
+		return fmt.Sprintf("this host's changes do not reach %s in time", textfmt.Host(p.known.name()))
 	case h.in.Excluded != "" && h.ruling == obey:
-		return fmt.Sprintf("this node does not keep up, so %s writes without it: %s", p.known.name(), h.in.Excluded)
+		return fmt.Sprintf("this host does not keep up, so %s writes without it: %s", textfmt.Host(p.known.name()), h.in.Excluded)
 	}
 	return ""
 }
@@ -268,9 +270,9 @@ func (p *Member) trouble(l *Link) string {
 	case p.isRefusedLocked():
 		return p.refusalLocked()
 	case p.excludedForLocked() != "":
-		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", p.known.name(), h.exclusion.cause)
+		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", textfmt.Host(p.known.name()), h.exclusion.cause)
 	case p.holdsUsLocked(time.Now()) != "":
-		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", p.m.Name(), p.known.name())
+		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", textfmt.Host(p.m.Name()), textfmt.Host(p.known.name()))
 	case p.flapsLocked(l):
 		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
 	}

@@ -66,7 +66,7 @@ func (l *Link) withholdExtensions(v *cache.Value) {
 func (l *Link) warnWithheld() {
 	first := l.withheld.CompareAndSwap(false, true)
 	if first {
-		l.m.c.Logger.Warn("a peer runs an earlier release, and is not sent hash fields with a lifetime or consumer groups; upgrade it",
+		l.m.c.Logger.Warn("a peer runs an earlier release, and is not sent hash fields with a TTL or consumer groups; upgrade it",
 			"peer", l.Name(), "protocol", l.peerHello.Version)
 	}
 }

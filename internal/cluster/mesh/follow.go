@@ -406,7 +406,7 @@ func (l *Link) gap(s *Payload) error {
 		return nil
 	}
 	dropped := l.m.DropStale()
-	l.m.c.Logger.Info("changes of a peer were missed; resyncing and emptying invalidated regions",
+	l.m.c.Logger.Info("changes of a peer were missed; resyncing, and dropping copies that may be stale",
 		"peer", l.Name(), "dropped", dropped)
 	l.RequestRound()
 	return nil

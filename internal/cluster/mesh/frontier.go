@@ -23,7 +23,7 @@ type Clock interface {
 const ClockGuard = 500 * time.Millisecond
 
 // errDead refuses an id that other members have reported as ended.
-var errDead = errors.New(deadReason + ", and removals are no longer kept for it: it joins again as a new one, but a node of an earlier version has to be restarted")
+var errDead = errors.New(deadReason + ", and removals are no longer kept for it: it joins again as a new one, but a host of an earlier version has to be restarted")
 
 // deadReason is the start of that text in every version, by which peers recognise it.
 const deadReason = "that incarnation was said to have ended"

@@ -47,8 +47,8 @@ const (
 
 // Refusals of further handshakes.
 var (
-	errEager = errors.New("it opens connections faster than it authenticates: 64 handshakes at once and 16 a second are accepted from one address; a member needs the cluster's secret")
-	errFlood = errors.New("too many addresses that have never authenticated open connections at once, so it has to wait; a member is dialled from here all the same")
+	errEager = errors.New("it opens connections faster than it authenticates: 64 handshakes at once and 16 a second are accepted from one address; a peer needs the cluster's secret")
+	errFlood = errors.New("too many addresses that have never authenticated open connections at once, so it has to wait; a peer is dialled from here all the same")
 )
 
 // handshakes limits the TLS handshakes per address. The zero value is ready.

@@ -278,13 +278,13 @@ func (m *Mesh) check(h *hello) error {
 	case h.ID == 0:
 		return fmt.Errorf("%w: a hello without an id", ErrProtocol)
 	case h.Version < OldestVersion:
-		return fmt.Errorf("%w: version %d; this node speaks %d", ErrProtocol, h.Version, Version)
+		return fmt.Errorf("%w: version %d; this host speaks %d", ErrProtocol, h.Version, Version)
 	case h.identity.check() != nil:
 		return h.identity.check()
 	case h.Cluster != m.c.Cluster:
-		return fmt.Errorf("it belongs to cluster %.64q, this endpoint to %q: check ClusterName on both", h.Cluster, m.c.Cluster)
+		return fmt.Errorf("it belongs to cluster %.64q, this host to %q: check ClusterName on both", h.Cluster, m.c.Cluster)
 	case h.Group != "" && m.c.Group != "" && h.Group != m.c.Group:
-		return fmt.Errorf("it belongs to discovery group %.64q, this endpoint to %s: check the listener ports and TcpServers on both", h.Group, m.c.Group)
+		return fmt.Errorf("it belongs to discovery group %.64q, this host to %s: check the listener ports and TcpServers on both", h.Group, m.c.Group)
 	}
 	return m.checkClock(h)
 }

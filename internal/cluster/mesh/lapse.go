@@ -99,7 +99,7 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.frontier.Lapse(member)
 	m.silences.lapsed[id(member)] = true
 	m.roster.ensure(member).lapsed.Store(true)
-	m.c.Logger.Warn("removals are no longer kept for a member that has been unreachable for 90 days", "member", m.roster.NameOf(member))
+	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.roster.NameOf(member))
 }
 
 // boundSilencesLocked returns the latest maxSilent silences. The lapsed members before them count as ended.
@@ -137,6 +137,6 @@ func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 			forgot[region] = Forgotten{Removed: f.Removed, Unseen: math.MaxUint64}
 		}
 	}
-	m.c.Logger.Warn("a member is back after more than 90 days; the data of both sides is merged", "member", h.name())
+	m.c.Logger.Warn("a peer is back after more than 90 days; the data of both sides is merged", "member", h.name())
 	return forgot
 }

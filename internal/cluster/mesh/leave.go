@@ -46,7 +46,7 @@ func (m *Mesh) endedIDs() []byte {
 }
 
 // leaving is the reason in a goodbye at shutdown.
-const leaving = "this node is shutting down"
+const leaving = "this host is shutting down"
 
 // flushTime bounds how long a shutdown waits for peers to acknowledge.
 const flushTime = time.Second

@@ -173,7 +173,7 @@ func (m *Mesh) supersede(known []Peer) {
 	for _, p := range lost {
 		dropped := m.DropStale()
 		if dropped > 0 {
-			m.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "peer", p.Name(), "dropped", dropped)
+			m.c.Logger.Info("a peer did not shut down cleanly; dropping copies that may be stale", "peer", p.Name(), "dropped", dropped)
 		}
 	}
 }

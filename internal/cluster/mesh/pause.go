@@ -5,6 +5,8 @@ package mesh
 import (
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/textfmt"
 )
 
 // A process that stands still (SIGSTOP, swapping, a suspended machine) may be excluded meanwhile,
@@ -80,7 +82,7 @@ func (s *Supervisor) unconfirmed(now time.Time) (name string) {
 	for _, p := range s.roster.All() {
 		p.mu.Lock()
 		if p.probingLocked(now, s.asked) {
-			name = p.known.name()
+			name = textfmt.Host(p.known.name())
 		} else {
 			p.health.probe = probe{}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 )
 
 // Name returns host/service.endpoint.
@@ -47,14 +48,14 @@ func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
 		p.mu.Unlock()
 		switch {
 		case l == nil:
-			return fmt.Errorf("%s is no longer linked with %s", p.Name(), p.m.Name())
+			return fmt.Errorf("%s is no longer linked with %s", textfmt.Host(p.Name()), textfmt.Host(p.m.Name()))
 		case !l.peerHello.Receive, p.acked.Load() >= last && healed:
 			return nil
 		}
 		select {
 		case <-news:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", p.Name(), p.acked.Load(), last, p.m.Name())
+			return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", textfmt.Host(p.Name()), p.acked.Load(), last, textfmt.Host(p.m.Name()))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/rawsock"
 )
 
@@ -174,11 +175,11 @@ func (l *Link) takeGoaway(s *Payload) error {
 	}
 	missed := g.Leaving && g.Unread
 	if missed {
-		l.m.c.Logger.Info("a peer shut down with unsent changes; emptying invalidated regions",
+		l.m.c.Logger.Info("a peer shut down with unsent changes; dropping copies that may be stale",
 			"peer", l.Name(), "dropped", l.m.DropStale())
 	}
 	if g.saysDead() {
-		l.m.rejoin(l.peer.Name())
+		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
 	return errGoodbye{g}
 }

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 )
 
@@ -29,7 +30,7 @@ func (l *Link) takeMemberSet(s *Payload) error {
 		set = append(set, m)
 	}
 	if l.m.countsUsNot(set) {
-		l.m.rejoin(l.peer.Name())
+		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
 	l.m.frontier.Reckons(l.peer.id, set)
 	l.m.On.MembersReported.emit() // before a lease that follows this frame
@@ -77,7 +78,7 @@ func (m *Mesh) Rejoin(after uint64) {
 
 // rejoin does the same when a member takes this node for dead.
 func (m *Mesh) rejoin(by string) {
-	m.rejoinAs(by, "taken for dead by a member; rejoining with a new id")
+	m.rejoinAs(by, "taken for dead by a peer; rejoining with a new id")
 }
 
 func (m *Mesh) rejoinAs(reason, msg string) {

@@ -119,7 +119,7 @@ func (r *Roster) metName(id cache.NodeID) string {
 
 // NameOf returns the name of a member, or its id if the name is unknown.
 func (r *Roster) NameOf(id cache.NodeID) string {
-	return cmp.Or(r.metName(id), "member "+id.String())
+	return cmp.Or(r.metName(id), "peer "+id.String())
 }
 
 // WriterName returns the name of the node whose versions have this node id, or "" if unknown.

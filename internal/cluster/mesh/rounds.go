@@ -5,6 +5,8 @@ package mesh
 import (
 	"context"
 	"time"
+
+	"lateral/internal/base/textfmt"
 )
 
 // Package repair runs the rounds. They are counted here, because acknowledgements, health and the
@@ -166,7 +168,7 @@ func (l *Link) AwaitRound(ctx context.Context, region string) error {
 			return nil
 		}
 		if active != l {
-			return ProtocolErrorf("the link with %s ended in a sync", p.Name())
+			return ProtocolErrorf("the link with %s ended in a sync", textfmt.Host(p.Name()))
 		}
 		select {
 		case <-news:

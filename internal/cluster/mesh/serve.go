@@ -30,7 +30,7 @@ func (u unproven) Unwrap() error { return u.error }
 // Refusals of peers where only one side uses TLS.
 var (
 	errNoTLS = errors.New("it does not authenticate as a member: this cluster has a secret; give the node the same ClusterSecretFile")
-	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this node has none: set ClusterSecretFile")
+	errTLS   = errors.New("it has a cluster secret (it opens with TLS), and this host has none: set ClusterSecretFile")
 )
 
 // prove authenticates an accepted connection through the guard, if there is one. It returns

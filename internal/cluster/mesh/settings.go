@@ -145,7 +145,7 @@ func compareDatabases(here, there *side) (list []cache.SettingDifference) {
 		forgotten := here.Kind == there.Kind && (a.Where == "" || b.Where == "")
 		shared := !here.isLocal(a.Value) || !there.isLocal(b.Value)
 		if shared && (here.service == there.service || forgotten) {
-			d.Effect = "clients of these nodes do not see each other's keys"
+			d.Effect = "clients of these hosts do not see each other's keys"
 		}
 		list = append(list, d)
 	}
@@ -194,7 +194,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 		add("MaxObjects", "0", a.MaxObjects, b.MaxObjects, limit)
 	}
 	add("MaxBytes", "0", a.MaxBytes, b.MaxBytes, limit)
-	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the node")
+	add("Acks", "0", a.Acks, b.Acks, "whether a write succeeds, and whether the next read finds it, depends on the host")
 	add("Strict", "false", a.Strict, b.Strict, "a node that is not strict can serve a value after its removal")
 	add("lifetime", "unlimited", a.Lifetime, b.Lifetime, "") // an element takes its lifetime with it
 	add(health.PersistKey, "false", a.Persist, b.Persist, "")
@@ -207,13 +207,13 @@ func modeEffect(a, b coherence.Mode, here, there *side) string {
 	case local && here.service != there.service && here.Kind != there.Kind:
 		return "" // another application has a private region of the same name
 	case a.Consensus() || b.Consensus():
-		return "these nodes do not serve the same contents"
+		return "these hosts do not serve the same contents"
 	case a.Replicated() && b.Replicated():
 		return "there is no single order of writes, so locks, counters and queues are not reliable"
 	case !here.receives || !there.receives:
 		return "" // a node that only sends keeps no copy that could be compared
 	}
-	return "what is written on one node is missing or stale on another"
+	return "what is written on one host is missing or stale on another"
 }
 
 // limitEffect is "" where an element that memory has no room for is loaded again.
@@ -222,7 +222,7 @@ func limitEffect(mode coherence.Mode, tiered bool) string {
 	case mode.Consensus():
 		return "the leader's limit counts, so an election can make the region full"
 	case mode.Replicated() && !tiered:
-		return "the node with the smaller limit evicts elements that others still serve"
+		return "the host with the smaller limit evicts keys that others still serve"
 	}
 	return ""
 }

@@ -176,7 +176,7 @@ func (m *Mesh) dropReplaced(known []Peer) {
 		if ok {
 			logged := m.roster.ensure(p.ID).replaced.Swap(true) // its pursuit and pursueAll may both get here
 			if !logged {
-				m.c.Logger.Info("member replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
+				m.c.Logger.Info("peer replaced", "member", t.name(), "id", p.ID, "by", cache.NodeID(by.ID))
 			}
 			m.frontier.Died(p.ID)
 			m.c.Directory.Ended(p.ID)

@@ -190,7 +190,7 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 func (s *Supervisor) hold(why string) {
 	switch {
 	case why != "" && s.holding == "":
-		s.c.Logger.Warn("holding clients back until this node has caught up", "because", why)
+		s.c.Logger.Warn("holding clients back until this host has caught up", "because", why)
 	case why == "" && s.holding != "":
 		s.c.Logger.Info("serving clients again")
 	}
@@ -309,7 +309,7 @@ func (s *Supervisor) reviewIsolation(peers []*Member) string {
 		s.isolated = 0
 		return ""
 	}
-	return "no peer acknowledges the changes of this node in time"
+	return "no peer acknowledges the changes of this host in time"
 }
 
 // A hostSet has the hosts of late peers.

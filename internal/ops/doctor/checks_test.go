@@ -345,9 +345,9 @@ func TestNeighbours(t *testing.T) {
 		o.Neighbours = func(context.Context) ([]Neighbour, error) { return all, err }
 		return o
 	}
-	expect(t, examine(t, heard(nil, gw02, near), gateway()), "neighbours", Ok, "1 member on other hosts and 1 on this one", "oxgw02 groupware 10.0.2.12:57462 in 224.0.0.1:6780")
+	expect(t, examine(t, heard(nil, gw02, near), gateway()), "neighbours", Ok, "1 peer on other hosts and 1 on this one", "oxgw02 groupware 10.0.2.12:57462 in 224.0.0.1:6780")
 	r := examine(t, heard(nil, near), gateway())
-	expect(t, r, "neighbours", Warning, "no member on another host")
+	expect(t, r, "neighbours", Warning, "no peer on another host")
 	if r.ExitCode != 1 {
 		t.Errorf("exit %d", r.ExitCode)
 	}

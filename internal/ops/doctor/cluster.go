@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
 )
 
 // Checks of a cluster, by what its members said in a survey.
@@ -34,8 +36,21 @@ func Cluster(surveys []cache.Survey) Report {
 		all = append(all, slices.Concat(g.members(), g.multicast(), g.tcp(), g.mtus(), g.ways(), g.clocks(), g.regions())...)
 	}
 	r := newReport([]Check{{Name: checkMembers}, {Name: checkMulticast}, {Name: checkTCP}, {Name: checkMTU}, {Name: checkClocks}, {Name: checkRegions}}, all)
-	r.Surveys = merged(surveys)
+	r.Surveys, r.Nouns = merged(surveys), nounsOf(surveys...)
 	return r
+}
+
+// nounsOf is health.NounsOf for surveys.
+func nounsOf(surveys ...cache.Survey) textfmt.Nouns {
+	var all cache.Status
+	for _, s := range surveys {
+		for _, m := range s.Members {
+			for name, mode := range m.Regions {
+				all.Regions = append(all.Regions, cache.RegionStatus{Region: name, Mode: mode})
+			}
+		}
+	}
+	return health.NounsOf(all)
 }
 
 // merged brings surveys of one group together: the word of a member itself is
@@ -70,12 +85,13 @@ func merged(surveys []cache.Survey) (out []cache.Survey) {
 type groupView struct {
 	cache.Survey
 	where string // for the ends of texts
+	nouns textfmt.Nouns
 }
 
 func newGroupView(s cache.Survey) *groupView {
-	g := &groupView{Survey: s, where: s.Group}
+	g := &groupView{Survey: s, where: s.Group, nouns: nounsOf(s)}
 	if s.Group == "" {
-		g.where = "listed members"
+		g.where = "listed peers"
 	}
 	if s.Cluster != "" && s.Cluster != "default" {
 		g.where += " of cluster " + s.Cluster
@@ -88,7 +104,7 @@ func label(m *cache.Surveyed) string {
 	if m.Service == "" {
 		return m.Addr
 	}
-	return m.Host + "/" + m.Service
+	return textfmt.Host(m.Host + "/" + m.Service)
 }
 
 // hears tells on which interfaces b heard a; ok is false where it is not known. A member that
@@ -200,14 +216,14 @@ func (g *groupView) members() (all []Finding) {
 			continue
 		}
 		f := Finding{Check: checkMembers, Severity: Failure, Saw: fmt.Sprintf("%s could not be asked: %s", label(m), m.Why),
-			Why: "its own results are missing; the table shows those of the other members",
+			Why: "its own results are missing; the table shows those of the other hosts",
 			Do:  "on " + cmp.Or(m.Host, m.Addr) + ": lateral doctor, and check that the service runs"}
 		if g.narrowed(m) {
 			f.Because = checkMTU
 		}
 		all = append(all, f)
 	}
-	first := Finding{Check: checkMembers, Saw: fmt.Sprintf("%s: %d of %s asked", g.where, asked, plural(len(g.Members), "member"))}
+	first := Finding{Check: checkMembers, Saw: fmt.Sprintf("%s: %d of %s asked", g.where, asked, textfmt.Count(len(g.Members), g.nouns.Member()))}
 	if len(g.Members) == 1 {
 		first.Severity, first.Why = Warning, "if there are others, none of them was found"
 		first.Do = "run lateral doctor here and on the other hosts"
@@ -234,11 +250,7 @@ func (g *groupView) regions() (all []Finding) {
 			modes[name][mode] = append(modes[name][mode], label(m))
 		}
 	}
-	var names []string
-	for name := range modes {
-		names = append(names, name)
-	}
-	slices.Sort(names)
+	names := slices.Sorted(maps.Keys(modes))
 	everywhere, some := 0, []string(nil)
 	for _, name := range names {
 		holders := 0
@@ -249,19 +261,19 @@ func (g *groupView) regions() (all []Finding) {
 		}
 		if len(words) > 1 {
 			slices.Sort(words)
-			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("region %s is %s", name, strings.Join(words, ", and ")), About: []string{name},
-				Why: "members treat this region differently, so copies can be wrong",
-				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the members that differ: " + fewest(modes[name])})
+			all = append(all, Finding{Check: checkRegions, Severity: Warning, Saw: fmt.Sprintf("%s is %s", textfmt.Region(name), strings.Join(words, ", and ")), About: []string{name},
+				Why: "hosts treat it differently, so copies can be wrong",
+				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the hosts that differ: " + fewest(modes[name])})
 		}
 		if holders == asked {
 			everywhere++
 		} else {
-			some = append(some, fmt.Sprintf("%s is on %d of %d members only", name, holders, asked))
+			some = append(some, fmt.Sprintf("%s is on %d of %d %ss only", textfmt.Database(name), holders, asked, g.nouns.Member()))
 		}
 	}
 	all = g.addFaults(all)
 	if len(names) > 0 {
-		all = append(all, Finding{Check: checkRegions, Saw: fmt.Sprintf("%s on all members", plural(everywhere, "region")), Details: some})
+		all = append(all, Finding{Check: checkRegions, Saw: fmt.Sprintf("%s on all %ss", textfmt.Count(everywhere, g.nouns.Region()), g.nouns.Member()), Details: some})
 	}
 	return all
 }

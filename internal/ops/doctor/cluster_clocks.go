@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
 )
 
 // clockOff is a difference of clocks that is worth a word: half of what
@@ -31,7 +33,7 @@ func (g *groupView) clocks() (all []Finding) {
 			wrong[m] = true
 			if !told[m.Host] {
 				told[m.Host] = true
-				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v those of %s", m.Host, aheadOf(by), plural(others, "other host")), m.Host))
+				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v those of %s", m.Host, health.AheadOf(by), textfmt.Count(others, "other host")), m.Host))
 			}
 		}
 	}
@@ -48,12 +50,12 @@ func (g *groupView) clocks() (all []Finding) {
 			worst = max(worst, d.Abs())
 			if d > clockOff && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] { // the other way round it is said by b
 				told[a.Host+" "+b.Host] = true
-				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, aheadOf(d), a.Host), "the one that is wrong"))
+				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the one that is wrong"))
 			}
 		}
 	}
 	if len(all) == 0 && known > 0 {
-		all = append(all, Finding{Check: checkClocks, Saw: fmt.Sprintf("clocks of linked members differ by %v at most", worst.Round(time.Millisecond))})
+		all = append(all, Finding{Check: checkClocks, Saw: fmt.Sprintf("clocks of linked hosts differ by %v at most", worst.Round(time.Millisecond))})
 	}
 	return all
 }
@@ -62,13 +64,6 @@ func clockFinding(saw, host string) Finding {
 	return Finding{Check: checkClocks, Severity: Warning, Saw: saw,
 		Why: "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link",
 		Do:  fmt.Sprintf("on %s, set it by NTP with one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand check that it stays in sync: chronyc tracking, or timedatectl timesync-status", host)}
-}
-
-func aheadOf(d time.Duration) string {
-	if d < 0 {
-		return (-d).Round(time.Millisecond).String() + " behind"
-	}
-	return d.Round(time.Millisecond).String() + " ahead of"
 }
 
 // offBy is how far a member's clock is ahead of those of other hosts, by the

@@ -53,7 +53,7 @@ func (g *groupView) mtus() (all []Finding) {
 		all = append(all, f)
 	}
 	if len(all) == 0 && len(ports) > 1 {
-		all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("the interfaces between members have the same MTU, %d", usual)})
+		all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("the interfaces between hosts have the same MTU, %d", usual)})
 	}
 	return all
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // maxPairs bounds the findings about single pairs: a broken network has many.
@@ -50,8 +51,8 @@ func (g *groupView) multicast() []Finding {
 	}
 	if lost > 0 && lost == len(far) && len(far) > 1 {
 		return append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: "no host hears another by multicast in " + g.where,
-			Why: "members find each other only where they are listed, or were known before",
-			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist members in TcpServers or DnsPeers in its place"})
+			Why: "hosts find each other only where they are listed, or were known before",
+			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers in its place"})
 	}
 	said := map[*cache.Surveyed]bool{}
 	if len(far) > 2 {
@@ -70,7 +71,7 @@ func (g *groupView) multicast() []Finding {
 		all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%d more pairs do not hear each other, see the table", n-maxPairs), Why: "as above", Do: "as above"})
 	}
 	if lost == 0 && len(far) > 0 {
-		all = append(all, Finding{Check: checkMulticast, Saw: fmt.Sprintf("every member hears every other in %s", g.where)})
+		all = append(all, Finding{Check: checkMulticast, Saw: fmt.Sprintf("every host hears every other in %s", g.where)})
 	}
 	return all
 }
@@ -166,7 +167,7 @@ func (g *groupView) tcp() []Finding {
 	case failed > maxPairs:
 		all = append(all, Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%d more connections failed, see the table", failed-maxPairs), Why: "as above", Do: "as above"})
 	case failed == 0 && dialled > 0:
-		all = append(all, Finding{Check: checkTCP, Saw: fmt.Sprintf("every member can connect to every other (%s)", plural(dialled, "direction"))})
+		all = append(all, Finding{Check: checkTCP, Saw: fmt.Sprintf("every host can connect to every other (%s)", textfmt.Count(dialled, "direction"))})
 	}
 	return all
 }
@@ -176,7 +177,7 @@ func (g *groupView) undialled(a, b *cache.Surveyed, other, d *cache.SurveyedDial
 	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", label(a), label(b), d.Addr, d.Why)}
 	if other != nil {
 		f.Why = fmt.Sprintf("it can at %s, so there is a link; but the announced address is unusable", other.Addr)
-		f.Do = "on " + b.Host + ": name the interface that members are to use (attribute Interface), or AdvertiseHost"
+		f.Do = "on " + b.Host + ": name the interface that peers are to use (attribute Interface), or AdvertiseHost"
 		return f
 	}
 	back, backDown := reaches(b, a)

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // WriteTable prints which members hear and reach each other: for each group its members with
@@ -50,7 +51,7 @@ func (g *groupView) list(b *bufio.Writer) {
 		case m.Asked == "":
 			note = "not asked: " + m.Why
 		case m.Asked != "self" && m.Asked != "link":
-			note = "asked by way of " + m.Asked
+			note = "asked by way of " + textfmt.Host(m.Asked)
 		}
 		fmt.Fprintln(b, strings.TrimRight(fmt.Sprintf("%3d  %s%s  %s  %s", i+1, tidy(label(m)), strings.Repeat(" ", width-utf8.RuneCountInString(tidy(label(m)))), tidy(addr), tidy(note)), " "))
 	}

@@ -92,7 +92,7 @@ func TestCluster(t *testing.T) {
 		{"deaf", func(s cache.Survey) { deafen(s, 3, 1, 2) }, 2, []string{"multicast h3/s hears no other host|on h3: lateral doctor"}},
 		{"mute", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2) }, 2, []string{"multicast no other host hears h2/s|on h2: lateral doctor"}},
 		{"mute and deaf", func(s cache.Survey) { deafen(s, 1, 2); deafen(s, 3, 2); deafen(s, 2, 1, 3) }, 2, []string{"multicast no other host hears h2/s|on h2", "multicast h2/s hears no other host either|on h2"}},
-		{"no multicast at all", func(s cache.Survey) { deafen(s, 1, 2, 3); deafen(s, 2, 1, 3); deafen(s, 3, 1, 2) }, 2, []string{"multicast no host hears another by multicast in 224.0.0.1:6780|list members in TcpServers"}},
+		{"no multicast at all", func(s cache.Survey) { deafen(s, 1, 2, 3); deafen(s, 2, 1, 3); deafen(s, 3, 1, 2) }, 2, []string{"multicast no host hears another by multicast in 224.0.0.1:6780|list hosts in TcpServers"}},
 		{"two services of a host", func(s cache.Survey) { s.Members[1].Host = "h1"; deafen(s, 2, 1) }, 1, []string{"multicast h1/s does not hear h1/s on the same host|same Interface"}},
 		{"TCP one way", func(s cache.Survey) { cut(s, 1, 3, cache.DialSilent) }, 1, []string{"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; the other direction works|iptables -I INPUT -s 10.0.0.1 -p tcp --dport 57462 -j ACCEPT"}},
 		{"TCP both ways", func(s cache.Survey) {
@@ -179,9 +179,9 @@ func TestClusterForms(t *testing.T) {
 	s := surveyOf(2)
 	s.Group, s.Cluster = "", "ox"
 	r = Cluster([]cache.Survey{s})
-	expect(t, r, "members", Ok, "listed members of cluster ox: 2 of 2 members asked")
+	expect(t, r, "members", Ok, "listed peers of cluster ox: 2 of 2 members asked")
 	if slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Check == checkMulticast }) {
-		t.Error("multicast of listed members is judged")
+		t.Error("multicast of listed peers is judged")
 	}
 	a, b := surveyOf(3), surveyOf(3)
 	a.Members[2] = cache.Surveyed{Party: a.Members[2].Party, ID: "3", Receive: true, Why: "no link"}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // A stretch is what lies between two hosts, by name in order, on which packets
@@ -48,7 +49,7 @@ func (g *groupView) ways() (all []Finding) {
 	}
 	if len(bad) == 0 {
 		if len(tried) > 0 {
-			all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("full-size packets, %d bytes, arrive (%s)", full, plural(ways, "direction"))})
+			all = append(all, Finding{Check: checkMTU, Saw: fmt.Sprintf("full-size packets, %d bytes, arrive (%s)", full, textfmt.Count(ways, "direction"))})
 		}
 		return all
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // A Severity says how bad a finding is. Larger is worse.
@@ -70,6 +71,7 @@ type Report struct {
 	ExitCode int       `json:"exit_code"` // 0, 1 or 2: the worst severity
 	// Surveys are what a Cluster report was made of.
 	Surveys []cache.Survey `json:"surveys,omitempty"`
+	Nouns   textfmt.Nouns  `json:"-"`
 }
 
 // Count returns how many findings of a severity there are that no other explains.
@@ -154,6 +156,6 @@ func (r Report) WithoutMulticast() Report {
 		}
 	}
 	waived := newReport(nil, findings)
-	waived.Surveys = r.Surveys
+	waived.Surveys, waived.Nouns = r.Surveys, r.Nouns
 	return waived
 }

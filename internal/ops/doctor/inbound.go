@@ -16,7 +16,7 @@ import (
 func (s *scene) inbound(ctx context.Context) []Finding {
 	fs, all := s.filters()
 	if !all || fs.unseen {
-		return []Finding{{Saw: "the packet filter's rules are not readable: as root, lateral doctor checks whether they block members"}}
+		return []Finding{{Saw: "the packet filter's rules are not readable: as root, lateral doctor checks whether they block peers"}}
 	}
 	var out []Finding
 	for _, p := range s.Ports {
@@ -32,13 +32,13 @@ func (s *scene) inbound(ctx context.Context) []Finding {
 		case dropped:
 			f.Severity = Warning
 			f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %d%s", where, p.Port, at(p.At))
-			f.Why = "members can't connect to this host; a link comes up only where this host can connect to them"
+			f.Why = "peers can't connect to this host; a link comes up only where this host can connect to them"
 			for _, from := range s.members(ctx, p.Service) {
 				f.Run = append(f.Run, fs.open(traffic{dev: from.dev, from: from.net, proto: "tcp", port: p.Port})...)
 			}
-			f.Do = "allow TCP from the members only; lateral ports lists the ports"
+			f.Do = "allow TCP from the peers only; lateral ports lists the ports"
 			if len(f.Run) > 0 {
-				f.Do = "lateral ports lists all ports; add a rule for each other network with members; " + fs.keep(f.Run)
+				f.Do = "lateral ports lists all ports; add a rule for each other network with peers; " + fs.keep(f.Run)
 			}
 		}
 		out = append(out, f)

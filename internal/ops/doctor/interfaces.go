@@ -114,7 +114,7 @@ func (s *scene) examine(name string) Finding {
 	case !s.addressed(i) && slices.ContainsFunc(s.groups(), s.onlySix):
 		f.Saw = fmt.Sprintf("interface %s has only IPv6 addresses, and its groups are IPv4 ones", name)
 		f.Why = "peers dial the address that packets come from"
-		f.Do = fmt.Sprintf("give all members of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)
+		f.Do = fmt.Sprintf("give all hosts of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)
 		for _, g := range s.groups() {
 			f.Run = append(f.Run, s.set(g, "UdpDiscoveryAddr", sixGroup.String())...)
 		}

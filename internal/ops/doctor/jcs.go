@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/host"
 )
 
@@ -109,7 +110,7 @@ func (n *JavaNode) old() bool { return n.Generation == "jcs-1.3" }
 // nodes lists them, and names those that do not write to a service that waits
 // for them.
 func (j JCS) nodes(nodes []JavaNode) []Finding {
-	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (the last write to arrive wins), no acknowledgements and no authentication", plural(len(nodes), "Java node"))}
+	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (the last write to arrive wins), no acknowledgements and no authentication", textfmt.Count(len(nodes), "Java node"))}
 	all := []Finding{}
 	for _, n := range nodes {
 		line := fmt.Sprintf("%s port %d, %s, regions %s", n.Source, n.Port, n.Generation, list(n.Regions))
@@ -190,7 +191,7 @@ func (j JCS) addresses(nodes []JavaNode) []Finding {
 		}
 	}
 	if len(all) == 0 {
-		return []Finding{{Saw: fmt.Sprintf("%s can be dialled at the announced addresses", plural(good, "Java node"))}}
+		return []Finding{{Saw: fmt.Sprintf("%s can be dialled at the announced addresses", textfmt.Count(good, "Java node"))}}
 	}
 	return all
 }
@@ -236,7 +237,7 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 		}
 	}
 	if len(all) == 0 && compared > 0 {
-		return []Finding{{Saw: fmt.Sprintf("%s have the same regions as others of their generation", plural(compared, "Java node"))}}
+		return []Finding{{Saw: fmt.Sprintf("%s have the same regions as others of their generation", textfmt.Count(compared, "Java node"))}}
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/host"
 )
 
@@ -43,7 +44,7 @@ func (j JCS) listeners(nodes []JavaNode) []Finding {
 		}
 	}
 	if len(out) == 0 && fine > 0 {
-		return []Finding{{Saw: fmt.Sprintf("%s of this host listen on their announced ports", plural(fine, "Java node"))}}
+		return []Finding{{Saw: fmt.Sprintf("%s of this host listen on their announced ports", textfmt.Count(fine, "Java node"))}}
 	}
 	return out
 }

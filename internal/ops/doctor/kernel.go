@@ -52,7 +52,7 @@ func (s *scene) reverseOn(dev string, own []netip.Prefix) Finding {
 		}
 		return Finding{Severity: Failure, About: []string{dev}, Run: []string{"sysctl -w " + name + "=2"},
 			Saw: fmt.Sprintf("packets from %s are dropped when they arrive on %s: the route back uses %s, and rp_filter is 1", p.Masked(), dev, rt.Interface),
-			Why: "no member is discovered, though packets arrive (tcpdump shows them)",
+			Why: "no peer is discovered, though packets arrive (tcpdump shows them)",
 			Do:  "better still, connect only one interface to each network\n" + keepSysctl(name, "2")}
 	}
 	return f
@@ -145,9 +145,9 @@ func (s *scene) tooMany(g netip.Addr, used []string) (f Finding, is bool) {
 	more := strconv.Itoa(2 * len(used))
 	return Finding{Severity: Warning, About: []string{g.String()},
 		Saw: fmt.Sprintf("%s is to be joined on %d interfaces, and a socket can join on %d (%s)", g, len(used), most, name),
-		Why: fmt.Sprintf("members are not heard on %d of %s", len(used)-most, strings.Join(used, ", ")),
+		Why: fmt.Sprintf("peers are not heard on %d of %s", len(used)-most, strings.Join(used, ", ")),
 		Run: []string{"sysctl -w " + name + "=" + more},
-		Do:  "or set Interface to those that lead to members, in place of *\n" + keepSysctl(name, more)}, true
+		Do:  "or set Interface to those that lead to peers, in place of *\n" + keepSysctl(name, more)}, true
 }
 
 func (s *scene) membership(g netip.Addr, dev string, users int) Finding {

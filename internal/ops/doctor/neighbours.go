@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"lateral/internal/base/textfmt"
 )
 
 // neighbours asks the function that was lent for the other nodes.
@@ -15,7 +17,7 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 	heard, err := s.Neighbours(ctx)
 	if err != nil && ctx.Err() == nil {
 		return []Finding{{Severity: Warning, Saw: fmt.Sprintf("can't listen for neighbours: %v", err),
-			Why: "so it is not known whether other members are heard", Do: "see the findings above; or ask a running service: lateral mesh"}}
+			Why: "so it is not known whether other peers are heard", Do: "see the findings above; or ask a running service: lateral mesh"}}
 	}
 	var all []Finding
 	far, near := 0, 0
@@ -36,7 +38,7 @@ func (s *scene) neighbours(ctx context.Context) []Finding {
 				Do:  "on that host, correct AdvertiseHost; of a Java node, let the name of its host resolve to its network address in /etc/hosts"})
 		}
 	}
-	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", plural(far, "member"), near)}
+	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", textfmt.Count(far, "peer"), near)}
 	for _, n := range s.heard.all {
 		f.Details = append(f.Details, fmt.Sprintf("%s %s%s", n.Name, n.Addr, from(n)))
 	}
@@ -55,13 +57,13 @@ const listenLonger = "\nMembers with another secret or cluster name do not answe
 // lonely returns the finding that no node on another host was heard.
 func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	f.Severity = Warning
-	f.Saw = fmt.Sprintf("no member on another host was heard (%d on this one)", near)
+	f.Saw = fmt.Sprintf("no peer on another host was heard (%d on this one)", near)
 	f.Why = "if there are others, their packets don't arrive here"
 	f.Do = "run lateral doctor on the other hosts too; check that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
 	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" }) {
 		f.Saw += "; this is a container (" + how + ") in a network of its own"
 		f.Why = "multicast does not leave a container's bridge"
-		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find members by name in place of multicast (attribute DnsPeers)" + s.byName() + listenLonger
+		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name in place of multicast (attribute DnsPeers)" + s.byName() + listenLonger
 	}
 	var clusters []string
 	for _, n := range heard {
@@ -77,11 +79,11 @@ func (s *scene) lonely(f *Finding, heard []Neighbour, near int) {
 	switch len(clusters) {
 	case 0:
 	case 1:
-		f.Why = "members must have the same ClusterName; nothing is exchanged with other clusters"
+		f.Why = "peers must have the same ClusterName; nothing is exchanged with other clusters"
 		f.Do = "only if they are meant to be one cluster"
 	default:
 		f.Run = nil
-		f.Why = "members of one cluster have one name (attribute ClusterName)"
+		f.Why = "peers of one cluster have one name (attribute ClusterName)"
 		f.Do = "if one of them is meant, set ClusterName to it: " + strings.Join(clusters, ", ")
 	}
 }
@@ -103,7 +105,7 @@ func (s *scene) byName() string {
 			text += "\n    " + c
 		}
 	}
-	return text + "\nwith the name or address of another member in place of MEMBER."
+	return text + "\nwith the name or address of another peer in place of MEMBER."
 }
 
 // refused are the findings about nodes that are heard and not believed.
@@ -113,9 +115,9 @@ func (s *scene) refused(heard []Neighbour) (all []Finding) {
 			continue
 		}
 		f := Finding{Severity: Warning, About: []string{n.HeardFrom.String()}, Saw: fmt.Sprintf("%s is rejected: %s", n.HeardFrom, n.Refused),
-			Why: "either a misconfigured member or an unauthorized host", Do: n.Fix}
+			Why: "either a misconfigured peer or an unauthorized host", Do: n.Fix}
 		if f.Do == "" {
-			f.Do = "if it is a member, check that both have the same settings"
+			f.Do = "if it is a peer, check that both have the same settings"
 		}
 		all = append(all, f)
 	}

@@ -85,7 +85,7 @@ func (s *scene) reach(ctx context.Context) []Finding {
 	}
 	each.Wait()
 	if more > 0 {
-		all = append(all, Finding{Saw: fmt.Sprintf("%d further members were not dialled", more)})
+		all = append(all, Finding{Saw: fmt.Sprintf("%d further peers were not dialled", more)})
 	}
 	return all
 }

@@ -65,7 +65,7 @@ func TestPeersHeard(t *testing.T) {
 		all = append(all, addr)
 		return 1500, nil
 	}
-	expect(t, examine(t, o, m), "peers", Ok, "65 further members were not dialled")
+	expect(t, examine(t, o, m), "peers", Ok, "65 further peers were not dialled")
 	slices.Sort(all)
 	if len(all) != maxDials || len(slices.Compact(slices.Clone(all))) != maxDials || slices.Contains(all, "10.0.2.99:1") || !slices.Contains(all, "10.0.2.13:57462") {
 		t.Errorf("%d dialled: %q", len(all), all)
@@ -213,7 +213,7 @@ func TestNoMembers(t *testing.T) {
 		o.Neighbours = func(context.Context) ([]Neighbour, error) { return c.heard, nil }
 		r := examine(t, o, gateway())
 		if c.texts == nil {
-			expect(t, r, "neighbours", Ok, "heard 1 member on other hosts")
+			expect(t, r, "neighbours", Ok, "heard 1 peer on other hosts")
 			continue
 		}
 		expect(t, r, "neighbours", Warning, c.texts...)

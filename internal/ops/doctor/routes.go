@@ -32,7 +32,7 @@ func (s *scene) routes(context.Context) []Finding {
 		if !g.IsMulticast() {
 			all = append(all, Finding{Severity: Failure, About: []string{g.String()},
 				Saw: fmt.Sprintf("%s is not a multicast address%s", g, at(s.places(g))),
-				Why: "discovery needs a group that several members can join",
+				Why: "discovery needs a group that several hosts can join",
 				Do:  "choose one of 224.0.0.0/4, such as 224.0.0.1 (one segment) or 239.1.2.3"})
 			continue
 		}
@@ -72,7 +72,7 @@ func (s *scene) routeOf(g netip.Addr) Finding {
 	case madeUp(rt.Interface) && s.main() != rt.Interface && !madeUp(s.main()) && s.main() != "":
 		f.Severity = Warning
 		f.Saw += ", which looks like a network of containers or a VPN on this host"
-		f.Why = "members on other hosts are not in it"
+		f.Why = "peers on other hosts are not in it"
 		f.Run, f.Do = s.lead(g, s.main())
 		f.Do += fmt.Sprintf("\nor, if it is meant, name it in the configuration: attribute Interface=%s", rt.Interface)
 	case rt.LinkDown:
@@ -82,11 +82,11 @@ func (s *scene) routeOf(g netip.Addr) Finding {
 	case linkNet.Contains(g) && s.ttl(g) > 1:
 		f.Severity = Warning
 		f.Saw += fmt.Sprintf("; UdpTTL is %d, but routers never forward %s (RFC 5771, section 4)", s.ttl(g), g)
-		f.Why = "members behind a router are not found, though the setting looks as if they were"
+		f.Why = "peers behind a router are not found, though the setting looks as if they were"
 		f.Run = s.set(g, "UdpTTL", "1")
-		f.Do = "if all members are on one network segment; else choose a group such as 239.1.2.3 on all hosts, or list members in TcpServers"
+		f.Do = "if all hosts are on one network segment; else choose a group such as 239.1.2.3 on all hosts, or list hosts in TcpServers"
 	case linkNet.Contains(g):
-		f.Details = append(f.Details, fmt.Sprintf("%s never crosses a router: all members must be on the network segment of %s", g, rt.Interface))
+		f.Details = append(f.Details, fmt.Sprintf("%s never crosses a router: all hosts must be on the network segment of %s", g, rt.Interface))
 	}
 	return f
 }
@@ -147,7 +147,7 @@ func (s *scene) missing(g netip.Addr) Finding {
 	f.Why = "announcements do not leave this host, so other hosts cannot find it"
 	if s.onlySix(g) {
 		f.Why, f.Run = "IPv4 packets need an IPv4 address, which no interface of this host has: a route would not help", s.set(g, "UdpDiscoveryAddr", sixGroup.String())
-		f.Do = fmt.Sprintf("give all members of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)
+		f.Do = fmt.Sprintf("give all hosts of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", sixGroup)
 		return f
 	}
 	f.Run, f.Do = s.lead(g, dev)

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"lateral/internal/base/textfmt"
@@ -18,16 +17,6 @@ var (
 	colours = [...]string{Ok: "32", Warning: "33", Failure: "31"}
 )
 
-// In returns the report with its texts in a vocabulary. Commands to run stay as they are.
-func (r Report) In(v textfmt.Vocabulary) Report {
-	r.Findings = slices.Clone(r.Findings)
-	for i := range r.Findings {
-		f := &r.Findings[i]
-		f.Check, f.Saw, f.Why, f.Do, f.Details = v.Text(f.Check), v.Text(f.Saw), v.Text(f.Why), v.Text(f.Do), v.Texts(f.Details)
-	}
-	return r
-}
-
 // Write prints the report for people: a line for each finding, under it the
 // reason, the remedy and the details, then the sum. Colours are used where
 // told; the caller knows about terminals and NO_COLOR.
@@ -36,20 +25,32 @@ func (r Report) Write(w io.Writer, color bool) error {
 	width := 0
 	for _, f := range r.Findings {
 		if f.Because == "" {
-			width = max(width, len(f.Check))
+			width = max(width, len(r.label(f.Check)))
 		}
 	}
 	for _, f := range r.Findings {
 		if f.Because == "" {
+			f.Check = r.label(f.Check)
 			f.write(b, width, color)
 		}
 	}
-	fmt.Fprintf(b, "%s, %s, %d ok", plural(r.Count(Failure), "failure"), plural(r.Count(Warning), "warning"), r.Count(Ok))
+	fmt.Fprintf(b, "%s, %s, %d ok", textfmt.Count(r.Count(Failure), "failure"), textfmt.Count(r.Count(Warning), "warning"), r.Count(Ok))
 	if n := r.Hidden(); n > 0 {
-		fmt.Fprintf(b, "; %s of these not shown", plural(n, "consequence"))
+		fmt.Fprintf(b, "; %s of these not shown", textfmt.Count(n, "consequence"))
 	}
 	fmt.Fprintln(b)
 	return b.Flush()
+}
+
+// label returns what is printed for the name of a check. The JSON has the name itself.
+func (r Report) label(check string) string {
+	switch check {
+	case checkRegions:
+		return r.Nouns.Region() + "s"
+	case checkMembers:
+		return r.Nouns.Member() + "s"
+	}
+	return check
 }
 
 // write prints one finding:
@@ -93,12 +94,4 @@ func indent(text, margin string) string {
 		return r
 	}, text)
 	return strings.ReplaceAll(text, "\n", "\n"+margin)
-}
-
-// plural prints a number of things.
-func plural(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }

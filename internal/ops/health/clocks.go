@@ -55,7 +55,7 @@ var clockConditions = []*Condition{
 	},
 	{
 		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor, Lenient: InDoctor,
-		Sentence: "region {subject} rejects changes of a peer",
+		Sentence: "{region} rejects changes of a peer",
 		Why:      "the writer's clock is more than MaxClockSkew ahead",
 		Remedy:   "synchronise the clocks; lateral doctor --cluster shows their offsets",
 		Sampled:  true, Linger: 5 * time.Second,
@@ -74,7 +74,7 @@ func findWrongClocks(c *Cluster, report func(Problem)) {
 		return
 	}
 	for _, host := range off {
-		report(Problem{Subject: host, About: []string{host}, Why: why, Value: aheadOf(skews[host].Round(time.Second)) + " this host's"})
+		report(Problem{Subject: host, About: []string{host}, Why: why, Value: AheadOf(skews[host].Round(time.Second)) + " this host's"})
 	}
 }
 
@@ -84,13 +84,13 @@ func beyond(skews map[string]time.Duration, limit time.Duration) []string {
 }
 
 func ownClockText(skews map[string]time.Duration, off []string) string {
-	return fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], aheadOf(skews[off[0]]))
+	return fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], AheadOf(skews[off[0]]))
 }
 
 func findRefusedClocks(c *Cluster, report func(Problem)) {
 	for _, m := range c.Links().Missing {
 		if finding, ok := refusedForClock(m.Reason); ok {
-			report(Problem{Subject: PartyName(m.From) + " with " + PartyName(m.To), Value: finding, About: []string{m.From.Addr, m.To.Addr}})
+			report(Problem{Subject: PartyText(m.From) + " with " + PartyText(m.To), Value: finding, About: []string{m.From.Addr, m.To.Addr}})
 		}
 	}
 }
@@ -106,7 +106,7 @@ func findSkews(c *Cluster, report func(Problem)) {
 		return
 	}
 	for _, host := range off {
-		p := Problem{Subject: host, About: []string{host}, Value: aheadOf(skews[host]) + " this host's"}
+		p := Problem{Subject: host, About: []string{host}, Value: AheadOf(skews[host]) + " this host's"}
 		if agreeing > 0 {
 			p.Value += fmt.Sprintf(", with which %d of %d other hosts agree", agreeing, len(skews))
 			p.Remedy = "on " + host + ", set the clock: chronyc makestep, or timedatectl set-ntp true\n" + doClocks
@@ -135,7 +135,8 @@ func Skews(running []cache.Status) map[string]time.Duration {
 	return skews
 }
 
-func aheadOf(d time.Duration) string {
+// AheadOf says how a clock differs from another: "5s ahead of" or "5s behind".
+func AheadOf(d time.Duration) string {
 	if d < 0 {
 		return (-d).Round(time.Millisecond).String() + " behind"
 	}

@@ -22,10 +22,11 @@ type Condition struct {
 	Headline string // two or three words for that tile
 
 	// Sentence says what is wrong, Why what follows from it, and Remedy what to do. In each, {subject}
-	// is the Subject of the problem, and {arg} the same as a word for a shell. Sentence may also
-	// have {value}, {region}, {service}, and {node}, which is host/service.
+	// is the Subject of the problem, with a host's short name. As a word for a shell it is {arg}, or {hostarg}
+	// if it is a host, or {number} if it is a region. Sentence may also have {value}, {service},
+	// {region} ("database 3", "region Users"), and {node}, which names the host that has the problem.
 	Sentence, Why, Remedy string
-	// RedisRemedy replaces a Remedy that needs a JCS file, where none is in use. {number} is that of the database.
+	// RedisRemedy replaces a Remedy that needs a JCS file, if the Subject is a database.
 	RedisRemedy string
 
 	// Find reports the occurrences in the status of nodes. It is nil if the status does not show them.

@@ -89,13 +89,13 @@ var examples = map[string]struct {
 	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},
 	"partly-loaded":    {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},
 	"unleased":         {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
-	"evicted":          {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 elements were evicted since the start (MaxObjects=5)"},
+	"evicted":          {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 keys were evicted since the start (MaxObjects=5)"},
 	"exact-disk":       {ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{Problem: "x"}}), "exact region R: x"},
 	"catching-up":      {ofGroup(cache.ExactStatus{Joining: true, Problem: "x"}), "exact region R: x"},
 	"refusing":         {ofGroup(cache.ExactStatus{Problem: "x"}), "region R refuses commands"},
 	"exact-damaged":    {ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{Damage: "x"}}), "exact region R: x"},
 	"exact-at-risk":    {ofGroup(cache.ExactStatus{Warnings: []string{"x"}}), "exact region R: x"},
-	"memory-full":      {cache.Status{Memory: cache.MemoryStatus{Full: true}}, "a/s: memory is full, and keys with a lifetime are evicted"},
+	"memory-full":      {cache.Status{Memory: cache.MemoryStatus{Full: true}}, "a/s: memory is full, and keys with a TTL are evicted"},
 	"memory-refusing":  {cache.Status{Memory: cache.MemoryStatus{Refusing: true, Peer: "b/s"}}, "a/s: memory is full at b/s, so writes are refused"},
 	"disk-tier":        {ofRegion(cache.RegionStatus{Disks: []cache.DiskStatus{{Why: "x"}}}), "region R of s has no disk: x"},
 	"remote-tier":      {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Name: "V", Why: "x"}}}), "region R of s has had no invalidations from V for 0s: x"},
@@ -181,7 +181,7 @@ func TestRows(t *testing.T) {
 		demand(c.Unready == "" || slices.Contains(cache.ReasonNames, c.Unready), "one of cache.ReasonNames")
 		demand(slices.Contains(checks, c.Check), "a Check that lists problems")
 		demand(!strings.Contains(c.Describe(Problem{}).Text, "{"), "known placeholders")
-		advice := strings.NewReplacer("{subject}", "", "{arg}", "").Replace(c.Why + c.Remedy)
+		advice := strings.NewReplacer("{subject}", "", "{arg}", "", "{hostarg}", "", "{number}", "").Replace(c.Why + c.Remedy)
 		demand(!strings.Contains(advice, "{"), "Why and Remedy that depend on the subject alone, which is what peers send")
 	}
 }

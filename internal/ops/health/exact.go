@@ -47,7 +47,7 @@ var exactConditions = []*Condition{
 	{
 		Code: Refusing, Level: Failure, Topic: TopicMesh, Headline: "Commands refused", Sampled: true,
 		Check: "exact", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
-		Sentence: "region {subject} refuses commands",
+		Sentence: "{region} refuses commands",
 		Why:      "every command needs one group with a majority of its voters",
 		Remedy:   "restore the missing members or links; if most voters have ended for good:\n    lateral recover {arg}",
 		Find: eachGroup(func(x *Exact, report func(Problem)) {
@@ -83,7 +83,7 @@ var exactConditions = []*Condition{
 	},
 	{
 		Code: Fragile, Level: Warning, Topic: TopicMesh, Headline: "No spare host", Sampled: true, Only: InOverview | InAlerts,
-		Sentence: "region {subject} has no spare host",
+		Sentence: "{region} has no spare host",
 		Why:      "the region has lost voters, and the loss of one more host can stop it",
 		Remedy:   "start the node that has left, or one on another host; lateral mesh lists the voters",
 		Delay:    5 * time.Minute, Alert: Alert{"LateralExactVoterMissing", "lateral_exact_voters_missing > 0 and lateral_exact_available == 1",
@@ -92,7 +92,7 @@ var exactConditions = []*Condition{
 	},
 }
 
-const exactSentence = "exact region {region}: {value}"
+const exactSentence = "exact {region}: {value}"
 
 func eachGroup(find func(x *Exact, report func(Problem))) Finder {
 	return func(c *Cluster, report func(Problem)) {

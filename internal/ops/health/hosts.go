@@ -23,7 +23,7 @@ var hostConditions = []*Condition{
 		Code: HostMissing, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Host missing", Fault: true, Delay: 2 * time.Minute,
 		Sentence: "host {subject} is missing",
 		Why:      "the cluster has one copy or vote less, and may not survive another failure",
-		Remedy:   "start it, or restore its network. If it is gone for good, on a ready host:\n    lateral remove {arg}",
+		Remedy:   "start it, or restore its network. If it is gone for good, on a ready host:\n    lateral remove {hostarg}",
 		Find:     hostsThatAre(cache.HostMissing),
 	},
 	{

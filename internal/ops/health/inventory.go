@@ -29,7 +29,7 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 	add(Host{Name: nodeName(n), Self: true, Role: "peer", State: StateLinked})
 	for _, e := range n.Endpoints {
 		for _, m := range e.Members {
-			h := Host{Name: processName(memberParty(m)), Address: m.Addr, Role: "peer", State: cache.HostMissing}
+			h := Host{Name: processName(MemberParty(m)), Address: m.Addr, Role: "peer", State: cache.HostMissing}
 			if m.Receive || e.Listen != "" { // two that only send need no link
 				add(h)
 			}

@@ -29,7 +29,7 @@ func Judge(n *cache.Status, reports ...Report) Status {
 	}
 	s.dropEffects()
 	s.adviseUpgrade()
-	s.translate(VocabularyOf(*n))
+	s.shortenNames(NounsOf(*n))
 	s.Require(cluster.Links().Complete)
 	return s
 }
@@ -56,7 +56,7 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 		case !linked[a]:
 			p.Subject = a
 		case linked[b]:
-			p.Subject, p.Remedy = a+" and "+b, LinkRemedy
+			p.Subject, p.Remedy = textfmt.Host(a)+" and "+textfmt.Host(b), LinkRemedy
 			p.Text = "no link between " + p.Subject
 		}
 		if len(down) < maxMissing {
@@ -140,21 +140,18 @@ func (s *Status) dropEffects() {
 
 var refusingCodes = []string{MemoryRefusing, Refusing, cache.FaultUnwritable, RegionFull, TooFewCopies}
 
-func (s *Status) translate(v textfmt.Vocabulary) {
+// shortenNames gives hosts and databases the names that their users know. It comes last, because reports are joined by the full names.
+func (s *Status) shortenNames(nouns textfmt.Nouns) {
 	for i := range s.Hosts {
-		s.Hosts[i].Name = v.Text(s.Hosts[i].Name)
+		s.Hosts[i].Name = nouns.Name(s.Hosts[i].Name)
 	}
 	if s.Backup != nil {
 		s.Backup = new(*s.Backup)
-		s.Backup.Host = v.Text(s.Backup.Host)
+		s.Backup.Host = nouns.Name(s.Backup.Host)
 	}
-	s.Survives.Text = v.Texts(s.Survives.Text)
 	for _, list := range [][]Problem{s.Problems, s.Warnings} {
-		for i := range list {
-			p := &list[i]
-			p.Remedy = p.RemedyIn(v)
-			p.Subject, p.Text, p.Why = v.Text(p.Subject), v.Text(p.Text), v.Text(p.Why)
-			p.Details, p.Hosts = v.Texts(p.Details), v.Texts(p.Hosts)
+		for i, p := range list {
+			list[i].Subject, list[i].Hosts = nouns.Name(p.Subject), nouns.Names(p.Hosts)
 		}
 	}
 }

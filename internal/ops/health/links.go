@@ -25,7 +25,7 @@ const (
 const linkWhy = "changes are not delivered between the ends of a missing link"
 
 // LinkRemedy is the first step if a link is missing.
-const LinkRemedy = "lateral doctor --cluster tests each pair of nodes in both directions"
+const LinkRemedy = "lateral doctor --cluster tests each pair of hosts in both directions"
 
 var linkConditions = []*Condition{
 	{
@@ -47,7 +47,7 @@ var linkConditions = []*Condition{
 	{
 		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
 		Sentence: "no heartbeat from {subject}",
-		Why:      "the node is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
+		Why:      "the host is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
 		Remedy:   LinkRemedy,
 	},
 	{
@@ -59,7 +59,7 @@ var linkConditions = []*Condition{
 	{
 		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
 		Sentence: "{subject} has not confirmed changes for {value}",
-		Why:      "that node may serve stale values, and tombstones are kept until it has caught up",
+		Why:      "that host may serve stale values, and tombstones are kept until it has caught up",
 		Remedy:   "restore its links. If it is gone for good: lateral forget {subject}",
 		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
@@ -69,7 +69,7 @@ var linkConditions = []*Condition{
 		Code: Slow, Level: Warning, Grace: 5 * time.Second, Topic: TopicSpeed, Headline: "Slow peer", Sampled: true,
 		Sentence: "{subject} lags by {value}",
 		Why:      "reads there are stale for that long, and writes that wait for acknowledgements are delayed",
-		Remedy:   "check CPU, swap and network of {subject}; of two nodes that report each other, begin with the one that more peers report",
+		Remedy:   "check CPU, swap and network of {subject}; of two hosts that report each other, begin with the one that more peers report",
 		Delay:    time.Minute, Alert: Alert{"LateralPeerLags", "lateral_link_lag_seconds > 10",
 			"{{ $labels.peer }} is {{ $value | humanizeDuration }} behind {{ $labels.instance }}",
 			"It is linked, but does not acknowledge changes: it is overloaded, or the network drops packets."},
@@ -77,7 +77,7 @@ var linkConditions = []*Condition{
 	{
 		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true, Only: InOverview | InDoctor,
 		Sentence: "{subject} does not keep up",
-		Why:      "writes with Acks=linked go on without that node; it is unready and holds its own clients back until it has caught up",
+		Why:      "writes with Acks=linked go on without that host; it is unready and holds its own clients back until it has caught up",
 		Remedy:   "check CPU, swap and network of {subject}; lateral doctor --cluster tests whether large packets pass",
 	},
 	{
@@ -105,14 +105,14 @@ func findMissingLinks(c *Cluster, report func(Problem)) {
 	}
 	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
 	for _, name := range silent(c.Nodes, links) {
-		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", name, textfmt.Quoted(name))
+		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(name), textfmt.Quoted(textfmt.Host(name)))
 	}
 	for i, m := range links.Missing {
 		if i == maxMissing {
 			p.Details = append(p.Details, fmt.Sprintf("and %d more: lateral mesh", len(links.Missing)-i))
 			break
 		}
-		p.Details = append(p.Details, fmt.Sprintf("%s – %s: %s", PartyName(m.From), PartyName(m.To), m.Reason))
+		p.Details = append(p.Details, MissingText(m))
 		p.About = append(p.About, m.From.Addr, m.To.Addr)
 	}
 	report(p)
@@ -126,7 +126,6 @@ func LinksUp(m cache.MeshStatus) string {
 // silent names the unreachable services: no service that was asked has a link
 // with them.
 func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
-	name := func(p cache.Party) string { return p.Host + "/" + p.Service }
 	for _, st := range running {
 		for _, e := range st.Endpoints {
 			for _, m := range e.Members {
@@ -134,7 +133,7 @@ func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
 					continue
 				}
 				n := m.Host + "/" + m.Service
-				linked := slices.ContainsFunc(v.Links, func(l cache.LinkStatus) bool { return name(l.From) == n || name(l.To) == n })
+				linked := slices.ContainsFunc(v.Links, func(l cache.LinkStatus) bool { return processName(l.From) == n || processName(l.To) == n })
 				if !linked && !slices.Contains(names, n) && len(names) < maxMissing {
 					names = append(names, n)
 				}
@@ -144,6 +143,14 @@ func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+// MissingText names the ends of a missing link, and the reason.
+func MissingText(m cache.MissingLink) string {
+	return PartyText(m.From) + " – " + PartyText(m.To) + ": " + m.Reason
+}
+
+// PartyText is PartyName for a sentence.
+func PartyText(p cache.Party) string { return textfmt.Host(PartyName(p)) }
 
 // PartyName names an endpoint as HOST/SERVICE ENDPOINT, or by its address if no
 // more is known.

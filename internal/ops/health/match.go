@@ -5,6 +5,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -121,7 +122,7 @@ func (v *matcher) take(e cache.EndpointStatus) {
 		v.asked[r.ID] = v.asked[r.ID] || own
 	}
 	if e.Apart != "" {
-		v.apart = append(v.apart, cache.MissingLink{From: memberParty(v.members[e.ID]), To: cache.Party{Addr: unknownMembers}, Reason: e.Apart})
+		v.apart = append(v.apart, cache.MissingLink{From: MemberParty(v.members[e.ID]), To: cache.Party{Addr: unknownMembers}, Reason: e.Apart})
 	}
 	for _, l := range e.Links {
 		if l.Protocol != "mesh" {
@@ -176,11 +177,6 @@ func (v *matcher) staticGroup(e cache.EndpointStatus) string {
 
 func (v *matcher) judge() cache.MeshStatus {
 	v.st.Links, v.st.Missing, v.st.Nodes = []cache.LinkStatus{}, []cache.MissingLink{}, len(v.processes)
-	groups := make([]string, 0, len(v.groups))
-	for g := range v.groups {
-		groups = append(groups, g)
-	}
-	slices.Sort(groups)
 	v.ups = make(map[string]map[string]bool, len(v.rows))
 	for k, r := range v.rows {
 		v.ups[k] = make(map[string]bool, len(r.Up))
@@ -188,7 +184,7 @@ func (v *matcher) judge() cache.MeshStatus {
 			v.ups[k][id] = true
 		}
 	}
-	for _, g := range groups {
+	for _, g := range slices.Sorted(maps.Keys(v.groups)) {
 		ids := v.groups[g]
 		slices.SortFunc(ids, func(a, b string) int {
 			x, y := v.members[a], v.members[b]
@@ -219,7 +215,7 @@ func (v *matcher) judgePair(a, b cache.Member) {
 	aSays := aKnown && v.ups[a.ID][b.ID]
 	bSays := bKnown && v.ups[b.ID][a.ID]
 	if trouble := v.troubles[pairOf(a.ID, b.ID)]; trouble != "" {
-		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b), Reason: trouble})
+		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b), Reason: trouble})
 		return
 	}
 	denied := (aKnown && !aSays) || (bKnown && !bSays)
@@ -227,12 +223,12 @@ func (v *matcher) judgePair(a, b cache.Member) {
 		v.st.Present++
 		l, ok := v.links[pairOf(a.ID, b.ID)]
 		if !ok { // between two other hosts: known only from their rows
-			l = cache.LinkStatus{From: memberParty(a), To: memberParty(b), PeerID: b.ID, Protocol: "mesh", Regions: []string{}}
+			l = cache.LinkStatus{From: MemberParty(a), To: MemberParty(b), PeerID: b.ID, Protocol: "mesh", Regions: []string{}}
 		}
 		v.st.Links = append(v.st.Links, l)
 		return
 	}
-	v.st.Missing = append(v.st.Missing, cache.MissingLink{From: memberParty(a), To: memberParty(b),
+	v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b),
 		Reason: v.reason(a, b, ra, rb, aSays, bSays, aKnown, bKnown)})
 }
 
@@ -259,6 +255,7 @@ func (v *matcher) reason(a, b cache.Member, ra, rb cache.Row, aSays, bSays, aKno
 	return why
 }
 
-func memberParty(m cache.Member) cache.Party {
+// MemberParty returns a member as the end of a link.
+func MemberParty(m cache.Member) cache.Party {
 	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}
 }

@@ -19,7 +19,7 @@ const (
 	MemoryRefusing = "memory-refusing"
 )
 
-const memoryRemedy = "remove keys, give them a shorter lifetime, or raise maxmemory on all nodes, in their flags and with:\n    lateral config set maxmemory SIZE"
+const memoryRemedy = "remove keys, give them a shorter TTL, or raise maxmemory on all hosts, in their flags and with:\n    lateral config set maxmemory SIZE"
 
 var memoryConditions = []*Condition{
 	{
@@ -78,7 +78,7 @@ func MemoryFillers(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
 		if size := r.Data + r.Tombstones; size > 0 && size >= m.Used()/100 {
-			parts = append(parts, textfmt.Escape(r.Region)+" "+textfmt.Bytes(size))
+			parts = append(parts, textfmt.Escape(textfmt.Database(r.Region))+" "+textfmt.Bytes(size))
 		}
 	}
 	text := strings.Join(parts, ", ")
@@ -92,7 +92,7 @@ func MemoryFillers(m *cache.MemoryStatus) string {
 func MemoryTrouble(m *cache.MemoryStatus) string {
 	switch {
 	case m.Refusing && m.Peer != "":
-		return "memory is full at " + textfmt.Escape(m.Peer) + ", so writes are refused"
+		return "memory is full at " + textfmt.Escape(textfmt.Host(m.Peer)) + ", so writes are refused"
 	case m.RefusedLately && !m.Refusing && !m.Full:
 		return "memory is full here or on another host, so writes are refused"
 	case refuses(m):
@@ -116,5 +116,5 @@ func WhenFull(m *cache.MemoryStatus) string {
 	case m.Policy == "noeviction":
 		return "writes will be refused unless a database has a policy that evicts"
 	}
-	return "keys with a lifetime are evicted"
+	return "keys with a TTL are evicted"
 }

@@ -22,13 +22,13 @@ func TestMemoryTexts(t *testing.T) {
 	expect(MemoryFillers(m), "Jobs 50.0 MiB, Pages 10.0 MiB; of all that, tombstones 10.0 MiB")
 	expect(MemoryTrouble(m), "")
 	m.Full, m.SessionEvictions = true, 2
-	expect(MemoryTrouble(m), "memory is full, and keys with a lifetime are evicted, among them 2 sessions")
+	expect(MemoryTrouble(m), "memory is full, and keys with a TTL are evicted, among them 2 sessions")
 	m.Refusing, m.Peer = true, "b/web"
 	expect(MemoryTrouble(m), "memory is full at b/web, so writes are refused")
 }
 
 func TestFullMemoryIsDescribedByItsPolicy(t *testing.T) {
-	for policy, want := range map[string]string{"volatile-ttl": "with a lifetime", "allkeys-lfu": "by allkeys-lfu", "noeviction": "refused"} {
+	for policy, want := range map[string]string{"volatile-ttl": "with a TTL", "allkeys-lfu": "by allkeys-lfu", "noeviction": "refused"} {
 		if got := MemoryTrouble(&cache.MemoryStatus{Full: true, Policy: policy}); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", policy, got)
 		}

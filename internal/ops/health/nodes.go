@@ -19,12 +19,12 @@ const (
 	SlowRequests = "requests"
 )
 
-const unreadyWhy = "the node is not ready, so a load balancer sends it no clients"
+const unreadyWhy = "the host is not ready, so a load balancer sends it no clients"
 
 var nodeConditions = []*Condition{
 	{
 		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
-		Sentence: "{value} nodes are known",
+		Sentence: "{value} are known",
 		Why:      "the cluster is smaller than --nodes demands",
 		Remedy:   "run lateral doctor here and on the missing host",
 		Find:     findTooFew,
@@ -33,7 +33,7 @@ var nodeConditions = []*Condition{
 		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping, Only: InMesh,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
-		Remedy:   "use another node",
+		Remedy:   "use another host",
 		Find:     reasonsNamed(cache.ReasonStopping), brief: true,
 	},
 	{
@@ -45,9 +45,9 @@ var nodeConditions = []*Condition{
 	},
 	{
 		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh,
-		Sentence: "{node}: region {subject}: {value}",
+		Sentence: "{node}: {region}: {value}",
 		Why:      unreadyWhy,
-		Remedy:   "wait; if it lasts, lateral status lists missing nodes and links",
+		Remedy:   "wait; if it lasts, lateral status lists missing hosts and links",
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
 	},
 	{
@@ -97,11 +97,11 @@ func reasonsNamed(name string) Finder {
 }
 
 func findTooFew(c *Cluster, report func(Problem)) {
-	links := c.Links()
+	links, node := c.Links(), NounsOf(c.Nodes...).Node()
 	switch {
 	case links.Nodes < c.Wanted:
-		report(Problem{Value: fmt.Sprintf("%d of %d", links.Nodes, c.Wanted)})
+		report(Problem{Value: fmt.Sprintf("%d of %d %ss", links.Nodes, c.Wanted, node)})
 	case links.Complete && max(links.Nodes-c.Isolated, 1) < c.Wanted:
-		report(Problem{Text: fmt.Sprintf("%d of %d nodes have no peer: compare ClusterName, the discovery group and TcpServers", c.Isolated, links.Nodes)})
+		report(Problem{Text: fmt.Sprintf("%d of %d %ss have no peer: compare ClusterName, the discovery group and TcpServers", c.Isolated, links.Nodes, node)})
 	}
 }

@@ -20,7 +20,7 @@ var persistenceConditions = []*Condition{
 	{
 		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
-		Why:      "the files of that node fall behind its memory, or fill their disk",
+		Why:      "the files of that host fall behind its memory, or fill their disk",
 		Remedy:   "make room in its state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if p := n.Persistence; p != nil && len(p.Problems) > 0 {
@@ -46,10 +46,10 @@ var persistenceConditions = []*Condition{
 		Find:     warningsCoded(Volatile),
 	},
 	{
-		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Node stayed off", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed off", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
-		Why:      "it did not start in time after all nodes had stopped, and its files may have newer data",
-		Remedy:   "start it, and its data is merged; if it is gone for good, on each host:\n    lateral forget {arg}",
+		Why:      "it did not start in time after all hosts had stopped, and its files may have newer data",
+		Remedy:   "start it, and its data is merged; if it is gone for good, on each host:\n    lateral forget {hostarg}",
 		Find:     warningsCoded(DataMissing),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
 			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",

@@ -48,24 +48,20 @@ func (p *Problem) RemedyLine() string {
 	return strings.ReplaceAll(strings.ReplaceAll(p.Remedy, "\n    ", " "), "\n", "; ")
 }
 
-// RemedyIn returns the remedy for the users of a vocabulary.
-func (p *Problem) RemedyIn(v textfmt.Vocabulary) string {
-	if template := p.Condition().RedisRemedy; template != "" && v == textfmt.Redis {
-		return v.Text(p.expand(template, ""))
-	}
-	return v.Text(p.Remedy)
-}
-
 // Describe completes a problem with the code, severity and texts of its condition.
 func (c *Condition) Describe(p Problem) Problem {
-	node := p.Host + "/" + p.Service
+	process := p.Host + "/" + p.Service
+	node := textfmt.Host(process)
 	p.Code, p.Level = c.Code, c.Level
 	if p.Service != "" {
-		p.Subject = cmp.Or(p.Subject, p.Region, node)
+		p.Subject = cmp.Or(p.Subject, p.Region, process)
 	}
 	p.LocalText = cmp.Or(p.LocalText, p.Text, p.expand(c.Sentence, p.Service))
 	p.Text = cmp.Or(p.Text, p.expand(c.Sentence, node))
 	p.Why = cmp.Or(p.Why, p.expand(c.Why, node))
+	if textfmt.IsDatabase(p.Subject) {
+		p.Remedy = cmp.Or(p.Remedy, p.expand(c.RedisRemedy, node))
+	}
 	p.Remedy = cmp.Or(p.Remedy, p.expand(c.Remedy, node))
 	return p
 }
@@ -80,15 +76,17 @@ func (p *Problem) expand(template, node string) string {
 	var word string
 	switch name {
 	case "subject":
-		word = p.Subject
+		word = textfmt.Host(p.Subject)
 	case "arg":
 		word = textfmt.Quoted(p.Subject)
+	case "hostarg":
+		word = textfmt.Quoted(textfmt.Host(p.Subject))
 	case "number":
-		word = strings.TrimPrefix(p.Subject, databasePrefix)
+		word = textfmt.Quoted(textfmt.Number(p.Subject))
 	case "value":
 		word = p.Value
 	case "region":
-		word = p.Region
+		word = textfmt.Region(cmp.Or(p.Region, p.Subject))
 	case "service":
 		word = p.Service
 	case "node":

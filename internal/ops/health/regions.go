@@ -26,9 +26,9 @@ var regionConditions = []*Condition{
 	{
 		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicMesh, Headline: "Writes refused", Fault: true,
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
-		Sentence: "region {subject} takes no writes on {node}: {value}",
-		Why:      "every write to the region fails there",
-		Remedy:   "follow the message; lateral status lists missing nodes and links",
+		Sentence: "{region} takes no writes on {node}: {value}",
+		Why:      "every write to it fails there",
+		Remedy:   "follow the message; lateral status lists missing hosts and links",
 		Find:     EachNode(findUnwritable),
 		Delay:    time.Minute, Alert: Alert{"LateralRegionUnwritable", "lateral_region_writable == 0 unless on (instance, region) lateral_exact_available == 0",
 			"{{ $labels.region }} of {{ $labels.instance }} takes no writes",
@@ -36,9 +36,9 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: RegionFull, Level: Failure, Topic: TopicLoss, Headline: "Limit reached", Unsettled: true, Delay: time.Minute,
-		Sentence:    "region {subject} is full: {value}",
+		Sentence:    "{region} is full: {value}",
 		Why:         "writes that need room in it are refused",
-		Remedy:      "remove keys, or raise that limit on all nodes",
+		Remedy:      "remove keys, or raise that limit on all hosts",
 		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} SIZE",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			if r.Full != "" {
@@ -48,9 +48,9 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
-		Sentence: "region {subject} on {node} is incomplete: {value}",
-		Why:      "it is served, and may lack elements that peers hold",
-		Remedy:   "lateral verify {arg} lists the keys; --repair resyncs them",
+		Sentence: "{region} on {node} is incomplete: {value}",
+		Why:      "it is served, and may lack keys that peers hold",
+		Remedy:   "lateral verify {number} lists the keys; --repair resyncs them",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			if r.Incomplete != "" {
 				report(Problem{Value: r.Incomplete})
@@ -75,16 +75,16 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview,
-		Sentence: "region {subject} differs in {value}",
-		Why:      "clients get different answers from different nodes",
-		Remedy:   "lateral verify {subject} lists the keys; --repair resyncs them",
+		Sentence: "{region} differs in {value}",
+		Why:      "clients get different answers from different hosts",
+		Remedy:   "lateral verify {number} lists the keys; --repair resyncs them",
 	},
 	{
 		Code: Evicting, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Evicting",
-		Sentence:    "region {subject} is evicting",
+		Sentence:    "{region} is evicting",
 		Why:         evictionWhy,
 		Remedy:      evictionRemedy,
-		RedisRemedy: "raise maxmemory on all hosts. If the database is a cache, say so:\n    lateral config set maxmemory-policy-db{number} allkeys-lru",
+		RedisRemedy: evictionRedisRemedy,
 		Sampled:     true, Linger: time.Minute, // a full region evicts only when it is written to
 		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
@@ -92,14 +92,15 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
-		Sentence: "{node}: region {subject} is full: {value}",
-		Why:      evictionWhy,
-		Remedy:   evictionRemedy,
-		Find:     EachRegion(findEvicted),
+		Sentence:    "{node}: {region} is full: {value}",
+		Why:         evictionWhy,
+		Remedy:      evictionRemedy,
+		RedisRemedy: evictionRedisRemedy,
+		Find:        EachRegion(findEvicted),
 	},
 	{
 		Code: Dropped, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Region cleared", Sampled: true, Linger: 5 * time.Second,
-		Sentence: "region {subject} was cleared",
+		Sentence: "{region} was cleared",
 		Why:      "invalidations may have been missed, so the region was emptied rather than served stale; reads miss until it is refilled",
 		Remedy:   "look for a crashed node or a missing link at that time; a larger LogBytes covers longer outages",
 		Alert: Alert{"LateralRegionEmptied", "increase(lateral_region_gaps_total[15m]) > 0",
@@ -108,7 +109,7 @@ var regionConditions = []*Condition{
 	},
 	{
 		Code: Colliding, Level: Failure, Topic: TopicLoss, Headline: "Writes collide", Lenient: InDoctor | InAlerts,
-		Sentence: "region {subject} has keys that two nodes {value} concurrently",
+		Sentence: "{region} has keys that two nodes {value} concurrently",
 		Why:      "in a replicated region each node decides alone, so counters, locks and queues go wrong",
 		Remedy:   "set " + cache.OrderedLine("{subject}") + " on all nodes, and restart them",
 		Sampled:  true, Harmful: true, Linger: time.Hour, // until an operator is likely to have seen it
@@ -138,9 +139,10 @@ var regionConditions = []*Condition{
 }
 
 const (
-	acknowledgeRemedy = "To end this alert, on any host:\n    lateral acknowledge"
-	evictionWhy       = "the region is full, so elements are removed before they expire; an evicted session is a logged-out user"
-	evictionRemedy    = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
+	acknowledgeRemedy   = "To end this alert, on any host:\n    lateral acknowledge"
+	evictionWhy         = "it is full, so keys are removed before they expire; an evicted session is a logged-out user"
+	evictionRemedy      = "raise MaxObjects or MaxBytes of {subject} on all nodes, or maxmemory if their memory is full; or shorten the lifetime of its elements"
+	evictionRedisRemedy = "raise maxmemory on all hosts. If the database is a cache, say so:\n    lateral config set maxmemory-policy-db{number} allkeys-lru"
 )
 
 func findUnwritable(n *cache.Status, report func(Problem)) {
@@ -168,7 +170,7 @@ func findEvicted(r *cache.RegionStatus, report func(Problem)) {
 	if !coherence.Mode(r.Mode).Replicated() || HasEvictingPolicy(r) || r.Stats.Evictions == 0 {
 		return
 	}
-	text := fmt.Sprintf("%d elements were evicted since the start", r.Stats.Evictions)
+	text := fmt.Sprintf("%d keys were evicted since the start", r.Stats.Evictions)
 	if r.MaxObjects >= 0 {
 		text += fmt.Sprintf(" (MaxObjects=%d)", r.MaxObjects)
 	}

@@ -4,7 +4,6 @@ package health
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"lateral/cache"
@@ -30,7 +29,7 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	}
 	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
 		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem { // all ordered regions say the same
-			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no ordered region takes writes"
+			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no database takes writes"
 		}
 		r.Add(p, 0)
 	}
@@ -66,7 +65,7 @@ func (r *Report) Add(p Problem, lasted time.Duration) {
 // addReason lists why the node is unready, once for all regions that wait for the same.
 func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	r.Host.State = StateUnready
-	text := r.Host.Name + " is not ready: " + reason.Why
+	text := textfmt.Host(r.Host.Name) + " is not ready: " + reason.Why
 	if slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Text == text || p.LocalText == reason.Why }) {
 		return
 	}
@@ -95,8 +94,8 @@ func keepsAllOnDisk(n *cache.Status) bool {
 	})
 }
 
-// VocabularyOf returns that of Redis for nodes that have nothing but the databases of lateral run.
-func VocabularyOf(nodes ...cache.Status) textfmt.Vocabulary {
+// NounsOf returns those of Redis for nodes that have nothing but the databases of lateral run.
+func NounsOf(nodes ...cache.Status) textfmt.Nouns {
 	ofJCS := func(n cache.Status) bool {
 		declared := func(r cache.RegionStatus) bool { return !IsPlainDatabase(r.Region, r.Mode) }
 		return len(n.Regions) == 0 || slices.ContainsFunc(n.Regions, declared)
@@ -109,8 +108,5 @@ func VocabularyOf(nodes ...cache.Status) textfmt.Vocabulary {
 
 // IsPlainDatabase reports whether a region is a Redis database as it is without a JCS file.
 func IsPlainDatabase(region, mode string) bool {
-	return strings.HasPrefix(region, databasePrefix) && mode == coherence.Ordered.String()
+	return textfmt.IsDatabase(region) && mode == coherence.Ordered.String()
 }
-
-// databasePrefix is ccf.DatabasePrefix.
-const databasePrefix = "RespDB"

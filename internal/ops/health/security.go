@@ -16,8 +16,8 @@ var securityConditions = []*Condition{
 	{
 		Code: "open", Level: OK, Topic: TopicMesh, Headline: "No cluster secret", Only: InMesh | InAlerts,
 		Sentence: "endpoint {subject}: {value}",
-		Why:      "any host that reaches the endpoint may join",
-		Remedy:   "make a secret with lateral keygen, and remove AllowUnauthenticatedPeers once all nodes have it",
+		Why:      "any host that reaches the port may join",
+		Remedy:   "make a secret with lateral keygen, and remove AllowUnauthenticatedPeers once all hosts have it",
 		Find:     findOpen,
 		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
@@ -40,8 +40,8 @@ var securityConditions = []*Condition{
 	{
 		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "refused: {subject} ({value} times)",
-		Why:      "either a misconfigured member or an unauthorized host",
-		Remedy: "if it is a member: give the one without the data the invitation or ClusterSecretFile of the other (lateral keygen --show prints fingerprints), " +
+		Why:      "either a misconfigured peer or an unauthorized host",
+		Remedy: "if it is a peer: give the one without the data the invitation or ClusterSecretFile of the other (lateral keygen --show prints fingerprints), " +
 			"or a valid certificate of the same CA, and check the clocks",
 		Find:  EachNode(findStrangers),
 		Delay: 10 * time.Minute, Alert: Alert{"LateralStrangers", "lateral_endpoint_strangers > 0",
@@ -71,7 +71,7 @@ func findCertificates(expired bool) Finder {
 
 // findOpen explains the consequences once; further endpoints refer to that.
 func findOpen(c *Cluster, report func(Problem)) {
-	explained := false
+	explained, nouns := false, NounsOf(c.Nodes...)
 	EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
 		p := Problem{Subject: e.Endpoint, Value: e.Security.Open}
 		switch {
@@ -83,6 +83,7 @@ func findOpen(c *Cluster, report func(Problem)) {
 		default:
 			explained = true
 		}
+		p.Text = nouns.Endpoint(e.Endpoint) + ": " + p.Value
 		report(p)
 	})(c, report)
 }
@@ -91,7 +92,7 @@ func findStrangers(n *cache.Status, report func(Problem)) {
 	for _, e := range n.Endpoints {
 		for _, s := range e.Security.Strangers {
 			report(Problem{Subject: s.String(), Value: fmt.Sprint(s.Count),
-				LocalText: fmt.Sprintf("%s was refused by %s %s, %d times", s, n.Service, e.Endpoint, s.Count)})
+				LocalText: fmt.Sprintf("%s was refused by %s, %d times", s, NounsOf(*n).Name(n.Service+" "+e.Endpoint), s.Count)})
 		}
 	}
 }

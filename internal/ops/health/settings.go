@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // Remark is the code of a difference in settings that changes no answer.
@@ -20,8 +21,8 @@ var settingConditions = []*Condition{
 		Code: cache.FaultSettings, Level: Failure, Topic: TopicAgreement, Headline: "Settings differ", Fault: true,
 		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "{value}",
-		Why:      "clients get different answers from these nodes",
-		Remedy:   "give all nodes the same value, and restart those that changed one at a time; a reload does not apply it",
+		Why:      "clients get different answers from these hosts",
+		Remedy:   "give all hosts the same value, and restart those that changed one at a time; a reload does not apply it",
 		Find:     findSettings,
 		Delay:    15 * time.Minute, Alert: Alert{"LateralSettingsDiffer", "lateral_mesh_settings_differing > 0",
 			"{{ $labels.instance }} and its peers differ in {{ $value }} settings",
@@ -31,14 +32,14 @@ var settingConditions = []*Condition{
 		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
 		Sentence: "{value}",
 		Why:      "the difference changes no answer",
-		Remedy:   "give all nodes the same value, unless the difference is intended",
+		Remedy:   "give all hosts the same value, unless the difference is intended",
 		Find:     findRemarks,
 	},
 	{
 		Code: "persist-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
 		Sentence: "{value}",
-		Why:      "after a stop of all nodes, the one without it serves empty regions if it starts first, and what only it has received is lost",
-		Remedy:   "give all nodes the same value, in the ccf or with --persist, and restart those that changed one at a time",
+		Why:      "after a stop of all hosts, the one without it serves no data if it starts first, and what only it has received is lost",
+		Remedy:   "give all hosts the same value, in the ccf or with --persist, and restart those that changed one at a time",
 		Find:     EachNode(findUnequalPersist),
 	},
 }
@@ -82,7 +83,7 @@ func disputes(nodes []cache.Status) (list []*dispute) {
 
 func (d *dispute) add(at cache.Party, s cache.Setting) {
 	d.needsUpgrade = d.needsUpgrade || lacksOrderedMode(s)
-	place := at.Host + "/" + at.Service
+	place := textfmt.Host(at.Host + "/" + at.Service)
 	if s.Where != "" {
 		place += " (" + s.Where + ")"
 	}
@@ -103,7 +104,7 @@ func (d *dispute) String() string {
 	}
 	text := d.key + " is " + strings.Join(values, ", but ")
 	if d.region != "" {
-		text = "region " + d.region + ": " + text
+		text = textfmt.Region(d.region) + ": " + text
 	}
 	return text
 }
@@ -139,7 +140,7 @@ func findSettings(c *Cluster, report func(Problem)) {
 		}
 		p := Problem{Region: d.region, Key: d.key, Value: d.String() + ": " + d.effect}
 		if d.needsUpgrade {
-			p.Remedy, p.Elsewhere = "upgrade those nodes, one at a time", true
+			p.Remedy, p.Elsewhere = "upgrade those hosts, one at a time", true
 		}
 		report(p)
 	}
@@ -147,6 +148,7 @@ func findSettings(c *Cluster, report func(Problem)) {
 
 // findUnequalPersist finds the peers that keep a shared region on disk while the service does not, or the reverse.
 func findUnequalPersist(st *cache.Status, report func(Problem)) {
+	nouns := NounsOf(*st)
 	regions := map[string][]string{} // by the description of the two nodes
 	for _, e := range st.Endpoints {
 		for _, l := range e.Links {
@@ -154,13 +156,13 @@ func findUnequalPersist(st *cache.Status, report func(Problem)) {
 				if d.Key != PersistKey {
 					continue
 				}
-				text := fmt.Sprintf("Persist is %s in %s, and %s in %s/%s", d.Here.Value, st.Service, d.There.Value, l.To.Host, l.To.Service)
-				regions[text] = append(regions[text], d.Region)
+				text := fmt.Sprintf("Persist is %s in %s, and %s in %s", d.Here.Value, st.Service, d.There.Value, textfmt.Host(processName(l.To)))
+				regions[text] = append(regions[text], nouns.Name(d.Region))
 			}
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(regions)) {
-		report(Problem{Value: text, Details: []string{"regions: " + strings.Join(regions[text], ", ")}})
+		report(Problem{Value: text, Details: []string{nouns.Region() + "s: " + strings.Join(regions[text], ", ")}})
 	}
 }
 

@@ -103,7 +103,7 @@ func primaryOf(o *cache.OrderStatus) string {
 	if i < 0 || o.Obstacle != "" {
 		return ""
 	}
-	return o.Hosts[i].Name
+	return textfmt.Host(o.Hosts[i].Name)
 }
 
 // orderSurvives follows the rules of package order/view.

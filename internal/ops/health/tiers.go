@@ -15,9 +15,9 @@ const Unstored = "tier"
 var tierConditions = []*Condition{
 	{
 		Code: "disk-tier", Level: Warning, Topic: TopicLoss, Headline: "Disk tier fails", Check: "disk-tier", Only: InDoctor | InAlerts,
-		Sentence: "region {region} of {service} has no disk: {value}",
+		Sentence: "{region} of {service} has no disk: {value}",
 		Why:      "it continues in memory: evicted elements are lost, and nothing survives a restart",
-		Remedy:   "check {subject}; it is tried again every 5 s",
+		Remedy:   "check {arg}; it is tried again every 5 s",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			for _, d := range r.Disks {
 				if !d.Works {
@@ -31,7 +31,7 @@ var tierConditions = []*Condition{
 	},
 	{
 		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier away", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,
-		Sentence: "region {region} of {service} has had no invalidations from {value}",
+		Sentence: "{region} of {service} has had no invalidations from {value}",
 		Why:      "memory may be stale: WhenLinkDown applies",
 		Remedy:   "check {subject}; it is tried again every second",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
@@ -47,7 +47,7 @@ var tierConditions = []*Condition{
 	},
 	{
 		Code: "remote-refusing", Level: Warning, Topic: TopicLoss, Headline: "Remote tier refuses", Only: InOverview | InAlerts, Delay: time.Minute,
-		Sentence: "the remote tier of region {region} refuses writes: {value}",
+		Sentence: "the remote tier of {region} refuses writes: {value}",
 		Why:      "writes are queued or refused, and other readers of the tier get older values",
 		Remedy:   "check the role, memory and ACL of {subject}",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
@@ -60,7 +60,7 @@ var tierConditions = []*Condition{
 	},
 	{
 		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second, Lenient: InDoctor | InAlerts,
-		Sentence: "region {subject} cannot write to its disk or remote tier",
+		Sentence: "{region} cannot write to its disk or remote tier",
 		Why:      "the disk or remote tier is failing or cannot keep up",
 		Remedy:   "lateral doctor checks the tiers; lateral stats shows their queues",
 		Delay:    15 * time.Minute, Alert: Alert{"LateralDiskBehind", "rate(lateral_disk_lost_total[15m]) > 0 and lateral_disk_works == 1",

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -102,10 +103,11 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 
 // mergeFindings combines what members have observed at about the same time, oldest first, and
 // adds the advice. Each finding has one member.
-func mergeFindings(all []Finding) []Finding {
+func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 	slices.SortStableFunc(all, func(a, b Finding) int { return int(a.Since - b.Since) })
 	out, latest := []Finding{}, map[[2]string]int{}
 	for _, f := range all {
+		f.Members = nouns.Names(f.Members)
 		id := [2]string{f.Kind, f.Subject}
 		if i, ok := latest[id]; ok && f.Since <= out[i].Until+linger {
 			o := &out[i]
@@ -148,7 +150,7 @@ func Remedy(e *cache.Explanation) string {
 	case own.Bypassed || slices.ContainsFunc(e.Held, func(h cache.Holding) bool { return h.Err != "" }):
 		return "a peer is unreachable. " + health.LinkRemedy
 	case coherence.Mode(e.Mode).Replicated() && slices.ContainsFunc(e.Held, differs):
-		return "the nodes differ. If that lasts: " + remedy(health.Differ, e.Region)
+		return "the hosts differ. If that lasts: " + remedy(health.Differ, e.Region)
 	case own.State == cache.KnownLive:
 		return "if this value is stale, its source was changed without an update or removal of the key: remove the key, and fix that writer"
 	case own.Removed() || own.State == cache.KnownForgotten:

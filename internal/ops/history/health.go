@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -180,37 +181,27 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	replicas := m.replicas
 	m.mu.Unlock()
 	st := m.nodeStatus()
-	verdict, vocabulary := m.judge(&st, sum, reports), health.VocabularyOf(st)
-	findings = mergeFindings(findings)
-	translate(findings, vocabulary)
-	sum.Findings = withProblems(findings, &verdict)
+	verdict, nouns := m.judge(&st, sum, reports), health.NounsOf(st)
+	sum.Findings = withProblems(mergeFindings(findings, nouns), &verdict)
 	slices.SortFunc(sum.Findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
 	})
-	h := Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas), Findings: sum.Findings, Notes: absent.notes()}
-	for i := range h.Tiles {
-		t := &h.Tiles[i]
-		t.Headline, t.Detail = vocabulary.Text(t.Headline), vocabulary.Text(t.Detail)
-	}
-	for i := range h.Notes {
-		h.Notes[i] = vocabulary.Text(h.Notes[i])
-	}
-	return h
+	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas, nouns), Findings: sum.Findings, Notes: absent.notes()}
 }
 
-func tiles(sum *pulse, members int, replicas comparison) []health.Tile {
-	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: count(members, "node")}
+func tiles(sum *pulse, members int, replicas comparison, nouns textfmt.Nouns) []health.Tile {
+	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := health.Tile{Topic: health.TopicLoss, Title: "Loss", Headline: "Nothing lost", Detail: "no evictions, no dropped changes"}
 	speed := health.Tile{Topic: health.TopicSpeed, Title: "Speed", Headline: "Nothing slow", Detail: "slowest link: " + Seconds.Format(sum.Delay.Seconds())}
 	if members == 1 {
-		mesh.Headline, mesh.Detail = "Single node", "no Lateral peer is linked"
-		agreement.Headline, agreement.Detail, speed.Detail = "No replicas", "nothing to compare", "no links to measure"
+		mesh.Headline, mesh.Detail = "Single "+nouns.Node(), "no Lateral peer is linked"
+		agreement.Headline, agreement.Detail, speed.Detail = "No copies", "nothing to compare", "no links to measure"
 	}
 	if sum.Unconfirmed {
 		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, health.Lookup(health.Behind).Headline, "waiting for all peers to confirm the latest changes"
 	} else {
-		agreement.Detail += replicas.summary()
+		agreement.Detail += replicas.summary(nouns)
 	}
 	out := []health.Tile{mesh, agreement, loss, speed}
 	for i := range out {
@@ -234,7 +225,7 @@ type absences map[string][]string
 
 func (a absences) add(member string, err error) {
 	if err != nil {
-		a[err.Error()] = append(a[err.Error()], member)
+		a[err.Error()] = append(a[err.Error()], textfmt.Host(member))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -159,13 +160,13 @@ func (m *Monitor) maintain(ctx context.Context) {
 func (m *Monitor) Mark(text string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	text = m.name + " " + text
+	text = textfmt.Host(m.name) + " " + text
 	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
 }
 
 // Partition marks the end of a partition on the timeline. Its alert follows from the node's status.
 func (m *Monitor) Partition(p cache.Partition) {
-	m.Mark("reports the end of a partition between " + p.With + " and " + cmp.Or(p.Loser, "this node"))
+	m.Mark("reports the end of a partition between " + textfmt.Host(p.With) + " and " + cmp.Or(textfmt.Host(p.Loser), "this host"))
 }
 
 // CountRequests registers the counter of an API's requests.

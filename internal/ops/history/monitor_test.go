@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -162,7 +163,7 @@ func TestExactRegionWithoutMajority(t *testing.T) {
 		r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
 		r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
 	}
-	got := mergeFindings(observedBy("a", r.findings))
+	got := mergeFindings(observedBy("a", r.findings), textfmt.JCS)
 	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {
 		t.Errorf("%+v", got)
 	}
@@ -201,8 +202,8 @@ func TestExactRegionOnTheMeshTile(t *testing.T) {
 			m.record()
 		}
 		p := m.pulse(nil)
-		p.Findings = mergeFindings(observedBy("a", p.Findings))
-		if got := tiles(&p, 2, m.replicas)[0]; got.Headline != c.want {
+		p.Findings = mergeFindings(observedBy("a", p.Findings), textfmt.JCS)
+		if got := tiles(&p, 2, m.replicas, textfmt.JCS)[0]; got.Headline != c.want {
 			t.Errorf("step %d: %+v, want %s", i, got, c.want)
 		}
 	}

@@ -158,7 +158,7 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	}
 	evicts := r.rate(key{lost, name}, is.evicted, was.evicted) > 0
 	if evicts && !health.HasEvictingPolicy(st) {
-		holds := fmt.Sprintf("it holds %d elements", st.Elements)
+		holds := fmt.Sprintf("it holds %d keys", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}

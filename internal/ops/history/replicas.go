@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -93,14 +94,14 @@ func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
 func (c comparison) findings() (out []Finding) {
 	for region, r := range c {
 		if r.verdict == cache.Different {
-			out = append(out, sampled(health.Differ, region, count(r.keys, "key"), ""))
+			out = append(out, sampled(health.Differ, region, textfmt.Count(r.keys, "key"), ""))
 		}
 	}
 	return out
 }
 
 // summary continues the detail of the agreement tile.
-func (c comparison) summary() string {
+func (c comparison) summary(nouns textfmt.Nouns) string {
 	equal := 0
 	for _, r := range c {
 		if r.verdict == cache.Equal {
@@ -111,7 +112,7 @@ func (c comparison) summary() string {
 	case len(c) == 0:
 		return ""
 	case equal == len(c):
-		return "; " + count(equal, "region") + " identical"
+		return "; " + textfmt.Count(equal, nouns.Region()) + " identical"
 	}
-	return fmt.Sprintf("; %s identical, %d changing", count(equal, "region"), len(c)-equal)
+	return fmt.Sprintf("; %s identical, %d changing", textfmt.Count(equal, nouns.Region()), len(c)-equal)
 }

@@ -88,7 +88,7 @@ const maxProblems = 32
 func (a *answer) reportOf(peer string) (r health.Report) {
 	switch {
 	case a.overdue:
-		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: peer + " does not answer",
+		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: textfmt.Host(peer) + " does not answer",
 			Why:    "it hangs, or the network drops its packets",
 			Remedy: "run lateral status there, and read its log"}), 0)
 		return r
@@ -113,15 +113,4 @@ func withProblems(findings []Finding, s *health.Status) []Finding {
 		}
 	}
 	return findings
-}
-
-// translate changes the texts of merged findings.
-func translate(findings []Finding, v textfmt.Vocabulary) {
-	for i := range findings {
-		f := &findings[i]
-		p := health.Problem{Code: f.Kind, Subject: f.Subject, Remedy: f.Do}
-		p.Remedy = p.RemedyIn(v)
-		f.Saw, f.Cause, f.Why, f.Do = v.Text(f.Saw), v.Text(f.Cause), v.Text(f.Why), p.RemedyLine()
-		f.Members = v.Texts(f.Members)
-	}
 }

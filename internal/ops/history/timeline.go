@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
@@ -141,35 +142,35 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 		}
 	}
 	slices.Sort(out.Members)
-	out.Members, out.Events, out.Notes = slices.Compact(out.Members), mergeFindings(out.Events), absent.notes()
-	translate(out.Events, health.VocabularyOf(m.nodeStatus()))
-	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview)
+	nouns := health.NounsOf(m.nodeStatus())
+	out.Members, out.Events, out.Notes = slices.Compact(out.Members), mergeFindings(out.Events, nouns), absent.notes()
+	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview, nouns)
 	return out, nil
 }
 
-func charts(p plotter, overview bool) []Chart {
+func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
 	out := []Chart{
-		{health.TopicMesh, "Nodes that cannot reach a peer", Count, 2, p.byLabel(down)},
+		{health.TopicMesh, "Hosts that cannot reach a peer", Count, 2, p.byLabel(down)},
 		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
-		{health.TopicLoss, "Evicted or dropped elements, and collisions", Rate, 1, p.byLabel(lost)},
+		{health.TopicLoss, "Evicted or dropped keys, and collisions", Rate, 1, p.byLabel(lost)},
 		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
 		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
-		{"size", "Keys and values by region", Bytes, 1024, p.byLabel(size)},
+		{"size", "Keys and values by " + nouns.Region(), Bytes, 1024, p.byLabel(size)},
 	}
 	if overview {
 		return out
 	}
 	return append(out, []Chart{
 		{"process", "Process memory", Bytes, 1024, p.byLabel(process)},
-		{"reads", "Reads by region", Rate, 1, p.byLabel(gets)},
-		{"writes", "Writes by region", Rate, 1, p.byLabel(writes)},
+		{"reads", "Reads by " + nouns.Region(), Rate, 1, p.byLabel(gets)},
+		{"writes", "Writes by " + nouns.Region(), Rate, 1, p.byLabel(writes)},
 		{"requests", "Requests by API", Rate, 1, p.byLabel(requests)},
 		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(latency)},
 		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(roundTrip)},
 		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(sent)},
 		{"faults", "Faults", Rate, 1, p.byLabel(faults)},
-		{"members", "Nodes reporting", Count, 2, []Line{p.line("total", p.recorded)}},
+		{"members", "Hosts reporting", Count, 2, []Line{p.line("total", p.recorded)}},
 	}...)
 }
 

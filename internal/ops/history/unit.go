@@ -2,10 +2,7 @@
 
 package history
 
-import (
-	"fmt"
-	"strconv"
-)
+import "strconv"
 
 // A Unit is the unit of a chart's values.
 type Unit string
@@ -51,11 +48,4 @@ func digits(v float64) string {
 		return strconv.FormatFloat(v, 'f', 0, 64)
 	}
 	return strconv.FormatFloat(v, 'g', 2, 64)
-}
-
-func count(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
 }

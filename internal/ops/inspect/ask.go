@@ -153,9 +153,9 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		region, _ := RegionOf(&picked.Status, name)
 		return picked, region, nil
 	}
-	v := health.VocabularyOf(Statuses(answers)...)
-	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", v.Text("region"), name, Names(has)),
-		Why: v.Text("each holds elements of its own"), Do: "choose one with --service"}
+	nouns := health.NounsOf(Statuses(answers)...)
+	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", nouns.Region(), name, Names(has)),
+		Why: "each holds keys of its own", Do: "choose one with --service"}
 }
 
 // RegionOf returns the region with a name, or else that of the database with that number.
@@ -178,7 +178,7 @@ func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, e
 }
 
 func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
-	if health.VocabularyOf(nodes...) == textfmt.Redis && len(nodes[0].Databases) > 0 {
+	if health.NounsOf(nodes...) == textfmt.Redis && len(nodes[0].Databases) > 0 {
 		return &console.Problem{Saw: "there is no database " + name, Do: fmt.Sprintf("name one by its number, from 0 to %d", len(nodes[0].Databases)-1)}
 	}
 	var regions []string
@@ -205,15 +205,6 @@ func Statuses(answers []Answer) (nodes []cache.Status) {
 		}
 	}
 	return nodes
-}
-
-// Vocabulary asks the running services, or the one with a name, in which terms to report on them.
-func (p *Locator) Vocabulary(ctx context.Context, name string) textfmt.Vocabulary {
-	cs, _ := p.Services(name) // the command reports that none runs
-	for _, c := range cs {
-		defer c.Close()
-	}
-	return health.VocabularyOf(Statuses(Ask(ctx, cs))...)
 }
 
 // PickHost returns the service that --service names, or else the only one with ordered regions.

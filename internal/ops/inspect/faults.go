@@ -33,7 +33,7 @@ func (r *Report) AllowChange() {
 		}
 	}
 	r.Complete, r.changing = true, true
-	r.Notes = append(r.Notes, "a service here has just started, so --wait takes the different settings for a change under way; lateral mesh without --wait fails until all nodes agree")
+	r.Notes = append(r.Notes, "a service here has just started, so --wait takes the different settings for a change under way; lateral mesh without --wait fails until all hosts agree")
 }
 
 func (r *Report) modesDiffer(region string) bool {
@@ -64,7 +64,7 @@ func (r *Report) faultsText() (text string) {
 		text += ", " + console.Count(settings, "different setting")
 	}
 	if len(regions) > 0 {
-		text += ", " + console.Count(len(regions), "unwritable region")
+		text += ", " + console.Count(len(regions), "unwritable "+r.Nouns.Region())
 	}
 	if disks > 0 {
 		text += ", " + console.Count(disks, "disk problem")

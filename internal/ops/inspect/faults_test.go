@@ -63,8 +63,8 @@ func TestWaitingAgreesWithTheStatus(t *testing.T) {
 
 func TestUnreadyNodeIsNamed(t *testing.T) {
 	i := slices.IndexFunc(health.Conditions, func(c *health.Condition) bool { return c.Unready != "" })
-	for vocabulary, want := range map[textfmt.Vocabulary]string{textfmt.Redis: "web1", textfmt.JCS: "service lateral"} {
-		r := Report{Vocabulary: vocabulary}
+	for nouns, want := range map[textfmt.Nouns]string{textfmt.Redis: "web1", textfmt.JCS: "service lateral"} {
+		r := Report{Nouns: nouns}
 		r.addProblem(health.Problem{Code: health.Conditions[i].Code, Host: "web1", Service: "lateral"})
 		if !strings.HasPrefix(r.Notes[0], want+" is not ready") {
 			t.Errorf("%q does not name %s", r.Notes, want)

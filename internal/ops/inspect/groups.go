@@ -92,6 +92,4 @@ func PartyKey(p cache.Party) string {
 }
 
 // MemberKey is the PartyKey of a member.
-func MemberKey(m cache.Member) string {
-	return PartyKey(cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID})
-}
+func MemberKey(m cache.Member) string { return PartyKey(health.MemberParty(m)) }

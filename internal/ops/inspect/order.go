@@ -34,8 +34,8 @@ func printOrders(s *console.Screen, all []Order) {
 	for _, o := range all {
 		if !slices.Contains(primaries, o.Primary) {
 			primaries = append(primaries, o.Primary)
-			if s.Vocabulary == textfmt.JCS || len(all) > 1 {
-				s.Printf("ordered regions of %s: ", o.Service)
+			if s.Nouns == textfmt.JCS || len(all) > 1 {
+				s.Printf("ordered %ss of %s: ", s.Nouns.Region(), o.Service)
 			}
 			s.Printf("%s\n", console.Printable(o.PrimaryText()))
 			printHosts(s, o.Hosts)
@@ -51,8 +51,7 @@ func printOrders(s *console.Screen, all []Order) {
 		s.Printf("%s\n", s.Paint(console.Yellow, p.Ended.Local().Format(time.DateTime)+": "+console.Printable(p.Summary())))
 		for _, key := range p.Keys {
 			region, key, _ := strings.Cut(console.Escape(key), " ")
-			s.Printf("    %s ", region)
-			s.Verbatim().Printf("%s\n", key)
+			s.Printf("    %s %s\n", textfmt.Database(region), key)
 		}
 		if p.Collisions > len(p.Keys) {
 			s.Printf("    and others\n")
@@ -73,7 +72,7 @@ func printHosts(s *console.Screen, hosts []cache.HostStatus) {
 		if h.Votes {
 			votes = "yes"
 		}
-		t.Add(h.Name, role, h.State, votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
+		t.Add(s.Nouns.Name(h.Name), role, h.State, votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
 	}
 	s.Table("  ", t)
 }

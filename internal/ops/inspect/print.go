@@ -59,12 +59,12 @@ func Print(s *console.Screen, r *Report) {
 		s.Printf("\n%s\n", s.Paint(console.Red, "missing"))
 		t := &console.Table{Head: []string{"from", "to", "reason"}}
 		for _, m := range r.Missing {
-			t.Add(health.PartyName(m.From), health.PartyName(m.To), m.Reason)
+			t.Add(s.Nouns.Name(health.PartyName(m.From)), s.Nouns.Name(health.PartyName(m.To)), m.Reason)
 		}
 		s.Table("  ", t)
 	}
 	s.Printf("\n")
-	if s.Vocabulary == textfmt.JCS { // databases wait for no member
+	if s.Nouns == textfmt.JCS { // databases wait for no member
 		printReplicated(s, r)
 	}
 	if !r.alone {
@@ -87,14 +87,14 @@ func Print(s *console.Screen, r *Report) {
 	}
 	s.Printf("%s\n", s.Paint(c, r.Summary()))
 	if r.Complete && r.Status != nil && !r.Status.Healthy {
-		s.Verbatim().Printf("%s; see lateral status\n", s.Paint(console.Red, console.Escape(r.Status.Summary)))
+		s.Printf("%s; see lateral status\n", s.Paint(console.Red, console.Escape(r.Status.Summary)))
 	}
 }
 
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
 	for _, l := range links {
-		t.Add(health.PartyName(l.From), health.PartyName(l.To), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
+		t.Add(s.Nouns.Name(health.PartyName(l.From)), s.Nouns.Name(health.PartyName(l.To)), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
 	}
 	s.Table("", t)
 }
@@ -106,7 +106,7 @@ const widest = 16
 // printGroup prints a group as a matrix of its members.
 func printGroup(s *console.Screen, g Group) {
 	if g.Standalone && len(g.Members) > 0 {
-		s.Printf("%s/%s is %s\n", g.Members[0].Host, g.Members[0].Service, StandaloneText)
+		s.Printf("%s is %s\n", s.Nouns.Name(g.Members[0].Host+"/"+g.Members[0].Service), StandaloneText)
 		return
 	}
 	c := console.Green
@@ -115,13 +115,13 @@ func printGroup(s *console.Screen, g Group) {
 	}
 	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, fmt.Sprintf("%d of %d links", g.Present, g.Expected)))
 	if len(g.Members) > widest {
-		s.Printf("  %d nodes\n", len(g.Members))
+		s.Printf("  %s\n", console.Count(len(g.Members), s.Nouns.Node()))
 		return
 	}
 	names := make([]string, len(g.Members))
 	width := 0
 	for i, m := range g.Members {
-		names[i] = s.Vocabulary.Text(memberName(m))
+		names[i] = memberName(m, s.Nouns)
 		width = max(width, utf8.RuneCountInString(names[i]))
 	}
 	var head strings.Builder
@@ -154,11 +154,11 @@ func groupName(g string) string {
 	return "group " + g
 }
 
-func memberName(m cache.Member) string {
+func memberName(m cache.Member, nouns textfmt.Nouns) string {
 	if m.Service == "" {
 		return m.Addr
 	}
-	name := m.Host + "/" + m.Service + " " + m.Endpoint
+	name := nouns.Name(m.Host + "/" + m.Service + " " + m.Endpoint)
 	if m.Role != "" {
 		name += " (" + m.Role + ")"
 	}

@@ -19,11 +19,18 @@ func DiskEvents(d cache.DiskStatus) (parts []string) {
 	} else if d.Fault != "" {
 		parts = append(parts, "recovered; last fault: "+d.Fault)
 	}
-	for _, c := range []struct {
-		n    uint64
-		what string
-	}{{d.Lost, "values not written"}, {d.Wiped, "times cleared by a queue overflow"}, {d.Harmed, "corrupt files quarantined"},
-		{d.Unproven, "files of an earlier run not restored"}, {d.Restored, "elements restored"}} {
+	return append(parts, occurred([]counter{{d.Lost, "values not written"}, {d.Wiped, "times cleared by a queue overflow"},
+		{d.Harmed, "corrupt files quarantined"}, {d.Unproven, "files of an earlier run not restored"}, {d.Restored, "elements restored"}})...)
+}
+
+type counter struct {
+	n    uint64
+	what string
+}
+
+// occurred describes the counters that are not zero.
+func occurred(counters []counter) (parts []string) {
+	for _, c := range counters {
 		if c.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.what))
 		}
@@ -65,18 +72,9 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 	if d.Refuses != "" {
 		parts = append(parts, "the server refuses writes, which are queued: "+d.Refuses)
 	}
-	for _, c := range []struct {
-		n    uint64
-		what string
-	}{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"}, {d.Odd, "odd answers"}} {
-		if c.n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.what))
-		}
-	}
-	if d.Gaps > 1 { // the first is the start
-		parts = append(parts, fmt.Sprintf("%d gaps", d.Gaps-1))
-	}
-	return parts
+	gaps := max(d.Gaps, 1) - 1 // the first is the start
+	return append(parts, occurred([]counter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
+		{d.Odd, "odd answers"}, {gaps, "gaps"}})...)
 }
 
 // RemoteTrouble lists the events of all remote tiers of a region.
@@ -118,7 +116,7 @@ func RegionEvents(x cache.Stats) (parts []string) {
 		one, many string
 	}{{x.Overwrites, "concurrent overwrite", "concurrent overwrites"}, {x.Collisions, "collision", "collisions"},
 		{x.RejectedFills, "fill rejected", "fills rejected"}, {x.Gaps, "gap", "gaps"},
-		{x.GapDrops, "element dropped as a result", "elements dropped as a result"}, {x.Skewed, "refused for clock skew", "refused for clock skew"},
+		{x.GapDrops, "key dropped as a result", "keys dropped as a result"}, {x.Skewed, "refused for clock skew", "refused for clock skew"},
 		{x.Bypassed, "get bypassed memory", "gets bypassed memory"}, {x.SyncRounds, "sync", "syncs"}} {
 		switch c.n {
 		case 0:

@@ -30,8 +30,8 @@ type Report struct {
 	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
 
 	// Status is the verdict on all hosts. It is nil before Judge.
-	Status     *health.Status     `json:"-"`
-	Vocabulary textfmt.Vocabulary `json:"-"`
+	Status *health.Status `json:"-"`
+	Nouns  textfmt.Nouns  `json:"-"`
 
 	answers   []Answer
 	changing  bool // see AllowChange
@@ -95,7 +95,7 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r.Notes = append(r.Notes, notes...)
 	r.Groups = groups(expected)
 	r.addExact(nodes)
-	r.Order, r.Vocabulary = orders(nodes), health.VocabularyOf(nodes...)
+	r.Order, r.Nouns = orders(nodes), health.NounsOf(nodes...)
 	r.alone = AllStandalone(nodes)
 	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
 	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
@@ -141,7 +141,7 @@ func (r *Report) hint() string {
 	case r.Complete && r.refusing:
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"
 	case r.Complete && r.Nodes == 1 && r.Expected == 0:
-		return "only this node is known. If there should be others: lateral doctor"
+		return "only this " + r.Nouns.Node() + " is known. If there should be others: lateral doctor"
 	case r.Complete && r.oneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
@@ -186,9 +186,9 @@ func refusesNeighbours(nodes []cache.Status) bool {
 // nodesText is the number of nodes that are known.
 func (r *Report) nodesText() string {
 	if r.Nodes < r.Wanted {
-		return fmt.Sprintf("%d of %s", r.Nodes, console.Count(r.Wanted, "node"))
+		return fmt.Sprintf("%d of %s", r.Nodes, console.Count(r.Wanted, r.Nouns.Node()))
 	}
-	return console.Count(r.Nodes, "node")
+	return console.Count(r.Nodes, r.Nouns.Node())
 }
 
 // Replicated says up to which time all members have all changes, as an endpoint
@@ -204,8 +204,8 @@ func replicated(st cache.Status, e cache.EndpointStatus) Replicated {
 
 // nodeOf names the node that has a problem. A Redis user knows it by its host.
 func (r *Report) nodeOf(p health.Problem) string {
-	if r.Vocabulary == textfmt.Redis && p.Host != "" {
-		return r.Vocabulary.Text(p.Host + "/" + p.Service)
+	if r.Nouns == textfmt.Redis && p.Host != "" {
+		return r.Nouns.Name(p.Host + "/" + p.Service)
 	}
 	return "service " + p.Service
 }

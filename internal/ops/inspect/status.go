@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
 
 // maxRows keeps each part of a status on one screen. The JSON has all.
 const maxRows = 8
 
-// PrintStatus prints a verdict for people. Its texts are in their vocabulary already.
+// PrintStatus prints a verdict for people.
 func PrintStatus(s *console.Screen, st *health.Status) {
-	s = s.Verbatim()
 	printRows(s, hostTable(st.Hosts))
 	printRows(s, databaseTable(st.Databases))
 	if slices.ContainsFunc(st.Databases, isNumbered) || st.Backup != nil {
@@ -138,7 +138,7 @@ func backupText(st *health.Status) string {
 func printProblems(s *console.Screen, mark console.Cell, list []health.Problem) {
 	for _, p := range list[:min(len(list), maxRows)] {
 		text := p.Text
-		if slices.ContainsFunc(p.Hosts, func(host string) bool { return !strings.Contains(text, host) }) {
+		if slices.ContainsFunc(p.Hosts, func(host string) bool { return !strings.Contains(text, textfmt.Host(host)) }) {
 			text += " (seen on " + console.Shorten(strings.Join(p.Hosts, ", "), 60) + ")"
 		}
 		s.Printf("%s\n", s.Paint(mark.Color, mark.Text+" "+console.Escape(text)))

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"lateral/cache"
-	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -98,21 +97,20 @@ func ReplyOf(err error) string {
 	case keyspace.Discarded:
 		return discardedReply(err.Cause)
 	}
-	text := func() string { return textfmt.VocabularyOfError(err.Error()).Text(err.Error()) }
 	switch {
 	case errors.Is(err, cache.ErrLoading):
 		return string(keyspace.ErrLoading)
 	case errors.Is(err, cache.ErrObserved):
-		return "READONLY " + text() // as a replica of Redis answers
+		return "READONLY " + err.Error() // as a replica of Redis answers
 	case errors.Is(err, cache.ErrNoMajority):
-		return "CLUSTERDOWN " + text() // clients may repeat the command
+		return "CLUSTERDOWN " + err.Error() // clients may repeat the command
 	case errors.Is(err, cache.ErrInDoubt):
-		return "INDOUBT " + text() // unknown to clients, so they do not
+		return "INDOUBT " + err.Error() // unknown to clients, so they do not
 	case errors.Is(err, cache.ErrMemory): // clients recognise Redis's text
 		_, where, _ := strings.Cut(err.Error(), cache.ErrMemory.Error())
-		return "OOM command not allowed when used memory > 'maxmemory'" + textfmt.Redis.Text(where) + "."
+		return "OOM command not allowed when used memory > 'maxmemory'" + where + "."
 	case errors.Is(err, cache.ErrFull):
-		return "OOM " + text()
+		return "OOM " + err.Error()
 	}
-	return "ERR " + text()
+	return "ERR " + err.Error()
 }

@@ -9,9 +9,13 @@ import (
 	"lateral/cache"
 )
 
-func TestRepliesNameDatabases(t *testing.T) {
-	for region, want := range map[string]string{"RespDB3": "OOM database 3: database is full", "Jobs": "OOM region Jobs: region is full"} {
-		if got := ReplyOf(fmt.Errorf("region %s: %w", region, cache.ErrFull)); got != want {
+func TestRepliesKeepTheirText(t *testing.T) {
+	for want, err := range map[string]error{
+		"OOM region Jobs: region is full":                                 fmt.Errorf("region Jobs: %w", cache.ErrFull),
+		"OOM command not allowed when used memory > 'maxmemory' on web1.": fmt.Errorf("put in database 3: %w on web1", cache.ErrMemory),
+		"ERR host is stopping: put in database 3":                         fmt.Errorf("%w: put in database 3", cache.ErrStopping),
+	} {
+		if got := ReplyOf(err); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

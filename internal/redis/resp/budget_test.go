@@ -303,7 +303,7 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 		all = append(all, fmt.Sprint("k", i))
 		c.Until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
 	}
-	expectError(c, "what this reads from other nodes has more than 2 MiB", all...)
+	expectError(c, "what this reads from other hosts has more than 2 MiB", all...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(all...); len(got) < share {
 		t.Errorf("without a limit: %.100s", got)

@@ -43,7 +43,7 @@ func compatList(s *Server, ks *keyspace.Session, q listingQuery) (all listing, e
 			continue // a node that serves no RESP answers with nothing
 		}
 		if other.Long {
-			return all, wire.OverLimit("another node has more channels or patterns than one message holds: ask with a pattern, or PUBSUB NUMSUB")
+			return all, wire.OverLimit("another host has more channels or patterns than one message holds: ask with a pattern, or PUBSUB NUMSUB")
 		}
 		all.Names = append(all.Names, other.Names...)
 		all.Patterns = append(all.Patterns, other.Patterns...)

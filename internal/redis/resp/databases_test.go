@@ -119,7 +119,7 @@ func TestEvictionIsTold(t *testing.T) {
 		if got := statOf(c, "evicted_keys"); got == "0" || left == "2000" {
 			t.Errorf("%s evicted, %s left", got, left)
 		}
-		if got := log.count("evicts elements"); got != 1 {
+		if got := log.count("evicts keys"); got != 1 {
 			t.Errorf("%d lines in the log", got)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
 )
@@ -141,12 +142,12 @@ func memoryReport(m *cache.MemoryStatus) string {
 	case m.Peer != "":
 		fmt.Fprintf(&b, "Writes are refused, because %s is full. Raise maxmemory there, or delete keys.\n", m.Peer)
 	case m.Refusing:
-		b.WriteString("Writes are refused, because nothing can be evicted. Raise maxmemory, delete keys, or give them a lifetime.\n")
+		b.WriteString("Writes are refused, because nothing can be evicted. Raise maxmemory, delete keys, or give them a TTL.\n")
 	case m.Full:
 		b.WriteString("Memory is full, so writes evict keys. Raise maxmemory if they are needed.\n")
 	}
 	for _, r := range m.Regions[:min(len(m.Regions), 5)] {
-		fmt.Fprintf(&b, "Region %s takes %s.\n", r.Region, megabytes(uint64(r.Data+r.Tombstones)))
+		fmt.Fprintf(&b, "%s %s takes %s.\n", textfmt.NounsFor(r.Region).Either("Region", "Database"), textfmt.Number(r.Region), megabytes(uint64(r.Data+r.Tombstones)))
 	}
 	return b.String()
 }

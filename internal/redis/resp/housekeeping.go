@@ -5,6 +5,7 @@ package resp
 import (
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 )
 
@@ -25,7 +26,7 @@ func (s *Server) housekeeper() func() {
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
 				warned[r] = true
-				s.log.Warn("region of RESP clients is full and evicts elements", "region", r.Name(), "evicted", evicted)
+				s.log.Warn(textfmt.NounsFor(r.Name()).Region()+" of RESP clients is full and evicts keys", "region", r.Name(), "evicted", evicted)
 			}
 		}
 		for _, c := range s.allClients() {

@@ -291,7 +291,7 @@ func TestCrashOfTheImportingHost(t *testing.T) {
 func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
 	large := generation(strings.Repeat("v", 1000))
 	for want, settings := range map[string]string{
-		"the maxmemory of h1/lateral":    "",
+		"the maxmemory of h1 leaves":     "",
 		"MaxObjects=3000, and would get": "jcs.region.B.cacheattributes.MaxObjects=3000\n",
 		"region A has MaxBytes":          "jcs.region.A.cacheattributes.MaxBytes=1M\n",
 	} {

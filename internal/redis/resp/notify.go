@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -69,7 +70,7 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	for i := range changes {
 		change := &changes[i]
 		if change.Kind == cache.Missed && r.Ordered {
-			s.disconnectIf("region "+r.Name(), isNotification)
+			s.disconnectIf(textfmt.Region(r.Name()), isNotification)
 		}
 		key := keyspace.Key{Region: r, Name: change.Element.Key}
 		if change.Kind == cache.Written && !change.Found {

@@ -112,7 +112,7 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	}
 }
 
-var errNotPrimary = errors.New("this node is not the primary, so a script beside commands of the connection must name its keys of ordered regions in KEYS")
+var errNotPrimary = errors.New("this host is not the primary, so a script beside commands of the connection must name its keys of databases in KEYS")
 
 // admitToOrder is called before a command of a script that has not named a key of an ordered region.
 func (c *client) admitToOrder(cmd *command.Command, args [][]byte) error {
@@ -141,7 +141,7 @@ func (c *client) preemption() time.Duration {
 }
 
 // errTermEnded ends the wait of a blocked pop, which then goes to the next primary.
-var errTermEnded = errors.New("this node is no longer the primary")
+var errTermEnded = errors.New("this host is no longer the primary")
 
 // awaitItem blocks until a registered read is served or given up, and answers it.
 func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]byte) {

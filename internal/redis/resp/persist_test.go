@@ -227,7 +227,7 @@ func TestHostGoesOnWithoutAnother(t *testing.T) {
 		if waited := time.Since(began); waited < 30*time.Second || waited > 32*time.Second {
 			t.Errorf("it has waited for %v", waited)
 		}
-		if said := fmt.Sprint(persistenceOf(c, 2).Warnings); !strings.Contains(said, "h1/lateral") {
+		if said := fmt.Sprint(persistenceOf(c, 2).Warnings); !strings.Contains(said, "h1") {
 			t.Errorf("it says %s", said)
 		}
 		if p := persistenceOf(c, 2); len(p.Warnings) == 0 || p.Causes[p.Warnings[0]] != (cache.Cause{Code: "data-missing", Subject: "h1/lateral"}) {
@@ -252,7 +252,7 @@ func TestOutdatedHostWaitsForTheOther(t *testing.T) {
 		c.Stop(1)
 		c.Start(2)
 		time.Sleep(2 * time.Minute)
-		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "h1/lateral") {
+		if said := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(said, "h1") {
 			t.Errorf("it says %s", said)
 		}
 		c.Boot(1)

@@ -25,7 +25,7 @@ type syncOptions struct {
 	replica   bool // it wants the writes after the snapshot; after a refused PSYNC it tries SYNC
 }
 
-const errReplica = wire.Error("ERR lateral has no replicas, since the nodes of a mesh copy each other: " +
+const errReplica = wire.Error("ERR lateral has no replicas, since the hosts of a mesh copy each other: " +
 	"take a snapshot with lateral backup or redis-cli --rdb (see docs/guide/backup.md)")
 
 func runReplicaConfig(c *client, args [][]byte) error {

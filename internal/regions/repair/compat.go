@@ -24,6 +24,6 @@ func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
 		}
 		rp.WithdrawCoverage(region)
 		dropped := r.DropIf(func(s cache.Stamp) bool { return mesh.Guarded(s.Time) <= end })
-		rp.c.Logger.Info("restored elements are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
+		rp.c.Logger.Info("restored keys are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
 	}
 }

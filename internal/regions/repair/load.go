@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -74,7 +75,7 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 	}
 	for _, p := range rp.peers(rp.roster.Linked()) {
 		if p.owes(region, d, since, now) {
-			return "comparing with " + p.Name()
+			return "comparing with " + textfmt.Host(p.Name())
 		}
 	}
 	if why := rp.awaitsFiles(region, now); why != "" {
@@ -124,7 +125,7 @@ func (rp *Repairer) expected(region string, age time.Duration) string {
 		case rp.knownWithout(p.ID, region):
 		case age >= mesh.SettleTime && rp.dialer.RefusesDials(p):
 		default:
-			return rp.dialer.Called(p.Key())
+			return textfmt.Host(rp.dialer.Called(p.Key()))
 		}
 	}
 	return unidentified
@@ -138,12 +139,12 @@ func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
 	if member, known := rp.c.Directory.Peer(d.donor.ID()); known && !rp.dialer.RefusesDials(member) {
 		patience = readyPatience
 	}
-	why := "the copy from " + d.donor.Name() + " broke off, and no other peer has a full one"
+	why := "the copy from " + textfmt.Host(d.donor.Name()) + " broke off, and no other peer has a full one"
 	if now.Sub(d.donorLost) < patience {
 		return why
 	}
 	d.incomplete = why
-	rp.c.Logger.Error("a region is incomplete, and serves what it has", "region", region, "because", why)
+	rp.c.Logger.Error("a "+textfmt.NounsFor(region).Region()+" is incomplete, and serves what it has", "region", region, "because", why)
 	return ""
 }
 

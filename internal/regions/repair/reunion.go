@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 )
 
@@ -163,7 +164,7 @@ func (u *reunion) merged(l *link) {
 	u.met[name] = member.Node
 	if member.Missing {
 		member.Missing = false
-		l.rp.c.Logger.Info("a node that was missing is back, and its data is merged", "node", name)
+		l.rp.c.Logger.Info("a host that was missing is back, and its data is merged", "node", name)
 	}
 }
 
@@ -284,7 +285,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	_, restored := u.stored.Coverages[region]
 	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
 	if !restored && !running && reuniting >= 0 {
-		return "waiting with " + peers[reuniting].Name() + " for the files of other nodes"
+		return "waiting with " + textfmt.Host(peers[reuniting].Name()) + " for the files of other hosts"
 	}
 	if !rp.persists(region) {
 		return ""
@@ -306,7 +307,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 		return ""
 	}
 	if left := u.deadline.Sub(now); left > 0 {
-		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(names, ", "))
+		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(textfmt.Redis.Names(names), ", "))
 	}
 	rp.goOnWithoutLocked(names)
 	clear(u.awaited)
@@ -330,7 +331,7 @@ func (rp *Repairer) goOnWithoutLocked(names []string) {
 	for _, name := range names {
 		if member := rp.reunion.members[name]; member != nil && !member.Missing {
 			member.Missing = true
-			rp.c.Logger.Warn("going on without a node that has not started", "node", name, "effect", member.Effect())
+			rp.c.Logger.Warn("going on without a host that has not started", "node", name, "effect", member.Effect())
 		}
 	}
 }
@@ -341,7 +342,7 @@ func (member *StoredMember) Effect() string {
 	if member.Until != 0 {
 		since = time.UnixMilli(member.Until).UTC().Format(time.DateTime + " MST")
 	}
-	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", member.Name, since)
+	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", textfmt.Host(member.Name), since)
 }
 
 // isCompared reports whether a region that is being loaded needs no further round with the peer. A restored one

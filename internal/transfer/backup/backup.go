@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/rdb"
@@ -95,7 +96,7 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 	}
 	for _, p := range s.parts {
 		if err := p.image.Detach(); err != nil {
-			return fmt.Errorf("region %s: %w", p.region.Name(), err)
+			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), err)
 		}
 	}
 	return nil
@@ -106,10 +107,10 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 	for _, r := range s.space.Regions()[len(s.parts):] {
 		image, caveat, err := source(ctx, r.Name())
 		if err != nil {
-			return fmt.Errorf("region %s: %w", r.Name(), err)
+			return fmt.Errorf("%s: %w", textfmt.Region(r.Name()), err)
 		}
 		if caveat != "" {
-			s.caveats = append(s.caveats, "region "+r.Name()+" "+caveat)
+			s.caveats = append(s.caveats, textfmt.Region(r.Name())+" "+caveat)
 		}
 		s.parts = append(s.parts, &part{region: r, image: image})
 	}
@@ -155,7 +156,7 @@ func (s *Snapshot) each(ctx context.Context, o *Options, t *tally, f func(*rdb.E
 			return err == nil
 		})
 		if failure != nil {
-			return fmt.Errorf("region %s: %w", p.region.Name(), failure)
+			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), failure)
 		}
 		if err != nil {
 			return err
@@ -168,7 +169,7 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	v := p.region.ValueOf(e, p.clock.Now)
 	value, found, err := command.Export(&v, p.clock)
 	if err != nil {
-		return fmt.Errorf("region %s, key %.100q: %w", p.region.Name(), e.Key, err)
+		return fmt.Errorf("%s, key %.100q: %w", textfmt.Region(p.region.Name()), e.Key, err)
 	}
 	if !found {
 		return nil
@@ -247,10 +248,10 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 			plan.Notes = append(plan.Notes, fmt.Sprintf("%s: %d", what, n))
 		}
 	}
-	note(t.unreachable, true, "elements that no Redis client can name are left out")
+	note(t.unreachable, true, "keys that no Redis client can name are left out")
 	note(t.prefixed, true, fmt.Sprintf("keys with a mapped prefix are in database %d", o.PrefixDatabase))
 	note(t.java, true, "Java values are written as the strings that GET returns")
-	note(t.timed, o.DropFieldLifetimes, "hashes are written without the lifetimes of their fields")
+	note(t.timed, o.DropFieldLifetimes, "hashes are written without the TTLs of their fields")
 	note(t.streams, plan.Version < rdb.Redis7, "streams are written without the counters that XINFO shows")
 	return plan, err
 }

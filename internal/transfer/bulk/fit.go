@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"lateral/internal/base/textfmt"
 )
 
 // A Plan is what an import is going to write.
@@ -70,12 +72,12 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	tooMany := u.MaxKeys >= 0 && u.Keys+growth.Keys > u.MaxKeys
 	switch {
 	case tooMany && u.Keys == 0:
-		return noRoom("raise its MaxObjects", "on %s, region %s has MaxObjects=%d, and would get %d keys", r.Name, region, u.MaxKeys, growth.Keys)
+		return noRoom("raise its MaxObjects", "on %s, %s has MaxObjects=%d, and would get %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys)
 	case tooMany:
 		return noRoom("raise its MaxObjects, or use --flush",
-			"on %s, region %s has MaxObjects=%d, and would get %d more beside its %d keys", r.Name, region, u.MaxKeys, growth.Keys, u.Keys)
+			"on %s, %s has MaxObjects=%d, and would get %d more beside its %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys, u.Keys)
 	case u.MaxBytes > 0 && u.Bytes+growth.Bytes > u.MaxBytes:
-		return noRoom("raise its MaxBytes", "on %s, region %s has MaxBytes=%d, and would have %d bytes", r.Name, region, u.MaxBytes, u.Bytes+growth.Bytes)
+		return noRoom("raise its MaxBytes", "on %s, %s has MaxBytes=%d, and would have %d bytes", textfmt.Host(r.Name), textfmt.Region(region), u.MaxBytes, u.Bytes+growth.Bytes)
 	}
 	return nil
 }
@@ -126,16 +128,16 @@ func (p *Plan) checkMemory(r *Report) error {
 		}
 		remedy += ", or add --evict to give up keys that have a TTL"
 	}
-	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), r.Name, mebibytes(limit))
+	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), textfmt.Host(r.Name), mebibytes(limit))
 }
 
 // Verify compares the reports during an import with those before it. It returns a RoomError if a node has
 // run out of room against the plan, as when its limit is lowered or another region grows.
 func (p *Plan) Verify(before, now []Report) error {
-	const remedy = "raise the region's limits, or --maxmemory"
+	const remedy = "raise its limits, or --maxmemory"
 	for _, r := range now {
 		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.overdraft(limit) {
-			return noRoom(remedy, "%s has run out of memory", r.Name)
+			return noRoom(remedy, "%s has run out of memory", textfmt.Host(r.Name))
 		}
 		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })
 		if i < 0 || p.Evicts || p.fillsCache(before, now) {
@@ -143,7 +145,7 @@ func (p *Plan) Verify(before, now []Report) error {
 		}
 		for region, u := range r.Regions {
 			if earlier := before[i].Regions[region]; u.Lost > earlier.Lost {
-				return noRoom(remedy, "on %s, region %s is full, and has evicted keys: %d", r.Name, region, u.Lost-earlier.Lost)
+				return noRoom(remedy, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/regions/exact"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/restore"
@@ -176,7 +177,7 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 		return advise("give the region Mode=ordered", "%v has consumer groups, which region %s cannot hold with Mode=%s", p, region, mode)
 	}
 	if e.Expires == 0 && r.LifetimeMs > 0 {
-		c.job.note("keys without a lifetime get that of region %s, %v", region, time.Duration(r.LifetimeMs)*time.Millisecond)
+		c.job.note("keys without a TTL get that of %s, %v", textfmt.Region(region), time.Duration(r.LifetimeMs)*time.Millisecond)
 	}
 	return nil
 }

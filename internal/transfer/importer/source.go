@@ -255,7 +255,7 @@ func (j *job) inspect(ctx context.Context, c *control) error {
 		j.source.ahead = max(theirs-before, 0)
 	}
 	if known && (theirs < before-tolerance || theirs > time.Now().UnixMilli()+tolerance) {
-		j.note("the clocks of the source and this host differ by %v, and so will lifetimes", time.Duration(theirs-before)*time.Millisecond)
+		j.note("the clocks of the source and this host differ by %v, and so will TTLs", time.Duration(theirs-before)*time.Millisecond)
 	}
 	return nil
 }

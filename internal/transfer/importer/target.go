@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"lateral/internal/base/textfmt"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
@@ -203,7 +204,7 @@ func (t *target) checkLosses() error {
 		queued := 0
 		for name, r := range t.layout.Regions {
 			if r.Lost > t.lost[name] && !t.mayEvict {
-				return advise(moreRoom, "region %s is full, and has evicted keys: %d", name, r.Lost-t.lost[name])
+				return advise(moreRoom, "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
 			}
 			queued = max(queued, r.Queued)
 		}

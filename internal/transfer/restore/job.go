@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -188,7 +189,7 @@ func (j *Job) awaitOtherImport(ctx context.Context) {
 
 // NotEmpty refuses a region that has keys.
 func NotEmpty(region string, keys int64) *bulk.RoomError {
-	return &bulk.RoomError{Text: fmt.Sprintf("region %s is not empty; it has keys: %d", region, keys),
+	return &bulk.RoomError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
 		Remedy: "add --merge to keep those that the source lacks, or --flush to clear all databases first"}
 }
 

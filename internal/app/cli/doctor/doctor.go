@@ -123,10 +123,11 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)
 	}
 	r := doctor.Run(ctx, o)
+	r.Nouns = health.NounsOf(running...)
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else {
-		err = r.In(health.VocabularyOf(running...)).Write(s.Out, s.Out.Colours)
+		err = r.Write(s.Out, s.Out.Colours)
 	}
 	if err != nil {
 		return err
@@ -164,11 +165,7 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	if c.JSON {
 		err = s.Out.JSON(r)
 	} else {
-		var tables strings.Builder
-		err = doctor.WriteTable(&tables, r.Surveys)
-		s.Use(health.VocabularyOf(running...))
-		s.Out.Printf("%s", tables.String())
-		err = errors.Join(err, r.In(s.Out.Vocabulary).Write(s.Out, s.Out.Colours))
+		err = errors.Join(doctor.WriteTable(s.Out, r.Surveys), r.Write(s.Out, s.Out.Colours))
 	}
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 )
@@ -33,12 +34,13 @@ func regionsAlike(running []cache.Status, services []ccf.Service) doctor.Check {
 			}
 		}
 		shared, remarks := sharedRegions(running)
+		noun := "shared " + health.NounsOf(running...).Region()
 		switch {
 		case len(out) > 0 || shared == 0:
 		case len(remarks) > 0:
-			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d shared regions differ in nothing that changes answers", shared), Details: remarks})
+			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d %ss differ in nothing that changes answers", shared, noun), Details: remarks})
 		default:
-			out = append(out, doctor.Finding{Saw: "all linked members have the same settings for " + console.Count(shared, "shared region")})
+			out = append(out, doctor.Finding{Saw: "all linked peers have the same settings for " + console.Count(shared, noun)})
 		}
 		return out
 	}}
@@ -74,7 +76,7 @@ func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Fi
 					mode := l.Differ[r.Region]
 					bothReplicated := coherence.Mode(mode).Replicated() && coherence.Mode(r.Mode).Replicated()
 					if mode != "" && r.Exact == nil && !bothReplicated {
-						theirs[mode] = append(theirs[mode], l.To.Host+"/"+l.To.Service)
+						theirs[mode] = append(theirs[mode], textfmt.Host(l.To.Host+"/"+l.To.Service))
 					}
 				}
 				for _, mode := range slices.Sorted(maps.Keys(theirs)) {
@@ -90,8 +92,8 @@ func otherModes(running []cache.Status, services []ccf.Service) (out []doctor.Fi
 // others, although these may be the wrong ones.
 func unlike(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
-		Saw: fmt.Sprintf("region %s is %s in %s, and %s in %s", region, mine, service, theirs, strings.Join(who, ", ")),
-		Why: "members treat this region differently, so copies can be wrong",
+		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), mine, service, theirs, strings.Join(who, ", ")),
+		Why: "hosts treat it differently, so copies can be wrong",
 		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
 	for _, v := range services {
 		for _, r := range v.Config.Regions {

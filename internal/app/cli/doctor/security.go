@@ -110,7 +110,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		p, err := user.OpenPKI(l.CertFile, l.KeyFile, l.CAFile, nil)
 		if err == nil && time.Until(p.Ends()) < 7*24*time.Hour {
 			return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s is valid only until %s", ccffiles.Position(a, "CertFile"), l.CertFile, p.Ends().UTC().Format(time.RFC3339)),
-				Why: "from then on no new links are made with this node", Do: "replace the certificate and its key; they are reloaded automatically"}
+				Why: "from then on no new links are made with this host", Do: "replace the certificate and its key; they are reloaded automatically"}
 		}
 		if err != nil {
 			return &doctor.Finding{Severity: doctor.Failure, Saw: ccffiles.Position(a, "CertFile").String() + ": " + err.Error(), Why: "the service does not start with it", Do: "follow the message", Run: makePrivate(l.KeyFile, err)}
@@ -118,7 +118,7 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 	}
 	if l.Secured() && l.AllowUnauthenticatedPeers {
 		return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s still accepts peers without the secret (AllowUnauthenticatedPeers)", ccffiles.Position(a, "AllowUnauthenticatedPeers"), a.Name),
-			Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
+			Why: "anyone who reaches the port can join, and read, change and remove all its keys",
 			Do:  "when lateral mesh says that all linked peers use the secret, remove the line and restart, host by host"}
 	}
 	host, err := netip.ParseAddr(l.TcpListenerHost)
@@ -126,8 +126,8 @@ func checkEndpoint(a ccf.Auxiliary, user secret.User) *doctor.Finding {
 		return nil
 	}
 	return &doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%sno cluster secret for %s, which listens on TCP port %d beyond loopback", at, a.Name, l.TcpListenerPort),
-		Why: "anyone who reaches the port can join, and read, change and remove everything in its regions",
-		Do: "run lateral keygen, copy the file to all nodes, and name it in their cache.ccf:\n" +
+		Why: "anyone who reaches the port can join, and read, change and remove all its keys",
+		Do: "run lateral keygen, copy the file to all hosts, and name it in their cache.ccf:\n" +
 			"    jcs.auxiliary." + a.Name + ".attributes.ClusterSecretFile=cluster.secret\n" +
-			"a running cluster needs AllowUnauthenticatedPeers=true until all nodes have it (docs/jcs/security.md)"}
+			"a running cluster needs AllowUnauthenticatedPeers=true until all hosts have it (docs/jcs/security.md)"}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // c582e3b and earlier builds have no bus. They get every message in a frame of its own, which a full queue drops.
@@ -43,7 +44,7 @@ func (b *Bus) Older() string {
 	if len(b.older) == 0 {
 		return ""
 	}
-	return b.older[0].Name()
+	return textfmt.Host(b.older[0].Name())
 }
 
 // CheckSize fails for a message that such a host could not get.

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/shared"
 )
@@ -131,7 +132,7 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 		}
 		numbers, problem := s.takePending(), ""
 		if err := g.store.Save(); err != nil {
-			problem = g.mesh.Name() + " cannot store it: " + err.Error()
+			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
 		}
 		for _, number := range numbers {
 			send(l, frameStored, append(binary.AppendUvarint(nil, number), problem...))

@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
@@ -35,7 +36,7 @@ func (in *Inspector) answer(ctx context.Context, q *request) (*response, error) 
 	k, knows := r.(Knower)
 	switch {
 	case r == nil:
-		return nil, fmt.Errorf("it has no region %.100s", q.Region)
+		return nil, fmt.Errorf("it has no %.107s", textfmt.Region(q.Region))
 	case !knows:
 		return nil, fmt.Errorf("its region %.100s cannot tell", q.Region)
 	case q.Kind == kindKeys:
@@ -114,7 +115,7 @@ func (in *Inspector) logged(ctx context.Context) error {
 	for in.c.Clock.Settled(in.c.Now().UnixMilli()) < after {
 		sleep.For(ctx, time.Millisecond)
 		if ctx.Err() != nil {
-			return fmt.Errorf("writers on %s do not end: %w", in.mesh.Name(), ctx.Err())
+			return fmt.Errorf("writers on %s do not end: %w", textfmt.Host(in.mesh.Name()), ctx.Err())
 		}
 	}
 	return nil

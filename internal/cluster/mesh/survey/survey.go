@@ -93,5 +93,5 @@ func (in *Inspector) whyNot(p mesh.Peer) error {
 	for _, a := range p.Addrs {
 		why = cmp.Or(why, reasons[a])
 	}
-	return errors.New(cmp.Or(why, "neither this node nor a linked member has a link with it"))
+	return errors.New(cmp.Or(why, "neither this host nor a linked host has a link with it"))
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
@@ -74,7 +75,7 @@ func (v *verifying) run(ctx context.Context) {
 	own, knows := v.r.(Knower)
 	switch {
 	case v.r == nil:
-		v.because("this node has no region %s", v.Region)
+		v.because("this host has no %s", textfmt.Region(v.Region))
 		return
 	case v.isWitness(v.in.c.Node):
 		v.because("this host is a witness, and has no copy to compare")
@@ -139,7 +140,7 @@ func (v *verifying) gather() {
 	}
 	v.Members = append(v.Members, v.silent(known)...)
 	for _, x := range missing {
-		v.because("%s is not linked: what it holds is unknown", x.Name)
+		v.because("%s is not linked: what it holds is unknown", textfmt.Host(x.Name))
 	}
 	v.Members = append(v.Members, missing...)
 }
@@ -153,7 +154,7 @@ func (v *verifying) silent(known map[cache.NodeID]bool) (out []cache.VerifyMembe
 			continue
 		}
 		x := cache.VerifyMember{Name: v.in.roster.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
-		v.because("%s is unreachable, and not known to have ended", x.Name)
+		v.because("%s is unreachable, and not known to have ended", textfmt.Host(x.Name))
 		out = append(out, x)
 	}
 	return out
@@ -178,7 +179,7 @@ func (v *verifying) gatherMissing() {
 	for _, h := range v.hosts {
 		linked := slices.ContainsFunc(v.in.roster.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
 		if !linked && !h.Witness && h.Process != v.in.c.Node {
-			v.because("%s is not linked: what it holds is unknown", h.Name)
+			v.because("%s is not linked: what it holds is unknown", textfmt.Host(h.Name))
 			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})
 		}
 	}
@@ -276,7 +277,7 @@ func (v *verifying) judge() {
 	default:
 		v.Verdict = cache.Equal
 		if len(v.Members) == 1 {
-			v.because("no other member is known")
+			v.because("no other host is known")
 		}
 	}
 	v.More = v.More && v.Total > 0

@@ -82,7 +82,7 @@ var (
 	errOtherMap = errors.New("the origin has another map of databases")
 	errParked   = errors.New("the command waits for an item")
 	errNoScript = errors.New("the primary lacks the script")
-	errUnloaded = errors.New("a region is being loaded")
+	errUnloaded = errors.New("the data is being loaded")
 	errBound    = errors.New("the script uses a key of a region that is not ordered, and has not named it in KEYS")
 )
 

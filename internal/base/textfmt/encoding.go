@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package textenc undoes what editors and shells do to small text files: byte
-// order marks, UTF-16 and invisible characters.
-package textenc
+package textfmt
 
 import (
 	"bytes"
