@@ -6,8 +6,8 @@ import (
 	"context"
 
 	"lateral/cache"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
 // Inside a node a collection is a tree. Programs get bytes, as for every other value.
@@ -23,9 +23,9 @@ func exported(rep cache.Reply, err error) (cache.Reply, error) {
 	return rep, err
 }
 
-type exportingWatcher struct{ *region.Watcher }
+type exportingWatcher struct{ *store.Watcher }
 
-func exporting(w *region.Watcher, err error) (cache.Watcher, error) {
+func exporting(w *store.Watcher, err error) (cache.Watcher, error) {
 	if err != nil {
 		return nil, err
 	}

@@ -277,8 +277,7 @@ func (r *Region[V]) Keys() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		r.b.AwaitLoaded(context.Background())
 		for at := uint64(0); ; {
-			keys, next := r.b.ScanAll(r.n.Now(), at, scanStep)
-			r.b.AwaitCommitted(context.Background())
+			keys, next := r.b.ScanCommitted(context.Background(), at, scanStep)
 			for _, k := range keys {
 				if !yield(k) {
 					return

@@ -23,24 +23,24 @@ import (
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
 // internal/base/invariant and internal/base/borrow, which check nothing in normal
-// builds, and internal/base/coherence, which only names the modes.
+// builds, internal/base/coherence, which only names the modes, and internal/base/textfmt,
+// which gives messages their nouns.
 var importRules = map[string]struct {
 	may []string
 	why string
 }{
 	"cache":                               {nil, "the shared types depend on nothing"},
 	"internal/ops/host":                   {nil, "a machine has interfaces and sockets whether or not there is a cache on it"},
-	"ccf":                                 {[]string{"cache", "internal/base/textenc", "secret"}, "configuration is read before anything else exists"},
-	"internal/cluster/invitation":         {[]string{"internal/ops/host", "internal/cluster/netconn", "internal/base/textenc", "secret"}, "it is a text, and joins nothing by itself"},
-	"internal/base/textfmt":               {nil, "a number reads the same in every message"},
-	"internal/base/textenc":               {nil, "an encoding is independent of the file format"},
+	"ccf":                                 {[]string{"cache", "secret"}, "configuration is read before anything else exists"},
+	"internal/cluster/invitation":         {[]string{"internal/ops/host", "internal/cluster/netconn", "secret"}, "it is a text, and joins nothing by itself"},
+	"internal/base/textfmt":               {nil, "every package may import it"},
 	"ccf/stock":                           {[]string{"ccf", "cache"}, "it only holds files"},
-	"internal/app/node":                   {[]string{"internal/transfer/archive/retention", "internal/transfer/archive/flushed", "internal/transfer/archive", "internal/transfer/rdb", "internal/transfer/rdb/export", "internal/cluster/mesh/bus", "internal/storage/eviction", "internal/db/shared", "internal/cluster/mesh/gossip", "internal/db/order/replica", "internal/transfer/bulk", "internal/storage/persist", "internal/storage/vfs", "internal/db/order", "internal/db/order/commands", "internal/db/order/fork", "internal/db/order/transport", "internal/base/commandcodec", "internal/base/valuecodec", "internal/cluster/rawsock", "internal/base/sleep", "internal/regions/exact", "internal/regions/exact/consensus", "internal/regions/exact/raftlog", "beacon", "cache", "ccf", "fields", "secret", "internal/storage/changelog", "internal/cluster/converge", "internal/cluster/discovery", "internal/storage/disk", "internal/ops/host", "internal/cluster/jcs", "internal/regions/jcs/link", "internal/cluster/mesh", "internal/regions/repair", "internal/regions/fetch", "internal/regions/lease", "internal/cluster/mesh/survey", "internal/regions/region", "internal/regions/merge", "internal/storage/store", "internal/storage/remote", "internal/storage/collection", "internal/cluster/netconn", "internal/ops/history", "internal/ops/health"}, "it puts the parts together, and knows no listener of the program"},
-	"internal/regions/region":             {[]string{"cache", "internal/storage/changelog", "internal/base/valuecodec", "internal/regions/merge", "internal/storage/store", "internal/storage/collection"}, "the core must run without sockets, files and clocks"},
+	"internal/app/node":                   {[]string{"internal/db", "internal/db/gate", "internal/storage/journal", "internal/transfer/archive/retention", "internal/transfer/archive/flushed", "internal/transfer/archive", "internal/transfer/rdb", "internal/transfer/rdb/export", "internal/cluster/mesh/bus", "internal/storage/eviction", "internal/db/shared", "internal/cluster/mesh/gossip", "internal/db/order/replica", "internal/transfer/bulk", "internal/storage/persist", "internal/storage/vfs", "internal/db/order", "internal/db/order/commands", "internal/db/order/fork", "internal/db/order/transport", "internal/base/commandcodec", "internal/base/valuecodec", "internal/cluster/rawsock", "internal/base/sleep", "internal/regions/exact", "internal/regions/exact/consensus", "internal/regions/exact/raftlog", "beacon", "cache", "ccf", "fields", "secret", "internal/storage/changelog", "internal/cluster/converge", "internal/cluster/discovery", "internal/storage/disk", "internal/ops/host", "internal/cluster/jcs", "internal/regions/jcs/link", "internal/cluster/mesh", "internal/regions/repair", "internal/regions/fetch", "internal/regions/lease", "internal/cluster/mesh/survey", "internal/regions/region", "internal/regions/merge", "internal/storage/store", "internal/storage/remote", "internal/storage/collection", "internal/cluster/netconn", "internal/ops/history", "internal/ops/health"}, "it puts the parts together, and knows no listener of the program"},
+	"internal/regions/region":             {[]string{"internal/storage/journal", "cache", "internal/storage/changelog", "internal/base/valuecodec", "internal/regions/merge", "internal/storage/store", "internal/storage/collection"}, "the core must run without sockets, files and clocks"},
 	"internal/regions/merge":              {[]string{"cache", "internal/storage/store", "internal/storage/collection"}, "it decides between versions, and sends nothing"},
-	"internal/storage/store":              {[]string{"internal/base/valuecodec", "internal/storage/eviction", "cache", "internal/storage/collection"}, "memory knows no peer, and decides between no versions"},
+	"internal/storage/store":              {[]string{"internal/storage/changelog", "internal/base/valuecodec", "internal/storage/eviction", "cache", "internal/storage/collection"}, "memory knows no peer, and decides between no versions"},
 	"fields":                              {[]string{"cache", "internal/base/valuecodec"}, "merging two hashes needs no region"},
-	"internal/storage/collection":         {[]string{"internal/base/slab", "cache", "fields", "internal/base/valuecodec"}, "merging two collections needs no region"},
+	"internal/storage/collection":         {[]string{"cache", "fields", "internal/base/valuecodec"}, "merging two collections needs no region"},
 	"internal/redis/command/hll":          {nil, "a sketch is a string"},
 	"internal/redis/command/geo":          {nil, "a place is a number"},
 	"internal/regions/exact/consensus":    {[]string{"cache", "internal/base/valuecodec", "internal/regions/exact/raftlog", "internal/storage/vfs"}, "a group orders bytes, and is handed a state machine and a transport"},
@@ -62,7 +62,7 @@ var importRules = map[string]struct {
 	"internal/transfer/archive":           {[]string{"cache", "internal/transfer/archive/flushed", "internal/transfer/archive/retention", "internal/storage/persist", "internal/base/sleep", "internal/base/textfmt", "internal/storage/vfs"}, "it keeps files, and knows neither regions nor connections"},
 	"internal/transfer/archive/flushed":   {[]string{"cache", "internal/transfer/archive/retention", "internal/storage/persist", "internal/base/sleep", "internal/base/textfmt", "internal/storage/vfs"}, "it links files, and reads no record"},
 	"internal/transfer/archive/retention": {[]string{"internal/storage/eviction"}, "the node, the server and the reader of redis.conf share it"},
-	"internal/transfer/archive/recall":    {[]string{"cache", "internal/transfer/archive", "internal/transfer/archive/flushed", "internal/cluster/converge", "internal/transfer/importer", "internal/cluster/jcs", "internal/storage/persist", "internal/transfer/rdb", "internal/transfer/rdb/export", "internal/regions/region", "internal/transfer/respclient", "internal/storage/store", "internal/base/textfmt", "internal/storage/vfs"}, "it is a client of a service, and runs no node"},
+	"internal/transfer/archive/recall":    {[]string{"internal/storage/journal", "cache", "internal/transfer/archive", "internal/transfer/archive/flushed", "internal/cluster/converge", "internal/transfer/importer", "internal/cluster/jcs", "internal/storage/persist", "internal/transfer/rdb", "internal/transfer/rdb/export", "internal/regions/region", "internal/transfer/respclient", "internal/storage/store", "internal/base/textfmt", "internal/storage/vfs"}, "it is a client of a service, and runs no node"},
 	"internal/storage/vfs":                {nil, "a file system knows nothing of what it stores"},
 	"internal/testutil/memfs":             {[]string{"internal/storage/vfs"}, "a twin of the file system and nothing more"},
 	"internal/base/sleep":                 {nil, "time passes everywhere"},
@@ -78,8 +78,9 @@ var importRules = map[string]struct {
 	"internal/redis/resp/outputlimit":     {nil, "the server and the reader of redis.conf share it"},
 	"internal/cluster/mesh/gossip":        {[]string{"cache", "internal/cluster/mesh", "internal/db/shared"}, "it carries settings, and needs no other protocol"},
 	"internal/cluster/mesh/survey":        {[]string{"cache", "internal/cluster/mesh", "internal/cluster/converge", "internal/base/sleep", "internal/base/valuecodec"}, "it only reads, and needs no other protocol"},
+	"internal/db":                         {[]string{"cache", "internal/storage/changelog", "internal/storage/collection", "internal/storage/journal", "internal/storage/store"}, "the engine stands directly on the store, and decides between no versions"},
+	"internal/storage/journal":            {[]string{"cache", "internal/base/valuecodec", "internal/storage/changelog", "internal/storage/collection", "internal/storage/store"}, "records mean the same for a database and for a cache region"},
 	"internal/db/gate":                    {nil, "a lock does not know what it guards"},
-	"internal/base/slab":                  {nil, "memory does not know what it holds"},
 	"internal/base/invariant":             {nil, "every package may check itself"},
 	"internal/db/order/view":              {[]string{"cache", "internal/db/order/ballot"}, "the rules have no clock, lock, socket or file"},
 	"internal/db/order/ballot":            {nil, "it agrees on bytes"},
@@ -93,18 +94,18 @@ var importRules = map[string]struct {
 	"internal/base/commandcodec":          {[]string{"cache", "internal/storage/changelog", "internal/base/valuecodec"}, "it encodes commands, and runs none"},
 	"internal/ops/health":                 {[]string{"internal/base/textfmt", "cache"}, "it reads the status of nodes, and knows no protocol"},
 	"beacon":                              {[]string{"internal/ops/host"}, "bytes on multicast, without knowing what they say"},
-	"secret":                              {[]string{"cache", "internal/cluster/netconn", "internal/base/textenc"}, "keys and certificates must not know what they protect"},
+	"secret":                              {[]string{"cache", "internal/cluster/netconn"}, "keys and certificates must not know what they protect"},
 	"internal/cluster/discovery":          {[]string{"cache", "beacon", "internal/cluster/jcs", "secret", "internal/base/sleep"}, "members are found without knowing what links will do"},
 	"internal/redis/resp":                 {[]string{"internal/transfer/archive/retention", "internal/transfer/archive", "internal/cluster/mesh/bus", "internal/redis/resp/outputlimit", "internal/storage/eviction", "internal/redis/acl", "internal/storage/vfs", "internal/db/shared", "internal/transfer/bulk", "internal/transfer/restore", "internal/transfer/migration", "internal/transfer/rdb", "internal/transfer/respclient", "internal/transfer/backup", "internal/db/order", "internal/redis/forward/redis", "cache", "secret", "internal/regions/exact", "internal/cluster/netconn", "internal/cluster/rawsock", "internal/base/sleep", "internal/redis/command", "internal/redis/resp/eventloop", "internal/redis/forward", "internal/redis/keyspace", "internal/redis/script", "internal/redis/wire"}, "a connection reaches data only through commands and a session"},
 	"internal/redis/command":              {[]string{"internal/base/textfmt", "internal/transfer/rdb", "internal/transfer/rdb/export", "cache", "internal/storage/collection", "internal/redis/command/geo", "internal/redis/command/hll", "internal/cluster/jcs", "internal/redis/keyspace", "internal/redis/script", "internal/redis/wire"}, "a command knows its arguments, a session and a writer, and no region"},
-	"internal/redis/keyspace":             {[]string{"internal/storage/eviction", "internal/base/commandcodec", "internal/base/valuecodec", "internal/db/gate", "internal/db/order", "internal/base/slab", "cache", "fields", "internal/storage/collection", "internal/cluster/jcs", "internal/regions/region", "internal/storage/store", "internal/redis/wire"}, "it chooses the path to the data, and knows no command"},
+	"internal/redis/keyspace":             {[]string{"internal/db", "internal/storage/changelog", "internal/storage/eviction", "internal/base/commandcodec", "internal/base/valuecodec", "internal/db/gate", "internal/db/order", "cache", "fields", "internal/storage/collection", "internal/cluster/jcs", "internal/regions/region", "internal/storage/store", "internal/redis/wire"}, "it chooses the path to the data, and knows no command"},
 	"internal/redis/forward":              {[]string{"internal/redis/acl", "internal/storage/collection", "cache", "internal/base/valuecodec", "internal/redis/command", "internal/redis/keyspace", "internal/redis/wire"}, "it is handed a route and a transaction, so that it serves any mode"},
 	"internal/redis/acl":                  {[]string{"internal/redis/command", "internal/redis/wire"}, "it decides on requests, and knows no connection"},
 	"internal/transfer/backup":            {[]string{"internal/storage/vfs", "cache", "internal/transfer/rdb", "internal/redis/command", "internal/redis/keyspace"}, "it is handed images of regions, and knows no connection"},
 	"internal/transfer/restore":           {[]string{"internal/transfer/archive", "cache", "internal/transfer/bulk", "internal/transfer/rdb", "internal/transfer/backup", "internal/redis/command", "internal/redis/keyspace", "internal/base/sleep"}, "it is handed a file and a node, and knows no connection"},
 	"internal/transfer/bulk":              {[]string{"cache", "internal/base/sleep"}, "holds and plans know neither regions nor links"},
 	"internal/transfer/migration":         {[]string{"internal/transfer/rdb", "internal/transfer/respclient"}, "it is a client of both servers"},
-	"internal/app/redisconf":              {[]string{"internal/transfer/archive/retention", "internal/redis/resp/outputlimit", "cache", "internal/storage/eviction", "internal/redis/resp", "internal/redis/acl", "ccf", "internal/app/console", "internal/base/textenc", "internal/redis/command", "internal/redis/wire"}, "it says what a redis.conf means, and opens nothing"},
+	"internal/app/redisconf":              {[]string{"internal/transfer/archive/retention", "internal/redis/resp/outputlimit", "cache", "internal/storage/eviction", "internal/redis/resp", "internal/redis/acl", "ccf", "internal/app/console", "internal/redis/command", "internal/redis/wire"}, "it says what a redis.conf means, and opens nothing"},
 	"internal/transfer/rdb":               {nil, "Redis's files exist without a cache"},
 	"internal/transfer/respclient":        {nil, "a client knows no server"},
 	"internal/transfer/importer":          {[]string{"internal/redis/wire", "internal/transfer/restore", "cache", "internal/regions/exact", "internal/transfer/rdb", "internal/transfer/respclient", "internal/transfer/backup", "internal/redis/command", "internal/base/sleep"}, "it is a client of both servers, and has no node"},
@@ -117,7 +118,7 @@ var importRules = map[string]struct {
 	"internal/app/console":                {[]string{"internal/base/textfmt", "ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
 	"internal/app/ccffiles":               {[]string{"ccf", "internal/app/console"}, "files are found without running or asking a service"},
 	"internal/app/service":                {[]string{"internal/base/textfmt", "internal/storage/persist", "internal/transfer/importer", "internal/storage/eviction", "internal/storage/vfs", "internal/redis/acl", "internal/base/sleep", "internal/app/service/databases", "internal/app/redisconf", "internal/cluster/invitation", "internal/transfer/backup", "internal/ops/host", "internal/cluster/rawsock", "internal/app/node", "internal/regions/exact", "cache", "ccf", "fields", "internal/app/ccffiles", "internal/app/console", "internal/ops/inspect", "internal/cluster/jcs", "internal/ops/health", "internal/redis/resp", "internal/redis/keyspace", "metrics", "secret", "web", "internal/storage/collection", "internal/ops/doctor"}, "a service runs without the command line that starts it"},
-	"internal/app/cli":                    {[]string{"internal/base/textfmt", "internal/transfer/restore", "internal/transfer/archive/recall", "internal/transfer/archive", "internal/ops/host", "internal/storage/vfs", "internal/app/redisconf", "internal/cluster/invitation", "internal/transfer/importer", "internal/transfer/rdb", "internal/transfer/respclient", "internal/transfer/backup", "cache", "ccf", "internal/app/ccffiles", "internal/app/cli/bench", "internal/app/cli/demo", "internal/app/cli/doctor", "internal/app/cli/preflight", "internal/storage/collection", "internal/app/console", "internal/ops/inspect", "internal/cluster/jcs", "internal/ops/health", "internal/app/service", "internal/base/textenc", "secret", "web", "internal/ops/history"}, "a command asks a running service by its socket; it has no node of its own"},
+	"internal/app/cli":                    {[]string{"internal/base/textfmt", "internal/transfer/restore", "internal/transfer/archive/recall", "internal/transfer/archive", "internal/ops/host", "internal/storage/vfs", "internal/app/redisconf", "internal/cluster/invitation", "internal/transfer/importer", "internal/transfer/rdb", "internal/transfer/respclient", "internal/transfer/backup", "cache", "ccf", "internal/app/ccffiles", "internal/app/cli/bench", "internal/app/cli/demo", "internal/app/cli/doctor", "internal/app/cli/preflight", "internal/storage/collection", "internal/app/console", "internal/ops/inspect", "internal/cluster/jcs", "internal/ops/health", "internal/app/service", "secret", "web", "internal/ops/history"}, "a command asks a running service by its socket; it has no node of its own"},
 	"internal/app/cli/bench":              {[]string{"cache", "internal/app/cli/loopback", "internal/app/console", "internal/ops/inspect", "internal/app/cli/bench/plot", "web"}, "it measures services from outside, as clients see them"},
 	"internal/app/cli/demo":               {[]string{"internal/ops/health", "cache", "internal/app/cli/loopback", "internal/app/console", "internal/ops/inspect", "internal/transfer/respclient", "internal/base/sleep", "web"}, "it shows only what users could do and see themselves"},
 	"internal/app/cli/doctor":             {[]string{"internal/storage/vfs", "internal/base/textfmt", "beacon", "cache", "ccf", "internal/app/ccffiles", "internal/app/cli/preflight", "internal/app/console", "internal/cluster/discovery", "internal/ops/doctor", "internal/ops/host", "internal/ops/inspect", "internal/cluster/jcs", "internal/ops/health", "secret", "web", "internal/ops/history"}, "it lends internal/ops/doctor the checks that need files, running services or a protocol"},
@@ -140,7 +141,7 @@ var importRules = map[string]struct {
 	"test/api":                            {[]string{"", "cache", "ccf", "fields", "httpsession", "lateraltest", "metrics", "scsstore", "secret", "web"}, "it looks at what programs use"},
 	"packaging":                           {nil, "it builds the program, and is no part of it"},
 	"internal/testutil/lab":               {nil, "test hosts run any program"},
-	"internal/testutil/sim":               {[]string{"internal/regions/region", "internal/testutil/respconn", "cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/testutil/memfs", "internal/storage/vfs", "internal/storage/persist", "internal/storage/collection", "internal/app/node", "internal/db/order", "internal/redis/resp", "internal/redis/keyspace", "internal/cluster/invitation", "internal/cluster/discovery", "internal/ops/health", "internal/db/order/view"}, "it judges whole nodes by what their users see"},
+	"internal/testutil/sim":               {[]string{"internal/storage/journal", "internal/regions/region", "internal/testutil/respconn", "cache", "ccf", "beacon", "fields", "internal/testutil/memnet", "internal/testutil/memfs", "internal/storage/vfs", "internal/storage/persist", "internal/storage/collection", "internal/app/node", "internal/db/order", "internal/redis/resp", "internal/redis/keyspace", "internal/cluster/invitation", "internal/cluster/discovery", "internal/ops/health", "internal/db/order/view"}, "it judges whole nodes by what their users see"},
 	"internal/testutil/program":           {[]string{"internal/testutil/lab"}, "it is handed the program's main function"},
 	"internal/app/service/databases":      {[]string{"cache", "ccf", "internal/regions/exact", "internal/app/node", "internal/redis/resp", "internal/transfer/backup", "internal/redis/keyspace"}, "it knows no flag, listener or metric"},
 	"internal/testutil/cluster":           {[]string{"beacon", "ccf", "internal/cluster/invitation", "internal/app/node", "internal/redis/resp", "internal/redis/keyspace", "internal/app/service/databases", "internal/testutil/memfs", "internal/testutil/memnet", "internal/testutil/respconn", "internal/storage/vfs"}, "it assembles hosts as the service does, without linking HTTP and metrics"},
@@ -165,7 +166,7 @@ var importRules = map[string]struct {
 }
 
 // universal lists the packages that every package may import.
-var universal = []string{"internal/base/borrow", "internal/base/coherence", "internal/base/invariant"}
+var universal = []string{"internal/base/borrow", "internal/base/coherence", "internal/base/invariant", "internal/base/textfmt"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{
@@ -249,6 +250,36 @@ func TestDirection(t *testing.T) {
 			other, own := strings.CutPrefix(imp, "lateral/")
 			if own && !slices.Contains(universal, other) && !slices.Contains(rule.may, other) {
 				t.Errorf("%s imports %s, but may import only %v of this module: %s", dir, other, rule.may, rule.why)
+			}
+		}
+	}
+}
+
+// TestDatabasesAndRegionsAreApart follows imports through other packages too.
+func TestDatabasesAndRegionsAreApart(t *testing.T) {
+	inRoot(t)
+	imports := map[string][]string{}
+	for _, p := range packages(t) {
+		imports[p.ImportPath] = p.Imports
+	}
+	for from, to := range map[string]string{"lateral/internal/db": "lateral/internal/regions", "lateral/internal/regions": "lateral/internal/db"} {
+		var paths [][]string
+		for path := range imports {
+			if within(path, from) {
+				paths = append(paths, []string{path})
+			}
+		}
+		if len(paths) == 0 {
+			t.Errorf("there is no package in %s", from)
+		}
+		for seen := map[string]bool{}; len(paths) > 0; paths = paths[1:] {
+			for _, next := range imports[paths[0][len(paths[0])-1]] {
+				path := append(slices.Clone(paths[0]), next)
+				if within(next, to) {
+					t.Errorf("%s knows %s: %s", from, to, strings.Join(path, " imports "))
+				} else if !seen[next] {
+					seen[next], paths = true, append(paths, path)
+				}
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func (e *endpoint) shares() (out []mesh.Share) {
 		return nil
 	}
 	for _, m := range e.bound() {
-		if m.digest != nil && !m.digest.Root().IsZero() {
+		if m.digest != nil && !m.Empty() {
 			out = append(out, mesh.Share{Region: m.Name(), Want: m.handoverAcks()})
 		}
 	}

@@ -116,7 +116,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	if e.isOrdered() {
-		e.orderLog = changelog.New(n.clock.Node, int(e.c.LogBytes))
+		e.orderLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
 		e.gossip = gossip.New(e.mesh, n.shared)
 		e.serveRequests()

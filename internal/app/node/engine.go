@@ -8,11 +8,13 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/db"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
+	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
 
@@ -67,6 +69,9 @@ type reader interface {
 	// DirectMemory returns memory that the caller may read while the region is loaded, and write
 	// while it is also Writable. It is nil if every access needs the engine's checks.
 	DirectMemory() *region.Region
+
+	// Database returns the engine that takes the writes to that memory at present, or nil if the region does.
+	Database() *db.DB
 	// Exact returns the state of the Raft group; a listener forwards its commands to the
 	// leader. It is nil if they run on this node.
 	Exact() *exact.Region
@@ -166,7 +171,7 @@ type inspector interface {
 	// NewImage prepares an Image. A caveat says what it may lack.
 	NewImage(ctx context.Context) (_ Image, caveat string, err error)
 	// Watch opens a queue of at most room events.
-	Watch(room int) *region.Watcher
+	Watch(room int) *store.Watcher
 	// Fronted notes that a listener serves the region, which logs evictions by itself.
 	Fronted()
 
@@ -197,8 +202,6 @@ type importTarget interface {
 	// Marked and Evictable are those of store.Table.
 	Marked() bool
 	Evictable() int64
-	// ifSequential returns the region if it takes a key in parts, and else nil.
-	ifSequential() *region.Region
 	// maxBytes is 0 without a limit.
 	maxBytes() int64
 	// sizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/db"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/exact/consensus"
@@ -40,7 +41,7 @@ type exactEngine struct {
 	state     *exact.Region
 	group     *consensus.Group // that of state
 
-	watchers region.Watchers
+	watchers store.Watchers
 	sampler  store.Sampler
 	change   modeChange
 
@@ -183,6 +184,7 @@ func (x *exactEngine) execute(ctx context.Context, c *cache.Command) (cache.Repl
 func (x *exactEngine) Asks() bool                   { return true }
 func (x *exactEngine) Timeless() bool               { return true }
 func (x *exactEngine) DirectMemory() *region.Region { return nil }
+func (x *exactEngine) Database() *db.DB             { return nil }
 
 func (x *exactEngine) Find(ctx context.Context, key string) (cache.Element, bool, error) {
 	rep, err := x.execute(ctx, &cache.Command{Op: cache.Get, Key: key})
@@ -330,7 +332,7 @@ func (x *exactEngine) Outdated() string { return x.state.Outdated() }
 func (x *exactEngine) FieldStats() (hashes int, expired uint64) { return x.state.FieldStats() }
 
 func (x *exactEngine) Gone() (expired, evicted uint64) { return x.watchers.Gone() }
-func (x *exactEngine) Watch(room int) *region.Watcher  { return x.watchers.Watch(room) }
+func (x *exactEngine) Watch(room int) *store.Watcher   { return x.watchers.Watch(room) }
 
 func (x *exactEngine) SampleReads() (stop func() (keys []string, weight int)) {
 	return x.sampler.Start()

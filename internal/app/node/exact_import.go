@@ -10,7 +10,6 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/regions/exact"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
@@ -45,8 +44,6 @@ func (x *exactEngine) sizeOf(key string, v cache.Value, _, _ bool) (bulk.Size, e
 
 // settleImport reads the group's clock by a removal that finds nothing, and is stamped all the same.
 func (x *exactEngine) settleImport(ctx context.Context) (version uint64, err error) {
-	reply, err := x.do(context.WithoutCancel(ctx), cache.Command{Op: cache.RemoveGroup, Region: x.name, Key: region.ImportMarker}, false)
+	reply, err := x.do(context.WithoutCancel(ctx), cache.Command{Op: cache.RemoveGroup, Region: x.name, Key: store.ImportMarker}, false)
 	return reply.Stamp.Time, err
 }
-
-func (x *exactEngine) ifSequential() *region.Region { return nil }

@@ -41,17 +41,28 @@ func (n *Node) keepFlushed() retention.Flushed {
 }
 
 // describeFlush precedes the removal of all keys.
-func (m *memoryEngine) describeFlush() (f flushed.Flush, kept bool) {
+func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Name(), Database: m.n.databaseOf(m.Name()), Replicated: m.Mode().Replicated(),
-		Keys: m.Len(), Bytes: m.Bytes(false), Tiered: len(m.disks)+len(m.tiers) > 0}
+		Keys: keys, Bytes: bytes, Tiered: len(m.disks)+len(m.tiers) > 0}
 	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
 }
 
+// A flush has emptied a replicated region.
+type flush struct {
+	keys   int
+	writer cache.NodeID
+}
+
 // beginFlush is region.Settings.Flushing.
-func (m *memoryEngine) beginFlush() (end func(cache.Stamp)) {
-	f, kept := m.describeFlush()
+func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
+	note := func(recorded cache.Stamp) {
+		if m.digest != nil && keys > 0 && !recorded.IsZero() {
+			m.flush.Store(&flush{keys, recorded.Node})
+		}
+	}
+	f, kept := m.describeFlush(keys, bytes)
 	if !kept {
-		return func(cache.Stamp) {}
+		return note
 	}
 	refilling := m.order != nil && m.n.persistence.store.Refilling()
 	if refilling || m.whyImporting() != "" { // an import saves the keys itself
@@ -59,6 +70,7 @@ func (m *memoryEngine) beginFlush() (end func(cache.Stamp)) {
 	}
 	m.n.flushes.Begin()
 	return func(recorded cache.Stamp) {
+		note(recorded)
 		f.Stamp = recorded
 		m.n.flushes.End(f)
 	}
@@ -66,7 +78,7 @@ func (m *memoryEngine) beginFlush() (end func(cache.Stamp)) {
 
 // replayFlush precedes a flush that the files have.
 func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
-	if f, kept := m.describeFlush(); kept {
+	if f, kept := m.describeFlush(m.Len(), m.Dataset().Bytes(false)); kept {
 		f.Stamp = stamp
 		m.n.flushes.Replayed(f)
 	}

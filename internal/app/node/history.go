@@ -116,12 +116,12 @@ func (m *memoryEngine) Counters() cache.RegionStatus {
 	return st
 }
 
-// Checksum returns 64 bits of the digest, "" unless the region is replicated.
+// Checksum returns 64 bits of the summary, "" unless the region is replicated.
 func (m *memoryEngine) Checksum() string {
 	if m.digest == nil {
 		return ""
 	}
-	return strconv.FormatUint(m.digest.Root()[0], 36)
+	return strconv.FormatUint(m.summary()[0], 36)
 }
 
 func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {

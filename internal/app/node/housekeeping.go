@@ -6,6 +6,9 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"lateral/internal/base/textfmt"
+	"lateral/internal/storage/store"
 )
 
 // stoodStill is the time between two passes of housekeeping after which the
@@ -36,7 +39,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 }
 
 func (m *memoryEngine) housekeep(now time.Time) {
-	if timed, _ := m.FieldStats(); timed > 0 || m.Watchers().Watched() {
+	if timed, _ := m.FieldStats(); timed > 0 || m.Watchers().Want(store.Losses) {
 		select {
 		case m.n.regions.watched <- struct{}{}:
 		default:
@@ -45,6 +48,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	m.dropLost()
 	m.warn()
 	m.Merge().Settle()
+	m.Merge().Rest(now.UnixMilli())
 	m.compare()
 	m.watchDisks()
 	m.tellAlone()
@@ -58,15 +62,15 @@ func (m *memoryEngine) housekeep(now time.Time) {
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
 func (m *memoryEngine) logFlush() {
-	flush := m.TakeFlush()
+	flush := m.flush.Swap(nil)
 	if flush == nil {
 		return
 	}
 	writer := ""
 	for _, e := range m.endpoints {
-		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.Writer))
+		writer = cmp.Or(writer, e.mesh.Roster().WriterName(flush.writer))
 	}
-	m.n.log.Info("region flushed", "region", m.Name(), "keys", flush.Keys, "written_by", cmp.Or(writer, flush.Writer.String()))
+	m.n.log.Info(textfmt.NounsFor(m.Name()).Region()+" flushed", "region", m.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
@@ -75,7 +79,7 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 		m.nextShrink.Store(0)
 	}
 	if m.nextShrink.Load() <= now.UnixMilli() || m.Table().ManyExpired(now.UnixMilli()) {
-		m.Shrink(now.UnixMilli())
+		m.shrink(now.UnixMilli())
 		m.nextShrink.Store(now.Add(m.shrinkEvery).UnixMilli())
 	}
 }
@@ -99,11 +103,14 @@ func (rs *regions) expire(ctx context.Context) error {
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
 			for _, m := range rs.memories() { // this costs by what is due, so a longer pause would save nothing
-				watched = m.ExpireFields(rs.n.now(), -1) || watched
+				watched = m.Table().ExpireFields(rs.n.now(), -1) || watched
 			}
 			began := time.Now()
 			for _, m := range rs.memories() {
-				watched = m.ExpireDue(rs.n.now()) || watched
+				if m.Watchers().Want(store.Losses) { // otherwise reads and shrink are soon enough
+					m.Table().ExpireDue(rs.n.now())
+					watched = true
+				}
 			}
 			pause := time.NewTimer(max(expireEvery, expireFactor*time.Since(began)))
 			select {
@@ -145,7 +152,7 @@ func (m *memoryEngine) warnFull() {
 	}
 	if m.Table().EvictedForBounds() {
 		m.loggedFull = true
-		m.n.log.Warn("a region whose values are replicated is full and evicts elements; if they are sessions, raise its MaxObjects or MaxBytes",
+		m.n.log.Warn("a "+textfmt.NounsFor(m.Name()).Region()+" whose values are replicated is full and evicts keys; if they are sessions, raise its MaxObjects or MaxBytes",
 			"region", m.Name(), "elements", m.Len(), "max_objects", m.Settings().MaxObjects, "max_bytes", m.Settings().MaxBytes)
 	}
 }

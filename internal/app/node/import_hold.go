@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"lateral/internal/base/coherence"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
 
@@ -101,7 +101,7 @@ func usageOf(r *Region, memory bulk.Size) bulk.Usage {
 	u.Marked = r.Marked()
 	if u.Marked {
 		u.Keys--
-		u.Bytes -= int64(len(region.ImportMarker))
+		u.Bytes -= int64(len(store.ImportMarker))
 	}
 	u.Remote = len(status.Remotes) > 0
 	u.Tiered = u.Remote || len(status.Disks) > 0

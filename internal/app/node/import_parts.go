@@ -9,7 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
@@ -20,8 +20,8 @@ import (
 // An import writes a large key in parts, each of which is an ordinary change for the log and the files.
 
 func decodePart(p *bulk.Part) (rdb.Value, error) {
-	if p.Length > region.MaxString {
-		return rdb.Value{}, fmt.Errorf("%w: a string of more than %d MiB", cache.ErrTooLarge, region.MaxString>>20)
+	if p.Length > changelog.MaxString {
+		return rdb.Value{}, fmt.Errorf("%w: a string of more than %d MiB", cache.ErrTooLarge, changelog.MaxString>>20)
 	}
 	return rdb.DecodePayload(borrow.Bytes(p.Payload), rdb.MaxPiece)
 }
@@ -55,12 +55,12 @@ func (w importWriter) preparePart(r *Region, c *cache.Command, p *bulk.Part) (du
 	if err != nil {
 		return false, err
 	}
-	m, now := r.ifSequential(), w.n.now()
-	if m == nil {
+	d, now := r.Database(), w.n.now()
+	if d == nil || !d.Complete() {
 		return false, errors.New("the primary has a tier or a peer that merges; import on its host")
 	}
 	if part.Kind == rdb.String && p.Later {
-		return false, m.Extend(now, c.Key, p.Length, p.Offset, part.Text)
+		return false, d.Extend(now, c.Key, p.Length, p.Offset, part.Text)
 	}
 	if part.Kind == rdb.String {
 		c.Value.Bytes = part.Text
@@ -111,4 +111,10 @@ func measurePart(r *Region, p *bulk.Put, now int64, volatile bool) (size bulk.Si
 		added.Evictable = added.Memory
 	}
 	return added, err
+}
+
+// takesParts reports whether a region holds plain collections, of any size.
+func takesParts(r *Region) bool {
+	d := r.Database()
+	return d != nil && d.Complete()
 }

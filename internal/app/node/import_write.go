@@ -11,9 +11,9 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/commands"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
@@ -35,13 +35,13 @@ func (w importWriter) Marked(name string) bool {
 func (w importWriter) CheckWritable(name string) error {
 	r := w.n.regions.lookup(name)
 	if why := r.unwritable(); why != "" {
-		return fmt.Errorf("region %s takes no writes: %s", name, why)
+		return fmt.Errorf("%s takes no writes: %s", textfmt.Region(name), why)
 	}
 	if w.isOrdered(name) && w.n.Order().LacksReplicas() {
-		return fmt.Errorf("region %s takes no writes: %w", name, order.ErrNoReplicas)
+		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), order.ErrNoReplicas)
 	}
 	if settings, _ := w.n.ccf.Region(name); settings.Witness {
-		return fmt.Errorf("this node is a witness of region %s; import on another", name)
+		return fmt.Errorf("this host is a witness of %s; import on another", textfmt.Region(name))
 	}
 	return r.check(cache.Command{Op: cache.RemoveAll})
 }
@@ -68,7 +68,7 @@ func (w importWriter) Measure(p *bulk.Put) (size, replaced bulk.Size, err error)
 	}
 	volatile := p.Expires != 0 || store.IsVolatile(r.Attributes())
 	edit, isEdit := p.Value.Held.(*collection.Edit)
-	if isEdit && r.ifSequential() != nil {
+	if isEdit && takesParts(r) {
 		edit.SetPlain()
 	}
 	if p.Part != nil {
@@ -106,7 +106,7 @@ func (w importWriter) writeAsPrimary(b commands.Batch) (_ commands.Receipt, pace
 		}
 		m := w.n.orderedEndpoint().copyForRequest(b[i].Region)
 		if m == nil {
-			return commands.Receipt{Err: fmt.Errorf("region %s has another mode on the primary", b[i].Region)}, nil
+			return commands.Receipt{Err: fmt.Errorf("%s has another mode on the primary", textfmt.Region(b[i].Region))}, nil
 		}
 		if m.order == nil || m.Asks() {
 			pace = func() { m.pace(ctx) }
@@ -125,7 +125,7 @@ func (w importWriter) writeHere(ctx context.Context, b commands.Batch) error {
 		w.n.limiter.budget.Admit() // it evicts; a lack of room shows in the reports
 		if err := w.write(ctx, r, &c, b[i].Part); err != nil {
 			r.Tell()
-			return fmt.Errorf("region %s, key %.100q: %w", c.Region, c.Key, err)
+			return fmt.Errorf("%s, key %.100q: %w", textfmt.Region(c.Region), c.Key, err)
 		}
 	}
 	return nil
@@ -156,7 +156,7 @@ func (w importWriter) forEach(names []string, ordered bool, c cache.Command) (b 
 
 func (w importWriter) Begin(ctx context.Context, cleared, marked []string) error {
 	removeAll := cache.Command{Op: cache.RemoveAll}
-	mark := cache.Command{Op: cache.Put, Key: region.ImportMarker, Attr: &cache.DefaultAttributes}
+	mark := cache.Command{Op: cache.Put, Key: store.ImportMarker, Attr: &cache.DefaultAttributes}
 	err := <-w.start(ctx, append(w.forEach(cleared, true, removeAll), w.forEach(marked, true, mark)...))
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (w importWriter) Begin(ctx context.Context, cleared, marked []string) error
 func (w importWriter) Unmark(ctx context.Context, names []string) error {
 	behind := w.n.Order() != nil && w.n.Order().Follows() && !w.n.Order().Current() // its copy may lack the markers
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
-	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: region.ImportMarker}))
+	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }
 
 // How long an import waits for a slow peer or disk: after some writes, and after all.
@@ -200,7 +200,7 @@ func (w importWriter) Settle(ctx context.Context, names []string) (map[string]ui
 	for _, name := range names {
 		version, err := w.n.regions.lookup(name).settleImport(patient)
 		if err != nil {
-			return nil, fmt.Errorf("region %s: %w", name, err)
+			return nil, fmt.Errorf("%s: %w", textfmt.Region(name), err)
 		}
 		versions[name] = version
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/eviction"
@@ -81,7 +82,7 @@ func (l *limiter) check(shared bool) error {
 	}
 	l.refusals.Add(1)
 	if peer := l.fullPeer.Load(); peer != nil && shared {
-		return fmt.Errorf("%w on %s", cache.ErrMemory, *peer)
+		return fmt.Errorf("%w on %s", cache.ErrMemory, textfmt.Host(*peer))
 	}
 	return cache.ErrMemory
 }
@@ -92,7 +93,7 @@ func (l *limiter) roomForCopy(bytes int64) error {
 	if fits {
 		return nil
 	}
-	return fmt.Errorf("%w; this node is too small for the region: raise its maxmemory", cache.ErrMemory)
+	return fmt.Errorf("%w; this host is too small for the data: raise its maxmemory", cache.ErrMemory)
 }
 
 // stores reports whether an operation may need memory.
@@ -112,7 +113,7 @@ func (m *memoryEngine) CheckMemory() error {
 	return m.n.limiter.check(m.digest != nil)
 }
 
-var errOnlyPermanent = fmt.Errorf("%w of keys without a lifetime (MaxObjects, MaxBytes)", cache.ErrFull)
+var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)
 
 // checkRoom returns why a put is refused. A listener has called CheckMemory itself, if its command
 // needs memory. Its clients expect an error rather than a key that is evicted at once.

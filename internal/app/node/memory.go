@@ -12,12 +12,15 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/commands"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // A memoryEngine is the engine of local, invalidated and replicated regions. It adds to a
@@ -46,17 +49,20 @@ type memoryEngine struct {
 	shrinkEvery time.Duration
 	persists    bool         // it has a journal
 	order       *order.Order // nil unless the region is ordered; see orderedEngine
+	db          *db.DB       // nil for a cache region; see database.go
+	tx          *db.Tx       // nil unless transactions write to db in place
 
 	flights flights
 	votes   votes
 	absence atomic.Pointer[absence] // the last one, as long as it may matter
 
-	starting   atomic.Bool  // clients are refused until whyStarting returns ""
-	held       atomic.Bool  // by an import
-	nextShrink atomic.Int64 // ms of Node.Now
-	leftover   atomic.Bool  // it has sessions that no peer took over, see Node.drain
-	kept       atomic.Bool  // all of memory is on disk, for the next start
-	fronted    atomic.Bool  // a listener serves it, and logs evictions by itself
+	starting   atomic.Bool           // clients are refused until whyStarting returns ""
+	held       atomic.Bool           // by an import
+	nextShrink atomic.Int64          // ms of Node.Now
+	leftover   atomic.Bool           // it has sessions that no peer took over, see Node.drain
+	kept       atomic.Bool           // all of memory is on disk, for the next start
+	fronted    atomic.Bool           // a listener serves it, and logs evictions by itself
+	flush      atomic.Pointer[flush] // the last one, until it is logged
 
 	// Only housekeep uses these fields.
 	warned       bool      // watchers know that memory is bypassed, see warn
@@ -91,7 +97,7 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	}
 	if stores(c.Op) && !c.Checked {
 		if err := m.checkRoom(&c, await); err != nil {
-			return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
 		}
 	}
 	if c.Op == cache.Take {
@@ -111,9 +117,9 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.now()
 	if c.Now != 0 && c.Now < now {
-		m.n.clock.Reached(now)     // the version is of the present
-		if !m.Settings().Ordered { // such a region counts from c.Now by itself
-			c.Attr = region.Shortened(c.Attr, now-c.Now)
+		m.n.clock.Reached(now)    // the version is of the present
+		if !m.isForDatabase(&c) { // a database counts from c.Now by itself
+			c.Attr = store.Shortened(c.Attr, now-c.Now)
 		}
 		now = c.Now
 	}
@@ -151,7 +157,7 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 		return fmt.Errorf("%w: %s in region %s: endpoint %s listens to its cluster (ListenOnly) and must not change it; "+
 			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Name(), m.observed)
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
-		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, m.Name())
+		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Name()))
 	case c.Origin == cache.Application && !c.Checked && m.Backing() != nil:
 		return m.Backing().CheckWrite(c.Op, c.Key)
 	}
@@ -172,7 +178,7 @@ func (m *memoryEngine) CheckWrite(c cache.Command) error {
 		return err
 	}
 	if err := m.checkRoom(&c, false); err != nil {
-		return fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
 	}
 	return nil
 }
@@ -201,7 +207,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if value == "" || len(key)+len(value) > maxPutText {
 		return false
 	}
-	if !m.InPlace() || !m.direct() {
+	if (m.db == nil && !m.InPlace()) || !m.direct() {
 		return false
 	}
 	if m.acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
@@ -210,7 +216,16 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if !m.Writable() || !m.n.limiter.admits(m.digest != nil) { // do has the error
 		return false
 	}
-	return m.PutBytes(m.n.now(), key, value, nil, false)
+	if m.db == nil {
+		return m.PutBytes(m.n.now(), key, value, nil, false)
+	}
+	w := m.db.Begin(&db.Writer{Now: m.n.now()}, key)
+	defer w.End()
+	admitted := w.Admits(len(value), nil)
+	if admitted {
+		w.SetText(value, "", nil)
+	}
+	return admitted
 }
 
 // direct reports whether memory may be read whatever the state of leases and links.
@@ -275,8 +290,30 @@ func (m *memoryEngine) SessionAcks() cache.Acks {
 // AckTimeout is that of mesh.SessionRegion.
 func (m *memoryEngine) AckTimeout() time.Duration { return m.ackTimeout }
 
-// Digest returns that of all elements, nil unless the region is replicated.
-func (m *memoryEngine) Digest() *converge.Digest { return m.digest }
+// Digest is that of mesh.Region.
+func (m *memoryEngine) Digest() *converge.Digest {
+	if m.digest != nil {
+		m.Merge().Count(m.n.now())
+	}
+	return m.digest
+}
+
+// Empty is that of mesh.Region.
+func (m *memoryEngine) Empty() bool {
+	if m.order == nil {
+		return m.digest.Root().IsZero()
+	}
+	ranges, _ := m.Merge().Counts()
+	return m.Size()+ranges == 0
+}
+
+// summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.
+func (m *memoryEngine) summary() converge.Sum {
+	if m.order == nil || m.merges() {
+		return m.Digest().Root()
+	}
+	return converge.Sum{m.Table().Fingerprint()}
+}
 
 // Gap drops everything, because removals may have been missed.
 func (m *memoryEngine) Gap() int { return m.DropAll(m.n.now()) }

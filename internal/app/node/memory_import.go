@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
@@ -83,11 +82,4 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 		}
 		sleep.For(ctx, pause)
 	}
-}
-
-func (m *memoryEngine) ifSequential() *region.Region {
-	if !m.Sequential() {
-		return nil
-	}
-	return m.Region
 }

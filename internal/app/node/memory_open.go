@@ -16,6 +16,9 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/store"
 )
 
 // defaultShrink is how often housekeeping looks at a region without a shrinker.
@@ -35,7 +38,6 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		MaxPerShrink:  c.MaxSpoolPerRun,
 		Join:          fields.Merge,
 		Copies:        &n.copies,
-		Ordered:       c.Mode == ccf.ModeOrdered,
 	}
 	m := &memoryEngine{
 		n:           n,
@@ -57,12 +59,8 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	mode := m.chooseEndpoints(c)
 	if c.Mode == ccf.ModeOrdered && mode.Replicated() {
 		m.order = m.endpoints[0].order
-		if e := m.endpoints[0]; !e.c.Standalone {
-			s.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + c.Name)
-		}
-		s.LogTime, s.Order = m.order.LogTime, evictionOrder{m.order, &n.persistence}
-		s.Mirrored = m.endpoints[0].mesh.MirrorsOrdered
 	}
+
 	var digest merge.Digest // stays a nil interface where there is none
 	if mode.Replicated() {
 		m.session = m.acks != cache.NoAcks
@@ -83,15 +81,22 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	s.Budget, s.Session = n.limiter.budget, m.session
 	m.persists = c.Persist && !mode.Invalidated() && m.observed == "" && n.persistence.store != nil
+	var files *persist.Journal
 	switch {
 	case m.persists && m.order != nil:
-		s.Journal = n.persistence.store.OrderedJournal(n.storedName(c.Name, true), region.ChangesContent)
+		files = n.persistence.store.OrderedJournal(n.storedName(c.Name, true), journal.ChangesContent)
 	case m.persists:
-		s.Journal = n.persistence.store.Journal(c.Name)
+		files = n.persistence.store.Journal(c.Name)
+	}
+	if files != nil {
+		s.Journal = files
 	}
 	s.Flushing = m.beginFlush
 	m.askMembers(&s, cache.Acks(c.Acks))
 	m.bind(c, &s, mode)
+	if m.order != nil || len(s.Auxiliaries) == 0 {
+		s.Mirror, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
+	}
 	m.Region, err = region.New(s, &n.clock, digest)
 	if err != nil {
 		for _, d := range m.disks {
@@ -100,6 +105,9 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		return nil, err
 	}
 	m.tableView, m.replicaView = m.Table(), m.Merge()
+	if s.Mirror != nil {
+		m.openDatabase(files)
+	}
 	if err := m.restore(); err != nil {
 		return nil, err
 	}
@@ -185,7 +193,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
 			to.Gates = e.gates(c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.peers(), m.order, e.orderLog, n}, false
+				to.Aux, to.AllowGet = orderedLog{e.peers(), databaseLog{m.order, e.mesh, n}, e.orderLog}, false
 			}
 			if m.session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false

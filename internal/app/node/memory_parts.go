@@ -5,7 +5,7 @@ package node
 import (
 	"lateral/cache"
 	"lateral/internal/regions/merge"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // A tableView is what an engine offers of its store.Table. Writes go through the region.
@@ -34,7 +34,7 @@ type replicaView interface {
 	SetMerger(merge.Merger)
 }
 
-func (m *memoryEngine) Watch(room int) *region.Watcher { return m.Watchers().Watch(room) }
+func (m *memoryEngine) Watch(room int) *store.Watcher { return m.Watchers().Watch(room) }
 
 func (m *memoryEngine) Gone() (expired, evicted uint64) { return m.Watchers().Gone() }
 

@@ -18,8 +18,9 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/db"
 	"lateral/internal/db/shared"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
@@ -73,7 +74,8 @@ type Node struct {
 	remotes       remotes
 	recording     recording
 	limiter       limiter
-	copies        region.Copies
+	copies        journal.Copies
+	tx            db.Tx // of the ordered regions
 
 	coverage    orderedCoverage
 	eviction    evictionState
@@ -111,7 +113,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.time.steady.wall, n.time.suspended = c.Now, suspensionOf(c.Network)
 	n.wall = n.time.now
 	n.limiter.open(n.now)
-	n.copies.Region = n.copySource
+	n.copies.Dataset = n.copySource
 	n.limiter.adoptHeap(ctx)
 	n.founding.open(ctx)
 	n.openHolds()

@@ -10,12 +10,13 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/commands"
 	"lateral/internal/storage/changelog"
 )
 
-// An orderedEngine is the engine of a region with Mode=ordered: a replicated region that runs its writes
+// An orderedEngine is the engine of a region with Mode=ordered: a database (database.go) that runs its writes
 // on the primary (package order). Reads are those of its memoryEngine.
 type orderedEngine struct{ *memoryEngine }
 
@@ -38,31 +39,18 @@ func (n *Node) orderedEndpoint() *endpoint {
 // isOrdered reports whether the endpoint has an ordered region, or may create one.
 func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
 
-// orderedLog is the auxiliary of an ordered region. It asks no peer, as every answered write is here.
+// orderedLog is the auxiliary by which the writes of a mirror reach the log.
 type orderedLog struct {
 	meshPeers
-	order   *order.Order
+	log     databaseLog
 	records *changelog.Log
-	n       *Node
-}
-
-// Append also serves the peers that share the region outside the order.
-func (l orderedLog) Append(c *cache.Change) {
-	l.n.noteOrdered(&c.Element)
-	l.order.Append(c)
-	if c.Op == cache.Put {
-		l.n.coverage.raise(c.Element.Stamp)
-	}
-	if l.MirrorsOrdered() && !changelog.IsEffect(c) {
-		l.Mesh.Append(c)
-	}
 }
 
 // Reserve prepares the log for a large change.
 func (l orderedLog) Reserve(bytes int) { l.records.Reserve(bytes) }
 
-// Note is Append.
-func (l orderedLog) Note(c cache.Change) { l.Append(&c) }
+// Note appends a change.
+func (l orderedLog) Note(c cache.Change) { l.log.Append(&c, "") }
 
 func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
 	m := x.memoryEngine
@@ -77,7 +65,7 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	}
 	rep, err := commands.Write(ctx, m.order, requestCopy{m}, &c)
 	if err != nil {
-		return rep, fmt.Errorf("%s in region %s: %w", c.Op, m.Name(), err)
+		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
 	}
 	return rep, m.await(ctx, c.Op, c.Acks, m.n.now())
 }
@@ -97,14 +85,14 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 		return nil
 	}
 	if err := x.checkRoom(c, true); err != nil {
-		return fmt.Errorf("%s in region %s: %w", c.Op, x.Name(), err)
+		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(x.Name()), err)
 	}
 	return nil
 }
 
 func (x orderedEngine) check(c cache.Command) error {
 	if x.n.stopping.Load() && !x.n.closed.Load() && writes(c.Op) {
-		return fmt.Errorf("%w: %s in region %s", cache.ErrStopping, c.Op, x.Name())
+		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Name()))
 	}
 	if c.Op == cache.Take {
 		c.Op = cache.Put // it takes one key, never a prefix
@@ -125,8 +113,7 @@ func (x orderedEngine) CheckAtomic() error { return nil }
 // freePoll is how often a caller that waits for a lock looks at this node's copy.
 const freePoll = 5 * time.Millisecond
 
-// Changes polls whether the key is free. A watcher would take every write of the region off the path
-// in place.
+// Changes polls whether the key is free, which costs the writes of other keys nothing.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
 	free := make(chan struct{})
 	ctx, stop := context.WithCancel(x.n.life)

@@ -43,6 +43,14 @@ func (o tierOwner) AwaitCommit(ctx context.Context) error {
 	return err
 }
 
+func (o tierOwner) Outdate(key string, version cache.Stamp) {
+	entered := o.order.Join()
+	if entered {
+		defer o.order.Leave()
+		o.db.Outdate(o.n.now(), key, version)
+	}
+}
+
 func (o tierOwner) Entries(yield func(cache.Element) bool) { o.Each(yield) }
 
 // removalsKeptFor is how long a copy keeps the tombstones that it would have to write as the next primary. It

@@ -11,9 +11,10 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
 )
 
 // An orderedCopy is the order.Copy of an endpoint.
@@ -75,16 +76,14 @@ func (c orderedCopy) checkShared(name string) error {
 	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
 		return nil
 	}
-	return fmt.Errorf("region %.200s is ordered in the cluster, and not here; give it Mode=ordered", name)
+	return fmt.Errorf("%.200s is ordered in the cluster, and not here; give it Mode=ordered", textfmt.Region(name))
 }
 
 func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
 		m.n.noteOrdered(e)
-		err := m.Follow(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
-			Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
-		if err != nil {
+		if err := m.follow(now, c); err != nil {
 			return err
 		}
 		if c.Op == cache.Put {
@@ -102,14 +101,14 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	c.n.noteOrdered(&change.Element)
 	c.n.coverage.raise(change.Element.Stamp)
 	m.awaitDisks()
-	return m.Region.Import(c.n.now(), kind, change)
+	return m.db.Import(c.n.now(), kind, change)
 }
 
 func (c orderedCopy) Export(to *replica.Refill) error {
 	pass := c.n.copies.Begin()
-	defer pass.End()
+	defer pass.Close()
 	for _, m := range c.orderedRegions() {
-		if err := m.Region.Export(to); err != nil {
+		if err := m.Dataset().Export(to, true); err != nil {
 			return err
 		}
 		if err := m.exportDisks(to); err != nil {
@@ -117,25 +116,33 @@ func (c orderedCopy) Export(to *replica.Refill) error {
 		}
 	}
 	to.Begin("")
-	again := pass.End()
+	again := pass.Close()
 	to.End()
 	for _, copied := range again {
-		if !copied.Region.Settings().Ordered {
+		if c.n.memoryNamed(copied.From.Name).order == nil {
 			continue
 		}
-		to.SetRegion(copied.Region.Name())
-		if err := copied.AppendTo(to, to.Flush); err != nil {
+		to.SetRegion(copied.From.Name)
+		if err := copied.From.ExportElements(to, copied.Element); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// copySource is region.Copies.Region.
-func (n *Node) copySource(name string) *region.Region {
+// copySource is journal.Copies.Dataset.
+func (n *Node) copySource(name string) *journal.Dataset {
+	if m := n.memoryNamed(name); m != nil {
+		return m.Dataset()
+	}
+	return nil
+}
+
+// memoryNamed returns nil if no memory engine has the name.
+func (n *Node) memoryNamed(name string) *memoryEngine {
 	for _, m := range n.regions.memories() {
 		if m.Name() == name {
-			return m.Region
+			return m
 		}
 	}
 	return nil
@@ -148,7 +155,8 @@ func (c orderedCopy) Clear() {
 	}
 	for _, m := range c.orderedRegions() {
 		c.repairer.WithdrawCoverage(m.Name())
-		m.Region.Reset()
+		m.db.Reset()
+		m.Merge().Rewind(0)
 		m.wipeDisks()
 		if t := m.Backing(); t != nil {
 			t.Discard()
@@ -159,7 +167,7 @@ func (c orderedCopy) Clear() {
 
 func (c orderedCopy) Filled(ctx context.Context) {
 	for _, m := range c.orderedRegions() {
-		m.EndImport()
+		m.db.EndImport()
 	}
 	c.n.settleFork(ctx) // first, since a restart finds the fork again only in the old files
 	if store := c.orderedFiles(); store != nil {

@@ -2,7 +2,11 @@
 
 package node
 
-import "strings"
+import (
+	"strings"
+
+	"lateral/internal/base/textfmt"
+)
 
 // What a node without a view tells its order about the founding of the first.
 
@@ -24,7 +28,7 @@ func (e *endpoint) awaitedByFounder() string {
 	var absent []string
 	for _, member := range e.repairer.Members() {
 		if member.Until != 0 {
-			absent = append(absent, member.Name)
+			absent = append(absent, textfmt.Host(member.Name))
 		}
 	}
 	if len(absent) == 0 {

@@ -15,6 +15,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/persist"
@@ -123,9 +124,9 @@ func (n *Node) leaveOrder() error {
 	switch {
 	case e.orderedFiles() != nil || keys == 0 || n.life.Err() != nil:
 	case lacking != "":
-		return fmt.Errorf("%w: %s has not got its copy of the ordered regions, with %d elements", cache.ErrNotReplicated, lacking, keys)
+		return fmt.Errorf("%w: %s has not got its copy of the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
 	case e.order.Acts():
-		n.log.Warn("this is the last node with the ordered regions: their elements in memory end with it; Persist=true or --persist would keep them", "elements", keys)
+		n.log.Warn("this is the last host with the databases: their keys in memory end with it; Persist=true or --persist would keep them", "elements", keys)
 	}
 	return nil
 }

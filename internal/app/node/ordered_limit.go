@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/store"
 )
@@ -147,7 +148,7 @@ func (l *limiter) checkOrdered(role store.Role) error {
 		return nil
 	}
 	l.refusals.Add(1)
-	return fmt.Errorf("%w on %s", cache.ErrMemory, l.smallest.Load().host)
+	return fmt.Errorf("%w on %s", cache.ErrMemory, textfmt.Host(l.smallest.Load().host))
 }
 
 // sharesMemoryWith reports whether the memory of a peer may concern this node's writes. It does not if they

@@ -21,8 +21,7 @@ const maxRereads = 3
 
 func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	if c.Origin != cache.Application { // it is about this node's copy
-		x.order.AwaitWhole()
-		return x.memoryEngine.do(ctx, c, await)
+		return x.readHere(ctx, c, await)
 	}
 	for range maxRereads {
 		if await && !x.LoadedNow() && !x.n.closed.Load() {
@@ -33,8 +32,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 				return commands.Forward(ctx, x.order, x.Name(), &c)
 			}
 		}
-		x.order.AwaitWhole()
-		rep, err = x.memoryEngine.do(ctx, c, false)
+		rep, err = x.readHere(ctx, c, false)
 		ticket := x.ticketOf(&c)
 		if err != nil || ticket == 0 {
 			return rep, err
@@ -45,6 +43,20 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 		}
 	}
 	return cache.Reply{}, fmt.Errorf("%w: %w", loadingError(x), cmp.Or(context.Cause(ctx), errors.New("a write of the key has not been committed")))
+}
+
+// readHere sees no part of a group or a transaction.
+func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
+	x.order.AwaitWhole()
+	if writes(c.Op) || await { // it stays on this node, or must not wait under the gate
+		return x.memoryEngine.do(ctx, c, await)
+	}
+	key := c.Key
+	if c.Op != cache.Get && c.Op != cache.Touch {
+		key = ""
+	}
+	x.isolate(key, func() { rep, err = x.memoryEngine.do(ctx, c, false) })
+	return rep, err
 }
 
 func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
@@ -72,14 +84,6 @@ func (x orderedEngine) Load(ctx context.Context, key string, from source) (cache
 		err = x.order.AwaitRead(ctx, ticket)
 	}
 	return e, err
-}
-
-// AwaitCommitted returns when all that was read from memory may be shown.
-func (r *Region) AwaitCommitted(ctx context.Context) error {
-	if o := r.ordering(); o != nil {
-		return o.AwaitRead(ctx, o.UncommittedAny())
-	}
-	return nil
 }
 
 func (r *Region) lookupOrdered(ctx context.Context, key string) (cache.Element, bool, error) {

@@ -15,6 +15,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
+	"lateral/internal/db/gate"
 	"lateral/internal/ops/health"
 	"lateral/internal/storage/persist"
 )
@@ -71,7 +72,7 @@ func (m *memoryEngine) Refillable() bool { return m.persists && len(m.endpoints)
 func (m *memoryEngine) SetFilesAside(end time.Time) {
 	p := &m.n.persistence
 	dir := p.store.Supersede()
-	warning := fmt.Sprintf("this node has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
+	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
 	first := p.outdated.CompareAndSwap(nil, &warning)
 	if first {
@@ -90,30 +91,56 @@ func (m *memoryEngine) keepsTombstones() bool {
 
 func (n *Node) persistBytes() (sum int64) {
 	for _, m := range n.persistent() {
-		sum += m.Bytes(m.keepsTombstones())
+		sum += m.Dataset().Bytes(m.keepsTombstones())
 	}
 	return sum
 }
 
+// A snapshotOutput keeps transactions out during each step, since they write in place.
+type snapshotOutput struct {
+	*persist.Snapshot
+	gate *gate.Gate // nil without ordered regions
+}
+
+func (s snapshotOutput) Begin(string) {
+	if s.gate != nil {
+		s.gate.RLock()
+	}
+}
+
+func (s snapshotOutput) End() {
+	if s.gate != nil {
+		s.gate.RUnlock()
+	}
+}
+
 func (n *Node) snapshot(s *persist.Snapshot) error {
+	to := snapshotOutput{Snapshot: s}
+	if o := n.Order(); o != nil {
+		to.gate = o.Gate()
+	}
 	pass := n.copies.Begin()
-	defer pass.End()
+	defer pass.Close()
 	for _, m := range n.persistent() {
 		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
 			return err
 		}
-		if err := m.Snapshot(s, m.keepsTombstones(), s.Flush); err != nil {
+		if err := m.Dataset().Export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}
-	for _, copied := range pass.End() {
-		if copied.Region.Settings().Journal == nil {
+	to.Begin("")
+	again := pass.Close()
+	to.End()
+	for _, copied := range again {
+		m := n.memoryNamed(copied.From.Name)
+		if !m.persists {
 			continue
 		}
-		if err := s.Region(n.storedName(copied.Region.Name(), copied.Region.Settings().Order != nil)); err != nil {
+		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
 			return err
 		}
-		if err := copied.AppendTo(s, s.Flush); err != nil {
+		if err := copied.From.ExportElements(to, copied.Element); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"lateral/internal/ops/host"
 	"lateral/internal/regions/repair"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive/flushed"
@@ -42,10 +42,12 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	if c.Op == cache.RemoveAll {
 		r.m.replayFlush(c.Element.Stamp)
 	}
-	return r.m.Restore(r.now, kind, c)
+	return r.m.Dataset().Restore(r.now, kind, c, journal.Files)
 }
-func (r restoring) Salvage(kind byte, c *cache.Change) error { return r.m.Salvage(r.now, kind, c) }
-func (r restoring) EndBlock(stable uint64)                   { r.m.LimitRestore(stable) }
+func (r restoring) Salvage(kind byte, c *cache.Change) error {
+	return r.m.Dataset().Restore(r.now, kind, c, journal.Damaged)
+}
+func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
 
 // loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
 func (n *Node) loadFiles() error {
@@ -134,9 +136,8 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 	if _, err := n.regions.get(name); err != nil {
 		return nil
 	}
-	all := n.persistent()
-	if i := slices.IndexFunc(all, func(m *memoryEngine) bool { return m.Name() == name }); i >= 0 {
-		return all[i]
+	if m := n.memoryNamed(name); m != nil && m.persists {
+		return m
 	}
 	return nil
 }
@@ -148,7 +149,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 			loaded.AsideDir, strings.Join(loaded.Damage, "; "))))
 	}
 	if len(loaded.Unused) > 0 {
-		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this node does not keep such a region; its files are kept in %s",
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)))
 	}
 	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {

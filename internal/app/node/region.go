@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
@@ -44,8 +45,9 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m.order != nil {
 		m.order.AwaitWhole()
 	}
+	mark := m.tx.Mark()
 	bytes, held, result = m.Region.Read(now, key)
-	if m.order != nil && m.order.Uncommitted(key) != 0 {
+	if m.order != nil && (m.order.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
 		return "", nil, store.UseGet, false
 	}
 	return bytes, held, result, true
@@ -77,12 +79,25 @@ func (r *Region) Lookup(ctx context.Context, now func() int64, key string, resul
 	return e, found, err
 }
 
-// Get returns a live element from memory, if memory may be read at now.
-func (r *Region) Get(now int64, key string) (cache.Element, bool) {
-	if r.hits == nil {
-		return cache.Element{}, false
+// Get returns a live element from memory, if memory may be read at now. It must not be called within a transaction
+// that has written the key in place.
+func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
+	if r.hits != nil {
+		r.hits.isolate(key, func() { e, found = r.hits.Get(now, key) })
 	}
-	return r.hits.Get(now, key)
+	return e, found
+}
+
+// ScanCommitted is ScanAll for a caller outside the gate. It returns when all that it has seen may be shown.
+func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []string, next uint64) {
+	scan := func() { keys, next = r.ScanAll(r.n.now(), from, n) }
+	if o := r.ordering(); o != nil {
+		r.hits.isolate("", scan)
+		o.AwaitRead(ctx, o.UncommittedAny()) // the caller goes on in any case
+	} else {
+		scan()
+	}
+	return keys, next
 }
 
 // Committed reports whether what Get has just returned for a key may be shown.
@@ -143,7 +158,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 	}
 	release, err := r.hold(ctx, key)
 	if err != nil {
-		return fmt.Errorf("region %s, key %q: %w", r.Name(), key, err)
+		return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
 	}
 	defer release()
 	changed := true // also if fn panics
@@ -152,7 +167,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 			return
 		}
 		if failure := r.invalidate(context.WithoutCancel(ctx), removal); failure != nil {
-			err = errors.Join(err, fmt.Errorf("region %s, key %q: its source was changed, but %w", r.Name(), key, failure))
+			err = errors.Join(err, fmt.Errorf("%s, key %q: its source was changed, but %w", textfmt.Region(r.Name()), key, failure))
 		}
 	}()
 	version, err := fn(ctx)

@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // regions are the node's regions: those of the ccf, and those made from jcs.default when they are
@@ -165,9 +165,9 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 }
 
 // WatchRegion opens a queue of at most room events of a region.
-func (n *Node) WatchRegion(name string, room int) (*region.Watcher, error) {
-	if room < 1 || room > region.MaxWatch {
-		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, region.MaxWatch)
+func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
+	if room < 1 || room > store.MaxWatch {
+		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, store.MaxWatch)
 	}
 	r, err := n.regions.get(name)
 	if err != nil {

@@ -71,7 +71,7 @@ func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 
 func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
 	if m.digest != nil {
-		st.Digest = m.digest.Root().String()
+		st.Digest = m.summary().String()
 	}
 	for _, e := range m.endpoints {
 		st.Incomplete = cmp.Or(st.Incomplete, e.repairer.Incomplete(m.Name()))

@@ -91,7 +91,7 @@ func directMemory(r keyspace.Store) *keyspace.Memory {
 	if memory == nil {
 		return nil
 	}
-	return &keyspace.Memory{Region: memory, Writable: b.Writable, SampleRate: metrics.SampleRate, Timed: func(since time.Time, wrote bool) {
+	return &keyspace.Memory{Region: memory, Database: b.Database, Writable: b.Writable, SampleRate: metrics.SampleRate, Timed: func(since time.Time, wrote bool) {
 		if wrote {
 			t.front.Put.End(since)
 		} else {

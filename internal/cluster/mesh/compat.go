@@ -81,7 +81,7 @@ func (l *Link) downgradeLog(frames, records []byte) (_, converted []byte) {
 
 func (l *Link) appendState(frames []byte, region, key string) []byte {
 	r, ok := l.m.c.Region(region)
-	if !ok || r.Digest() == nil {
+	if !ok || !r.Mode().Replicated() {
 		return frames
 	}
 	e, shared := r.Shared(key)

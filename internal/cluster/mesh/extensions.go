@@ -74,7 +74,7 @@ func (l *Link) warnWithheld() {
 // HidesFromGet reports whether a get of the peer is answered as a miss. In a region that is not replicated
 // it would keep what is left of a value as if that were all.
 func (l *Link) HidesFromGet(r Region, v *cache.Value) bool {
-	return l.withholds(r) || (l.peerHello.Version < extensionVersion && r.Digest() == nil && isExtended(v))
+	return l.withholds(r) || (l.peerHello.Version < extensionVersion && !r.Mode().Replicated() && isExtended(v))
 }
 
 func isExtended(v *cache.Value) bool {

@@ -303,7 +303,7 @@ func (l *Link) applyBatch(seq uint64) error {
 		}
 		// replayed is kept per peer, not per link: the rest of a replay may arrive on another
 		// link.
-		counts := r == nil || seq >= p.replayed.Load() || r.Digest() == nil
+		counts := r == nil || seq >= p.replayed.Load() || !r.Mode().Replicated()
 		if counts && !b.ahead[i] {
 			if err := l.applyLogged(now, r, c); err != nil {
 				return err
@@ -415,7 +415,7 @@ func (l *Link) gap(s *Payload) error {
 // DropStale empties the invalidated regions, in which a removal may have been missed.
 func (m *Mesh) DropStale() (n int) {
 	for _, r := range m.c.Regions() {
-		if r.Digest() == nil {
+		if !r.Mode().Replicated() {
 			n += r.Gap()
 		}
 	}

@@ -98,7 +98,7 @@ func (w *Writer) appendLoaded(buf []byte) []byte {
 		}
 		room -= infoRoom(r)
 		w.loaded[r.Name()] = true
-		list = append(list, loadedRegion{Name: r.Name(), Empty: r.Digest().Root().IsZero()})
+		list = append(list, loadedRegion{Name: r.Name(), Empty: r.Empty()})
 	}
 	if len(list) == 0 && !first {
 		return buf

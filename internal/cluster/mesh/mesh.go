@@ -83,7 +83,10 @@ type Region interface {
 	Get(now int64, key string) (cache.Element, bool)
 	Warm(keys []string) // prefetches keys that are about to be applied
 	Attributes() *cache.Attributes
-	Digest() *converge.Digest // nil for an invalidated region
+	// Digest is nil unless the region is replicated. An ordered region makes it on demand, by a pass over its keys.
+	Digest() *converge.Digest
+	// Empty reports whether a replicated region has nothing that a digest would count. It takes no lock of a shard.
+	Empty() bool
 	// Gap is called when removals by peers may have been missed, so that the elements held may
 	// be stale. It returns how many it dropped.
 	Gap() int

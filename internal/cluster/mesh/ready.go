@@ -31,7 +31,7 @@ func (m *Mesh) RegionsChanged() {
 // complete round with a peer did not compare.
 func (m *Mesh) uncompared(p *Member) bool {
 	for _, r := range m.c.Regions() {
-		if r.Digest() != nil && p.Merges(r) && p.SyncedRegion(r.Name()) == 0 {
+		if r.Mode().Replicated() && p.Merges(r) && p.SyncedRegion(r.Name()) == 0 {
 			return true
 		}
 	}
@@ -80,7 +80,7 @@ func (s *Supervisor) Gate(region string) *Gate {
 // the peers that it does not wait for. After that it is unready only while this node does not
 // keep up. Invalidated regions are always ready.
 func (s *Supervisor) Unready(r Region) string {
-	if r.Digest() == nil || !s.c.Receive {
+	if !r.Mode().Replicated() || !s.c.Receive {
 		return ""
 	}
 	s.mu.Lock()
@@ -155,7 +155,7 @@ func (s *Supervisor) advanceLoads(now time.Time) (loading bool) {
 		return false
 	}
 	for _, r := range s.c.Regions() {
-		if r.Digest() != nil && s.advanceLoad(r, now) != "" {
+		if r.Mode().Replicated() && s.advanceLoad(r, now) != "" {
 			loading = true
 		}
 	}

@@ -210,7 +210,7 @@ func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (resu
 	if right == own {
 		result.Equal = []string{c.host.Name}
 	} else {
-		c.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "database", database)
+		c.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", database)
 		result.Differing, c.outvoted = []string{c.host.Name}, region
 		c.wake()
 	}
@@ -221,7 +221,7 @@ func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (resu
 			continue
 		}
 		result.Differing = append(result.Differing, name)
-		c.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "database", database, "keys", sum.Keys, "expected_keys", right.Keys)
+		c.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
 		c.lead.loseFeed(f, fmt.Errorf("its content of database %s differs", database))
 	}
 	slices.Sort(result.Equal)

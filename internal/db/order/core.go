@@ -157,7 +157,7 @@ func (c *core) logEnd() uint64 {
 func (c *core) mark(mark string) {
 	change := cache.Change{Op: cache.Remove}
 	change.Element.Value.Bytes = mark
-	c.log.Append(&change)
+	c.log.Append(&change, "")
 }
 
 // WriteBacklog follows Run. It writes the end of the log, by which a host that is absent can resume after the

@@ -228,15 +228,15 @@ func (e *executor) noteWhole() {
 
 // Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
 // logs, so other members drop the change.
-func (e *executor) Append(c *cache.Change) {
+func (e *executor) Append(c *cache.Change, record string) {
 	e.Changing()
 	if e.writers.Load() > 0 {
-		e.log.Append(c)
+		e.log.Append(c, record)
 		return
 	}
 	term := e.Enter() // a change that the region makes by itself has none
 	if term != nil {
-		e.log.Append(c)
+		e.log.Append(c, record)
 		e.Leave()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order/view"
 )
 
@@ -274,9 +275,9 @@ func (o *Order) Unready() string {
 	case o.roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
 	case o.roster.primaryActs() && o.following.unfinished:
-		return "copying the data from " + o.roster.primary.received.Name
+		return "copying the data from " + textfmt.Host(o.roster.primary.received.Name)
 	case o.roster.primaryActs():
-		return "catching up with " + o.roster.primary.received.Name
+		return "catching up with " + textfmt.Host(o.roster.primary.received.Name)
 	case !own.Current && !own.Witness:
 		return "this host lacks the latest writes, and waits for " + o.views.nameOf(v.Host(v.Primary))
 	}
@@ -304,7 +305,7 @@ const apartText = "this host has met a larger cluster of the same name that has 
 // nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
 func (v *views) nameOf(h view.Host) string {
 	if h.Name != v.host.Name || len(h.Addrs) == 0 {
-		return h.Name
+		return textfmt.Host(h.Name)
 	}
-	return h.Name + " at " + h.Addrs[0]
+	return textfmt.Host(h.Name) + " at " + h.Addrs[0]
 }

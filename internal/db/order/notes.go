@@ -10,7 +10,7 @@ import (
 )
 
 // A change does not say which command or client has made it, but keyspace notifications and client-side
-// caches depend on that. While another member watches its regions, the primary therefore puts a note into
+// caches depend on that. While another member has a client that needs it, the primary therefore puts a note into
 // the log before each change.
 type notes struct {
 	*core
@@ -25,13 +25,17 @@ type NoteReader func(note string) (caller uint64)
 
 const noteMark = 3
 
-// ReadNotes asks for notes. The primary learns of that before any later request of this member.
+// ReadNotes asks for notes, or with nil for no more. The primary learns of that before any later request of this member.
 func (n *notes) ReadNotes(read NoteReader) {
-	n.reader.Store(&read)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.state.Watches = true
-	n.roster.announce(time.Now(), false)
+	if read != nil {
+		n.reader.Store(&read)
+	}
+	if n.state.Watches != (read != nil) {
+		n.state.Watches = read != nil
+		n.roster.announce(time.Now(), false)
+	}
 }
 
 // NotesWanted reports whether changes are to have notes.
@@ -42,7 +46,7 @@ func (n *notes) review() {
 }
 
 // Note appends a note for the next change of a key.
-func (n *notes) Note(key string, note []byte) {
+func (n *notes) Note(key, note string) {
 	n.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
 }
 

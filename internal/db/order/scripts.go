@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // scripts announces a script that holds this member's gate for long. Heartbeats need no gate, so they go on, and
@@ -80,7 +81,7 @@ func (s *scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	case <-timeout.C:
-		return false, errors.New(k.host + " has not ended its script yet; send SCRIPT KILL on that host")
+		return false, errors.New(textfmt.Host(k.host) + " has not ended its script yet; send SCRIPT KILL on that host")
 	}
 }
 

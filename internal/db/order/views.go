@@ -176,7 +176,7 @@ func (v *views) record() record {
 func (v *views) logView(was, next *view.View) {
 	log := v.config.Logger.With("view", next.Number)
 	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == v.config.Node) {
-		log.Info("primary of the databases", "host", next.Host(next.Primary).Name)
+		log.Info("primary of the databases", "node", next.Host(next.Primary).Name)
 	}
 	if was == nil {
 		return

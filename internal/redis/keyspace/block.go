@@ -125,9 +125,9 @@ func (s *Session) TakeWaiter() *Waiter {
 // followWrites lets blocked reads learn of the writes of peers and other APIs to a region.
 func (k *Keyspace) followWrites(r *Region) error {
 	if r.memory == nil {
-		return k.WatchEvents()
+		return k.watchForBlockedReads()
 	}
-	r.followed.Do(func() { // unlike a watcher, this leaves writes in place possible
+	r.followed.Do(func() {
 		r.memory.Watchers().OnWrite(func(name string) {
 			k.waiters.noteWrite(Key{r, name})
 			k.waiters.wakeIfDue()

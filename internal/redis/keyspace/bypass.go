@@ -2,19 +2,28 @@
 
 package keyspace
 
-import "lateral/internal/db/gate"
+import (
+	"lateral/internal/db"
+	"lateral/internal/db/gate"
+)
 
 // A Bypass lets a read run while another session holds the gate exclusively, as the primary and its followers do for
-// most writes. The result counts if the log shows that none of its keys was written meanwhile.
+// most writes. The result counts if the log and the db.Tx show that none of its keys was written meanwhile.
 type Bypass struct {
 	s         *Session
+	db        *db.DB
 	lastWhole uint64
+	mark      uint64 // of db.Tx
 }
 
 // BeginBypass returns one if the gate is taken and the selected database allows it. If the gate is free it may share that.
 func BeginBypass(s *Session) (b Bypass, possible bool) {
-	db := s.selected.db
-	if s.shared || len(db.Regions) > 1 || !db.Base.isolates() {
+	base := s.selected.db.Base
+	if s.shared || len(s.selected.db.Regions) > 1 {
+		return b, false
+	}
+	d := base.isolated()
+	if d == nil {
 		return b, false
 	}
 	shared := s.space.gate.Try(gate.Shared) // an Export does not concern this database
@@ -24,12 +33,12 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 		return b, false
 	}
 	// A transaction must not find a key live that this read has found expired.
-	s.now, possible = db.Base.memory.Table().Budget().ReaderInstant(s.now)
-	return Bypass{s, s.Turn.order.LastWhole()}, possible
+	s.now, possible = base.memory.Table().Budget().ReaderInstant(s.now)
+	return Bypass{s, d, s.Turn.order.LastWhole(), d.Tx().Mark()}, possible
 }
 
 // Allows reports whether a key has not been written since the bypass began, nor by the group that was open then.
 func (b Bypass) Allows(key []byte) bool {
 	k := b.s.Key(key)
-	return !k.Region.memory.Sweeping() && b.s.Turn.order.UnchangedSince(b.lastWhole, k.Name)
+	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.Turn.order.UnchangedSince(b.lastWhole, k.Name)
 }

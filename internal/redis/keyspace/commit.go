@@ -7,7 +7,6 @@ import (
 	"errors"
 
 	"lateral/cache"
-	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
 )
 
@@ -79,6 +78,7 @@ func (d *draft) commit(s *Session, mayRestart bool) (err error) {
 		}
 		err = cmp.Or(err, failure)
 	}
+	d.tx.Commit()
 	for _, effect := range d.effects {
 		effect()
 	}
@@ -117,7 +117,7 @@ func (st *step) apply(s *Session) error {
 	kind := v.changes.Kind()
 	keepsLifetime := v.attr != nil && v.attr.LifeFrom != 0
 	if st.op == cache.Put && kind == collection.None && !keepsLifetime {
-		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: st.attributes(s.now), Depends: v.depends, Caller: caller})
+		_, err := s.do(k, cache.Command{Op: cache.Put, Value: v.value, Attr: v.attr, Depends: v.depends, Caller: caller})
 		return err
 	}
 	if st.lostBase(s) {
@@ -127,10 +127,7 @@ func (st *step) apply(s *Session) error {
 	if kind != collection.None {
 		return st.applyChanges(s, event)
 	}
-	counted := st.countInPlace(s)
-	if counted {
-		return nil
-	}
+
 	return s.update(k, func(old Value) (Change, error) {
 		switch {
 		case st.op == cache.Put:
@@ -140,26 +137,6 @@ func (st *step) apply(s *Session) error {
 		}
 		return Change{}, nil
 	})
-}
-
-// attributes returns those of a new value. The lifetime of a counter gets a version of its own, as by EXPIRE, which
-// lets the next increment stay in place.
-func (st *step) attributes(now int64) *cache.Attributes {
-	a := st.value.attr
-	if a == nil || st.value.depends != cache.Increments {
-		return a
-	}
-	return a.WithLife(&cache.Element{Attr: a, Stamp: cache.StampAt(now, 0)})
-}
-
-// countInPlace stores the result of an increment.
-func (st *step) countInPlace(s *Session) (done bool) {
-	v := st.value
-	if st.op != cache.Put || v.depends != cache.Increments || v.value.Form != cache.FormBytes || len(v.value.Bytes) > len("-9223372036854775808") {
-		return false
-	}
-	n, isInteger := wire.ParseInt([]byte(v.value.Bytes))
-	return isInteger && s.inPlace().count(st.key, func(string) (int64, bool) { return n, true })
 }
 
 // lostBase reports whether the key has expired in a tier, which has a clock of its own. The write would bring
@@ -172,11 +149,7 @@ func (st *step) lostBase(s *Session) bool {
 func (st *step) applyChanges(s *Session, event Event) error {
 	changes := &st.value.changes
 	err := s.editUnderGate(st.key, changes.Kind(), event.Name, true, func(e *collection.Edit) error {
-		if st.key.Region.isolates() {
-			e.Adopt(changes)
-		} else {
-			e.Repeat(changes)
-		}
+		e.Repeat(changes)
 		return nil
 	})
 	if err == ErrWrongType { // a peer has replaced the key, which counts as the later write

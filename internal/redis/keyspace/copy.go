@@ -4,7 +4,6 @@ package keyspace
 
 import (
 	"lateral/cache"
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
 )
 
@@ -16,8 +15,11 @@ func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
 	}
 	to = to.Clone()
 	cmd := cache.Command{Op: cache.Put, Attr: v.remainingLifetime(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
-	if s.draft != nil && v.copiesByName(to.Region) {
-		return s.draft.copy(s, v, to, &cmd, keeps)
+	if s.drafts(to.Region) && v.copiesByName(to.Region) {
+		if keeps { // the copy counts against the memory limit, whatever it shares
+			s.draft.bytes += int(store.Weight(to.Name, &v.element.Value))
+		}
+		return s.draft.copy(s, v, to, &cmd)
 	}
 	return v.putCopy(s, to, cmd)
 }
@@ -41,13 +43,17 @@ func (v *Value) checkCopy(to *Region) error {
 
 // copiesByName reports whether a copy of the value costs a region nothing but the name of its key.
 func (v *Value) copiesByName(to *Region) bool {
-	return to.memory != nil && v.region.memory != nil && to.memory.CopiesFrom(v.region.memory.Region, &v.element.Value)
+	source, destination := v.region.database(), to.database()
+	return source != nil && destination != nil && destination.CopiesFrom(source, &v.element.Value)
 }
 
 func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
+	var byName bool
+	if source := s.databaseOf(v.region); source != nil && !s.drafts(to.Region) && v.copiesByName(to.Region) {
+		cmd.Value, byName = source.Source(v.element)
+	}
 	switch {
-	case s.draft == nil && v.copiesByName(to.Region) && v.region.memory.Shares(v.element.Key):
-		cmd.Value = (&region.Source{Region: v.region.memory.Region, Element: v.element}).Value()
+	case byName:
 	case v.isString():
 		cmd.Value = v.element.Value
 	default:
@@ -63,7 +69,7 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 
 // copy adds a step that copies what the source holds at that point of the commit. So no later write of either key
 // may join an earlier step.
-func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command, keeps bool) error {
+func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
 	from := Key{v.region, v.element.Key}.Clone()
 	for _, key := range []*draftKey{d.keys[from], d.keys[to]} {
 		if key != nil {
@@ -77,11 +83,7 @@ func (d *draft) copy(s *Session, v *Value, to Key, cmd *cache.Command, keeps boo
 	key.element.Value = v.element.Value
 	key.element.Stamp.Time = max(key.element.Stamp.Time, v.element.Stamp.Time)
 	key.last.source, key.last.isText = &from, false
-	if keeps { // the copy counts against the memory limit, whatever it shares
-		before := d.bytes
-		d.bytes += int(store.Weight(to.Name, &v.element.Value))
-		s.Transaction().grown(before)
-	}
+
 	return nil
 }
 

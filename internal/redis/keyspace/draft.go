@@ -8,13 +8,14 @@ import (
 	"slices"
 
 	"lateral/cache"
-	"lateral/internal/base/slab"
+	"lateral/internal/db"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
 )
 
-// A draft has the writes of a transaction or script until it ends. Its own commands read them, and nothing else
-// can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
-// being dropped.
+// A draft has the writes of a transaction or script to cache regions until it ends. Its own commands read them, and
+// nothing else can: no region, link, file, tier or watcher is involved before the commit (commit.go). So it is undone by
+// being dropped. A database is written in place, and its db.Tx undoes that.
 type draft struct {
 	keys     map[Key]*draftKey // that it has written; nil for one that it has removed
 	cleared  Regions
@@ -26,32 +27,45 @@ type draft struct {
 	bytes   int    // an estimate of its heap
 	command uint64 // counts its commands
 
-	memory *draftMemory // nil before the first use
-}
+	checked int // what Transaction.bytes was at the last check of the memory
 
-// draftMemory is reused by all transactions.
-type draftMemory struct {
-	collections *collection.Workspace
-	keys        slab.Slab[draftKey]
-	values      slab.Slab[stepValue]
+	engines []engine      // of the regions that it has used
+	tx      *db.Tx        // nil unless one of them is written in place
+	budget  *store.Budget // likewise
+	used    int64         // of the budget, before those writes
 }
 
 // smallDraft is the number of steps for which memory is kept.
 const smallDraft = 64
 
-func (d *draft) reused() *draftMemory {
-	if d.memory == nil {
-		d.memory = &draftMemory{collection.NewWorkspace(), slab.Of[draftKey](smallDraft), slab.Of[stepValue](smallDraft)}
-	}
-	return d.memory
+type engine struct {
+	region *Region
+	db     *db.DB // nil if the draft takes the writes
 }
 
-// workspace returns nil unless nothing else can write a region during the draft, which may be nil.
-func (d *draft) workspace(r *Region) *collection.Workspace {
-	if d == nil || !r.isolates() {
-		return nil
+// inPlace returns the engine of a region that the transaction writes in place, or nil. The first answer holds, although
+// a peer that merges may come or go meanwhile.
+func (d *draft) inPlace(r *Region) *db.DB {
+	for _, e := range d.engines {
+		if e.region == r {
+			return e.db
+		}
 	}
-	return d.reused().collections
+	e := engine{r, r.isolated()}
+	d.engines = append(d.engines, e)
+	if e.db != nil && d.tx == nil {
+		d.tx, d.budget = e.db.Tx(), r.memory.Table().Budget()
+		d.used = d.budget.Used()
+	}
+	return e.db
+}
+
+// grown returns by how many bytes the writes in place have made the data larger, or smaller.
+func (d *draft) grown() int64 {
+	if !d.tx.HasWrites() {
+		return 0
+	}
+	return d.budget.Used() - d.used
 }
 
 // A draftKey is what a key will hold.
@@ -122,7 +136,7 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 		d.keys[k] = nil
 	default:
 		if key == nil {
-			key = d.reused().keys.New()
+			key = new(draftKey)
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
@@ -145,10 +159,6 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 		key.last.value = cmd.Value
 		return named
 	}
-	if cmd.Op == cache.Expire && cmd.Attr != nil && !named && key.last != nil && key.last.isText && k.Region.isolates() {
-		key.last.attr = cmd.Attr // as a counter gets its first value and then its lifetime
-		return false
-	}
 	edit, isEdit := cmd.Value.Held.(*collection.Edit)
 	if isEdit && !named && key.last != nil && k.Region.OrdersWrites() {
 		extended := key.last.changes.Extend(edit)
@@ -157,7 +167,7 @@ func (d *draft) record(k Key, key *draftKey, cmd *cache.Command, old *cache.Elem
 			return false
 		}
 	}
-	v := d.reused().values.New()
+	v := new(stepValue)
 	v.attr, v.depends = cmd.Attr, cmd.Depends
 	v.ends, _ = old.Ends()
 	key.last = v
@@ -221,7 +231,7 @@ func (d *draft) edited(key *draftKey) cache.Value {
 	edit := key.pending
 	if edit.IsPlain() {
 		if base := edit.Base(); base != key.fork || key.lookups > 1 || !base.IsPlain() {
-			key.fork = d.reused().collections.ForkPlain(base)
+			key.fork = base.ForkPlain()
 		}
 		key.fork.Perform(edit)
 		key.fork.Restamp(key.element.Stamp)
@@ -315,21 +325,16 @@ func (d *draft) makesRoom(k Key) bool {
 }
 
 // hasEffect reports whether a commit would do anything.
-func (d *draft) hasEffect() bool { return len(d.steps) > 0 || len(d.effects) > 0 }
+func (d *draft) hasEffect() bool { return len(d.steps) > 0 || len(d.effects) > 0 || d.tx.HasWrites() }
 
 // reset empties the draft, and keeps the memory of a small one.
 func (d *draft) reset() {
-	if m := d.memory; m != nil {
-		m.collections.Reset()
-		m.keys.Reset()
-		m.values.Reset()
-	}
 	if d.keys == nil || len(d.steps) > smallDraft || len(d.read) > smallDraft {
-		*d = draft{keys: map[Key]*draftKey{}, read: map[Key]condition{}, memory: d.memory}
+		*d = draft{keys: map[Key]*draftKey{}, read: map[Key]condition{}}
 		return
 	}
 	clear(d.keys)
 	clear(d.read)
 	clear(d.steps)
-	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], memory: d.memory}
+	*d = draft{keys: d.keys, read: d.read, steps: d.steps[:0], relieved: d.relieved[:0], engines: d.engines[:0]}
 }

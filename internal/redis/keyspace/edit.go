@@ -4,6 +4,7 @@ package keyspace
 
 import (
 	"lateral/cache"
+	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 )
 
@@ -14,7 +15,7 @@ import (
 // the session or write a reply, and must keep nothing of the collection but members that it pops.
 // Before it changes many members it asks collection.Edit.Defer.
 func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
-	if s.series.editor != nil {
+	if s.series.write != nil {
 		return s.editInSeries(kind, f)
 	}
 	return s.edit(s.Key(key), kind, event, true, f)
@@ -43,23 +44,32 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, 
 	return s.editUnderGate(k, kind, event, inPlace, f)
 }
 
-func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) (err error) {
+	var w *db.Write
 	if inPlace {
-		edited := s.inPlace().edit(k, kind, f)
-		if edited {
-			return nil
+		w = s.begin(k, Event{classOf(kind), event})
+	}
+	if w != nil {
+		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
+			err = f(e)
+			return err == nil
+		})
+		s.end(k.Region, w, changed)
+		if done || err != nil {
+			s.Hits++
+			return err
 		}
 	}
-	return s.update(k, func(old Value) (Change, error) { return old.edited(s.draft.workspace(k.Region), kind, event, f) })
+	return s.update(k, func(old Value) (Change, error) { return old.edited(kind, event, f) })
 }
 
-// edited returns the change that f makes to the value. w may be nil.
-func (v *Value) edited(w *collection.Workspace, kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
-	edit, err := v.edit(w, kind)
+// edited returns the change that f makes to the value.
+func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Edit) error) (Change, error) {
+	edit, err := v.edit(kind)
 	if err != nil {
 		return Change{}, err
 	}
-	if m := v.region.memory; m != nil && m.SequentialFor(edit.ResultSize()) {
+	if v.region.database() != nil {
 		edit.SetPlain()
 	}
 	err = f(edit)
@@ -77,15 +87,15 @@ func (v *Value) edited(w *collection.Workspace, kind collection.Kind, event stri
 	return change, nil
 }
 
-func (v *Value) edit(w *collection.Workspace, kind collection.Kind) (*collection.Edit, error) {
+func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
 	if !v.found {
-		return w.Edit(collection.Empty(kind)), nil
+		return collection.Empty(kind).Edit(), nil
 	}
 	if v.Kind() != kind {
 		return nil, ErrWrongType
 	}
 	if members, decoded := v.element.Value.Held.(*collection.Collection); decoded {
-		return w.Edit(members), nil
+		return members.Edit(), nil
 	}
 	return collection.EditOf(v.element.Value, v.element.Stamp)
 }

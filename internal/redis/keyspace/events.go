@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/collection"
 )
@@ -67,9 +68,6 @@ type eventNames struct {
 	known []Event      // only grows
 }
 
-// NameEvents says whether writes are to carry the names that Events returns.
-func (k *Keyspace) NameEvents(enabled bool) { k.events.enabled.Store(enabled) }
-
 // NamesEvents reports whether a client of this node or of another may be subscribed to events.
 func (k *Keyspace) NamesEvents() bool { return k.events.enabled.Load() || k.events.wantedElsewhere() }
 
@@ -83,11 +81,13 @@ func (n *eventNames) bits(e Event) uint64 {
 
 func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.NotesWanted() }
 
-// note precedes a write that needs one; see Turn.needsNote. A note is a uint64 for the client, and the class and the name of the event.
-func (s *Session) note(cmd *cache.Command) {
-	event := s.space.named(cmd.Caller)
-	note := binary.BigEndian.AppendUint64(nil, cmp.Or(s.Origin, s.caller))
-	s.Turn.order.Note(cmd.Key, append(append(note, event.Class), event.Name...))
+// note returns what tells other hosts the client and the event of a write; see Turn.needsNote. It is a uint64 for the
+// client, and the class and the name of the event. It is valid until the next call.
+func (s *Session) note(caller uint64) string {
+	event := s.space.named(caller)
+	s.noted = binary.BigEndian.AppendUint64(s.noted[:0], cmp.Or(s.Origin, s.caller))
+	s.noted = append(append(s.noted, event.Class), event.Name...)
+	return borrow.String(s.noted)
 }
 
 // maxEventName is longer than any of Redis.

@@ -13,8 +13,9 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/commandcodec"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/regions/region"
+	"lateral/internal/storage/store"
 )
 
 // A Guest is the Keyspace of another member, as the primary makes it from an Export. Its ordered regions are the
@@ -113,7 +114,7 @@ func (g *Guest) region(name string) (*Region, error) {
 	x := g.newExcerpt(name, string(coherence.Local))
 	x.undescribed = !described
 	if described {
-		x.conflict = fmt.Errorf("region %s has Mode=%s on the primary; give all hosts the same mode", name, r.Mode())
+		x.conflict = fmt.Errorf("%s has Mode=%s on the primary; give all hosts the same mode", textfmt.Region(name), r.Mode())
 	}
 	return newRegion(Backend{Store: x}, 0), nil
 }
@@ -198,9 +199,9 @@ func (x *excerpt) Check(c cache.Command) error {
 		x.Get(0, escape)
 	}
 	if c.Op == cache.Put {
-		return cmp.Or(region.CheckLimits(c), x.conflict, x.putRefusal)
+		return cmp.Or(store.Check(&c), x.conflict, x.putRefusal)
 	}
-	return cmp.Or(region.CheckLimits(c), x.conflict, x.refusal)
+	return cmp.Or(store.Check(&c), x.conflict, x.refusal)
 }
 
 // Do and Put refuse what has bypassed the draft.

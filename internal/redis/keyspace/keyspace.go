@@ -39,9 +39,10 @@ type Config struct {
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
-	// TransactionLimit returns how many bytes the writes of one transaction may take at present. nil is any.
-	TransactionLimit func() int
-	// OnEvents is called with the changes of a region, in their order, once WatchEvents has been called.
+	// TransactionLimit returns how many bytes the writes of one transaction may take at present. That has made the data
+	// larger by so many bytes, or smaller. nil is any.
+	TransactionLimit func(grown int64) int
+	// OnEvents is called with the changes of a region, in their order; see WatchEvents.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger
 }
@@ -105,7 +106,7 @@ func (d *Database) Len() (n int) {
 	const promptly = 256 // hashes; more would hold up other clients
 	for _, r := range d.Regions {
 		if r.memory != nil {
-			r.memory.ExpireFields(r.Now(), promptly)
+			r.memory.Table().ExpireFields(r.Now(), promptly)
 		}
 		n += r.Len()
 	}
@@ -267,7 +268,7 @@ func (k *Keyspace) openOnDemand(index int) (*Database, error) {
 }
 
 func (k *Keyspace) publish(open *catalog) error {
-	if k == k.home && k.WatchingEvents() {
+	if k == k.home {
 		if err := k.watchLocked(open.all); err != nil {
 			return err
 		}

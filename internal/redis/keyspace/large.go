@@ -16,7 +16,7 @@ import (
 // is made again in the usual way, for which other clients wait. So is one in a transaction or script.
 
 // mayLeaveGate reports whether the session holds the gate shared, and nothing depends on its keeping it.
-func (s *Session) mayLeaveGate() bool { return s.shared && !s.atomic && s.series.editor == nil }
+func (s *Session) mayLeaveGate() bool { return s.shared && !s.atomic && s.series.write == nil }
 
 // outsideGate calls f, if it can where no other client waits for it.
 func (s *Session) outsideGate(f func()) {
@@ -92,7 +92,7 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 		}
 		tried = true
 		s.outsideGate(func() {
-			change, err = old.edited(nil, kind, event, f)
+			change, err = old.edited(kind, event, f)
 			endPlan = plan(k, change.value)
 		})
 		return change, err
@@ -103,6 +103,10 @@ func (s *Session) editLarge(k Key, kind collection.Kind, event string, f func(*c
 func plan(k Key, v cache.Value) (end func()) {
 	edit, ok := v.Held.(*collection.Edit)
 	if !ok || !edit.Large() || k.Region.memory == nil {
+		return func() {}
+	}
+	if edit.IsPlain() || k.Region.database() != nil {
+		edit.PlanPlain()
 		return func() {}
 	}
 	return k.Region.memory.Plan(k.Region.Now(), k.Name, edit)

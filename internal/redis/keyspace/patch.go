@@ -10,6 +10,8 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/redis/wire"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
 )
 
 // A Patch changes some bytes of a string. Its functions may be called several times, and under a
@@ -27,13 +29,13 @@ type Patch struct {
 }
 
 // A Span is some bytes of a string.
-type Span = region.Span
+type Span = store.Span
 
 // Patch changes a string and keeps its lifetime; an absent key is an empty string. It returns the
 // new length. event names the keyspace event; as a field it would move the functions to the heap.
 func (s *Session) Patch(key []byte, event string, p Patch) (length int, err error) {
 	k := s.Key(key)
-	length, done := p.applyInPlace(s, k)
+	length, done := p.applyInPlace(s, k, event)
 	if done {
 		return length, nil
 	}
@@ -69,25 +71,48 @@ const uncheckedGrowth = 1 << 20
 
 // checkPadding keeps a short request from taking more memory than is left.
 func (k *Keyspace) checkPadding(bytes int) error {
-	if bytes <= uncheckedGrowth || k.config.TransactionLimit == nil || bytes <= k.config.TransactionLimit() {
+	if bytes <= uncheckedGrowth || k.config.TransactionLimit == nil || bytes <= k.config.TransactionLimit(0) {
 		return nil
 	}
 	return wire.OverLimit("the string would grow by %d MiB, for which maxmemory leaves no room", bytes>>20)
 }
 
-func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
-	m := s.inPlace().writableMemory(k.Region)
-	if m == nil {
+// lengthInPlace returns the new length of a string, unless that takes the checks of Session.Patch.
+func (p *Patch) lengthInPlace(r *Region, present int) (length int, ok bool) {
+	length, err := p.Length(present)
+	return length, err == nil && length > 0 && length-present <= uncheckedGrowth && r.mayGrow(present, length)
+}
+
+func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done bool) {
+	w := s.begin(k, Event{classString, event})
+	if w == nil {
+		return p.applyToReplica(s, k)
+	}
+	text, done := w.Text()
+	if done {
+		length, done = p.lengthInPlace(k.Region, len(text))
+	}
+	done = done && length <= changelog.MaxString
+	s.end(k.Region, w, done && w.Patch(length, p.Spans, p.Write))
+	if done {
+		s.Hits++
+	}
+	return length, done
+}
+
+// applyToReplica is applyInPlace for a cache region, whose peers take only whole values.
+func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
+	if !s.writable(k.Region) {
 		return 0, false
 	}
+	m := k.Region.memory
+	s.sampler.begin(m)
 	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
-		Length: func(present int) (int, bool) {
-			n, err := p.Length(present)
-			length = n
-			return n, err == nil && n-present <= uncheckedGrowth && k.Region.mayGrow(present, n)
+		Length: func(present int) (n int, ok bool) {
+			length, ok = p.lengthInPlace(k.Region, present)
+			return length, ok
 		},
 		Write:       p.Write,
-		Spans:       p.Spans,
 		Frequent:    p.Frequent,
 		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})
@@ -96,7 +121,7 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 	}
 	s.Hits++
 	if result != region.PatchUnchanged {
-		s.inPlace().wrote(k.Region)
+		s.wrote(k.Region)
 	}
 	if result == region.PatchHeld {
 		name := strings.Clone(k.Name)
@@ -108,8 +133,8 @@ func (p Patch) applyInPlace(s *Session, k Key) (length int, done bool) {
 // Inspect is Lookup for a caller that needs only the type and the lifetime. A string may come without
 // its bytes, which leaves the next patch free to change them in place.
 func (s *Session) Inspect(k Key) Value {
-	if m := s.inPlace().memory(k.Region); m != nil {
-		if head, ok := m.Head(s.now, k.Name); ok {
+	if m := s.memoryOf(k.Region); m != nil {
+		if head, ok := m.Table().Head(s.now, k.Name); ok {
 			s.Hits++
 			return Value{element: head, region: k.Region, now: s.now, found: true}
 		}

@@ -52,7 +52,7 @@ func (v Value) drafted(s *Session, e *cache.Element) Value {
 // write free to reuse the string's memory.
 func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err error) {
 	k := s.Key(key)
-	found, done := s.inPlace().read(k, use)
+	found, done := s.borrow(k, use)
 	if done {
 		return found, nil
 	}
@@ -96,7 +96,7 @@ func (s *Session) Members(key []byte, kinds ...collection.Kind) (*collection.Col
 // write free to change the collection in place.
 func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Collection)) error {
 	k := s.Key(key)
-	viewed := s.inPlace().view(k, kind, f)
+	viewed := s.view(k, kind, f)
 	if viewed {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Coll
 func (s *Session) Field(key, name []byte, use func(value string)) (found bool, err error) {
 	k := s.Key(key)
 	var long string // is immutable, and too long to be copied under the lock
-	viewed := s.inPlace().view(k, collection.Hash, func(hash *collection.Collection) {
+	viewed := s.view(k, collection.Hash, func(hash *collection.Collection) {
 		var value string
 		value, found = hash.Get(borrow.String(name))
 		if len(value) > collection.MaxMutable {
@@ -175,7 +175,7 @@ func (h Hash) Deadline(name string) (deadline int64, found bool) {
 // ViewHash is Session.View for both encodings of a hash.
 func ViewHash(s *Session, key []byte, f func(Hash)) error {
 	k := s.Key(key)
-	viewed := s.inPlace().view(k, collection.Hash, func(tree *collection.Collection) { f(Hash{tree: tree}) })
+	viewed := s.view(k, collection.Hash, func(tree *collection.Collection) { f(Hash{tree: tree}) })
 	if viewed {
 		return nil
 	}

@@ -77,14 +77,11 @@ func (k Key) inMemory(now int64) bool {
 
 // find reads a key from memory. For a command that writes, that is no read.
 func (k Key) find(s *Session, e *cache.Element) (found bool) {
-	var done bool
-	if w := s.draft.workspace(k.Region); w != nil {
-		found, done = k.Region.memory.Table().Inspect(s.now, k.Name, !s.Writing, w, e)
-	}
 	switch {
-	case done:
 	case s.Writing:
 		*e, found = k.Region.probe(s.now, k.Name)
+	case s.draft != nil && k.Region.memory != nil: // the Store would wait for the end of this transaction
+		*e, found = k.Region.memory.Table().Get(s.now, k.Name)
 	default:
 		*e, found = k.Region.Get(s.now, k.Name)
 	}
@@ -107,11 +104,11 @@ func (r *Region) CheckExtension(what string) error {
 	if name == "" {
 		return nil
 	}
-	return errors.New(what + " need mesh protocol 8 on every node, and " + name + " runs an earlier release; upgrade it")
+	return errors.New(what + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
 }
 
 // FieldLifetimes is an argument of CheckExtension.
-const FieldLifetimes = "lifetimes of hash fields"
+const FieldLifetimes = "TTLs of hash fields"
 
 // Flush sends peers the writes that an event loop has deferred.
 func (r *Region) Flush() { r.Tell() }

@@ -2,7 +2,10 @@
 
 package keyspace
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/db"
+)
 
 // Memory returns what the node's data takes, and the room that it has left, which is 0 without a limit. It takes no lock.
 func (k *Keyspace) Memory() (used, unused int64) {
@@ -16,7 +19,10 @@ func (k *Keyspace) Memory() (used, unused int64) {
 }
 
 // Sequential reports whether only memory bounds the region's collections.
-func (r *Region) Sequential() bool { return r.memory != nil && r.memory.Sequential() }
+func (r *Region) Sequential() bool {
+	d := r.database()
+	return d != nil && d.Complete()
+}
 
 // RoomForValue returns the size of the largest value that a command may decode for the region.
 func (r *Region) RoomForValue() int {
@@ -35,5 +41,10 @@ func (r *Region) mayGrow(present, length int) bool {
 	return length <= r.memory.Table().Budget().RoomForCopies(2) // the last move has left garbage
 }
 
-// isolates reports whether the holder of the gate is the only writer of the region, and all keys are in its memory.
-func (r *Region) isolates() bool { return r.Ordered && r.Sequential() }
+// isolated returns the engine of a region if the holder of the gate is its only writer, and all keys are in its memory.
+func (r *Region) isolated() *db.DB {
+	if d := r.database(); d != nil && d.Tx() != nil {
+		return d
+	}
+	return nil
+}

@@ -121,7 +121,8 @@ func (l lister) hasKind(r *Region, name, kind string) bool {
 			return e != nil && collection.KindOf(&e.Value).String() == kind
 		}
 	}
-	e, found := r.Get(l.now, name)
+	var e cache.Element
+	found := Key{r, name}.find(l.Session, &e)
 	if !found && r.asks {
 		e, found = l.readFromDisk(r, name)
 	}
@@ -168,7 +169,7 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 	if r.Len() == 0 && !r.mayHaveDisk() && !l.drafting() {
 		return "", false
 	}
-	if m := l.inPlace().memory(r); m != nil {
+	if m := l.memoryOf(r); m != nil {
 		if name, drawn := m.Table().RandomKey(l.now); drawn {
 			key, found = l.visible(r, name)
 		}

@@ -48,7 +48,7 @@ const (
 // ErrPreempted cancels a script that has run for Session.Preempt.
 var ErrPreempted = errors.New("the script is slow, and starts again where it holds up less")
 
-var errStopping = errors.New("the script was ended because the node stops")
+var errStopping = errors.New("the script was ended because the host stops")
 
 // Run calls run as a part of the session's transaction. It returns an error if the script was killed.
 // A SELECT lasts until then.
@@ -92,11 +92,11 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	}
 	if k.guest.Incomplete() { // it may loop for want of a key
 		sc.interpreter.Cancel(errIncomplete)
-		return s.draft.bytes
+		return s.Transaction().bytes()
 	}
 	if s.Preempt > 0 && took >= s.Preempt && s.repeatable {
 		s.Transaction().Cancel(ErrPreempted)
-		return s.draft.bytes
+		return s.Transaction().bytes()
 	}
 	if sc.hold == nil {
 		s.MayWait() // another client of the event loop may be about to send SCRIPT KILL
@@ -114,7 +114,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if err := s.Transaction().checkRoom(); err != nil { // peers may fill memory, and nothing is evicted
 		sc.interpreter.Cancel(err)
 	}
-	return s.draft.bytes
+	return s.Transaction().bytes()
 }
 
 func (sc *Script) kill() (killed bool) {

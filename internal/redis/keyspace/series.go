@@ -5,16 +5,16 @@ package keyspace
 import (
 	"errors"
 
-	"lateral/internal/base/borrow"
-	"lateral/internal/regions/region"
+	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 )
 
 // A series is requests of a pipeline that repeat a command on one collection, as a producer or a
-// bulk load sends them. They share an editor, and with it a third of the cost of a write.
+// bulk load sends them. They share a db.Write, and with it a third of the cost of a write.
 type series struct {
-	editor   *region.Editor // holds the lock of the collection's shard; nil: there is no series
-	declined bool           // the last request needs the general path
+	write    *db.Write // holds the lock of the collection's shard; nil: there is no series
+	declined bool      // the last request needs the general path
+	changed  bool
 }
 
 // MaxSeries is the most requests of a series.
@@ -29,8 +29,7 @@ var ErrDeclined = errors.New("the edit needs the general path")
 // a request will look up, for a prefetch; it may be nil.
 func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run func(i int) (more bool)) (done int) {
 	k := s.Key(key)
-	m := s.inPlace().memory(k.Region)
-	if m == nil || !m.Writable() || !s.Turn.writesPlainly(k.Region) {
+	if s.space.NamesEvents() { // each write needs its event
 		return 0
 	}
 	if k.Region.acks { // each reply has to wait for the acknowledgement of its own write
@@ -42,20 +41,15 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.large.of(k) != nil { // each request has to wait for that
 		return 0
 	}
-	editor := m.OpenEditor(s.now, k.Name, s.InLoop())
-	if editor == nil {
+	w := s.begin(k, Event{})
+	if w == nil {
 		return 0
 	}
-
-	members := editor.Collection()
-	if member != nil && members.Cold() {
-		names := make([]string, n, MaxSeries)
-		for i := range names {
-			names[i] = borrow.String(member(i))
-		}
-		members.Warm(names)
+	if member != nil {
+		w.Warm(n, member)
 	}
-	s.series = series{editor: editor}
+	m := k.Region.memory
+	s.series = series{write: w}
 	for more := true; more && done < n; done++ {
 
 		s.sampler.begin(m)
@@ -65,8 +59,9 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 		}
 		s.sampler.end(m, true)
 	}
+	changed := s.series.changed
 	s.series = series{}
-	changed := editor.Close()
+	w.End()
 	if changed {
 		s.NoteWrite(k.Region)
 		for range done { // the loop paces its flushes by the number of writes
@@ -77,7 +72,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 }
 
 func (s *Session) editInSeries(kind collection.Kind, f func(*collection.Edit) error) error {
-	done := s.series.editor.Edit(kind, func(e *collection.Edit) bool {
+	done, changed := s.series.write.Edit(kind, func(e *collection.Edit) bool {
 		// What a pop removes is copied into its reply while the shard is locked, so it must be short.
 		return hurried(e, f) == nil && e.Freed() <= collection.MaxMutable
 	})
@@ -85,6 +80,7 @@ func (s *Session) editInSeries(kind collection.Kind, f func(*collection.Edit) er
 		s.series.declined = true
 		return ErrDeclined
 	}
+	s.series.changed = s.series.changed || changed
 	s.Hits++
 	return nil
 }

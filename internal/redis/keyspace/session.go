@@ -70,6 +70,8 @@ type Session struct {
 	sampler      sampler
 	lastLifetime lifetime
 	warm         []string
+	digits       [20]byte
+	noted        []byte // see note
 }
 
 // OriginHost is what forwarded commands need to know of the host of their client.

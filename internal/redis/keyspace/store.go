@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db"
 	"lateral/internal/regions/region"
 )
 
@@ -73,10 +74,11 @@ type Store interface {
 	Acked(ctx context.Context, want int) int
 }
 
-// A Memory lets the most frequent commands bypass a Store: its layers and copies of commands
-// and elements cost more than the work itself. Whatever it declines goes to the Store.
+// A Memory lets commands bypass a Store: its layers and copies of commands and elements cost more than the work itself.
 type Memory struct {
 	*region.Region
+	// Database returns the engine that takes the writes at present. It is nil for a cache region.
+	Database func() *db.DB
 	Writable func() bool
 	// Timed is called after one call in SampleRate, on average.
 	Timed      func(since time.Time, wrote bool)

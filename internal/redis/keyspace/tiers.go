@@ -77,7 +77,7 @@ func (s *Session) Fetch(key []byte) error {
 	s.fetchedBytes += fetched.element.Value.Size()
 	if limit := s.space.config.FetchLimit(); s.fetchedBytes > limit {
 		s.dropFetched()
-		return wire.OverLimit("what this reads from other nodes has more than %d MiB: ask for less at once", limit>>20)
+		return wire.OverLimit("what this reads from other hosts has more than %d MiB: ask for less at once", limit>>20)
 	}
 	return nil
 }
@@ -154,15 +154,18 @@ func tieredVersionOf(ctx context.Context, k Key, origin cache.Origin) (v version
 	if !r.found {
 		return v
 	}
-	return version{stamp: r.element.Stamp, portable: portableVersion(&r.element)}
+	return version{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}
 }
 
 // portableVersion is the same wherever an element is found, though tiers encode collections and lifetimes
 // differently.
-func portableVersion(e *cache.Element) cache.Stamp {
+func portableVersion(r *Region, e *cache.Element) cache.Stamp {
 	v := e.Stamp
 	if e.Value.Form == cache.FormCollection {
-		if members, err := collection.Of(e.Value, e.Stamp); err == nil {
+		members, err := collection.Of(e.Value, e.Stamp)
+		if err == nil && r.Ordered { // memory holds it plain, and a tier with versions
+			v.Node ^= cache.NodeID(members.PlainChecksum())
+		} else if err == nil {
 			v.Node ^= cache.NodeID(members.Checksum())
 		}
 	}

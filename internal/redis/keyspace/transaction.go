@@ -70,6 +70,7 @@ func (t Transaction) end() {
 func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s, d := t.s, &t.s.space.draft
 	defer d.reset()
+	defer func() { d.tx.Rollback(s.now) }() // after a commit there is nothing to undo
 	s.draft, s.refusal = d, nil
 	f()
 	if term := s.Turn.held; term != nil {
@@ -119,10 +120,9 @@ func (t Transaction) AtCommit(bytes int, effect func()) (postponed bool) {
 	if d == nil {
 		return false
 	}
-	before := d.bytes
 	d.effects = append(d.effects, effect)
 	d.bytes += valueBytes + bytes
-	t.grown(before)
+	t.grown()
 	return true
 }
 
@@ -144,17 +144,25 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 	if err != nil {
 		return err
 	}
-	before := s.draft.bytes
 	s.draft.write(s, k, cmd, old)
-	t.grown(before)
+	t.grown()
 	return nil
 }
 
 // roomGrain is by how much a draft grows between two checks of the memory.
 const roomGrain = 256 << 10
 
-func (t Transaction) grown(before int) {
-	if t.s.draft.bytes/roomGrain > before/roomGrain {
+// bytes estimates the heap that the transaction has taken. A value that it writes in place counts once, as it would
+// in the draft.
+func (t Transaction) bytes() int {
+	d := t.s.draft
+	return d.bytes + max(d.tx.Bytes(), int(d.grown()))
+}
+
+// grown follows each write.
+func (t Transaction) grown() {
+	if d := t.s.draft; t.bytes() >= d.checked+roomGrain {
+		d.checked = t.bytes()
 		t.Refuse(t.checkRoom())
 	}
 }
@@ -164,7 +172,7 @@ func (t Transaction) checkRoom() error {
 	if limit == nil {
 		return nil
 	}
-	if room := limit(); t.s.draft.bytes > room {
+	if room := limit(t.s.draft.grown()); t.bytes() > room {
 		return wire.OverLimit("the transaction or script needs more than the %d MiB that maxmemory leaves for its writes", max(room, 0)>>20)
 	}
 	return nil

@@ -22,7 +22,7 @@ type Turn struct {
 }
 
 // errNoTurn refuses a write that no caller has expected to reach an ordered region.
-var errNoTurn = errors.New("this node is not the primary, so it cannot write a key of an ordered region that the command does not name")
+var errNoTurn = errors.New("this host is not the primary, so it cannot write a key of a database that the command does not name")
 
 // Take takes the turn if this member is the primary.
 func (t *Turn) Take() (taken bool) {
@@ -54,9 +54,6 @@ func (t *Turn) mayWrite(r *Region) bool { return !r.Ordered || t.held != nil }
 // needsNote reports whether another member has to learn the event and the client of a write to a region.
 func (t *Turn) needsNote(r *Region) bool { return r.Ordered && t.order.NotesWanted() }
 
-// writesPlainly reports whether a write to a region may bypass Session.do.
-func (t *Turn) writesPlainly(r *Region) bool { return t.mayWrite(r) && !t.needsNote(r) }
-
 // lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
 func (k *Keyspace) lock() {
 	k.gate.Lock()
@@ -80,7 +77,7 @@ func (k *Keyspace) unlock() {
 	k.gate.Unlock()
 }
 
-// prolong makes the exclusive lock a gate.Hold. The holder writes to no region until shorten, so the group so far
+// prolong makes the exclusive lock a gate.Hold. The holder adds nothing to the log until shorten, so the group so far
 // goes to other members and to the disk.
 func (k *Keyspace) prolong(kill func() bool) *gate.Hold {
 	if k.config.Order != nil {

@@ -6,7 +6,7 @@ import "lateral/internal/storage/eviction"
 
 // Glance is Inspect for a command that Redis does not count as a use of the key.
 func Glance(s *Session, k Key) Value {
-	if m := s.inPlace().memory(k.Region); m != nil {
+	if m := s.memoryOf(k.Region); m != nil {
 		if head, ok := m.Table().Glance(s.now, k.Name); ok && exists(&head) {
 			s.Hits++
 			return Value{element: head, region: k.Region, now: s.now, found: true}

@@ -10,14 +10,19 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/storage/store"
 )
 
-// watchers watch the regions once WatchEvents has been called. Before that, they cost writers nothing.
+// watchers watch the regions while a client depends on their events. Otherwise they cost writers nothing.
 //
 // As in Redis, the events of a session's write are handled before its reply is sent
 // (Session.SettleEvents). The goroutine of each region therefore only handles the events of peers,
 // of other APIs and of expiry.
 type watchers struct {
+	wanted   store.Interest // by the server; guarded by Keyspace.opening
+	blocking bool           // a read has blocked on a region without Memory, and learns of writes by its events; likewise
+	writes   atomic.Bool    // writes to some region are watched
+
 	all       atomic.Pointer[[]*regionWatcher] // by Region.Number; nil: no region is watched
 	unstarted chan *regionWatcher              // for Run; has room for every region
 }
@@ -33,30 +38,63 @@ type regionWatcher struct {
 type watcher interface {
 	cache.Watcher
 	Wait(ctx context.Context) error
+	Take() []cache.Event
+	SetInterest(store.Interest)
 }
 
 // watcherRoom is how many events of a region may be queued. More become one event of the kind Missed.
 const watcherRoom = 1 << 16
 
-// WatchingEvents reports whether WatchEvents has succeeded.
-func (k *Keyspace) WatchingEvents() bool { return k.watchers.all.Load() != nil }
+// WatchingEvents reports whether the writes of a session have events to settle.
+func (k *Keyspace) WatchingEvents() bool { return k.watchers.writes.Load() }
 
-// WatchEvents starts to watch all regions. Every change that begins after it returns is reported.
-func (k *Keyspace) WatchEvents() error {
-	if k.WatchingEvents() {
-		return nil
-	}
+// An Interest says which events the clients of a server depend on.
+type Interest struct {
+	Losses  bool // keys that expire or are evicted
+	Writes  bool // and all other changes
+	Names   bool // with the results of Events
+	Callers bool // with what Session.Caused needs
+}
+
+// WatchEvents has Config.OnEvents called for every change of an interest that begins after it returns, until the next call.
+func (k *Keyspace) WatchEvents(i Interest) error {
 	home := k.home
 	home.opening.Lock()
 	defer home.opening.Unlock()
+	k.watchers.wanted = store.None
+	if i.Writes {
+		k.watchers.wanted = store.Keys
+	} else if i.Losses {
+		k.watchers.wanted = store.Losses
+	}
+	k.events.enabled.Store(i.Names)
+	if o := k.config.Order; o != nil && (i.Names || i.Callers) {
+		o.ReadNotes(home.readNote)
+	} else if o != nil {
+		o.ReadNotes(nil)
+	}
 	return home.watchLocked(home.open.Load().all)
 }
 
-// watchLocked watches those of the regions that are not watched yet: all of them, or none.
+// watchForBlockedReads watches the regions without Memory for good.
+func (k *Keyspace) watchForBlockedReads() error {
+	home := k.home
+	home.opening.Lock()
+	defer home.opening.Unlock()
+	if k.watchers.blocking {
+		return nil
+	}
+	k.watchers.blocking = true
+	return home.watchLocked(home.open.Load().all)
+}
+
+// watchLocked gives the regions watchers, unless none is needed yet: all of them, or none.
 func (k *Keyspace) watchLocked(regions Regions) error {
 	var watched, added []*regionWatcher
 	if all := k.watchers.all.Load(); all != nil {
 		watched = *all
+	} else if k.watchers.wanted == store.None && !k.watchers.blocking {
+		return nil
 	}
 	for _, r := range regions[len(watched):] {
 		w, err := watch(r)
@@ -73,8 +111,13 @@ func (k *Keyspace) watchLocked(regions Regions) error {
 	}
 	all := slices.Concat(watched, added)
 	k.watchers.all.Store(&all)
-	if k.config.Order != nil {
-		k.config.Order.ReadNotes(k.readNote)
+	k.watchers.writes.Store(k.watchers.wanted == store.Keys || k.watchers.blocking)
+	for _, w := range all {
+		if k.watchers.blocking && w.region.memory == nil {
+			w.events.SetInterest(store.Keys)
+		} else {
+			w.events.SetInterest(k.watchers.wanted)
+		}
 	}
 	return nil
 }
@@ -125,8 +168,8 @@ func (k *Keyspace) Settle(r *Region) {
 func (k *Keyspace) handleEvents(w *regionWatcher) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	events, err := w.events.Next(cancelled)
-	if err != nil { // there are none
+	events := w.events.Take()
+	if len(events) == 0 {
 		return
 	}
 	if k.config.OnEvents != nil {

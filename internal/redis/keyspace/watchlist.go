@@ -42,7 +42,7 @@ func versionOf(k Key) (v version) {
 		removals = k.Region.Removals(k.Name) // before the element: a removal between the two counts
 	}
 	e, _ := k.Region.probe(k.Region.Now(), k.Name)
-	v.portable = portableVersion(&e)
+	v.portable = portableVersion(k.Region, &e)
 	if k.Region.Ordered { // the primary compares it, and is sent the stamp alone
 		v.stamp = e.Version()
 		return v

@@ -9,45 +9,63 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/db"
+	"lateral/internal/storage/store"
 )
 
-// do carries out a write on the general path. k must own its name.
-func (s *Session) do(k Key, cmd cache.Command) (cache.Reply, error) {
+// do carries out a write that is a command. k must own its name.
+func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	if s.unread != nil {
-		return cache.Reply{}, s.unread
+		return reply, s.unread
 	}
-	if s.draft != nil {
-		return cache.Reply{}, s.Transaction().write(k, &cmd, &cache.Element{})
+	if s.drafts(k.Region) {
+		return reply, s.Transaction().write(k, &cmd, &cache.Element{})
 	}
 	if !s.Turn.mayWrite(k.Region) {
-		return cache.Reply{}, errNoTurn
+		return reply, errNoTurn
 	}
-	s.NoteWrite(k.Region)
 	cmd.Key, cmd.Now = k.Name, s.now
+	if len(s.fetched) > 0 {
+		forgetFetched(s, k, cmd.Op)
+	}
+	if s.guard != nil {
+		s.guard.imposeOn(&cmd)
+	}
+	if d := s.databaseOf(k.Region); d != nil && d.Complete() {
+		reply, err = s.apply(d, k.Region, &cmd)
+	} else {
+		reply, err = s.doInStore(k, &cmd)
+	}
+	if reply.Conflict && s.guard != nil {
+		return reply, errRestart
+	}
+	return reply, err
+}
+
+func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, error) {
+	if !s.committing { // else the draft has checked it
+		if err := r.Check(*cmd); err != nil {
+			return cache.Reply{}, err
+		}
+	}
+	s.sampler.begin(r.memory)
+	defer s.wrote(r)
+	by := s.writer(r, cmd.Caller)
+	return d.Apply(&by, cmd)
+}
+
+func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
+	s.NoteWrite(k.Region)
 	cmd.Checked = s.committing
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
 	if s.Turn.needsNote(k.Region) {
-		s.note(&cmd)
+		s.Turn.order.Note(k.Name, s.note(cmd.Caller))
 	}
 	if cmd.Value.Held != nil {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command
 	}
-	if len(s.fetched) > 0 {
-		forgetFetched(s, k, cmd.Op)
-	}
-	if s.committing && k.Region.isolates() && k.Region.memory.Writable() && cmd.Op != cache.RemoveAll {
-		return s.inPlace().commit(k.Region.memory, &cmd)
-	}
-	if s.guard == nil {
-		return k.Region.Do(s.ctx, cmd)
-	}
-	s.guard.imposeOn(&cmd)
-	reply, err := k.Region.Do(s.ctx, cmd)
-	if reply.Conflict {
-		return reply, errRestart
-	}
-	return reply, err
+	return k.Region.Do(s.ctx, *cmd)
 }
 
 // forgetFetched keeps later commands of a transaction from finding what a write has replaced.
@@ -71,21 +89,71 @@ func (s *Session) PutFor(key, value []byte, ms int64) error {
 }
 
 func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
-	stored := s.inPlace().put(k, borrow.String(value), attr)
-	if stored {
-		return nil
-	}
-	var event uint64
+	var event Event
 	if attr != nil {
-		event = s.space.events.bits(setAndExpire)
+		event = setAndExpire
 	}
-	if s.draft != nil || (attr != nil && s.frozen > 0) || !s.Turn.writesPlainly(k.Region) { // Store.Put has its own time
-		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: borrow.Keep(value)}, Attr: attr, Caller: event})
+	text, whole := borrow.String(value), ""
+	if len(text) > store.MaxPrivate && !s.drafts(k.Region) { // too long to copy under the lock
+		whole = borrow.Join(k.Name, text)
+		text = whole[len(k.Name):]
+	}
+	if w := s.begin(k, event); w != nil {
+		admitted := w.Admits(len(text), attr)
+		if admitted {
+			w.SetText(text, whole, attr)
+		}
+		s.end(k.Region, w, admitted)
+		if admitted {
+			return nil
+		}
+	}
+	bits := s.space.events.bits(event)
+	if s.draft != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) { // Store.Put has its own time
+		if whole == "" {
+			text = borrow.Keep(value)
+		}
+		_, err := s.do(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
 		return err
 	}
+	if whole == "" && s.writable(k.Region) && k.Region.memory.InPlace() {
+		s.sampler.begin(k.Region.memory)
+		stored := k.Region.memory.PutBytes(s.now, k.Name, text, attr, s.InLoop())
+		if stored {
+			s.wrote(k.Region)
+			return nil
+		}
+	}
+	if whole == "" {
+		whole = borrow.Join(k.Name, text)
+	}
 	s.NoteWrite(k.Region)
-	whole := borrow.Join(k.Name, borrow.String(value))
-	return k.Region.Put(s.ctx, whole, len(k.Name), attr, s.caller|event, s.deferFlush(k.Region))
+	return k.Region.Put(s.ctx, whole, len(k.Name), attr, s.caller|bits, s.deferFlush(k.Region))
+}
+
+// TrySwap stores a string if a key of a database holds an expected one, with a lifetime of so many ms or, for 0, the
+// database's. After false nothing has changed, and the caller uses Update.
+func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
+	k, event := s.Key(key), Event{}
+	var attr *cache.Attributes
+	if ms != 0 {
+		attr, event = s.lastLifetime.of(k.Region, ms), setAndExpire
+	}
+	if max(len(expected), len(value)) > store.MaxPrivate { // too long to compare or copy under the lock
+		return false
+	}
+	w := s.begin(k, event)
+	if w == nil {
+		return false
+	}
+	text, isText := w.Text()
+	done = isText && text == borrow.String(expected)
+	if done {
+		w.SetText(borrow.String(value), "", attr)
+		s.Hits++
+	}
+	s.end(k.Region, w, done)
+	return done
 }
 
 // MaxTries limits how often a command or script is repeated because a key was written between
@@ -134,7 +202,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 			return err
 		}
 		cmd := s.commandFor(&change, &old.element, inMemory && old.generation == 0)
-		if s.draft != nil {
+		if s.drafts(k.Region) {
 			return s.Transaction().write(k, &cmd, &old.element)
 		}
 		seen := condition{generation: old.generation}
@@ -192,12 +260,19 @@ func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) 
 // called several times, and must not keep the string.
 func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64, error)) (n int64, err error) {
 	k := s.Key(key)
-	counted := s.inPlace().count(k, func(old string) (int64, bool) {
-		n, err = next(old, true)
-		return n, err == nil
-	})
-	if counted {
-		return n, nil
+	if w := s.begin(k, Event{classString, "incrby"}); w != nil {
+		text, isText := w.Text()
+		if isText {
+			lend(text, func(lent string) { n, err = next(lent, true) })
+			s.Hits++
+		}
+		if isText && err == nil {
+			w.Rewrite(borrow.String(strconv.AppendInt(s.digits[:0], n, 10)))
+		}
+		s.end(k.Region, w, isText && err == nil)
+		if isText {
+			return n, err
+		}
 	}
 	err = s.update(k, func(old Value) (Change, error) {
 		text, err := old.Text()
@@ -217,7 +292,7 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
 	elsewhere := s.fetched[k].found
-	if s.draft != nil {
+	if s.drafts(k.Region) {
 		elsewhere = s.Lookup(k).found
 	} else if k.Region.tiers != nil {
 		old := readTiered(s, k).value(k.Region, s.now)

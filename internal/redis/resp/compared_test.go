@@ -66,7 +66,7 @@ func requests(t *testing.T) (out [][]string) {
 }
 
 func scenarioSteps(t *testing.T) []resptest.Step {
-	return slices.Concat(resptest.ReadScenarios(t, "command/testdata/*.txt")...)
+	return slices.Concat(resptest.ReadScenarios(t, "../command/testdata/*.txt")...)
 }
 
 // unknownToRedis returns the commands with no step in their scenarios that Redis 7.0 answers alike.

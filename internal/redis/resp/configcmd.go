@@ -49,8 +49,10 @@ func (o *options) init(c *Config) {
 func (o *options) notifyClasses() string { return *o.classes.Load() }
 
 func (s *Server) setClasses(classes string) {
-	s.space.NameEvents(classes != "")
 	s.options.classes.Store(&classes)
+	if err := s.reviewEvents(); err != nil {
+		s.config.Logger.Error("keyspace notifications cannot be sent", "error", err)
+	}
 }
 
 // A setter checks a value of an option, and returns the function that applies it.
@@ -197,9 +199,7 @@ func classesSetter(s *Server, value string) (func(), error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.space.WatchEvents(); err != nil {
-		return nil, err
-	}
+
 	return func() {
 		s.setClasses(classes)
 		if s.config.Notified != nil {

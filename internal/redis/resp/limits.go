@@ -78,12 +78,12 @@ func (s *Server) scriptLimit() int { return min(s.limits.Load().transaction, 256
 
 // transactionLimit returns the bytes that the writes of a transaction may take before its commit. That copies them
 // into the regions, the log and the queue for the disk, so they get a quarter of the room that data has left.
-func (s *Server) transactionLimit() int {
+func (s *Server) transactionLimit(grown int64) int {
 	m := s.memoryStatus()
 	if m.Limit == 0 {
 		return maxQueuedBytes
 	}
-	free := m.DataLimit - m.Data - m.Tombstones - m.Overhead
+	free := m.DataLimit - m.Data - m.Tombstones - m.Overhead + grown // what it has removed is kept for its undo
 	return int(min(m.ClientLimit+free/4, math.MaxInt))
 }
 

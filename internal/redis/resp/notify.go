@@ -119,3 +119,16 @@ func (s *Server) openNotified(channel string) {
 		s.space.Database(n)
 	}
 }
+
+// reviewEvents has the regions watched for what notifications and tracking depend on at present, and for no more.
+func (s *Server) reviewEvents() error {
+	s.reviewing.Lock()
+	defer s.reviewing.Unlock()
+	classes := s.options.notifyClasses()
+	var i keyspace.Interest
+	i.Losses = strings.ContainsAny(classes, "KE")
+	i.Names = i.Losses && strings.Trim(classes, "KExe") != ""
+	i.Writes, i.Callers = s.tracking.interest()
+	i.Writes = i.Writes || i.Names
+	return s.space.WatchEvents(i)
+}

@@ -119,7 +119,7 @@ func TestBoundScenarios(t *testing.T) {
 			conn.Do(args...)
 			return strings.TrimSuffix(strings.TrimPrefix(conn.Do("EXEC"), "[OK OK OK "), "]")
 		}
-		for _, scenario := range resptest.ReadScenarios(t, "command/testdata/*.txt") {
+		for _, scenario := range resptest.ReadScenarios(t, "../command/testdata/*.txt") {
 			one, two := c.Client(1), c.Client(2)
 			one.Run("FLUSHALL")
 			two.Run("FLUSHALL")

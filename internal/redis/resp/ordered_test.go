@@ -333,7 +333,7 @@ func TestOrderedScenarios(t *testing.T) {
 		alone.Boot(1)
 		c.Delay(1, 2, 0)
 		c.Delay(2, 1, 0)
-		for _, scenario := range resptest.ReadScenarios(t, "command/testdata/*.txt") {
+		for _, scenario := range resptest.ReadScenarios(t, "../command/testdata/*.txt") {
 			theirs, ours := alone.Client(1), c.Client(2)
 			theirs.Try("FLUSHALL")
 			ours.Try("FLUSHALL")

@@ -60,6 +60,7 @@ type Server struct {
 	subscribers subscribers
 	users       userTable
 	tracking    tracking
+	reviewing   sync.Mutex // held by reviewEvents; taken under the gate
 	options     options
 	counts      counts
 	rates       rates
@@ -179,11 +180,6 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 // replies under way, and returns when all connections have ended. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.options.unwatch()
-	if s.options.notifyClasses() != "" {
-		if err := s.space.WatchEvents(); err != nil {
-			return err
-		}
-	}
 	if mesh := s.config.Mesh; mesh != nil {
 
 		mesh.Answer(s.subscribers.answer)

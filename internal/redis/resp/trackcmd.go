@@ -76,9 +76,7 @@ func runClientTracking(c *client, args [][]byte) error {
 	if err := c.track.mayBecome(&next); err != nil {
 		return err
 	}
-	if err := c.server.space.WatchEvents(); err != nil {
-		return err
-	}
+
 	added := next.prefixes
 	if next.broadcast && len(added)+len(c.track.prefixes) == 0 {
 		added = []string{""}
@@ -86,7 +84,10 @@ func runClientTracking(c *client, args [][]byte) error {
 	next.prefixes = slices.Concat(c.track.prefixes, added)
 	next.on = true
 	c.track = next
-	c.server.tracking.add(c, next.trackMode, added)
+	if err := c.server.tracking.add(c, next.trackMode, added); err != nil {
+		c.stopTracking()
+		return err
+	}
 	c.out.OK()
 	return nil
 }

@@ -36,6 +36,7 @@ type tracking struct {
 	pairs    int                         // the sum of the lengths in readers
 	bytes    int                         // of the names in readers
 	clients  map[uint64]trackedClient    // those that track, by id
+	noLoops  int                         // of these, those with NOLOOP
 	prefixes map[string]map[*client]bool // of BCAST; "" is every key
 }
 
@@ -170,9 +171,20 @@ func (t *tracking) countPrefixes() int {
 }
 
 // add sends invalidations to a client from now on.
-func (t *tracking) add(c *client, mode trackMode, prefixes []string) {
+func (t *tracking) add(c *client, mode trackMode, prefixes []string) error {
+	t.record(c, mode, prefixes)
+	return t.server.reviewEvents()
+}
+
+func (t *tracking) record(c *client, mode trackMode, prefixes []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.clients[c.id].mode.noLoop {
+		t.noLoops--
+	}
+	if mode.noLoop {
+		t.noLoops++
+	}
 	t.clients[c.id] = trackedClient{c, mode}
 	for _, prefix := range prefixes {
 		if t.prefixes[prefix] == nil {
@@ -185,10 +197,17 @@ func (t *tracking) add(c *client, mode trackMode, prefixes []string) {
 // remove ends that. The keys that the client read stay, with its id, until they change, are
 // dropped to make room, or no client tracks any more.
 func (t *tracking) remove(c *client) {
+	if c.track.on {
+		t.forget(c)
+		t.server.reviewEvents() // it fails only to watch more
+	}
+}
+
+func (t *tracking) forget(c *client) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, tracks := t.clients[c.id]; !tracks {
-		return
+	if t.clients[c.id].mode.noLoop {
+		t.noLoops--
 	}
 	delete(t.clients, c.id)
 	if len(t.clients) == 0 {
@@ -356,4 +375,11 @@ func writeInvalidated(w *wire.Writer, keys []string) {
 	} else {
 		w.Bulks(keys)
 	}
+}
+
+// interest reports whether any client tracks keys, and whether one has NOLOOP.
+func (t *tracking) interest() (tracks, noLoop bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.clients) > 0, t.noLoops > 0
 }

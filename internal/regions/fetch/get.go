@@ -122,7 +122,7 @@ func (f *Fetcher) newest(ctx context.Context, peers []*mesh.Member, region, key 
 // replyOf returns the answer to a peer's get.
 func replyOf(r mesh.Region, now int64, key string) (c cache.Change, ok bool) {
 	e, ok := r.Get(now, key) // this counts as an access
-	if common, can := r.(Common); can && r.Digest() != nil {
+	if common, can := r.(Common); can && r.Mode().Replicated() {
 		e, ok = common.Common(now, key)
 	}
 	c = cache.Change{Op: cache.Put, Element: e}
@@ -229,7 +229,7 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 // may not while there is a member that this node was never linked with: a removal by that
 // member may have reached the peers but not this node, and the answer would bring the element
 // back.
-func (f *Fetcher) mayAnswer(r mesh.Region) bool { return r.Digest() != nil || !f.mesh.Apart() }
+func (f *Fetcher) mayAnswer(r mesh.Region) bool { return r.Mode().Replicated() || !f.mesh.Apart() }
 
 func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
 	number := s.Uint64()

@@ -33,7 +33,7 @@ func (l *Layer) compare(c *cache.Command, current cache.Stamp) store.Verdict {
 	if !current.Before(c.Stamp) {
 		return store.Drop
 	}
-	fate := l.ranges.verdictOn(c.Key, TagsOf(c), c.Stamp)
+	fate := l.ranges.verdictOn(c.Key, store.TagsOf(c), c.Stamp)
 	if fate == store.Tombstone && !peer {
 		return store.Drop // a tier's copy says nothing about what peers hold
 	}
@@ -57,21 +57,4 @@ func FromPeer(o cache.Origin) bool { return o == cache.FromLateral || o == cache
 // write counts as a use.
 func LastAccessOf(now int64, c *cache.Command) int64 {
 	return min(now, max(c.Accessed, c.Stamp.UnixMilli()))
-}
-
-// Successor returns the least stamp that is newer than s.
-func Successor(s cache.Stamp) cache.Stamp {
-	s.Node++
-	if s.Node == 0 {
-		s.Time++
-	}
-	return s
-}
-
-// TagsOf returns the tags that a command's element has, or had: see Layer.Tombstone.
-func TagsOf(c *cache.Command) string {
-	if c.Attr == nil {
-		return ""
-	}
-	return c.Attr.Tags
 }

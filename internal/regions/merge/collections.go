@@ -41,7 +41,7 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	if !w.Prev.SharedStamp().IsZero() && !outlivesExpiry(&incoming, &w.Prev.Element) {
 		current = w.Prev.SharedElement()
 	}
-	rangeRemoval := l.RemovedUpTo(c.Key, TagsOf(c))
+	rangeRemoval := l.RemovedUpTo(c.Key, store.TagsOf(c))
 	gone, admitted := l.admitCollection(c, w, &current, rangeRemoval)
 	if !admitted {
 		d.Reply.Gone, d.Counts = gone, true
@@ -156,7 +156,7 @@ func (l *Layer) admitCollection(c *cache.Command, w *store.Write, current *cache
 	case !mergesByMember(current, c) && !current.Written().Before(c.Stamp): // a newer value or removal took all of it
 	case l.table.EvictedNewer(c.Key, w.Hash, c.Stamp):
 	case l.resurrects(c, current.Attr != nil):
-		gone = Successor(c.Stamp)
+		gone = store.Successor(c.Stamp)
 	default:
 		return gone, true
 	}
@@ -261,7 +261,7 @@ func survivor(current, incoming *cache.Element, merged *collection.Collection) (
 	if !other.Stamp.Before(text.Stamp) {
 		attr := text.Attr.WithLife(&text)
 		attr.Written = text.Written()
-		text.Attr, text.Stamp = attr, Successor(other.Stamp)
+		text.Attr, text.Stamp = attr, store.Successor(other.Stamp)
 	}
 	return text, true
 }

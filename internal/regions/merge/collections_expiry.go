@@ -23,7 +23,7 @@ func (l *Layer) ExpiryTombstone(rec *store.Record) (stamp, written cache.Stamp) 
 	if !l.mayBeProlonged(rec) {
 		return end, rec.Attr.Written
 	}
-	return Successor(cache.Stamp{Time: max(end.Time, rec.LifeTime()), Node: end.Node}), end
+	return store.Successor(cache.Stamp{Time: max(end.Time, rec.LifeTime()), Node: end.Node}), end
 }
 
 // mayBeProlonged reports whether an expired element is a collection that a peer's copy may bring back.

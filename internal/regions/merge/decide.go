@@ -69,7 +69,7 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 	}
 	if l.resurrects(c, w.Found) {
 		l.refuse(c, w, cache.Stamp{}, true)
-		d.Reply.Gone = Successor(c.Stamp)
+		d.Reply.Gone = store.Successor(c.Stamp)
 		return
 	}
 	if !w.Found && l.table.EvictedNewer(c.Key, w.Hash, c.Stamp) {

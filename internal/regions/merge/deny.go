@@ -49,14 +49,14 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 	if e.Attr.LifeFrom == 0 {
 		e.Attr = l.attrs.ForCollection(e, false)
 	}
-	e.Value, e.Stamp = cache.Value{Held: delta, Form: cache.FormCollection}, Successor(e.Stamp)
+	e.Value, e.Stamp = cache.Value{Held: delta, Form: cache.FormCollection}, store.Successor(e.Stamp)
 	denial = cache.Change{Op: cache.Put, Element: *e}
 	denial.Element.Value = removals.Value()
 	return denial, true
 }
 
 func (l *Layer) denyKey(e *cache.Element) cache.Change {
-	denial := cache.Change{Op: cache.Remove, Region: l.region, Element: cache.Element{Key: e.Key, Stamp: Successor(e.Stamp), State: cache.Tombstone}}
+	denial := cache.Change{Op: cache.Remove, Region: l.region, Element: cache.Element{Key: e.Key, Stamp: store.Successor(e.Stamp), State: cache.Tombstone}}
 	e.Stamp = cache.Stamp{}
 	l.refusals.stale.Add(1)
 	return denial

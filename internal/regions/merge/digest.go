@@ -3,6 +3,8 @@
 package merge
 
 import (
+	"iter"
+
 	"lateral/cache"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/store"
@@ -21,13 +23,13 @@ type Digest interface {
 
 // UpdateDigest keeps the digest in step with memory when rec takes the place of prev.
 func (l *Layer) UpdateDigest(prev, rec *store.Record) {
-	l.ReplaceInDigest(rec.Key, digestVersion(prev), digestVersion(rec))
+	l.ReplaceInDigest(rec.Key, prev.SharedVersion(), rec.SharedVersion())
 }
 
 // ReplaceInDigest is UpdateDigest with the versions as the digest counts them. Zero is none.
 func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
 	switch {
-	case old == next:
+	case old == next, l.onDemand && l.uncounted[l.table.ShardOf(l.table.Hash(key))]:
 		return
 	case old.IsZero():
 		l.digest.Add(key, next)
@@ -43,18 +45,21 @@ func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
 
 // RemoveFromDigest keeps the digest in step when a record leaves memory.
 func (l *Layer) RemoveFromDigest(rec *store.Record) {
-	l.ReplaceInDigest(rec.Key, digestVersion(rec), cache.Stamp{})
+	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), cache.Stamp{})
 }
 
 // ResetDigest keeps the digest in step with store.Table.Reset: only the range tombstones stay. l may be nil.
 func (l *Layer) ResetDigest() {
-	if l == nil {
-		return
+	if l != nil {
+		clear(l.sums[:])
+		l.resetToRanges()
 	}
+}
+
+func (l *Layer) resetToRanges() {
 	l.ranges.mu.RLock()
 	defer l.ranges.mu.RUnlock()
 	l.digest.Reset()
-	clear(l.sums[:])
 	for _, e := range l.ranges.elementsLocked() {
 		l.digest.Add(e.Key, e.Stamp)
 	}
@@ -62,16 +67,48 @@ func (l *Layer) ResetDigest() {
 
 // DigestAsTombstone keeps the digest in step when a sweep turns a record into a tombstone.
 func (l *Layer) DigestAsTombstone(rec *store.Record) {
-	l.ReplaceInDigest(rec.Key, digestVersion(rec), rec.SharedStamp())
+	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), rec.SharedStamp())
 }
 
-// digestVersion is SharedStamp as the digest counts it, with the lifetime.
-func digestVersion(rec *store.Record) cache.Stamp {
-	switch {
-	case rec.Hidden != nil:
-		return cache.VersionOf(rec.Hidden.Stamp, rec.Hidden.Attr, rec.Hidden.State)
-	case rec.Shared:
-		return rec.Version()
+// Counting reports whether the digest may count elements. l may be nil.
+func (l *Layer) Counting() bool { return l != nil && !l.idle.Load() }
+
+// Count returns when the digest counts all elements. That takes a pass over them if the layer was idle.
+func (l *Layer) Count(now int64) {
+	if !l.onDemand {
+		return
 	}
-	return cache.Stamp{}
+	l.counting.Lock()
+	defer l.counting.Unlock()
+	wasIdle := l.wanted == 0
+	l.wanted = now
+	if !wasIdle {
+		return
+	}
+	l.idle.Store(false)
+	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
+		l.uncounted[shard] = false
+		for rec := range records {
+			l.ReplaceInDigest(rec.Key, cache.Stamp{}, rec.SharedVersion())
+		}
+	})
+}
+
+// countedFor is how long after a call of Count the digest is kept, in ms. It outlasts a verification.
+const countedFor = 30_000
+
+// Rest makes the layer idle if the digest has not been wanted for a while. l may be nil.
+func (l *Layer) Rest(now int64) {
+	if l == nil || !l.onDemand {
+		return
+	}
+	l.counting.Lock()
+	defer l.counting.Unlock()
+	if l.wanted == 0 || now-l.wanted < countedFor {
+		return
+	}
+	l.table.LockEach(func(shard int) { l.uncounted[shard], l.sums[shard] = true, 0 })
+	l.wanted = 0
+	l.idle.Store(true)
+	l.resetToRanges()
 }

@@ -81,7 +81,7 @@ func (l *Layer) Rewind(time uint64) []cache.Element {
 		return nil
 	}
 	taken := l.ranges.takeAfter(time, l.digest)
-	for _, mark := range []*store.HighWater{&l.forgot, &l.evicted, &l.unseen, &l.evictedRemoval} {
+	for _, mark := range []*store.HighWater{l.forgot, &l.evicted, &l.unseen, &l.evictedRemoval} {
 		if was := mark.Load(); was > time {
 			mark.CompareAndSwap(was, time)
 		}

@@ -35,8 +35,8 @@ func (l *Layer) checkDigest() {
 	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
 		var sum uint64
 		for rec := range records {
-			sum += term(l.table.Hash(rec.Key), digestVersion(&rec))
+			sum += term(l.table.Hash(rec.Key), rec.SharedVersion())
 		}
-		invariant.Check(sum == l.sums[shard], "the digest of region %s differs from its elements", l.region)
+		invariant.Check(sum == l.sums[shard] || l.uncounted[shard], "the digest of region %s differs from its elements", l.region)
 	})
 }

@@ -97,7 +97,7 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 	if !l.joins(&newer) {
 		return false
 	}
-	if l.Covers(c.Key, TagsOf(c), incoming.Written()) {
+	if l.Covers(c.Key, store.TagsOf(c), incoming.Written()) {
 		return false // its fields were removed with the range
 	}
 	joined, same := l.join(older, newer)

@@ -4,7 +4,6 @@ package merge
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -37,20 +36,6 @@ type rangeTombstones struct {
 // maxRangeTombstones bounds how many a region keeps. Beyond it the older half is evicted, like
 // tombstones that have no room; see Layer.resurrects.
 const maxRangeTombstones = 1 << 16
-
-// InRange reports whether a removal of many includes an element. a may be nil if that has no tags.
-func InRange(op cache.Op, name, key string, a *cache.Attributes) bool {
-	switch op {
-	case cache.RemoveGroup:
-		g, _, ok := cache.SplitGroup(key)
-		return ok && g == name
-	case cache.Remove:
-		return strings.HasPrefix(key, name)
-	case cache.RemoveTag:
-		return a != nil && a.Tagged(name)
-	}
-	return true
-}
 
 // add merges a range tombstone, keeps the digest in step and reports whether anything has changed.
 func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest) bool {

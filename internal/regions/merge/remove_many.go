@@ -42,7 +42,7 @@ func (l *Layer) AdmitRange(now int64, c *cache.Command, op cache.Op, name string
 func (l *Layer) hasOlderInRange(op cache.Op, name string, stamp cache.Stamp) (found bool) {
 	l.table.Each(func(rec store.Record) bool {
 		if rec.State == cache.Live && rec.Shared {
-			found = InRange(op, name, rec.Key, rec.Attr) && rec.Began().Before(stamp)
+			found = store.InRange(op, name, rec.Key, rec.Attr) && rec.Began().Before(stamp)
 		}
 		return !found
 	})
@@ -68,8 +68,8 @@ func (l *Layer) AddRange(op cache.Op, name string, stamp cache.Stamp) bool {
 // collections that stay, and may have older members.
 func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed int, newer []string) {
 	if op == cache.RemoveAll {
-		removed, done := l.table.Reset(stamp.Time, l.ResetDigest)
-		if done {
+		removed, dropped := l.table.Reset(stamp.Time, l.ResetDigest)
+		if dropped != nil {
 			return removed, nil
 		}
 	}
@@ -83,7 +83,7 @@ func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed
 			l.RemoveFromDigest(rec)
 		case v == store.Tombstone:
 			l.DigestAsTombstone(rec)
-		case v == store.Keep && rec.Collection() != nil && InRange(op, name, rec.Key, rec.Attr):
+		case v == store.Keep && rec.Collection() != nil && store.InRange(op, name, rec.Key, rec.Attr):
 			newer = append(newer, rec.Key)
 		}
 		return v
@@ -96,7 +96,7 @@ func judgeByRange(rec *store.Record, op cache.Op, name string, stamp cache.Stamp
 	switch {
 	case op == cache.RemoveTag:
 		return judgeByTag(rec, name, stamp)
-	case stamp.Before(rec.OrderStamp()), !InRange(op, name, rec.Key, nil):
+	case stamp.Before(rec.OrderStamp()), !store.InRange(op, name, rec.Key, nil):
 		return store.Keep
 	case op == cache.RemoveAll:
 		return store.Drop

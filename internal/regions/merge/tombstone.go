@@ -52,7 +52,7 @@ func (l *Layer) ExpiryLeavesTombstone(now int64, rec *store.Record) bool {
 // least that is newer, so that it removes that version and no later write.
 func expiryStamp(rec *store.Record) cache.Stamp {
 	if rec.Attr.LifeFrom > cache.OwnLife {
-		return Successor(rec.Stamp)
+		return store.Successor(rec.Stamp)
 	}
 	return rec.Stamp
 }

@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
 )
 
 // Apply carries out a command at the given time (milliseconds since 1970). It uses memory
@@ -20,7 +23,7 @@ func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) { return
 // ApplyOwned is Apply without a copy of the command, whose value it may change, and of a command
 // with a stamp also the rest.
 func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
-	err := r.check(c)
+	err := store.Check(c)
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
@@ -38,7 +41,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		return r.put(now, c), nil
 	case cache.Remove:
 		if isNotice(c) {
-			r.mem.EvictOlder(now, c.Key, c.Stamp, heatOf(c.Hash))
+			r.mem.EvictOlder(now, c.Key, c.Stamp, changelog.HeatOf(c.Hash))
 			return cache.Reply{}, nil
 		}
 		if cache.IsPrefix(c.Key) {
@@ -63,7 +66,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 
 // Check returns the error that Apply would return for the command's limits.
 func (r *Region) Check(c cache.Command) error {
-	err := r.check(&c)
+	err := store.Check(&c)
 	if err != nil {
 		return r.commandError(&c, err)
 	}
@@ -71,7 +74,7 @@ func (r *Region) Check(c cache.Command) error {
 }
 
 func (r *Region) commandError(c *cache.Command, err error) error {
-	return fmt.Errorf("%s in region %s: %w", c.Op, r.settings.Name, err)
+	return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(r.settings.Name), err)
 }
 
 // applyMerge takes in an element as another node knows it.
@@ -95,7 +98,7 @@ func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated",
 			r.settings.Name, c.State)
 	}
-	err := r.check(c)
+	err := store.Check(c)
 	if err != nil {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.settings.Name, err)
 	}

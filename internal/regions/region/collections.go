@@ -33,7 +33,7 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 	}
 	rec := store.Record{Element: cache.Element{Key: c.Key, Accessed: w.Now}}
 	rec.Stamp = r.clock.Next(w.Now)
-	rec.Attr = store.OwnAttr(r.attributesAt(c, rec.Stamp))
+	rec.Attr = store.OwnAttr(r.attrs.Of(c.Attr))
 	if continues && w.Live && !edit.Replaces() {
 		rec.Attr = w.Prev.Attr // the command may have read it before a peer's EXPIRE arrived
 	}
@@ -114,7 +114,7 @@ func (r *Region) storeCollection(c *cache.Command, w *store.Write, rec *store.Re
 		r.journal.written(w, rec)
 		r.mem.Store(*rec, w.Hash, w.Now)
 	}
-	r.watchers.notifyRemoved(&put, cache.Remove, rec.Key, rec.Stamp, w.Live)
+	r.watchers.NotifyRemoved(&put, cache.Remove, rec.Key, rec.Stamp, w.Live)
 }
 
 // cutCollection applies a removal of many keys to a collection that was written after it.

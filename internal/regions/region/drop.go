@@ -27,7 +27,7 @@ func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 		}
 		r.merge.RemoveFromDigest(rec)
 		r.journal.dropped(rec.Key)
-		r.watchers.notifyGone(cache.Evicted, rec)
+		r.notifyGone(cache.Evicted, rec)
 		return store.Drop
 	})
 }

@@ -10,7 +10,7 @@ import (
 // noteExpiry precedes the removal of something that is due at a time.
 func (r *Region) noteExpiry(at int64) {
 	r.mem.NoteExpiry(at)
-	if r.settings.Ordered {
+	if r.settings.Mirror != nil {
 		r.clock.Reached(at) // see beginCommand
 	}
 }
@@ -18,12 +18,17 @@ func (r *Region) noteExpiry(at int64) {
 // Expire drops an element if it is over its lifetime.
 func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 
-// onExpiry is store.Hooks.Expire. Peers are sent nothing: they hold the same lifetime.
-func (r *Region) onExpiry(now int64, key string, hash uint64) {
-	var w store.Write
-	r.begin(&w, now, key, hash)
-	if w.FoundDead() && w.Prev.State == cache.Live {
-		r.expireLocked(&w)
+// onExpiry is store.Hooks.Expire. Peers and tiers are sent nothing: they hold the same lifetimes.
+func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
+	r.sendUnsent(key, hash)
+	u := update{region: r, hash: hash, now: now}
+	u.Seek(r.mem, key, hash)
+	switch {
+	case !u.Live():
+	case u.Entry.Expired(now):
+		r.expireLocked(&store.Write{Now: now, Hash: hash, Prev: u.Entry.Record(), Found: true})
+	case u.Entry.FieldsDue(now):
+		u.expireFields(fields)
 	}
 }
 
@@ -37,7 +42,7 @@ func (r *Region) expireLocked(w *store.Write) {
 		r.dropExpired(w)
 	}
 	r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
-	r.watchers.notifyGone(cache.Expired, rec)
+	r.notifyGone(cache.Expired, rec)
 }
 
 func (r *Region) dropExpired(w *store.Write) {

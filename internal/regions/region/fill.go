@@ -35,16 +35,13 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if c.Origin == cache.Application {
 		c.Origin = cache.LocalOnly
 	}
-	err = r.check(&c)
+	err = store.Check(&c)
 	if err != nil {
 		return false, fmt.Errorf("fill in region %s: %w", r.settings.Name, err)
 	}
 	if r.mode.Replicated() && foreign(&c) {
 		if c.Origin == cache.FromDisk {
 			return false, nil
-		}
-		if c.Origin == cache.FromRemote && r.role() == store.Follower {
-			return false, nil // the tier may be behind the log, whose next change would build on it
 		}
 		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // that tier has every removal
 		if !backed && c.Stamp.Time <= r.merge.Stable() {

@@ -60,7 +60,7 @@ func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collect
 	next := collection.Empty(delta.Kind())
 	if c.Replaced.IsZero() { // else it is a part, from a peer that replicates the region: it invalidates
 		next = r.members.Merge(next, delta, c.Stamp.Time)
-		next = next.Cut(r.merge.RemovedUpTo(c.Key, merge.TagsOf(c)))
+		next = next.Cut(r.merge.RemovedUpTo(c.Key, store.TagsOf(c)))
 	}
 	rec := store.Record{Element: cache.Element{Key: c.Key, Attr: r.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: w.Now}}
 	if r.mode.Replicated() {
@@ -98,20 +98,20 @@ func (r *Region) carryOut(c *cache.Command, w *store.Write, d *merge.Decision) {
 		r.storeCollection(c, w, rec, rec.Collection(), nil)
 	case merge.StoreLifetime:
 		r.storeLifetime(c, w, rec)
-		if !rec.Live(w.LogTime) && !r.idlesByLog(rec, w.LogTime) {
+		if !rec.Live(w.LogTime) {
 			r.expireLocked(&store.Write{Now: w.LogTime, Hash: w.Hash, Prev: *rec, Found: true})
 		}
 	case merge.StoreRemoval:
 		r.clock.Observe(w.Now, c.Stamp)
-		r.count.received.Add(1)
+		r.mem.CountReceived()
 		d.Reply = r.storeRemoval(c, w, c.Stamp, c.Attr)
 	case merge.StoreCovered:
 		r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
-		r.watchers.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
+		r.watchers.NotifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
 	case merge.RemoveHere:
 		r.leaveTombstone(w, c.Key, c.Origin, c.Stamp, c.Attr)
 		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
-		r.watchers.notifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
+		r.watchers.NotifyRemoved(c, cache.Remove, c.Key, c.Stamp, w.Live)
 	case merge.DropFromDisks:
 		r.aux.dropFromDisks(cache.Remove, c.Key, c.Stamp)
 	case merge.RemoveFromDisks:

@@ -13,7 +13,6 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
-	"lateral/internal/regions/merge"
 	"lateral/internal/storage/store"
 )
 
@@ -80,7 +79,7 @@ func ideal(all []cache.Command) map[string]cache.Element {
 	}
 	below := func(key string, e cache.Element, op cache.Op) bool {
 		for floor, f := range newest {
-			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && merge.InRange(op, name, key, e.Attr) {
+			if o, name, ok := cache.SplitFloor(floor); ok && o == op && floor != key && e.Stamp.Compare(f.Stamp) <= 0 && store.InRange(op, name, key, e.Attr) {
 				return true
 			}
 		}

@@ -3,36 +3,9 @@
 package region
 
 import (
-	"time"
-
 	"lateral/cache"
-	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
 )
-
-// Shortened returns attributes with a lifetime that began so many ms before its write.
-func Shortened(a *cache.Attributes, ms int64) *cache.Attributes {
-	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
-		return a
-	}
-	rest := *a
-	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
-	return &rest
-}
-
-// countsFromCommand reports whether a new lifetime counts from Command.Now, and not from the stamp, which
-// follows the fastest clock of the cluster. In an ordered region only the primary's clock decides.
-func (r *Region) countsFromCommand(c *cache.Command) bool {
-	return r.settings.Ordered && c.Now != 0 && c.Attr != nil && c.Attr.LifeFrom == 0
-}
-
-// attributesAt returns the attributes of a write of this node that has got a stamp.
-func (r *Region) attributesAt(c *cache.Command, stamp cache.Stamp) *cache.Attributes {
-	if ahead := stamp.UnixMilli() - c.Now; ahead > 0 && r.countsFromCommand(c) {
-		return r.attrs.Of(Shortened(c.Attr, ahead))
-	}
-	return r.attrs.Of(c.Attr)
-}
 
 // setLife is Op Expire: it gives a live element another lifetime.
 func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
@@ -65,7 +38,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 		return cache.Reply{}
 	}
 	life := cache.Element{Stamp: r.clock.Next(now)}
-	life.Attr = r.attributesAt(c, life.Stamp)
+	life.Attr = r.attrs.Of(c.Attr)
 	rec.Attr = rec.Attr.WithLife(&life)
 	rec.Accessed = max(rec.Accessed, now)
 
@@ -81,11 +54,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 		rep.Found = true
 		return rep
 	}
-	w.Live = true // for watchers, also if the element was outside memory
-	if r.SequentialFor(rec.Value.Size()) && r.reachesCopies(&own, &w) {
-		r.storeEffect(&own, &w, &rec, effect{form: changelog.FormLifetime, base: rec.Stamp})
-		return cache.Reply{Found: true, Stamp: rec.Stamp}
-	}
+	w.Live = true                                    // for watchers, also if the element was outside memory
 	if members := rec.Collection(); members != nil { // the other copies merge the change
 		rec.Value = members.Versioned().Value()
 	}

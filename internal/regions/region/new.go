@@ -3,13 +3,14 @@
 package region
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -23,8 +24,8 @@ func CheckName(name string) error {
 
 // Check is Region.Check for a region that holds its elements outside this package.
 func Check(region string, c cache.Command) error {
-	if err := check(&c); err != nil {
-		return fmt.Errorf("%s in region %s: %w", c.Op, region, err)
+	if err := store.Check(&c); err != nil {
+		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(region), err)
 	}
 	return nil
 }
@@ -55,6 +56,8 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
 	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, bindings: s.Auxiliaries, takesNotices: s.TakesNotices}
+	r.tiers = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr,
+		bindings: slices.DeleteFunc(slices.Clone(s.Auxiliaries), func(b Binding) bool { return b.Kind == cache.Lateral })}
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
@@ -76,27 +79,29 @@ func (r *Region) tableConfig() store.Config {
 		p = store.ByMRU
 	}
 	s := &r.settings
-	order := s.Order
-	if r.aux.hasCopies() {
-		order = nil
-	}
-	return store.Config{
-		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: cmp.Or(s.Seed, r.versions.seed), Attr: s.Attr,
-		Budget: s.Budget, Order: order, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: ImportMarker,
+	c := store.Config{
+		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
+		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: store.ImportMarker,
 		Hooks: store.Hooks{
-			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.onChosen, Touched: r.forwardTouches(), LogTime: s.LogTime,
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(),
 			Spared: func() { r.merge.NoteUnequalEviction() },
 		},
 	}
+	if s.Mirror != nil {
+		s.Mirror(&c)
+	}
+	return c
 }
 
 // open makes the table, and the parts that stand on it.
 func (r *Region) open(c store.Config, digest merge.Digest) {
 	s := &r.settings
 	r.mem = store.New(c)
-	r.attrs = r.mem.Attributes()
+	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
+	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
+		Parts: s.Mirror != nil && !r.tiered, Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
 	if r.mode.Replicated() {
-		if !s.Ordered {
+		if s.Mirror == nil {
 			r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
 		}
 		bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
@@ -104,13 +109,16 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 		r.merge = merge.New(merge.Config{
 			Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
 			Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.members.TierMerges,
+			OnDemand: s.Mirror != nil,
 		})
 		r.members.Layer = r.merge
 	}
 	if s.Journal != nil {
-		r.journal = &journal{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.merge}
+		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.merge}
 	}
-	r.chooseInPlace(c.Policy)
+	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.Mirror == nil {
+		r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
+	}
 	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
 	r.timeless = s.Attr.Eternal && ignoresAccessTime
 }

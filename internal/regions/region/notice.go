@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
 )
 
@@ -14,25 +15,13 @@ import (
 // version. So replicas stay equal, and hold what the smallest has room for.
 //
 // A notice is no removal: it leaves no tombstone, and a peer may decline it. A sync then brings the
-// element back, which is always correct. On the wire it is the removal with the least stamp above
-// the version, which is what a node that knows no notices makes of it; its Hash marks it.
-
-// noticeHash carries the heat by which the sender has judged. It is even, and no ValueHash is.
-func noticeHash(heat int64) uint64 { return uint64(max(heat, 1)) << 1 }
-
-func heatOf(noticeHash uint64) int64 { return int64(noticeHash >> 1) }
+// element back, which is always correct.
 
 func isNotice(c *cache.Command) bool {
-	return c.Hash != 0 && c.Hash&1 == 0 && c.Origin == cache.FromLateral
+	return changelog.HeatOf(c.Hash) != 0 && c.Origin == cache.FromLateral
 }
 
-// onChosen is store.Hooks.Chosen.
-func (r *Region) onChosen(key string, stamp cache.Stamp, heat int64) {
-	if r.role() == store.Independent {
-		r.aux.sendNotice(key, stamp, heat)
-	}
-}
-
+// sendNotice is store.Hooks.Chosen.
 func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
 	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
 		return // a removal would take the element from that peer's disk, too
@@ -40,8 +29,8 @@ func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
 	for i := range x.bindings {
 		b := &x.bindings[i]
 		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Gates) == TheRemoval {
-			notice := x.removal(cache.Remove, key, merge.Successor(stamp))
-			notice.Hash = noticeHash(heat)
+			notice := x.removal(cache.Remove, key, store.Successor(stamp))
+			notice.Hash = changelog.NoticeHash(heat)
 			b.Aux.Note(notice)
 		}
 	}
@@ -58,7 +47,7 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 	if r.mem.Rule().Takes(c.Attr != nil && store.IsVolatile(c.Attr)) {
 		return nil // it is evicted again
 	}
-	return fmt.Errorf("%w; this node is too small for the cluster's keys without a lifetime", cache.ErrMemory)
+	return fmt.Errorf("%w; this host is too small for the cluster's keys without a TTL", cache.ErrMemory)
 }
 
 // onEvict is store.Hooks.Evicted.
@@ -68,16 +57,10 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 		r.journal.removed(rec.Key, rec.Stamp)
 	}
 	r.aux.writeBack(&rec)
-	role := r.mem.Role()
-	if shared := rec.SharedStamp(); role == store.Primary && rec.State == cache.Live && !shared.IsZero() {
-		r.aux.sendNotice(rec.Key, shared, max(rec.Accessed, rec.LifeBegan()))
-	}
 	if rec.Stamp.Time > r.aux.doubted.Load() && !r.merge.MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}
-	r.watchers.notifyGone(cache.Evicted, &rec)
-	if role != store.Independent {
-		return false // no older version can follow in the log
-	}
+	r.notifyGone(cache.Evicted, &rec)
+
 	return r.merge.NoteEvicted(&rec)
 }

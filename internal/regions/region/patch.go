@@ -4,13 +4,11 @@ package region
 
 import (
 	"lateral/cache"
-	"lateral/internal/base/borrow"
-	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
 
-// A patch changes some bytes of a value in place, and costs by them. A sequential region logs these bytes. But peers that merge take only whole
+// A patch changes some bytes of a value in place, and costs by them. But peers that merge take only whole
 // values. So their log does not get each version of a long value: the region holds back the latest one
 // until its caller asks for it, or until the key is written in another way.
 
@@ -25,16 +23,11 @@ type Patch struct {
 	// Write changes the value, which has been padded with zeros, and reports whether it has. It must
 	// not keep b.
 	Write func(b []byte) (changed bool)
-	// Spans has all bytes that Write may change. Without it they are found by a comparison.
-	Spans []Span
 	// MayHoldBack says that the caller will call SendHeld if the result is PatchHeld.
 	MayHoldBack bool
 	// Frequent says that such patches come in long series, so that a short value is held back too.
 	Frequent bool
 }
-
-// A Span is some bytes of a patched value. A negative offset counts from its end.
-type Span struct{ Offset, Length int }
 
 // A PatchResult says what Region.Patch has done.
 type PatchResult uint8
@@ -67,7 +60,7 @@ func (r *Region) Patch(now int64, key string, more bool, p Patch) PatchResult {
 }
 
 func (u *update) patch(p Patch) PatchResult {
-	if !u.holdsOrdinary(cache.FormBytes) || !u.canRewrite() {
+	if !u.holdsOrdinary() || !u.canRewrite() {
 		return PatchDeclined
 	}
 	r, e := u.region, u.Entry
@@ -76,55 +69,30 @@ func (u *update) patch(p Patch) PatchResult {
 		r.sendUnsent(e.Key(), u.hash) // a peer's version has followed it, so this patch begins another series
 	}
 	length, ok := p.Length(len(e.Bytes()))
-	if !ok || length == 0 || length > MaxString || !u.fits(len(e.Key())+length) {
+	if !ok || length == 0 || !u.fits(len(e.Key())+length) {
 		return PatchDeclined
 	}
 	u.CountEdits(1)
-	sequential := length >= minPatched && (r.log != nil || r.journal != nil) && r.SequentialFor(length)
-	if sequential && p.Spans == nil {
-		u.scratch().before = append(u.scratch().before[:0], e.Bytes()...)
-	}
 	changed := u.PatchBytes(length, p.Write)
 	if !changed {
 		u.Touch(u.now)
 		return PatchUnchanged
 	}
-	u.KeepLife()
-	replaced := e.Stamp()
-	u.restamp(u.nextStamp(), u.now, 0, 0)
-	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
-	if sequential {
-		u.sendPatch(replaced, p.Spans)
-		return PatchStored
+	if e.Attr() == r.attrs.Default {
+		u.SetAttr(r.attrs.Kept)
 	}
-	mayHoldBack := p.MayHoldBack && !r.settings.Ordered // a position in that log stands for all that a copy holds
-	if e.IsShared() && mayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
+	replaced := e.Stamp()
+	u.restamp(u.nextStamp(), u.now)
+	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
+	if p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
 		return u.holdBack(replaced)
 	}
 	if held := s.unsent[e.Key()]; held != nil { // its bytes have just changed
 		replaced = held.change.Replaced
 		r.dropUnsent(s, held)
 	}
-	u.send(replaced, e.Bytes())
+	u.send(replaced)
 	return PatchStored
-}
-
-func (u *update) sendPatch(base cache.Stamp, spans []Span) {
-	s, value := u.scratch(), u.Entry.Bytes()
-	s.patch = changelog.BeginPatch(s.patch[:0], len(value))
-	if spans == nil {
-		s.patch = changelog.AppendDifference(s.patch, borrow.String(s.before), value)
-	}
-	for _, span := range spans {
-		if span.Offset < 0 {
-			span.Offset += len(value)
-		}
-		s.patch = changelog.AppendRun(s.patch, span.Offset, value[span.Offset:][:span.Length])
-	}
-	u.sendEffect(effect{form: changelog.FormPatch, bytes: borrow.String(s.patch), base: base})
-	if cap(s.patch)+cap(s.before) > 2*maxEncoded {
-		s.patch, s.before = nil, nil
-	}
 }
 
 // holdBack takes the place of send. The series keeps the turn of its first patch, so no time counts
@@ -160,7 +128,7 @@ func (r *Region) sendUnsent(key string, hash uint64) {
 	var at store.Cursor
 	at.Seek(r.mem, key, hash)
 	if e := at.Entry; e != nil && e.HasValue() && e.Stamp() == held.change.Element.Stamp { // else the journal has a later record
-		r.journal.changedInPlace(e, e.Bytes())
+		r.journal.changedInPlace(e)
 	}
 	r.log.Append(&held.change)
 	r.dropUnsent(s, held)

@@ -15,10 +15,7 @@ import (
 // element a later one with the put. end must be called after that: until then the clock settles no
 // later time, so no tombstone that is newer than these members is purged.
 func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
-	if edit.IsPlain() {
-		edit.PlanPlain()
-		return func() {}
-	}
+
 	turn := r.clock.Begin()
 	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
 	r.aux.reserveInLog(len(key) + encoded)
@@ -47,7 +44,7 @@ func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	if planned.IsZero() {
 		return
 	}
-	latest := max(w.Prev.Stamp.Time, r.merge.RemovedUpTo(c.Key, merge.TagsOf(c)).Time)
+	latest := max(w.Prev.Stamp.Time, r.merge.RemovedUpTo(c.Key, store.TagsOf(c)).Time)
 	if w.Found {
 		latest = max(latest, w.Prev.Attr.LifeFrom)
 	}

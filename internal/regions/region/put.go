@@ -20,7 +20,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	rep.Stamp, stored = r.putInPlace(now, c, hash)
 	switch {
 	case stored:
-		r.watchers.notifyKey(c.Key)
+		r.watchers.NotifyKey(c.Key)
 	case foreign(c) || r.mode == coherence.Local: // nothing gets into the log
 		rep, stored = r.putLocked(now, c, hash)
 	default:
@@ -34,10 +34,6 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.Unlock(hash)
 
-	if source, ok := c.Value.Held.(*Source); ok {
-		r.settings.Copies.note(r, c.Key)
-		r.secureCopy(source, c.Key)
-	}
 	if stored || r.tiered { // see recall
 		r.mem.Evict()
 	}
@@ -58,10 +54,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if r.tiered && !w.Found {
 		r.recall(c, &w)
 	}
-	if r.tiered && r.lacksBase(c, &w) {
-		if !r.partials.refilling.Load() {
-			r.dropPartial(now, c.Key, c.Stamp, hash)
-		}
+	if r.tiered && r.settings.Admits != nil && !r.settings.Admits(c, w.Found) {
 		return rep, false
 	}
 	prev := &w.Prev
@@ -85,10 +78,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, stored bool) {
 	keepFieldLifetimes(c, w)
-	stamp, stored = r.putSequential(c, w)
-	if stored {
-		return stamp, true
-	}
+
 	if store.IsCollection(&c.Value) {
 		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)
@@ -102,9 +92,7 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	var rec store.Record
 	r.fillRecord(&rec, w.Now, c)
 	rec.Stamp = r.clock.Next(w.Now)
-	if r.countsFromCommand(c) {
-		rec.Attr = r.attributesAt(c, rec.Stamp)
-	}
+
 	rec.Attr = store.OwnAttr(rec.Attr)
 	if r.needsPlainLife(rec.Attr, w) {
 		rec.Attr = rec.PlainAttr()
@@ -148,7 +136,7 @@ func (r *Region) storePut(c *cache.Command, w *store.Write, rec *store.Record) c
 func (r *Region) countPut(o cache.Origin, hash uint64) {
 	switch {
 	case merge.FromPeer(o):
-		r.count.received.Add(1)
+		r.mem.CountReceived()
 	case o == cache.Application || o == cache.LocalOnly:
 		r.mem.CountPut(hash)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
@@ -17,19 +18,6 @@ func (r *Region) Get(now int64, key string) (cache.Element, bool) { return r.mem
 
 // Len counts the elements in memory; see store.Table.Len.
 func (r *Region) Len() int { return r.mem.Len() }
-
-// Head is that of store.Table, in a region that changes values in place.
-func (r *Region) Head(now int64, key string) (head cache.Element, ok bool) {
-	if !r.allowsInPlace {
-		return head, false
-	}
-	return r.mem.Head(now, key)
-}
-
-// View is that of store.Table, in a region that changes values in place.
-func (r *Region) View(now int64, key string, kind collection.Kind, f func(*collection.Collection)) bool {
-	return r.allowsInPlace && r.mem.View(now, key, kind, f)
-}
 
 // Timeless reports whether Read may be called with the time 0. Reading the clock takes as long
 // as the lookup.
@@ -74,7 +62,7 @@ func (r *Region) lookup(key string) (rec store.Record, isRange, ok bool) {
 func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, error) {
 	matches, err := cache.KeyPattern(pattern)
 	if err != nil {
-		return cache.Reply{}, fmt.Errorf("%s in region %s: %w", op, r.settings.Name, err)
+		return cache.Reply{}, fmt.Errorf("%s in %s: %w", op, textfmt.Region(r.settings.Name), err)
 	}
 	var rep cache.Reply
 	r.mem.Each(func(rec store.Record) bool {
@@ -101,3 +89,6 @@ func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
 // NewImage returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
 func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered) }
+
+// NoteShrunk counts the elements that another engine's pass over the table has dropped.
+func (r *Region) NoteShrunk(n int) { r.count.shrunk.Add(uint64(n)) }

@@ -3,13 +3,13 @@
 package region
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/merge"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -44,25 +44,18 @@ type Settings struct {
 	// (notice.go). nil is never.
 	TakesNotices func() bool
 
-	// Ordered says that the callers of a replicated region give its writes one order, so that it need
-	// not look for collisions.
-	Ordered bool
-	Order   store.Order // of an ordered region; may be nil
-	Copies  *Copies     // shared by the regions of a node; may be nil
-	// Mirrored reports whether a peer merges an ordered region. nil is never.
-	Mirrored func() bool
-	// LogTime returns the time that the log of an ordered region has reached here: no change is still to
-	// come that its writer made earlier. On the primary that is now. nil is always now.
-	LogTime func(now int64) int64
+	// Mirror makes the region a Mirror. It is given the configuration of the table to complete. A replicated mirror
+	// looks for no collisions, holds no write back, and keeps its digest only on demand.
+	Mirror func(*store.Config)
+	// Admits is asked under the lock of a key before a put in a region with tiers. It may be nil.
+	Admits func(c *cache.Command, found bool) bool
+	Copies *journal.Copies // shared by the regions of a node; may be nil
 
-	// Seed is that of the hash of keys, and so decides the order of a scan. 0 is a random one.
-	Seed uint64
-
-	Auxiliaries []Binding // in lookup order
-	Journal     Journal   // nil unless the region is kept in files; see journal.go
-	// Flushing precedes a removal of everything. Its result follows it, with the stamp of the journal's record, or
+	Auxiliaries []Binding    // in lookup order
+	Journal     journal.Sink // nil unless the region is kept in files
+	// Flushing precedes a removal of everything, which is so many keys and bytes. Its result follows it, with the stamp of the journal's record, or
 	// zero if there is none. It may be nil.
-	Flushing func() (end func(recorded cache.Stamp))
+	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
 
 	// Join merges two versions of one key of which at least one has the form
 	// cache.FormHash; nil leaves it to the larger stamp alone.
@@ -116,33 +109,29 @@ type Region struct {
 	attrs      *store.Attributes // of mem
 	merge      *merge.Layer      // nil in a region that does not merge
 	members    merge.Members
-	collisions *merge.Collisions // nil unless it merges, and is not Ordered
-	journal    *journal          // nil unless it is kept in files
+	collisions *merge.Collisions // nil unless it merges, and is no mirror
+	journal    *journalWriter    // nil unless it is kept in files
 
-	allowsInPlace bool      // the settings allow the in-place path: see chooseInPlace
-	log           changeLog // the only auxiliary if allowsInPlace and replicated, else nil
-	timeless      bool      // a read of an eternal element needs no clock
+	dataset  journal.Dataset
+	log      changeLog // the only auxiliary of a replicated region, if that allows writes in place
+	timeless bool      // a read of an eternal element needs no clock
 
 	shards   [store.MaxShards]shardState
 	aux      auxiliaries
+	tiers    auxiliaries // those of aux that are no peers; for a Mirror
 	count    counts
 	invalid  invalidations // every put and removal adds to them, under the lock of its key
 	versions versions
-	watchers Watchers
+	watchers *store.Watchers // of mem
 	holds    heldKeys
 	refusals merge.Refusals
 
-	unsent   atomic.Int64          // versions that patches hold back, in all shards
-	flush    atomic.Pointer[Flush] // the last one, until TakeFlush
-	sweeps   atomic.Int32          // see Sweeping
-	partials partials
-	parts    parts
-	remnants sync.Map // the version by key, while damaged files are loaded; see buildsOnRemnant
+	unsent atomic.Int64 // versions that patches hold back, in all shards
 }
 
 // counts are the part of cache.Stats that the region keeps itself.
 type counts struct {
-	removes, auxHits, shrunk, received        atomic.Uint64
+	auxHits, shrunk                           atomic.Uint64
 	filtered, gapDrops, fills, rejected, gaps atomic.Uint64
 }
 
@@ -179,7 +168,7 @@ func (r *Region) Merge() *merge.Layer { return r.merge }
 func (r *Region) Collisions() (recent []cache.Collision, total uint64) { return r.collisions.Recent() }
 
 // Watchers returns the receivers of the region's events.
-func (r *Region) Watchers() *Watchers { return &r.watchers }
+func (r *Region) Watchers() *store.Watchers { return r.watchers }
 
 // Status returns the region as people and machines see it.
 func (r *Region) Status() cache.RegionStatus {
@@ -205,8 +194,8 @@ func (r *Region) Status() cache.RegionStatus {
 func (r *Region) Stats() cache.Stats {
 	c := &r.count
 	s := cache.Stats{
-		Removes: c.removes.Load(), AuxHits: c.auxHits.Load(), Shrunk: c.shrunk.Load(),
-		Received: c.received.Load(), Filtered: c.filtered.Load(), GapDrops: c.gapDrops.Load(),
+		AuxHits: c.auxHits.Load(), Shrunk: c.shrunk.Load(),
+		Filtered: c.filtered.Load(), GapDrops: c.gapDrops.Load(),
 		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Gaps: c.gaps.Load(),
 	}
 	s.Stale, s.Skewed = r.refusals.Counts()
@@ -214,7 +203,3 @@ func (r *Region) Stats() cache.Stats {
 	r.mem.AddStats(&s)
 	return s
 }
-
-// ImportMarker is the key of the element that a region has while an import rewrites it (package bulk). It is
-// cache.GroupKey("lateral", "import").
-const ImportMarker = "\x00g\x07lateralimport"

@@ -48,7 +48,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 		return r.removeForeign(c, &w)
 	}
 	stamp := r.clock.Next(now)
-	r.count.removes.Add(1)
+	r.mem.CountRemoval()
 	return r.storeRemoval(c, &w, stamp, store.OwnAttr(c.Attr))
 }
 
@@ -63,10 +63,10 @@ func (r *Region) hasValueOf(c *cache.Command, w *store.Write) bool {
 
 // storeRemoval ends a removal. attr is that of leaveTombstone.
 func (r *Region) storeRemoval(c *cache.Command, w *store.Write, stamp cache.Stamp, attr *cache.Attributes) cache.Reply {
-	r.watchers.notifyExpired(w)
+	r.notifyExpired(w)
 	r.leaveTombstone(w, c.Key, c.Origin, stamp, attr)
 	r.aux.sendRemoval(c, cache.Remove, c.Key, stamp)
-	r.watchers.notifyRemoved(c, cache.Remove, c.Key, stamp, w.Live)
+	r.watchers.NotifyRemoved(c, cache.Remove, c.Key, stamp, w.Live)
 	return cache.Reply{Found: w.Live, Stamp: stamp}
 }
 
@@ -75,16 +75,10 @@ func (r *Region) forgetLocally(w *store.Write) {
 	r.leaveTombstone(w, w.Prev.Key, cache.LocalOnly, cache.Stamp{}, nil)
 }
 
-// leaveTombstone replaces what a key holds by a tombstone. A region that does not merge, or is sequential, keeps
+// leaveTombstone replaces what a key holds by a tombstone. A region that does not merge keeps
 // nothing. attr may be nil.
 func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
-	if r.merge != nil && origin != cache.LocalOnly && r.Sequential() {
-		r.merge.Forget(stamp.Time)
-		r.merge.RemoveFromDigest(&w.Prev)
-		r.journal.removed(key, stamp)
-		r.mem.Drop(key, w.Hash)
-		return
-	}
+
 	rec, leaves := r.merge.Tombstone(w, key, origin, stamp, attr)
 	if leaves {
 		r.merge.UpdateDigest(&w.Prev, &rec)

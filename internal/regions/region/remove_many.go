@@ -14,8 +14,7 @@ import (
 // range tombstone. A removal of everything takes constant time, unless a newer write has overtaken it.
 // Any other locks one shard at a time, so it is not atomic for readers.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
-	r.sweeps.Add(1)
-	defer r.sweeps.Add(-1)
+
 	stamp := c.Stamp
 	if foreign(c) {
 		admitted := r.admitRange(now, c, op, name)
@@ -26,13 +25,13 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		turn := r.clock.Begin()
 		defer r.clock.End(turn)
 		stamp = r.clock.Next(now)
-		r.count.removes.Add(1)
+		r.mem.CountRemoval()
 	}
 	r.invalidateAll(now)
 
 	var recorded cache.Stamp
 	if op == cache.RemoveAll && r.settings.Flushing != nil {
-		end := r.settings.Flushing()
+		end := r.settings.Flushing(r.Len(), r.dataset.Bytes(false))
 		defer func() { end(recorded) }()
 	}
 	var n int
@@ -49,30 +48,19 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		n = r.applyRangeTombstone(now, op, name, stamp)
 		r.mem.Evict() // of tombstones
 		r.merge.NoteRemoval(c.Origin, n > 0)
-		if op == cache.RemoveAll && n > 0 {
-			r.flush.Store(&Flush{Keys: n, Writer: stamp.Node})
-		}
+
 	}
 	if foreign(c) {
-		r.count.received.Add(1)
+		r.mem.CountReceived()
 	}
 	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
 		r.journal.rangeRemoved(op, name, stamp)
 		recorded = stamp
 	}
 	r.aux.sendRemoval(c, op, name, stamp)
-	r.watchers.notifyRemoved(c, op, name, stamp, n > 0)
+	r.watchers.NotifyRemoved(c, op, name, stamp, n > 0)
 	return cache.Reply{Count: n, Found: n > 0, Stamp: stamp}
 }
-
-// A Flush has emptied a replicated region.
-type Flush struct {
-	Keys   int
-	Writer cache.NodeID
-}
-
-// TakeFlush returns the last flush since the previous call, or nil.
-func (r *Region) TakeFlush() *Flush { return r.flush.Swap(nil) }
 
 // admitRange reports whether a foreign removal of many is to be applied. It advances the clock.
 func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name string) bool {
@@ -93,7 +81,7 @@ func (r *Region) dropRange(op cache.Op, name string) (n int) {
 		n, _ = r.mem.Reset(math.MaxUint64, r.merge.ResetDigest)
 	}
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
-		if !merge.InRange(op, name, rec.Key, rec.Attr) {
+		if !store.InRange(op, name, rec.Key, rec.Attr) {
 			return store.Keep
 		}
 		if rec.State == cache.Live {
@@ -109,7 +97,7 @@ func (r *Region) dropRange(op cache.Op, name string) (n int) {
 func (r *Region) forgetRange(now int64, op cache.Op, name string) (n int) {
 	var keys []string
 	r.mem.Each(func(rec store.Record) bool {
-		if rec.State == cache.Live && merge.InRange(op, name, rec.Key, rec.Attr) {
+		if rec.State == cache.Live && store.InRange(op, name, rec.Key, rec.Attr) {
 			keys = append(keys, rec.Key)
 		}
 		return true
@@ -136,6 +124,3 @@ func (r *Region) applyRangeTombstone(now int64, op cache.Op, name string, stamp 
 	}
 	return n
 }
-
-// Sweeping reports whether many keys are being removed, which the log shows only afterwards.
-func (r *Region) Sweeping() bool { return r.sweeps.Load() > 0 }

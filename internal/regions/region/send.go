@@ -9,6 +9,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -199,11 +200,7 @@ func (x *auxiliaries) handToDisks(rec *store.Record, takes func(b *Binding) bool
 }
 
 func (x *auxiliaries) removal(op cache.Op, key string, s cache.Stamp) cache.Change {
-	return removalOf(x.region, op, key, s)
-}
-
-func removalOf(region string, op cache.Op, key string, s cache.Stamp) cache.Change {
-	return cache.Change{Op: op, Region: region, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
+	return journal.Removal(x.region, op, key, s)
 }
 
 // ValueHash is the hash that a removal sent in place of a put carries, so that

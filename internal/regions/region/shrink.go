@@ -12,7 +12,7 @@ import (
 // (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
 // the next sync would bring back.
 func (r *Region) Shrink(now int64) int {
-	r.ExpireFields(now, -1)
+	r.mem.ExpireFields(now, -1)
 	pass := r.merge.BeginPass(now)
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
@@ -31,16 +31,13 @@ func (r *Region) Shrink(now int64) int {
 			if rec.Hidden != nil {
 				return store.Keep // its place in the digest is not over yet
 			}
-			if r.idlesByLog(rec, expiry) {
-				over = append(over, rec.Key)
-				return store.Keep
-			}
+
 			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() {
 				over = append(over, rec.Key) // its tombstone may have a stamp of its own
 				return store.Keep
 			}
 			r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
-			r.watchers.notifyGone(cache.Expired, rec)
+			r.notifyGone(cache.Expired, rec)
 			leavesTombstone := r.merge.ExpiryLeavesTombstone(expiry, rec)
 			if leavesTombstone {
 				r.merge.DigestAsTombstone(rec)
@@ -50,7 +47,7 @@ func (r *Region) Shrink(now int64) int {
 			left--
 			r.aux.spool(rec)
 			r.journal.dropped(rec.Key)
-			r.watchers.notifyGone(cache.Evicted, rec)
+			r.notifyGone(cache.Evicted, rec)
 		default:
 			if c := rec.Collection(); c != nil && c.RemovedBytes() > 0 {
 				purgeable = append(purgeable, rec.Key)
@@ -72,20 +69,8 @@ func (r *Region) Shrink(now int64) int {
 	r.mem.Evict() // of tombstones
 	r.renew(now, again)
 	r.versions.expire(now)
-	if r.role() == store.Primary {
-		r.parts.drop()
-	}
+
 	r.mem.DropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))
 	return n
-}
-
-// ExpireDue drops expired elements if the region is watched, and reports whether it is. Otherwise
-// reads and Shrink are soon enough. One caller at a time.
-func (r *Region) ExpireDue(now int64) (watched bool) {
-	if !r.watchers.Watched() {
-		return false
-	}
-	r.mem.ExpireDue(now)
-	return true
 }

@@ -60,7 +60,7 @@ func (v *invalidations) void(hash uint64, t Ticket) bool {
 
 // one key was invalidated at now; its lock is held.
 func (v *invalidations) add(hash uint64, now int64) {
-	if v.one.Load() != nil || v.observed.Load() {
+	if v.used() {
 		s := &v.counters()[stripeOf(hash)]
 		s.at.Store(now)
 		s.n.Add(1)
@@ -112,3 +112,6 @@ func (r *Region) invalidateAll(now int64) {
 
 // Ticket is to be taken before a value of the key is loaded.
 func (r *Region) Ticket(key string) Ticket { return r.invalid.ticket(r.mem.Hash(key)) }
+
+// used reports whether a ticket has been taken or a generation read.
+func (v *invalidations) used() bool { return v.one.Load() != nil || v.observed.Load() }

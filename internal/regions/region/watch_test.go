@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/store"
 )
 
 // heard returns what a watcher has been told since the last call.
@@ -97,7 +98,7 @@ func TestWatchHearsOfEviction(t *testing.T) {
 	w.Close()
 	w.Close()
 	g.do(cache.Command{Op: cache.Put, Key: "c"})
-	if got := heard(t, w); got != "" || g.watchers.Watched() {
+	if got := heard(t, w); got != "" || g.watchers.Want(store.Keys) {
 		t.Errorf("after Close it heard %q", got)
 	}
 }

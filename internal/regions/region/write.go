@@ -18,20 +18,18 @@ func (r *Region) begin(w *store.Write, now int64, key string, hash uint64) {
 	w.Now, w.LogTime, w.Hash = now, now, hash
 	w.Found = r.mem.PeekInto(&w.Prev, key, hash)
 	w.Live = w.Found && w.Prev.Live(now)
-	if w.FoundDead() && r.idlesByLog(&w.Prev, now) {
-		r.settleIdle(w)
-	}
+
 	if c := w.Prev.Collection(); c != nil && w.Live && c.Due(now) {
-		r.expireFieldsLocked(now, key, hash, math.MaxInt)
+		r.onExpiry(now, key, hash, math.MaxInt)
 		*w = store.Write{}
 		r.begin(w, now, key, hash)
 	}
 }
 
-// beginCommand is begin for a put or a removal. A change from the log of an ordered region finds the key
+// beginCommand is begin for a put or a removal. In a mirror a foreign change finds the key
 // as its writer did, however late it arrives: expired if the change creates it anew, and otherwise live.
 func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
-	if !r.settings.Ordered || !foreign(c) {
+	if r.settings.Mirror == nil || !foreign(c) {
 		r.begin(w, now, c.Key, hash)
 		return
 	}
@@ -67,7 +65,7 @@ func (r *Region) publish(c *cache.Command, w *store.Write, rec *store.Record, de
 		r.setPeerState(c, rec, &w.Prev, sent)
 		r.merge.UpdateDigest(&w.Prev, rec)
 	}
-	r.watchers.notifyExpired(w)
+	r.notifyExpired(w)
 }
 
 // commit is the second half: it stores a live record and notifies the watchers.
@@ -108,4 +106,32 @@ func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 		return !c.Seen.IsZero()
 	}
 	return w.Prev.Stamp != *c.Seen
+}
+
+// notifyWritten reports a put. The element is taken from memory, which owns its
+// strings: those of the command may be parts of a large frame.
+func (r *Region) notifyWritten(c *cache.Command, rec *store.Record, hash uint64, found bool) {
+	r.watchers.NotifyKey(rec.Key)
+	if !r.watchers.Want(store.Keys) {
+		return
+	}
+	e := rec.Element
+	if kept, ok := r.mem.Peek(c.Key, hash); ok {
+		e = kept.Element
+	}
+	r.watchers.Send(&cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
+}
+
+// notifyExpired reports an expiry that a write or a removal was the first to notice.
+func (r *Region) notifyExpired(w *store.Write) {
+	if w.FoundDead() {
+		r.notifyGone(cache.Expired, &w.Prev)
+	}
+}
+
+// notifyGone reports an eviction or an expiry, unless the record has no value.
+func (r *Region) notifyGone(kind cache.EventKind, rec *store.Record) {
+	if rec.State == cache.Live {
+		r.watchers.NotifyGone(kind, rec.Key, rec.Stamp)
+	}
 }

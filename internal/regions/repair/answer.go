@@ -69,7 +69,7 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	if ok && !slices.Contains(s.their.regions, name) {
 		s.their.regions = append(s.their.regions, name)
 	}
-	if !ok || p.r.Digest() == nil || p.r.Digest().Sum(p.g) == sum {
+	if !ok || !p.r.Mode().Replicated() || p.r.Digest().Sum(p.g) == sum {
 		return s.send(frameSame, ofSync(n))
 	}
 	if s.rp.bootstraps.fresh(name) && s.rp.empty(p.r) {

@@ -141,7 +141,7 @@ func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Cove
 	all := map[string]converge.Coverage{}
 	for _, r := range regions {
 		persistent, ok := r.(PersistentRegion)
-		if !ok || r.Digest() == nil {
+		if !ok || !r.Mode().Replicated() {
 			continue
 		}
 		c := cs.ofLocked(r.Name())

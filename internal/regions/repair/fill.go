@@ -201,7 +201,7 @@ func (s *syncer) bootstrap(r mesh.Region) (turn, error) {
 	_, _, before := s.rp.bootstraps.percent(r.Name())
 	// A region that has become empty again is compared instead: two empty replicas would each
 	// wait for the other's bootstrap.
-	begin := s.rp.bootstraps.fresh(r.Name()) && (r.Digest().Root().IsZero() || s.round.bootstrap == r)
+	begin := s.rp.bootstraps.fresh(r.Name()) && (r.Empty() || s.round.bootstrap == r)
 	g, t := s.rp.bootstraps.next(s.l, r.Name(), begin)
 	if t != asks {
 		if before && t == compares {
@@ -272,7 +272,7 @@ func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
 	}
 	s.theirs = nil
 	r, ok := s.l.region(name)
-	if !ok || r.Digest() == nil || s.rp.empty(r) {
+	if !ok || !r.Mode().Replicated() || s.rp.empty(r) {
 		return s.send(frameLater, ofSync(n))
 	}
 	g := converge.Range{From: int(from), To: int(to)}
@@ -290,7 +290,7 @@ func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
 // empty reports whether a region has nothing to send yet.
 func (rp *Repairer) empty(r mesh.Region) bool {
 	_, _, filling := rp.bootstraps.percent(r.Name())
-	return filling || r.Digest().Root().IsZero()
+	return filling || r.Empty()
 }
 
 // restart makes the node compare or bootstrap all regions before it is ready again.

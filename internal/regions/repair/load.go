@@ -164,7 +164,7 @@ func (p *peer) owes(region string, d *load, since, now time.Time) bool {
 
 // NoteDonor records a peer with elements of a region, and reports whether they are still needed.
 func (rp *Repairer) NoteDonor(region string, p *mesh.Member) (needed bool) {
-	if r := rp.mesh.Held(region); r == nil || r.Digest() == nil {
+	if r := rp.mesh.Held(region); r == nil || !r.Mode().Replicated() {
 		return false
 	}
 	rp.loads.mu.Lock()

@@ -81,7 +81,7 @@ func (s *syncer) beginRound() error {
 	s.deferred = false
 	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}}
 	for _, r := range s.rp.c.Regions() {
-		if r.Digest() != nil && p.Merges(r) {
+		if r.Mode().Replicated() && p.Merges(r) {
 			s.round.all = append(s.round.all, r)
 			s.round.wanted = append(s.round.wanted, part{r, converge.All})
 		}

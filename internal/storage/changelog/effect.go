@@ -87,3 +87,20 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	}
 	return whole, nil
 }
+
+// A notice says that a node has evicted a version of a key. It is the removal with the least stamp above that
+// version, which is what a node that knows no notices makes of it. Its Hash is even, which that of a value never is.
+
+// NoticeHash returns the Hash of a notice. It carries the heat by which the sender has judged.
+func NoticeHash(heat int64) uint64 { return uint64(max(heat, 1)) << 1 }
+
+// HeatOf is the inverse of NoticeHash. It is 0 for the Hash of any other removal.
+func HeatOf(hash uint64) int64 {
+	if hash&1 != 0 {
+		return 0
+	}
+	return int64(hash >> 1)
+}
+
+// MaxString is the length of the longest string that effects may make, which is that of Redis.
+const MaxString = 512 << 20

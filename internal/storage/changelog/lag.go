@@ -85,7 +85,14 @@ func RegionOf(record []byte) uint64 {
 
 // scanRecord returns the version time and the region of a record of this log, without its length.
 func scanRecord(rec []byte) (written, region uint64) {
-	at := 2 + 8 // operation, flags, time of the stamp
+	written, at := scanStamps(rec)
+	region, _ = binary.Uvarint(rec[at:])
+	return written, region
+}
+
+// scanStamps returns the version time of a record without its length, and where the number of its region begins.
+func scanStamps(rec []byte) (written uint64, at int) {
+	at = 2 + 8 // operation, flags, time of the stamp
 	written = binary.BigEndian.Uint64(rec[2:])
 	if rec[1]&flagForeign != 0 {
 		at += 8
@@ -102,6 +109,5 @@ func scanRecord(rec []byte) (written, region uint64) {
 			at += 16
 		}
 	}
-	region, _ = binary.Uvarint(rec[at:])
-	return written, region
+	return written, at
 }

@@ -153,13 +153,16 @@ func (l *Log) Owner() cache.NodeID { return l.owner }
 // Append adds a change and returns its number. It never blocks on a reader. A change that will
 // be followed by more (cache.Change.More) does not wake readers; one that reads anyway gets
 // it.
-func (l *Log) Append(c *cache.Change) uint64 {
+func (l *Log) Append(c *cache.Change) uint64 { return l.AppendEncoded(c, "") }
+
+// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "".
+func (l *Log) AppendEncoded(c *cache.Change, record string) uint64 {
 	need := len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + fixed
 	l.mu.Lock()
 	region := l.number(c.Region)
 	k := l.chunk(need)
 	before := len(k.buf)
-	k.buf = Append(k.buf, c, region, l.owner)
+	k.buf = AppendOrCopy(k.buf, c, record, region, l.owner)
 	k.count++
 	l.newest = max(l.newest, c.Element.Stamp.Time, c.Element.LifeTime())
 	l.bytes += len(k.buf) - before

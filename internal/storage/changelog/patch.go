@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -63,4 +64,16 @@ func ApplyPatch(b []byte, patch string) {
 		offset := r.Uvarint()
 		copy(b[offset:], r.Text())
 	}
+}
+
+// RunsOf returns a patch without its beginning, or "" of "".
+func RunsOf(patch string) string {
+	_, width := binary.Uvarint(borrow.Bytes(patch))
+	return patch[width:]
+}
+
+// LengthOf returns the length that a patch of this process gives its string.
+func LengthOf(patch string) int {
+	length, _ := binary.Uvarint(borrow.Bytes(patch))
+	return int(length)
 }

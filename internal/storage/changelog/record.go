@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -356,4 +357,28 @@ func TimeOf(e *cache.Element) uint64 {
 		return e.Stamp.Time
 	}
 	return max(e.Stamp.Time, e.Attr.LifeFrom)
+}
+
+// NoOwner is the owner of a log that leaves no writer out. Its records mean the same in any other log or file.
+const NoOwner = ^cache.NodeID(0)
+
+// IsPortable reports whether a record names its writer, as all those with NoOwner do.
+func IsPortable(record string) bool {
+	_, width := binary.Uvarint(borrow.Bytes(record))
+	return record[width+1]&flagForeign != 0
+}
+
+// AppendOrCopy is Append for a change that may have been encoded as a portable record. Of that only the number of
+// the region changes.
+func AppendOrCopy(b []byte, c *cache.Change, record string, region uint64, owner cache.NodeID) []byte {
+	if record == "" {
+		return Append(b, c, region, owner)
+	}
+	bytes := borrow.Bytes(record)
+	length, width := binary.Uvarint(bytes)
+	_, at := scanStamps(bytes[width:])
+	_, old := binary.Uvarint(bytes[width+at:])
+	b = binary.AppendUvarint(b, length-uint64(old)+uint64(uvarintLen(region)))
+	b = binary.AppendUvarint(append(b, record[width:width+at]...), region)
+	return append(b, record[width+at+old:]...)
 }

@@ -12,17 +12,13 @@ import (
 
 // Changes are those of an edit without its base and its stamps, to be made again on another collection.
 type Changes struct {
-	list          []change
-	spans         []span
-	before, after extent // of the collection that they were made for
-	counted       uint32
-	kind          Kind
-	depends       cache.Dependency
-	large         bool // the first edit exceeds mostBytes
+	list    []change
+	spans   []span
+	counted uint32
+	kind    Kind
+	depends cache.Dependency
+	large   bool // the first edit exceeds mostBytes
 }
-
-// An extent is the size of a collection.
-type extent struct{ members, bytes int }
 
 // The bounds of Extend: of all changes, and of each edit.
 const (
@@ -32,13 +28,7 @@ const (
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	c := Changes{list: e.changes, spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
-	if !e.temporary { // the list would keep all of the edit alive
-		c.list = slices.Clone(c.list)
-	}
-	if e.plain && e.base.plain {
-		c.before, c.after = extent{e.base.Len(), e.base.bytes}, extent{e.len, e.bytes}
-	}
+	c := Changes{list: slices.Clone(e.changes), spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
 	return c
 }
 
@@ -55,7 +45,6 @@ func (c *Changes) Extend(next *Edit) (extended bool) {
 		return false
 	}
 	c.list = append(c.list, next.changes...)
-	c.after = extent{next.len, next.bytes}
 	return true
 }
 
@@ -66,17 +55,6 @@ func (c *Changes) Kind() Kind { return c.kind }
 func (e *Edit) Weight() int {
 	const perChange = 64 // beyond the overhead of the encoding
 	return e.Size() + perChange*len(e.changes)
-}
-
-// Adopt is Repeat for a base that nothing else can have changed. In place it searches for no member, and the edit
-// must get no further changes.
-func (e *Edit) Adopt(c *Changes) {
-	if !e.inPlace || !e.plain || e.len == 0 || c.before != (extent{e.len, e.bytes}) {
-		e.Repeat(c)
-		return
-	}
-	e.changes, e.spans = c.list, append(e.spans, c.spans...)
-	e.len, e.bytes = c.after.members, c.after.bytes
 }
 
 // Repeat makes some changes in an edit that has none yet.

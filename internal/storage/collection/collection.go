@@ -121,13 +121,16 @@ func (c *Collection) Weight() int {
 }
 
 // Checksum covers the versions of all members. It leaves out tombstones, which replicas purge
-// at different times. That of a plain collection is its size, which shows the expiry of a field.
+// at different times. That of a plain collection is its PlainChecksum.
 func (c *Collection) Checksum() uint64 {
 	if c.plain {
-		return uint64(c.bytes)
+		return c.PlainChecksum()
 	}
 	return c.checksum
 }
+
+// PlainChecksum is the size of the members, which shows the expiry of a field. It is the same with and without versions.
+func (c *Collection) PlainChecksum() uint64 { return uint64(c.bytes) }
 
 // Encode returns the encoding of the whole collection.
 func (c *Collection) Encode() string { return c.Whole().Encode() }

@@ -18,11 +18,6 @@ func (t *tree) own(o owner, n *node) *node {
 	if n.owner == o {
 		return n
 	}
-	if t.workspace != nil {
-		own := t.workspace.copyOf(n)
-		own.owner = o
-		return own
-	}
 	own := *n
 	own.children, own.data, own.long = slices.Clone(n.children), slices.Clone(n.data), slices.Clone(n.long)
 	own.owner, own.reused = o, false

@@ -166,11 +166,6 @@ func (d *Delta) Encode() string {
 func (d *Delta) Append(b []byte) []byte {
 	b = append(b, byte(d.kind))
 	b = binary.AppendUvarint(valuecodec.AppendStamp(valuecodec.AppendStamp(b, d.cleared), d.born), d.lifeCutoff)
-	return d.AppendMembers(b)
-}
-
-// AppendMembers extends the encoding of a delta that has the same header.
-func (d *Delta) AppendMembers(b []byte) []byte {
 	var last cache.Stamp
 	for m, removed := range d.members {
 		flags := d.kind.extensionFlags(m)

@@ -60,9 +60,6 @@ func (e *Edit) PopMember(m Member) Member {
 	return m.lasting()
 }
 
-// Dependency returns that of the last edit.
-func (ed *FlatEditor) Dependency() Dependency { return ed.dependency }
-
 // Written yields the names and versions of the members of a delta or a flat hash. s is the stamp of
 // its element.
 func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {

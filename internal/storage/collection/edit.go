@@ -18,30 +18,28 @@ const MaxBytes = cache.MaxValue - headerSize
 // An Edit is the changes that one command makes. It is the Value of a Put, and is used once,
 // except with Begin. It copies the names and values that it is given.
 type Edit struct {
-	loans     loans            // active during Run
-	base      *Collection      // an empty hash if flat is set
-	flat      *fields.Hash     // the base, if that is a hash in flat form
-	arena     arena            // has the texts of the changes
-	plain     bool             // see SetPlain
-	spans     []span           // the highest ranks first; they precede the changes
-	result    *Collection      // see PlanPlain
-	replaces  bool             // then the base is empty
-	temporary bool             // it belongs to a Workspace
-	inPlace   bool             // see Begin
-	hurried   bool             // see Hurry
-	deferred  bool             // see Defer
-	timed     bool             // a change has a lifetime
-	depends   cache.Dependency // with the next two the Dependency, apart so that they fill padding
-	counted   uint32
-	read      cache.Stamp
-	planned   cache.Stamp    // see Plan
-	changes   []change       // at most one for each name
-	index     map[string]int // by name, into the first len(index) changes; nil while there are few
-	len       int            // members of the base, with the changes
-	bytes     int            // their size, with the members of spans
-	ends      [2]uint64      // of a list: the last positions given out, zero before the first Push
-	delta     Delta          // the result of Commit
-	first     [2]change      // saves most edits an allocation
+	loans    loans            // active during Run
+	base     *Collection      // an empty hash if flat is set
+	flat     *fields.Hash     // the base, if that is a hash in flat form
+	arena    arena            // has the texts of the changes
+	plain    bool             // see SetPlain
+	spans    []span           // the highest ranks first; they precede the changes
+	result   *Collection      // see PlanPlain
+	replaces bool             // then the base is empty
+	hurried  bool             // see Hurry
+	deferred bool             // see Defer
+	timed    bool             // a change has a lifetime
+	depends  cache.Dependency // with the next two the Dependency, apart so that they fill padding
+	counted  uint32
+	read     cache.Stamp
+	planned  cache.Stamp    // see Plan
+	changes  []change       // at most one for each name
+	index    map[string]int // by name, into the first len(index) changes; nil while there are few
+	len      int            // members of the base, with the changes
+	bytes    int            // their size, with the members of spans
+	ends     [2]uint64      // of a list: the last positions given out, zero before the first Push
+	delta    Delta          // the result of Commit
+	first    [2]change      // saves most edits an allocation
 }
 
 type change struct {
@@ -67,7 +65,7 @@ func (e *Edit) Begin(c *Collection) {
 	e.changes, e.index = e.first[:0], nil
 	e.ends = [2]uint64{}
 	e.hurried, e.deferred = false, false
-	e.timed, e.inPlace = false, true
+	e.timed = false
 	e.depends, e.counted = cache.Independent, 0
 }
 

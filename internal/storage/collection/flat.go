@@ -92,41 +92,6 @@ func (e *Edit) beginFlat(h *fields.Hash) {
 
 func (e *Edit) small() bool { return e.len <= maxFlatFields && e.bytes <= maxFlatBytes }
 
-// A FlatEditor is EditOf and Edit.Flat in memory that it reuses.
-type FlatEditor struct {
-	edit    Edit
-	hash    fields.Hash
-	encoded []byte
-
-	dependency Dependency // of edit, which does not outlast a call
-}
-
-// Edit returns the bytes of a flat hash after the changes of f, nil if there are none. They are
-// valid until the next call. ok is false if f returns false, or the result is empty or not small.
-func (ed *FlatEditor) Edit(value string, s cache.Stamp, traced bool, f func(*Edit) bool) (result []byte, ok bool) {
-	err := ed.hash.Reset(value, s)
-	if err != nil || ed.hash.Len() == 0 {
-		return nil, false
-	}
-	e := &ed.edit
-	e.Begin(Empty(Hash))
-	e.beginFlat(&ed.hash)
-	ok = e.Run(f)
-	staysFlat := e.len > 0 && e.small() && !e.timed
-	if !ok || !staysFlat {
-		e.End()
-		return nil, false
-	}
-	ok = e.applyFlat(&ed.hash, traced)
-	if ok && e.Changed() {
-		ed.encoded = ed.hash.AppendValue(ed.encoded[:0])
-		result = ed.encoded
-		ed.dependency = e.Dependency()
-	}
-	e.End()
-	return result, ok
-}
-
 // Base returns the collection as it was when the edit began.
 func (e *Edit) Base() *Collection {
 	if borrow.Checked {

@@ -76,15 +76,6 @@ func (c *Collection) applyMembers(d *Delta, now uint64) {
 	}
 }
 
-// Continues reports whether a delta changes nothing but members, and cannot remove all of them.
-func (c *Collection) Continues(d *Delta) bool {
-	h := d.header
-	if h.cleared.Before(c.cleared) && c.cleared.Before(c.born) { // replicas also record a removal of all keys
-		h.cleared = c.cleared
-	}
-	return !c.plain && c.header == h && len(d.removed) < c.Len()
-}
-
 // endedBy reports whether a removal of the key takes all members, whatever their stamps.
 func (h *header) endedBy(removal cache.Stamp) bool { return h.kind == Hash && !removal.Before(h.born) }
 

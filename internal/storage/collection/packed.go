@@ -130,3 +130,6 @@ func (t *tree) detach(n *node) *node {
 	t.measure(own)
 	return own
 }
+
+// PackedChecksum is Collection.Checksum of a packed collection.
+func PackedChecksum(packed string) uint64 { return uint64(PackedSize(packed) - headerSize) }

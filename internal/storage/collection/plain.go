@@ -225,3 +225,28 @@ func (e *Edit) Result(onto *Collection) *Collection {
 	}
 	return result
 }
+
+// AppendInverse appends the operations that turn the result of the edit into its base again. It gives up if the edit
+// replaces or removes more than about limit bytes.
+func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
+	b = append(b, byte(e.Kind()))
+	restore := func(m Member) bool {
+		limit -= e.Kind().size(&m)
+		if limit >= 0 {
+			b = appendSet(b, &m)
+		}
+		return limit >= 0
+	}
+	for i := range e.changes {
+		name := e.changes[i].Name
+		if old, found := e.base.find(name); found {
+			restore(old)
+		} else {
+			b = valuecodec.AppendText(append(b, opRemove), name)
+		}
+	}
+	for _, s := range e.spans {
+		e.base.members.walk(s.from, s.to, restore)
+	}
+	return b, limit >= 0
+}

@@ -6,10 +6,9 @@ import "sort"
 
 // A tree is a copy-on-write B+ tree of members. The sizes of subtrees give ranks.
 type tree struct {
-	root      *node      // nil if it is empty; no node is
-	workspace *Workspace // for the nodes that a change copies; nil: the heap
-	order     order
-	isIndex   bool // its long texts are those of another tree, and weigh nothing here
+	root    *node // nil if it is empty; no node is
+	order   order
+	isIndex bool // its long texts are those of another tree, and weigh nothing here
 
 	expected uint16 // see Collection.expect
 }
@@ -27,7 +26,7 @@ type node struct {
 	fields     string // see sharesFields
 	base       uint64 // from which numbered names count
 	last       int32  // the offset of the last record, or unknownOffset
-	reused     bool   // data is the buffer of an Unpacker or a Workspace
+	reused     bool   // data is the buffer of an Unpacker
 }
 
 // A child has no member before its key and name. These mean nothing for the first child of a node.

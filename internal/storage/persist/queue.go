@@ -66,7 +66,7 @@ type queue struct {
 	barrier uint64        // events that must be synced before the next log begins
 }
 
-func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
+func (q *queue) append(j *Journal, kind byte, c *cache.Change, record string) {
 	q.noteRecord(c)
 	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
 	if a := c.Element.Attr; a != nil {
@@ -96,7 +96,7 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change) {
 		last++
 	}
 	before := len(q.chunks[last])
-	q.chunks[last] = changelog.Append(append(q.chunks[last], kind), c, j.region, q.owner)
+	q.chunks[last] = changelog.AppendOrCopy(append(q.chunks[last], kind), c, record, j.region, q.owner)
 	size := len(q.chunks[last]) - before
 	q.bytes += size
 	q.end.offset += int64(size)

@@ -108,7 +108,12 @@ func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Jou
 }
 
 // Append copies a record, whose kind is below 128, into memory. It never waits for the disk.
-func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c) }
+func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c, "") }
+
+// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "".
+func (j *Journal) AppendEncoded(kind byte, c *cache.Change, record string) {
+	j.queue.append(j, kind, c, record)
+}
 
 // Atomic marks the beginning or the end of a transaction: its records reach the disk together. Only one is open at a time.
 func (s *Store) Atomic(open bool) { s.queue.atomic(open) }

@@ -14,7 +14,6 @@ import (
 // A timeIndex has the keys of a table's elements in the order of their stamps, which is the one
 // order that memory and disks have in common. It exists only while a region with disks is scanned:
 // the first call of Since builds it, writes keep it current, and Shrink drops it when it is unused.
-// Such a region has no in-place path, so Table.storeAt sees every new stamp.
 type timeIndex struct {
 	use      sync.Mutex // held by Since and DropIdleTimeIndex; taken before a shard's lock
 	lastUsed int64      // ms; guarded by use

@@ -3,7 +3,6 @@
 package store
 
 import (
-	"math"
 	"sync"
 
 	"lateral/cache"
@@ -55,65 +54,14 @@ func Build(kind collection.Kind, add func(*collection.Collection) error, store f
 	return true
 }
 
-// Inspect is Probe for a transaction that keeps all other writers out, and has frozen the budget. A collection stays
-// free to be changed in place, so it is valid only until the transaction writes to the table or resets its workspace.
-// If done is false, the caller must use Probe or Get.
-func (t *Table) Inspect(now int64, key string, counts bool, w *collection.Workspace, el *cache.Element) (found, done bool) {
-	if t.sampler.active() {
-		return false, false
-	}
-	hash := t.Hash(key)
-	s := t.shard(hash)
-	t.rlock(s)
-	defer t.runlock(s)
-	e, _ := s.find(key, uint32(hash))
-	found = e != nil && e.state == cache.Live
-	if found && (!e.liveAt(now) || e.fieldsDue(math.MaxInt64-1)) { // fields expire in place
-		return false, false
-	}
-	if found {
-		t.touch(s, e, now)
-		e.inspect(w, el)
-	}
-	if counts && found {
-		s.hits.Add(1)
-	} else if counts {
-		s.misses.Add(1)
-	}
-	return found, true
-}
-
-func (e *Entry) inspect(w *collection.Workspace, el *cache.Element) {
-	members := e.members()
-	if e.inline() {
-		members = w.Unpack(w.Clone(e.Bytes()), e.Stamp())
-	}
-	if members == nil || !members.IsPlain() {
-		e.load(el)
-		return
-	}
-	*el = cache.Element{Key: w.Clone(e.Key()), Value: members.Value(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
-}
-
-// Collection returns that of an entry of cache.FormCollection, for reading. It is valid until CollectionChanged.
-func (c *Cursor) Collection() *collection.Collection {
-	if c.own != nil {
-		return c.own
-	}
-	if c.Entry.inline() {
-		return new(collection.Unpacker).Read(c.Entry.Bytes(), c.Entry.Stamp())
-	}
-	return c.Entry.members()
-}
+// Collection returns that of an entry which holds one as objects, and else nil. It is for reading under the lock.
+func (c *Cursor) Collection() *collection.Collection { return c.Entry.members() }
 
 // HoldsPlain reports whether the entry is a plain collection.
 func (c *Cursor) HoldsPlain() bool {
 	members := c.Entry.members()
 	return c.Entry.inline() || (members != nil && members.IsPlain())
 }
-
-// FieldsDue reports whether the entry is a hash with an expired field.
-func (c *Cursor) FieldsDue(now int64) bool { return c.Entry.fieldsDue(now) }
 
 // OwnCollection returns the collection for a change in place: a fork, if a reader may have it.
 // CollectionChanged must follow.

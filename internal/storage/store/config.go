@@ -26,8 +26,8 @@ type Config struct {
 // Hooks report to the owner of a table what happens to elements without a write. They run under the
 // lock of the element's shard. Expire and Evicted are required.
 type Hooks struct {
-	// Expire must remove the element of a key, or its fields, as far as they are due at a time.
-	Expire func(now int64, key string, hash uint64)
+	// Expire must remove the element of a key, or up to so many of its fields, as far as they are due at a time.
+	Expire func(now int64, key string, hash uint64, fields int)
 
 	// Evicted gets every element or tombstone that leaves memory, or never gets in, because there is no
 	// room. It reports whether to leave a marker for EvictedNewer.

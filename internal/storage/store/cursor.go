@@ -16,6 +16,7 @@ type Cursor struct {
 	table *Table
 	shard *shard
 	slot  uint32
+	hash  uint64
 
 	// Of the collection, as of OwnCollection.
 	own      *collection.Collection
@@ -27,7 +28,7 @@ type Cursor struct {
 
 // Seek points the cursor at a key, which the caller has locked.
 func (c *Cursor) Seek(t *Table, key string, hash uint64) {
-	c.table, c.shard = t, t.shard(hash)
+	c.table, c.shard, c.hash = t, t.shard(hash), hash
 	c.Entry, c.slot = c.shard.find(key, uint32(hash))
 	if c.Entry != nil {
 		c.shard.beforeChange(c.slot)
@@ -55,12 +56,28 @@ func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
 // CountPuts counts writes.
 func (c *Cursor) CountPuts(n uint64) { c.shard.puts += n }
 
-// Insert stores an element of cache.FormBytes under an absent key. It gives rec the entry's copy of
-// key and value.
-func (c *Cursor) Insert(rec *Record, key, value string, hash uint64) {
-	rec.Key, rec.Value.Bytes = key, value
-	c.Entry = c.table.storeAt(c.shard, c.Entry, c.slot, rec, hash, rec.Accessed)
-	rec.Key, rec.Value.Bytes = c.Entry.Key(), c.Entry.Bytes()
+// Live reports whether the key has a value, which may have expired.
+func (c *Cursor) Live() bool { return c.Entry != nil && c.Entry.HasValue() }
+
+// Put makes the key hold a record. It copies a short value, and may reuse the memory of the old one for that.
+func (c *Cursor) Put(rec *Record, now int64) {
+	c.Entry, c.slot = c.table.storeAt(c.shard, c.Entry, c.slot, rec, c.hash, now)
+}
+
+// Drop makes the key hold nothing.
+func (c *Cursor) Drop() {
+	if c.Entry != nil {
+		c.table.remove(c.shard, c.Entry, c.slot)
+		c.Entry = nil
+	}
+}
+
+// EvictIfOversized evicts an element that exceeds the table's bounds by itself, rather than everything else first.
+func (c *Cursor) EvictIfOversized() {
+	if t := c.table; t.maxBytes > 0 && c.Live() && t.neverFits(c.Entry.Size(), c.Entry.attr) {
+		t.hooks.Evicted(c.Entry.Record())
+		c.Drop()
+	}
 }
 
 // SetBytes replaces a value that is no collection. whole is that of cache.Command, object the Go value.
@@ -99,28 +116,52 @@ func (c *Cursor) resized(bytes int, weight int64) {
 	}
 }
 
-// KeepLife replaces Attributes.Default by Attributes.Kept, in an entry whose bytes are rewritten.
-func (c *Cursor) KeepLife() {
-	if t, e := c.table, c.Entry; e.attr == t.attrs.Default {
-		kept := *e.traits
-		kept.attr = t.attrs.Kept
-		t.traits.change(e, kept)
+// SetAttr gives the entry a result of Attributes.Of. It follows Restamp, since a lifetime may count from the stamp.
+func (c *Cursor) SetAttr(attr *cache.Attributes) {
+	t, s, e := c.table, c.shard, c.Entry
+	s.noteEnd(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
+	if e.attr == attr || *e.AttrIn(new(cache.Attributes)) == *attr {
+		return
 	}
+	t.weigh(s, e, -1)
+	if e.extra != nil {
+		e.attr = attr
+	} else {
+		e.pack(e.Key(), e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr))
+	}
+	t.weigh(s, e, 1)
+	c.reorder(e.writer)
 }
 
 // Restamp gives the entry the stamp of its new value, and counts that write as an access.
 func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
-	t, e := c.table, c.Entry
+	t, s, e := c.table, c.shard, c.Entry
 	if invariant.Enabled {
-		c.shard.checkLocked()
+		s.checkLocked()
 	}
+	if e.shared {
+		s.tally.times += stamp.Time - e.time
+	}
+	s.byTime.remove(e)
 	e.time = stamp.Time
-	c.shard.newest = max(c.shard.newest, stamp.Time)
-	t.recordWrite(c.shard, e, accessed, now)
-	if stamp.Node != e.writer { // the writer decides ties in the heap
+	s.byTime.add(e)
+	s.newest = max(s.newest, stamp.Time)
+	t.recordWrite(s, e, accessed, now)
+	writer := e.writer
+	if stamp.Node != writer || (e.mark && t.policy == ByMRU) {
 		next := *e.traits
-		next.writer = stamp.Node
+		next.writer, next.mark = stamp.Node, e.mark && t.policy != ByMRU
 		t.traits.change(e, next)
-		c.shard.rerank(t.policy, e, c.slot, cache.Live)
+	}
+	c.reorder(writer)
+}
+
+// reorder keeps the order of eviction true after a change of an entry that had a writer.
+func (c *Cursor) reorder(writer cache.NodeID) {
+	if c.table.needsRerank(c.shard, c.Entry, c.slot, cache.Live, writer) {
+		c.shard.rerank(c.table.policy, c.Entry, c.slot, cache.Live)
 	}
 }
+
+// A Span is some bytes of a string that is patched. A negative offset counts from the end.
+type Span struct{ Offset, Length int }

@@ -14,8 +14,8 @@ func (a fieldDeadline) before(b fieldDeadline) bool {
 	return a.at < b.at || (a.at == b.at && a.key < b.key)
 }
 
-// fieldsDue reports whether the entry is a hash with an expired field.
-func (e *Entry) fieldsDue(now int64) bool {
+// FieldsDue reports whether the entry is a hash with an expired field.
+func (e *Entry) FieldsDue(now int64) bool {
 	c := e.members()
 	return c != nil && c.Due(now)
 }
@@ -58,19 +58,22 @@ func (t *Table) FieldStats() (hashes int, expired uint64) {
 	return int(t.timedHashes.Load()), t.expiredFields.Load()
 }
 
-// ExpireFields calls expire up to so many times, or with a negative number as often as needed, with a hash
-// that has expired fields. That must remove some, and runs under the lock of the key. The result is
-// whether any field has a lifetime.
-func (t *Table) ExpireFields(now int64, calls int, expire func(now int64, key string)) (timed bool) {
+// fieldsPerLock bounds for how long ExpireFields keeps the clients of a shard waiting.
+const fieldsPerLock = 512
+
+// ExpireFields removes the expired fields of about so many hashes; with a negative number, of all.
+// It reports whether any field has a lifetime.
+func (t *Table) ExpireFields(now int64, hashes int) (timed bool) {
 	if t.timedHashes.Load() == 0 {
 		return false
 	}
 	now = t.Horizon(now)
+	expire := func(now int64, key string) { t.hooks.Expire(now, key, t.Hash(key), fieldsPerLock) }
 	for i := range t.shards {
-		for more := true; more && calls != 0; {
+		for more := true; more && hashes != 0; {
 			more = t.shards[i].expireEarliest(now, expire)
 			if more {
-				calls--
+				hashes--
 			}
 		}
 	}

@@ -31,6 +31,9 @@ func (e *Entry) hasVersion() bool { return !e.free() && e.state != evictedMarker
 // Form returns that of the value.
 func (e *Entry) Form() cache.Form { return e.form }
 
+// State returns that of an entry with a version.
+func (e *Entry) State() cache.State { return e.state }
+
 // HasValue reports whether the entry is an element, which may have expired, and no tombstone.
 func (e *Entry) HasValue() bool { return isLive(e.state) }
 
@@ -149,4 +152,31 @@ func (e *Entry) members() *collection.Collection {
 	}
 	c, _ := e.extra.object.(*collection.Collection)
 	return c
+}
+
+// SharedVersion is that of the entry's Record, but leaves the value private. A nil entry has none.
+func (e *Entry) SharedVersion() (version cache.Stamp) {
+	switch {
+	case e == nil:
+		return version
+	case e.Hidden() != nil:
+		return cache.VersionOf(e.Hidden().Stamp, e.Hidden().Attr, e.Hidden().State)
+	case !e.shared:
+		return version
+	}
+	version = cache.VersionOf(e.Stamp(), e.AttrIn(new(cache.Attributes)), e.state)
+	if e.inline() {
+		version.Node ^= cache.NodeID(collection.PackedChecksum(e.Bytes()))
+	} else if members := e.members(); members != nil {
+		version.Node ^= cache.NodeID(members.Checksum())
+	}
+	return version
+}
+
+// Kind returns the type of the value.
+func (e *Entry) Kind() collection.Kind {
+	if members := e.members(); members != nil {
+		return members.Kind()
+	}
+	return collection.KindOf(&cache.Value{Bytes: e.Bytes(), Form: e.form})
 }

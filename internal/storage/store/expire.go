@@ -53,14 +53,29 @@ func (t *Table) Expire(now int64, keys ...string) {
 func (t *Table) expire(now int64, key string, hash uint64) {
 	t.Lock(hash)
 	defer t.Unlock(hash)
-	t.hooks.Expire(t.Horizon(now), key, hash)
+	t.hooks.Expire(t.Horizon(now), key, hash, math.MaxInt)
 }
 
-// ExpireDue is Expire for all elements that are due. It skips shards that can have none. One caller at a time.
-func (t *Table) ExpireDue(now int64) {
+// ExpireDue is Expire for all elements that are due, which it counts. It skips shards that can have none.
+func (t *Table) ExpireDue(now int64) (due int) {
 	horizon := t.Horizon(now)
 	for i := range t.shards {
-		t.Expire(now, t.shards[i].due(horizon)...)
+		t.expiring.Lock()
+		keys := t.shards[i].due(horizon)
+		t.expiring.Unlock()
+		t.Expire(now, keys...)
+		due += len(keys)
+	}
+	return due
+}
+
+// noteEnd keeps shard.ends true for an element that is stored.
+func (s *shard) noteEnd(e *cache.Element) {
+	if s.ends == 0 {
+		return
+	}
+	if at, ok := e.Ends(); ok {
+		s.ends = min(s.ends, at)
 	}
 }
 
@@ -80,9 +95,11 @@ func (s *shard) due(now int64) (keys []string) {
 			return
 		}
 		el := cache.Element{Attr: e.AttrIn(&attr), Stamp: e.Stamp(), Accessed: e.LastAccess()}
-		if at, ok := el.Ends(); ok && at <= now {
+		at, ok := el.Ends()
+		if ok && at <= now {
 			keys = append(keys, e.Key())
-		} else if ok {
+		}
+		if ok { // also if it is due: a follower keeps an idle key until the primary removes it
 			s.ends = min(s.ends, at)
 		}
 	}, func() error { return nil })

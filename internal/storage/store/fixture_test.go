@@ -27,7 +27,7 @@ func open(t *testing.T, c Config) *fixture {
 	g := &fixture{now: base, clock: cache.Clock{Node: 1}}
 	c.Attr = cache.DefaultAttributes
 	c.Hooks.Evicted = func(Record) bool { return false }
-	c.Hooks.Expire = func(now int64, key string, hash uint64) {
+	c.Hooks.Expire = func(now int64, key string, hash uint64, _ int) {
 		if rec, found := g.Peek(key, hash); found && !rec.Live(now) {
 			g.Drop(key, hash)
 		}

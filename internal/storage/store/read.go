@@ -27,7 +27,7 @@ func (t *Table) Get(now int64, key string) (el cache.Element, ok bool) {
 		t.expire(now, stored, hash)
 		return el, false
 	}
-	if fieldsDue && e.fieldsDue(t.Horizon(now)) {
+	if fieldsDue && e.FieldsDue(t.Horizon(now)) {
 		t.runlock(s)
 		t.Expire(now, stored)
 		return t.Get(now, key)
@@ -60,7 +60,7 @@ func (t *Table) hit(s *shard, key string, hash uint64, now int64) (e *Entry, exp
 		s.expired.Add(1)
 		return e, true, false
 	}
-	if e.fieldsDue(now) {
+	if e.FieldsDue(now) {
 		return e, false, true
 	}
 	s.hits.Add(1)
@@ -76,7 +76,7 @@ func (t *Table) Probe(now int64, key string) (el cache.Element, ok bool) {
 	t.rlock(s)
 	e, _ := s.find(key, uint32(hash))
 	ok = e != nil && e.state == cache.Live
-	if ok && (!e.liveAt(now) || e.fieldsDue(now)) {
+	if ok && (!e.liveAt(now) || e.FieldsDue(now)) {
 		t.runlock(s)
 		return t.Get(now, key) // which removes what has expired
 	}
@@ -206,5 +206,8 @@ func (t *Table) Sizes(yield func(key string, bytes int) bool) {
 			ended = io.EOF
 		}
 	}
-	t.Walk(visit, func() error { return ended })
+	t.Walk(visit, func() error {
+		t.PaceWalk()
+		return ended
+	})
 }

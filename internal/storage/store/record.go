@@ -132,3 +132,14 @@ func (w *Write) FoundDead() bool { return w.Found && !w.Live }
 
 // LiveShared reports whether the key has a live value that peers hold too.
 func (w *Write) LiveShared() bool { return w.Live && w.Prev.Shared }
+
+// SharedVersion is SharedStamp as a digest counts it: combined with the lifetime and the members.
+func (rec *Record) SharedVersion() cache.Stamp {
+	switch {
+	case rec.Hidden != nil:
+		return cache.VersionOf(rec.Hidden.Stamp, rec.Hidden.Attr, rec.Hidden.State)
+	case rec.Shared:
+		return rec.Version()
+	}
+	return cache.Stamp{}
+}

@@ -150,18 +150,21 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 }
 
 // Reset drops all entries without visiting them, and counts the elements. It calls also, while the table
-// is empty and locked. It does nothing if an entry may have a stamp of a time or later.
-func (t *Table) Reset(before uint64, also func()) (elements int, done bool) {
+// is empty and locked. The records of dropped are the entries, for a caller that has to put them back.
+// If an entry may have a stamp of a time or later, Reset does nothing, and dropped is nil.
+func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Seq[Record]) {
 	t.lockAll()
 	defer t.unlockAll()
 	for i := range t.shards {
 		if t.shards[i].newest >= before {
-			return 0, false
+			return 0, nil
 		}
 	}
 	elements = t.Len()
+	var chunks []*chunk
 	for i := range t.shards {
 		s := &t.shards[i]
+		chunks = append(chunks, s.chunks...)
 		s.clear()
 		s.byTime.clear()
 		s.valueless, s.deadlines = 0, nil
@@ -173,7 +176,15 @@ func (t *Table) Reset(before uint64, also func()) (elements int, done bool) {
 	}
 	t.marked.Store(false)
 	also()
-	return elements, true
+	return elements, func(yield func(Record) bool) {
+		for _, c := range chunks {
+			for i := range c.entries {
+				if e := &c.entries[i]; e.hasVersion() && !yield(e.Record()) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // EachShard calls visit with all records of each shard in turn, while no writer changes that.
@@ -199,19 +210,20 @@ func (s *shard) withRecords(use func(iter.Seq[Record])) {
 const walkSlots = 256
 
 // Walk calls visit with every entry, under a read lock, and shares no value. It calls pause often, while
-// it holds no lock, and ends at its first error.
+// it holds no lock, and ends at its first error. pause calls PaceWalk.
 func (t *Table) Walk(visit func(*Entry), pause func() error) error {
-	paced := func() error {
-		t.budget.Allocated(paceEvery)
-		t.budget.Pace()
-		return pause()
-	}
 	for i := range t.shards {
-		if err := t.shards[i].walk(visit, paced); err != nil {
+		if err := t.shards[i].walk(visit, pause); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// PaceWalk lets the collector keep up with a Walk.
+func (t *Table) PaceWalk() {
+	t.budget.Allocated(paceEvery)
+	t.budget.Pace()
 }
 
 func (s *shard) walk(visit func(*Entry), pause func() error) error {

@@ -52,7 +52,11 @@ type Table struct {
 	pool       pool        // of evictByRule; guarded by evicting
 	hasReports atomic.Bool // see TakeUses
 
-	byTime timeIndex
+	byTime             timeIndex
+	expiring           sync.Mutex // held by ExpireDue; taken before a shard's lock
+	watchers           Watchers
+	forgot             HighWater // see Forgot
+	removals, received atomic.Uint64
 
 	// The counters change under the lock of the entry that they count.
 	elements  atomic.Int64 // live entries
@@ -257,9 +261,7 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 
 // Store makes a key hold rec. An element that would never fit is evicted at once.
 func (t *Table) Store(rec Record, hash uint64, now int64) {
-	size := int64(len(rec.Key) + rec.Value.Size())
-	neverFits := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
-	if isLive(rec.State) && neverFits && t.Role() != Follower && t.mayDrop(rec.Attr) {
+	if isLive(rec.State) && t.neverFits(int64(len(rec.Key)+rec.Value.Size()), rec.Attr) {
 		t.Drop(rec.Key, hash) // rather than everything else first
 		t.hooks.Evicted(rec)
 		return
@@ -269,8 +271,13 @@ func (t *Table) Store(rec Record, hash uint64, now int64) {
 	t.storeAt(s, e, slot, &rec, hash, now)
 }
 
+func (t *Table) neverFits(size int64, attr *cache.Attributes) bool {
+	exceeds := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
+	return exceeds && t.Role() != Follower && t.mayDrop(attr)
+}
+
 // storeAt is Store for an element that fits, with the result of find.
-func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint64, now int64) *Entry {
+func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint64, now int64) (*Entry, uint32) {
 	if invariant.Enabled {
 		s.checkWrite(rec)
 	}
@@ -297,10 +304,8 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	t.weigh(s, e, 1)
 	s.byTime.add(e)
 	t.recordWrite(s, e, rec.Accessed, now)
-	if s.ends != 0 && isLive(rec.State) {
-		if at, ok := rec.Ends(); ok {
-			s.ends = min(s.ends, at)
-		}
+	if isLive(rec.State) {
+		s.noteEnd(&rec.Element)
 	}
 	if rec.State == cache.Tombstone && rec.Shared {
 		s.indexTombstone(rec.Stamp.Time, max(rec.PurgeAfter, rec.Stamp.Time), slot)
@@ -310,7 +315,7 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	} else if t.needsRerank(s, e, slot, was, writer) {
 		s.rerank(t.policy, e, slot, was)
 	}
-	return e
+	return e, slot
 }
 
 // needsRerank reports whether an entry that was stored over one with the given state and writer
@@ -399,6 +404,9 @@ func (t *Table) full() bool {
 	return t.maxBytes > 0 && t.bytes.Load() > t.maxBytes
 }
 
+// BoundsBytes reports whether the table has a Config.MaxBytes.
+func (t *Table) BoundsBytes() bool { return t.maxBytes > 0 }
+
 // Counts returns the numbers of elements and of tombstones, and the bytes of the former.
 func (t *Table) Counts() (live, dead int, bytes int64) {
 	return int(t.elements.Load()), int(t.dead.Load() - t.markers.Load()), t.bytes.Load()
@@ -406,6 +414,18 @@ func (t *Table) Counts() (live, dead int, bytes int64) {
 
 // CountPut counts a put. The caller has locked the key.
 func (t *Table) CountPut(hash uint64) { t.shard(hash).puts++ }
+
+// CountRemoval counts a removal by this node.
+func (t *Table) CountRemoval() { t.removals.Add(1) }
+
+// CountReceived counts a change by another node.
+func (t *Table) CountReceived() { t.received.Add(1) }
+
+// Watchers returns the receivers of the table's events. Its owner notifies them.
+func (t *Table) Watchers() *Watchers { return &t.watchers }
+
+// Forgot has the version time of the newest removal that has left no tombstone, or none any more.
+func (t *Table) Forgot() *HighWater { return &t.forgot }
 
 // AddStats adds the counters that the table keeps.
 func (t *Table) AddStats(st *cache.Stats) {
@@ -418,7 +438,7 @@ func (t *Table) AddStats(st *cache.Stats) {
 		st.Misses += s.misses.Load()
 		st.Expired += s.expired.Load()
 	}
-	st.Evictions = t.evictions.Load()
+	st.Evictions, st.Removes, st.Received = t.evictions.Load(), t.removals.Load(), t.received.Load()
 }
 
 // Len counts the live elements in memory, those over their lifetime among them that has not

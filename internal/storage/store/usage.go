@@ -175,7 +175,7 @@ func (t *Table) Usage(now int64, key string) (last int64, frequency uint8) {
 // Glance is Head for a value of any form. It is no use, unless that prolongs the element.
 func (t *Table) Glance(now int64, key string) (head cache.Element, ok bool) {
 	t.withLive(key, func(e *Entry) {
-		ok = e.liveAt(now) && !e.fieldsDue(now) && e.attr.MaxIdle <= 0
+		ok = e.liveAt(now) && !e.FieldsDue(now) && e.attr.MaxIdle <= 0
 		switch {
 		case !ok:
 		case e.form == cache.FormBytes:

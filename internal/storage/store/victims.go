@@ -4,6 +4,7 @@ package store
 
 import (
 	"cmp"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -319,7 +320,7 @@ func (t *Table) evictCandidate(now int64, x candidate) (gone, evicted bool) {
 	}
 	now = t.Horizon(now)
 	if e.Expired(now) {
-		t.hooks.Expire(now, e.Key(), t.Hash(e.Key()))
+		t.hooks.Expire(now, e.Key(), t.Hash(e.Key()), math.MaxInt)
 		return true, false
 	}
 	if t.Role() == Follower {

@@ -71,6 +71,7 @@ func IsVolatile(a *cache.Attributes) bool { return !a.Eternal && (a.MaxLife > 0 
 
 // A tally has the weights of a shard, under its lock.
 type tally struct {
+	times         uint64 // the sum of the stamps of the live entries that are shared; see Fingerprint
 	live, dead    int64
 	volatile      int   // live entries with a lifetime
 	volatileBytes int64 // their part of live
@@ -85,6 +86,9 @@ func (t *Table) weigh(s *shard, e *Entry, sign int) {
 	}
 	if e.form == cache.FormCollection {
 		t.indexDeadline(s, e, sign)
+	}
+	if isLive(e.state) && e.shared {
+		s.tally.times += uint64(sign) * e.time
 	}
 	if isLive(e.state) && IsVolatile(e.attr) {
 		s.tally.volatile += sign
@@ -189,6 +193,18 @@ func (t *Table) Expiring() (n int) {
 		s.mu.RUnlock()
 	}
 	return n
+}
+
+// Fingerprint is equal for tables that hold the same writes. It costs a write one addition, and so covers neither
+// values nor lifetimes.
+func (t *Table) Fingerprint() (sum uint64) {
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.RLock()
+		sum += s.tally.times
+		s.mu.RUnlock()
+	}
+	return sum
 }
 
 // Marked reports whether the table has an element with the key Config.Marker. It costs one load.

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"log/slog"
 
-	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
 )
 
 // A divergenceJudge reads the nodes' log for a follower that could not repeat a change. That one is refilled, so
@@ -29,7 +29,7 @@ func (j divergenceJudge) WithAttrs(attrs []slog.Attr) slog.Handler {
 func (j divergenceJudge) Handle(ctx context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		err, _ := attr.Value.Any().(error)
-		if errors.Is(err, region.ErrNoBase) || errors.Is(err, collection.ErrEncoding) {
+		if errors.Is(err, journal.ErrNoBase) || errors.Is(err, collection.ErrEncoding) {
 			go j.c.breaks("copies: at %v: %v", j.c.now(), err) // the node holds locks
 		}
 	}

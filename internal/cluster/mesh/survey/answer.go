@@ -41,7 +41,7 @@ func (in *Inspector) answer(ctx context.Context, q *request) (*response, error) 
 		return nil, fmt.Errorf("its region %.100s cannot tell", q.Region)
 	case q.Kind == kindKeys:
 		return in.knows(k, q.Keys)
-	case r.Digest() == nil:
+	case !r.Mode().Replicated():
 		return nil, fmt.Errorf("its region %.100s is not replicated", q.Region)
 	case q.From < 0 || q.From > q.To || q.To > converge.Buckets || q.Level < 0 || q.Level > maxRequestLevel:
 		return nil, fmt.Errorf("a request for buckets %d to %d of %d by a sketch of level %d", q.From, q.To, converge.Buckets, q.Level)

@@ -80,7 +80,7 @@ func (v *verifying) run(ctx context.Context) {
 	case v.isWitness(v.in.c.Node):
 		v.because("this host is a witness, and has no copy to compare")
 		return
-	case v.r.Digest() == nil || !knows:
+	case !v.r.Mode().Replicated() || !knows:
 		v.because("this region is not replicated: each node holds what it loaded itself, so there is nothing to compare")
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/rdb/export"
@@ -49,7 +50,7 @@ func (l *Loss) write(to io.Writer, regions []Region, ahead int64) (err error) {
 			return err == nil
 		})
 		if err := cmp.Or(err, unread); err != nil {
-			return fmt.Errorf("region %s: %w", r.Name, err)
+			return fmt.Errorf("%s: %w", textfmt.Region(r.Name), err)
 		}
 	}
 	return w.Close()

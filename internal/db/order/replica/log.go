@@ -110,11 +110,11 @@ func (l *Log) Position() (p view.Position, partial bool) {
 // Index returns that of the last record.
 func (l *Log) Index() uint64 { return l.last.Load() & indexMask }
 
-// Append adds a change or a mark, before a reader can see its effect.
-func (l *Log) Append(c *cache.Change) {
+// Append adds a change or a mark, before a reader can see its effect. record is its portable encoding, or "".
+func (l *Log) Append(c *cache.Change, record string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.records.Append(c)
+	l.records.AppendEncoded(c, record)
 	l.end.Index++
 	ticket := l.last.Add(1)
 	e := &c.Element

@@ -19,6 +19,7 @@ import (
 type Change struct {
 	cache.Change
 	Caller uint64
+	Record string // as it has arrived, if that is portable; an older primary leaves its own name out
 }
 
 // A Target is the copy that a subscription changes. Its methods keep no slice.
@@ -156,8 +157,12 @@ func (s *Subscription) receiveChanges(records string) error {
 		if err != nil || region >= uint64(len(s.names)) {
 			return cmp.Or(err, ErrFrame)
 		}
+		record := records[:len(records)-len(rest)]
+		if !changelog.IsPortable(record) {
+			record = ""
+		}
 		c.Region, records = s.names[region], rest
-		if err := s.stage(&c); err != nil {
+		if err := s.stage(&c, record); err != nil {
 			return err
 		}
 	}
@@ -167,7 +172,7 @@ func (s *Subscription) receiveChanges(records string) error {
 	return s.applyStaged("")
 }
 
-func (s *Subscription) stage(c *cache.Change) (err error) {
+func (s *Subscription) stage(c *cache.Change, record string) (err error) {
 	mark := ""
 	if changelog.IsMark(c) {
 		mark = c.Element.Value.Bytes
@@ -182,7 +187,7 @@ func (s *Subscription) stage(c *cache.Change) (err error) {
 			s.target.Compare(mark)
 		}
 	}
-	s.staged = append(s.staged, Change{*c, s.callerOf(c, mark)})
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, mark), record})
 	switch {
 	case err != nil:
 	case isMark(mark, EndMark):
@@ -196,6 +201,9 @@ func (s *Subscription) stage(c *cache.Change) (err error) {
 
 // callerOf keeps a note, or returns what the last has said of a change.
 func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
+	if mark == "" && len(s.callers) == 0 {
+		return 0
+	}
 	if mark == "" {
 		caller := s.callers[c.Element.Key]
 		delete(s.callers, c.Element.Key)
@@ -219,7 +227,7 @@ func (s *Subscription) applyStaged(endMark string) error {
 	changes := s.staged[:0]
 	for i := range s.staged {
 		c := &s.staged[i]
-		s.log.Append(&c.Change)
+		s.log.Append(&c.Change, c.Record)
 		if !changelog.IsMark(&c.Change) {
 			changes = append(changes, *c)
 		}

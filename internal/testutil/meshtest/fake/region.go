@@ -151,3 +151,6 @@ func (s *Region) OpsFromLog() []string {
 	defer s.Unlock()
 	return slices.Clone(s.fromLog)
 }
+
+// Empty is that of mesh.Region.
+func (s *Region) Empty() bool { return s.digest.Root().IsZero() }

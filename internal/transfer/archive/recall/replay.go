@@ -14,6 +14,7 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/archive/flushed"
@@ -59,7 +60,7 @@ func (r *replay) survey(ctx context.Context) (bytes int64, err error) {
 	r.sources = map[location]bool{}
 	err = r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(_ byte, c *cache.Change) error {
-			if from, key, copies := region.SourceOf(c); copies {
+			if from, key, copies := journal.SourceOf(c); copies {
 				r.sources[location{strings.Clone(from), strings.Clone(key)}] = true
 			}
 			if name == r.flush.Region {
@@ -96,12 +97,12 @@ func (r *replay) read(ctx context.Context, open func(region string) persist.Targ
 }
 
 func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) error {
-	regions := map[string]*region.Region{}
-	copies := &region.Copies{Region: func(name string) *region.Region { return regions[name] }}
+	regions := map[string]*journal.Dataset{}
+	copies := &journal.Copies{Dataset: func(name string) *journal.Dataset { return regions[name] }}
 	err := r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(kind byte, c *cache.Change) (err error) {
 			own := name == r.flush.Region && inShare(c.Element.Key)
-			if !own && !region.RemovesMany(kind) && !r.sources[location{name, c.Element.Key}] {
+			if !own && kind != journal.Range && !r.sources[location{name, c.Element.Key}] {
 				return nil
 			}
 			if regions[name] == nil {
@@ -110,14 +111,14 @@ func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) 
 			if err != nil {
 				return err
 			}
-			return regions[name].Restore(r.now, kind, c)
+			return regions[name].Restore(r.now, kind, c, journal.Files)
 		})
 	})
 	rebuilt := regions[r.flush.Region]
 	if err != nil || rebuilt == nil {
 		return err
 	}
-	rebuilt.Table().Each(func(rec store.Record) bool {
+	rebuilt.Table.Each(func(rec store.Record) bool {
 		_, named := jcs.ClientKey(rec.Key)
 		if rec.State == cache.Live && named && inShare(rec.Key) {
 			err = export.Write(r.out, r.flush.Database, rec.Element, r.now, r.ahead)
@@ -129,12 +130,16 @@ func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) 
 
 // newRegion returns one that merges if the flushed one did, since its records may then build on tombstones.
 // A value is copied only between regions of one mode.
-func (r *replay) newRegion(name string, copies *region.Copies) (*region.Region, error) {
-	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, Ordered: r.flush.Replicated}
+func (r *replay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
+	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, Mirror: func(*store.Config) {}}
 	if r.flush.Replicated {
 		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Gates: region.Gates{UseLateral: true, AllowPut: true}}}
 	}
-	return region.New(s, new(cache.Clock), converge.New(0))
+	made, err := region.New(s, new(cache.Clock), converge.New(0))
+	if err != nil {
+		return nil, err
+	}
+	return made.Dataset(), nil
 }
 
 type noPeers struct{}

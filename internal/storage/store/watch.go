@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package region
+package store
 
 import (
 	"context"
@@ -11,16 +11,28 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
-	"lateral/internal/storage/store"
 )
 
-// Watchers receive the events of a region, also of one that holds its elements outside this
-// package. Without any, a writer pays one load for them. The zero value has none.
+// An Interest says which events a watcher gets. Each includes those before it.
+type Interest uint32
+
+// The interests.
+const (
+	None   Interest = iota
+	Losses          // keys that expire or are evicted
+	Keys            // every change; of a value it may get only the type
+	Values          // with the value, which the next write then has to copy
+)
+
+// Watchers receive the events of a table, or of a region that holds its elements outside this package.
+// A writer pays one load for events that no watcher wants. The zero value has no watcher.
 type Watchers struct {
+	interest atomic.Uint32 // the highest among all
+
 	expired, evicted atomic.Uint64 // values that left memory unasked, since the start
 
 	mu  sync.Mutex                 // held to change all
-	all atomic.Pointer[[]*Watcher] // nil if there are none; the list is immutable
+	all atomic.Pointer[[]*Watcher] // nil before the first; the list is immutable
 
 	// These are changed under mu as well.
 	onWrite   atomic.Pointer[func(key string)]
@@ -30,10 +42,12 @@ type Watchers struct {
 // A Watcher is a bounded queue of events; see cache.Watcher. One goroutine at a
 // time may call Next.
 type Watcher struct {
+	interest atomic.Uint32
+
 	of    *Watchers
 	room  int
 	wake  chan struct{} // has one when there is something
-	spare []cache.Event // of Next: what it returned last
+	spare []cache.Event // of Take: what it returned last
 
 	mu    sync.Mutex // guards what follows; nothing else is locked under it
 	queue []cache.Event
@@ -43,7 +57,7 @@ type Watcher struct {
 // keeps its value in memory.
 const MaxWatch = 1 << 20
 
-// Watch opens a queue of at most room events. Close it.
+// Watch opens a queue of at most room events, with their values. Close it.
 func (ws *Watchers) Watch(room int) *Watcher {
 	w := &Watcher{of: ws, room: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
@@ -54,29 +68,35 @@ func (ws *Watchers) Watch(room int) *Watcher {
 	}
 	all = append(all, w)
 	ws.all.Store(&all)
+	w.interest.Store(uint32(Values))
+	ws.interest.Store(uint32(Values))
 	return w
+}
+
+// SetInterest chooses the events of all changes that begin later.
+func (w *Watcher) SetInterest(i Interest) {
+	ws := w.of
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	w.interest.Store(uint32(i))
+	var highest uint32
+	for _, other := range *ws.all.Load() {
+		highest = max(highest, other.interest.Load())
+	}
+	ws.interest.Store(highest)
 }
 
 // Close ends the queue. A Next that waits goes on waiting for its context.
 func (w *Watcher) Close() {
+	w.SetInterest(None)
 	ws := w.of
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	p := ws.all.Load()
-	if p == nil {
-		return
-	}
-	all := slices.DeleteFunc(slices.Clone(*p), func(o *Watcher) bool { return o == w })
-	if len(all) == 0 {
-		ws.all.Store(nil)
-		return
-	}
-	ws.all.Store(&all)
+	ws.all.Store(new(slices.DeleteFunc(slices.Clone(*ws.all.Load()), func(o *Watcher) bool { return o == w })))
 }
 
 // Wait returns when there may be events, or ctx ends; then its error. Others may
-// call Next meanwhile, one at a time; with a context that has ended it returns
-// what there is.
+// call Take meanwhile, one at a time.
 func (w *Watcher) Wait(ctx context.Context) error {
 	select {
 	case <-w.wake:
@@ -86,26 +106,25 @@ func (w *Watcher) Wait(ctx context.Context) error {
 	}
 }
 
-// Next is that of cache.Watcher.
-func (w *Watcher) Next(ctx context.Context) ([]cache.Event, error) {
+// Take returns the events that are queued. They are valid until the next call.
+func (w *Watcher) Take() []cache.Event {
 	clear(w.spare)
-	w.spare = w.spare[:0] // not cleared again where there is nothing
-	for {
-		w.mu.Lock()
-		got := w.queue
-		if len(got) > 0 {
-			w.queue, w.spare = w.spare[:0], got
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.queue, w.spare = w.spare[:0], w.queue
+	return w.spare
+}
+
+// Next is that of cache.Watcher.
+func (w *Watcher) Next(ctx context.Context) (events []cache.Event, err error) {
+	for err == nil {
+		events = w.Take()
+		if len(events) > 0 {
+			return events, nil
 		}
-		w.mu.Unlock()
-		if len(got) > 0 {
-			return got, nil
-		}
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+		err = w.Wait(ctx)
 	}
+	return nil, err
 }
 
 // add queues an event. When there is no room, all that is queued goes: after a
@@ -133,26 +152,22 @@ func (ws *Watchers) Gone() (expired, evicted uint64) {
 }
 
 // Doubt notifies the watchers that what they know of the region may be wrong.
-func (ws *Watchers) Doubt() {
-	if ws.Watched() {
-		ws.send(&cache.Event{Kind: cache.Missed})
-	}
-}
+func (ws *Watchers) Doubt() { ws.Send(&cache.Event{Kind: cache.Missed}) }
 
 // Notify passes on an event of elements that are held outside this package.
 func (ws *Watchers) Notify(e cache.Event) {
 	if e.Kind == cache.Expired && e.Op != cache.Expire {
 		ws.expired.Add(1)
 	}
-	ws.send(&e)
+	ws.Send(&e)
 }
 
 // OnWrite has f called with the key of every later put, under its lock. f must not keep the key.
-// Unlike a watcher it allows changes in place.
+// Unlike a watcher it needs no queue.
 func (ws *Watchers) OnWrite(f func(key string)) {
 	if borrow.Checked {
 		unchecked := f
-		f = func(key string) { store.Lend(unchecked, key) }
+		f = func(key string) { Lend(unchecked, key) }
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -174,70 +189,53 @@ func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
 	ws.onRemoval.Store(&all)
 }
 
-// notifyKey calls the functions of OnWrite.
-func (ws *Watchers) notifyKey(key string) {
+// NotifyKey calls the functions of OnWrite.
+func (ws *Watchers) NotifyKey(key string) {
 	if f := ws.onWrite.Load(); f != nil {
 		(*f)(key)
 	}
 }
 
-// Watched reports whether there are watchers, so that no event is built without.
-func (ws *Watchers) Watched() bool { return ws.all.Load() != nil }
+// Want reports whether a watcher has an interest, so that no event is built in vain.
+func (ws *Watchers) Want(i Interest) bool { return Interest(ws.interest.Load()) >= i }
 
-func (ws *Watchers) send(e *cache.Event) {
-	if p := ws.all.Load(); p != nil {
-		for _, w := range *p {
+// Send queues an event for the watchers that want it.
+func (ws *Watchers) Send(e *cache.Event) {
+	needed := Losses
+	if e.Kind == cache.Written || e.Kind == cache.Removed {
+		needed = Keys
+	}
+	if !ws.Want(needed) {
+		return
+	}
+	for _, w := range *ws.all.Load() {
+		if Interest(w.interest.Load()) >= needed {
 			w.add(e)
 		}
 	}
 }
 
-// notifyWritten reports a put. The element is taken from memory, which owns its
-// strings: those of the command may be parts of a large frame.
-func (r *Region) notifyWritten(c *cache.Command, rec *store.Record, hash uint64, found bool) {
-	r.watchers.notifyKey(rec.Key)
-	if !r.watchers.Watched() {
-		return
-	}
-	e := rec.Element
-	if kept, ok := r.mem.Peek(c.Key, hash); ok {
-		e = kept.Element
-	}
-	r.watchers.send(&cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
-}
-
-func (ws *Watchers) notifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
+// NotifyRemoved reports the removal of a key, or of many, by the origin and the caller of a command.
+func (ws *Watchers) NotifyRemoved(c *cache.Command, op cache.Op, key string, s cache.Stamp, found bool) {
 	if f := ws.onRemoval.Load(); f != nil && found {
 		(*f)(key, op != cache.Remove || cache.IsPrefix(key))
 	}
-	if !ws.Watched() {
+	if !ws.Want(Keys) {
 		return
 	}
 	e := cache.Element{Key: strings.Clone(key), Stamp: s, State: cache.Tombstone}
-	ws.send(&cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
+	ws.Send(&cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
-// notifyExpired reports an expiry that a write or a removal was the first to notice.
-func (ws *Watchers) notifyExpired(w *store.Write) {
-	if w.FoundDead() {
-		ws.notifyGone(cache.Expired, &w.Prev)
-	}
-}
-
-// notifyGone reports an eviction or an expiry.
-func (ws *Watchers) notifyGone(kind cache.EventKind, rec *store.Record) {
-	if rec.State != cache.Live {
-		return
-	}
+// NotifyGone reports the eviction or the expiry of a value. It keeps the key.
+func (ws *Watchers) NotifyGone(kind cache.EventKind, key string, s cache.Stamp) {
 	if f := ws.onRemoval.Load(); f != nil {
-		(*f)(rec.Key, false)
+		(*f)(key, false)
 	}
 	if kind == cache.Expired {
 		ws.expired.Add(1)
 	} else {
 		ws.evicted.Add(1)
 	}
-	if ws.Watched() {
-		ws.send(&cache.Event{Kind: kind, Element: cache.Element{Key: rec.Key, Stamp: rec.Stamp}})
-	}
+	ws.Send(&cache.Event{Kind: kind, Element: cache.Element{Key: key, Stamp: s}})
 }

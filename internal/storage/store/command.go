@@ -1,67 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package region
+package store
 
 import (
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"lateral/cache"
-	"lateral/internal/regions/merge"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
-	"lateral/internal/storage/store"
 )
 
-// CheckLimits fails for a command that a region refuses unless it is sequential.
-func CheckLimits(c cache.Command) error { return check(&c) }
+// ImportMarker is the key of the element that a region has while an import rewrites it (package bulk). It is
+// cache.GroupKey("lateral", "import").
+const ImportMarker = "\x00g\x07lateralimport"
 
-// check is the function of that name, with the wider limits of a sequential region.
-func (r *Region) check(c *cache.Command) error {
-	size, limit, sequential := len(c.Value.Bytes), MaxString, false
-	switch held := c.Value.Held.(type) {
-	case *collection.Edit:
-		size, limit = held.Size(), changelog.MaxParted-cache.MaxKey
-		sequential = r.SequentialFor(held.ResultSize() + held.Freed())
-	case *Source:
-		sequential = true
-	default:
-		sequential = size > cache.MaxValue && c.Value.Form == cache.FormBytes && !merge.FromPeer(c.Origin) && r.Sequential()
-	}
-	if !sequential {
-		return r.explain(c, check(c))
-	}
-	if size > limit {
-		return tooLarge("value", size, limit)
-	}
-	return check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr})
-}
-
-// explain adds why a value is too large for this region.
-func (r *Region) explain(c *cache.Command, err error) error {
-	switch {
-	case err == nil || !errors.Is(err, cache.ErrTooLarge) || check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
-		return err
-	case r.tiered:
-		return fmt.Errorf("%w; a key has at most 64 MiB in a region with a disk or remote tier", err)
-	case r.settings.Ordered && !r.Sequential():
-		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
-	}
-	return err
-}
-
-// check tests a command against the limits, and decodes its collection. It needs no lock.
-func check(c *cache.Command) error {
+// Check tests a command against the limits, and decodes its collection. It needs no lock.
+func Check(c *cache.Command) error {
 	switch {
 	case len(c.Key) > cache.MaxKey:
-		return tooLarge("key", len(c.Key), cache.MaxKey)
+		return TooLarge("key", len(c.Key), cache.MaxKey)
 	case len(c.Value.Bytes) > cache.MaxValue:
-		return tooLarge("value", len(c.Value.Bytes), cache.MaxValue)
+		return TooLarge("value", len(c.Value.Bytes), cache.MaxValue)
 	case len(c.Pattern) > cache.MaxKey:
-		return tooLarge("pattern", len(c.Pattern), cache.MaxKey)
+		return TooLarge("pattern", len(c.Pattern), cache.MaxKey)
 	case c.Value.Form >= changelog.FormOperations:
 		return fmt.Errorf("a value of the unknown form %d", c.Value.Form)
-	case store.IsCollection(&c.Value):
+	case IsCollection(&c.Value):
 		err := decodeCollection(c)
 		if err != nil {
 			return err
@@ -76,12 +43,12 @@ func check(c *cache.Command) error {
 	case cache.Remove:
 		// The removal of a prefix becomes a range tombstone, which has to travel as a key.
 		if n := len(cache.FloorKey(cache.Remove, c.Key)); cache.IsPrefix(c.Key) && n > cache.MaxKey {
-			return tooLarge("prefix", len(c.Key), cache.MaxKey-(n-len(c.Key)))
+			return TooLarge("prefix", len(c.Key), cache.MaxKey-(n-len(c.Key)))
 		}
 		return checkKeyAndTags(c)
 	case cache.RemoveGroup:
 		if len(c.Key) > cache.MaxGroup {
-			return tooLarge("group name", len(c.Key), cache.MaxGroup)
+			return TooLarge("group name", len(c.Key), cache.MaxGroup)
 		}
 		return checkKey(c.Key)
 	case cache.RemoveTag:
@@ -106,7 +73,7 @@ func decodeCollection(c *cache.Command) error {
 		return err
 	case c.Op == cache.Expire:
 		c.Value = d.Collect().Value()
-	case !foreign(c):
+	case c.Stamp.IsZero():
 		edit := d.Collect().Copy()
 		c.Value = edit.Value()
 		return edit.Check()
@@ -118,12 +85,13 @@ func decodeCollection(c *cache.Command) error {
 	return nil
 }
 
-func tooLarge(what string, has, may int) error {
+// TooLarge returns the error for a part of a command that exceeds its limit.
+func TooLarge(what string, has, may int) error {
 	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, has, may)
 }
 
 func checkKeyAndTags(c *cache.Command) error {
-	if tags := merge.TagsOf(c); tags != "" {
+	if tags := TagsOf(c); tags != "" {
 		return errors.Join(cache.CheckTags(tags), checkKey(c.Key))
 	}
 	return checkKey(c.Key)
@@ -138,4 +106,50 @@ func checkKey(key string) error {
 			cache.ErrKey, key)
 	}
 	return nil
+}
+
+// IsOrdinaryKey reports whether Check accepts a put of the key.
+func IsOrdinaryKey(key string) bool {
+	return len(key) <= cache.MaxKey && !cache.IsPrefix(key) && checkKey(key) == nil
+}
+
+// InRange reports whether a removal of many includes an element. a may be nil if that has no tags.
+func InRange(op cache.Op, name, key string, a *cache.Attributes) bool {
+	switch op {
+	case cache.RemoveGroup:
+		g, _, ok := cache.SplitGroup(key)
+		return ok && g == name
+	case cache.Remove:
+		return strings.HasPrefix(key, name)
+	case cache.RemoveTag:
+		return a != nil && a.Tagged(name)
+	}
+	return true
+}
+
+// Successor returns the least stamp that is newer than s.
+func Successor(s cache.Stamp) cache.Stamp {
+	s.Node++
+	if s.Node == 0 {
+		s.Time++
+	}
+	return s
+}
+
+// TagsOf returns the tags that a command's element has, or had.
+func TagsOf(c *cache.Command) string {
+	if c.Attr == nil {
+		return ""
+	}
+	return c.Attr.Tags
+}
+
+// Shortened returns attributes with a lifetime that began so many ms before its write.
+func Shortened(a *cache.Attributes, ms int64) *cache.Attributes {
+	if a == nil || a.Eternal || a.MaxLife <= 0 || a.LifeFrom != 0 {
+		return a
+	}
+	rest := *a
+	rest.MaxLife = max(a.MaxLife-time.Duration(ms)*time.Millisecond, time.Millisecond)
+	return &rest
 }

@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/replica"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/persist"
+	"lateral/internal/storage/store"
+)
+
+// The writes of an ordered region, and of a local one without tiers, go to an engine of package db. A region.Mirror has
+// the same table. It tells the tiers of the engine's changes, and takes what that has no notion of: the changes of peers
+// that merge, values that stay on this node, and the flat hashes and versioned removals of the Go API.
+
+// completeTable is region.Settings.Mirror.
+func (m *memoryEngine) completeTable(name string, c *store.Config) {
+	if m.order == nil {
+		return
+	}
+	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
+		c.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + name)
+	}
+	if !c.HasCopies {
+		c.Order = evictionOrder{m.order, &m.n.persistence}
+	}
+	ofMirror := c.Hooks
+	c.Hooks.LogTime, c.Hooks.Chosen = m.order.LogTime, nil
+	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
+		if m.merges() {
+			ofMirror.Expire(now, key, hash, fields)
+		} else {
+			m.db.Expire(now, key, hash, fields)
+		}
+	}
+	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
+		if m.Table().Role() == store.Independent {
+			return ofMirror.Evicted(rec)
+		}
+		return m.db.Evicted(rec)
+	}
+}
+
+// openDatabase follows region.New. files may be nil.
+func (m *memoryEngine) openDatabase(files *persist.Journal) {
+	c := db.Config{Dataset: m.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: len(m.disks)+len(m.tiers) > 0, Flushing: m.beginFlush}
+	if files != nil {
+		c.Files = files
+	}
+	if m.order != nil {
+		c.Log = databaseLog{m.order, m.endpoints[0].mesh, m.n}
+	}
+	if m.order != nil && !c.Tiered {
+		m.tx = &m.n.tx
+	}
+	c.Tx = m.tx
+	m.db = db.New(c)
+}
+
+// merges reports whether an ordered region has a Java peer, or one with another mode. These take no effects, and write
+// outside the log, so the mirror takes all writes meanwhile.
+func (m *memoryEngine) merges() bool {
+	return m.order != nil && (len(m.endpoints) > 1 || m.endpoints[0].mesh.MirrorsOrdered())
+}
+
+func (m *memoryEngine) Database() *db.DB {
+	if m.merges() {
+		return nil
+	}
+	return m.db
+}
+
+// isForDatabase reports whether the engine takes a command, in place of the mirror.
+func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
+	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.order == nil)
+	switch {
+	case m.db == nil, !own, !writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
+		return false
+	case c.Op == cache.Expire:
+	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
+		return false
+	case m.order != nil && c.Attr != nil && !c.Attr.Lateral:
+		return false
+	}
+	return !m.merges() || (m.db.Complete() && m.exceedsPeers(c))
+}
+
+// exceedsPeers reports whether a write is of a key that no peer which merges can hold. It stays writable beside these.
+func (m *memoryEngine) exceedsPeers(c *cache.Command) bool {
+	if edit, ok := c.Value.Held.(*collection.Edit); ok {
+		return edit.ResultSize()+edit.Freed() > cache.MaxValue
+	}
+	if c.Op != cache.Expire {
+		return false
+	}
+	rec, _ := m.Table().Lookup(c.Key)
+	return rec.Value.Size() > cache.MaxValue
+}
+
+// Apply carries out a command in memory.
+func (m *memoryEngine) Apply(now int64, c cache.Command) (cache.Reply, error) {
+	return m.ApplyOwned(now, &c)
+}
+
+// ApplyOwned is Apply without a copy of the command.
+func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
+	if m.isForDatabase(c) {
+		return m.db.Apply(&db.Writer{Now: now, Began: c.Now, Caller: c.Caller, More: c.More}, c)
+	}
+	rep, err := m.Region.ApplyOwned(now, c)
+	return rep, m.explainLimit(c, err)
+}
+
+// Check returns the error that Apply would return for the command's limits.
+func (m *memoryEngine) Check(c cache.Command) error {
+	if m.isForDatabase(&c) {
+		return m.db.Check(&c)
+	}
+	return m.explainLimit(&c, m.Region.Check(c))
+}
+
+// explainLimit adds why a value is too large for this region, if another region would take it.
+func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
+	switch {
+	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
+		return err
+	case len(m.disks)+len(m.tiers) > 0:
+		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
+	case m.merges():
+		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
+	}
+	return err
+}
+
+// follow applies a change from the primary's log.
+func (m *memoryEngine) follow(now int64, c *replica.Change) error {
+	e := &c.Element
+	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
+	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
+	if !ofMirror || isNotice || changelog.IsEffect(&c.Change) {
+		return m.db.Follow(now, &c.Change, c.Record, c.Caller)
+	}
+	m.Dataset().Observe(e)
+	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
+	return err
+}
+
+// admitsDelta is region.Settings.Admits.
+func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
+	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
+	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.now(), c, found)
+}
+
+// follows reports whether only the primary's log may change the keys.
+func (m *memoryEngine) follows() bool {
+	return m.order != nil && evictionOrder{m.order, &m.n.persistence}.Role() == store.Follower
+}
+
+// shrink removes what has expired.
+func (m *memoryEngine) shrink(now int64) {
+	if m.order == nil || m.merges() {
+		m.Shrink(now)
+		return
+	}
+	t := m.Table()
+	t.ExpireFields(now, -1)
+	m.NoteShrunk(t.ExpireDue(now))
+	t.DropIdleTimeIndex(now)
+	if !m.follows() {
+		m.Dataset().DropParts()
+	}
+}
+
+// isolate calls a read of a key, or with "" of any keys. If that may have seen a part of a transaction, it calls it again
+// under the gate. The caller must not be that transaction.
+func (m *memoryEngine) isolate(key string, read func()) {
+	mark := m.tx.Mark()
+	read()
+	if !m.tx.TouchedAny(mark) || (key != "" && !m.tx.Touched(mark, key)) {
+		return
+	}
+	m.order.Gate().RLock()
+	defer m.order.Gate().RUnlock()
+	read()
+}
+
+// A databaseLog is the db.Log of an ordered region.
+type databaseLog struct {
+	*order.Order
+	mesh *mesh.Mesh
+	n    *Node
+}
+
+// Append also serves the peers that share the region outside the order.
+func (l databaseLog) Append(c *cache.Change, record string) {
+	l.n.noteOrdered(&c.Element)
+	l.Order.Append(c, record)
+	if c.Op == cache.Put {
+		l.n.coverage.raise(c.Element.Stamp)
+	}
+	if l.mesh.MirrorsOrdered() && !changelog.IsEffect(c) {
+		l.mesh.Append(c)
+	}
+}

@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package db
+
+import (
+	"errors"
+	"iter"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/store"
+)
+
+// Apply carries out a put, a removal or a new lifetime. An error is that of Check, and nothing has changed then.
+func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
+	if err := d.Check(c); err != nil {
+		return rep, err
+	}
+	if removesMany(c.Op, c.Key) {
+		d.table.CountRemoval()
+		return d.removeMany(by, cache.Application, &change{Change: journal.Removal("", c.Op, c.Key, d.keys.Clock.Next(by.Now))}), nil
+	}
+	w := d.Begin(by, c.Key)
+	rep = w.apply(c)
+	w.End()
+	if source, ok := c.Value.Held.(*journal.Source); ok {
+		d.keys.NoteCopy(c.Key)
+		d.secureCopy(source, c.Key)
+	}
+	return rep, nil
+}
+
+func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
+	rep.Found = w.at.Live()
+	if c.Op == cache.PutIfAbsent && w.at.Absent() && w.db.config.Tiered {
+		rep.Element, rep.Found = w.db.keys.History.OnDisk(w.key)
+	}
+	exists := c.Op == cache.PutIfAbsent && rep.Found
+	if exists || w.conflicts(c) {
+		if !w.at.Absent() {
+			rep.Element = w.at.Entry.Record().Element
+		}
+		rep.Conflict, rep.Stamp = !exists, rep.Element.Stamp
+		return rep
+	}
+	switch c.Op {
+	case cache.Remove:
+		return cache.Reply{Found: rep.Found, Stamp: w.remove()}
+	case cache.Expire:
+		return w.setLifetime(c)
+	}
+	return cache.Reply{Stamp: w.put(c)}
+}
+
+// conflicts reports whether a conditional write finds another version than its writer saw.
+func (w *Write) conflicts(c *cache.Command) bool {
+	switch e := w.at.Entry; {
+	case w.at.Live():
+		return (c.Seen != nil && *c.Seen != e.Stamp()) || (c.SeenAttr != nil && *c.SeenAttr != *e.Attr())
+	case c.Seen == nil:
+		return false
+	case c.SeenGeneration != 0:
+		return w.db.config.Reader.Generation(w.key) != c.SeenGeneration
+	}
+	return !c.Seen.IsZero()
+}
+
+func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
+	if edit, ok := c.Value.Held.(*collection.Edit); ok {
+		return w.putEdit(edit, c.Attr)
+	}
+	stamp = w.begin(saveWhole)
+	value, how := c.Value, c.Value
+	if source, ok := c.Value.Held.(*journal.Source); ok {
+		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
+		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.Kept
+	} else if c.Depends != cache.Independent && w.db.isRecorded() {
+		how = w.patchFor(value)
+	}
+	w.storeAny(value, c.Whole, c.Attr, stamp)
+	w.wrote(how)
+	return stamp
+}
+
+// storeAny is store with the attributes of a command.
+func (w *Write) storeAny(v cache.Value, whole string, attr *cache.Attributes, stamp cache.Stamp) {
+	attr = w.attributes(attr, stamp)
+	if store.IsCollection(&v) {
+		attr = w.db.attrs.ForCollection(&cache.Element{Attr: attr, Stamp: stamp}, true)
+	}
+	w.store(v, whole, attr, stamp)
+}
+
+// patchFor returns a patch that makes a string of what the key holds, or the string itself if that is no longer.
+func (w *Write) patchFor(v cache.Value) cache.Value {
+	old, isText := w.Text()
+	if v.Form != cache.FormBytes || len(v.Bytes) < max(minPatched, len(old)) || isText != w.at.Live() {
+		return v
+	}
+	patch := changelog.AppendDifference(changelog.BeginPatch(nil, len(v.Bytes)), old, v.Bytes)
+	if len(patch) >= len(v.Bytes) {
+		return v
+	}
+	return cache.Value{Bytes: borrow.String(patch), Form: changelog.FormPatch}
+}
+
+// setLifetime keeps the stamp of the value.
+func (w *Write) setLifetime(c *cache.Command) cache.Reply {
+	fetched := !w.at.Live()
+	if fetched {
+		stored := w.storeFetched(c)
+		if !stored {
+			return cache.Reply{}
+		}
+	}
+	w.saveLifetime()
+	life := cache.Element{Stamp: w.begin(saved)}
+	life.Attr = w.attributes(c.Attr, life.Stamp)
+	e := w.at.Entry
+	w.restamp(e.Stamp(), e.Attr().WithLife(&life))
+	how := cache.Value{Form: changelog.FormLifetime}
+	if fetched || !w.copied() { // other copies may lack the value
+		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
+		w.change.local = !w.copied()
+	}
+	w.wrote(how)
+	return cache.Reply{Found: true, Stamp: e.Stamp()}
+}
+
+// storeFetched stores the element that a command has found in a tier, unless it has ended since.
+func (w *Write) storeFetched(c *cache.Command) (stored bool) {
+	rec := store.Record{Element: cache.Element{Key: w.key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed}}
+	if c.SeenAttr == nil || c.Stamp.IsZero() || !rec.Live(w.by.Now) || (!w.at.Absent() && !w.at.Entry.Stamp().Before(c.Stamp)) {
+		return false
+	}
+	rec.Shared = w.db.keys.Shared
+	w.at.Put(&rec, w.by.Now)
+	return true
+}
+
+// wholeValue returns the value of an entry as the log carries it.
+func wholeValue(e *store.Entry) cache.Value {
+	rec := e.Record()
+	if members := rec.Collection(); members != nil {
+		return cache.Value{Bytes: operationsOf(members), Form: changelog.FormOperations}
+	}
+	return rec.Value
+}
+
+// secureCopy gives the files the value of a copy if its source has been written meanwhile, perhaps before it in the
+// journal. Only the other APIs of a local database can do that.
+func (d *DB) secureCopy(s *journal.Source, key string) {
+	if d.config.Files == nil || d.config.Log != nil {
+		return
+	}
+	if source, _ := s.From.Table.Lookup(s.Element.Key); source.Stamp == s.Element.Stamp {
+		return
+	}
+	w := d.lock(key, cache.Application)
+	defer w.unlock()
+	if w.at.Live() {
+		d.fileWhole(w.at.Entry.Record().Element)
+	}
+}
+
+// Extend pads a string to a length, and writes a text into it. It does nothing if the key has no string. Watchers get
+// one event, when the string is complete.
+func (d *DB) Extend(now int64, key string, length, offset int, text string) error {
+	w := d.Begin(&Writer{Now: now}, key)
+	defer w.End()
+	present, isText := w.Text()
+	if !isText {
+		return nil
+	}
+	if length < len(present) || offset < 0 || offset > length-len(text) {
+		return errors.New("a part does not fit its string")
+	}
+	w.quiet = offset+len(text) < length
+	w.Patch(length, []store.Span{{Offset: offset, Length: len(text)}}, func(b []byte) bool {
+		copy(b[offset:], text)
+		return true
+	})
+	w.quiet = false
+	return nil
+}
+
+func removesMany(op cache.Op, key string) bool {
+	return op == cache.RemoveAll || op == cache.RemoveGroup || op == cache.RemoveTag || (op == cache.Remove && cache.IsPrefix(key))
+}
+
+// removeMany removes everything, a group, a prefix or a tag. It spares what has a later stamp, since that write may
+// precede it in the log. A removal of everything takes constant time unless there is such a write. Any other locks one
+// shard at a time, so it is not atomic for readers.
+func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply {
+	d.sweeps.Add(1)
+	defer d.sweeps.Add(-1)
+	keys, bytes := d.table.Len(), d.keys.Bytes(false)
+	op, name, stamp := c.Op, c.Element.Key, c.Element.Stamp
+	d.config.Reader.Removing(by.Now, op, name, stamp)
+	d.table.Forgot().Raise(stamp.Time)
+	if by.InTx {
+		d.config.Tx.touchAll()
+	} else if op == cache.RemoveAll {
+		defer d.config.Flushing(keys, bytes)(stamp)
+	}
+	var count int
+	var dropped iter.Seq[store.Record]
+	if op == cache.RemoveAll {
+		count, dropped = d.table.Reset(stamp.Time, d.config.Reader.Cleared)
+	}
+	if dropped == nil {
+		count, dropped = d.sweep(op, name, stamp, by.InTx)
+	}
+	c.Region, c.found, c.caller, c.origin = d.keys.Name, count > 0, by.Caller, origin
+	d.config.Reader.Changed(by.Now, cache.Removed, origin, &c.Change, nil)
+	if by.InTx {
+		d.config.Tx.addRemoval(heldChange{change: *c, db: d, keys: keys, bytes: bytes}, dropped)
+	} else {
+		d.publish(c, nil)
+	}
+	return cache.Reply{Count: count, Found: count > 0, Stamp: stamp}
+}
+
+// sweep drops the entries of a range that are older than a stamp, and counts the values. With keep it returns them all.
+func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (count int, _ iter.Seq[store.Record]) {
+	var dropped []store.Record
+	inRange := func(e *store.Entry) bool {
+		return e.OrderStamp().Before(stamp) && store.InRange(op, name, e.Key(), e.AttrIn(new(cache.Attributes)))
+	}
+	d.table.SweepSome(inRange, func(rec *store.Record) store.Verdict {
+		if rec.State == cache.Live {
+			count++
+		}
+		if keep {
+			dropped = append(dropped, *rec)
+		}
+		d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+		return store.Drop
+	})
+	return count, slices.Values(dropped)
+}

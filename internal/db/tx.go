@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package db
+
+import (
+	"iter"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
+)
+
+// A Tx is the transaction that holds the gate, over any number of databases. It keeps what its writes would publish,
+// and how to undo them. Commit or Rollback ends it, and the next write with Writer.InTx begins another.
+//
+// Mark and Touched may be called concurrently, and all else only by the holder of the gate.
+type Tx struct {
+	turn  atomic.Uint64       // odd while it has writes
+	all   atomic.Uint64       // the last turn that has removed many keys
+	byKey [1024]atomic.Uint64 // the last turn that has written a key, by its hash
+
+	keys    map[place]touched
+	undos   []undo
+	changes []heldChange
+	sealed  int    // the changes before this one take no further write
+	texts   []byte // has the short strings of the fields above
+	bytes   int
+}
+
+type place struct {
+	db  *DB
+	key string
+}
+
+// touched is what a Tx knows of a key.
+type touched struct {
+	key      string // a copy that lasts
+	whole    bool   // an undo has all that the key held, so later writes need none
+	inverses int    // what its other undos take
+	last     int    // its last change, counted from 1
+}
+
+// A heldChange may stand for several writes of its key.
+type heldChange struct {
+	change
+	db     *DB
+	joined []byte // has the value, once a further effect has been added; of a patch only the runs
+	length int    // of the string after such a patch
+	keys   int    // that a removal of everything has found
+	bytes  int64
+}
+
+// What the parts of a Tx take of the heap, beside keys and values.
+const (
+	keyBytes    = 96
+	undoBytes   = int(unsafe.Sizeof(undo{}))
+	changeBytes = int(unsafe.Sizeof(heldChange{}))
+)
+
+// Mark precedes a read that does not hold the gate. The Tx may be nil.
+func (tx *Tx) Mark() uint64 {
+	if tx == nil {
+		return 0
+	}
+	return tx.turn.Load() &^ 1
+}
+
+// TouchedAny follows such a read. If it reports true, the read may have seen a part of a transaction.
+func (tx *Tx) TouchedAny(mark uint64) bool { return tx != nil && tx.turn.Load() != mark }
+
+// Touched is TouchedAny for the read of one key.
+func (tx *Tx) Touched(mark uint64, key string) bool {
+	return tx.TouchedAny(mark) && max(tx.slot(key).Load(), tx.all.Load()) > mark
+}
+
+func (tx *Tx) slot(key string) *atomic.Uint64 {
+	return &tx.byKey[xxh3.HashString(key)%uint64(len(tx.byKey))]
+}
+
+// open returns the turn of the transaction, which it begins if necessary.
+func (tx *Tx) open() (turn uint64) {
+	turn = tx.turn.Load()
+	if turn%2 == 0 {
+		return tx.turn.Add(1)
+	}
+	return turn
+}
+
+// touch precedes a change of a key.
+func (tx *Tx) touch(w *Write) touched {
+	t, known := tx.keys[place{w.db, w.key}]
+	if !known {
+		tx.slot(w.key).Store(tx.open())
+		t.key = tx.keep(w.key)
+		tx.bytes += keyBytes
+	}
+	return t
+}
+
+func (tx *Tx) set(d *DB, t touched) {
+	if tx.keys == nil {
+		tx.keys = map[place]touched{}
+	}
+	tx.keys[place{d, t.key}] = t
+}
+
+func (tx *Tx) touchAll() { tx.all.Store(tx.open()) }
+
+// keep returns a copy of a text that lasts until the end of the transaction.
+func (tx *Tx) keep(text string) string {
+	if tx.texts == nil {
+		tx.texts = make([]byte, 0, 16<<10)
+	}
+	tx.bytes += len(text)
+	from := len(tx.texts)
+	if len(text) > cap(tx.texts)-from {
+		return strings.Clone(text)
+	}
+	tx.texts = append(tx.texts, text...)
+	return borrow.String(tx.texts[from:])
+}
+
+// HasWrites reports whether Commit would publish anything.
+func (tx *Tx) HasWrites() bool { return tx != nil && len(tx.changes) > 0 }
+
+// Bytes estimates the heap that the transaction holds beside the keys.
+func (tx *Tx) Bytes() int {
+	if tx == nil {
+		return 0
+	}
+	return tx.bytes
+}
+
+// add holds the change of a write back. Where it can it joins that to the last change of the key, so a series of
+// increments keeps one value, and one of pushes is one record.
+func (tx *Tx) add(w *Write) {
+	t, c := tx.touch(w), &w.change
+	if t.last > tx.sealed && !w.by.Named {
+		joined := tx.join(&tx.changes[t.last-1], w)
+		if joined {
+			return
+		}
+	}
+	held := heldChange{change: *c, db: w.db}
+	held.Element.Key, held.note, held.Element.Value = t.key, tx.keep(c.note), tx.keepValue(w)
+	tx.changes = append(tx.changes, held)
+	tx.bytes += changeBytes
+	t.last = len(tx.changes)
+	tx.set(w.db, t)
+	if c.Element.Value.Form == changelog.FormCopy { // it names a version of its source
+		tx.sealed = len(tx.changes)
+	}
+}
+
+// keepValue returns the value of a write's change in a form that lasts. It does not copy a long string that never changes.
+func (tx *Tx) keepValue(w *Write) cache.Value {
+	v := w.change.Element.Value
+	if len(v.Bytes) > store.MaxPrivate && v.Form < changelog.FormOperations && !w.at.Entry.Private() {
+		tx.bytes += len(v.Bytes)
+		return v
+	}
+	v.Bytes = tx.keep(v.Bytes)
+	return v
+}
+
+// join adds the change of a write to the one before it, if both are puts and one record can say what they have done.
+func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
+	next := &w.change
+	was, v := &last.Element.Value, next.Element.Value
+	if last.Op != cache.Put || next.Op != cache.Put || last.local || next.local {
+		return false
+	}
+	follows := v.Form == was.Form && next.Replaced == last.Element.Stamp && len(was.Bytes)+len(last.joined)+len(v.Bytes) <= maxEdits
+	switch {
+	case v.Form == changelog.FormLifetime:
+	case v.Form < changelog.FormOperations:
+		tx.bytes -= len(was.Bytes) + len(last.joined)
+		*was, last.joined = tx.keepValue(w), nil
+	case v.Form == changelog.FormOperations && follows:
+		last.joined = append(append(last.joined, was.Bytes...), v.Bytes[1:]...) // the first byte is the type
+		was.Bytes = ""
+		tx.bytes += len(v.Bytes)
+	case v.Form == changelog.FormPatch && follows:
+		last.joined = append(append(last.joined, changelog.RunsOf(was.Bytes)...), changelog.RunsOf(v.Bytes)...)
+		was.Bytes, last.length = "", len(w.at.Entry.Bytes())
+		tx.bytes += len(v.Bytes)
+	default:
+		return false
+	}
+	last.Element.Attr, last.Element.Stamp, last.Element.Accessed = next.Element.Attr, next.Element.Stamp, next.Element.Accessed
+	last.written = next.written
+	return true
+}
+
+// addRemoval holds a removal of many keys back, and keeps what it has dropped.
+func (tx *Tx) addRemoval(c heldChange, dropped iter.Seq[store.Record]) {
+	tx.changes = append(tx.changes, c)
+	tx.undos = append(tx.undos, undo{db: c.db, dropped: dropped})
+	tx.sealed = len(tx.changes)
+	tx.bytes += changeBytes + undoBytes
+}
+
+// Commit publishes the changes. The Tx may be nil.
+func (tx *Tx) Commit() {
+	if tx == nil {
+		return
+	}
+	for i := range tx.changes {
+		tx.changes[i].publish()
+	}
+	for at := range tx.keys {
+		if at.db.table.BoundsBytes() {
+			at.db.lock(at.key, cache.Application).End() // a key may exceed that bound by itself
+		}
+	}
+	tx.end()
+}
+
+func (c *heldChange) publish() {
+	switch v := &c.Element.Value; {
+	case c.Op == cache.RemoveAll:
+		defer c.db.config.Flushing(c.keys, c.bytes)(c.Element.Stamp)
+	case c.joined == nil:
+	case v.Form == changelog.FormPatch:
+		v.Bytes = borrow.String(append(changelog.BeginPatch(nil, c.length), c.joined...))
+	default:
+		v.Bytes = borrow.String(c.joined)
+	}
+	c.db.publish(&c.change, nil)
+}
+
+// Rollback gives every key what it held before the transaction. The Tx may be nil.
+func (tx *Tx) Rollback(now int64) {
+	if tx == nil {
+		return
+	}
+	for i := range slices.Backward(tx.undos) {
+		tx.undos[i].run(now)
+	}
+	tx.end()
+}
+
+// end keeps the memory of a small transaction.
+func (tx *Tx) end() {
+	const small = 64
+	if tx.turn.Load()%2 == 0 {
+		return
+	}
+	tx.turn.Add(1)
+	if max(len(tx.undos), len(tx.changes), len(tx.keys)) > small {
+		tx.keys, tx.undos, tx.changes = nil, nil, nil
+	}
+	clear(tx.keys)
+	clear(tx.undos)
+	clear(tx.changes)
+	borrow.Release(tx.texts)
+	tx.undos, tx.changes, tx.texts = tx.undos[:0], tx.changes[:0], tx.texts[:0]
+	tx.sealed, tx.bytes = 0, 0
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"lateral/internal/db"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A session reads the memory of a region directly, and writes to the engine of a database.
+
+// memoryOf returns the memory of a region if the session may use it now, and nil otherwise.
+func (s *Session) memoryOf(r *Region) *Memory {
+	if s.drafts(r) || s.guard != nil { // a draft has its own writes, and needs the versions of the rest
+		return nil
+	}
+	if len(s.fetched) > 0 { // a miss in memory may be a hit there
+		return nil
+	}
+	return r.memory
+}
+
+// database returns the engine that takes the writes of a region at present, or nil.
+func (r *Region) database() *db.DB {
+	if r.memory == nil {
+		return nil
+	}
+	return r.memory.Database()
+}
+
+// databaseOf is Region.database for a session. A transaction keeps the engine with which it has begun.
+func (s *Session) databaseOf(r *Region) *db.DB {
+	if s.draft != nil {
+		return s.draft.inPlace(r)
+	}
+	return r.database()
+}
+
+// drafts reports whether the session's writes to a region go to a draft.
+func (s *Session) drafts(r *Region) bool { return s.draft != nil && s.draft.inPlace(r) == nil }
+
+// writable reports whether the session may write to the memory of a region without a check of the Store.
+func (s *Session) writable(r *Region) bool {
+	m := s.memoryOf(r)
+	return m != nil && m.Writable() && s.Turn.mayWrite(r)
+}
+
+// begin locks a key of a database. It returns nil if the caller has to use do, and else end must follow.
+func (s *Session) begin(k Key, event Event) *db.Write {
+	d := s.databaseOf(k.Region)
+	if d == nil || !s.writable(k.Region) || !d.Complete() { // the Store paces the writes for a tier
+		return nil
+	}
+	s.sampler.begin(k.Region.memory)
+	by := s.writer(k.Region, s.space.events.bits(event))
+	if s.frozen == 0 {
+		by.Began = 0
+	}
+	return d.Begin(&by, k.Name)
+}
+
+// writer describes a write of the session to a database. event is the bits that name it.
+func (s *Session) writer(r *Region, event uint64) db.Writer {
+	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.draft != nil}
+	by.Named = s.space.NamesEvents()
+	if s.Turn.needsNote(r) {
+		by.Note = s.note(by.Caller)
+	}
+	return by
+}
+
+func (s *Session) end(r *Region, w *db.Write, changed bool) {
+	w.End()
+	if changed {
+		s.wrote(r)
+	}
+}
+
+// wrote follows a write to the memory of a region.
+func (s *Session) wrote(r *Region) {
+	s.sampler.end(r.memory, true)
+	s.NoteWrite(r)
+	s.deferFlush(r)
+	if s.draft != nil {
+		s.Transaction().grown()
+	}
+}
+
+// borrow lends the string of a key to use. Unless done, the caller has to use Lookup.
+func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
+	m := s.memoryOf(k.Region)
+	if m == nil {
+		return false, false
+	}
+	s.sampler.begin(m)
+	_, _, result := m.Table().Borrow(s.now, k.Name, use)
+	switch result {
+	case store.Hit:
+		s.sampler.end(m, false)
+		s.Hits++
+		return true, true
+	case store.Miss:
+		if k.Region.tiers != nil {
+			return false, false
+		}
+		s.Misses++
+		return false, true
+	}
+	return false, false
+}
+
+// view is borrow for a collection that exists.
+func (s *Session) view(k Key, kind collection.Kind, f func(*collection.Collection)) (done bool) {
+	m := s.memoryOf(k.Region)
+	if m == nil {
+		return false
+	}
+	s.sampler.begin(m)
+	done = m.Table().View(s.now, k.Name, kind, f)
+	if done {
+		s.sampler.end(m, false)
+		s.Hits++
+	}
+	return done
+}
+
+// A sampler chooses the accesses in place that are timed for the node's latency metrics.
+type sampler struct {
+	left  int       // accesses up to the next timed one; negative before that number is drawn
+	since time.Time // of the current access, if left is 0
+}
+
+func (s *sampler) begin(m *Memory) {
+	s.left--
+	if s.left <= 0 {
+		s.due(m)
+	}
+}
+
+func (s *sampler) due(m *Memory) {
+	if s.left < 0 { // geometric, so that short connections are sampled like long ones
+		s.left = int(rand.ExpFloat64() * (float64(m.SampleRate) - 0.5))
+	}
+	if s.left == 0 {
+		s.since = time.Now()
+	}
+}
+
+func (s *sampler) end(m *Memory, wrote bool) {
+	if s.left == 0 {
+		m.Timed(s.since, wrote)
+	}
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package region
+
+import (
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/storage/store"
+)
+
+// A Mirror is a region whose table another engine writes too. The region then takes only what that engine has no
+// notion of, and learns of its changes through these methods: for the tiers, the tickets and the digest.
+type Mirror struct{ *Region }
+
+// Follows reports whether anything depends on the changes at present.
+func (r Mirror) Follows() bool { return r.tiered || r.merge.Counting() || r.invalid.used() }
+
+// Cleared follows store.Table.Reset, under its locks.
+func (r Mirror) Cleared() { r.merge.ResetDigest() }
+
+// Removing precedes a removal of many keys.
+func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
+	r.invalidateAll(now)
+	if r.tiered && r.merge != nil { // until a tier has the removal, its copies must not pass for current
+		r.merge.AddRange(op, name, stamp)
+	}
+}
+
+// Changed follows a change, under the lock of its key if it has one. e is the entry that a put has written.
+func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
+	key, stamp := ch.Element.Key, ch.Element.Stamp
+	if kind == cache.Removed {
+		r.invalid.remove(r.mem.Hash(key), now)
+	} else if kind != cache.Expired {
+		r.invalid.add(r.mem.Hash(key), now)
+	}
+	if !r.tiered {
+		return
+	}
+	c := cache.Command{Op: cache.Put, Origin: origin, More: ch.More}
+	switch kind {
+	case cache.Written:
+		rec := e.Record()
+		r.tiers.sendPut(&c, &rec, cache.Stamp{}, nil)
+		r.tiers.invalidateDiskCopies(&c, &rec)
+	case cache.Removed:
+		r.tiers.sendRemoval(&c, ch.Op, strings.Clone(key), stamp)
+	default:
+		r.tiers.dropFromDisks(cache.Remove, strings.Clone(key), stamp)
+	}
+}

@@ -1,0 +1,213 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package journal
+
+import (
+	"errors"
+	"fmt"
+
+	"lateral/cache"
+	"lateral/internal/base/borrow"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// A follower, a refill and a restart repeat puts by this code.
+
+// ErrNoBase is final for a follower, which is then refilled.
+var ErrNoBase = errors.New("the change builds on a version that this copy lacks")
+
+// A Put is a change that stores a value or has an effect, with all its parts.
+type Put struct {
+	cache.Change
+	whole  string  // see cache.Command.Whole
+	Source *Source // of a copy, if this node has it
+}
+
+// Base returns the version that the put builds on, or zero.
+func (p *Put) Base() cache.Stamp {
+	if p.Element.Value.Form < changelog.FormOperations {
+		return cache.Stamp{} // it names the version that it replaces, but needs nothing of it
+	}
+	return p.Replaced
+}
+
+// Prepare completes a put that has only its Change, under no lock. Of the parts of a value only the last is complete.
+func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
+	e := &p.Element
+	if e.Value.Form == changelog.FormCopy {
+		p.Source = d.Copies.find(e.Value.Bytes)
+	}
+	if p.Hash == 0 {
+		return true, nil
+	}
+	if size, first := changelog.FirstPart(p.Hash); first {
+		d.Table.Budget().Prepare(size)
+	}
+	d.joining.Lock()
+	defer d.joining.Unlock()
+	p.whole, err = d.joiner.Add(e, p.Hash)
+	if p.whole == "" {
+		return false, err
+	}
+	e.Value.Bytes, p.Hash = p.whole[len(e.Key):], 0
+	return true, nil
+}
+
+// DropParts frees the parts of a put whose writer has stopped before the last.
+func (d *Dataset) DropParts() {
+	d.joining.Lock()
+	defer d.joining.Unlock()
+	d.joiner = changelog.Joiner{}
+}
+
+// Recall brings an element that the table lacks back from a disk tier, and reports whether there was one.
+func (d *Dataset) Recall(at *store.Cursor, key string, now int64) (found bool) {
+	rec := store.Record{Shared: d.Shared}
+	rec.Element, found = d.History.OnDisk(key)
+	if !found {
+		return false
+	}
+	var err error
+	rec.Value, err = Decoded(&rec.Element)
+	if err != nil {
+		return false
+	}
+	rec.Attr = d.Table.Attributes().Of(rec.Attr)
+	at.Put(&rec, now)
+	return true
+}
+
+// Repeat makes a key hold the result of a put. It judges no lifetime, since the writer has found the base live. It
+// keeps no string of the put but the whole of its parts. After ErrNoBase the caller drops the key.
+func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
+	e, base := &p.Element, p.Base()
+	attr, accessed := d.Table.Attributes().Of(e.Attr), min(e.Accessed, now)
+	if !base.IsZero() && (!at.Live() || at.Entry.Stamp() != base) {
+		return ErrNoBase
+	}
+	if at.Live() && at.Entry.IsShared() == d.Shared {
+		done, err := repeatInPlace(at, p)
+		if done {
+			at.Restamp(e.Stamp, max(accessed, at.Entry.LastAccess()), now)
+			at.SetAttr(attr)
+			return err
+		}
+	}
+	rec := store.Record{Element: cache.Element{Key: e.Key, Attr: attr, Stamp: e.Stamp, Accessed: accessed}, Whole: p.whole, Shared: d.Shared}
+	if kind := collection.KindOfOperations(e.Value.Bytes); e.Value.Form == changelog.FormOperations && base.IsZero() && kind != collection.None {
+		replay := func(members *collection.Collection) error { return members.Replay(e.Value.Bytes) }
+		built := store.Build(kind, replay, func(members *collection.Collection) {
+			members.Restamp(e.Stamp)
+			rec.Value = members.Value()
+			at.Put(&rec, now)
+		})
+		if built {
+			return nil
+		}
+	}
+	var onto cache.Element
+	if !base.IsZero() {
+		onto = at.Entry.Record().Element
+	}
+	var err error
+	rec.Value, err = p.result(&onto, &rec.Whole)
+	if err == nil {
+		at.Put(&rec, now)
+	}
+	return err
+}
+
+// repeatInPlace changes the value of an entry, if it has the form for that.
+func repeatInPlace(at *store.Cursor, p *Put) (done bool, err error) {
+	v, builds, isString := &p.Element.Value, !p.Replaced.IsZero(), at.Entry.Form() == cache.FormBytes
+	switch {
+	case v.Form == cache.FormBytes && isString:
+		at.SetBytes(v.Bytes, p.whole, v.Held)
+	case v.Form == changelog.FormLifetime && builds:
+	case v.Form == changelog.FormPatch && builds && isString:
+		length, err := changelog.PatchedLength(v.Bytes, len(at.Entry.Bytes()), changelog.MaxString)
+		if err != nil {
+			return false, err
+		}
+		at.PatchBytes(length, func(b []byte) bool {
+			changelog.ApplyPatch(b, v.Bytes)
+			return true
+		})
+	case v.Form == changelog.FormOperations && builds && at.HoldsPlain():
+		members := at.OwnCollection()
+		defer at.CollectionChanged()
+		return true, replay(members, p, (*collection.Collection).Replay)
+	default:
+		return false, nil
+	}
+	return true, nil
+}
+
+// result returns the value that the put makes of its base, which is zero if it has none.
+func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
+	switch v := p.Element.Value; {
+	case v.Form < changelog.FormOperations && v.Form != cache.FormCollection:
+		return v, nil
+	case v.Form == changelog.FormOperations:
+		return p.replayed(base, (*collection.Collection).Replay)
+	case v.Form == changelog.FormPatch && base.Value.Form == cache.FormBytes:
+		return p.patched(base.Value.Bytes, whole)
+	case v.Form == changelog.FormLifetime && base.Attr != nil:
+		return base.Value, nil
+	case v.Form == changelog.FormCopy && p.Source == nil:
+		return cache.Value{}, ErrNoBase
+	case v.Form == changelog.FormCopy:
+		return p.Source.Copy(p.Element.Stamp), nil
+	}
+	return cache.Value{}, fmt.Errorf("%w: an effect of the form %d", changelog.ErrRecord, p.Element.Value.Form)
+}
+
+// Decoded returns the value of an element, which may be of a tier, as memory holds it.
+func Decoded(e *cache.Element) (cache.Value, error) {
+	if !store.IsCollection(&e.Value) {
+		return e.Value, nil
+	}
+	members, err := collection.Of(e.Value, e.Stamp)
+	return members.Value(), err
+}
+
+// An operator is Collection.Replay or Collection.Salvage.
+type operator func(*collection.Collection, string) error
+
+func (p *Put) replayed(base *cache.Element, operate operator) (v cache.Value, err error) {
+	kind := collection.KindOfOperations(p.Element.Value.Bytes)
+	members := collection.Empty(kind)
+	if collection.KindOf(&base.Value) == kind {
+		members, err = collection.Of(base.Value, base.Stamp)
+	}
+	if err != nil || kind == collection.None {
+		return v, collection.ErrEncoding
+	}
+	members = members.ForkPlain()
+	return members.Value(), replay(members, p, operate)
+}
+
+func replay(members *collection.Collection, p *Put, operate operator) error {
+	members.Restamp(p.Element.Stamp)
+	err := operate(members, p.Element.Value.Bytes)
+	if err == nil && members.Len() == 0 { // its writer would have logged a removal
+		return ErrNoBase
+	}
+	return err
+}
+
+func (p *Put) patched(old string, whole *string) (cache.Value, error) {
+	e := &p.Element
+	length, err := changelog.PatchedLength(e.Value.Bytes, len(old), changelog.MaxString)
+	if err != nil {
+		return cache.Value{}, err
+	}
+	joined := make([]byte, len(e.Key)+length)
+	value := joined[copy(joined, e.Key):]
+	borrow.Copy(value, old)
+	changelog.ApplyPatch(value, e.Value.Bytes)
+	*whole = borrow.String(joined)
+	return cache.Value{Bytes: (*whole)[len(e.Key):]}, nil
+}
