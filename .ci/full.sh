@@ -12,7 +12,7 @@ full_background=(modules workflow gosec advisories cross mutants simulation)
 step_processes() {
   local packages
   real_processes
-  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/(compare|bytes|capacity|hitrate)|packaging)$')
+  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
   with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
@@ -24,8 +24,12 @@ step_browser() { real_processes; with_race ./test/dashboard; }
 # Every generation of JCS.
 step_jcs() { real_processes; with_race ./test/interop; }
 
-# The harness of the comparison with Redis, Hazelcast and Infinispan, with tiny counts.
-step_peers() { real_processes; with_race ./benchmarks/compare; }
+# These tests of benchmarks/redis have steps of their own, without the race detector.
+bytes_tests='TestBytesOf.*'
+capacity_tests='TestCapacity|TestFullCache|TestPeaks|TestHitRates'
+
+# Both benchmark programs with tiny counts, beside Redis, Sentinel, Hazelcast, Infinispan and otter.
+step_peers() { real_processes; with_race -p 1 -tags otter ./benchmarks/... -skip "^($bytes_tests|$capacity_tests)\$"; }
 
 # Redis clients, with their own test suites, and redis_exporter under Prometheus.
 step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; }
@@ -48,10 +52,10 @@ step_large() {
 }
 
 # What each write costs on the link and on disk, beside Valkey.
-step_bytes() { real_processes; gotest ./benchmarks/bytes; }
+step_bytes() { real_processes; gotest ./benchmarks/redis -run "^($bytes_tests)\$"; }
 
 # Keys per resident byte beside Valkey, the peaks of a full host, and its hit rates.
-step_capacity() { real_processes; gotest ./benchmarks/capacity ./benchmarks/hitrate; }
+step_capacity() { real_processes; gotest ./benchmarks/redis -run "^($capacity_tests)\$"; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }
 
@@ -88,15 +92,16 @@ step_upgrades() {
   LATERAL_EXHAUSTIVE=1 gotest ./test/released
 }
 
-# The other modules: clients, an example, the comparison of disk libraries, and the test of the schemas.
+# The other modules: clients, an example, and the test of the schemas. And the file that needs otter.
 step_modules() {
   local file
-  unoptimized modernc.org/... k8s.io/... sigs.k8s.io/... github.com/cockroachdb/...
+  unoptimized modernc.org/... k8s.io/... sigs.k8s.io/...
   for file in $(git ls-files '*/go.mod'); do
     go -C "${file%/*}" vet ./...
     go -C "${file%/*}" mod tidy -diff
   done
   go -C examples/readcache test ./...
+  go vet -tags otter ./benchmarks/jcs
 }
 
 # actionlint also has shellcheck read the scripts in it.

@@ -1,221 +1,237 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build linux
+
 package main
 
 import (
-	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
-	"io"
+	"log"
 	"os"
-	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
-	"lateral/benchmarks/internal/meter"
+	"lateral/benchmarks/internal/harness"
+	"lateral/internal/app/cli/bench/plot"
 )
+
+// A mixedJob measures Java → Java, Java → Lateral and Lateral → Java in each generation of JCS: the rate at which a
+// burst arrives, the CPU time of both processes for a put, how soon a put is seen, and what a get costs that the other
+// node cannot answer. Each of burst, latency and miss has a new pair.
+//
+// JCS 3.2.1 gives up a write that takes more than SocketTimeOut (1 s) with half a message sent, and then loses the rest.
+type mixedJob struct {
+	generations                       []string
+	puts, keys, size, samples, rounds int
+	quiet                             time.Duration
+
+	run *harness.Run
+}
+
+func (j *mixedJob) Flags(flags *flag.FlagSet) {
+	harness.Choice(flags, &j.generations, "only", shorts(generations), "the generations")
+	harness.Count(flags, &j.puts, "puts", 300_000, "puts of a burst")
+	harness.Count(flags, &j.keys, "keys", 100_000, "different keys of a burst")
+	harness.Count(flags, &j.size, "size", 100, "bytes of a value in a burst")
+	harness.Count(flags, &j.samples, "samples", 3000, "puts whose latency is taken, 500 a second")
+	harness.Count(flags, &j.rounds, "rounds", 3, "interleaved rounds")
+	flags.DurationVar(&j.quiet, "quiet", 25*time.Second, "B is given up on when nothing arrived for so long; JCS retries a link every 20 s")
+}
 
 // A pairing is a writer and a reader of one generation's protocol.
 type pairing struct {
-	g    generation
-	name string
-	a, b *system
+	generation *engine
+	name       string
+	a, b       *engine
 }
 
-// A mixture is what the rounds said of a pairing.
-type mixture struct {
-	Generation string `json:"generation"`
-	Pair       string `json:"pair"`
-	Rate       figure `json:"arrived_per_second"` // 0 in a round in which some did not
-	Lost       figure `json:"lost"`
-	CPUA       figure `json:"cpu_writer_us"`
-	CPUB       figure `json:"cpu_reader_us"`
-	Miss       figure `json:"miss_ms"`
-	After      figure `json:"hit_after_miss"` // 1: a get of what the reader holds is answered after the miss
-	Seen50     figure `json:"seen_p50_us"`    // put → seen by a polling reader at B
-	Seen99     figure `json:"seen_p99_us"`
-
-	rounds [8][]number
-}
-
-// mix measures all pairings in turn and prints what it found.
-func mix() error {
-	if err := checkFlags(); err != nil {
-		return err
+func (j *mixedJob) Measure(r *harness.Run) error {
+	if j.samples > 10_000 {
+		return errors.New("-samples must be at most 10000, or the reader gives up before the writer has ended")
 	}
-	if err := toolsMissing(exec.LookPath); err != nil {
-		return err
-	}
-	work, err := os.MkdirTemp(*keep, "lateral-jcs-")
-	if err != nil {
-		return err
-	}
-	loads := []string{meter.Load()}
-	pairs, err := pairings(work)
-	if err != nil {
-		return err
-	}
-	out := make([]mixture, len(pairs))
-	for round := range *rounds {
-		for i, p := range pairs {
-			began := time.Now()
-			if err := out[i].add(p, work); err != nil {
-				return fmt.Errorf("%s, %s, round %d: %w\n(logs and settings of all processes are below %s)", p.g.name, p.name, round+1, err, work)
-			}
-			fmt.Fprintf(os.Stderr, "round %d of %d, %s, %s: %v\n", round+1, *rounds, p.g.name, p.name, time.Since(began).Round(time.Second/10))
+	j.run = r
+	var pairings []pairing
+	for _, java := range generations {
+		if slices.Contains(j.generations, java.short) {
+			ours := *engineOf("lateral")
+			ours.root = java.root
+			pairings = append(pairings, pairing{java, "Java → Java", java, java}, pairing{java, "Java → Lateral", java, &ours}, pairing{java, "Lateral → Java", &ours, java})
 		}
-		loads = append(loads, meter.Load())
 	}
-	for i := range out {
-		out[i].sum()
-	}
-	if *keep == "" {
-		if err := os.RemoveAll(work); err != nil {
+	return withEngines(r, generations, func() error {
+		harness.PrintMachine()
+		samples, err := harness.Interleave(pairings, 0, j.rounds, j.round)
+		if err != nil {
 			return err
 		}
-	}
-	if *asJSON {
-		e := json.NewEncoder(os.Stdout)
-		e.SetIndent("", "  ")
-		return e.Encode(map[string]any{"machine": meter.Machine(), "java": javaVersion(), "date": today(), "loads": loads, "pairs": out})
-	}
-	return printMixtures(os.Stdout, out, loads)
+		fmt.Printf("java %s; medians of %d rounds [lowest … highest]; bursts of %d puts, whose rate is 0 if some never arrived\n",
+			harness.Version("java", "-version"), j.rounds, j.puts)
+		harness.PrintHead("JCS", "pair", "arrived/s", "lost", "CPU of the writer, µs", "of the reader", "seen p50, µs", "p99", "miss, ms", "hit after the miss")
+		for i, p := range pairings {
+			harness.PrintRow(p.cells(samples[i])...)
+		}
+		return nil
+	})
 }
 
-func pairings(work string) (out []pairing, err error) {
-	src, err := source()
-	if err != nil {
-		return nil, err
+func (p pairing) cells(s harness.Samples) []string {
+	cells := []string{p.generation.name, p.name}
+	for _, name := range []string{"rate", "lost", "cpuA", "cpuB", "fresh50", "fresh99", "miss"} {
+		cells = append(cells, withRange(s[name]))
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
+	hits := 0.0
+	for _, hit := range s["hit"] {
+		hits += hit
 	}
-	for _, g := range spoken {
-		if only := flag.Args()[1:]; len(only) > 0 && !slices.Contains(only, strings.TrimPrefix(g.name, "JCS ")) {
-			continue
-		}
-		fmt.Fprintln(os.Stderr, "building the driver for", g.name)
-		java, err := g.build(src, work)
+	return append(cells, fmt.Sprint(hits, " of ", len(s["hit"])))
+}
+
+// withRange formats the median, and how far the rounds were from each other.
+func withRange(rounds []float64) string {
+	text, lowest, highest := plot.Number(harness.Median(rounds)), slices.Min(rounds), slices.Max(rounds)
+	if lowest == highest {
+		return text
+	}
+	return fmt.Sprintf("%s [%s … %s]", text, plot.Number(lowest), plot.Number(highest))
+}
+
+func (j *mixedJob) round(pg pairing) (harness.Figures, error) {
+	began, f := time.Now(), harness.Figures{}
+	for _, part := range []struct {
+		more    map[string][]string
+		measure func(*pair, harness.Figures) error
+	}{
+		{map[string][]string{"b": pg.b.counting()}, j.throughput},
+		{nil, j.latency},
+		// B sends no puts, so that A has to ask for what B holds.
+		{map[string][]string{"a": {tcpAttribute + "AllowGet=true", tcpAttribute + "PutOnlyMode=false"}, "b": {tcpAttribute + "AllowPut=false"}}, miss},
+	} {
+		p, err := newPair(j.run, pg.a, full, 4096)
 		if err != nil {
 			return nil, err
 		}
-		l := among(self, g)
-		out = append(out, pairing{g, "Java → Java", java, java}, pairing{g, "Java → Lateral", java, l}, pairing{g, "Lateral → Java", l, java})
+		p.reader, p.more = pg.b, part.more
+		err = p.startB()
+		if err == nil {
+			err = p.startA()
+		}
+		if err == nil {
+			_, err = p.a.Ask(2*ordinary, "seed 0 0 1") // puts nothing, and waits for Lateral's link
+		}
+		if err == nil {
+			err = part.measure(p, f)
+		}
+		p.end()
+		if err != nil {
+			return nil, fmt.Errorf("%s, %s: %w", pg.generation.name, pg.name, err)
+		}
 	}
-	return out, nil
+	log.Printf("%s, %s: %.1f s", pg.generation.name, pg.name, time.Since(began).Seconds())
+	return f, nil
 }
 
-// add measures a pairing once more.
-func (m *mixture) add(p pairing, work string) error {
-	m.Generation, m.Pair = p.g.name, p.name
-	pr, err := open(work, p.a, p.b, nil)
+// counting returns the line that gives a Java node the memory of java/src/peers/Counting*.java, which counts arrivals.
+func (e *engine) counting() []string {
+	if !e.java {
+		return nil
+	}
+	return []string{"jcs.default.cacheattributes.MemoryCacheName=peers.Counting" + strings.TrimPrefix(e.short, "jcs")}
+}
+
+// send has A put a burst, and returns how many puts have arrived at B, and the time until the last of them.
+func (j *mixedJob) send(p *pair, run string, puts int) (arrived int64, took time.Duration, err error) {
+	const longest = 3 * time.Minute
+	if _, err := p.b.Ask(ordinary, "reset %s", run); err != nil {
+		return 0, 0, err
+	}
+	question := p.b.Tell("arrived %d %d %d", puts, j.quiet.Milliseconds(), longest.Milliseconds())
+	wrote, err := p.a.Ask(longest, "burst %s %d %d %d", run, puts, j.keys, j.size)
+	if err != nil {
+		return 0, 0, err
+	}
+	began := time.Now().Add(-time.Duration(wrote[0])) // what A has prepared is not timed
+	got, err := p.b.Numbers(question, longest+ordinary)
+	if err != nil {
+		return 0, 0, err
+	}
+	return got[0], time.Since(began) - time.Duration(got[1]), nil
+}
+
+// warmUp lets a JVM compile what it has seen run.
+func (j *mixedJob) warmUp(p *pair) error {
+	arrived, _, err := j.send(p, "warm", min(j.puts, 50_000))
+	if err == nil && arrived == 0 {
+		return p.a.Explain(errors.New("nothing that A put arrived at B"))
+	}
+	return err
+}
+
+func (j *mixedJob) throughput(p *pair, f harness.Figures) error {
+	if err := j.warmUp(p); err != nil {
+		return err
+	}
+	cpuA, cpuB := harness.CPU(p.a.PID), harness.CPU(p.b.PID)
+	arrived, took, err := j.send(p, "main", j.puts)
 	if err != nil {
 		return err
 	}
-	defer pr.end()
-	before := [2]time.Duration{meter.CPU(pr.a.Cmd.Process.Pid), meter.CPU(pr.b.Cmd.Process.Pid)}
-	xs, err := throughput(pr)
-	if err != nil {
-		return err
-	}
-	each := func(p *process, before time.Duration, n float64) number {
-		return number((meter.CPU(p.Cmd.Process.Pid) - before).Seconds() * 1e6 / max(n, 1))
-	}
-	arrived := float64(*puts) - xs[3]
-	ms, after, err := miss(p, work)
-	if err != nil {
-		return err
-	}
-	seen, err := paced(p, work)
-	if err != nil {
-		return err
-	}
-	for i, x := range []number{number(xs[1]), number(xs[3]), each(pr.a, before[0], float64(*puts)), each(pr.b, before[1], arrived), number(ms), number(after), number(seen[0]), number(seen[1])} {
-		m.rounds[i] = append(m.rounds[i], x)
+	f["cpuA"] = harness.Micros(harness.CPU(p.a.PID)-cpuA) / float64(j.puts)
+	f["cpuB"] = harness.Micros(harness.CPU(p.b.PID)-cpuB) / float64(max(arrived, 1))
+	f["rate"], f["lost"] = float64(arrived)/took.Seconds(), float64(max(int64(j.puts)-arrived, 0))
+	if f["lost"] > 0 {
+		f["rate"] = 0 // the time is mostly pauses between retries
+		log.Printf("%.0f puts never arrived; A logged %q, B %q", f["lost"], trouble(p.a.Log), trouble(p.b.Log))
 	}
 	return nil
 }
 
-func (m *mixture) sum() {
-	for i, f := range []*figure{&m.Rate, &m.Lost, &m.CPUA, &m.CPUB, &m.Miss, &m.After, &m.Seen50, &m.Seen99} {
-		*f = figure{m.rounds[i], median(m.rounds[i])}
+func (j *mixedJob) latency(p *pair, f harness.Figures) error {
+	if err := p.linked(); err != nil {
+		return err
 	}
+	return p.latency(settings{Samples: j.samples}, f)
 }
 
-// settling is for how long Lateral tells a Java node nothing that it has just
-// dialled, and some more.
-const settling = 2500 * time.Millisecond
-
-// paced is how long puts at a moderate rate take to be seen at B.
-func paced(p pairing, work string) ([]float64, error) {
-	pr, err := open(work, p.a, p.b, nil)
+// miss times a get that finds nothing at A or B, and notes whether the next get of a key at B is answered.
+// A hit comes first and loads A's classes, except in JCS 2.2.1, which closes a connection on which it has answered.
+func miss(p *pair, f harness.Figures) error {
+	for _, key := range []string{"held", "warm"} {
+		if _, err := p.b.Ask(ordinary, "has %s", key); err != nil {
+			return err
+		}
+	}
+	if p.e.root != jcs2.root {
+		hit, err := p.a.Ask(ordinary, "one warm")
+		if err != nil || hit[1] != 1 {
+			return errors.Join(errors.New("what B holds was not found"), err)
+		}
+	}
+	none, err := p.a.Ask(ordinary, "one nothing")
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer pr.end()
-	if p.a.name == "Lateral" {
-		time.Sleep(settling)
+	if none[1] != 0 {
+		return errors.New("a key was found that was never put")
 	}
-	seen, _, err := polled(pr)
-	return []float64{micros(seen, 50), micros(seen, 99)}, err
+	hit, err := p.a.Ask(ordinary, "one held")
+	if err != nil {
+		return err
+	}
+	f["miss"], f["hit"] = float64(none[0])/1e6, float64(hit[1])
+	return nil
 }
 
-// miss is what a get takes that finds nothing at A or B, in ms, and whether the
-// next one is answered that B could answer. A hit comes first, so that A's
-// classes are loaded; but to JCS 2.2.1, which closes a connection on which one
-// was answered.
-func miss(p pairing, work string) (ms float64, after int64, err error) {
-	const attr = "jcs.auxiliary.LTCP.attributes."
-	pr, err := open(work, p.a, p.b, map[string][]string{
-		"a": {attr + "AllowGet=true", attr + "PutOnlyMode=false"},
-		"b": {attr + "AllowPut=false"}, // so that A has to ask for what B holds
-	})
-	if err != nil {
-		return 0, 0, err
-	}
-	defer pr.end()
-	if _, err := pr.b.Ask(ordinary, "has held"); err != nil {
-		return 0, 0, err
-	}
-	if p.g.profile != "jcs2" {
-		if _, err := pr.b.Ask(ordinary, "has warm"); err != nil {
-			return 0, 0, err
-		}
-		if hit, err := pr.a.Ask(ordinary, "one warm"); err != nil || hit[1] != 1 {
-			return 0, 0, fmt.Errorf("what B holds was not found: %v, %w", hit, err)
-		}
-	}
-	got, err := pr.a.Ask(ordinary, "one nothing")
-	if err != nil {
-		return 0, 0, err
-	}
-	if got[1] != 0 {
-		return 0, 0, fmt.Errorf("what nobody put was found")
-	}
-	hit, err := pr.a.Ask(ordinary, "one held")
-	if err != nil {
-		return 0, 0, err
-	}
-	return float64(got[0]) / 1e6, hit[1], nil
-}
+var troubled = regexp.MustCompile(`(?m)^(SEVERE: Disabling|Exception in thread).*|^.*level=ERROR.*`)
 
-func printMixtures(w io.Writer, list []mixture, loads []string) error {
-	fmt.Fprintf(w, "Lateral and Apache JCS in one cluster, two processes on loopback, each pairing in turn\nmachine: %s\njava: %s\ndate: %s\nload average: %s before, %s after each round\n",
-		meter.Machine(), javaVersion(), today(), loads[0], strings.Join(loads[1:], ", "))
-	fmt.Fprintf(w, "medians of %d rounds [lowest … highest]: %d puts of %d bytes over %d keys in one burst; rate 0: some never arrived\n", *rounds, *puts, *size, *keys)
-	fmt.Fprintf(w, "seen: put → seen by a polling reader, %d puts at %d/s\n", *samples, *rate)
-	fmt.Fprintf(w, "miss: a get of what neither has, at the caller, after a hit (but 2.2.1: the first get of its JVM); answered after: rounds in which the next get, of what the other has, was answered\n\n")
-	tw := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(tw, "\t\tarrived/s\tlost\tCPU of the writer, µs/put\tCPU of the reader, µs/message\tseen p50, µs\tseen p99, µs\tmiss, ms\tanswered after")
-	for _, m := range list {
-		answered := 0
-		for _, x := range m.After.Rounds {
-			answered += int(x)
-		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d of %d\n", m.Generation, m.Pair, m.Rate, m.Lost, m.CPUA, m.CPUB, m.Seen50, m.Seen99, m.Miss, answered, len(m.After.Rounds))
+// trouble returns the first line of a log that says why puts were lost.
+func trouble(path string) string {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err.Error()
 	}
-	return tw.Flush()
+	return string(troubled.Find(text))
 }

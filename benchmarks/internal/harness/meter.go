@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package harness
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Machine describes the hardware and the Go version.
+func Machine() string {
+	return fmt.Sprintf("%s, %d cores, %s/%s, %s", field("/proc/cpuinfo", "model name"), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
+}
+
+// PrintMachine prints the first line of a result: machine, date and load.
+func PrintMachine() {
+	fmt.Printf("machine: %s, %s; load average before %s\n", Machine(), time.Now().UTC().Format(time.DateOnly), Load())
+}
+
+// Load is the load average of the last minute, or "?" without /proc.
+func Load() string {
+	b, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return "?"
+	}
+	load, _, _ := strings.Cut(string(b), " ")
+	return load
+}
+
+var versionNumber = regexp.MustCompile(`\d+\.\d+[.\d]*`)
+
+// Version is the first version number in a command's output, or "?".
+func Version(name string, args ...string) string {
+	out, err := exec.Command(name, args...).CombinedOutput()
+	if n := versionNumber.Find(out); err == nil && n != nil {
+		return string(n)
+	}
+	return "?"
+}
+
+// CPU is the CPU time of all threads of a process, or 0 if it has ended. It reads
+// the clock of clock_getcpuclockid(3): /proc/PID/stat counts in ticks of 10 ms.
+func CPU(pid int) time.Duration {
+	const schedulerClock = 2
+	var t unix.Timespec
+	if unix.ClockGettime(int32(^pid<<3|schedulerClock), &t) != nil {
+		return 0
+	}
+	return time.Duration(t.Nano())
+}
+
+// OwnCPU is the CPU time of this process.
+func OwnCPU() time.Duration { return CPU(os.Getpid()) }
+
+// forksCPU is the time of the forks that have ended: cutime and cstime of proc(5).
+func forksCPU(pid int) time.Duration {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) < 15 {
+		return 0
+	}
+	user, _ := strconv.Atoi(fields[13])
+	kernel, _ := strconv.Atoi(fields[14])
+	return time.Duration(user+kernel) * 10 * time.Millisecond
+}
+
+// Pause sleeps on a kernel timer, as Java's LockSupport.parkNanos does. In an idle
+// process time.Sleep waits in epoll, which rounds up to a millisecond; a polling
+// reader would add that to the latency that it measures.
+func Pause(d time.Duration) {
+	t := unix.NsecToTimespec(d.Nanoseconds())
+	unix.Nanosleep(&t, nil) // an interrupted sleep only polls earlier
+}
+
+// Resident is a process's resident set in bytes, or 0 if it has ended.
+func Resident(pid int) int64 { return statusBytes(pid, "VmRSS") }
+
+// Peak is the largest resident set that a process has had, or 0 if it has ended.
+func Peak(pid int) int64 { return statusBytes(pid, "VmHWM") }
+
+func statusBytes(pid int, name string) int64 {
+	var kb int64
+	fmt.Sscan(field(fmt.Sprintf("/proc/%d/status", pid), name), &kb)
+	return kb << 10
+}
+
+// LiveHeap collects garbage and returns the bytes that remain allocated.
+func LiveHeap() int64 {
+	runtime.GC()
+	runtime.GC() // a sync.Pool keeps its contents for one more cycle
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// field returns the value of a file's first "name: value" line, or "?".
+func field(path, name string) string {
+	b, _ := os.ReadFile(path)
+	for line := range strings.Lines(string(b)) {
+		if k, v, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(k) == name {
+			return strings.TrimSpace(v)
+		}
+	}
+	return "?"
+}

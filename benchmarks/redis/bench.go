@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"lateral/benchmarks/internal/harness"
+)
+
+// A product is a program that serves Redis clients.
+type product struct {
+	name, program string
+	server        bool // Redis or Valkey
+}
+
+// A bench is the products that a scenario compares.
+type bench struct {
+	tools       string
+	serverNames []string
+
+	run     *harness.Run
+	lateral product
+	servers []product
+}
+
+// productFlags defines the flags that choose the programs.
+func (b *bench) productFlags(flags *flag.FlagSet, servers ...string) {
+	flags.StringVar(&b.lateral.program, "lateral", "", "the program (default: built from this tree)")
+	flags.StringVar(&b.tools, "tools", ".ci/.tools", "where .ci/run has installed the servers and BullMQ")
+	b.serverNames = servers
+	flags.Func("servers", "names of installed servers, or paths of programs (default "+strings.Join(servers, ",")+")", func(list string) error {
+		b.serverNames = strings.Split(list, ",")
+		return nil
+	})
+}
+
+// open finds the servers, builds Lateral, and prints the machine.
+func (b *bench) open(r *harness.Run) (err error) {
+	b.run = r
+	for _, program := range b.serverNames {
+		if !strings.Contains(program, "/") {
+			program = filepath.Join(b.tools, "servers", program, "bin", "redis-server")
+		}
+		version, err := exec.Command(program, "--version").Output()
+		if err != nil {
+			return fmt.Errorf("%w; .ci/run servers installs it", err)
+		}
+		name, _, _ := strings.Cut(string(version), " ")
+		b.servers = append(b.servers, product{name: name, program: program, server: true})
+	}
+	b.lateral.name = "Lateral"
+	b.lateral.program, err = r.Lateral(b.lateral.program)
+	if err != nil {
+		return err
+	}
+	harness.PrintMachine()
+	if len(b.servers) > 0 {
+		fmt.Println("beside", b.serverVersions())
+	}
+	return nil
+}
+
+// openWithOneServer is open for a table that has columns for one server only.
+func (b *bench) openWithOneServer(r *harness.Run) error {
+	if len(b.serverNames) > 1 {
+		return errors.New("-servers takes one server in this scenario")
+	}
+	return b.open(r)
+}
+
+// products has Lateral first.
+func (b *bench) products() []product { return append([]product{b.lateral}, b.servers...) }
+
+func (b *bench) serverVersions() string {
+	var versions []string
+	for _, p := range b.servers {
+		versions = append(versions, p.name+" "+harness.Version(p.program, "--version"))
+	}
+	return strings.Join(versions, " and ")
+}

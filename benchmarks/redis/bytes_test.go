@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/benchmarks/internal/harness"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
+)
+
+// sizes are members. A string has 40 bytes for each.
+var sizes = [2]int{200, 10_000}
+
+type cost struct{ link, disk int }
+
+// A trial is a case in one form.
+type trial struct {
+	writeCase
+	multi           bool
+	longReply       bool
+	lateral, valkey [len(sizes)]cost
+}
+
+// send prepares the requests of a trial, and returns the function that runs them.
+func (x *trial) send(c *respconn.Conn, size int) func() {
+	x.prepare(c, size)
+	var dump string
+	if strings.Contains(x.text, "{dump}") {
+		dump = c.Do("DUMP", "k")
+	}
+	requests := x.requests(size, dump)
+	if x.multi {
+		requests = slices.Concat([][]string{{"MULTI"}}, requests, [][]string{{"EXEC"}})
+	}
+	return func() {
+		for _, request := range requests {
+			reply := must(c, request...)
+			x.longReply = x.longReply || len(reply) > 1000
+		}
+	}
+}
+
+func measureValkey(t *testing.T, trials []*trial) {
+	primary := redistest.Valkey9.Start(t, "--appendonly", "yes", "--auto-aof-rewrite-percentage", "0", "--rdbcompression", "no",
+		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "3600", "--appendfsync", "no")
+	redistest.Valkey9.Start(t, "--replicaof", "127.0.0.1", strconv.Itoa(primary.Port), "--repl-timeout", "3600")
+	c := respconn.Dial(t, primary.Addr())
+	c.SetDeadline(time.Now().Add(10 * time.Minute))
+	c.Until("#1", "WAIT", "1", "1000")
+	read := func(name string) (n int) {
+		_, rest, _ := strings.Cut(c.Do("INFO"), "\n"+name+":")
+		fmt.Sscan(rest, &n)
+		return n
+	}
+	for _, x := range trials {
+		for i := 0; i < len(sizes) && !x.alone; i++ {
+			run := x.send(c, sizes[i])
+			c.Run("SET selected 1") // or the stream would begin with SELECT
+			link, disk := read("master_repl_offset"), read("aof_current_size")
+			run()
+			x.valkey[i] = cost{read("master_repl_offset") - link, read("aof_current_size") - disk}
+			if x.valkey[i].link == 0 {
+				t.Errorf("%s writes nothing", x.text)
+			}
+		}
+	}
+}
+
+func traffic(c *cluster.Cluster) int {
+	return int(c.Net.Traffic(cluster.Addr(1), cluster.Addr(2)).Bytes + c.Net.Traffic(cluster.Addr(2), cluster.Addr(1)).Bytes)
+}
+
+// syncedLog waits for the newest log of a host.
+func syncedLog(c *cluster.Cluster, host int) (name string, size int) {
+	time.Sleep(637 * time.Millisecond) // for a block and the one that seals it, and out of step with heartbeats
+	for path, bytes := range c.Disks[host].Files() {
+		kept := strings.Contains(path, "/flushed/") // a link to the log before a flush
+		if strings.HasSuffix(path, ".log") && !kept && path > name {
+			name, size = path, int(bytes)
+		}
+	}
+	return name, size
+}
+
+// measureLateral takes the least of some runs, since a heartbeat or a snapshot may fall into one.
+func (x *trial) measureLateral(c *cluster.Cluster, conn *respconn.Conn, primary, size int) cost {
+	least := cost{math.MaxInt32, math.MaxInt32}
+	for range 4 {
+		run := x.send(conn, size)
+		log, disk := syncedLog(c, primary)
+		link := traffic(c)
+		run()
+		least.link = min(least.link, traffic(c)-link)
+		if same, grown := syncedLog(c, primary); same == log {
+			least.disk = min(least.disk, grown-disk)
+		}
+	}
+	return least
+}
+
+// outgrows allows for longer numbers, and for another encoding of what grows in both.
+func outgrows(own, other int) bool { return own > 4*other+128 }
+
+// TestBytesOfWrites counts what each write command costs on the link and on disk, at two sizes of its key, alone and
+// in a transaction. It fails if a cost grows faster than that of Valkey 9 with a replica and appendonly, unless the
+// command computes a new large value.
+//
+// Lateral is the two default hosts of package cluster, whose network and disks count exactly. Its link has both
+// directions with their encryption, and its client is on the host that is not the primary unless the reply is long.
+// Valkey's is the replication stream alone.
+func TestBytesOfWrites(t *testing.T) {
+	lab.Long(t)
+	var trials []*trial
+	for _, c := range writeCases() {
+		trials = append(trials, &trial{writeCase: c}, &trial{writeCase: c, multi: true})
+	}
+	measureValkey(t, trials)
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		for _, x := range trials {
+			host := follower
+			if x.longReply {
+				host = primary
+			}
+			conn := c.Client(host)
+			for i, size := range sizes {
+				x.lateral[i] = x.measureLateral(c, conn, primary, size)
+			}
+			conn.Close()
+		}
+	})
+	harness.PrintHead(fmt.Sprintf("bytes with %d, %d members", sizes[0], sizes[1]), "link", "disk", "Valkey's link", "Valkey's disk")
+	for _, x := range trials {
+		x.report(t)
+	}
+}
+
+func (x *trial) report(t *testing.T) {
+	name, l, v := x.data+": "+x.text, x.lateral, x.valkey
+	if x.multi {
+		name += ", in MULTI"
+	}
+	both := func(small, large int) string { return fmt.Sprint(small, ", ", large) }
+	row := []string{name, both(l[0].link, l[1].link), both(l[0].disk, l[1].disk), both(v[0].link, v[1].link), both(v[0].disk, v[1].disk)}
+	harness.PrintRow(row...)
+	grows := outgrows(l[1].link-l[0].link, v[1].link-v[0].link) || outgrows(l[1].disk-l[0].disk, v[1].disk-v[0].disk)
+	if grows && !x.computes {
+		t.Errorf("grows faster than in Valkey: %q", row)
+	}
+}
+
+// TestBytesOfAReturn counts all that a host exchanges from its start until it is current, having missed one command.
+func TestBytesOfAReturn(t *testing.T) {
+	lab.Long(t)
+	for _, both := range []bool{false, true} {
+		var bytes [2]int
+		for i, size := range []int{10_000, 10_000_000} {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) { bytes[i] = bytesOfReturn(c, size, both) })
+		}
+		fmt.Printf("a return beside 10 kB and 10 MB (the primary has restarted: %v): %d and %d bytes\n", both, bytes[0], bytes[1])
+		if bytes[1] > 2*bytes[0] {
+			t.Error("the host has fetched more than it has missed")
+		}
+	}
+}
+
+func bytesOfReturn(c *cluster.Cluster, size int, both bool) int {
+	primary, follower := c.AwaitPrimary(), c.Followers()[0]
+	must(c.Client(primary), "SET", "k", strings.Repeat("v", size))
+	c.Stop(follower)
+	must(c.Client(primary), "APPEND", "k", "!")
+	if both {
+		c.Restart(primary)
+	}
+	before := traffic(c)
+	c.Boot(follower)
+	c.AwaitPrimary()
+	c.Stop(primary)
+	c.Client(follower).Expect("!", "GETRANGE", "k", "-1", "-1")
+	return traffic(c) - before
+}

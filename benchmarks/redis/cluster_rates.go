@@ -1,0 +1,114 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"lateral/benchmarks/internal/harness"
+)
+
+// A series is the clients of one host or server, and their figures by round.
+type series struct {
+	system     *system
+	clients    []*client
+	rates, cpu []float64 // operations per second; µs per operation
+}
+
+func byRate(a, b *series) int { return cmp.Compare(harness.Median(a.rates), harness.Median(b.rates)) }
+func byCPU(a, b *series) int  { return cmp.Compare(harness.Median(a.cpu), harness.Median(b.cpu)) }
+
+func (j *clusterJob) compareRates(w workload) error {
+	var all []*series
+	for _, p := range j.products() {
+		s, err := j.start(p, layout{hosts: w.hosts, roundTrip: w.roundTrip})
+		if err != nil {
+			return err
+		}
+		defer s.stop()
+		for _, addr := range s.entries() {
+			clients := dialMany(addr, w.clients)
+			defer closeAll(clients)
+			for _, c := range clients {
+				c.waits = w.waits && p.server
+				if w.prepare != nil {
+					w.prepare(c)
+				}
+			}
+			all = append(all, &series{system: s, clients: clients})
+		}
+	}
+	if w.roundTrip == 0 { // relays need all cores
+		defer confineClients()()
+	}
+	samples, err := harness.Interleave(all, 1, j.rounds, func(s *series) (harness.Figures, error) {
+		return s.system.drive(s.clients, j.duration, w.step)
+	})
+	if err != nil {
+		return err
+	}
+	for i, s := range all {
+		s.rates, s.cpu = samples[i]["rate"], samples[i]["cpu"]
+	}
+	j.report(compareSeries(w, all[:w.hosts], all[w.hosts:]))
+	if j.profiles != "" {
+		return j.profile(all[1], w)
+	}
+	return nil
+}
+
+// compareSeries sets the worst host against the best server, for the rate and for the CPU time.
+func compareSeries(w workload, hosts, servers []*series) result {
+	slowest, fastest := slices.MinFunc(hosts, byRate), slices.MaxFunc(servers, byRate)
+	dearest, cheapest := slices.MaxFunc(hosts, byCPU), slices.MinFunc(servers, byCPU)
+	return result{title: w.title, unit: perSecond, goal: w.goal, rival: fastest.system.name,
+		ours: harness.Median(slowest.rates), theirs: harness.Median(fastest.rates),
+		ratio: harness.Ratio(slowest.rates, fastest.rates), onPrimary: harness.Ratio(hosts[0].rates, fastest.rates),
+		cpu: harness.Median(dearest.cpu), cpuRatio: harness.Ratio(dearest.cpu, cheapest.cpu)}
+}
+
+const profileSeconds = 5
+
+func (j *clusterJob) profile(s *series, w workload) error {
+	kind := "profile"
+	if j.contention {
+		kind = "block"
+	}
+	var group errgroup.Group
+	for _, h := range s.system.hosts {
+		group.Go(func() error { return h.profile(kind, filepath.Join(j.profiles, w.name+"-"+h.name+".pprof")) })
+	}
+	_, err := s.system.drive(s.clients, profileSeconds*time.Second, w.step)
+	return errors.Join(err, group.Wait())
+}
+
+func (h *host) profile(kind, path string) error {
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("unix", filepath.Join(h.runDir(), "lateral.sock"))
+	}
+	admin := http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: patience}
+	response, err := admin.Get(fmt.Sprint("http://localhost/debug/pprof/", kind, "?seconds=", profileSeconds))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("the profile of %s: %s", h.name, response.Status)
+	}
+	data, err := io.ReadAll(response.Body)
+	return errors.Join(err, os.WriteFile(path, data, 0o600))
+}

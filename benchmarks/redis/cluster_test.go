@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"encoding/xml"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/transfer/respclient"
+)
+
+func TestWorstHostStandsBesideBestServer(t *testing.T) {
+	of := func(name string, rate, cpu float64) *series {
+		return &series{system: &system{product: product{name: name}}, rates: []float64{rate}, cpu: []float64{cpu}}
+	}
+	r := compareSeries(workload{title: "SET", goal: atLeast(1)},
+		[]*series{of("", 300, 12), of("", 100, 9)}, []*series{of("Redis", 150, 4), of("Valkey", 200, 6)})
+	if got, want := strings.Join(r.cells(), "|"), "SET|100/s|200/s, Valkey|0.50|1.50|3.00 (12 µs)|≥ 1, **missed**"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func TestWrongRepliesAreErrors(t *testing.T) {
+	for reply, right := range map[string]bool{"$100\r\n" + value(1) + "\r\n": true, "$100\r\n" + value(2) + "\r\n": false, "$-1\r\n": false, "-ERR\r\n": false, "": false} {
+		c := &client{replies: respclient.NewReader(strings.NewReader(reply))}
+		c.expectValue(value(1))
+		if (c.err == nil) != right {
+			t.Errorf("%q: %v", reply, c.err)
+		}
+	}
+}
+
+func TestPublishReplacesOnlyTheTable(t *testing.T) {
+	root := t.TempDir()
+	err := os.CopyFS(root, fstest.MapFS{pagePath: {Data: []byte("head\n" + clusterSection.Begin() + "OLD\n" + clusterSection.End() + "tail\n")}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	results := []result{{title: "a <rate>", unit: perSecond, ratio: 2}, {title: "a wait", unit: "ms", ours: 150, theirs: 120, goal: shortWait}}
+	if err := publish(root, results, "Conditions."); err != nil {
+		t.Fatal(err)
+	}
+	text, _ := os.ReadFile(filepath.Join(root, pagePath))
+	if !regexp.MustCompile(`(?s)^head\n.*a <rate>.*a wait.*missed.*Conditions.*tail\n$`).Match(text) || bytes.Contains(text, []byte("OLD")) {
+		t.Errorf("the page:\n%s", text)
+	}
+	svg, _ := os.ReadFile(filepath.Join(root, "docs", plotLink))
+	if err := xml.Unmarshal(svg, new(struct{})); err != nil || !bytes.Contains(svg, []byte(missedColor)) {
+		t.Errorf("the plot: %v\n%s", err, svg)
+	}
+}
+
+func TestSmallRun(t *testing.T) {
+	server, tools := redistest.Redis8.Program(t), lab.Tool(t, "")
+	if err := (&queue{tools: tools}).readSources(); err != nil {
+		t.Skip(err)
+	}
+	job := new(clusterJob)
+	execute(t, job, "-servers", server, "-rows", "page-3|bullmq|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
+	if len(job.results) != 6 {
+		t.Fatalf("%d rows", len(job.results))
+	}
+	for _, r := range job.results {
+		if r.failed || r.ratio <= 0 {
+			t.Errorf("%v", r.cells())
+		}
+	}
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/respconn"
+)
+
+// A site is a running system, with a server and an application on each of two hosts.
+type site struct {
+	*process.Cluster
+	primary, follower *process.Host
+
+	launch func(*process.Host) // starts the server of a host
+	dial   func(context.Context, *process.Host) (net.Conn, error)
+	settle func() // waits until there is one primary, which the other server follows
+}
+
+var sites = []struct {
+	name  string
+	start func(*testing.T) *site
+}{
+	{"two hosts", func(t *testing.T) *site { return startLateral(t, false) }},
+	{"two and a witness", func(t *testing.T) *site { return startLateral(t, true) }},
+	{"Sentinel, 30 s", func(t *testing.T) *site { return startSentinel(t, 30*time.Second) }},
+	{"Sentinel, 5 s", func(t *testing.T) *site { return startSentinel(t, 5*time.Second) }},
+}
+
+func startLateral(t *testing.T, witness bool) *site {
+	c := process.Start(t, process.Options{})
+	if witness {
+		c.AddWitness().Boot()
+	}
+	primary := c.AwaitPrimary()
+	return &site{
+		Cluster: c, primary: primary, follower: c.After(primary),
+		launch: (*process.Host).Launch,
+		dial:   func(ctx context.Context, h *process.Host) (net.Conn, error) { return h.Dial(ctx) },
+		settle: func() { c.AwaitPrimaryOf(c.Copies()...) },
+	}
+}
+
+const (
+	redisPort    = "6379"
+	sentinelPort = "26379"
+)
+
+// startSentinel starts a master and a replica with appendonly, and a Sentinel on each of three hosts.
+func startSentinel(t *testing.T, downAfter time.Duration) *site {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		lab.Missing(t, "needs redis-server")
+	}
+	c := process.New(t, process.Options{Hosts: 3})
+	s := &site{Cluster: c, primary: c.Hosts[0], follower: c.Hosts[1], dial: dialMaster}
+	s.launch = func(h *process.Host) { h.Proc = h.Start("redis-server", h.Path("redis.conf")) }
+	s.settle = func() { awaitReplica(s) }
+	const common = "protected-mode no\nappendonly yes\nrepl-diskless-sync-delay 0\n"
+	s.primary.Write("redis.conf", common)
+	s.follower.Write("redis.conf", fmt.Sprintln(common+"replicaof", s.primary.Addr, redisPort))
+	s.launch(s.primary)
+	s.launch(s.follower)
+	s.settle()
+	for _, h := range c.Hosts {
+		h.Write("sentinel.conf", fmt.Sprintf("sentinel monitor main %s %s 2\nsentinel down-after-milliseconds main %d\n",
+			s.primary.Addr, redisPort, downAfter.Milliseconds()))
+		h.Start("redis-server", h.Path("sentinel.conf"), "--sentinel")
+	}
+	for _, h := range c.Hosts {
+		lab.Eventually(t, lab.Patience, func() error {
+			if state := ask(h, sentinelPort, "INFO sentinel"); !strings.Contains(state, "slaves=1,sentinels=3") {
+				return fmt.Errorf("the Sentinel of %s: %s", h.Name, state)
+			}
+			return nil
+		})
+	}
+	return s
+}
+
+func awaitReplica(s *site) {
+	lab.Eventually(s.T, lab.Patience, func() error {
+		roles := ask(s.primary, redisPort, "ROLE") + ask(s.follower, redisPort, "ROLE")
+		if !strings.Contains(roles, "master") || !strings.Contains(roles, "connected") {
+			return fmt.Errorf("the servers have the roles %s", roles)
+		}
+		return nil
+	})
+}
+
+// dialMaster asks the Sentinel of its own host.
+func dialMaster(ctx context.Context, h *process.Host) (net.Conn, error) {
+	master := strings.Trim(ask(h, sentinelPort, "SENTINEL get-master-addr-by-name main"), "[]")
+	return dialFrom(ctx, h, strings.Replace(master, " ", ":", 1))
+}
+
+func dialFrom(ctx context.Context, h *process.Host, addr string) (conn net.Conn, err error) {
+	h.Do(func() { conn, err = new(net.Dialer).DialContext(ctx, "tcp", addr) })
+	return conn, err
+}
+
+// ask returns the reply of a server on a host, or "".
+func ask(h *process.Host, port, request string) string {
+	conn, err := dialFrom(h.T.Context(), h, "127.0.0.1:"+port)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(replyTimeout))
+	return respconn.New(h.T, conn).Try(request)
+}

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The commands that need a connection are checked by the benchmark itself, with COMMAND LIST.
+// A run asks the server for its commands, and fails for those that have no case.
+func TestCommandWithoutAGrowthCaseIsFound(t *testing.T) {
+	if missing := withoutCase([]string{"GET", "NEWCOMMAND", "ZADD"}); !slices.Equal(missing, []string{"NEWCOMMAND"}) {
+		t.Errorf("without a case: %v", missing)
+	}
+}
+
+func TestGrowthReportListsWhatGrowsFaster(t *testing.T) {
+	times := func(small, large time.Duration) [2]timing {
+		return [2]timing{{median: small * time.Millisecond}, {median: large * time.Millisecond}}
+	}
+	report := growthReport([]growthRow{
+		{"linear here", times(1, 100), times(1, 1)},
+		{"linear in both", times(4, 400), times(1, 100)},
+		{"quick when small", times(1, 100), times(10, 100)},
+		{"only here", times(1, 100), times(0, 0)},
+	}, false)
+	for name, listed := range map[string]bool{"linear here": true, "linear in both": false, "quick when small": false, "only here": true} {
+		if strings.Contains(report, name) != listed {
+			t.Errorf("%q should be listed: %t\n%s", name, listed, report)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Command redis measures the default cluster (invited, encrypted, on disk) beside Redis and Valkey, each with a
+// replica and appendonly. Run it in the root of a clone, on Linux:
+//
+//	go run ./benchmarks/redis                  lists the scenarios
+//	go run ./benchmarks/redis features         runs one
+//	go run ./benchmarks/redis cluster -h       lists its flags
+//
+// Hosts are processes on loopback, and multicast is off (system.go). One client serves all scenarios, and checks every
+// reply (client.go). CPU time is that of all processes of a system until they are idle again, without the clients'.
+package main
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+
+	"lateral/benchmarks/internal/harness"
+)
+
+func scenarios() []harness.Scenario {
+	const disk = "/var/tmp" // /tmp may be in memory
+	return []harness.Scenario{
+		{Name: "cluster", About: "rates of pages, writes, scripts and connections; waits among millions of keys", Dir: disk, Job: new(clusterJob)},
+		{Name: "features", About: "CPU time of writes with notifications, tracking, MULTI and scripts", Dir: disk, Job: new(featuresJob)},
+		{Name: "growth", About: "how the time of each command grows with its data", Dir: disk, Job: new(growthJob)},
+		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},
+		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},
+		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{tests: "TestBytesOf.*"}},
+		{Name: "failover", About: "seconds without service and lost writes, beside Sentinel; needs root", Job: &testJob{tests: "TestFailover"}},
+	}
+}
+
+func main() { harness.Main("redis", scenarios()) }
+
+// A testJob is a scenario that is written as tests of this package. Its hosts are the fixtures of internal/testutil,
+// which need a testing.T: network namespaces with faults, or a simulated network and disks that count every byte.
+type testJob struct {
+	tests string
+	short bool
+}
+
+func (j *testJob) Flags(flags *flag.FlagSet) {
+	flags.BoolVar(&j.short, "short", false, "only what .ci/run checks: of the faults, the first")
+}
+
+func (j *testJob) Measure(r *harness.Run) error {
+	cmd := exec.Command("go", "test", "-v", "-count=1", "-timeout=0", "-run", "^("+j.tests+")$", "lateral/benchmarks/redis")
+	cmd.Env = append(os.Environ(), "LATERAL_FULL=1", "LATERAL_REQUIRE=1", "GOTMPDIR="+r.Dir, "TMPDIR="+r.Dir)
+	if !j.short {
+		cmd.Env = append(cmd.Env, "LATERAL_EXHAUSTIVE=1")
+	}
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	harness.PrintMachine()
+	return r.Complete("go test", cmd)
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package main
+
+import (
+	"testing"
+
+	"lateral/benchmarks/internal/harness"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
+)
+
+// execute runs a job as the program would, and fails if a figure is out of its bounds.
+func execute(t *testing.T, job harness.Job, flags ...string) {
+	t.Helper()
+	lab.DependOnSource(t)
+	line := append([]string{"run", "-tools", lab.Tool(t, "")}, flags...)
+	if err := harness.Execute([]harness.Scenario{{Name: "run", Dir: t.TempDir(), Job: job}}, line, nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestCapacity(t *testing.T) {
+	execute(t, new(capacityJob), "-servers", redistest.Valkey9.Program(t), "-parts", "shapes")
+}
+
+func TestFullCache(t *testing.T) {
+	execute(t, new(capacityJob), "-servers", redistest.Valkey9.Program(t), "-parts", "eviction")
+}
+
+func TestPeaks(t *testing.T) {
+	lab.Long(t)
+	execute(t, new(capacityJob), "-parts", "peaks")
+}
+
+func TestHitRates(t *testing.T) {
+	execute(t, new(hitRateJob), "-servers", redistest.Redis8.Program(t)+","+redistest.Valkey9.Program(t))
+}
+
+func TestFeaturesRun(t *testing.T) {
+	execute(t, new(featuresJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
+}
