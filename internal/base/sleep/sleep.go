@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sleep waits for a time or the end of a context.
+// Package sleep waits for a time or the end of a context, and wakes goroutines that wait for work.
 package sleep
 
 import (
@@ -29,5 +29,14 @@ func Every(ctx context.Context, interval time.Duration, f func()) {
 		case <-tick.C:
 			f()
 		}
+	}
+}
+
+// Wake signals a channel that has room for one, and never blocks. If a signal is waiting already,
+// the receiver has yet to look for work, so a second one is not needed.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -14,13 +14,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
-
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/time/rate"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // The defaults of Config. MemberTimeout is that of JCS (UDPDiscoveryService: 180 s).
@@ -249,7 +249,7 @@ func (d *Discoverer) Rename(id cache.NodeID) {
 	d.ask = true
 	d.pace.restart(time.Now())
 	d.mu.Unlock()
-	poke(d.wake)
+	sleep.Wake(d.wake)
 }
 
 // Port returns the announced TCP port.
@@ -287,15 +287,15 @@ func (d *Discoverer) Announce() {
 	d.mu.Lock()
 	d.pace.ask(time.Now(), d.rand.Float64())
 	d.mu.Unlock()
-	poke(d.wake)
+	sleep.Wake(d.wake)
 }
 
 // Refresh queries DNS again soon, for example after a failed dial; at most once a second.
-func (d *Discoverer) Refresh() { poke(d.again) }
+func (d *Discoverer) Refresh() { sleep.Wake(d.again) }
 
 // Reconsider signals Changed as if Members differed, for a reader that now interprets the same
 // members differently.
-func (d *Discoverer) Reconsider() { poke(d.changed) }
+func (d *Discoverer) Reconsider() { sleep.Wake(d.changed) }
 
 // Heard returns the packet counters.
 func (d *Discoverer) Heard() Counts {
@@ -323,14 +323,7 @@ func (d *Discoverer) do(change func(now time.Time) bool) {
 		d.cfg.Log.Log(context.Background(), n.level, n.text, n.args...)
 	}
 	if changed {
-		poke(d.changed)
-	}
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		sleep.Wake(d.changed)
 	}
 }
 

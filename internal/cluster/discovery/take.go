@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/beacon"
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -57,7 +58,7 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 		return o.changed
 	})
 	if o.answer {
-		poke(d.wake)
+		sleep.Wake(d.wake)
 	}
 	switch {
 	case errors.Is(err, ErrAlien):

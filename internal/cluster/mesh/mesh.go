@@ -16,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
@@ -47,12 +48,7 @@ type names struct {
 }
 
 // rowChanged schedules sending this node's row.
-func (m *Mesh) rowChanged() {
-	select {
-	case m.rowPoke <- struct{}{}:
-	default:
-	}
-}
+func (m *Mesh) rowChanged() { sleep.Wake(m.rowPoke) }
 
 // Note appends a change to the log, from which every link sends it.
 func (m *Mesh) Note(c cache.Change) {

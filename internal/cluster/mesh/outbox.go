@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"
 )
@@ -36,12 +37,7 @@ const (
 )
 
 // Wake makes the write loop look for something to send.
-func (o *Outbox) Wake() {
-	select {
-	case o.poke <- struct{}{}:
-	default:
-	}
-}
+func (o *Outbox) Wake() { sleep.Wake(o.poke) }
 
 // Queue queues a frame in its lane, and reports whether there was room.
 func (o *Outbox) Queue(f []byte) bool {

@@ -134,10 +134,7 @@ func (m *Mesh) become() {
 	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)
 	m.rowChanged()
-	select {
-	case m.dialer.restartPursuits <- struct{}{}:
-	default:
-	}
+	sleep.Wake(m.dialer.restartPursuits)
 }
 
 // flush waits until linked peers have acknowledged what was written here, for at most

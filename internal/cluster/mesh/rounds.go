@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 )
 
@@ -67,15 +68,8 @@ func (l *Link) RequestRound() uint64 {
 	l.peer.mu.Lock()
 	n := l.peer.rounds.ask()
 	l.peer.mu.Unlock()
-	l.pokeSync()
+	sleep.Wake(l.syncPoke)
 	return n
-}
-
-func (l *Link) pokeSync() {
-	select {
-	case l.syncPoke <- struct{}{}:
-	default:
-	}
 }
 
 // SyncWakeups signals that a round was requested, or that one that waits may be able to go on.
@@ -84,7 +78,7 @@ func (l *Link) SyncWakeups() <-chan struct{} { return l.syncPoke }
 // WakeSyncs makes every link check whether its sync can continue.
 func (r *Roster) WakeSyncs() {
 	for _, l := range r.Links() {
-		l.pokeSync()
+		sleep.Wake(l.syncPoke)
 	}
 }
 
@@ -113,7 +107,7 @@ func (l *Link) ResumeRounds() {
 		p.rounds.ask() // to prove the link
 	}
 	p.mu.Unlock()
-	l.pokeSync()
+	sleep.Wake(l.syncPoke)
 }
 
 // BeginRound counts a round as begun if one is due. lost is MemberState.Lost at that moment.
@@ -206,6 +200,6 @@ func (p *Member) Compare() {
 	defer p.mu.Unlock()
 	p.rounds.ask()
 	if p.active != nil {
-		p.active.pokeSync()
+		sleep.Wake(p.active.syncPoke)
 	}
 }

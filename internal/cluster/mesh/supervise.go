@@ -68,12 +68,7 @@ type Supervisor struct {
 	orderLoaded bool // the ordered regions have been loaded; see reviewOrdered
 }
 
-func (s *Supervisor) wake() {
-	select {
-	case s.poke <- struct{}{}:
-	default:
-	}
-}
+func (s *Supervisor) wake() { sleep.Wake(s.poke) }
 
 func (s *Supervisor) filledRegions() []Region {
 	if list := s.filled.Load(); list != nil {

@@ -223,10 +223,7 @@ func (r *Region) notifyLocked(e cache.Event) {
 
 func wake(waiters []chan struct{}) {
 	for _, ch := range waiters {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
+		sleep.Wake(ch)
 	}
 }
 

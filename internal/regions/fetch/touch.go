@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )
@@ -61,10 +62,7 @@ func (f *Fetcher) Touch(region, key string, at int64) {
 	t.n++
 	t.mu.Unlock()
 	if first {
-		select {
-		case t.poke <- struct{}{}:
-		default:
-		}
+		sleep.Wake(t.poke)
 	}
 }
 

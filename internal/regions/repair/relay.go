@@ -42,10 +42,7 @@ func (r *relay) wake() {
 	if !r.receives {
 		return
 	}
-	select {
-	case r.poke <- struct{}{}:
-	default:
-	}
+	sleep.Wake(r.poke)
 }
 
 // relayOnce reports whether two linked peers miss each other.

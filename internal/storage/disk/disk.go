@@ -17,6 +17,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
 )
 
@@ -354,13 +355,7 @@ func (d *Disk) replace(s *store, cause error) {
 		d.quarantine(cause)
 	}
 	d.files.Unlock()
-	d.wakeUp() // Run opens another
-}
-
-func (d *Disk) wakeUp() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.wakeLocked()
+	sleep.Wake(d.wake) // Run opens another
 }
 
 // over reports whether an element or all its fields have expired, or a tombstone is older than the retention.
@@ -389,7 +384,7 @@ func (d *Disk) Wipe() {
 	defer d.mu.Unlock()
 	d.seq++
 	d.wipeLocked()
-	d.wakeLocked()
+	sleep.Wake(d.wake)
 }
 
 // Alone reports whether any peer is linked. It must be called before a link is used; the state

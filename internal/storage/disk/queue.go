@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
 )
 
@@ -60,7 +61,7 @@ func (d *Disk) Note(c cache.Change) {
 	} else {
 		d.noteLocked(&note{e: c.Element, kind: kindOf(&c)})
 	}
-	d.wakeLocked()
+	sleep.Wake(d.wake)
 }
 
 // kindOf translates the conventions of package region: a removal in state Forgotten applies to
@@ -231,13 +232,6 @@ func (d *Disk) wipeLocked() {
 }
 
 func newBatch() *batch { return &batch{notes: map[string]*note{}, floors: floors{}, over: floors{}} }
-
-func (d *Disk) wakeLocked() {
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
-}
 
 // queuedLocked returns the unwritten note of a key, nil if there is none. void reports that
 // the contents of the store do not count. An element covered by a range tombstone is returned

@@ -210,7 +210,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 	want := d.seq
 	for d.store != nil && d.done < want {
 		settled := d.settled
-		d.wakeLocked()
+		sleep.Wake(d.wake)
 		d.mu.Unlock()
 		select {
 		case <-settled:
@@ -285,7 +285,7 @@ func (d *Disk) expire(from string) string {
 		}
 	}
 	d.count.expired += uint64(len(gone))
-	d.wakeLocked()
+	sleep.Wake(d.wake)
 	d.mu.Unlock()
 	return next
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/sleep"
 	"lateral/internal/storage/changelog"
 )
 
@@ -106,17 +107,10 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, record string) {
 // blockSize is earlyWrite under a small limit. A busy queue holds two such blocks.
 func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }
 
-func (q *queue) wakeWriter() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
-
 // grow adds a chunk, or drops the queue if the disk is too far behind.
 func (q *queue) grow(need int) bool {
 	if q.bytes >= q.blockSize() {
-		q.wakeWriter()
+		sleep.Wake(q.wake)
 	}
 	if q.overflows() {
 		q.dropLocked(q.since)

@@ -7,6 +7,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // A refillStage says where the records of ordered regions go. Those of other regions always go to the log.
@@ -47,7 +49,7 @@ func (s *Store) EndRefill(ctx context.Context) error {
 	if saved == nil {
 		return ctx.Err()
 	}
-	s.queue.wakeWriter()
+	sleep.Wake(s.queue.wake)
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	progress, progressAt := s.progress.Load(), time.Now()

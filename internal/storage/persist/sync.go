@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+
+	"lateral/internal/base/sleep"
 )
 
 var errClosed = errors.New("the files are closed")
@@ -19,7 +21,7 @@ func (s *Store) Sync(ctx context.Context) error {
 		if progress == nil {
 			return nil
 		}
-		s.queue.wakeWriter()
+		sleep.Wake(s.queue.wake)
 		select {
 		case <-progress:
 		case <-ctx.Done():

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -64,16 +66,9 @@ func (s *Store) WriteOut() {
 		return
 	}
 	t.wanted = max(t.wanted, events)
-	t.signal()
+	sleep.Wake(t.wake)
 	for t.handled < events && !t.stalled {
 		t.changed.Wait()
-	}
-}
-
-func (t *tail) signal() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
 	}
 }
 
@@ -203,7 +198,7 @@ func (t *tail) close(logComplete bool) {
 	t.stopped, t.handled = true, math.MaxUint64
 	t.changed.Broadcast()
 	t.mu.Unlock()
-	t.signal()
+	sleep.Wake(t.wake)
 	<-t.done
 	for i, f := range t.files {
 		if f.file != nil {

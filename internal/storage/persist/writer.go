@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -172,7 +173,7 @@ func (w *writer) sync() (ok bool) {
 		w.queue.anchor()
 	}
 	if w.sealed {
-		w.tail.signal() // to free its space
+		sleep.Wake(w.tail.wake) // to free its space
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

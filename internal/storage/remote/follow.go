@@ -12,6 +12,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // connect returns a client. Several addresses without the name of a master are some nodes of a
@@ -146,7 +147,7 @@ func (s *Server) distrust(upTo cache.Stamp) {
 		t.stale = upTo
 		t.strings = floors{floor{op: cache.RemoveAll}: upTo}
 		t.mu.Unlock()
-		poke(t.sweeps)
+		sleep.Wake(t.sweeps)
 	}
 }
 

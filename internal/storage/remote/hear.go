@@ -9,6 +9,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // maxChecks limits the keys that wait to be verified.
@@ -46,7 +47,7 @@ func (t *Tier) invalidated(key string) {
 	}
 	t.mu.Unlock()
 	if verify || t.c.ByStamp {
-		poke(t.checks)
+		sleep.Wake(t.checks)
 		return
 	}
 	t.drop(key)
@@ -65,7 +66,7 @@ func (t *Tier) floorsMoved() {
 	t.known = false
 	t.asked++
 	t.mu.Unlock()
-	poke(t.checks)
+	sleep.Wake(t.checks)
 }
 
 // gap is called when any invalidation may have been missed.
@@ -83,7 +84,7 @@ func (t *Tier) gap() {
 	if !t.c.ByStamp {
 		t.c.Hear.Gap()
 	}
-	poke(t.checks)
+	sleep.Wake(t.checks)
 }
 
 // verifies compares invalidated elements that may still be current with the server, until ctx
@@ -220,7 +221,7 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	if renew {
 		t.beginLocked()
 		t.noteLocked(here)
-		poke(t.wake)
+		sleep.Wake(t.wake)
 		keep = true
 	}
 	t.mu.Unlock()

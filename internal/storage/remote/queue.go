@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 const (
@@ -54,7 +55,7 @@ func (t *Tier) Note(c cache.Change) {
 		t.beginLocked()
 		t.noteLocked(c.Element)
 	}
-	poke(t.wake)
+	sleep.Wake(t.wake)
 }
 
 // peersLocked remembers a range tombstone of a peer. If there are too many, those that are on
@@ -278,11 +279,4 @@ func (t *Tier) Flush(ctx context.Context) error {
 		return errDiscarded
 	}
 	return nil
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

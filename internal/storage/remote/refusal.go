@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/valkey-io/valkey-go"
+
+	"lateral/internal/base/sleep"
 )
 
 // A refusal is why the server refuses writes.
@@ -38,7 +40,7 @@ func (s *Server) judge(err error) {
 	}
 	if now.cause == "readonly" {
 		s.replica.Store(true)
-		poke(s.wake)
+		sleep.Wake(s.wake)
 	}
 	if old != nil && old.cause == now.cause {
 		return

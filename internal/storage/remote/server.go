@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/valkey-io/valkey-go"
+
+	"lateral/internal/base/sleep"
 )
 
 // Config configures a Server.
@@ -135,7 +137,7 @@ func (t *Tier) Attach() {
 		t.mu.Lock()
 		t.checkAll = true
 		t.mu.Unlock()
-		poke(t.checks)
+		sleep.Wake(t.checks)
 	}
 }
 

@@ -25,7 +25,7 @@ func (t *Tier) sweepsUp(ctx context.Context) {
 		}
 		if !t.sweepAll(ctx) {
 			sleep.For(ctx, retryMost)
-			poke(t.sweeps)
+			sleep.Wake(t.sweeps)
 		}
 	}
 }

@@ -99,7 +99,7 @@ func (t *tracker) beat(ctx context.Context, cl valkey.Client, asked time.Time) {
 		t.fresh.Store(asked.UnixNano())
 		if !t.up.Swap(true) {
 			t.why.Store(nil)
-			poke(t.s.wake)
+			sleep.Wake(t.s.wake)
 		}
 		select {
 		case <-ctx.Done():
@@ -116,7 +116,7 @@ func (t *tracker) hear(keys []valkey.ValkeyMessage) {
 	if keys == nil {
 		t.up.Store(false)
 		t.s.lost()
-		poke(t.kick)
+		sleep.Wake(t.kick)
 		return
 	}
 	for i := range keys {
@@ -147,7 +147,7 @@ func (t *tracker) missed(err error) {
 	t.why.Store(&why)
 	t.up.Store(false)
 	t.s.lost()
-	poke(t.s.wake)
+	sleep.Wake(t.s.wake)
 }
 
 // datasetField is the field of the hash PREFIX:% (no region has that name) that holds a random
@@ -172,7 +172,7 @@ func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	}
 	if t.dataset != "" && name != t.dataset {
 		t.s.lost()
-		poke(t.s.wake)
+		sleep.Wake(t.s.wake)
 	}
 	t.dataset = name
 	return nil

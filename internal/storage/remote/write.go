@@ -284,7 +284,7 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 	t.count.removed += uint64(len(fs))
 	t.swept = floors{}
 	t.mu.Unlock()
-	poke(t.sweeps)
+	sleep.Wake(t.sweeps)
 	return nil
 }
 

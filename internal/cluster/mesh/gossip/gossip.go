@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/shared"
@@ -107,10 +108,7 @@ func (s *linkState) receiveConfirm(p *mesh.Payload) error {
 		return mesh.ProtocolErrorf("too many requests to confirm settings")
 	}
 	s.pending = append(s.pending, p.Uvarint64())
-	select {
-	case s.asked <- struct{}{}:
-	default:
-	}
+	sleep.Wake(s.asked)
 	return nil
 }
 

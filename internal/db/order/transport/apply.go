@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -84,7 +85,7 @@ func (t *layer) applyQueued(ctx context.Context, l *link) {
 				return
 			}
 			a.bytes.Add(-costOf(frame))
-			signal(a.applied)
+			sleep.Wake(a.applied)
 		}
 	}
 }

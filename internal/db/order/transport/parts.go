@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )
@@ -61,14 +62,7 @@ func (s *partSender) push(m longMessage) {
 	s.mu.Lock()
 	s.queue = append(s.queue, m)
 	s.mu.Unlock()
-	signal(s.wake)
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	sleep.Wake(s.wake)
 }
 
 // next waits for a message until ctx ends.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // Waking another thread costs more than most steps of a member. So the goroutine that brings an
@@ -38,12 +39,7 @@ func (g *Group) enqueue(size int, events ...event) error {
 	return g.err
 }
 
-func (g *Group) poke() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
-}
+func (g *Group) poke() { sleep.Wake(g.wake) }
 
 // Drive passes on what was submitted. It does not block, and may call the done of any request.
 func (g *Group) Drive() {

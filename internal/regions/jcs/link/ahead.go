@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // A JCS 3 or 4 node waits a second for a write to complete, and then abandons the connection
@@ -119,15 +121,8 @@ func (a *ahead) add(p *piece, err error) (kept bool) {
 	if err != nil {
 		a.err = err
 	}
-	notify(a.more)
+	sleep.Wake(a.more)
 	return kept
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // read returns received bytes, and waits for them until the given time, or without a limit if
@@ -168,7 +163,7 @@ func (a *ahead) take(b []byte) (n int, err error) {
 		}
 	}
 	if n > 0 {
-		notify(a.room)
+		sleep.Wake(a.room)
 		return n, nil
 	}
 	return 0, a.err

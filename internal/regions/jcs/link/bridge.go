@@ -4,6 +4,7 @@ package link
 
 import (
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/storage/changelog"
 )
@@ -80,9 +81,4 @@ func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 }
 
 // wake makes the peer's session check its feeds.
-func (p *peer) wake() {
-	select {
-	case p.poke <- struct{}{}:
-	default:
-	}
-}
+func (p *peer) wake() { sleep.Wake(p.poke) }
