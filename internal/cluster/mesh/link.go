@@ -277,7 +277,15 @@ func (l *Link) Successor(ctx context.Context) *Link {
 	if bye := (errGoodbye{}); errors.As(l.why(), &bye) && !bye.Duplicate {
 		return nil
 	}
-	return l.peer.after(ctx, l)
+	var next *Link
+	found := l.peer.await(ctx, func() bool {
+		next = l.peer.active
+		return next != nil && next != l
+	})
+	if !found {
+		return nil
+	}
+	return next
 }
 
 // Since returns when the link came up.

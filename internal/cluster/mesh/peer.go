@@ -42,22 +42,19 @@ func (p *Member) leftSilently() bool {
 // WaitHolds waits until a peer has all changes up to last, from the log, or, for changes that
 // fell off it, from a later round of syncs.
 func (p *Member) WaitHolds(ctx context.Context, last uint64) error {
-	for {
-		p.mu.Lock()
-		news, l, healed := p.news, p.active, p.lost.to <= p.healed
-		p.mu.Unlock()
-		switch {
-		case l == nil:
-			return fmt.Errorf("%s is no longer linked with %s", textfmt.Host(p.Name()), textfmt.Host(p.m.Name()))
-		case !l.peerHello.Receive, p.acked.Load() >= last && healed:
-			return nil
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", textfmt.Host(p.Name()), p.acked.Load(), last, textfmt.Host(p.m.Name()))
-		}
+	var l *Link
+	inTime := p.await(ctx, func() bool {
+		l = p.active
+		holds := p.acked.Load() >= last && p.lost.to <= p.healed
+		return l == nil || !l.peerHello.Receive || holds
+	})
+	switch {
+	case !inTime:
+		return fmt.Errorf("%s has acknowledged %d of %d changes of %s in time", textfmt.Host(p.Name()), p.acked.Load(), last, textfmt.Host(p.m.Name()))
+	case l == nil:
+		return fmt.Errorf("%s is no longer linked with %s", textfmt.Host(p.Name()), textfmt.Host(p.m.Name()))
 	}
+	return nil
 }
 
 // arrivedLocked returns the last change of this node that some peer has acknowledged.
@@ -237,18 +234,15 @@ func (p *Member) advanced() {
 	}
 }
 
-// waitAcked waits until the peer has acknowledged a change, its link is gone or
-// ctx ends.
-func (p *Member) waitAcked(ctx context.Context, seq uint64) bool {
+// await waits until a condition holds, and returns false if ctx ends first. The condition is tested under
+// the member's lock: at once, and after each change of its link, its acknowledgements or its rounds.
+func (p *Member) await(ctx context.Context, condition func() bool) bool {
 	for {
 		p.mu.Lock()
-		news, active := p.news, p.active
+		news, holds := p.news, condition()
 		p.mu.Unlock()
-		switch {
-		case p.acked.Load() >= seq:
+		if holds {
 			return true
-		case active == nil || !active.peerHello.Receive:
-			return false
 		}
 		select {
 		case <-news:
@@ -256,47 +250,17 @@ func (p *Member) waitAcked(ctx context.Context, seq uint64) bool {
 			return false
 		}
 	}
+}
+
+// waitAcked waits until the peer has acknowledged a change, its link is gone or
+// ctx ends.
+func (p *Member) waitAcked(ctx context.Context, seq uint64) {
+	p.await(ctx, func() bool { return p.acked.Load() >= seq || p.active == nil || !p.active.peerHello.Receive })
 }
 
 // waitGone waits until the peer has no link.
 func (p *Member) waitGone(ctx context.Context) {
-	for l := p.Link(); l != nil && ctx.Err() == nil; l = p.Link() {
-		p.waitNext(ctx, l)
-	}
-}
-
-// waitNext waits until the peer has another link than l, or none.
-func (p *Member) waitNext(ctx context.Context, l *Link) {
-	for {
-		p.mu.Lock()
-		news, active := p.news, p.active
-		p.mu.Unlock()
-		if active != l {
-			return
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// after waits for the link that follows l, and returns nil if ctx ends first.
-func (p *Member) after(ctx context.Context, l *Link) *Link {
-	for {
-		p.mu.Lock()
-		news, active := p.news, p.active
-		p.mu.Unlock()
-		if active != nil && active != l {
-			return active
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	p.await(ctx, func() bool { return p.active == nil })
 }
 
 // Acked returns the last change of this node's log that the member has acknowledged.

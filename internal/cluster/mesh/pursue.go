@@ -191,18 +191,7 @@ func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Dura
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	p := d.roster.ensure(id)
-	for p.Link() == nil && ctx.Err() == nil {
-		p.mu.Lock()
-		news, active := p.news, p.active
-		p.mu.Unlock()
-		if active != nil {
-			return
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-		}
-	}
+	p.await(ctx, func() bool { return p.active != nil })
 }
 
 // maxWarnings bounds those of one outage.

@@ -154,22 +154,18 @@ func (p *Member) VoidRounds() {
 // AwaitRound requests a round, and waits until that has compared a region.
 func (l *Link) AwaitRound(ctx context.Context, region string) error {
 	p, n := l.peer, l.RequestRound()
-	for {
-		p.mu.Lock()
-		news, active, compared := p.news, p.active, p.rounds.regions[region] >= n
-		p.mu.Unlock()
-		if compared {
-			return nil
-		}
-		if active != l {
-			return ProtocolErrorf("the link with %s ended in a sync", textfmt.Host(p.Name()))
-		}
-		select {
-		case <-news:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	compared := false
+	inTime := p.await(ctx, func() bool {
+		compared = p.rounds.regions[region] >= n
+		return compared || p.active != l
+	})
+	switch {
+	case !inTime:
+		return ctx.Err()
+	case !compared:
+		return ProtocolErrorf("the link with %s ended in a sync", textfmt.Host(p.Name()))
 	}
+	return nil
 }
 
 // Compared is called when a round of either side is complete.

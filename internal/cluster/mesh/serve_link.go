@@ -69,7 +69,7 @@ func (m *Mesh) awaitSwap(l *Link) {
 	}
 	ctx, cancel := context.WithTimeout(m.work, m.c.OpenTimeout)
 	defer cancel()
-	l.peer.waitNext(ctx, l)
+	l.peer.await(ctx, func() bool { return l.peer.active != l })
 }
 
 // release removes a link from its peer, unless another has replaced it. No link is adopted
