@@ -3,6 +3,8 @@
 package mesh
 
 import (
+	"slices"
+
 	"lateral/cache"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/changelog"
@@ -101,12 +103,7 @@ const AgelessVersion = 9
 
 // DropsByAge reports whether a peer before AgelessVersion is linked.
 func (r *Roster) DropsByAge() bool {
-	for _, p := range r.Linked() {
-		if l := p.Link(); l != nil && l.peerHello.Version < AgelessVersion {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.peerHello.Version < AgelessVersion })
 }
 
 // Owns reports whether this node rewrites a writer's elements for such peers: it is the writer, or no
@@ -115,9 +112,8 @@ func (r *Roster) Owns(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true
 	}
-	for _, p := range r.Linked() {
-		l := p.Link()
-		if l == nil || l.peerHello.Version < AgelessVersion {
+	for _, l := range r.Links() {
+		if l.peerHello.Version < AgelessVersion {
 			continue
 		}
 		if n := cache.NodeID(l.peerHello.Node); n == writer || n < r.c.Node {

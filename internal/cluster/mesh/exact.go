@@ -41,8 +41,8 @@ func (x ExactLink) LocalAddr() net.Addr { return x.l.conn.LocalAddr() }
 
 // ExactLinks returns the links to the peers of an exact region.
 func (r *Roster) ExactLinks(region string) (links []ExactLink) {
-	for _, p := range r.Linked() {
-		if l := p.Link(); l != nil && slices.Contains(l.peerHello.Exact, region) {
+	for _, l := range r.Links() {
+		if slices.Contains(l.peerHello.Exact, region) {
 			links = append(links, ExactLink{cache.NodeID(l.peerHello.Node), l, region})
 		}
 	}

@@ -167,11 +167,9 @@ func (m *Mesh) publishRows(ctx context.Context) error {
 		links := m.roster.Linked()
 		sleep.For(ctx, rowPause+time.Duration(len(links))*rowPausePerLink)
 		m.lookAtLinks()
-		for _, p := range m.roster.Linked() {
-			if l := p.Link(); l != nil {
-				l.rowDue.Store(true)
-				l.Out.Wake()
-			}
+		for _, l := range m.roster.Links() {
+			l.rowDue.Store(true)
+			l.Out.Wake()
 		}
 	}
 }

@@ -16,9 +16,8 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 		return
 	}
 	f := AppendFrame(nil, frameMessage, p)
-	for _, p := range m.roster.Linked() {
-		l := p.Link()
-		if l == nil || !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
+	for _, l := range m.roster.Links() {
+		if !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
 			continue
 		}
 		if l.Out.Queue(f) {

@@ -45,11 +45,9 @@ func (m *Mesh) Vitals() Vitals {
 	v.Holding = m.supervisor.holding
 	m.supervisor.mu.Unlock()
 	up := map[cache.NodeID]bool{m.ID(): true}
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			up[p.id] = true
-			v.Links = append(v.Links, l.vitals())
-		}
+	for _, l := range m.roster.Links() {
+		up[l.peer.id] = true
+		v.Links = append(v.Links, l.vitals())
 	}
 	reasons := m.dialer.Failures()
 	for _, p := range m.c.Directory.Peers() {

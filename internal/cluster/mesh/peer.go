@@ -89,15 +89,13 @@ func (p *Member) knownName() string {
 func (m *Mesh) closeAll() {
 	var links []*Link
 	ended := m.endedIDs()
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			g := m.goodbye(p, &l.peerHello)
-			if l.peerHello.Version >= endedVersion {
-				g.Ended = ended
-			}
-			l.goaway(g)
-			links = append(links, l)
+	for _, l := range m.roster.Links() {
+		g := m.goodbye(l.peer, &l.peerHello)
+		if l.peerHello.Version >= endedVersion {
+			g.Ended = ended
 		}
+		l.goaway(g)
+		links = append(links, l)
 	}
 	for _, l := range links {
 		<-l.done

@@ -16,13 +16,11 @@ import (
 func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
 	m.supervisor.noteMirrors()
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			l.moreDue.Store(true)
-			l.Out.Wake()
-			if m.uncompared(p) {
-				l.RequestRound()
-			}
+	for _, l := range m.roster.Links() {
+		l.moreDue.Store(true)
+		l.Out.Wake()
+		if m.uncompared(l.peer) {
+			l.RequestRound()
 		}
 	}
 }

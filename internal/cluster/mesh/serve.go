@@ -86,11 +86,7 @@ func Overloaded(why error) bool { return errors.Is(why, errEager) || errors.Is(w
 
 // PlainLinks names the linked peers that have not authenticated.
 func (r *Roster) PlainLinks() (names []string) {
-	for _, p := range r.Linked() {
-		l := p.Link()
-		if l == nil {
-			continue
-		}
+	for _, l := range r.Links() {
 		if _, secured := l.conn.(interface{ ConnectionState() tls.ConnectionState }); !secured {
 			names = append(names, l.peerHello.Host+"/"+l.peerHello.Service)
 		}

@@ -28,12 +28,10 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
 	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.dialer.Failures()}
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			st.Links = append(st.Links, m.linkStatus(l))
-			own.Up = append(own.Up, p.id.String())
-			st.Matrix = append(st.Matrix, p.matrixRow())
-		}
+	for _, l := range m.roster.Links() {
+		st.Links = append(st.Links, m.linkStatus(l))
+		own.Up = append(own.Up, l.peer.id.String())
+		st.Matrix = append(st.Matrix, l.peer.matrixRow())
 	}
 	st.Matrix = append(st.Matrix, own)
 	st.Stable = m.stableStatus()

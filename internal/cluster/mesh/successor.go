@@ -123,14 +123,12 @@ func (m *Mesh) successors() (bySeat map[string]successor, byName map[string][]su
 	own := m.self
 	own.ID = id(m.ID())
 	note(successor{identity: own, began: m.c.Started})
-	for _, p := range m.roster.Linked() {
-		if l := p.Link(); l != nil {
-			s := successor{identity: l.peerHello.identity, at: l.dialable()}
-			if l.peerHello.Age > 0 {
-				s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
-			}
-			note(s)
+	for _, l := range m.roster.Links() {
+		s := successor{identity: l.peerHello.identity, at: l.dialable()}
+		if l.peerHello.Age > 0 {
+			s.began = l.since.Add(-time.Duration(l.peerHello.Age) * time.Millisecond)
 		}
+		note(s)
 	}
 	return bySeat, byName
 }

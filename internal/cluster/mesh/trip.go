@@ -13,8 +13,8 @@ import (
 // Heartbeat round trips are not precise enough: on a busy host each may take many times as
 // long.
 func (r *Roster) RoundTrip(writer cache.NodeID) time.Duration {
-	for _, p := range r.Linked() {
-		if l := p.Link(); l != nil && cache.NodeID(l.peerHello.Node) == writer {
+	for _, l := range r.Links() {
+		if cache.NodeID(l.peerHello.Node) == writer {
 			return leastTrip(rawConn(l.conn))
 		}
 	}

@@ -28,11 +28,8 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 	var ask []func() (*cache.Surveyed, error)
 	ask = append(ask, func() (*cache.Surveyed, error) { return in.surveyed(ctx, 0) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true, 0: true}
-	for _, p := range in.roster.Linked() {
-		l := p.Link()
-		if l == nil {
-			continue
-		}
+	for _, l := range in.roster.Links() {
+		p := l.Member()
 		known[p.ID()] = true
 		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
 		ask = append(ask, func() (*cache.Surveyed, error) { return in.survey(ctx, l, 0) })
