@@ -22,13 +22,13 @@ import (
 func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t *leave) (*Link, error) {
 	var why error // the last error that concerns the member itself
 	for _, a := range addrs {
-		l, err := d.links.dial(ctx, a, id, t)
+		l, err := d.m.dial(ctx, a, id, t)
 		var linked linkedAlready
 		switch {
 		case err == nil && (id == 0 || l.peer.id == id):
 			return l, nil
 		case err == nil:
-			d.links.serveLink(l)
+			d.m.serveLink(l)
 			err = errElsewhere{a, l.peer.Name()}
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err

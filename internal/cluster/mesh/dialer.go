@@ -14,7 +14,7 @@ import (
 type Dialer struct {
 	c               *Config
 	roster          *Roster
-	links           linker
+	m               *Mesh
 	hints           chan string   // see Hint
 	prompt          bool          // clients may wait for any peer, so all count as missed; set before Run
 	dialling        chan struct{} // see turn
@@ -25,17 +25,6 @@ type Dialer struct {
 	failures map[string]string   // pursuit → reason why the last dial failed
 	warned   map[string][]string // pursuit → the failures that were logged since its last link
 	answers  map[string]answer   // address → result of the last dial
-}
-
-// linker is what a Dialer uses of its Mesh.
-type linker interface {
-	dial(ctx context.Context, addr string, id cache.NodeID, t *leave) (*Link, error)
-	serveLink(l *Link)
-	isClosing() bool
-	reviewMembers(known []Peer)
-	dropReplaced(known []Peer)
-	rowChanged()
-	Go(func(context.Context))
 }
 
 // linkUp drops the reason why a member had no link.

@@ -28,7 +28,7 @@ const (
 func (d *Dialer) pursueAll(ctx context.Context) error {
 	for {
 		known := d.c.Directory.Peers()
-		d.links.reviewMembers(known) // before any dial
+		d.m.reviewMembers(known) // before any dial
 		wanted := map[string]Peer{}
 		for _, p := range known {
 			if p.ID != d.roster.self() && len(p.Addrs) > 0 && (p.Receive || p.ID == 0) {
@@ -36,13 +36,13 @@ func (d *Dialer) pursueAll(ctx context.Context) error {
 			}
 		}
 		d.letGo(wanted)
-		closing := d.links.isClosing()
+		closing := d.m.isClosing()
 		d.mu.Lock()
 		for k, p := range wanted {
 			if d.pursuits[k] == nil && !closing {
 				one, cancel := context.WithCancel(ctx)
 				d.pursuits[k] = cancel
-				d.links.Go(func(context.Context) { d.pursue(ctx, one, k, p.ID) })
+				d.m.Go(func(context.Context) { d.pursue(ctx, one, k, p.ID) })
 			}
 		}
 		d.mu.Unlock()
@@ -75,7 +75,7 @@ func (d *Dialer) letGo(wanted map[string]Peer) {
 	}
 	d.mu.Unlock()
 	if explained {
-		d.links.rowChanged()
+		d.m.rowChanged()
 	}
 }
 
@@ -130,7 +130,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 				return
 			}
 		}
-		if d.links.isClosing() {
+		if d.m.isClosing() {
 			return
 		}
 		began := time.Now()
@@ -154,7 +154,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 			return
 		case err == nil:
 			d.note(k, "")
-			d.links.serveLink(l)
+			d.m.serveLink(l)
 			select {
 			case <-l.done:
 			case <-ctx.Done():
@@ -166,7 +166,7 @@ func (d *Dialer) pursue(all, ctx context.Context, k string, id cache.NodeID) {
 		default:
 			d.noteFailure(k, err)
 			if p, ok := d.c.Directory.Peer(id); ok {
-				d.links.dropReplaced([]Peer{p})
+				d.m.dropReplaced([]Peer{p})
 			}
 		}
 		if time.Since(began) > d.c.LinkTimeout {
@@ -230,7 +230,7 @@ func (d *Dialer) note(k, reason string) {
 	}
 	d.mu.Unlock()
 	if reason != old {
-		d.links.rowChanged()
+		d.m.rowChanged()
 	}
 }
 
@@ -293,9 +293,9 @@ func (d *Dialer) identify(ctx context.Context, addr string) answer {
 	}
 	defer t.over()
 	began := time.Now()
-	l, err := d.links.dial(ctx, addr, anyone, t)
+	l, err := d.m.dial(ctx, addr, anyone, t)
 	if err == nil {
-		d.links.serveLink(l)
+		d.m.serveLink(l)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

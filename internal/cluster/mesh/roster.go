@@ -15,9 +15,9 @@ import (
 
 // A Roster has the records of the other members, with or without a link.
 type Roster struct {
-	c         *Config
-	id        atomic.Uint64 // of this endpoint
-	newMember func(id cache.NodeID) *Member
+	c  *Config
+	id atomic.Uint64 // of this endpoint
+	m  *Mesh
 
 	mu    sync.Mutex // guards peers; taken after Mesh.mu and before Member.mu
 	peers map[cache.NodeID]*Member
@@ -38,7 +38,10 @@ func (r *Roster) ensure(id cache.NodeID) *Member {
 	defer r.mu.Unlock()
 	p := r.peers[id]
 	if p == nil {
-		p = r.newMember(id)
+		p = &Member{m: r.m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
+		for _, create := range r.m.memberStates {
+			p.states = append(p.states, create(p))
+		}
 		r.peers[id] = p
 	}
 	p.touched = time.Now()

@@ -36,14 +36,7 @@ func New(c Config) *Mesh {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	m := &Mesh{c: c, frontier: converge.NewFrontier(c.ID), rowPoke: make(chan struct{}, 1)}
-	m.roster.c, m.roster.peers = &m.c, map[cache.NodeID]*Member{}
-	m.roster.newMember = func(id cache.NodeID) *Member {
-		p := &Member{m: m, id: id, adopting: make(chan struct{}, 1), news: make(chan struct{})}
-		for _, create := range m.memberStates {
-			p.states = append(p.states, create(p))
-		}
-		return p
-	}
+	m.roster.m, m.roster.c, m.roster.peers = m, &m.c, map[cache.NodeID]*Member{}
 	m.roster.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
 	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise}
@@ -58,7 +51,7 @@ func New(c Config) *Mesh {
 	m.silences.lapsed = map[id]bool{}
 	m.often = rate.NewLimiter(1, 5)
 	m.samples.due.Store(true)
-	m.dialer = Dialer{c: &m.c, roster: &m.roster, links: m, hints: make(chan string, handful),
+	m.dialer = Dialer{c: &m.c, roster: &m.roster, m: m, hints: make(chan string, handful),
 		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
 		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, answers: map[string]answer{}}
 	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,

@@ -37,16 +37,10 @@ type Config struct {
 
 // A Fetcher reads from the peers of a mesh, and answers their reads.
 type Fetcher struct {
-	mesh interface {
-		Held(region string) mesh.Region
-		Apart() bool
-	}
-	supervisor interface {
-		AwaitsLinked() bool
-		ExcludeSilent(unanswered []*mesh.Link, asked int, timeout time.Duration)
-	}
-	c      *mesh.Config
-	roster *mesh.Roster
+	mesh       *mesh.Mesh
+	supervisor *mesh.Supervisor
+	c          *mesh.Config
+	roster     *mesh.Roster
 
 	timeout  time.Duration
 	unmerged func(*mesh.Member) bool

@@ -83,7 +83,7 @@ const (
 // linked peer counts, linked or not (see converge.Frontier), and those that discovery reports,
 // by id or by a configured address.
 type Leases struct {
-	mesh     endpoint
+	mesh     *mesh.Mesh
 	c        *mesh.Config
 	roster   *mesh.Roster
 	frontier *converge.Frontier

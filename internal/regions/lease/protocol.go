@@ -25,14 +25,6 @@ const (
 	frameRelease mesh.FrameType = 32 // ends a hold
 )
 
-// endpoint is what Leases use of a mesh.Mesh.
-type endpoint interface {
-	Age() time.Duration
-	Logged() uint64
-	Reported() (map[cache.NodeID]mesh.Peer, []string)
-	DropStale() int
-}
-
 // A link is a mesh.Link with its leases and holds.
 type link struct {
 	*mesh.Link

@@ -23,10 +23,7 @@ const (
 
 // Voters are the members that decide which node takes an element.
 type Voters struct {
-	mesh interface {
-		ID() cache.NodeID
-		Held(region string) mesh.Region
-	}
+	mesh     *mesh.Mesh
 	roster   *mesh.Roster
 	receives bool
 	requests *mesh.Requests[Vote]

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )
@@ -22,28 +21,12 @@ type Config struct {
 	Unidentified func() string
 }
 
-// endpoint is what a Repairer uses of a mesh.Mesh.
-type endpoint interface {
-	ID() cache.NodeID
-	Held(region string) mesh.Region
-	HasRejoined() bool
-}
-
-// supervisor is what it uses of a mesh.Supervisor.
-type supervisor interface {
-	IsFilled(region string) bool
-	IsOrdered(region string) bool
-	IsReleased(region string) bool
-	IsLeftToOrder(region string) bool
-	Review()
-}
-
 // A Repairer brings the replicated regions of an endpoint what the logs of its peers do not.
 type Repairer struct {
 	own        Config
 	c          *mesh.Config
-	mesh       endpoint
-	supervisor supervisor
+	mesh       *mesh.Mesh
+	supervisor *mesh.Supervisor
 	roster     *mesh.Roster
 	dialer     *mesh.Dialer
 	frontier   *converge.Frontier

@@ -24,8 +24,8 @@ func (in *Inspector) answer(ctx context.Context, q *request) (*response, error) 
 		defer cancel()
 		return &response{}, in.delivered(ctx)
 	}
-	if q.Kind == kindHistory && in.history != nil {
-		a, err := in.history(q.History)
+	if q.Kind == kindHistory && in.own.History != nil {
+		a, err := in.own.History(q.History)
 		return &response{History: a}, err
 	}
 	if q.Kind == kindSurvey {
@@ -99,10 +99,10 @@ func (in *Inspector) delivered(ctx context.Context) error {
 			return err
 		}
 	}
-	if in.committed == nil {
+	if in.own.Committed == nil {
 		return nil
 	}
-	return in.committed(ctx)
+	return in.own.Committed(ctx)
 }
 
 // logged returns when every change that has a version by now is in the log. A range removal is
@@ -161,10 +161,10 @@ func (in *Inspector) surveyed(ctx context.Context, of cache.NodeID) (*cache.Surv
 		}
 		return nil, errGone
 	}
-	if in.probe == nil {
+	if in.own.Probe == nil {
 		return nil, errNoSurvey
 	}
-	s := in.probe(ctx)
+	s := in.own.Probe(ctx)
 	s.Regions, s.Skew = map[string]string{}, map[string]time.Duration{}
 	for _, r := range in.c.Regions() {
 		s.Regions[r.Name()] = r.Mode().String()

@@ -46,35 +46,22 @@ type Host struct {
 	Witness bool
 }
 
-// endpoint is what an Inspector uses of a mesh.Mesh.
-type endpoint interface {
-	ID() cache.NodeID
-	Name() string
-	Held(region string) mesh.Region
-	Logged() uint64
-	Go(func(context.Context))
-}
-
 // An Inspector asks the members of a mesh what they hold and reach, and answers them.
 type Inspector struct {
-	mesh     endpoint
+	mesh     *mesh.Mesh
 	c        *mesh.Config
 	roster   *mesh.Roster
 	frontier *converge.Frontier
 	dialer   *mesh.Dialer
 
-	probe     func(context.Context) cache.Surveyed
-	history   func([]byte) ([]byte, error)
-	hosts     func(string) []Host
-	committed func(context.Context) error
-	requests  *mesh.Requests[*response]
-	pending   func(*mesh.Link) *atomic.Int64 // requests of the peer being processed
+	own      Config
+	requests *mesh.Requests[*response]
+	pending  func(*mesh.Link) *atomic.Int64 // requests of the peer being processed
 }
 
 // New registers inspection with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Inspector {
-	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(),
-		probe: c.Probe, history: c.History, hosts: c.Hosts, committed: c.Committed}
+	in := &Inspector{mesh: m, c: m.Config(), roster: m.Roster(), frontier: m.Frontier(), dialer: m.Dialer(), own: c}
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(

@@ -69,8 +69,8 @@ type verifying struct {
 
 func (v *verifying) run(ctx context.Context) {
 	v.r = v.in.mesh.Held(v.Region)
-	if v.in.hosts != nil {
-		v.hosts = v.in.hosts(v.Region)
+	if v.in.own.Hosts != nil {
+		v.hosts = v.in.own.Hosts(v.Region)
 	}
 	own, knows := v.r.(Knower)
 	switch {
