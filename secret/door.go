@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/netconn"
 )
 
@@ -128,17 +129,11 @@ func (d *Door) Enter(addr, word string) (Rights, error) {
 
 // whenChanged calls f whenever the result of look changes, until ctx ends.
 func whenChanged[T comparable](ctx context.Context, seen T, look func() T, f func()) error {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	sleep.Every(ctx, lookEvery, func() {
 		if now := look(); now != seen {
 			seen = now
 			f()
 		}
-	}
+	})
+	return nil
 }

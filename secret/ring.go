@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // A Ring holds the valid secrets, the first one for sending, and what is derived from them.
@@ -122,19 +124,12 @@ const lookEvery = 2 * time.Second
 
 // Run reads the file again whenever it changes, until ctx ends.
 func (r *Ring) Run(ctx context.Context, log *slog.Logger) error {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	sleep.Every(ctx, lookEvery, func() {
 		r.mu.Lock()
 		same := stampOf(r.path) == r.stamp
 		r.mu.Unlock()
 		if same || r.path == "" {
-			continue
+			return
 		}
 		changed, err := r.Reload()
 		switch {
@@ -143,5 +138,6 @@ func (r *Ring) Run(ctx context.Context, log *slog.Logger) error {
 		case changed:
 			log.Info("cluster secrets reloaded", "fingerprints", r.Fingerprints())
 		}
-	}
+	})
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // A Share is a region to hand over before a node shuts down.
@@ -98,14 +99,8 @@ func (h *handover) wait(ctx context.Context, patience time.Duration) bool {
 	if time.Since(h.progressAt) >= patience {
 		return false
 	}
-	tick := time.NewTimer(handoverTick)
-	defer tick.Stop()
-	select {
-	case <-tick.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	sleep.For(ctx, handoverTick)
+	return ctx.Err() == nil
 }
 
 // check fills in the state of a share. hope reports whether waiting can help.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // A member without a link lapses after MaxAbsence: tombstones and the log are no longer kept for it. If its
@@ -35,16 +36,8 @@ type silences struct {
 func IsLongAbsence(since, now int64) bool { return since != 0 && now-since > MaxAbsence.Milliseconds() }
 
 func (m *Mesh) watchSilences(ctx context.Context) error {
-	tick := time.NewTicker(m.c.LinkTimeout)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			m.reviewSilences()
-		}
-	}
+	sleep.Every(ctx, m.c.LinkTimeout, func() { m.reviewSilences() })
+	return nil
 }
 
 // reviewSilences lets members lapse, and returns hello.Silent.

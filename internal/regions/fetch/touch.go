@@ -68,23 +68,22 @@ func (f *Fetcher) Touch(region, key string, at int64) {
 
 // publishTouches sends the collected touches until ctx ends.
 func (f *Fetcher) publishTouches(ctx context.Context) error {
-	wait := time.NewTimer(touchDelay)
-	wait.Stop()
-	defer wait.Stop()
 	for {
 		select {
 		case <-f.touches.poke:
-			wait.Reset(touchDelay)
-		case <-wait.C:
-			f.touches.mu.Lock()
-			of := f.touches.of
-			f.touches.of, f.touches.n = nil, 0
-			f.touches.mu.Unlock()
-			for region, list := range of {
-				f.sendTouches(region, list)
-			}
 		case <-ctx.Done():
 			return nil
+		}
+		sleep.For(ctx, touchDelay)
+		if ctx.Err() != nil {
+			return nil
+		}
+		f.touches.mu.Lock()
+		of := f.touches.of
+		f.touches.of, f.touches.n = nil, 0
+		f.touches.mu.Unlock()
+		for region, list := range of {
+			f.sendTouches(region, list)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )
@@ -127,21 +128,16 @@ func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 
 // renew requests leases for as long as there are strict regions.
 func (s *Leases) renew(ctx context.Context) error {
-	for {
+	for ctx.Err() == nil {
 		for _, l := range s.roster.Links() {
 			s.linkOf(l).ask()
 		}
 		s.mu.Lock()
 		s.recountLocked() // the start phase, in which other members are found, may be over
 		s.mu.Unlock()
-		t := time.NewTimer(time.Duration(s.want) / asksPerLease)
-		select {
-		case <-ctx.Done():
-			t.Stop()
-			return nil
-		case <-t.C:
-		}
+		sleep.For(ctx, time.Duration(s.want)/asksPerLease)
 	}
+	return nil
 }
 
 // ask makes the write loop request a lease.

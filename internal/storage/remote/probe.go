@@ -7,6 +7,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"lateral/internal/base/sleep"
 )
 
 // Probe connects with a server and returns the masters whose invalidations arrive or, as soon
@@ -18,8 +20,6 @@ func Probe(ctx context.Context, c Config) (masters []string, err error) {
 	var run sync.WaitGroup
 	run.Go(func() { s.Run(life) })
 	defer func() { stop(); run.Wait() }()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		st := t.Status()
 		switch {
@@ -28,9 +28,6 @@ func Probe(ctx context.Context, c Config) (masters []string, err error) {
 		case ctx.Err() != nil || st.Why != notYet && st.Why != "":
 			return nil, errors.New(st.Why)
 		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
+		sleep.For(ctx, 10*time.Millisecond)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/storage/vfs"
 )
 
@@ -160,18 +161,11 @@ const spreadEvery, sendTimeout = time.Second, 2 * time.Second
 
 // Spread keeps the linked peers up to date until ctx ends. peers returns them by their processes.
 func (rs *Records) Spread(ctx context.Context, peers func() map[string]Peer) {
-	tick := time.NewTicker(spreadEvery)
-	defer tick.Stop()
 	sent := map[string]*[]Record{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	sleep.Every(ctx, spreadEvery, func() {
 		all := rs.all.Load()
 		if len(*all) == 0 {
-			continue
+			return
 		}
 		linked := peers()
 		maps.DeleteFunc(sent, func(process string, got *[]Record) bool { return linked[process] == nil || got != all })
@@ -184,7 +178,7 @@ func (rs *Records) Spread(ctx context.Context, peers func() map[string]Peer) {
 				sent[process] = all
 			}
 		}
-	}
+	})
 }
 
 func send(ctx context.Context, to Peer, records []Record) error {

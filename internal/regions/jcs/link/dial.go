@@ -235,12 +235,8 @@ func (s *session) settled(ctx context.Context) error {
 	if !s.g.Framed {
 		least = foreignTime / 2 // otherwise changes would be written to a node that does not read them, if the request was the first message that it received
 	}
-	select {
-	case <-time.After(max(s.l.c.Settle-time.Since(s.listening), least)):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	sleep.For(ctx, max(s.l.c.Settle-time.Since(s.listening), least))
+	return context.Cause(ctx)
 }
 
 // hello asks a configured peer whether it is a Lateral node by now.
