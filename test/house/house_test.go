@@ -48,7 +48,7 @@ var importRules = map[string]struct {
 	"internal/regions/exact":              {[]string{"internal/base/commandcodec", "cache", "internal/storage/changelog", "internal/storage/collection", "internal/regions/exact/consensus", "internal/base/sleep", "internal/base/valuecodec"}, "the replicated state knows neither links nor listeners"},
 	"internal/base/valuecodec":            {[]string{"cache"}, "the fields of every binary format know none of the formats"},
 	"internal/storage/changelog":          {[]string{"cache", "internal/base/valuecodec"}, "the log does not depend on its readers"},
-	"internal/storage/disk":               {[]string{"cache", "internal/storage/changelog", "internal/base/sleep", "internal/storage/collection"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
+	"internal/storage/disk":               {[]string{"cache", "internal/storage/changelog", "internal/base/sleep", "internal/storage/collection", "internal/storage/vfs"}, "a record on disk is one of the log's; what is behind it is a region, and it knows none"},
 	"internal/storage/remote":             {[]string{"cache", "internal/base/sleep", "internal/storage/collection"}, "what is on a server is a key, a value and a version; what is behind it is a region, and it knows none"},
 	"internal/cluster/converge":           {[]string{"cache", "internal/base/valuecodec"}, "comparing two views needs neither"},
 	"internal/cluster/jcs":                {[]string{"cache", "javaser"}, "what Java nodes say can be read without a node"},

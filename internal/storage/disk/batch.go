@@ -96,22 +96,20 @@ func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, err
 // change runs a transaction with w on a copy of the store, which replaces the original if it
 // succeeds.
 func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
-	err := guard(func() error {
-		return s.db.Update(func(tx *bbolt.Tx) error {
-			c := *s
-			w.store, w.ch = &c, change{keys: map[string]bool{}}
-			w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
-			if err := do(tx); err != nil {
+	err := s.update(func(tx *bbolt.Tx) error {
+		c := *s
+		w.store, w.ch = &c, change{keys: map[string]bool{}}
+		w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
+		if err := do(tx); err != nil {
+			return err
+		}
+		meta := tx.Bucket(bucketMeta)
+		if w.forgot != s.forgot {
+			if err := meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, w.forgot)); err != nil {
 				return err
 			}
-			meta := tx.Bucket(bucketMeta)
-			if w.forgot != s.forgot {
-				if err := meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, w.forgot)); err != nil {
-					return err
-				}
-			}
-			return meta.Put(metaSum, w.total.encode())
-		})
+		}
+		return meta.Put(metaSum, w.total.encode())
 	})
 	if err == nil {
 		s.contents = w.contents

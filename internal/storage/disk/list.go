@@ -71,24 +71,22 @@ func appendSince(keys []Dated, b *batch, from int64) []Dated {
 // the last one. There may be more from next on.
 func (s *store) since(keys []Dated, from int64, n int) (_ []Dated, next int64, err error) {
 	next = math.MaxInt64
-	err = guard(func() error {
-		return s.db.View(func(tx *bbolt.Tx) error {
-			c := tx.Bucket(bucketOrder).Cursor()
-			seek := binary.BigEndian.AppendUint64(nil, cache.StampAt(from, 0).Time)
-			for at, key := c.Seek(seek); at != nil; at, key = c.Next() {
-				if len(at) < 8 {
-					return ErrHarmed
-				}
-				ms := cache.Stamp{Time: binary.BigEndian.Uint64(at)}.UnixMilli()
-				if n <= 0 && ms != keys[len(keys)-1].At {
-					next = ms
-					break
-				}
-				keys = append(keys, Dated{ms, string(key)})
-				n--
+	err = s.view(func(tx *bbolt.Tx) error {
+		c := tx.Bucket(bucketOrder).Cursor()
+		seek := binary.BigEndian.AppendUint64(nil, cache.StampAt(from, 0).Time)
+		for at, key := c.Seek(seek); at != nil; at, key = c.Next() {
+			if len(at) < 8 {
+				return ErrHarmed
 			}
-			return nil
-		})
+			ms := cache.Stamp{Time: binary.BigEndian.Uint64(at)}.UnixMilli()
+			if n <= 0 && ms != keys[len(keys)-1].At {
+				next = ms
+				break
+			}
+			keys = append(keys, Dated{ms, string(key)})
+			n--
+		}
+		return nil
 	})
 	return keys, next, err
 }

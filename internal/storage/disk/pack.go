@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
+	"lateral/internal/storage/vfs"
 )
 
 const (
@@ -148,14 +149,12 @@ func (d *Disk) copyRest(s *store, to *bbolt.DB) error {
 				return err
 			}
 		}
-		return guard(func() error {
-			return s.db.View(func(from *bbolt.Tx) error {
-				floors := tx.Bucket(bucketFloors)
-				if err := from.Bucket(bucketFloors).ForEach(floors.Put); err != nil {
-					return err
-				}
-				return from.Bucket(bucketMeta).ForEach(tx.Bucket(bucketMeta).Put)
-			})
+		return s.view(func(from *bbolt.Tx) error {
+			floors := tx.Bucket(bucketFloors)
+			if err := from.Bucket(bucketFloors).ForEach(floors.Put); err != nil {
+				return err
+			}
+			return from.Bucket(bucketMeta).ForEach(tx.Bucket(bucketMeta).Put)
 		})
 	})
 }
@@ -170,7 +169,7 @@ func (d *Disk) swap(s *store, path string) error {
 	s.close()
 	err := os.Rename(path, s.path)
 	if err == nil && !s.unsynced { // otherwise the old file could come back after a power loss, without later acknowledged writes
-		err = syncDir(d.c.Dir)
+		err = vfs.OS{}.SyncDir(d.c.Dir)
 	}
 	oerr := guard(func() error {
 		db, err := bbolt.Open(s.path, 0o600, s.options())

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/vfs"
 )
 
 const (
@@ -101,7 +102,7 @@ func (d *Disk) giveUp(err error) {
 		rerr = ignoreMissing(os.Remove(d.file("")))
 	}
 	if rerr == nil && !d.c.unsynced {
-		rerr = syncDir(d.c.Dir)
+		rerr = vfs.OS{}.SyncDir(d.c.Dir)
 	}
 	if rerr != nil {
 		d.c.Log.Error("disk: outdated file cannot be deleted; delete it before the next start", "file", d.file(""), "error", rerr)

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"lateral/internal/storage/vfs"
 )
 
 // Trust says under which condition the contents of a previous run are used.
@@ -109,19 +111,10 @@ func (s state) write(dir string, unsynced bool) error {
 		err = os.Rename(f.Name(), filepath.Join(dir, stateFile))
 	}
 	if err == nil && !unsynced {
-		err = syncDir(dir)
+		err = vfs.OS{}.SyncDir(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", filepath.Join(dir, stateFile), err)
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
 }

@@ -133,22 +133,20 @@ func (s *store) options() *bbolt.Options {
 // forgotten.
 func (s *store) clear(forgot uint64) (*opened, error) {
 	forgot = max(forgot, s.forgot)
-	err := guard(func() error {
-		return s.db.Update(func(tx *bbolt.Tx) error {
-			if at, _ := tx.Bucket(bucketOrder).Cursor().Last(); len(at) > 8 {
-				forgot = max(forgot, binary.BigEndian.Uint64(at))
-			}
-			for _, b := range [][]byte{bucketElements, bucketFloors, bucketOrder, bucketMeta} {
-				if err := tx.DeleteBucket(b); err != nil {
-					return err
-				}
-			}
-			if err := buckets(tx); err != nil {
+	err := s.update(func(tx *bbolt.Tx) error {
+		if at, _ := tx.Bucket(bucketOrder).Cursor().Last(); len(at) > 8 {
+			forgot = max(forgot, binary.BigEndian.Uint64(at))
+		}
+		for _, b := range [][]byte{bucketElements, bucketFloors, bucketOrder, bucketMeta} {
+			if err := tx.DeleteBucket(b); err != nil {
 				return err
 			}
-			meta := tx.Bucket(bucketMeta)
-			return errors.Join(meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, forgot)), meta.Put(metaLife, []byte(s.life)))
-		})
+		}
+		if err := buckets(tx); err != nil {
+			return err
+		}
+		meta := tx.Bucket(bucketMeta)
+		return errors.Join(meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, forgot)), meta.Put(metaLife, []byte(s.life)))
 	})
 	if err == nil {
 		s.contents = noContents()
@@ -159,9 +157,7 @@ func (s *store) clear(forgot uint64) (*opened, error) {
 
 // name records which run has the file open, as the state does.
 func (s *store) name(life string) error {
-	err := guard(func() error {
-		return s.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaLife, []byte(life)) })
-	})
+	err := s.update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaLife, []byte(life)) })
 	if err == nil {
 		s.life = life
 	}
@@ -200,6 +196,16 @@ func guard(f func() error) (err error) {
 		}
 	}()
 	return f()
+}
+
+// view reads in a transaction, under guard.
+func (s *store) view(f func(*bbolt.Tx) error) error {
+	return guard(func() error { return s.db.View(f) })
+}
+
+// update writes in a transaction, under guard.
+func (s *store) update(f func(*bbolt.Tx) error) error {
+	return guard(func() error { return s.db.Update(f) })
 }
 
 func (s *store) close() { guard(s.db.Close) }
@@ -291,14 +297,12 @@ func (s *store) count(e *cache.Element, by, bytes int) {
 
 // record returns a copy of the record of a key, nil if there is none.
 func (s *store) record(key string) (e cache.Element, record []byte, err error) {
-	err = guard(func() error {
-		return s.db.View(func(tx *bbolt.Tx) error {
-			if record = bytes.Clone(tx.Bucket(bucketElements).Get([]byte(key))); record == nil {
-				return nil
-			}
-			e, _, err = decode(key, record, nil)
-			return err
-		})
+	err = s.view(func(tx *bbolt.Tx) error {
+		if record = bytes.Clone(tx.Bucket(bucketElements).Get([]byte(key))); record == nil {
+			return nil
+		}
+		e, _, err = decode(key, record, nil)
+		return err
 	})
 	return e, record, err
 }
@@ -320,34 +324,32 @@ const partBytes = 4 << 20
 // and come after a given one, and returns the last key, "" if there are no more. The bytes are
 // valid during the call only.
 func (s *store) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
-	err = guard(func() error {
-		return s.db.View(func(tx *bbolt.Tx) error {
-			c, left := tx.Bucket(bucketElements).Cursor(), partBytes
-			k, v := c.Seek([]byte(max(prefix, after)))
-			if after != "" && string(k) == after {
-				k, v = c.Next()
+	err = s.view(func(tx *bbolt.Tx) error {
+		c, left := tx.Bucket(bucketElements).Cursor(), partBytes
+		k, v := c.Seek([]byte(max(prefix, after)))
+		if after != "" && string(k) == after {
+			k, v = c.Next()
+		}
+		for ; k != nil && n > 0 && left > 0; k, v = c.Next() {
+			if !bytes.HasPrefix(k, []byte(prefix)) {
+				k = nil
+				break
 			}
-			for ; k != nil && n > 0 && left > 0; k, v = c.Next() {
-				if !bytes.HasPrefix(k, []byte(prefix)) {
-					k = nil
-					break
-				}
-				left -= len(v)
-				e, sum, err := decode(string(k), v, nil)
-				if err == nil {
-					err = visit(&e, v, sum)
-				}
-				if err != nil {
-					return err
-				}
-				last = e.Key
-				n--
+			left -= len(v)
+			e, sum, err := decode(string(k), v, nil)
+			if err == nil {
+				err = visit(&e, v, sum)
 			}
-			if k == nil {
-				last = ""
+			if err != nil {
+				return err
 			}
-			return nil
-		})
+			last = e.Key
+			n--
+		}
+		if k == nil {
+			last = ""
+		}
+		return nil
 	})
 	return last, err
 }
@@ -356,46 +358,44 @@ func (s *store) each(prefix, after string, n int, visit func(e *cache.Element, r
 // oldest of all first. missed is the time of the newest tombstone that was omitted, 0 if there
 // is none.
 func (s *store) newest(n int, visit func(e *cache.Element)) (missed uint64, err error) {
-	err = guard(func() error {
-		return s.db.View(func(tx *bbolt.Tx) error {
-			c, els := tx.Bucket(bucketOrder).Cursor(), tx.Bucket(bucketElements)
-			isLive := func(key []byte) bool {
-				record := els.Get(key)
-				return len(record) > sumBytes && changelog.OpOf(record[sumBytes:]) == cache.Put
-			}
-			// from is the first element, and the first tombstone, to be passed.
-			from := map[bool][]byte{}
-			left := map[bool]int{true: min(n, s.live)}
-			left[false] = min(n-left[true], s.dead)
-			short := left[false] < s.dead
-			if left[true] < s.live || short {
-				for _, live := range []bool{true, false} {
-					if left[live] == 0 {
-						from[live] = []byte(noPlace)
-					}
-				}
-				for at, key := c.Last(); at != nil && (left[true] > 0 || left[false] > 0 || short && missed == 0); at, key = c.Prev() {
-					live := isLive(key)
-					if left[live] > 0 {
-						left[live]--
-						from[live] = at
-					} else if !live && missed == 0 {
-						missed = binary.BigEndian.Uint64(at)
-					}
+	err = s.view(func(tx *bbolt.Tx) error {
+		c, els := tx.Bucket(bucketOrder).Cursor(), tx.Bucket(bucketElements)
+		isLive := func(key []byte) bool {
+			record := els.Get(key)
+			return len(record) > sumBytes && changelog.OpOf(record[sumBytes:]) == cache.Put
+		}
+		// from is the first element, and the first tombstone, to be passed.
+		from := map[bool][]byte{}
+		left := map[bool]int{true: min(n, s.live)}
+		left[false] = min(n-left[true], s.dead)
+		short := left[false] < s.dead
+		if left[true] < s.live || short {
+			for _, live := range []bool{true, false} {
+				if left[live] == 0 {
+					from[live] = []byte(noPlace)
 				}
 			}
-			for at, key := c.Seek(slices.MinFunc([][]byte{from[true], from[false]}, bytes.Compare)); at != nil; at, key = c.Next() {
-				if bytes.Compare(at, from[isLive(key)]) < 0 {
-					continue
+			for at, key := c.Last(); at != nil && (left[true] > 0 || left[false] > 0 || short && missed == 0); at, key = c.Prev() {
+				live := isLive(key)
+				if left[live] > 0 {
+					left[live]--
+					from[live] = at
+				} else if !live && missed == 0 {
+					missed = binary.BigEndian.Uint64(at)
 				}
-				e, _, err := decode(string(key), els.Get(key), nil)
-				if err != nil {
-					return err
-				}
-				visit(&e)
 			}
-			return nil
-		})
+		}
+		for at, key := c.Seek(slices.MinFunc([][]byte{from[true], from[false]}, bytes.Compare)); at != nil; at, key = c.Next() {
+			if bytes.Compare(at, from[isLive(key)]) < 0 {
+				continue
+			}
+			e, _, err := decode(string(key), els.Get(key), nil)
+			if err != nil {
+				return err
+			}
+			visit(&e)
+		}
+		return nil
 	})
 	return missed, err
 }
