@@ -3,6 +3,7 @@
 package beacon
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -103,23 +104,14 @@ func dial(i *net.Interface, from netip.Addr, ttl int) (*net.UDPConn, error) {
 	}
 	if from.Is4() {
 		p := ipv4.NewPacketConn(c)
-		err = firstOf(p.SetMulticastInterface(i), p.SetMulticastTTL(ttl), p.SetMulticastLoopback(true))
+		err = cmp.Or(p.SetMulticastInterface(i), p.SetMulticastTTL(ttl), p.SetMulticastLoopback(true))
 	} else {
 		p := ipv6.NewPacketConn(c)
-		err = firstOf(p.SetMulticastInterface(i), p.SetMulticastHopLimit(ttl), p.SetMulticastLoopback(true))
+		err = cmp.Or(p.SetMulticastInterface(i), p.SetMulticastHopLimit(ttl), p.SetMulticastLoopback(true))
 	}
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
-}
-
-func firstOf(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

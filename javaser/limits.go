@@ -3,6 +3,7 @@
 package javaser
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,14 +74,8 @@ const (
 )
 
 func (l Limits) orDefaults() Limits {
-	if l.Depth == 0 {
-		l.Depth = DefaultDepth
-	}
-	if l.Memory == 0 {
-		l.Memory = DefaultMemory
-	}
-	if l.Retained == 0 {
-		l.Retained = DefaultRetained
-	}
+	l.Depth = cmp.Or(l.Depth, DefaultDepth)
+	l.Memory = cmp.Or(l.Memory, DefaultMemory)
+	l.Retained = cmp.Or(l.Retained, DefaultRetained)
 	return l
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"lateral/internal/base/textfmt"
@@ -41,10 +42,8 @@ func Parse(text []byte) ([]Secret, error) {
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
-		for _, o := range out {
-			if o == s {
-				return nil, fmt.Errorf("line %d: %w: the secret %s is there twice; remove one of the two lines", n, ErrFile, s.Fingerprint())
-			}
+		if slices.Contains(out, s) {
+			return nil, fmt.Errorf("line %d: %w: the secret %s is there twice; remove one of the two lines", n, ErrFile, s.Fingerprint())
 		}
 		if len(out) == maxSecrets {
 			return nil, fmt.Errorf("line %d: %w: there are more than %d secrets; remove those that no host sends any more", n, ErrFile, maxSecrets)

@@ -3,7 +3,7 @@
 package converge
 
 import (
-	"encoding/hex"
+	"fmt"
 	"math/bits"
 	"sync"
 
@@ -22,15 +22,7 @@ type Sum [2]uint64
 func (s Sum) IsZero() bool { return s == Sum{} }
 
 // String prints the sum in hexadecimal.
-func (s Sum) String() string {
-	b := make([]byte, 0, 16)
-	for _, w := range s {
-		for i := range 8 {
-			b = append(b, byte(w>>(56-8*i)))
-		}
-	}
-	return hex.EncodeToString(b)
-}
+func (s Sum) String() string { return fmt.Sprintf("%016x%016x", s[0], s[1]) }
 
 // A Digest summarises a replica. Its methods may be called concurrently.
 //

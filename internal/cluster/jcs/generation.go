@@ -3,6 +3,7 @@
 package jcs
 
 import (
+	"slices"
 	"strings"
 
 	"lateral/javaser"
@@ -104,19 +105,19 @@ type table struct {
 var (
 	JCS13 = generation(table{name: "1.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
 		discovery: "auxiliary.lateral.socket.tcp.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery0, attrUID: uidAttrName, groupUID: uidGroup,
-		message: oldMessage, element: oldElement, attributes: join(flags, oldTimes, []field{{'J', "version", "version", ""}}),
-		attrName: join(attrName, []field{toString}), group: join(groupID, []field{toString}), pkt: oldPacket})
+		message: oldMessage, element: oldElement, attributes: slices.Concat(flags, oldTimes, []field{{'J', "version", "version", ""}}),
+		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: oldPacket})
 	JCS133 = generation(table{name: "1.3.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
-		message: oldMessage, element: oldElement, attributes: join(flags, oldTimes),
-		attrName: join(attrName, []field{toString}), group: join(groupID, []field{toString}), pkt: oldPacket})
+		message: oldMessage, element: oldElement, attributes: slices.Concat(flags, oldTimes),
+		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: oldPacket})
 	JCS2 = generation(table{name: "2", family: "jcs-2", root: "org.apache.commons.jcs", reset: 70,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
-		message: newMessage, element: newElement, attributes: join(flags, newTimes),
-		attrName: join(attrName, []field{toString}), group: join(groupID, []field{toString}), pkt: newPacket})
+		message: newMessage, element: newElement, attributes: slices.Concat(flags, newTimes),
+		attrName: slices.Concat(attrName, []field{toString}), group: slices.Concat(groupID, []field{toString}), pkt: newPacket})
 	JCS3 = generation(table{name: "3", family: "jcs-3", root: "org.apache.commons.jcs3", framed: true,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery, attrUID: uidAttrName, groupUID: uidGroup,
-		message: newMessage, element: newElement, attributes: join(flags, newTimes), attrName: attrName, group: groupID, pkt: newPacket})
+		message: newMessage, element: newElement, attributes: slices.Concat(flags, newTimes), attrName: attrName, group: groupID, pkt: newPacket})
 	JCS4 = generation(table{name: "4", family: "jcs-4", root: "org.apache.commons.jcs4", framed: true,
 		discovery: "utils.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery,
 		message: []field{{'J', "requesterId", "requester", ""}, {'I', "valHashCode", "hash", ""}, {'L', "command", "command", tComm}, {'L', "payload", "element", tElem}},
@@ -129,13 +130,6 @@ var (
 
 // Generations lists all generations, oldest first.
 var Generations = []*Generation{JCS13, JCS133, JCS2, JCS3, JCS4}
-
-func join(lists ...[]field) (out []field) {
-	for _, l := range lists {
-		out = append(out, l...)
-	}
-	return out
-}
 
 // generation creates the classes of a table. All classes share one string per type name,
 // because Java interns them.

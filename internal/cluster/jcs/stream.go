@@ -4,6 +4,7 @@ package jcs
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -67,23 +68,11 @@ type Reader struct {
 // connection already, at least the first 4 bytes, which distinguish streams from frames; s is
 // the serializer of frames.
 func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
-	in := io.MultiReader(&prefix{head}, conn)
+	in := io.MultiReader(bytes.NewReader(head), conn)
 	if len(head) >= 4 && string(head[:4]) == streamHead {
 		return &Reader{stream: javaser.NewDecoder(in, limits)}
 	}
 	return &Reader{in: bufio.NewReaderSize(in, 64<<10), frames: javaser.NewBytesDecoder(nil, limits), ser: s}
-}
-
-// A prefix is a reader of bytes that were read ahead.
-type prefix struct{ b []byte }
-
-func (p *prefix) Read(b []byte) (int, error) {
-	if len(p.b) == 0 {
-		return 0, io.EOF
-	}
-	n := copy(b, p.b)
-	p.b = p.b[n:]
-	return n, nil
 }
 
 // Framed reports whether each message is a frame.
@@ -296,7 +285,7 @@ func (r *Replies) Next() (javaser.Value, error) {
 		}
 		return openFrame(javaser.NewBytesDecoder(nil, limits), b, &r.ser)
 	}
-	d := javaser.NewDecoder(io.MultiReader(&prefix{r.rest}, r.conn), limits)
+	d := javaser.NewDecoder(io.MultiReader(bytes.NewReader(r.rest), r.conn), limits)
 	v, err := d.Next()
 	r.rest = slices.Clone(d.Rest())
 	return v, err

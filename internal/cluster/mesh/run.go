@@ -3,6 +3,7 @@
 package mesh
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -17,15 +18,10 @@ import (
 
 // New returns a mesh that is not running yet.
 func New(c Config) *Mesh {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	def(&c.Heartbeat, time.Second)
-	def(&c.LinkTimeout, 5*time.Second)
-	def(&c.OpenTimeout, 2*time.Second)
-	def(&c.DialGrace, 300*time.Millisecond)
+	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)
+	c.LinkTimeout = cmp.Or(c.LinkTimeout, 5*time.Second)
+	c.OpenTimeout = cmp.Or(c.OpenTimeout, 2*time.Second)
+	c.DialGrace = cmp.Or(c.DialGrace, 300*time.Millisecond)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

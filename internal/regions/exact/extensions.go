@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/storage/collection"
 )
@@ -61,7 +62,7 @@ func withoutExpired(e *cache.Element, now int64) *cache.Element {
 
 // expireFields removes those of a hash that are due, and returns what is left of it, or nil.
 func (tx *Tx) expireFields(e *cache.Element) *cache.Element {
-	at := cache.Value{Bytes: text(binary.AppendUvarint(nil, uint64(tx.now)))}
+	at := cache.Value{Bytes: borrow.String(binary.AppendUvarint(nil, uint64(tx.now)))}
 	tx.effects = appendEffect(tx.effects, effectFieldsExpired, cache.Remove, cache.Element{Key: e.Key, Value: at, Stamp: e.Stamp})
 	next := withoutExpired(e, tx.now)
 	tx.state.replace(e, next)

@@ -4,9 +4,9 @@ package exact
 
 import (
 	"errors"
-	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/commandcodec"
 	"lateral/internal/regions/exact/consensus"
 )
@@ -16,9 +16,6 @@ type (
 	machine struct{ *Region }
 	batch   struct{ *Tx }
 )
-
-// text views bytes that are never changed.
-func text(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // scratchBytes is the room for the effects of a batch that needs no allocation.
 const scratchBytes = 64 << 10
@@ -62,7 +59,7 @@ func (m machine) Apply(effects []byte) error {
 	defer m.mu.Unlock()
 	m.leads = m.Group.Status().Leader == m.name
 	before := m.state.weight
-	err := m.state.apply(text(effects), m.c.Attr, m.notifyLocked)
+	err := m.state.apply(borrow.String(effects), m.c.Attr, m.notifyLocked)
 	m.grown(m.state.weight - before)
 	return err
 }
@@ -94,9 +91,9 @@ func (b batch) Execute(request []byte) (reply []byte, wrote bool) {
 	switch last, handler := len(request)-1, b.r.handler.Load(); {
 	case last < 0:
 	case request[last]&^requestSlow == requestCommand:
-		err = b.Atomically(func() { reply = b.command(text(request[:last])) })
+		err = b.Atomically(func() { reply = b.command(borrow.String(request[:last])) })
 	case request[last]&^requestSlow == requestImport:
-		err = b.Atomically(func() { b.Abort(b.importPart(text(request[:last]))) })
+		err = b.Atomically(func() { b.Abort(b.importPart(borrow.String(request[:last]))) })
 	case handler == nil:
 		err = ErrNoHandler
 	default:

@@ -7,6 +7,7 @@ import (
 	"runtime"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/regions/exact/consensus"
 	"lateral/internal/storage/collection"
@@ -57,7 +58,7 @@ func (c *cursor) appendElement(b []byte, e cache.Element, room int) []byte {
 	var slice *collection.Delta
 	slice, c.member = held.Slice(c.member, room)
 	c.scratch = slice.Append(c.scratch[:0])
-	e.Value = cache.Value{Bytes: text(c.scratch), Form: cache.FormCollection}
+	e.Value = cache.Value{Bytes: borrow.String(c.scratch), Form: cache.FormCollection}
 	return appendEffect(b, kind, cache.Put, e)
 }
 
@@ -77,7 +78,7 @@ func (m machine) Load() consensus.Loader {
 
 func (l *loader) Add(pieces []byte) error {
 	l.garbage.add(len(pieces), l.state.bytes)
-	effects := text(pieces)
+	effects := borrow.String(pieces)
 	if !l.begun {
 		r := valuecodec.Reader{Rest: effects}
 		l.state.last = r.Uvarint64()

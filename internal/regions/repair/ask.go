@@ -5,7 +5,9 @@ package repair
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -206,10 +208,7 @@ func (s *syncer) receiveNext(o *asking) error {
 		}
 	}
 	if first {
-		keys := make([]string, 0, len(o.mine))
-		for k := range o.mine {
-			keys = append(keys, k)
-		}
+		keys := slices.Collect(maps.Keys(o.mine))
 		if err := s.sendElements(o.r, keys); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -84,11 +85,7 @@ func (f floors) raise(k floor, s cache.Stamp) bool {
 
 // median returns the median stamp.
 func (f floors) median() cache.Stamp {
-	var all []cache.Stamp
-	for _, s := range f {
-		all = append(all, s)
-	}
-	slices.SortFunc(all, cache.Stamp.Compare)
+	all := slices.SortedFunc(maps.Values(f), cache.Stamp.Compare)
 	return all[len(all)/2]
 }
 

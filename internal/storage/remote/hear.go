@@ -4,6 +4,7 @@ package remote
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
@@ -138,11 +139,7 @@ func (t *Tier) verify(ctx context.Context) bool {
 
 // verifyAll compares everything in a replicated region after a gap.
 func (t *Tier) verifyAll(ctx context.Context) bool {
-	var keys []string
-	t.c.Hear.Keys(func(key string) bool {
-		keys = append(keys, key)
-		return true
-	})
+	keys := slices.Collect(t.c.Hear.Keys)
 	for len(keys) > 0 && ctx.Err() == nil {
 		n := min(len(keys), chunk)
 		if !t.verifyKeys(ctx, keys[:n]) {

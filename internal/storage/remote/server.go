@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -60,25 +61,18 @@ const (
 )
 
 func (c *Config) fill() {
-	set(&c.Prefix, DefaultPrefix)
-	set(&c.Timeout, DefaultTimeout)
-	set(&c.Heartbeat, time.Second)
-	set(&c.Silent, DefaultSilent)
-	set(&c.MaxQueued, DefaultQueued)
-	set(&c.MaxQueuedBytes, DefaultQueuedBytes)
-	set(&c.MaxValue, DefaultValue)
+	c.Prefix = cmp.Or(c.Prefix, DefaultPrefix)
+	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
+	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)
+	c.Silent = cmp.Or(c.Silent, DefaultSilent)
+	c.MaxQueued = cmp.Or(c.MaxQueued, DefaultQueued)
+	c.MaxQueuedBytes = cmp.Or(c.MaxQueuedBytes, DefaultQueuedBytes)
+	c.MaxValue = cmp.Or(c.MaxValue, DefaultValue)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	if c.Log == nil {
 		c.Log = slog.Default()
-	}
-}
-
-func set[T comparable](v *T, to T) {
-	var zero T
-	if *v == zero {
-		*v = to
 	}
 }
 

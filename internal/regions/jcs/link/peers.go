@@ -3,6 +3,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -197,12 +198,7 @@ func (l *Links) dropped(addr string) bool {
 func (l *Links) list() []*peer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.SortedFunc(maps.Values(l.peers), func(a, b *peer) int {
-		if a.addr < b.addr {
-			return -1
-		}
-		return 1
-	})
+	return slices.SortedFunc(maps.Values(l.peers), func(a, b *peer) int { return cmp.Compare(a.addr, b.addr) })
 }
 
 // Any reports whether any Java node is known, connected or not: each follows the log, and
