@@ -90,6 +90,19 @@ func (u User) Read(path string) ([]Secret, error) {
 		return nil, u.unreadable(path, err)
 	}
 	defer f.Close()
+	text, err := u.readPrivate(path, f, maxFile+1)
+	if err != nil {
+		return nil, err
+	}
+	list, err := Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return list, nil
+}
+
+// readPrivate returns up to limit bytes of an open file, unless that is no regular file, or others may read or change it.
+func (u User) readPrivate(path string, f *os.File, limit int64) ([]byte, error) {
 	st, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -100,15 +113,7 @@ func (u User) Read(path string) ([]Secret, error) {
 	if err := u.private(path, st); err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err != nil {
-		return nil, err
-	}
-	list, err := Parse(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return list, nil
+	return io.ReadAll(io.LimitReader(f, limit))
 }
 
 func notRegular(path string, st fs.FileInfo) error {

@@ -4,7 +4,6 @@ package secret
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"unicode/utf8"
@@ -23,17 +22,7 @@ func ReadPassword(path string) (string, error) {
 		return "", Me().unreadable(path, err)
 	}
 	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return "", err
-	}
-	if !st.Mode().IsRegular() {
-		return "", notRegular(path, st)
-	}
-	if err := Me().private(path, st); err != nil {
-		return "", err
-	}
-	text, err := io.ReadAll(io.LimitReader(f, maxFile))
+	text, err := Me().readPrivate(path, f, maxFile)
 	if err != nil {
 		return "", err
 	}

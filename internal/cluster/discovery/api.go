@@ -93,12 +93,6 @@ func New(c Config) *Discoverer {
 	}
 }
 
-// Run sends announcements, listens and resolves until ctx ends, then says goodbye, closes Conn
-// and returns nil. It fails at once if this endpoint cannot be announced (names too long, no
-// id) or if the configuration has an address that can't be dialled, and later if Conn was
-// closed by another. It is called once.
-func (d *Discoverer) Run(ctx context.Context) error { return d.run(ctx) }
-
 // Members returns all known members except this endpoint, sorted by host, service, endpoint
 // and id. The result belongs to the caller.
 func (d *Discoverer) Members() []Member {

@@ -51,9 +51,7 @@ func putPlace(list []place, addr string, now time.Time) (_ []place, changed bool
 func agePlaces(list []place, timeout time.Duration) (_ []place, changed bool) {
 	var newest time.Time
 	for _, p := range list {
-		if p.heard.After(newest) {
-			newest = p.heard
-		}
+		newest = later(newest, p.heard)
 	}
 	n := len(list)
 	list = slices.DeleteFunc(list, func(p place) bool { return newest.Sub(p.heard) >= timeout })

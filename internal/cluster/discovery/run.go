@@ -26,7 +26,11 @@ const (
 
 var errConnClosed = errors.New("discover: the datagram socket was closed: announcements are neither received nor sent")
 
-func (d *Discoverer) run(ctx context.Context) error {
+// Run sends announcements, listens and resolves until ctx ends, then says goodbye, closes Conn
+// and returns nil. It fails at once if this endpoint cannot be announced (names too long, no
+// id) or if the configuration has an address that can't be dialled, and later if Conn was
+// closed by another. It is called once.
+func (d *Discoverer) Run(ctx context.Context) error {
 	conn := d.cfg.Conn
 	if conn != nil {
 		defer conn.Close()

@@ -17,11 +17,7 @@ import (
 	"lateral/secret"
 )
 
-// errUnproven marks packets that fail authentication. Its text is never shown, because
-// unproven has the text of its cause.
-var errUnproven = errors.New("not proven")
-
-// unproven is the error of such a packet, with what its sender claims. Nothing proves that.
+// unproven is the error of a packet that fails authentication, with what its sender claims. Nothing proves that.
 type unproven struct {
 	error
 	ours    bool // it is of this cluster's name, or does not say
@@ -30,8 +26,7 @@ type unproven struct {
 	hint    string // see Config.Hint
 }
 
-func (u unproven) Is(target error) bool { return target == errUnproven }
-func (u unproven) Unwrap() error        { return u.error }
+func (u unproven) Unwrap() error { return u.error }
 
 // errPlain refuses an unsealed packet when this node has a secret.
 var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")

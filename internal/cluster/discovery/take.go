@@ -66,7 +66,7 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 		if d.cfg.Alien != nil {
 			d.cfg.Alien(from, b)
 		}
-	case errors.Is(err, errUnproven):
+	case errors.As(err, &u):
 		d.refuse(from, u)
 	case err != nil:
 		d.complain("unreadable packet", "from", from.Addr, "interface", from.Interface, "bytes", len(b), "error", err)

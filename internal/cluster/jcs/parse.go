@@ -84,32 +84,12 @@ func parsePlain(kind, text string) (any, error) {
 	case "list", "set", "map":
 		return parseJSON(kind, text)
 	}
-	return parseNumber(kind, text)
+	n, err := parseBox(numberKinds[kind], text)
+	return n, short(err)
 }
 
-func parseNumber(kind, text string) (any, error) {
-	switch kind {
-	case "double":
-		f, err := strconv.ParseFloat(text, 64)
-		return f, short(err)
-	case "float":
-		f, err := strconv.ParseFloat(text, 32)
-		return float32(f), short(err)
-	}
-	n, err := strconv.ParseInt(text, 10, map[string]int{"byte": 8, "short": 16, "int": 32, "long": 64}[kind])
-	if err != nil {
-		return nil, short(err)
-	}
-	switch kind {
-	case "byte":
-		return int8(n), nil
-	case "short":
-		return int16(n), nil
-	case "int":
-		return int32(n), nil
-	}
-	return n, nil
-}
+// numberKinds has the kind of cache.JavaKey for each type of number.
+var numberKinds = map[string]byte{"byte": 'B', "short": 'S', "int": 'I', "long": 'J', "float": 'F', "double": 'D'}
 
 // short returns the reason of a number error without the number, which may be long.
 func short(err error) error {

@@ -257,12 +257,6 @@ func TypeOf(v cache.Value) string {
 		return "date"
 	case time.Duration:
 		return "duration"
-	}
-	return collectionKind(p)
-}
-
-func collectionKind(p any) string {
-	switch p.(type) {
 	case []any:
 		return "list"
 	case javaser.Set:

@@ -233,13 +233,10 @@ func parseBox(kind byte, text string) (any, error) {
 		n, err := strconv.ParseUint(text, 10, bits)
 		return javaser.Char(n), err
 	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	switch {
-	case bits == 0:
+	if bits == 0 {
 		return nil, fmt.Errorf("unknown kind %q", kind)
-	case err == nil && n != n<<(64-bits)>>(64-bits):
-		err = strconv.ErrRange
 	}
+	n, err := strconv.ParseInt(text, 10, bits)
 	switch kind {
 	case 'B':
 		return int8(n), err

@@ -102,6 +102,9 @@ func (i *id) UnmarshalText(b []byte) error {
 	return err
 }
 
+// A Word is any 64 bits in the JSON of a frame. It is written as an id is.
+type Word = id
+
 // identity is what a member tells all others about itself.
 type identity struct {
 	ID        id     `json:"id"`

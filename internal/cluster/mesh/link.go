@@ -173,21 +173,13 @@ func (l *Link) dialNumber() uint64 {
 
 // End closes the link. The first reason given is kept.
 func (l *Link) End(err error) {
-	l.mu.Lock()
-	if l.reason == nil {
-		l.reason = err
-	}
-	l.mu.Unlock()
+	l.noteReason(err)
 	l.stop()
 }
 
 // Abandon is end for any goroutine. It drops what the socket has not sent yet.
 func (l *Link) Abandon(err error) {
-	l.mu.Lock()
-	if l.reason == nil {
-		l.reason = err
-	}
-	l.mu.Unlock()
+	l.noteReason(err)
 	reset(l.conn)
 }
 
@@ -219,6 +211,15 @@ func (l *Link) cannotWrite(ctx context.Context, err error) {
 	l.End(err)
 }
 
+// noteReason records why the link ends, unless a reason has been given before.
+func (l *Link) noteReason(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.reason == nil {
+		l.reason = err
+	}
+}
+
 func (l *Link) why() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -228,11 +229,7 @@ func (l *Link) why() error {
 // goaway ends the link after the queued frames and a goodbye have been sent.
 func (l *Link) goaway(g goaway) {
 	b, _ := json.Marshal(g)
-	l.mu.Lock()
-	if l.reason == nil {
-		l.reason = errors.New(g.Reason)
-	}
-	l.mu.Unlock()
+	l.noteReason(errors.New(g.Reason))
 	// a peer that does not read must not delay the goodbye for long
 	l.conn.SetWriteDeadline(time.Now().Add(farewellTime))
 	l.Out.sendFarewell(b)

@@ -142,7 +142,7 @@ func (m *Mesh) become() {
 func (m *Mesh) flush(ctx context.Context) []*Member {
 	ctx, cancel := context.WithTimeout(ctx, flushTime)
 	defer cancel()
-	last, peers := m.c.Log.Next()-1, m.roster.Linked()
+	last, peers := m.Logged(), m.roster.Linked()
 	for _, p := range peers {
 		p.waitAcked(ctx, last)
 	}

@@ -14,15 +14,7 @@ import (
 // leastTrip returns the kernel's measurement (tcp_info.tcpi_min_rtt), which is not available
 // before the first segment has been acknowledged.
 func leastTrip(conn net.Conn) (d time.Duration) {
-	c, ok := conn.(syscall.Conn)
-	if !ok {
-		return 0
-	}
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return 0
-	}
-	raw.Control(func(fd uintptr) {
+	control(conn, func(fd uintptr) {
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Min_rtt != math.MaxUint32 {
 			d = time.Duration(info.Min_rtt) * time.Microsecond
 		}
@@ -33,13 +25,16 @@ func leastTrip(conn net.Conn) (d time.Duration) {
 // limitUnsent keeps the kernel from queueing megabytes that no urgent frame could overtake. It
 // does not limit the bytes in flight. A kernel without the option only delays urgent frames.
 func limitUnsent(conn net.Conn) {
+	control(conn, func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, fragmentSize) })
+}
+
+// control calls f with the descriptor of a connection, if that has one.
+func control(conn net.Conn, f func(fd uintptr)) {
 	c, ok := conn.(syscall.Conn)
 	if !ok {
 		return
 	}
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return
+	if raw, err := c.SyscallConn(); err == nil {
+		raw.Control(f)
 	}
-	raw.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, fragmentSize) })
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -72,15 +71,7 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 }
 
 // A word is 64 bits in JSON, which a number cannot hold.
-type word uint64
-
-func (w word) MarshalText() ([]byte, error) { return []byte(cache.NodeID(w).String()), nil }
-
-func (w *word) UnmarshalText(b []byte) error {
-	n, err := strconv.ParseUint(string(b), 16, 64)
-	*w = word(n)
-	return err
-}
+type word = mesh.Word
 
 const (
 	// maxPending is how many requests of one link are processed at once: each may pass over a
