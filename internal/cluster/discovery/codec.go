@@ -120,16 +120,6 @@ func (p Packet) section(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// Decode finds and reads the section; jcs is everything before it. The error wraps ErrAlien,
-// ErrMalformed, ErrVersion or ErrSealed.
-func Decode(datagram []byte) (p Packet, jcs []byte, err error) {
-	jcs, section, err := split(datagram)
-	if err == nil {
-		err = p.decode(section)
-	}
-	return p, jcs, err
-}
-
 // split finds the section; jcs is everything before it.
 func split(datagram []byte) (jcs, section []byte, err error) {
 	end := len(datagram) - footerSize

@@ -174,3 +174,13 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// Decode finds and reads the section; jcs is everything before it. The error wraps ErrAlien,
+// ErrMalformed, ErrVersion or ErrSealed.
+func Decode(datagram []byte) (p Packet, jcs []byte, err error) {
+	jcs, section, err := split(datagram)
+	if err == nil {
+		err = p.decode(section)
+	}
+	return p, jcs, err
+}

@@ -39,9 +39,6 @@ type exclusion struct {
 	inTime    time.Time // since when it has answered samples in time; zero if it has not
 	ended     time.Time // of the last exclusion
 
-	began time.Time
-	news  uint64 // the first ping that follows the news of it
-
 	ping     uint64    // of the current sample
 	change   uint64    // likewise: the end of our log
 	sampled  time.Time // when it was taken
@@ -79,7 +76,6 @@ func (p *Member) excludeLocked(cause string, timeout time.Duration) (fresh bool)
 	fresh = able && x.cause == ""
 	if fresh {
 		x.cause, x.probation = cause, 0
-		x.began, x.news = time.Now(), x.ping+1
 		if time.Since(x.ended) < repeatWindow {
 			x.probation = probation
 		}

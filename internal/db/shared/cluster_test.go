@@ -17,7 +17,14 @@ func storeOf(c *cluster.Cluster, host int) *shared.Store {
 }
 
 func set(c *cluster.Cluster, host int, e shared.Entry) error {
-	return storeOf(c, host).Set(context.Background(), e)
+	ctx, s := context.Background(), storeOf(c, host)
+	if err := s.Admit(ctx); err != nil {
+		return err
+	}
+	if err := s.Put(e); err != nil {
+		return err
+	}
+	return s.Confirm(ctx)
 }
 
 func expect(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {

@@ -104,19 +104,8 @@ func (s *Store) Watch(f func(Change)) (stop func()) {
 	}
 }
 
-// Set applies entries together, and returns when all current hosts have applied them. It chooses their versions.
-// The caller must not hold the gate of commands.
-func (s *Store) Set(ctx context.Context, entries ...Entry) error {
-	if err := s.Admit(ctx); err != nil {
-		return err
-	}
-	if err := s.Put(entries...); err != nil {
-		return err
-	}
-	return s.Confirm(ctx)
-}
-
-// Admit is the check of Set, for a caller that goes on with Put and Confirm.
+// Admit fails if this host may not change a setting now. A change calls Admit, Put and Confirm in this order.
+// The callers of Admit and Confirm must not hold the gate of commands.
 func (s *Store) Admit(ctx context.Context) error {
 	if s.config.Admit == nil {
 		return nil
@@ -127,7 +116,8 @@ func (s *Store) Admit(ctx context.Context) error {
 	return nil
 }
 
-// Put is Set for a caller that cannot wait. The file and the other hosts follow in the background.
+// Put applies entries together, and chooses their versions. It does not wait: the file and the other hosts follow
+// in the background.
 func (s *Store) Put(entries ...Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,7 +147,7 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 	return bytes
 }
 
-// Confirm is the wait of Set, for all earlier calls of Put.
+// Confirm returns when all current hosts have applied the entries of all earlier calls of Put.
 func (s *Store) Confirm(ctx context.Context) error {
 	if err := s.Save(); err != nil {
 		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)

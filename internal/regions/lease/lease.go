@@ -63,9 +63,8 @@ func (f *member) why(now int64) string {
 // request; the granter counts from the grant, which is later, and longer by rateMargin. Both
 // use a monotonic clock.
 const (
-	// MinLease and MaxLease bound the length of a lease: a shorter one would be lost in any
-	// pause of the process, and a longer one delays removals too much.
-	MinLease = 100 * time.Millisecond
+	// MaxLease bounds the length of a lease: a longer one delays removals too much. Package ccf
+	// has the lower bound, below which a lease would be lost in any pause of the process.
 	MaxLease = time.Minute
 	// rateMargin is the fraction by which the granter counts longer: each of the two clocks
 	// may run up to 1 % fast or slow, 20 times what NTP slews.

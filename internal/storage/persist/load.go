@@ -33,7 +33,6 @@ type Target interface {
 
 // Loaded is what the files have beside their records.
 type Loaded struct {
-	Found bool // there were files
 	Notes map[string]string
 	Owner cache.NodeID // of the process that wrote last
 	End   time.Time    // when it did
@@ -194,7 +193,7 @@ func (l *loader) loadSnapshot(path string) error {
 		return err
 	}
 	defer f.Close()
-	l.Found, l.older = true, f.size
+	l.older = f.size
 	if damage != nil {
 		l.damaged(path, "%v", damage)
 		l.Holes = true
@@ -237,7 +236,6 @@ func (l *loader) loadLogs(base uint64, logs []listed) (unused []listed, err erro
 		if damage == nil && !first {
 			damage = l.checkFollows(f, logs[max(i-1, 0)].number+1 == entry.number)
 		}
-		l.Found = true
 		if damage == nil {
 			damage = l.loadLog(f, entry.number)
 		} else {

@@ -340,7 +340,7 @@ func TestConfigured(t *testing.T) {
 	t.Parallel()
 	r, l := newRig(t, nil), newListener(t)
 	r.put("early", "v")
-	r.Configure(l.addr())
+	r.configure(l.addr(), nil)
 	l.asked(true)
 	c, in := l.accept()
 	for _, want := range []jcs.Op{jcs.Dispose, jcs.Update} {

@@ -108,7 +108,7 @@ func TestRefused(t *testing.T) {
 	for g, least := range map[*jcs.Generation]time.Duration{jcs.JCS133: refusedLeast * 3 / 4, jcs.JCS2: redialFirst * 3 / 4, jcs.JCS3: redialFirst * 3 / 4} {
 		synctest.Test(t, func(t *testing.T) {
 			s := emptyStreet(t, g)
-			s.Configure(there)
+			s.configure(there, nil)
 			for range 600 {
 				s.during(100 * time.Millisecond)
 				s.list()[0].wake() // as a bridge does
@@ -133,7 +133,7 @@ func TestRefused(t *testing.T) {
 func TestOpening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := emptyStreet(t, jcs.JCS133)
-		s.Configure(there)
+		s.configure(there, nil)
 		s.during(time.Minute)
 		for range 20 {
 			s.come("10.0.0.1:40000")
@@ -178,7 +178,7 @@ func TestOpening(t *testing.T) {
 func TestOpeningJCS3(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := emptyStreet(t, jcs.JCS3)
-		s.Configure(there)
+		s.configure(there, nil)
 		s.during(time.Minute)
 		s.come("10.0.0.1:40000") // with the stream header of JCS 1.3 and 2
 		if at := s.during(time.Millisecond); !slices.Equal(at, []time.Duration{0}) {

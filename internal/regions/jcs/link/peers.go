@@ -92,9 +92,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 	return fresh
 }
 
-// Configure starts dialling a Java node at a configured address, for all regions.
-func (l *Links) Configure(addr string) { l.configure(addr, nil) }
-
+// configure starts dialling a Java node at a configured address, for all regions. asked may be nil.
 func (l *Links) configure(addr string, asked *answer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -33,7 +33,6 @@ type inbound struct {
 	gen       *jcs.Generation
 	requester int64
 	regions   map[string]bool
-	latest    time.Time // of the last message
 	behind    time.Duration
 }
 
@@ -209,7 +208,7 @@ func (in *inbound) note(m *jcs.Message) {
 	if in.gen == nil {
 		in.l.c.Logger.Info("jcs: a Java node has connected", "from", in.conn.RemoteAddr().String(), "generation", m.Gen.Family)
 	}
-	in.gen, in.latest = m.Gen, time.Now()
+	in.gen = m.Gen
 	if m.Requester != 0 {
 		in.requester = m.Requester
 	}
