@@ -20,10 +20,10 @@ import (
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/cluster/mesh/gossip"
 	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/transport"
+	"lateral/internal/db/shared"
 	"lateral/internal/regions/fetch"
 	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/lease"
@@ -46,7 +46,7 @@ type endpoint struct {
 	doubt     *mesh.OutageTracker // since when something may have been missed
 	mesh      *mesh.Mesh
 	order     *order.Order   // nil unless isOrdered
-	gossip    *gossip.Gossip // likewise
+	gossip    *shared.Gossip // likewise
 	repairer  *repair.Repairer
 	fetcher   *fetch.Fetcher
 	leases    *lease.Leases
@@ -118,7 +118,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	if e.isOrdered() {
 		e.orderLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
-		e.gossip = gossip.New(e.mesh, n.shared)
+		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)
 	}

@@ -4,7 +4,7 @@
 //
 // They are kept apart from the data, so a password is in force while the files are read, during a refill, and
 // on a witness. Each value has a version, which is above all that its host has seen, and the highest one counts.
-// So a fork of the data undoes no change of a password. Package mesh/gossip carries the values to the other hosts.
+// So a fork of the data undoes no change of a password. A Gossip carries the values to the other hosts.
 //
 // # Format
 //

@@ -1,10 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip carries the shared settings between the members that have an order.
-//
-// A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a
-// host has applied the primary's settings before it gets a lease or a later part of the log.
-package gossip
+package shared
 
 import (
 	"context"
@@ -16,7 +12,6 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/shared"
 )
 
 // The frames. These are wire numbers.
@@ -28,9 +23,12 @@ const (
 
 const sinceVersion = 9
 
-// A Gossip is the protocol on one mesh.
+// A Gossip carries the settings between the members of a mesh that have an order.
+//
+// A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a
+// host has applied the primary's settings before it gets a lease or a later part of the log.
 type Gossip struct {
-	store    *shared.Store
+	store    *Store
 	mesh     *mesh.Mesh
 	requests *mesh.Requests[string]
 	stateOf  func(*mesh.Link) *linkState
@@ -49,16 +47,16 @@ type linkState struct {
 	pending []uint64   // requests of the peer
 }
 
-// New registers the protocol with a mesh that is not running yet.
-func New(m *mesh.Mesh, store *shared.Store) *Gossip {
+// NewGossip registers the protocol with a mesh that is not running yet.
+func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	g := &Gossip{store: store, mesh: m, requests: mesh.NewRequests[string](m)}
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
 		// Hosts that were apart may each have filled their store.
-		mesh.Frame{Type: frameSettings, Name: "settings", Since: sinceVersion, Limit: 8 * shared.MaxBytes, Receive: g.receiveSettings},
+		mesh.Frame{Type: frameSettings, Name: "settings", Since: sinceVersion, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
 		mesh.Frame{Type: frameConfirm, Name: "confirm", Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
 		mesh.Frame{Type: frameStored, Name: "stored", Since: sinceVersion, Receive: g.receiveStored},
-		mesh.Frame{Type: frameInForce, Name: "in-force", Since: sinceVersion, Limit: shared.MaxBytes, Receive: g.receiveReport},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Since: sinceVersion, Limit: MaxBytes, Receive: g.receiveReport},
 	)
 	m.On.LinkUp.Add(g.linkUp)
 	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
@@ -77,24 +75,24 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	}
 	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answer(ctx, l) })
-	g.stateOf(l).unwatch = g.store.Watch(func(c shared.Change) {
+	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
 		missed := []byte{0}
 		if c.Missed {
 			missed[0] = 1
 		}
 		if len(c.Entries) > 0 {
-			send(l, frameSettings, shared.AppendEntries(missed, c.Entries))
+			send(l, frameSettings, AppendEntries(missed, c.Entries))
 		}
 	})
 }
 
 func (g *Gossip) receiveSettings(_ *mesh.Link, p *mesh.Payload) error {
 	missed := p.Byte() == 1
-	entries, err := shared.DecodeEntries(p.Rest)
+	entries, err := DecodeEntries(p.Rest)
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	g.store.Merge(shared.Change{Entries: entries, Missed: missed})
+	g.store.Merge(Change{Entries: entries, Missed: missed})
 	return nil
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package gossip
+package shared
 
 import (
 	"encoding/json"
@@ -9,7 +9,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/shared"
 )
 
 // Hosts report the settings that they have in force, since their flags may differ.
@@ -61,7 +60,7 @@ func (g *Gossip) Differences() (list []cache.HostDifference) {
 		for _, name := range slices.Sorted(maps.Keys(g.own)) {
 			here := g.own[name]
 			there, reported := g.stateOf(l).reported[name]
-			underWay := here.Where == shared.Source || there.Where == shared.Source
+			underWay := here.Where == Source || there.Where == Source
 			derived := here.Where == "default" && there.Where == "default" // from the machine
 			if reported && here.Value != there.Value && !underWay && !derived {
 				there = cache.Setting{Value: mesh.Clean(there.Value, mesh.MaxName), Where: mesh.Clean(there.Where, mesh.MaxName)}
