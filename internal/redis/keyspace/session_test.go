@@ -37,8 +37,12 @@ func (c counted) Put(ctx context.Context, whole string, keyLen int, attr *cache.
 }
 
 func newKeyspace(t *testing.T, inPlace bool) (k *keyspace.Keyspace, general *int) {
+	return newKeyspaceOf(t, "Replicated", inPlace)
+}
+
+func newKeyspaceOf(t *testing.T, region string, inPlace bool) (k *keyspace.Keyspace, general *int) {
 	n, general := resptest.NewNode(t), new(int)
-	return resptest.Keyspace(t, "0=Replicated", func(name string) keyspace.Backend {
+	return resptest.Keyspace(t, "0="+region, func(name string) keyspace.Backend {
 		backend := n.Backend(name, inPlace)
 		backend.Store = counted{backend.Store, general}
 		return backend
@@ -48,27 +52,30 @@ func newKeyspace(t *testing.T, inPlace bool) (k *keyspace.Keyspace, general *int
 func do(c *resptest.Client, request string) string { return c.Do(resptest.Words(request)) }
 
 func TestPathOfAnAccess(t *testing.T) {
-	k, general := newKeyspace(t, true)
-	c := resptest.NewClient(k)
-	do(c, "SADD s a")
-	for _, step := range []struct {
-		request string
-		inPlace bool
-	}{
-		{"SET k 1", true},
-		{"GET k", true},
-		{"GET absent", true},
-		{"INCR k", true},
-		{"SADD s b", true},
-		{"SISMEMBER s b", true},
-		{"INCR absent", false},
-		{"SET s text", false},
-		{`EVAL "return redis.call('get','k')" 0`, false}, // a script has to see versions
-	} {
-		*general = 0
-		reply := do(c, step.request)
-		if inPlace := *general == 0; inPlace != step.inPlace || strings.HasPrefix(reply, "-") {
-			t.Errorf("%s: in place is %t, reply %s", step.request, inPlace, reply)
+	for _, region := range []string{"Replicated", "Local"} {
+		k, general := newKeyspaceOf(t, region, true)
+		c, isDatabase := resptest.NewClient(k), region == "Local"
+		do(c, "SADD s a")
+		for _, step := range []struct {
+			request string
+			inPlace bool
+		}{
+			{"SET k 1", true},
+			{"GET k", true},
+			{"GET absent", true},
+			{"INCR k", isDatabase},
+			{"SADD s b", isDatabase},
+			{"SISMEMBER s b", true},
+			{"INCR absent", isDatabase},
+			{"SET s text", isDatabase},
+			{"EXPIRE s 100", isDatabase},
+			{"DEL s", isDatabase},
+		} {
+			*general = 0
+			reply := do(c, step.request)
+			if inPlace := *general == 0; inPlace != step.inPlace || strings.HasPrefix(reply, "-") {
+				t.Errorf("%s in %s: in place is %t, reply %s", step.request, region, inPlace, reply)
+			}
 		}
 	}
 }
@@ -120,10 +127,10 @@ func TestLentStringsAreRevoked(t *testing.T) {
 	}
 }
 
-func TestSeriesStopsAtARequestThatNeedsTheGeneralPath(t *testing.T) {
-	k, _ := newKeyspace(t, true)
+func TestSeriesStopsAtARequestThatItCannotRun(t *testing.T) {
+	k, _ := newKeyspaceOf(t, "Local", true)
 	c := resptest.NewClient(k)
-	do(c, "RPUSH l a b c")
+	do(c, "RPUSH l a b "+strings.Repeat("c", 2*collection.MaxMutable)+" d") // too long to be copied under the lock
 	var last error
 	done := c.Session.RunSeries([]byte("l"), 5, nil, func(int) bool {
 		last = c.Session.Edit([]byte("l"), collection.List, "lpop", func(e *collection.Edit) error {
@@ -132,8 +139,8 @@ func TestSeriesStopsAtARequestThatNeedsTheGeneralPath(t *testing.T) {
 		})
 		return true
 	})
-	if left := do(c, "LRANGE l 0 -1"); done != 2 || last != keyspace.ErrDeclined || left != `["c"]` { // the last pop removes the key
-		t.Errorf("%d done, then %v; left %s", done, last, left)
+	if left := do(c, "LLEN l"); done != 2 || last != keyspace.ErrDeclined || left != "2" {
+		t.Errorf("%d done, then %v; %s left", done, last, left)
 	}
 }
 
