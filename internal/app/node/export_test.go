@@ -14,3 +14,6 @@ func (r *Region) Stopped(stop func()) bool {
 
 // Auxiliary returns an endpoint as its regions see it.
 func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).auxiliary(false) }
+
+// Compact has a snapshot written soon.
+func (n *Node) Compact() { n.persistence.store.Compact() }

@@ -3,8 +3,10 @@
 package resp_test
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -174,6 +176,39 @@ func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
 		skipped.Store(int64(5 * time.Millisecond))
 		if late := c.Nodes[1].Server.Bypasses("k"); !early || late {
 			t.Errorf("the read passes at first: %v, and 5 ms later: %v", early, late)
+		}
+	})
+}
+
+// A logHook calls a function for each line that a script logs.
+type logHook struct {
+	slog.Handler
+	logged *func()
+}
+
+func (h logHook) Handle(ctx context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		if a.Key == "text" {
+			(*h.logged)()
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+// The log has nothing of a script until it ends.
+func TestReadBesideTheGateSeesNoPartOfAScript(t *testing.T) {
+	var logged func()
+	hook := func(_ int, c *resp.Config) { c.Logger = slog.New(logHook{c.Logger.Handler(), &logged}) }
+	cluster.Run(t, cluster.Options{ConfigureServer: hook}, func(c *cluster.Cluster) {
+		primary, got := c.Nodes[c.AwaitPrimary()].Server, ""
+		logged = func() { got = fmt.Sprint(primary.Bypasses("k"), primary.Bypasses("other")) }
+		writer := c.Client(c.Followers()[0])
+		writer.Run("MSET k whole other v")
+		for call, want := range map[string]string{"'GET', 'k'": "true true", "'SET', 'k', 'part'": "false true", "'DEL', 'k'": "false true", "'FLUSHDB'": "false false"} {
+			writer.Do("EVAL", "redis.call("+call+") redis.log(redis.LOG_WARNING, 'halfway')", "0")
+			if got != want {
+				t.Errorf("after %s, k and another key pass: %s", call, got)
+			}
 		}
 	})
 }

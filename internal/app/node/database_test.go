@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/db"
+	"lateral/internal/storage/store"
+	"lateral/internal/testutil/cluster"
+)
+
+func database0(c *cluster.Cluster, host int) *node.Region {
+	s, err := c.Nodes[host].Store("RespDB0")
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return node.OfStore(s)
+}
+
+// halfway writes a part of a transaction on the primary, as a slow script does. undo takes that back.
+func halfway(c *cluster.Cluster, host int) (undo func()) {
+	n, d := node.OfNode(c.Nodes[host].Node), database0(c, host).Database()
+	gate, by := n.Order().Gate(), &db.Writer{Now: n.Now(), InTx: true}
+	gate.Lock()
+	gate.Prolong(func() bool { return false })
+	d.Apply(by, &cache.Command{Op: cache.Put, Key: "changed", Value: cache.Value{Bytes: "part"}})
+	d.Apply(by, &cache.Command{Op: cache.Put, Key: "added", Value: cache.Value{Bytes: "part"}})
+	d.Apply(by, &cache.Command{Op: cache.Remove, Key: "removed"})
+	return func() {
+		gate.Shorten()
+		d.Tx().Rollback(n.Now())
+		gate.Unlock()
+	}
+}
+
+func TestGoReadsSeeNoPartOfATransaction(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, ctx := c.AwaitPrimary(), c.T.Context()
+		c.Client(primary).Run("MSET changed whole removed whole other whole")
+		r, err := lateral.In(c.Nodes[primary].Node, "RespDB0", lateral.Text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		get := func(key string) string {
+			value, _, err := r.Get(ctx, key)
+			return fmt.Sprint(value, err)
+		}
+		inMemory := func(key string) string {
+			e, _ := database0(c, primary).Get(node.OfNode(c.Nodes[primary].Node).Now(), key)
+			return e.Value.Bytes
+		}
+		reads := []struct {
+			read func() string
+			want string
+		}{
+			{func() string { return get("changed") }, "whole<nil>"},
+			{func() string { return get("removed") }, "whole<nil>"},
+			{func() string { return get("added") }, "<nil>"},
+			{func() string { return inMemory("changed") }, "whole"},
+			{func() string { return fmt.Sprint(slices.Sorted(r.Keys())) }, "[changed other removed]"},
+		}
+		undo, results := halfway(c, primary), make([]string, len(reads))
+		for i, x := range reads {
+			go func() { results[i] = x.read() }()
+		}
+		synctest.Wait()
+		if got := get("other"); got != "whole<nil>" {
+			t.Errorf("a key that the transaction has not written is %s", got)
+		}
+		undo()
+		synctest.Wait()
+		for i, x := range reads {
+			if results[i] != x.want {
+				t.Errorf("read %d has %q, want %q", i, results[i], x.want)
+			}
+		}
+	})
+}
+
+func TestSnapshotHasNoPartOfATransaction(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+		c.Client(1).Run("MSET changed whole removed whole")
+		undo := halfway(c, 1)
+		node.OfNode(c.Nodes[1].Node).Compact()
+		time.Sleep(2 * time.Second)
+		undo()
+		time.Sleep(2 * time.Second)
+		if c.Nodes[1].Status().Persistence.Snapshots == 0 {
+			t.Fatal("no snapshot was written")
+		}
+		c.PowerFail(1)
+		c.Boot(1)
+		c.Client(1).Expect("[whole whole nil]", "MGET", "changed", "removed", "added")
+	})
+}
+
+// A write pays for events, and the log has notes, only while a client depends on them.
+func TestWatchersEnd(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, follower := c.AwaitPrimary(), c.Followers()[0]
+		client := c.Client(follower)
+		for _, step := range []struct {
+			request string
+			want    store.Interest
+			notes   bool
+		}{
+			{"CONFIG SET notify-keyspace-events Ex", store.Losses, false},
+			{"CLIENT TRACKING ON", store.Keys, false},
+			{"CLIENT TRACKING ON NOLOOP", store.Keys, true},
+			{"CLIENT TRACKING OFF", store.Losses, false},
+			{"CONFIG SET notify-keyspace-events KEA", store.Keys, true},
+			{"CONFIG SET notify-keyspace-events A", store.None, false},
+			{"CLIENT TRACKING ON BCAST NOLOOP", store.Keys, true},
+			{"QUIT", store.None, false},
+		} {
+			client.Run(step.request)
+			time.Sleep(time.Second)
+			watchers := database0(c, follower).DirectMemory().Watchers()
+			if !watchers.Want(step.want) || watchers.Want(step.want+1) {
+				t.Errorf("after %s the interest is not %d", step.request, step.want)
+			}
+			if got := node.OfNode(c.Nodes[primary].Node).Order().NotesWanted(); got != step.notes {
+				t.Errorf("after %s the log has notes: %t", step.request, got)
+			}
+		}
+	})
+}
+
+func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(c.Followers()[0])
+		counting := func() (hosts int) {
+			for host := range c.Nodes {
+				if database0(c, host).DirectMemory().Merge().Counting() {
+					hosts++
+				}
+			}
+			return hosts
+		}
+		for round := range 2 {
+			client.Run(fmt.Sprint("RPUSH list ", round), "INCR n", "EXPIRE n 1000")
+			time.Sleep(time.Minute)
+			if hosts := counting(); hosts != 0 {
+				t.Errorf("%d hosts keep a digest that was not asked for", hosts)
+			}
+			for range 2 { // the second finds the digests kept
+				v, err := c.Nodes[1].Verify(c.T.Context(), "RespDB0", false)
+				if err != nil || v.Verdict != cache.Equal || counting() != 2 {
+					t.Errorf("the verdict is %v (%v), and %d hosts have a digest", v.Verdict, err, counting())
+				}
+				client.Run("RPUSH list x", "DEL n")
+			}
+		}
+	})
+}
