@@ -31,6 +31,8 @@ type Unit struct {
 	Watchlist *keyspace.Watchlist
 	// byHash says that the command names a script that the other member is expected to have.
 	byHash bool
+	// trailer has the replies that follow the unit's own; see Sender.Acknowledge.
+	trailer []byte
 }
 
 // A WatchedKey must still have its version when a transaction runs.

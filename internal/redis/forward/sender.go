@@ -152,6 +152,21 @@ func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queu
 	}
 }
 
+// Acknowledge writes a status reply in its turn, which is after those of the pending commands. MULTI and the
+// commands that it queues are answered this way, so that pipelined transactions share a round trip.
+func (s *Sender) Acknowledge(status string) {
+	last := &s.units[len(s.units)-1]
+	w := wire.Writer{B: last.trailer}
+	w.Simple(status)
+	last.trailer = w.B
+}
+
+func (s *Sender) writeTrailer(u *Unit) {
+	if !s.client.Closing() { // the unit's own reply may be missing
+		s.out.B = append(s.out.B, u.trailer...)
+	}
+}
+
 func watchedKeys(target Target, watched *keyspace.Watchlist) (keys []WatchedKey) {
 	for key, version := range watched.All() {
 		keys = append(keys, WatchedKey{target.WatchedName(key), version})
@@ -288,6 +303,7 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		default:
 			s.deliver(target, &units[0], &o)
 		}
+		s.writeTrailer(&units[0])
 	}
 	if len(s.out.B) >= wire.FlushSize {
 		s.client.SendReplies()
@@ -303,6 +319,7 @@ func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []U
 			break
 		}
 		waited := target.Fail(s, u, err)
+		s.writeTrailer(&u)
 		if waited && errors.Is(err, cache.ErrNoMajority) {
 			return units[i+1:] // time has passed, and none of them has been carried out
 		}

@@ -48,6 +48,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	for i := range s.units {
 		o := readOutcome(&outcomes)
 		s.deliver(s.target, &s.units[i], &o)
+		s.writeTrailer(&s.units[i])
 	}
 	s.reset()
 	return true

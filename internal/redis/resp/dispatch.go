@@ -44,8 +44,8 @@ func (c *client) dispatch(args [][]byte) {
 // route forwards, refuses, queues or executes a request.
 func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 	if c.sender != nil {
-		forwarded := refusal == nil && c.tryForward(cmd, args)
-		if forwarded {
+		taken := refusal == nil && (c.tryForward(cmd, args) || c.tryBehindPending(cmd, args))
+		if taken {
 			return
 		}
 		c.sender.Flush() // replies keep the order of their requests
@@ -117,6 +117,7 @@ func notForSubscribers(cmd *command.Command, args [][]byte) error {
 
 // refuse answers a request that is not carried out. In a transaction it makes EXEC fail.
 func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
+	c.sender.Flush()
 	c.tally.stats.rejected.Add(1)
 	malformed := cmd == nil || !cmd.Takes(len(args))
 	if malformed && isForeign(args) {

@@ -58,8 +58,30 @@ func runMulti(c *client, _ [][]byte) error {
 		return wire.Error("ERR MULTI calls can not be nested")
 	}
 	c.tx.open, c.listed = true, nil
-	c.out.OK()
+	c.acknowledge("OK")
 	return nil
+}
+
+// tryBehindPending takes a request that only builds a transaction, while earlier commands wait for the primary.
+func (c *client) tryBehindPending(cmd *command.Command, args [][]byte) (taken bool) {
+	switch {
+	case !c.pendingForPrimary() || c.replyMode != replyOn:
+		return false
+	case c.tx.open && !cmd.Has(command.NoQueue):
+		c.queue(cmd, args)
+		return true
+	case !c.tx.open && cmd.Name == "MULTI":
+		return runMulti(c, args) == nil
+	}
+	return false
+}
+
+func (c *client) acknowledge(status string) {
+	if c.sender.Pending() {
+		c.sender.Acknowledge(status)
+		return
+	}
+	c.out.Simple(status)
 }
 
 // queue keeps a command until EXEC.
@@ -92,7 +114,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		kept[i] = borrow.Append([]byte{}, borrow.String(arg))
 	}
 	c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: kept})
-	c.out.Simple("QUEUED")
+	c.acknowledge("QUEUED")
 }
 
 // endTransaction drops a transaction that cannot run. Without one, the watched keys stay.

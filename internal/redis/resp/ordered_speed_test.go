@@ -53,6 +53,33 @@ func TestWriteTakesThreeHops(t *testing.T) {
 	})
 }
 
+func TestPipelinedTransactionsShareARoundTrip(t *testing.T) {
+	const hop = time.Millisecond
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		writer := c.Client(2)
+		writer.Expect("#1", "INCR", "k")
+		c.Delay(1, 2, hop)
+		c.Delay(2, 1, hop)
+		exchange := func(requests, want string) time.Duration {
+			began := time.Now()
+			io.WriteString(writer, strings.ReplaceAll(requests, "|", "\r\n")+"\r\n")
+			for i, reply := range strings.Split(want, "|") {
+				if got := writer.Receive(); !strings.HasPrefix(got, reply) {
+					t.Fatalf("reply %d to %s: %s, want %s", i, requests, got, reply)
+				}
+			}
+			return time.Since(began)
+		}
+		single := exchange("INCR k", "#2")
+		took := exchange("MULTI|INCR k|EXEC|INCR k|MULTI|INCR k|INCR k|EXEC|MULTI|INCR k", "OK|QUEUED|[#3]|#4|OK|QUEUED|QUEUED|[#5 #6]|OK|QUEUED")
+		if took != single {
+			t.Errorf("the pipeline took %v, and one write %v", took, single)
+		}
+		exchange("EXEC|MULTI|INCR k|INCR|INCR k|EXEC", "[#7]|OK|QUEUED|-ERR wrong number|QUEUED|-EXECABORT")
+		exchange("INCR k|MULTI|MULTI|INCR k|DISCARD|INCR k|MULTI|GET k|EXEC", "#8|OK|-ERR MULTI calls|QUEUED|OK|#9|OK|QUEUED|[9]")
+	})
+}
+
 // A pipeline shares editors on the primary, and a transaction its workspace.
 func TestPipelinesAndTransactionsAnswerAsSingleCommands(t *testing.T) {
 	forms := strings.Split("LPUSH l N|RPUSH l N N N N N N N N|LPOP l|RPOP l 2|LREM l 0 N|LMOVE l m LEFT RIGHT|ZADD z N N N N N N N N|ZADD z x N|"+
