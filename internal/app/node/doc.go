@@ -10,12 +10,12 @@
 // its settings, and auxiliaries.go decides what it writes to and asks. A command takes this path:
 //
 //	memory.go       do: what waits for the load (loading.go), what is refused, what memory answers
-//	internal/regions/region what the command does to memory, and where it is sent
+//	package region  what the command does to memory, and where it is sent
 //	acks.go         how long a write waits
 //	reads.go        what a miss asks, and when memory may not be read (outage.go, strict.go)
 //
-// The ordered engine (ordered.go) is a memory engine that runs its writes on the primary, which package
-// order chooses. The protocol is in that package and those below it.
+// A database (database.go) is the engine of package db, with a region.Mirror on its table for tiers and for peers that
+// merge. The ordered engine (ordered.go) runs its writes on the primary, which package order chooses.
 //
 // The exact engine (exact.go) passes each command to package exact. exact_group.go runs its Raft
 // group, and exact_change.go and exact_move.go change a region to or from that mode.

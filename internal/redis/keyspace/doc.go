@@ -15,19 +15,17 @@
 //
 // Only this package chooses among them, and they give the same results:
 //
-//   - In place (inplace.go). The region changes or lends the entry under the lock of its shard, with
-//     no copy of a command or an element. It declines whatever is unusual, having changed nothing.
-//   - The general path (write.go). A write is a cache.Command. One that depends on a read is
-//     conditional on the version that was read, and Update repeats it if a client, another API or a
-//     peer wrote in between. So INCR is atomic on this node, and between nodes only
-//     in an ordered region, to which a session writes only while it has the Turn (turn.go).
-//     A change of many members takes this path too, but is computed outside the gate (large.go).
+//   - The engine of a database (memory.go, write.go). A write changes the entry under the lock of its shard, and a
+//     read borrows it. A session writes to an ordered database only while it has the Turn (turn.go).
+//   - A cache.Command, for a cache region and for what is unusual. One that depends on a read is conditional on the
+//     version that was read, and Update repeats it if a client, another API or a peer wrote in between.
+//     A change of many members is computed outside the gate (large.go).
 //   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
 //     command starts. A key that has left memory or changed since is read from the tiers again.
-//   - A draft (transaction.go). MULTI and scripts write to a private view, and take the paths above
-//     at their commit.
+//   - A transaction (transaction.go). MULTI and scripts write to a database in place, with an undo list. What they write
+//     to a cache region or beside a tier goes to a private view, the draft, and takes the paths above at their commit.
 //   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a
-//     Tx, by the general path. One that was forwarded to the primary takes the paths above.
+//     Tx, as cache.Commands. One that was forwarded to the primary takes the paths above.
 //
 // A request that needs both the primary and this member's own regions travels with an Export (export.go). The
 // primary runs it in a draft over a Guest (guest.go).
