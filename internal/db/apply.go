@@ -138,6 +138,7 @@ func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 		return false
 	}
 	rec.Shared = w.db.keys.Shared
+	w.saveWhole()
 	w.at.Put(&rec, w.by.Now)
 	return true
 }

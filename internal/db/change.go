@@ -27,7 +27,8 @@ type change struct {
 	standalone bool // the files get the value, because they could not repeat the effect
 	quiet      bool // watchers are not to learn of it
 
-	written cache.Value // what the event of a put has
+	written cache.Value    // what the event of a put has
+	offers  store.Interest // the highest for which that suffices
 }
 
 // done follows each change of the entry that the log or the files get.
@@ -35,11 +36,12 @@ func (w *Write) done(kind cache.EventKind) {
 	d, c := w.db, &w.change
 	c.Region, c.More, c.origin, c.quiet = d.keys.Name, w.by.More, w.origin, w.quiet
 	w.tellReader(kind)
+	c.offers = store.Keys
 	switch {
 	case kind != cache.Written:
 	case c.standalone || d.watchers.Want(store.Values):
-		c.written = w.at.Entry.Record().Value
-	case d.watchers.Want(store.Keys) && w.at.Entry.Kind() != collection.None:
+		c.written, c.offers = w.at.Entry.Record().Value, store.Values
+	case (w.by.InTx || d.watchers.Want(store.Keys)) && w.at.Entry.Kind() != collection.None:
 		c.written = collection.Empty(w.at.Entry.Kind()).Value()
 	}
 	if w.by.InTx {
@@ -92,7 +94,7 @@ func (d *DB) publish(c *change, e *store.Entry) {
 	} else {
 		event.Element.Key = strings.Clone(key)
 	}
-	d.watchers.Send(&event)
+	d.watchers.SendUpTo(c.offers, &event)
 }
 
 func (d *DB) isRecorded() bool { return d.config.Log != nil || d.config.Files != nil }

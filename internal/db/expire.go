@@ -74,10 +74,11 @@ func (w *Write) expireFields(now int64, limit int) {
 	w.at.CollectionChanged()
 	w.noteVersion()
 	event := cache.Event{Kind: cache.Written, Op: cache.Expire, Element: cache.Element{Key: e.Key(), Stamp: e.Stamp()}, Found: true, Origin: cache.LocalOnly}
+	offers := store.Keys
 	if w.db.watchers.Want(store.Values) {
-		event.Element = e.Record().Element
+		event.Element, offers = e.Record().Element, store.Values
 	}
-	w.db.watchers.Send(&event)
+	w.db.watchers.SendUpTo(offers, &event)
 }
 
 // lose drops a value without a record. op is cache.Expire if it was a hash whose last fields have expired.

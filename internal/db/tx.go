@@ -195,7 +195,7 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 		return false
 	}
 	last.Element.Attr, last.Element.Stamp, last.Element.Accessed = next.Element.Attr, next.Element.Stamp, next.Element.Accessed
-	last.written = next.written
+	last.written, last.offers = next.written, next.offers
 	return true
 }
 
@@ -227,10 +227,9 @@ func (c *heldChange) publish() {
 	switch v := &c.Element.Value; {
 	case c.Op == cache.RemoveAll:
 		defer c.db.config.Flushing(c.keys, c.bytes)(c.Element.Stamp)
-	case c.joined == nil:
-	case v.Form == changelog.FormPatch:
+	case v.Form == changelog.FormPatch && v.Bytes == "": // joined is empty too if the patches have only added zeros
 		v.Bytes = borrow.String(append(changelog.BeginPatch(nil, c.length), c.joined...))
-	default:
+	case c.joined != nil:
 		v.Bytes = borrow.String(c.joined)
 	}
 	c.db.publish(&c.change, nil)

@@ -4,7 +4,6 @@ package db
 
 import (
 	"iter"
-	"strings"
 	"unsafe"
 
 	"lateral/cache"
@@ -160,7 +159,7 @@ func (u *undo) invert(now int64) {
 	case u.form == changelog.FormPatch && isText:
 		length := changelog.LengthOf(u.inverse)
 		if length < len(text) {
-			w.at.SetBytes(strings.Clone(text[:length]), "", nil)
+			w.at.Truncate(length)
 		}
 		w.at.PatchBytes(length, func(b []byte) bool {
 			changelog.ApplyPatch(b, u.inverse)

@@ -12,10 +12,13 @@
 // from values (lifetime.go). For everything else the larger stamp wins (admit.go). A removal leaves a
 // tombstone (tombstone.go), and a removal of many keys a range tombstone; forgot.go says when they go.
 //
+// The digest (digest.go) changes with each write. The mirror of a database needs it only while it is compared with a
+// peer that merges, so there Count makes it by a pass over the table, and Rest gives it up again.
+//
 // # Collisions
 //
 // A peer's put that a dependent write of this node has missed is counted as a collision
-// (collisions.go). An ordered region has none, except between the sides of a partition (partition.go).
+// (collisions.go). The mirror of a database does not look for them.
 //
 // A node remembers up to 128 dependent writes for each shard, and logs up to 16 prefixes of a region. It
 // counts increments of a string, field or score; conditional writes; pops and moves; and appends, which
@@ -41,7 +44,7 @@
 //     if the other side has prolonged it since, unless the first had also removed from it.
 //   - A sync, a disk and a remote tier transfer a whole collection. A node that had evicted it shows only
 //     the latest changes for about a second.
-//   - Adding a member that exists is a write, also for WATCH, unless the region is ordered.
+//   - Adding a member that exists is a write, also for WATCH. In a database it is none.
 //   - Of a stream, two entries with one ID are delivered together and acknowledged as one. Of two changes
 //     to a pending entry, or of the removal and the use of a group or consumer, the later holds. A
 //     removed consumer is listed for as long as it owns entries of the other side. The counters

@@ -65,13 +65,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 }
 
 // Check returns the error that Apply would return for the command's limits.
-func (r *Region) Check(c cache.Command) error {
-	err := store.Check(&c)
-	if err != nil {
-		return r.commandError(&c, err)
-	}
-	return nil
-}
+func (r *Region) Check(c cache.Command) error { return Check(r.settings.Name, c) }
 
 func (r *Region) commandError(c *cache.Command, err error) error {
 	return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(r.settings.Name), err)

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package region carries out the commands of one region, and passes their results on: to peers, disks
+// Package region carries out the commands of one cache region, and passes their results on: to peers, disks
 // and remote tiers, to the journal, and to watchers. Package store holds the elements. A replicated region
-// also has the layer of package merge, which decides between versions.
+// also has the layer of package merge, which decides between versions. Databases have another engine, package db.
 //
 // Apply does no I/O, starts no goroutine and reads no clock, so a whole cluster can run in one
 // goroutine. It passes each change to the auxiliaries under the lock of the element's shard. Under
@@ -29,16 +29,16 @@
 //
 // A write of one key locks its shard, takes one of two paths, unlocks, and evicts.
 //
-//	PutBytes, Count    Edit, OpenEditor       Apply (apply.go, check.go)
-//	       |                  |                 | put.go          | remove.go, lifetime.go
-//	       v                  v                 v                 v
-//	   in place: inplace.go, editor.go  <--  Put only  -->  general path
+//	PutBytes, Patch                        Apply (apply.go)
+//	       |                                 | put.go          | remove.go, lifetime.go
+//	       v                                 v                 v
+//	in place: inplace.go, patch.go  <--  Put only  -->  general path
 //
-// The in-place path changes the entry where it is, and appends to the log without allocating. It
-// serves a region that has no watcher, and no auxiliary but that log, and only a write that needs
-// no decision: inplace_guards.go gives each precondition with its reason. If one fails, nothing
-// has changed. Apply then goes on to the general path; the caller of the other functions must call
-// Apply.
+// The in-place path stores a string where the entry is, and appends to the log without allocating. It
+// serves a replicated region that is no mirror, has no auxiliary but that log, and has no watcher of writes. It takes
+// only a write that needs no decision, of this node or of a peer: inplace_guards.go gives each precondition with its
+// reason. If one fails, nothing has changed. Apply then goes on to the general path; the caller of the other functions
+// must call Apply.
 //
 // The general path copies the entry into a store.Record, and makes a new one:
 //
@@ -47,17 +47,14 @@
 //     decides, and without that layer if it is newer (foreign.go).
 //  3. publish passes the change to peers, disks and remote tiers (send.go), as Fanout says, and
 //     updates the digest.
-//  4. commit stores the record  and notifies the watchers. A removal stores a tombstone
+//  4. commit stores the record and notifies the watchers. A removal stores a tombstone
 //     instead (remove.go).
 //
-// A local region and an ordered one are sequential, unless they have a tier or a peer that merges. They log
-// what a write has changed (sequential.go, copy.go), and followers and restarts repeat that (repeat.go).
-//
-// Patch changes some bytes in place. Where replicas merge, it holds back the versions of a long value from the log
-// (patch.go). A change of many members is merged before the shard is locked (plan.go).
+// Peers take only whole values, so Patch holds back the versions of a long one from the log (patch.go). A change of many
+// members is merged before the shard is locked (plan.go).
 //
 // Each node removes the expired fields of a hash by itself, before any access (field_expiry.go). During a
-// transaction, and ahead of the primary's log, it only hides what is due.
+// transaction it only hides what is due.
 //
 // A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
 // versions, and then sweeps one shard at a time.
@@ -67,8 +64,15 @@
 //
 // # Files
 //
-// A region with a Journal passes it the result of each change (journal.go), and repeats these after a restart
-// (restore.go). Deny keeps out what a peer has restored and this node has removed meanwhile.
+// A region with a Journal passes it the result of each change (journal.go), and its Dataset exports and restores
+// them (package journal, restore.go). Deny keeps out what a peer has restored and this node has removed meanwhile.
+//
+// # Mirrors
+//
+// A Mirror (mirror.go) shares its table with the engine of a database, and neither package imports the other. It
+// passes that engine's changes to the tiers, the tickets and the digest. It also carries out what that engine has no
+// notion of: the changes of peers that merge, and values that stay on this node. Settings.Mirror replaces the hooks of
+// the table, so that the engine decides on expiry and eviction.
 //
 // # Memory
 //
@@ -80,8 +84,6 @@
 // node that cannot hold an exact region gives up its copy, stays unready and tries again; the group works
 // without its vote.
 //
-// In an ordered region only the primary evicts, and its followers obey (follow.go).
-//
 // # Lock order
 //
 //  1. Those of package store, of which the last is that of a shard.
@@ -90,8 +92,8 @@
 //     expired versions, collisions, and interned attributes. No other lock of the
 //     region is taken under these.
 //
-// Auxiliaries, the digest, the functions in Settings and the callbacks of Borrow, View, Count, Edit,
-// OnWrite, Each and Sizes may run under a shard's lock. They must not block or call the region. A
+// Auxiliaries, the digest, the functions in Settings and in a Patch, and the callbacks of the table
+// and its watchers may run under a shard's lock. They must not block or call the region. A
 // Merger runs under no lock.
 //
 // # Ownership of memory
@@ -102,15 +104,16 @@
 //
 //	memory                                  owner     rule
 //	arguments of Apply, Fill and Hold       region    never change them after the call
-//	arguments of PutBytes, Count, Edit,     caller    copied; may be reused after the call
-//	  OpenEditor, and the keys of reads
-//	text passed to the callback of Borrow,  region    valid until the callback returns
-//	  Count or OnWrite
-//	collection and values that View or      region    valid until the callback returns; see
-//	  Edit passes to its callback                     Collection.View and Edit.Run for exceptions
+//	arguments of PutBytes, and the keys of  caller    copied; may be reused after the call
+//	  Patch and of reads
+//	bytes passed to Patch.Write             region    valid until it returns
+//	text passed to the callback of          region    valid until the callback returns
+//	  Table.Borrow or Watchers.OnWrite
+//	collection that Table.View passes to    region    valid until the callback returns; see
+//	  its callback                                    Collection.View for exceptions
 //	change passed to changeLog.Append       region    valid until Append returns
 //	change passed to Auxiliary.Note, event  shared    immutable
 //
-// Under the race detector a callback gets a copy that is overwritten when it returns (package
-// borrow), so a test fails if it keeps the string.
+// Under the race detector the log and those three callbacks get a copy that is overwritten afterwards (package
+// borrow), so a test fails if one keeps the string.
 package region

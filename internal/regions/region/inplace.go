@@ -93,7 +93,7 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	return u.Entry.Stamp(), true
 }
 
-// NoteDependent follows a write of the entry, which had the version read.
+// noteDependent follows a write of the entry, which had the version read.
 func (u *update) noteDependent(d collection.Dependency, read cache.Stamp) {
 	if d.Kind != cache.Independent {
 		u.region.collisions.NoteDependent(u.hash, d, read, u.Entry.Stamp())

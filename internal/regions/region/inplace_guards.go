@@ -95,7 +95,7 @@ func (u *update) canAdd(key string, attr *cache.Attributes) bool {
 		return false // memory keeps nothing, which only Table.Store knows
 	}
 	if !store.IsOrdinaryKey(key) {
-		return false // PutBytes has not passed check, which has the error for the caller
+		return false // PutBytes has not passed store.Check, which has the error for the caller
 	}
 	if attr == nil {
 		return true

@@ -15,7 +15,6 @@ import (
 // element a later one with the put. end must be called after that: until then the clock settles no
 // later time, so no tombstone that is newer than these members is purged.
 func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
-
 	turn := r.clock.Begin()
 	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
 	r.aux.reserveInLog(len(key) + encoded)

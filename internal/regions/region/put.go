@@ -54,7 +54,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if r.tiered && !w.Found {
 		r.recall(c, &w)
 	}
-	if r.tiered && r.settings.Admits != nil && !r.settings.Admits(c, w.Found) {
+	if r.tiered && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) { // a copy, so that c does not escape
 		return rep, false
 	}
 	prev := &w.Prev
@@ -78,7 +78,6 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 // putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
 func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, stored bool) {
 	keepFieldLifetimes(c, w)
-
 	if store.IsCollection(&c.Value) {
 		r.dropOutdatedPlan(c, w)
 		stamp, done := r.editCollection(c, w)
@@ -92,7 +91,6 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	var rec store.Record
 	r.fillRecord(&rec, w.Now, c)
 	rec.Stamp = r.clock.Next(w.Now)
-
 	rec.Attr = store.OwnAttr(rec.Attr)
 	if r.needsPlainLife(rec.Attr, w) {
 		rec.Attr = rec.PlainAttr()

@@ -75,7 +75,7 @@ func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, k
 	})
 }
 
-// A Backing is a remote tier that has every key of an ordered region, of which memory is then a cache.
+// A Backing is a remote tier that has every key of a database, of which memory is then a cache.
 type Backing interface {
 	// NeedsEvicted reports whether the tier may lack an element that leaves memory.
 	NeedsEvicted(e *cache.Element) bool

@@ -78,7 +78,6 @@ func (r *Region) forgetLocally(w *store.Write) {
 // leaveTombstone replaces what a key holds by a tombstone. A region that does not merge keeps
 // nothing. attr may be nil.
 func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
-
 	rec, leaves := r.merge.Tombstone(w, key, origin, stamp, attr)
 	if leaves {
 		r.merge.UpdateDigest(&w.Prev, &rec)

@@ -14,7 +14,6 @@ import (
 // range tombstone. A removal of everything takes constant time, unless a newer write has overtaken it.
 // Any other locks one shard at a time, so it is not atomic for readers.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
-
 	stamp := c.Stamp
 	if foreign(c) {
 		admitted := r.admitRange(now, c, op, name)
@@ -48,7 +47,6 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		n = r.applyRangeTombstone(now, op, name, stamp)
 		r.mem.Evict() // of tombstones
 		r.merge.NoteRemoval(c.Origin, n > 0)
-
 	}
 	if foreign(c) {
 		r.mem.CountReceived()

@@ -31,9 +31,9 @@ func (r *Region) Shrink(now int64) int {
 			if rec.Hidden != nil {
 				return store.Keep // its place in the digest is not over yet
 			}
-
-			if rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() {
-				over = append(over, rec.Key) // its tombstone may have a stamp of its own
+			ownStamp := rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() // its tombstone may have one
+			if ownStamp || r.mem.Role() != store.Independent {                   // only the primary of a log removes an idle key
+				over = append(over, rec.Key)
 				return store.Keep
 			}
 			r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
@@ -69,7 +69,6 @@ func (r *Region) Shrink(now int64) int {
 	r.mem.Evict() // of tombstones
 	r.renew(now, again)
 	r.versions.expire(now)
-
 	r.mem.DropIdleTimeIndex(now)
 	r.count.shrunk.Add(uint64(n))
 	return n

@@ -31,7 +31,8 @@
 //	uvarint  length of the key
 //	bytes    the key, then the value up to the end of the record
 //
-// A put may be an effect, or a part of a long value: see effect.go.
+// A put may be an effect, or a part of a long value: see effect.go. A record that names its writer is portable: another
+// log or a file copies it, and changes only the number of the region (AppendOrCopy).
 //
 // An example, a put of k=v into region 3 by the owner of the log:
 //

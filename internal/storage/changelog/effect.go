@@ -11,7 +11,7 @@ import (
 )
 
 // An effect is a put that says how to make the new value, in place of the value. It builds on the version that
-// it replaces, or without one on nothing. Only the log of ordered regions and the files have effects.
+// it replaces, or without one on nothing. Only the log and the files of databases have effects.
 //
 // These are their forms, with what their bytes are. They are stored: only append to this list.
 const (

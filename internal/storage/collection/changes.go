@@ -28,8 +28,7 @@ const (
 
 // Changes returns those of an edit that is not in place.
 func (e *Edit) Changes() Changes {
-	c := Changes{list: slices.Clone(e.changes), spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
-	return c
+	return Changes{list: slices.Clone(e.changes), spans: e.spans, counted: e.counted, kind: e.Kind(), depends: e.depends, large: e.Size() > mostBytes}
 }
 
 // Extend adds the changes of the next edit while they are few and small, and reports whether it has. The

@@ -6,19 +6,19 @@
 // pointers for each leaf and none for a member. A small collection is one leaf, which its holder keeps as bytes
 // (packed.go).
 //
-// A Collection that a reader has seen is immutable, like every value of a region. The next write
+// A Collection that a reader has seen is immutable, like every value of a table. The next write
 // copies O(log n) nodes, so readers, watchers and the disk's queue keep snapshots without
 // locks; further writes change the copies in place. A callback that sees
 // such a collection only borrows its texts (lend.go).
 //
-// A command describes its changes in an Edit, and the region decides what becomes of it:
+// A command describes its changes in an Edit, and the owner of the key decides what becomes of it:
 //
-//   - Where one log decides, the collection is plain (plain.go). The edit becomes operations, which the other
-//     copies repeat. Only memory bounds such a collection.
-//   - Where replicas merge, each member has a version (a delta-state CRDT). The edit becomes a Delta, which
+//   - In a database the collection is plain (plain.go). The edit becomes operations, which the other copies
+//     repeat, and which have an inverse for a rollback. Only memory bounds such a collection.
+//   - In a cache region each member has a version (a delta-state CRDT). The edit becomes a Delta, which
 //     all replicas merge. A whole collection is sent and stored as a Delta, too.
 //
-// A change of many members can be computed before the region takes its lock (plan.go).
+// A change of many members can be computed before its key is locked (plan.go).
 //
 // # Merge
 //

@@ -55,30 +55,16 @@ func (c *Collection) Edit() *Edit {
 	return e
 }
 
-// Begin reuses the edit for changes in place: to a result of Fork that no reader has seen. Its
-// delta may be applied only to that, and is valid until the next Begin.
+// Begin uses a zero edit, or one after End, for changes in place: to a result of Fork that no reader has seen.
 func (e *Edit) Begin(c *Collection) {
-
 	e.arena.reset()
-	e.base, e.plain, e.spans = c, c.plain, e.spans[:0]
+	e.base, e.plain = c, c.plain
 	e.len, e.bytes = c.Len(), c.bytes
-	e.changes, e.index = e.first[:0], nil
-	e.ends = [2]uint64{}
-	e.hurried, e.deferred = false, false
-	e.timed = false
-	e.depends, e.counted = cache.Independent, 0
+	e.changes = e.first[:0]
 }
 
 // End releases what a reused edit refers to.
-func (e *Edit) End() {
-	clear(e.delta.written)
-	clear(e.delta.removed)
-	written, removed := e.delta.written, e.delta.removed
-	*e = Edit{arena: e.arena}
-	if cap(written)+cap(removed) <= fewChanges {
-		e.delta.written, e.delta.removed = written, removed
-	}
-}
+func (e *Edit) End() { *e = Edit{arena: e.arena} }
 
 // SetPlain says that the result will be a plain collection, which spares the edit what only a merge needs.
 func (e *Edit) SetPlain() { e.plain = true }

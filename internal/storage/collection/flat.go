@@ -79,15 +79,11 @@ func EditOf(v cache.Value, s cache.Stamp) (*Edit, error) {
 	}
 	h, err := fields.Decode(v.Bytes, s)
 	e := Empty(Hash).Edit()
-	e.beginFlat(&h)
-	return e, err
-}
-
-func (e *Edit) beginFlat(h *fields.Hash) {
-	e.flat, e.len = h, h.Len()
+	e.flat, e.len = &h, h.Len()
 	for name, value := range h.All() {
 		e.bytes += len(name) + len(value) + memberOverhead
 	}
+	return e, err
 }
 
 func (e *Edit) small() bool { return e.len <= maxFlatFields && e.bytes <= maxFlatBytes }
@@ -203,7 +199,7 @@ func Export(v cache.Value) cache.Value {
 	return v.Encoded()
 }
 
-// IsOversized reports whether a value is one that only a sequential region holds. It fits no record or frame.
+// IsOversized reports whether a value is one that only a database holds. It fits no record or frame.
 func IsOversized(v *cache.Value) bool {
 	if c, ok := v.Held.(*Collection); ok {
 		return c.plain && c.Size() > cache.MaxValue

@@ -17,7 +17,6 @@ func (c *Collection) Merge(d *Delta, now uint64) *Collection {
 func (c *Collection) Fork() *Collection {
 	next := *c
 	next.owner = newOwner()
-
 	return &next
 }
 

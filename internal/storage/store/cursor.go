@@ -4,6 +4,7 @@ package store
 
 import (
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/invariant"
 	"lateral/internal/storage/collection"
 )
@@ -46,9 +47,6 @@ func (c *Cursor) MayHaveNoRoom(size int, attr *cache.Attributes) bool {
 
 // Touch notes an access that has changed nothing.
 func (c *Cursor) Touch(now int64) { c.table.touch(c.shard, c.Entry, now) }
-
-// CountHit counts a read.
-func (c *Cursor) CountHit() { c.shard.hits.Add(1) }
 
 // CountEdits counts writes that have read the value. They are accesses, but no hits.
 func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
@@ -105,6 +103,21 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 		e.extra.object = nil // the Go value was made from the old bytes
 	}
 	return changed
+}
+
+// Truncate takes back the padding of PatchBytes. It copies a long value only when that needs a smaller allocation, so
+// a series of calls costs as little as the appends did.
+func (c *Cursor) Truncate(length int) {
+	e := c.Entry
+	data, keyLen := e.data()
+	whole := int(keyLen) + length
+	if whole <= MaxPrivate || !e.Private() || patchRoom(whole) != patchRoom(len(data)) {
+		c.SetBytes(data[keyLen:whole], "", nil)
+		return
+	}
+	clear(borrow.Bytes(data[whole:])) // mutableBytes expects zeros there
+	e.extra.data = data[:whole]
+	c.resized(whole-len(data), 0)
 }
 
 func (c *Cursor) resized(bytes int, weight int64) {

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package store is the memory of a region: a sharded table with lifetimes, bounds and eviction, and the
-// Budget that the tables of a node share. It has no socket, file or clock, and never decides between two
-// versions of a key. Its owner says what a key holds, and learns through Hooks what expires or is evicted.
+// Package store is the memory of a database or a cache region: a sharded table with lifetimes, bounds and
+// eviction, and the Budget that the tables of a node share. It has no socket, file or clock, and never decides between
+// two versions of a key. Its owner says what a key holds, and learns through Hooks what expires or is evicted.
 //
 // A read (read.go, scan.go) takes its own lock. A write locks its key, takes one of two paths, unlocks, and
 // calls Evict:
 //
 //   - Peek copies the entry into a Record, and Store or Drop replaces it. The value of a record is immutable.
 //   - A Cursor changes the entry in place. That reuses the memory of a value which no reader has kept.
+//
+// Before a write its owner tests the command against the limits (command.go), and after it notifies the Watchers
+// (watch.go). Each watcher has an Interest, and no event is built that none wants.
 //
 // For an owner that merges, the table also keeps tombstones, under a bound of their own, and three notes
 // with each record (Shared, Hidden, ShortensLife). An owner that sets none of them pays nothing for them.
@@ -30,7 +33,7 @@
 //
 //  1. The freeze, and then Budget.mu, Table.evicting, Image.copying, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
-//  3. timeIndex.mu, Image.mu, Attributes.mu, and whatever the hooks lock.
+//  3. timeIndex.mu, Image.mu, Attributes.mu, Watcher.mu, and whatever the hooks lock.
 //
 // A checking build tests each write, and each shard after a sweep (invariants.go).
 package store

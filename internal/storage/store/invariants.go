@@ -56,6 +56,9 @@ func (t *Table) checkShard(s *shard) {
 		if isLive(e.state) {
 			elements++
 		}
+		if isLive(e.state) && e.shared {
+			weighed.times += e.time
+		}
 		if isLive(e.state) && IsVolatile(e.attr) {
 			weighed.volatile++
 		}

@@ -200,7 +200,11 @@ func (ws *Watchers) NotifyKey(key string) {
 func (ws *Watchers) Want(i Interest) bool { return Interest(ws.interest.Load()) >= i }
 
 // Send queues an event for the watchers that want it.
-func (ws *Watchers) Send(e *cache.Event) {
+func (ws *Watchers) Send(e *cache.Event) { ws.SendUpTo(Values, e) }
+
+// SendUpTo is Send for an event that was built for an interest. A watcher that has come to want more since then gets
+// Missed, because it would take the lack of a value for an empty one.
+func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 	needed := Losses
 	if e.Kind == cache.Written || e.Kind == cache.Removed {
 		needed = Keys
@@ -209,7 +213,10 @@ func (ws *Watchers) Send(e *cache.Event) {
 		return
 	}
 	for _, w := range *ws.all.Load() {
-		if Interest(w.interest.Load()) >= needed {
+		switch wanted := Interest(w.interest.Load()); {
+		case wanted > offered:
+			w.add(&cache.Event{Kind: cache.Missed})
+		case wanted >= needed:
 			w.add(e)
 		}
 	}
