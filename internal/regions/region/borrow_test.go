@@ -39,24 +39,11 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 	if !borrow.Checked {
 		t.Skip("needs the race detector")
 	}
-	editField := func(r *Region, key string, keep func(string)) {
-		r.Edit(base, key, collection.Hash, false, func(e *collection.Edit) bool {
-			value, _ := e.Get("7")
-			keep(value)
-			return true
-		})
-	}
 	for name, lend := range map[string]func(r *Region, keep func(string)){
 		"Borrow, private": func(r *Region, keep func(string)) { r.mem.Borrow(base, "text", keep) },
 		"Borrow, shared": func(r *Region, keep func(string)) {
 			r.Get(base, "text")
 			r.mem.Borrow(base, "text", keep)
-		},
-		"Count": func(r *Region, keep func(string)) {
-			r.Count(base, "text", false, func(old string) (int64, bool) {
-				keep(old)
-				return 0, false
-			})
 		},
 		"OnWrite, in place": func(r *Region, keep func(string)) {
 			r.watchers.OnWrite(keep)
@@ -67,15 +54,12 @@ func TestKeptStringsAreOverwritten(t *testing.T) {
 			r.Apply(base, cache.Command{Op: cache.Update, Key: "old", Value: text("v")})
 		},
 		"View": func(r *Region, keep func(string)) {
-			r.View(base, "tree", collection.Hash, func(c *collection.Collection) { keep(c.At(0).Value) })
+			r.mem.View(base, "tree", collection.Hash, func(c *collection.Collection) { keep(c.At(0).Value) })
 		},
-		"Edit, tree": func(r *Region, keep func(string)) { editField(r, "tree", keep) },
-		"Edit, flat": func(r *Region, keep func(string)) { editField(r, "flat", keep) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := replicatedTo(t, new(recorder))
 			r.PutBytes(base, "text", "old", nil, false)
-			putHash(r, "flat", 8)
 			putHash(r, "tree", 100)
 			var kept, seen string
 			for range 2 { // the second loan shows that the first has left the original alone
@@ -117,7 +101,7 @@ func (q *request) end() {
 	*q = nil
 }
 
-func TestPutBytesAndCountKeepNoArgument(t *testing.T) {
+func TestPutBytesKeepsNoArgument(t *testing.T) {
 	for _, size := range []int{0, 1, 100, store.MaxPrivate - 1, store.MaxPrivate + 1} {
 		g := &rig{t: t, now: base}
 		g.Region = replicatedTo(t, &g.peers)
@@ -136,40 +120,6 @@ func TestPutBytesAndCountKeepNoArgument(t *testing.T) {
 				t.Errorf("%d bytes: the attributes are %+v", size, e.Attr)
 			}
 			g.wantSent("put key="+value, "", "")
-		}
-		g.PutBytes(base, "counter", "1", nil, false)
-		g.Count(base, q.arg("counter"), false, func(string) (int64, bool) { return 2, true })
-		q.end()
-		g.see("counter", "2")
-		g.wantSent("put counter=1, put counter=2", "", "")
-	}
-}
-
-func TestEditKeepsNoArgument(t *testing.T) {
-	for _, fieldCount := range []int{8, 100} {
-		var peers recorder
-		r := replicatedTo(t, &peers)
-		putHash(r, "hash", fieldCount)
-		// The values fit the arena or do not, and are written over their predecessors or are not.
-		for _, value := range []string{"one", "two", "", strings.Repeat("v", 2000)} {
-			var q request
-			done, _ := r.Edit(base, q.arg("hash"), collection.Hash, false, func(e *collection.Edit) bool {
-				e.Set(q.arg("field"), q.arg(value))
-				e.Remove(q.arg("7"))
-				return true
-			})
-			q.end()
-			stored, _ := r.Get(base, "hash")
-			sent := peers.changes[len(peers.changes)-1].Element
-			for _, e := range []cache.Element{stored, sent} {
-				hash, err := collection.Of(e.Value, e.Stamp)
-				if err != nil || !done || e.Key != "hash" {
-					t.Fatalf("%d fields: done %v, key %q, error %v", fieldCount, done, e.Key, err)
-				}
-				if got, ok := hash.Get("field"); !ok || got != value || hash.Has("7") {
-					t.Errorf("%d fields: the field is %.9q, want %.9q", fieldCount, got, value)
-				}
-			}
 		}
 	}
 }

@@ -15,28 +15,12 @@ import (
 func BenchmarkWrite(b *testing.B) {
 	const keyCount = 1024
 	value := strings.Repeat("v", 100)
-	setField := func(e *collection.Edit) bool {
-		e.Set("7", "new")
-		return true
-	}
 	for _, c := range []struct {
-		name   string
-		fields int // of the hash that each key holds; 0 for a text
-		write  func(r *Region, key string, i int) (ok bool)
+		name  string
+		write func(r *Region, key string, i int) (ok bool)
 	}{
-		{"inplace/put", 0, func(r *Region, key string, _ int) bool { return r.PutBytes(base, key, value, nil, false) }},
-		{"inplace/count", 0, func(r *Region, key string, _ int) bool {
-			return r.Count(base, key, false, func(string) (int64, bool) { return 7, true })
-		}},
-		{"inplace/flat", 8, func(r *Region, key string, _ int) bool {
-			done, _ := r.Edit(base, key, collection.Hash, false, setField)
-			return done
-		}},
-		{"inplace/edit", 100, func(r *Region, key string, _ int) bool {
-			done, _ := r.Edit(base, key, collection.Hash, false, setField)
-			return done
-		}},
-		{"inplace/receive", 0, func(r *Region, key string, i int) bool {
+		{"inplace/put", func(r *Region, key string, _ int) bool { return r.PutBytes(base, key, value, nil, false) }},
+		{"inplace/receive", func(r *Region, key string, i int) bool {
 			c := peerPut(key, value, i)
 			if i >= keyCount {
 				c.Replaced = peerPut(key, value, i-keyCount).Stamp
@@ -44,16 +28,16 @@ func BenchmarkWrite(b *testing.B) {
 			rep, _ := r.Apply(base, c)
 			return rep.Stamp == c.Stamp
 		}},
-		{"general/put", 0, func(r *Region, key string, _ int) bool {
+		{"general/put", func(r *Region, key string, _ int) bool {
 			_, err := r.Apply(base, cache.Command{Op: cache.Update, Key: key, Value: text(value)})
 			return err == nil
 		}},
-		{"general/receive", 0, func(r *Region, key string, i int) bool {
+		{"general/receive", func(r *Region, key string, i int) bool {
 			c := peerPut(key, value, i)
 			rep, _ := r.Apply(base, c)
 			return rep.Stamp == c.Stamp
 		}},
-		{"general/remove", 0, func(r *Region, key string, _ int) bool {
+		{"general/remove", func(r *Region, key string, _ int) bool {
 			_, err := r.Apply(base, cache.Command{Op: cache.Remove, Key: key})
 			return err == nil
 		}},
@@ -61,11 +45,6 @@ func BenchmarkWrite(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			r := benchRegion(b, Replicate, Settings{MaxObjects: -1})
 			keys, _ := benchFill(r, keyCount)
-			if c.fields > 0 {
-				for _, key := range keys {
-					putHash(r, key, c.fields)
-				}
-			}
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				ok := c.write(r, keys[i%keyCount], i)

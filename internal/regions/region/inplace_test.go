@@ -19,32 +19,33 @@ import (
 // A region that may change entries in place behaves as one that may not.
 func TestInPlaceAsPut(t *testing.T) {
 	lab.Sequential(t)
-	taken := map[string]int{}
+	taken := 0
 	for seed := range lab.Count[uint64](100, 600) {
-		got, want := playWrites(t, seed, taken), playWrites(t, seed, nil)
+		got, want := playWrites(t, seed, &taken), playWrites(t, seed, nil)
 		for step := range got {
 			if got[step] != want[step] {
 				t.Fatalf("seed %d, step %d:\n%q, want\n%q", seed, step, got[step], want[step])
 			}
 		}
 	}
-	if min(taken["PutBytes"], taken["Count"], taken["Edit"]) < 50 {
+	if taken < 50 {
 		t.Errorf("too little was done in place: %v", taken)
 	}
 }
 
-// playWrites returns what can be observed after each of some random writes. With a nil map they
+// playWrites returns what can be observed after each of some random writes. Without a counter they
 // take the general path.
-func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string) {
+func playWrites(t *testing.T, seed uint64, taken *int) (trace []string) {
 	rnd, g := rand.New(rand.NewPCG(seed, 0)), &rig{t: t, now: base}
 	s := Settings{Name: "test", MaxObjects: 3, MaxBytes: 500, Attr: cache.DefaultAttributes}
-	if seed%4 != 0 {
-		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
-	} else if seed%8 == 0 { // W-TinyLFU, whose evictions depend on the random hash
+	s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
+	if seed%8 == 0 {
 		s.MaxObjects, s.MaxBytes = -1, 0
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: 2}, &g.digest)
-	g.allowsInPlace = g.allowsInPlace && taken != nil
+	if taken == nil {
+		g.log = nil
+	}
 	written := ""
 	g.watchers.OnWrite(func(key string) { written += key })
 	limited := *g.attrs.Default
@@ -59,17 +60,16 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 		if !isSet || !live {
 			set = collection.Empty(collection.Set)
 		}
-		add, remove, edit := fmt.Sprint(rnd.IntN(4)), fmt.Sprint(rnd.IntN(6)), set.Edit()
-		change := func(e *collection.Edit) bool { e.Set(add, ""); e.Remove(remove); return true }
-		name, direct := "PutBytes", func() bool { return g.PutBytes(g.now, c.Key, c.Value.Bytes, c.Attr, false) }
-		if seed%3 == 0 && rnd.IntN(10) > 0 && change(edit) {
-			name, c.Value, direct = "Edit", edit.Value(), func() bool { done, _ := g.Edit(g.now, c.Key, collection.Set, false, change); return done }
-		} else if live && rnd.IntN(3) == 0 {
-			if name, c.Value, c.Attr = "Count", text("7"), old.Attr; *c.Attr == *g.attrs.Default {
+		edit, isEdit := set.Edit(), seed%3 == 0 && rnd.IntN(10) > 0
+		if isEdit {
+			edit.Set(fmt.Sprint(rnd.IntN(4)), "")
+			edit.Remove(fmt.Sprint(rnd.IntN(6)))
+			c.Value = edit.Value()
+		} else if live && rnd.IntN(3) == 0 { // an increment
+			c.Value, c.Attr, c.Depends = text("7"), old.Attr, cache.Increments
+			if *c.Attr == *g.attrs.Default {
 				c.Attr = g.attrs.Kept
 			}
-			c.Depends = cache.Increments
-			direct = func() bool { return g.Count(g.now, c.Key, false, func(string) (int64, bool) { return 7, true }) }
 		}
 		kind := rnd.IntN(16)
 		switch kind {
@@ -84,67 +84,31 @@ func playWrites(t *testing.T, seed uint64, taken map[string]int) (trace []string
 			c.Seen = &known
 		case 3, 4, 5, 6, 7:
 			c.Origin, c.Stamp, c.Replaced = cache.FromLateral, cache.StampAt(g.now-rnd.Int64N(30), cache.NodeID(1+2*rnd.IntN(2))), known
-			if name == "Edit" {
+			if isEdit {
 				c.Value = edit.Commit(set, c.Stamp, 0).Value()
 			}
 		}
-		if name == "Edit" && kind > 9 && !live {
-			c.Attr = nil // an edit creates a key with the region's
-		}
 		var rep cache.Reply
-		if kind <= 9 {
+		if kind <= 9 || isEdit || c.Depends != cache.Independent {
 			rep, _ = g.Apply(g.now, c)
-		} else if direct() {
-			taken[name]++
+		} else if g.PutBytes(g.now, c.Key, c.Value.Bytes, c.Attr, false) {
+			*taken++
 		} else {
 			g.do(c)
-		}
-		again := func(e *collection.Edit) bool { e.Set(remove, ""); return true }
-		if name == "Edit" && kind > 12 { // with no read in between
-			if done, _ := g.Edit(g.now, c.Key, collection.Set, false, again); !done {
-				if rec, _, _ := g.lookup(c.Key); rec.Collection() != nil && rec.Live(g.now) {
-					edit = rec.Collection().Edit()
-					again(edit)
-					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value(), Attr: rec.Attr})
-				} else if rec.Attr == nil {
-					edit = collection.Empty(collection.Set).Edit()
-					again(edit)
-					g.do(cache.Command{Op: cache.Put, Key: c.Key, Value: edit.Value()})
-				}
-			}
 		}
 		if old.Value.Encoded().Bytes != before.Bytes {
 			t.Fatalf("seed %d, step %d: a value has changed in the hands of a reader", seed, step)
 		}
 		rec, _, _ := g.lookup(c.Key)
 		st := g.Status()
-		st.Stats.Hits = 0 // Count and Edit include the read
 		trace = append(trace, fmt.Sprint(rep.Stamp, rep.Conflict, rec.Value.Encoded().Bytes, rec.Attr, rec.Version(), rec.Accessed, rec.Shared, rec.ShortensLife, g.digest.Load(), g.peers.take(), st, written))
 	}
 	g.mustAudit()
 	return trace
 }
 
-func TestEditCopiesNothingBetweenReads(t *testing.T) {
-	r, all := benchRegion(t, Local, Settings{MaxObjects: -1}), collection.Replace(collection.Hash)
-	for i := range 1000 {
-		all.Set(fmt.Sprint(i), "old")
-	}
-	r.Apply(base, cache.Command{Op: cache.Put, Key: "h", Value: all.Value()})
-	n := testing.AllocsPerRun(100, func() {
-		r.Edit(base, "h", collection.Hash, false, func(e *collection.Edit) bool { return !e.Set("7", "new") })
-		if !r.View(base, "h", collection.Hash, func(*collection.Collection) {}) || r.View(base, "h", collection.Set, nil) {
-			t.Fatal("View mistakes the kind")
-		}
-	})
-	rec, _, _ := r.lookup("h")
-	if v, _ := rec.Collection().Get("7"); v != "new" || n > 0 && !raceEnabled {
-		t.Errorf("%q after %v allocations, want none", v, n)
-	}
-}
-
 func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
-	r, borrowed := benchRegion(t, Local, Settings{MaxObjects: -1}), ""
+	r, borrowed := benchRegion(t, Replicate, Settings{MaxObjects: -1}), ""
 	if n := testing.AllocsPerRun(100, func() {
 		r.PutBytes(base, "k", "first", nil, false)
 		r.mem.Borrow(base, "k", func(string) {})
@@ -169,7 +133,7 @@ func TestBytesAreReusedUntilAReaderKeepsThem(t *testing.T) {
 }
 
 // The writer of a collection does not record the removal of all keys that preceded it.
-func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
+func TestReplicaTakesDeltasAfterRemoveAll(t *testing.T) {
 	g := &rig{t: t, now: base}
 	g.Region, _ = New(Settings{Name: "test", MaxObjects: -1, Attr: cache.DefaultAttributes, Auxiliaries: []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}}, &cache.Clock{Node: 2}, &g.digest)
 	g.do(cache.Command{Op: cache.RemoveAll})
@@ -181,10 +145,8 @@ func TestReplicaChangesInPlaceAfterRemoveAll(t *testing.T) {
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "s", Value: d.Value(), Attr: g.attrs.Kept, Stamp: at(1+i, 1), Replaced: last})
 		set, last = set.Merge(d, 0), at(1+i, 1)
 	}
-	var held store.Cursor
-	held.Seek(g.mem, "s", g.mem.Hash("s"))
-	if !held.Entry.Private() || held.Collection().Checksum() != set.Checksum() {
-		t.Error("the replica has copied the set, or has another one")
+	if held, _ := g.mem.Lookup("s"); held.Collection().Checksum() != set.Checksum() {
+		t.Error("the replica has another set")
 	}
 }
 
@@ -202,27 +164,5 @@ func TestReplicaJoinsAHashThatFollowsItsOwn(t *testing.T) {
 		if floor, all := h.Versions(); floor != at(0, 1) || all[0].Name != "first" || all[len(all)-1].Name != name {
 			t.Errorf("after a write of %s: floor %v, fields %v", name, floor, all)
 		}
-	}
-}
-
-func TestDependentWritesAllocateNothing(t *testing.T) {
-	r := benchRegion(t, Replicate, Settings{MaxObjects: -1})
-	r.PutBytes(base, "n", "1", nil, false)
-	putHash(r, "flat", 8)
-	putHash(r, "large", 100)
-	increment := func(e *collection.Edit) bool {
-		e.Increment("7", "new")
-		return true
-	}
-	n := testing.AllocsPerRun(100, func() {
-		counted := r.Count(base, "n", false, func(string) (int64, bool) { return 7, true })
-		flat, _ := r.Edit(base, "flat", collection.Hash, false, increment)
-		large, _ := r.Edit(base, "large", collection.Hash, false, increment)
-		if !counted || !flat || !large {
-			t.Fatal("a write was declined")
-		}
-	})
-	if n > 0 && !raceEnabled {
-		t.Errorf("%v allocations", n)
 	}
 }

@@ -13,11 +13,11 @@ import (
 	"lateral/fields"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
-	"lateral/internal/storage/store"
+	"lateral/internal/storage/journal"
 	"lateral/internal/testutil/lab"
 )
 
-// A tape is a Journal in memory.
+// A tape is a journal.Sink in memory.
 type tape []byte
 
 func (t *tape) Append(kind byte, c cache.Change) { *t = changelog.Append(append(*t, kind), &c, 0, 0) }
@@ -26,7 +26,7 @@ func (t tape) restore(r *Region, now int64) error {
 	for rest := string(t); rest != ""; {
 		c, _, more, err := changelog.Decode(rest[1:], 0, nil)
 		if err == nil {
-			err = r.Restore(now, rest[0], &c)
+			err = r.Dataset().Restore(now, rest[0], &c, journal.Files)
 		}
 		if err != nil {
 			return err
@@ -36,16 +36,32 @@ func (t tape) restore(r *Region, now int64) error {
 	return nil
 }
 
+// steps is a journal.Output that calls a function between the steps.
+type steps struct {
+	*tape
+	between func()
+}
+
+func (steps) Begin(string) {}
+func (steps) End()         {}
+
+func (s steps) Flush() error {
+	s.between()
+	return nil
+}
+
 const journalKeys = 6
 
-func journalRig(t testing.TB, seed uint64, journal Journal, writer cache.NodeID) *rig {
+func journalRig(t testing.TB, seed uint64, files journal.Sink, writer cache.NodeID) *rig {
 	g := &rig{t: t, now: base}
-	s := Settings{Name: "test", MaxObjects: journalKeys - 1, Attr: cache.DefaultAttributes, Journal: journal, Join: fields.Merge}
+	s := Settings{Name: "test", MaxObjects: journalKeys - 1, Attr: cache.DefaultAttributes, Journal: files, Join: fields.Merge}
 	if seed%4 != 0 {
 		s.Auxiliaries = []Binding{{Kind: cache.Lateral, Aux: &g.peers, Gates: sendsValues}}
 	}
 	g.Region, _ = New(s, &cache.Clock{Node: writer}, &g.digest)
-	g.allowsInPlace = g.allowsInPlace && seed%3 != 0
+	if seed%3 == 0 {
+		g.log = nil // no write is made in place
+	}
 	return g
 }
 
@@ -79,9 +95,6 @@ func (g *rig) writeAtRandom(random *rand.Rand) {
 				e.Set(name, value)
 			}
 			return true
-		}
-		if done, _ := g.Edit(g.now, c.Key, kind, false, change); done {
-			return
 		}
 		edit := collection.Empty(kind).Edit()
 		if live && collection.KindOf(&old.Value) == kind {
@@ -128,11 +141,11 @@ func (g *rig) describe() (lines []string) {
 // both give what the region holds.
 func TestJournalRestoresTheRegion(t *testing.T) {
 	for seed := range lab.Count[uint64](300, 3000) {
-		var journal, snapshot tape
+		var files, snapshot tape
 		random := rand.New(rand.NewPCG(seed, 0))
-		g, peer := journalRig(t, seed, &journal, 3), journalRig(t, seed, nil, 5)
-		play := func(steps int) {
-			for range steps {
+		g, peer := journalRig(t, seed, &files, 3), journalRig(t, seed, nil, 5)
+		play := func(writes int) {
+			for range writes {
 				g.now += random.Int64N(5)
 				peer.now = g.now
 				from, to := g, peer
@@ -146,12 +159,12 @@ func TestJournalRestoresTheRegion(t *testing.T) {
 			}
 		}
 		play(random.IntN(60))
-		began := len(journal)
+		began := len(files)
 		play(random.IntN(20))
-		g.Snapshot(&snapshot, seed%2 == 0, func() error { play(random.IntN(2)); return nil })
+		g.Dataset().Export(steps{&snapshot, func() { play(random.IntN(2)) }}, seed%2 == 0)
 		play(random.IntN(20))
 		g.Shrink(g.now)
-		for name, records := range map[string]tape{"the journal": journal, "the snapshot": append(snapshot, journal[began:]...)} {
+		for name, records := range map[string]tape{"the journal": files, "the snapshot": append(snapshot, files[began:]...)} {
 			restored := journalRig(t, seed, nil, 7)
 			restored.now = g.now
 			if err := records.restore(restored.Region, g.now); err != nil {
@@ -169,8 +182,8 @@ func TestJournalRestoresTheRegion(t *testing.T) {
 
 func TestJournalGrowsByTheChange(t *testing.T) {
 	for seed := range uint64(4) {
-		var journal tape
-		g := journalRig(t, seed, &journal, 3)
+		var files tape
+		g := journalRig(t, seed, &files, 3)
 		add := func(from, to int) {
 			old, _ := g.Peek(g.now, "set")
 			edit := collection.Empty(collection.Set).Edit()
@@ -183,27 +196,22 @@ func TestJournalGrowsByTheChange(t *testing.T) {
 			g.do(cache.Command{Op: cache.Put, Key: "set", Value: edit.Value()})
 		}
 		add(0, 5000)
-		before := len(journal)
+		before := len(files)
 		add(5000, 5001)
 		g.do(cache.Command{Op: cache.Expire, Key: "set", Attr: &cache.Attributes{Lateral: true, MaxLife: time.Hour}})
-		if grown := len(journal) - before; grown > 250 {
+		if grown := len(files) - before; grown > 250 {
 			t.Errorf("seed %d: a member and a lifetime take %d bytes", seed, grown)
 		}
 	}
 }
 
 func FuzzRestore(f *testing.F) {
-	var journal tape
-	g, random := journalRig(f, 1, &journal, 3), rand.New(rand.NewPCG(1, 1))
+	var files tape
+	g, random := journalRig(f, 1, &files, 3), rand.New(rand.NewPCG(1, 1))
 	for range 12 {
 		g.writeAtRandom(random)
 	}
-	f.Add([]byte(journal), true)
-	ordered := newOrderedRig(f, store.Primary)
-	for range 20 {
-		ordered.write(random)
-	}
-	f.Add([]byte(ordered.files), true)
+	f.Add([]byte(files), true)
 	f.Fuzz(func(t *testing.T, records []byte, replicated bool) {
 		g := journalRig(t, map[bool]uint64{true: 1}[replicated], nil, 7)
 		tape(records).restore(g.Region, g.now)

@@ -331,12 +331,3 @@ func TestLifetimesConverge(t *testing.T) {
 		}
 	})
 }
-
-func TestOrderedLifetimeIgnoresFasterClocks(t *testing.T) {
-	g := open(t, Replicate, Settings{MaxObjects: 10, Ordered: true})
-	g.clock.Observe(g.now, cache.StampAt(g.now+30, 2))
-	for _, op := range []cache.Op{cache.Put, cache.Put, cache.Expire} {
-		g.do(cache.Command{Op: op, Key: "k", Value: text("v"), Attr: lasting(time.Second), Now: g.now})
-		g.lives("k", time.Second)
-	}
-}

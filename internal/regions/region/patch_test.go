@@ -60,9 +60,10 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 			case 0:
 				model = []byte(strings.Repeat("p", at))
 				c := cache.Command{Op: cache.Put, Key: "k", Value: text(string(model)), Attr: g.attrs.Kept}
-				g.allowsInPlace = random.IntN(2) == 0
+				if random.IntN(2) == 0 {
+					c.Op = cache.Update // takes the general path
+				}
 				g.do(c)
-				g.allowsInPlace = true
 			case 1:
 				e, _ := g.Get(g.now, "k")
 				read, readThen = e.Value.Bytes, strings.Clone(e.Value.Bytes)
@@ -161,7 +162,7 @@ func TestPeerPlansALargeDelta(t *testing.T) {
 	g.do(cache.Command{Op: cache.Put, Key: "k", Value: edit.Value()})
 	e := g.peers.changes[0].Element
 	c := cache.Command{Op: cache.Put, Origin: cache.FromLateral, Key: "k", Value: e.Value, Attr: e.Attr, Stamp: e.Stamp}
-	if err := check(&c); err != nil {
+	if err := store.Check(&c); err != nil {
 		t.Fatal(err)
 	}
 	peer.planForeign(peer.now, &c)

@@ -272,7 +272,7 @@ func TestFrequencyAdapts(t *testing.T) {
 		for i := range 30_000 {
 			key := fmt.Sprint(phase.key(i))
 			if _, _, result := r.Read(0, key); result == store.Miss {
-				r.PutBytes(base, key, "", nil, false)
+				r.Apply(base, cache.Command{Op: cache.Put, Key: key})
 			} else if i >= 20_000 {
 				hits++
 			}

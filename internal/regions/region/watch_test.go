@@ -15,20 +15,10 @@ import (
 )
 
 // heard returns what a watcher has been told since the last call.
-func heard(t *testing.T, w *Watcher) string {
+func heard(t *testing.T, w *store.Watcher) string {
 	t.Helper()
-	w.mu.Lock()
-	n := len(w.queue)
-	w.mu.Unlock()
-	if n == 0 {
-		return ""
-	}
-	events, err := w.Next(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
 	var out []string
-	for _, e := range events {
+	for _, e := range w.Take() {
 		s := e.Kind.String()
 		if e.Kind == cache.Removed && e.Op != cache.Remove {
 			s += " " + e.Op.String()
@@ -117,6 +107,10 @@ func TestSlowWatcherHearsOfItsGap(t *testing.T) {
 	if got := heard(t, quick); got != "written 0=, written 1=, written 2=, written 3=, written 4=" {
 		t.Errorf("the quick one heard %q", got)
 	}
+	g.do(cache.Command{Op: cache.Put, Key: "next"})
+	if events, err := slow.Next(t.Context()); len(events) != 1 || err != nil {
+		t.Errorf("Next returns %v, %v", events, err)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := slow.Next(ctx); !errors.Is(err, context.Canceled) {
@@ -157,7 +151,7 @@ func TestSeen(t *testing.T) {
 func TestExpiryIsHeard(t *testing.T) {
 	inEach(t, func(t *testing.T, g *rig) {
 		g.putFor("before", cache.Attributes{MaxLife: second}) // any watcher
-		if g.ExpireDue(g.now) {
+		if g.watchers.Want(store.Losses) {
 			t.Error("watched by nobody")
 		}
 		w := g.watchers.Watch(100)
@@ -165,34 +159,34 @@ func TestExpiryIsHeard(t *testing.T) {
 		heard := func(want string) {
 			t.Helper()
 			got := ""
-			for _, e := range w.queue {
+			for _, e := range w.Take() {
 				if e.Kind == cache.Expired {
 					got += e.Element.Key + " "
 				}
 			}
-			if w.queue = nil; got != want {
+			if got != want {
 				t.Errorf("heard of the end of %q, want %q", got, want)
 			}
 		}
-		g.ExpireDue(g.now)
+		g.mem.ExpireDue(g.now)
 		g.putFor("after", cache.Attributes{MaxLife: second / 2})
 		g.putFor("idle", cache.Attributes{MaxIdle: 2 * second})
 		g.putFor("written", cache.Attributes{MaxLife: second / 2})
 		g.putFor("removed", cache.Attributes{MaxLife: second / 2})
 		g.pass(second / 2)
-		g.ExpireDue(g.now)
+		g.mem.ExpireDue(g.now)
 		heard("")
 		g.now++
 		g.put("written", "v")
 		g.remove("removed")
 		heard("written removed ")
-		g.ExpireDue(g.now)
+		g.mem.ExpireDue(g.now)
 		heard("after ")
 		g.pass(second / 2)
-		g.ExpireDue(g.now)
+		g.mem.ExpireDue(g.now)
 		heard("before ")
 		g.pass(second)
-		g.ExpireDue(g.now)
+		g.mem.ExpireDue(g.now)
 		heard("idle ")
 		if e := g.Status().Elements; e != 1 {
 			t.Errorf("%d elements", e)

@@ -12,7 +12,7 @@ import (
 )
 
 // Edits in place have the result of edits that copy. They leave
-// snapshots alone, and a replica gets the same from their joint encoding.
+// snapshots alone, and a replica gets the same from their encodings.
 func TestEditsInPlace(t *testing.T) {
 	lab.Sequential(t)
 	for _, names := range []int{60, 2500} {
@@ -33,7 +33,6 @@ func TestEditsInPlace(t *testing.T) {
 			if c.Cold() {
 				c.Warm(some)
 			}
-			record := c.Unchanged().Append(nil)
 			for i, name := range some {
 				score, removes := Score(float64(rnd.IntN(50))), rnd.IntN(10) < 1+round/5%2*7
 				change := func(e *Edit) {
@@ -48,13 +47,13 @@ func TestEditsInPlace(t *testing.T) {
 				change(&edit)
 				d := edit.Commit(c, at(time), 0)
 				c.Apply(d, uint64(time))
-				record = d.AppendMembers(record)
+				sent, err := Decode(d.Encode())
+				if err != nil {
+					t.Fatal(err)
+				}
+				edit.End()
+				replica.Apply(sent, uint64(time))
 			}
-			d, err := Decode(string(record))
-			if err != nil {
-				t.Fatal(err)
-			}
-			replica.Apply(d, uint64(time))
 			for _, got := range []*Collection{c, replica} {
 				if got.Checksum() != model.Checksum() || !balanced(got.members) || !balanced(got.index) ||
 					!slices.EqualFunc(slices.Collect(got.All()), slices.Collect(model.All()), func(a, b Member) bool { return a == b }) {

@@ -90,10 +90,19 @@ func TestReset(t *testing.T) {
 	g.putMany("k", 1000, 10, forAnHour)
 	overtaken := g.clock.Next(g.now)
 	g.remove("k0")
-	if _, done := g.Reset(overtaken.Time, func() {}); done || g.Len() != 999 {
+	if _, dropped := g.Reset(overtaken.Time, func() {}); dropped != nil || g.Len() != 999 {
 		t.Fatal("a newer entry was dropped")
 	}
-	n, _ := g.Reset(g.clock.Next(g.now).Time, func() {})
+	n, dropped := g.Reset(g.clock.Next(g.now).Time, func() {})
+	records := 0
+	for rec := range dropped {
+		if rec.State == cache.Live {
+			records++
+		}
+	}
+	if records != n {
+		t.Errorf("%d records for %d elements", records, n)
+	}
 	if n != 999 || g.Size() != 0 || b.used.Load() != 0 || g.Marked() {
 		t.Errorf("%d elements were dropped; %d entries and %d bytes are left", n, g.Size(), b.used.Load())
 	}

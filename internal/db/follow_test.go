@@ -1,0 +1,307 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package db_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/store"
+	"lateral/internal/testutil/lab"
+)
+
+// newCopy returns an empty host that removes nothing by itself.
+func (h *host) newCopy() *host {
+	other := newHost(h.t, setup{follower: true, local: h.local})
+	other.now = h.now
+	other.countDigests()
+	return other
+}
+
+// mustMatch compares a copy with the host, which has settled.
+func (h *host) mustMatch(name string, other *host, err error, withAccounts bool) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatalf("%s: %v", name, err)
+	}
+	other.now = h.now
+	other.settle()
+	h.mustEqual(name, other.contents(), h.contents())
+	if withAccounts {
+		h.mustEqual(name, other.accounts(), h.accounts())
+	}
+	other.audit()
+}
+
+// A follower, the files of both, and a snapshot and a refill that were read between writes all give what the primary holds.
+func TestEffectsGiveEqualCopies(t *testing.T) {
+	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
+		p := newPlayer(t, seed, sometimesBounded(seed))
+		p.countDigests()
+		hasMerged := seed%3 == 1 // that leaves collections with versions, and tombstones that only the primary has
+		if hasMerged {
+			p.merges = true
+			p.writeSome(30)
+			p.merges = false
+		}
+		p.play(60)
+
+		var snapshot tape
+		began := len(p.files)
+		p.play(10)
+		sometimes := func() {
+			if p.oneIn(3) {
+				p.play(2)
+			}
+		}
+		p.export(&snapshot, sometimes)
+		p.play(5)
+		p.settle()
+		follower := p.newCopy()
+		p.mustMatch("a follower", follower, follower.follow(p.log), !hasMerged)
+		for name, records := range map[string]tape{"the files": p.files, "the follower's files": follower.files, "the snapshot": append(snapshot, p.files[began:]...)} {
+			restored := p.newCopy()
+			p.mustMatch(name, restored, restored.restore(records, journal.Files), false) // its mirror remembers removals of many
+			if !hasMerged {
+				p.mustEqual(name, restored.counts(), p.counts())
+			}
+		}
+
+		p.log, follower.lagging = nil, true
+		p.export(&p.log, sometimes)
+		p.settle()
+		for _, d := range follower.dbs {
+			d.Reset()
+		}
+		p.mustMatch("a refill", follower, follower.follow(p.log), !hasMerged)
+		p.audit()
+	})
+}
+
+func TestFilesRestoreALocalDatabase(t *testing.T) {
+	forSeeds(t, lab.Count[uint64](10, 2000), func(seed uint64) {
+		s := sometimesBounded(seed)
+		s.local = true
+		p := newPlayer(t, seed, s)
+		p.noIdling = true
+		p.play(100)
+		var snapshot tape
+		began := len(p.files)
+		p.export(&snapshot, func() { p.play(1) })
+		p.settle()
+		for name, records := range map[string]tape{"the files": p.files, "the snapshot": append(snapshot, p.files[began:]...)} {
+			restored := p.newCopy()
+			p.mustMatch(name, restored, restored.restore(records, journal.Files), true)
+		}
+	})
+}
+
+// bytes leaves out the heat of notices, which each copy judges for itself.
+func (t tape) bytes() (all []string) {
+	for _, r := range t {
+		c, _, _, _ := changelog.Decode(r.bytes, changelog.NoOwner, nil)
+		if c.Op == cache.Remove && c.Hash != 0 {
+			r.bytes = fmt.Sprint(c.Element.Key, c.Element.Stamp)
+		}
+		all = append(all, fmt.Sprint(r.db, " ", r.bytes))
+	}
+	return all
+}
+
+func TestLogAndFilesGetTheSameBytes(t *testing.T) {
+	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
+		p := newPlayer(t, seed, sometimesBounded(seed))
+		p.play(150)
+		follower := p.newCopy()
+		p.must(follower.follow(p.log))
+		if !slices.EqualFunc(p.log, p.files, func(a, b record) bool { return a.db == b.db && a.bytes == b.bytes }) {
+			t.Fatal("the files differ from the log")
+		}
+		if !slices.Equal(follower.files.bytes(), p.log.bytes()) {
+			t.Fatal("the follower's files differ from the log")
+		}
+		if !slices.EqualFunc(follower.files, p.files, func(a, b record) bool { return a.kind == b.kind }) || len(follower.log) > 0 {
+			t.Fatalf("the follower's files have other kinds, or its log has %d records", len(follower.log))
+		}
+		if slices.ContainsFunc(p.notes, func(note string) bool { return note != "note" }) {
+			t.Fatalf("the notes are %q", p.notes)
+		}
+	})
+}
+
+func TestFollowerRefusesAnEffectWithoutItsBase(t *testing.T) {
+	h := newHost(t, setup{})
+	d := h.dbs[0]
+	d.put("k", strings.Repeat("v", 100_000))
+	h.log = nil
+	d.write(false, "k", func(w *db.Write) { w.Patch(100_000, nil, func(b []byte) bool { b[7]++; return true }) })
+	d.do(cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour)})
+	d.do(cache.Command{Op: cache.Remove, Key: "k"})
+	if _, tombstones, _ := d.table.Counts(); h.log.size() > 150 || tombstones != 0 {
+		t.Errorf("a patch, a lifetime and a removal take %d bytes and leave %d tombstones", h.log.size(), tombstones)
+	}
+	if err := h.newCopy().follow(h.log); !errors.Is(err, journal.ErrNoBase) {
+		t.Errorf("a follower without the key: %v", err)
+	}
+}
+
+func TestFilesGrowByTheChange(t *testing.T) {
+	h := newHost(t, setup{})
+	d := h.dbs[0]
+	d.putHash("hash", 5000)
+	h.files = nil
+	d.write(false, "hash", func(w *db.Write) { w.Edit(collection.Hash, setField) })
+	d.do(cache.Command{Op: cache.Expire, Key: "hash", Attr: lasting(time.Hour)})
+	e, _ := d.table.Get(h.now, "hash")
+	source, _ := d.Source(e)
+	h.dbs[1].do(cache.Command{Op: cache.Put, Key: "copy", Value: source})
+	if len(h.files) != 3 || h.files.size() > 250 {
+		t.Errorf("a field, a lifetime and a copy take %d bytes in %d records", h.files.size(), len(h.files))
+	}
+}
+
+func TestFollowerKeepsNoPartOfACollection(t *testing.T) {
+	for name, x := range map[string]struct {
+		evicts, onDisk, laterPart bool
+		want                      string
+	}{
+		"in memory":             {want: "x y"},
+		"on a disk":             {evicts: true, onDisk: true, want: "x y"},
+		"evicted":               {evicts: true},
+		"evicted between parts": {evicts: true, laterPart: true},
+	} {
+		for _, deltas := range []bool{true, false} {
+			if x.laterPart && !deltas {
+				continue // each part of an effect names its base
+			}
+			p, follower := newPlayer(t, 0, setup{}), newHost(t, setup{follower: true, tiered: true, maxKeys: 1})
+			p.merges, p.key = deltas, "set"
+			follower.dbs[0].disk.serves = x.onDisk
+			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("x", "") })
+			p.now++
+			if x.evicts {
+				p.d.put("other", "v")
+			}
+			p.now++
+			p.editFromRead(collection.Set, false, func(e *collection.Edit) bool { return e.Set("y", "") })
+			if x.laterPart { // it has the stamp of the first, and replaces nothing
+				p.log[len(p.log)-1] = p.log[0]
+			}
+			follower.now = p.now
+			p.must(follower.follow(p.log))
+			var members []string
+			follower.dbs[0].table.View(p.now, "set", collection.Set, func(c *collection.Collection) {
+				for m := range c.All() {
+					members = append(members, strings.Clone(m.Name))
+				}
+			})
+			slices.Sort(members)
+			if got, dropped := strings.Join(members, " "), follower.dbs[0].DroppedPartial(); got != x.want || dropped != (x.want == "") {
+				t.Errorf("%s, deltas %v: the follower has %q, want %q; dropped: %v", name, deltas, got, x.want, dropped)
+			}
+		}
+	}
+}
+
+// A copy knows only of its own reads, so the primary alone finds a key idle.
+func TestOnlyThePrimaryRemovesAnIdleKey(t *testing.T) {
+	h := newHost(t, setup{})
+	h.dbs[0].do(cache.Command{Op: cache.Put, Key: "k", Value: text("v"), Attr: &cache.Attributes{Lateral: true, MaxIdle: time.Second}})
+	h.now += 2000
+	follower, restored := h.newCopy(), h.newCopy()
+	h.must(follower.follow(h.log))
+	follower.settle()
+	h.must(restored.replay(h.files, journal.Files))
+	restored.lagging = false
+	restored.dbs[0].mirror.EndRestore(h.now)
+	h.mustEqual("a follower", follower.contents(), h.contents())
+	h.mustEqual("a restart", restored.contents(), h.contents())
+	h.settle()
+	h.must(follower.follow(h.log[1:]))
+	h.mustEqual("the primary's notice", h.contents()+follower.contents(), "")
+}
+
+func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
+	forSeeds(t, lab.Count[uint64](8, 2000), func(seed uint64) {
+		kept, late := newPlayer(t, seed, sometimesBounded(seed)), newPlayer(t, seed, sometimesBounded(seed))
+		kept.countDigests()
+		for range 3 {
+			for _, p := range []*player{kept, late} {
+				p.play(30)
+				p.transact(seed%2 == 0, func() {
+					p.writeSome(10)
+					p.countDigests()
+					p.writeSome(10)
+				})
+				p.play(30)
+			}
+			kept.mustEqual("a digest on demand", late.accounts(), kept.accounts())
+			for _, d := range late.dbs {
+				d.mirror.Merge().Rest(late.now + 1000)
+				if !d.mirror.Merge().Counting() {
+					t.Fatal("the digest rests while it is in use")
+				}
+				d.mirror.Merge().Rest(late.now + time.Hour.Milliseconds())
+				if d.mirror.Merge().Counting() || d.digest.Load() != 0 {
+					t.Fatal("the digest does not rest")
+				}
+			}
+		}
+		kept.audit()
+	})
+}
+
+func TestDigestIsCountedBesideWrites(t *testing.T) {
+	p := newPlayer(t, 1, setup{discards: true})
+	for i := range 2000 {
+		p.dbs[i%2].put(fmt.Sprint("filler", i), "v") // so that a pass takes some time
+	}
+	for range lab.Count(30, 1000) {
+		var writer sync.WaitGroup
+		writer.Go(func() { p.play(40) })
+		for _, d := range p.dbs {
+			d.mirror.Merge().Rest(base + time.Hour.Milliseconds())
+			d.mirror.Merge().Count(base)
+		}
+		writer.Wait()
+		p.audit()
+	}
+}
+
+func FuzzRestore(f *testing.F) {
+	for seed := range uint64(4) {
+		p := newPlayer(f, seed, setup{})
+		p.play(20)
+		var files []byte
+		for _, r := range p.files {
+			if len(r.bytes) < store.MaxPrivate {
+				files = append(append(files, r.kind), r.bytes...)
+			}
+		}
+		f.Add(string(files), uint8(seed))
+	}
+	f.Fuzz(func(t *testing.T, files string, from uint8) {
+		h := newHost(t, setup{follower: true})
+		h.countDigests()
+		for files != "" {
+			c, _, rest, err := changelog.Decode(files[1:], changelog.NoOwner, nil)
+			if err != nil {
+				break
+			}
+			h.dbs[0].Dataset().Restore(h.now, files[0], &c, journal.Origin(from%3))
+			files = rest
+		}
+		h.dbs[0].mirror.EndRestore(h.now)
+		h.audit()
+	})
+}

@@ -1,0 +1,519 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package db_test
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"lateral/cache"
+	"lateral/fields"
+	"lateral/internal/base/borrow"
+	"lateral/internal/base/invariant"
+	"lateral/internal/db"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/store"
+)
+
+// base is the time at which every test starts.
+const base = int64(1_700_000_000_000)
+
+// A setup says how a host differs from a primary with unbounded memory.
+type setup struct {
+	follower bool
+	local    bool // it has files, but no log
+	maxKeys  int  // of each database; 0 is no bound
+	tiered   bool
+	discards bool // the log and the files keep nothing
+}
+
+// A host has two databases, each wired to a mirror as a node does it.
+type host struct {
+	setup
+	t       testing.TB
+	now     int64
+	lagging bool // the time of the log has not advanced, so nothing is removed for its lifetime
+	merges  bool // the mirrors take the writes
+	clock   cache.Clock
+	budget  *store.Budget
+	copies  journal.Copies
+	tx      db.Tx
+	dbs     [2]*database
+
+	mu         sync.Mutex // guards the rest
+	log, files tape
+	notes      []string
+	flushes    int
+}
+
+type database struct {
+	*db.DB
+	host   *host
+	number int
+	mirror *region.Region
+	table  *store.Table
+	digest sum
+	disk   disk
+}
+
+func newHost(t testing.TB, s setup) *host {
+	h := &host{setup: s, t: t, now: base, lagging: s.follower}
+	h.clock.Node = 1
+	if s.follower {
+		h.clock.Node = 2
+	}
+	h.budget = store.NewBudget(func() int64 { return h.now })
+	h.copies.Dataset = func(name string) *journal.Dataset { return h.dbs[name[0]-'0'].Dataset() }
+	for i := range h.dbs {
+		h.dbs[i] = h.open(i)
+	}
+	return h
+}
+
+func (h *host) open(number int) *database {
+	d := &database{host: h, number: number}
+	files := sink{h, &h.files, number}
+	s := region.Settings{Name: strconv.Itoa(number), MaxObjects: -1, Attr: cache.DefaultAttributes, Budget: h.budget,
+		Journal: files, Copies: &h.copies, Join: fields.Merge, Mirror: d.completeTable, Admits: d.admits}
+	if h.maxKeys > 0 {
+		s.MaxObjects = h.maxKeys
+	}
+	gates := region.Gates{UseLateral: true, UseDisk: true, AllowPut: true, Receive: true}
+	c := db.Config{Files: files, Tiered: h.tiered, Flushing: h.flushing}
+	if !h.local {
+		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: peers{log: sink{h, &h.log, number}}, Gates: gates}}
+		c.Log, c.Tx = logOf{h, number}, &h.tx
+	}
+	if h.tiered {
+		s.Auxiliaries = append(s.Auxiliaries, region.Binding{Kind: cache.Disk, Aux: &d.disk, Gates: gates})
+	}
+	var err error
+	d.mirror, err = region.New(s, &h.clock, &d.digest)
+	h.must(err)
+	c.Dataset, c.Reader = d.mirror.Dataset(), region.Mirror{Region: d.mirror}
+	d.DB, d.table = db.New(c), d.mirror.Table()
+	return d
+}
+
+func (d *database) completeTable(c *store.Config) {
+	h, ofMirror := d.host, c.Hooks
+	c.Seed = 1
+	if h.local {
+		return
+	}
+	c.Hooks.LogTime, c.Hooks.Chosen = h.logTime, nil
+	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
+		if h.merges {
+			ofMirror.Expire(now, key, hash, fields)
+		} else {
+			d.Expire(now, key, hash, fields)
+		}
+	}
+	if !h.tiered {
+		c.Order = h
+		c.Hooks.Evicted = func(rec store.Record) bool { return d.Evicted(rec) }
+	}
+}
+
+func (d *database) admits(c *cache.Command, found bool) bool {
+	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
+	return !isDelta || d.AdmitsDelta(d.host.now, c, found)
+}
+
+func (h *host) Role() store.Role {
+	if h.follower {
+		return store.Follower
+	}
+	return store.Primary
+}
+
+func (*host) Enter() bool { return true }
+func (*host) Leave()      {}
+
+func (h *host) logTime(now int64) int64 {
+	if h.lagging {
+		return base
+	}
+	return now
+}
+
+func (h *host) flushing(int, int64) func(cache.Stamp) {
+	return func(cache.Stamp) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.flushes++
+	}
+}
+
+func (h *host) must(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// A record is one of the log if its kind is 0, and else one of the files or of an export.
+type record struct {
+	db    int
+	kind  byte
+	bytes string
+}
+
+type tape []record
+
+func (t tape) size() (bytes int) {
+	for _, r := range t {
+		bytes += len(r.bytes)
+	}
+	return bytes
+}
+
+// A sink is the db.Files of one database.
+type sink struct {
+	host *host
+	to   *tape
+	db   int
+}
+
+func (s sink) Append(kind byte, c cache.Change) {
+	s.AppendEncoded(kind, &c, string(changelog.Append(nil, &c, 0, changelog.NoOwner)))
+}
+
+func (s sink) AppendEncoded(kind byte, _ *cache.Change, bytes string) {
+	if s.host.discards {
+		return
+	}
+	s.host.mu.Lock()
+	defer s.host.mu.Unlock()
+	*s.to = append(*s.to, record{s.db, kind, strings.Clone(bytes)})
+}
+
+// A logOf is the db.Log of one database.
+type logOf struct {
+	host *host
+	db   int
+}
+
+func (l logOf) Append(c *cache.Change, bytes string) {
+	sink{l.host, &l.host.log, l.db}.AppendEncoded(0, c, bytes)
+}
+
+func (l logOf) Note(_, note string) {
+	l.host.mu.Lock()
+	defer l.host.mu.Unlock()
+	l.host.notes = append(l.host.notes, strings.Clone(note))
+}
+
+type writeOnly struct{}
+
+func (writeOnly) Fetch(context.Context, string, string) (e cache.Element, ok bool, err error) { return }
+
+// peers takes the writes of a mirror to the log.
+type peers struct {
+	writeOnly
+	log sink
+}
+
+func (p peers) Note(c cache.Change) { p.log.Append(0, c) }
+
+// A disk has the last value that it was sent of each key, if it serves.
+type disk struct {
+	writeOnly
+	serves bool
+	values sync.Map
+}
+
+func (d *disk) Note(c cache.Change) {
+	if e := c.Element; c.Op == cache.Put && e.State == cache.Live {
+		e.Value = e.Value.Encoded()
+		d.values.Store(e.Key, e)
+	} else {
+		d.values.Delete(e.Key)
+	}
+}
+
+func (d *disk) Look(key string) (cache.Element, cache.KnownState) {
+	if e, found := d.values.Load(key); found && d.serves {
+		return e.(cache.Element), cache.KnownLive
+	}
+	return cache.Element{}, cache.KnownAbsent
+}
+
+// sum is the simplest digest: the sum of a hash over key and stamp.
+type sum struct{ atomic.Uint64 }
+
+func (d *sum) Add(key string, s cache.Stamp)            { d.Uint64.Add(mix(key, s)) }
+func (d *sum) Remove(key string, s cache.Stamp)         { d.Uint64.Add(-mix(key, s)) }
+func (d *sum) Reset()                                   { d.Store(0) }
+func (d *sum) Replace(key string, old, now cache.Stamp) { d.Remove(key, old); d.Add(key, now) }
+
+func mix(key string, s cache.Stamp) uint64 {
+	return xxh3.Hash(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(key), s.Time), uint64(s.Node)))
+}
+
+// A request lends its arguments, as the input buffer of a connection does.
+type request [][]byte
+
+func (q *request) arg(s string) string {
+	*q = append(*q, []byte(s))
+	return borrow.String((*q)[len(*q)-1])
+}
+
+// end overwrites the arguments, in every build.
+func (q *request) end() {
+	for _, b := range *q {
+		copy(b, poisoned(len(b)))
+	}
+	*q = nil
+}
+
+func poisoned(length int) string { return strings.Repeat(string([]byte{borrow.Poison}), length) }
+
+// follow applies the records of a log, among which may be those of a refill.
+func (h *host) follow(records tape) error { return h.replay(records, journal.Refill) }
+
+// replay lends each record, so a string that is kept shows as a wrong value.
+func (h *host) replay(records tape, from journal.Origin) error {
+	for _, r := range records {
+		var q request
+		d, bytes := h.dbs[r.db], q.arg(r.bytes)
+		c, _, _, err := changelog.Decode(bytes, changelog.NoOwner, nil)
+		switch e := &c.Element; {
+		case err != nil:
+		case from != journal.Refill:
+			err = d.Dataset().Restore(h.now, r.kind, &c, from)
+		case r.kind != 0:
+			err = d.Import(h.now, r.kind, &c)
+		case store.IsCollection(&e.Value):
+			q = nil // a region keeps the strings of a command
+			d.Dataset().Observe(e)
+			_, err = d.mirror.Apply(h.now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+				Stamp: e.Stamp, Replaced: c.Replaced, Accessed: e.Accessed})
+		default:
+			err = d.Follow(h.now, &c, bytes, 0)
+		}
+		q.end()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restore is a start from files.
+func (h *host) restore(records tape, from journal.Origin) error {
+	err := h.replay(records, from)
+	for _, d := range h.dbs {
+		d.Dataset().EndRestore()
+	}
+	return err
+}
+
+// steps is a journal.Output that calls a function before each step.
+type steps struct {
+	sink
+	before func()
+}
+
+func (s steps) Begin(string) { s.before() }
+func (steps) End()           {}
+func (steps) Flush() error   { return nil }
+
+// export reads both databases, and calls meanwhile between the steps.
+func (h *host) export(to *tape, meanwhile func()) {
+	pass := h.copies.Begin()
+	for _, d := range h.dbs {
+		h.must(d.Dataset().Export(steps{sink{h, to, d.number}, meanwhile}, true))
+	}
+	for _, copied := range pass.Close() {
+		h.must(copied.From.ExportElements(steps{sink: sink{h, to, int(copied.From.Name[0] - '0')}}, copied.Element))
+	}
+}
+
+// settle removes all that is due.
+func (h *host) settle() {
+	h.lagging = false
+	for _, d := range h.dbs {
+		d.table.ExpireFields(h.now, -1)
+		d.table.ExpireDue(h.now)
+	}
+}
+
+// countDigests has the digests count all keys from now on.
+func (h *host) countDigests() {
+	for _, d := range h.dbs {
+		if !h.local {
+			d.mirror.Merge().Count(h.now)
+		}
+	}
+}
+
+// contents describes the values in memory by key. It shares none, so that later writes still change them in place.
+func (d *database) contents() map[string]string {
+	all, kinds := map[string]string{}, map[string]collection.Kind{}
+	d.table.Walk(func(e *store.Entry) {
+		if !e.HasValue() {
+			return
+		}
+		a := e.Attr()
+		all[e.Key()] = fmt.Sprint(e.Stamp(), " ends ", store.LifeEnd(&cache.Element{Attr: a, Stamp: e.Stamp()}), " from ", a.LifeFrom,
+			" idle ", max(a.MaxIdle, 0), " tags ", a.Tags, " size ", e.Size(), ": ")
+		if e.Form() == cache.FormCollection {
+			kinds[e.Key()] = e.Kind()
+		} else {
+			all[e.Key()] += describeText(e.Bytes())
+		}
+	}, func() error { return nil })
+	for key, kind := range kinds {
+		d.table.View(0, key, kind, func(c *collection.Collection) { all[key] += describeMembers(c) })
+	}
+	return all
+}
+
+func describeText(text string) string { return fmt.Sprintf("%.8q %x", text, xxh3.HashString(text)) }
+
+func describeMembers(c *collection.Collection) string {
+	var b []byte
+	for m := range c.All() {
+		b = binary.BigEndian.AppendUint64(append(b, m.Name...), xxh3.HashString(m.Value))
+		b = binary.BigEndian.AppendUint64(b, uint64(m.Deadline()))
+	}
+	return fmt.Sprintf("%s of %d, next deadline %d, %x", c.Kind(), c.Len(), c.NextDeadline(), xxh3.Hash(b))
+}
+
+func describe(v cache.Value) string {
+	if c, ok := v.Held.(*collection.Collection); ok {
+		return describeMembers(c)
+	}
+	return describeText(v.Bytes)
+}
+
+// contents describes the keys of both databases, one in a line.
+func (h *host) contents() string {
+	var lines []string
+	for _, d := range h.dbs {
+		for key, value := range d.contents() {
+			lines = append(lines, fmt.Sprint(d.number, " ", key, " ", value, "\n"))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "")
+}
+
+// counts describes what the tables know of their values.
+func (h *host) counts() (all string) {
+	for _, d := range h.dbs {
+		live, _, bytes := d.table.Counts()
+		timed, _ := d.table.FieldStats()
+		all += fmt.Sprintln(live, "keys of", bytes, "bytes,", d.table.Expiring(), "expiring,", timed, "timed, fingerprint", d.table.Fingerprint())
+	}
+	return all
+}
+
+// accounts is counts with the tombstones and the digests.
+func (h *host) accounts() string {
+	all := h.counts()
+	for _, d := range h.dbs {
+		all += fmt.Sprintln(d.table.Size()-d.table.Len(), "tombstones, digest", d.digest.Load())
+	}
+	return all
+}
+
+// audit fails unless the accounts and the digests are those of the entries.
+func (h *host) audit() {
+	h.t.Helper()
+	for _, d := range h.dbs {
+		if violation := invariant.Catch(d.table.Check); violation != "" {
+			h.t.Fatal(violation)
+		}
+		if !d.mirror.Merge().Counting() {
+			continue
+		}
+		var digest uint64
+		d.mirror.Merge().Each(func(e cache.Element) bool {
+			digest += mix(e.Key, e.Version())
+			return true
+		})
+		if d.digest.Load() != digest {
+			h.t.Fatalf("the digest is %x, but the entries give %x", d.digest.Load(), digest)
+		}
+	}
+}
+
+func (h *host) mustEqual(what, got, want string) {
+	h.t.Helper()
+	if got != want {
+		h.t.Fatalf("%s gives\n%s\nin place of\n%s", what, got, want)
+	}
+}
+
+// do applies a command outside a transaction.
+func (d *database) do(c cache.Command) cache.Reply {
+	d.host.t.Helper()
+	return d.apply(&db.Writer{Now: d.host.now}, c)
+}
+
+func (d *database) apply(by *db.Writer, c cache.Command) (rep cache.Reply) {
+	d.host.t.Helper()
+	var err error
+	if d.host.merges {
+		rep, err = d.mirror.Apply(by.Now, c)
+	} else {
+		rep, err = d.Apply(by, &c)
+	}
+	d.host.must(err)
+	return rep
+}
+
+func (d *database) put(key, value string) cache.Reply {
+	d.host.t.Helper()
+	return d.do(cache.Command{Op: cache.Put, Key: key, Value: text(value)})
+}
+
+// putHash stores a hash with the fields "0", "1" and so on, each with the value "old".
+func (d *database) putHash(key string, fields int) {
+	edit := collection.Replace(collection.Hash)
+	for i := range fields {
+		edit.Add(strconv.Itoa(i), "old")
+	}
+	d.do(cache.Command{Op: cache.Put, Key: key, Value: edit.Value()})
+}
+
+// write calls f between Begin and End.
+func (d *database) write(inTx bool, key string, f func(*db.Write)) {
+	w := d.Begin(&db.Writer{Now: d.host.now, InTx: inTx}, key)
+	defer w.End()
+	f(w)
+}
+
+func appendText(w *db.Write, tail string) {
+	old, _ := w.Text()
+	w.Patch(len(old)+len(tail), []store.Span{{Offset: -len(tail), Length: len(tail)}}, func(b []byte) bool {
+		copy(b[len(b)-len(tail):], tail)
+		return true
+	})
+}
+
+func (d *database) text(key string) string {
+	e, _ := d.table.Get(d.host.now, key)
+	return e.Value.Bytes
+}
+
+func text(s string) cache.Value { return cache.Value{Bytes: s} }
+
+func lasting(d time.Duration) *cache.Attributes {
+	return &cache.Attributes{Lateral: true, Spool: true, MaxLife: d, MaxIdle: -1}
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package changelog
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+)
+
+// A portable record is copied as if it were encoded again, whichever fields precede its region.
+func TestAppendOrCopy(t *testing.T) {
+	const writer = 7
+	own, other := cache.StampAt(1000, writer), cache.StampAt(900, 8)
+	regions := []uint64{0, 127, 128, 1 << 20} // their numbers take one to three bytes
+	attrs := []*cache.Attributes{nil, {MaxLife: time.Hour, Tags: "tag"}, {LifeFrom: own.Time}, {LifeFrom: own.Time, Written: other}}
+	for _, attr := range attrs {
+		for _, replaced := range []cache.Stamp{{}, other, cache.StampAt(900, writer)} {
+			for size := range 130 { // across the length at which a record's own takes a second byte
+				c := &cache.Change{Op: cache.Put, Replaced: replaced,
+					Element: cache.Element{Key: "k", Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: attr, Stamp: own}}
+				for i, from := range regions {
+					record, to := string(Append(nil, c, from, NoOwner)), regions[(i+size)%len(regions)]
+					got, want := AppendOrCopy([]byte("before"), nil, record, to, writer), Append([]byte("before"), c, to, NoOwner)
+					if string(got) != string(want) || !IsPortable(record) {
+						t.Fatalf("%+v from region %d to %d:\n%x, want\n%x", c, from, to, got, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestRecordWithoutItsWriterIsNotPortable(t *testing.T) {
+	c := &cache.Change{Op: cache.Remove, Element: cache.Element{Key: "k", Stamp: cache.StampAt(1000, 7)}}
+	for owner, want := range map[cache.NodeID]bool{7: false, 8: true, NoOwner: true} {
+		record := string(AppendOrCopy(nil, c, "", 3, owner))
+		if record != string(Append(nil, c, 3, owner)) || IsPortable(record) != want {
+			t.Errorf("owner %d: %x, portable: %v", owner, record, IsPortable(record))
+		}
+	}
+}

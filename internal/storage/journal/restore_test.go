@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package journal
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
+	"lateral/internal/storage/store"
+)
+
+// The round trips of random writes are tests of the two engines, in packages db and region. These are of incomplete files.
+
+const now = int64(1_700_000_000_000)
+
+// noHistory is that of a dataset without tiers and peers.
+type noHistory struct{ History }
+
+func (noHistory) Replaced(string, cache.Stamp, cache.Stamp) {}
+func (noHistory) OnDisk(string) (e cache.Element, ok bool)  { return }
+
+func newDataset() *Dataset {
+	return &Dataset{Table: store.New(store.Config{MaxObjects: -1, Attr: cache.DefaultAttributes}), Clock: new(cache.Clock), History: noHistory{}}
+}
+
+// addition returns the effect that adds a member to a set, and makes a version of the one before it.
+func addition(version int64, member string) *cache.Change {
+	edit := collection.Empty(collection.Set).Edit()
+	edit.Set(member, "")
+	c := &cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Stamp: cache.StampAt(now+version, 1),
+		Value: cache.Value{Bytes: string(edit.AppendOperations(nil)), Form: changelog.FormOperations}}}
+	if version > 0 {
+		c.Replaced = cache.StampAt(now+version-1, 1)
+	}
+	return c
+}
+
+func TestRestoreOfEffects(t *testing.T) {
+	for name, x := range map[string]struct {
+		from    Origin
+		records string // the letters of the members, each of which stands for the version with its number
+		want    string
+		err     error
+	}{
+		"complete files":                        {Files, "abc", "abc", nil},
+		"a journal that repeats the snapshot":   {Files, "abcbc", "abc", nil},
+		"a key that is gone in the snapshot":    {Files, "bc", "", nil},
+		"a record is missing":                   {Files, "ac", "a", ErrNoBase},
+		"that record is known to be lost":       {Damaged, "acd", "acd", nil},
+		"the first record is known to be lost":  {Damaged, "bc", "bc", nil},
+		"a refill whose first part was evicted": {Refill, "b", "", ErrNoBase},
+	} {
+		d := newDataset()
+		var err error
+		for _, letter := range x.records {
+			err = errors.Join(err, d.Restore(now, Effect, addition(int64(letter-'a'), string(letter)), x.from))
+		}
+		var members []string
+		if rec, found := d.Table.Lookup("k"); found {
+			for m := range rec.Collection().All() {
+				members = append(members, m.Name)
+			}
+		}
+		slices.Sort(members)
+		if got := strings.Join(members, ""); got != x.want || !errors.Is(err, x.err) {
+			t.Errorf("%s: the set is %q, want %q; error %v", name, got, x.want, err)
+		}
+	}
+}
+
+type changes []cache.Change
+
+func (cs *changes) Append(_ byte, c cache.Change) { *cs = append(*cs, c) }
+
+// A journal may begin amid the parts of a value, which the snapshot then has. A refill may not.
+func TestRestoreOfParts(t *testing.T) {
+	long := cache.Element{Key: "k", Stamp: cache.StampAt(now, 1), Value: cache.Value{Bytes: strings.Repeat("v", 2*changelog.PartSize+1)}}
+	var parts changes
+	AppendElement(&parts, long, true, NoFlush)
+	for _, from := range []Origin{Files, Refill} {
+		for first := range parts {
+			d := newDataset()
+			var err error
+			for _, part := range parts[first:] {
+				err = errors.Join(err, d.Restore(now, Effect, &part, from))
+			}
+			rec, _ := d.Table.Lookup("k")
+			complete, refused := rec.Value.Bytes == long.Value.Bytes, errors.Is(err, changelog.ErrPart)
+			if len(parts) != 3 || complete != (first == 0) || refused != (first > 0 && from == Refill) {
+				t.Errorf("origin %d, from part %d of %d: %d bytes, error %v", from, first, len(parts), len(rec.Value.Bytes), err)
+			}
+		}
+	}
+}
+
+func TestRestoreRefusesUnknownRecords(t *testing.T) {
+	for kind, key := range map[byte]string{0: "k", Effect + 1: "k", Effect: "k", Stored: ""} {
+		if newDataset().Restore(now, kind, &cache.Change{Op: cache.Put, Element: cache.Element{Key: key}}, Files) == nil {
+			t.Errorf("a plain put of %q is taken as the kind %d", key, kind)
+		}
+	}
+}
