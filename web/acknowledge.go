@@ -9,9 +9,9 @@ import (
 	"lateral/cache"
 )
 
-func (f *Front) acknowledge(w http.ResponseWriter, r *http.Request) {
+func (f *Front) acknowledge(r *http.Request) (any, error) {
 	ended, err := f.Acknowledge()
-	answerOrFail(w, append([]cache.Partition{}, ended...), err)
+	return append([]cache.Partition{}, ended...), err
 }
 
 // Acknowledge is lateral.Node.Acknowledge at the service.

@@ -29,14 +29,14 @@ func (f *Front) Admin() http.Handler {
 		m.HandleFunc("PUT /v1/loglevel", f.setLevel)
 	}
 	if f.Recover != nil {
-		m.HandleFunc("GET /v1/recover", f.recoverRegion)
-		m.HandleFunc("POST /v1/recover", f.recoverRegion)
+		m.Handle("GET /v1/recover", jsonRoute(f.recoverRegion))
+		m.Handle("POST /v1/recover", jsonRoute(f.recoverRegion))
 	}
 	if f.Hosts != nil {
 		f.hostRoutes(m)
 	}
 	if f.Acknowledge != nil {
-		m.HandleFunc("POST /v1/acknowledge", f.acknowledge)
+		m.Handle("POST /v1/acknowledge", jsonRoute(f.acknowledge))
 	}
 	if f.Members != nil {
 		m.HandleFunc("GET /v1/silent", f.silent)

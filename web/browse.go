@@ -94,29 +94,26 @@ func keyOfID(id string) (string, error) {
 	return key, nil
 }
 
-func (b *board) keys(w http.ResponseWriter, r *http.Request) {
+func (b *board) keys(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	limit, err := number(q, "limit", defaultKeys, 1, maxKeys)
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	region := q.Get("region")
-	var rep cache.Reply
-	err = b.front.known(region)
-	if err == nil {
-		rep, err = b.front.Do(r.Context(), cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: region, Pattern: q.Get("pattern")})
+	if err := b.front.known(region); err != nil {
+		return nil, err
 	}
+	rep, err := b.front.Do(r.Context(), cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: region, Pattern: q.Get("pattern")})
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	slices.Sort(rep.Keys)
 	out := Listing{Region: region, Keys: []Listed{}, Total: len(rep.Keys)}
 	for _, k := range rep.Keys[:min(int(limit), len(rep.Keys))] {
 		out.Keys = append(out.Keys, b.listed(region, k))
 	}
-	answer(w, http.StatusOK, out)
+	return out, nil
 }
 
 // target reads which element a request refers to.
@@ -141,15 +138,14 @@ type Shown struct {
 	Facts   *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
-func (b *board) element(w http.ResponseWriter, r *http.Request) {
+func (b *board) element(r *http.Request) (any, error) {
 	region, key, err := b.target(r.URL.Query())
-	var e cache.Element
-	if err == nil {
-		e, err = b.look(r, region, key)
-	}
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
+	}
+	e, err := b.look(r, region, key)
+	if err != nil {
+		return nil, err
 	}
 	s := Shown{Element: metaOf(e), Name: nameOf(e.Key, maxText)}
 	s.Element.Key, s.KeyEncoding, s.Group = "", "", ""
@@ -162,7 +158,7 @@ func (b *board) element(w http.ResponseWriter, r *http.Request) {
 	} else {
 		s.Kind, s.Text, s.Cut = b.show(e.Value)
 	}
-	answer(w, http.StatusOK, s)
+	return s, nil
 }
 
 // look finds an element in memory of this node without counting as an access: it neither keeps
@@ -238,20 +234,16 @@ func start(s string, n int) (string, bool) {
 	return s[:n], true
 }
 
-func (b *board) why(w http.ResponseWriter, r *http.Request) {
+func (b *board) why(r *http.Request) (any, error) {
 	region, key, err := b.target(r.URL.Query())
-	var e cache.Explanation
-	if err == nil {
-		e, err = b.front.Explain(r.Context(), region, key)
-	}
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
-	answer(w, http.StatusOK, struct {
+	e, err := b.front.Explain(r.Context(), region, key)
+	return struct {
 		cache.Explanation
 		Do string `json:"do"`
-	}{e, history.Remedy(&e)})
+	}{e, history.Remedy(&e)}, err
 }
 
 // An Action is a change that the page requests, after its user confirmed it.

@@ -13,18 +13,12 @@ import (
 type ClusterStatus = health.Status
 
 // cluster asks the peers through the history. A node without one judges by what it sees itself.
-func (f *Front) cluster(w http.ResponseWriter, r *http.Request) {
+func (f *Front) cluster(r *http.Request) (any, error) {
 	if f.Dashboard == nil || f.Dashboard.History == nil {
 		st := f.Status()
-		answer(w, http.StatusOK, health.Judge(&st, health.ReportOf(&st, f.reasons(&st))))
-		return
+		return health.Judge(&st, health.ReportOf(&st, f.reasons(&st))), nil
 	}
-	verdict, err := f.Dashboard.History.Status(r.Context())
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, verdict)
+	return f.Dashboard.History.Status(r.Context())
 }
 
 // Cluster returns the service's verdict on its cluster. An earlier release fails with ErrRequest.

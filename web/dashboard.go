@@ -8,7 +8,6 @@ import (
 	"embed"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"io/fs"
 	"net/http"
 	"path"
@@ -95,18 +94,18 @@ func (f *Front) dashboard(m *http.ServeMux) {
 	})
 	m.HandleFunc("GET /dashboard/{$}", page("dashboard/index.html", pageTypes[".html"]))
 	m.HandleFunc("GET /dashboard/events", b.events)
-	m.HandleFunc("GET /dashboard/keys", b.keys)
-	m.HandleFunc("GET /dashboard/element", b.element)
-	m.HandleFunc("GET /dashboard/why", b.why)
+	m.Handle("GET /dashboard/keys", jsonRoute(b.keys))
+	m.Handle("GET /dashboard/element", jsonRoute(b.element))
+	m.Handle("GET /dashboard/why", jsonRoute(b.why))
 	m.HandleFunc("POST /dashboard/act", b.act)
 	m.HandleFunc("GET /dashboard/clients", b.clients)
 	if b.Browser != nil {
-		m.HandleFunc("GET /dashboard/tree", b.tree)
+		m.Handle("GET /dashboard/tree", jsonRoute(b.tree))
 	}
 	if b.History != nil {
 		m.HandleFunc("GET /dashboard/health", b.health)
-		m.HandleFunc("GET /dashboard/timeline", b.timeline)
-		m.HandleFunc("GET /dashboard/usage", b.usage)
+		m.Handle("GET /dashboard/timeline", jsonRoute(b.timeline))
+		m.Handle("GET /dashboard/usage", jsonRoute(b.usage))
 	}
 }
 
@@ -143,12 +142,8 @@ func (b *board) writes(r *http.Request) bool {
 
 // known refuses regions that do not exist: a command on one would create it.
 func (f *Front) known(region string) error {
-	for _, s := range f.Status().Regions {
-		if s.Region == region {
-			return nil
-		}
-	}
-	return fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
+	_, err := f.statusOf(region)
+	return err
 }
 
 // A frame is an encoded View, shared by all readers.

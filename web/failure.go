@@ -132,9 +132,7 @@ func (f *Failure) advise(w http.ResponseWriter) {
 func fail(w http.ResponseWriter, err error) {
 	f := failureOf(err)
 	f.advise(w)
-	answer(w, f.Status, struct {
-		Error *Failure `json:"error"`
-	}{f})
+	refuse(w, f)
 }
 
 func answer(w http.ResponseWriter, status int, v any) {
@@ -143,4 +141,16 @@ func answer(w http.ResponseWriter, status int, v any) {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
 	enc.Encode(v) // this fails only if the client has disconnected
+}
+
+// A jsonRoute returns the answer to a request, which is sent as JSON, or the error with which it fails.
+type jsonRoute func(*http.Request) (any, error)
+
+func (route jsonRoute) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	v, err := route(r)
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	answer(w, http.StatusOK, v)
 }

@@ -63,22 +63,22 @@ func (f *Front) routes() http.Handler {
 	m := http.NewServeMux()
 	f.watched(m)
 	m.HandleFunc("GET /v1/status", f.status)
-	m.HandleFunc("GET /v1/cluster", f.cluster)
+	m.Handle("GET /v1/cluster", jsonRoute(f.cluster))
 	m.HandleFunc("GET /v1/regions", f.regions)
-	m.HandleFunc("GET /v1/regions/{region}", f.region)
-	m.HandleFunc("GET /v1/regions/{region}/keys", f.keys)
+	m.Handle("GET /v1/regions/{region}", jsonRoute(f.region))
+	m.Handle("GET /v1/regions/{region}/keys", jsonRoute(f.keys))
 	m.HandleFunc("DELETE /v1/regions/{region}/elements", f.remove(cache.RemoveAll))
 	m.HandleFunc("GET /v1/regions/{region}/elements/{key...}", f.value(cache.Get))
 	m.HandleFunc("PUT /v1/regions/{region}/elements/{key...}", f.put)
-	m.HandleFunc("POST /v1/regions/{region}/touch/{key...}", f.touch)
+	m.Handle("POST /v1/regions/{region}/touch/{key...}", jsonRoute(f.touch))
 	m.HandleFunc("POST /v1/regions/{region}/take/{key...}", f.value(cache.Take))
 	m.HandleFunc("DELETE /v1/regions/{region}/elements/{key...}", f.remove(cache.Remove))
 	m.HandleFunc("DELETE /v1/regions/{region}/groups/{group}", f.remove(cache.RemoveGroup))
 	m.HandleFunc("DELETE /v1/regions/{region}/tags/{tag}", f.remove(cache.RemoveTag))
-	m.HandleFunc("POST /v1/verify", f.verify)
-	m.HandleFunc("POST /v1/survey", f.survey)
-	m.HandleFunc("GET /v1/regions/{region}/why/{key...}", f.why)
-	m.HandleFunc("GET /v1/regions/{region}/java", f.java)
+	m.Handle("POST /v1/verify", jsonRoute(f.verify))
+	m.Handle("POST /v1/survey", jsonRoute(f.survey))
+	m.Handle("GET /v1/regions/{region}/why/{key...}", jsonRoute(f.why))
+	m.Handle("GET /v1/regions/{region}/java", jsonRoute(f.java))
 	f.dashboard(m)
 	m.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		fail(w, fmt.Errorf("%w: nothing is at %s %.100q", ErrRequest, r.Method, r.URL.Path))
@@ -92,37 +92,35 @@ func (f *Front) regions(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, f.Status().Regions)
 }
 
-func (f *Front) region(w http.ResponseWriter, r *http.Request) {
-	name := r.PathValue("region")
+func (f *Front) region(r *http.Request) (any, error) { return f.statusOf(r.PathValue("region")) }
+
+func (f *Front) statusOf(region string) (cache.RegionStatus, error) {
 	for _, s := range f.Status().Regions {
-		if s.Region == name {
-			answer(w, http.StatusOK, s)
-			return
+		if s.Region == region {
+			return s, nil
 		}
 	}
-	fail(w, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, name))
+	return cache.RegionStatus{}, fmt.Errorf("%w: %.100q", cache.ErrNoRegion, region)
 }
 
-func (f *Front) keys(w http.ResponseWriter, r *http.Request) {
+func (f *Front) keys(r *http.Request) (any, error) {
 	c, err := command(r, cache.Keys)
 	if err == nil {
 		err = f.mayName(r, c.Region)
 	}
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	rep, err := f.Do(r.Context(), c)
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	slices.Sort(rep.Keys)
 	out := Keys{Region: c.Region, Keys: make([]Key, len(rep.Keys))}
 	for i, k := range rep.Keys {
 		out.Keys[i] = KeyOf(k)
 	}
-	answer(w, http.StatusOK, out)
+	return out, nil
 }
 
 // mayName refuses regions that do not exist to read-only clients.
@@ -202,20 +200,16 @@ func (f *Front) complete(c *cache.Command, tags []string) error {
 }
 
 // touch answers like a change, though it is none.
-func (f *Front) touch(w http.ResponseWriter, r *http.Request) {
+func (f *Front) touch(r *http.Request) (any, error) {
 	c, err := command(r, cache.Touch)
-	var rep cache.Reply
-	if err == nil {
-		rep, err = f.Do(r.Context(), c)
+	if err != nil {
+		return nil, err
 	}
+	rep, err := f.Do(r.Context(), c)
 	if err == nil && !rep.Found {
 		err = missed(c)
 	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, DoneOf(c.Op, &rep))
+	return DoneOf(c.Op, &rep), err
 }
 
 func missed(c cache.Command) error {

@@ -3,6 +3,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -29,25 +30,18 @@ func (b *board) health(w http.ResponseWriter, r *http.Request) {
 	answer(w, http.StatusOK, h)
 }
 
-func (b *board) timeline(w http.ResponseWriter, r *http.Request) {
+func (b *board) timeline(r *http.Request) (any, error) {
 	q := r.URL.Query()
-	s := history.Selection{Member: q.Get("member"), Region: q.Get("region"), Overview: q.Has("overview")}
-	var t history.Timeline
-	var err error
-	if s.Span, err = number(q, "span", 3600, history.MinSpan, history.MaxSpan); err == nil {
-		s.End, err = number(q, "end", 0, 0, math.MaxInt64)
+	span, spanErr := number(q, "span", 3600, history.MinSpan, history.MaxSpan)
+	end, endErr := number(q, "end", 0, 0, math.MaxInt64)
+	if err := cmp.Or(spanErr, endErr); err != nil {
+		return nil, err
 	}
-	if err == nil && len(s.Member)+len(s.Region) > maxName {
-		err = fmt.Errorf("%w: member and region have more than %d bytes", ErrRequest, maxName)
+	s := history.Selection{Span: span, End: end, Member: q.Get("member"), Region: q.Get("region"), Overview: q.Has("overview")}
+	if len(s.Member)+len(s.Region) > maxName {
+		return nil, fmt.Errorf("%w: member and region have more than %d bytes", ErrRequest, maxName)
 	}
-	if err == nil {
-		t, err = b.History.Timeline(r.Context(), s)
-	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, t)
+	return b.History.Timeline(r.Context(), s)
 }
 
 // maxName bounds names that are forwarded to all members, and keys in rankings.
@@ -82,22 +76,16 @@ func shares(list []history.Share) []share {
 }
 
 // usage names keys of this node only: access to one service gives none to the keys of others.
-func (b *board) usage(w http.ResponseWriter, r *http.Request) {
-	var u history.Usage
-	var err error
+func (b *board) usage(r *http.Request) (any, error) {
 	region := r.URL.Query().Get("region")
 	if region != "" {
-		err = b.front.known(region)
+		if err := b.front.known(region); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil {
-		u, err = b.History.Usage(r.Context(), region)
-	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, map[string]any{"regions": shares(u.Regions), "prefixes": shares(u.Prefixes), "largest": shares(u.Largest), "hottest": shares(u.Hottest),
-		"scanned": u.Scanned, "elements": u.Elements})
+	u, err := b.History.Usage(r.Context(), region)
+	return map[string]any{"regions": shares(u.Regions), "prefixes": shares(u.Prefixes), "largest": shares(u.Largest), "hottest": shares(u.Hottest),
+		"scanned": u.Scanned, "elements": u.Elements}, err
 }
 
 // Dashboard decodes the answer to a GET of a path below /dashboard/, such as "health". These

@@ -25,33 +25,24 @@ type Takeover struct {
 }
 
 func (f *Front) hostRoutes(m *http.ServeMux) {
-	m.HandleFunc("POST /v1/remove", func(w http.ResponseWriter, r *http.Request) {
-		host, err := f.Hosts.RemoveHost(r.Context(), r.URL.Query().Get("host"))
-		answerOrFail(w, host, err)
-	})
-	m.HandleFunc("POST /v1/leave", func(w http.ResponseWriter, r *http.Request) {
-		answerOrFail(w, struct{}{}, f.Hosts.Leave(r.Context()))
-	})
-	m.HandleFunc("POST /v1/reset", func(w http.ResponseWriter, r *http.Request) {
-		answerOrFail(w, struct{}{}, f.Hosts.Reset(r.URL.Query().Has("rejoin")))
-	})
-	m.HandleFunc("GET /v1/takeover", f.takeover)
-	m.HandleFunc("POST /v1/takeover", f.takeover)
+	m.Handle("POST /v1/remove", jsonRoute(func(r *http.Request) (any, error) {
+		return f.Hosts.RemoveHost(r.Context(), r.URL.Query().Get("host"))
+	}))
+	m.Handle("POST /v1/leave", jsonRoute(func(r *http.Request) (any, error) {
+		return struct{}{}, f.Hosts.Leave(r.Context())
+	}))
+	m.Handle("POST /v1/reset", jsonRoute(func(r *http.Request) (any, error) {
+		return struct{}{}, f.Hosts.Reset(r.URL.Query().Has("rejoin"))
+	}))
+	m.Handle("GET /v1/takeover", jsonRoute(f.takeover))
+	m.Handle("POST /v1/takeover", jsonRoute(f.takeover))
 }
 
 // takeover describes one for GET, and carries it out for POST.
-func (f *Front) takeover(w http.ResponseWriter, r *http.Request) {
+func (f *Front) takeover(r *http.Request) (any, error) {
 	confirm := r.Method == http.MethodPost
 	risk, err := f.Hosts.Takeover(r.Context(), confirm)
-	answerOrFail(w, Takeover{confirm, risk}, err)
-}
-
-func answerOrFail(w http.ResponseWriter, v any, err error) {
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, v)
+	return Takeover{confirm, risk}, err
 }
 
 // RemoveHost is lateral.Node.RemoveHost at the service.

@@ -15,14 +15,10 @@ type Recovery struct {
 }
 
 // recoverRegion describes a recovery for GET, and carries it out for POST.
-func (f *Front) recoverRegion(w http.ResponseWriter, r *http.Request) {
+func (f *Front) recoverRegion(r *http.Request) (any, error) {
 	confirm := r.Method == http.MethodPost
 	risk, err := f.Recover(r.Context(), r.URL.Query().Get("region"), confirm)
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, Recovery{confirm, risk})
+	return Recovery{confirm, risk}, err
 }
 
 // Recover is lateral.Node.Recover at the service.

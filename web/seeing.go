@@ -3,6 +3,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -15,41 +16,33 @@ import (
 // verifyTimeout limits a comparison: it is less than the time limit of an answer.
 const verifyTimeout = 50 * time.Second
 
-func (f *Front) verify(w http.ResponseWriter, r *http.Request) {
+func (f *Front) verify(r *http.Request) (any, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	for name := range q {
 		if name != "region" && name != "repair" {
 			err = fmt.Errorf("%w: option %.40q, where verify has region, repair", ErrRequest, name)
 		}
 	}
-	var v cache.Verification
-	if err == nil {
-		var repair bool
-		if repair, err = flag(q, "repair"); err == nil {
-			ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
-			defer cancel()
-			v, err = f.Verify(ctx, q.Get("region"), repair)
-		}
-	}
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	answer(w, http.StatusOK, v)
-}
-
-func (f *Front) survey(w http.ResponseWriter, r *http.Request) {
-	if f.Survey == nil {
-		fail(w, fmt.Errorf("%w: this listener does not offer surveys", ErrRequest))
-		return
+	repair, flagErr := flag(q, "repair")
+	if err := cmp.Or(err, flagErr); err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
 	defer cancel()
-	answer(w, http.StatusOK, f.Survey(ctx))
+	return f.Verify(ctx, q.Get("region"), repair)
+}
+
+func (f *Front) survey(r *http.Request) (any, error) {
+	if f.Survey == nil {
+		return nil, fmt.Errorf("%w: this listener does not offer surveys", ErrRequest)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), verifyTimeout)
+	defer cancel()
+	return f.Survey(ctx), nil
 }
 
 // java answers with what Java nodes hold: keys, or with values complete elements.
-func (f *Front) java(w http.ResponseWriter, r *http.Request) {
+func (f *Front) java(r *http.Request) (any, error) {
 	c, err := command(r, cache.GetMatching)
 	if err == nil {
 		err = f.mayName(r, c.Region)
@@ -67,8 +60,7 @@ func (f *Front) java(w http.ResponseWriter, r *http.Request) {
 		held, err = f.AskJava(ctx, c)
 	}
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	out := make([]JavaHeld, len(held))
 	for i := range held {
@@ -77,18 +69,13 @@ func (f *Front) java(w http.ResponseWriter, r *http.Request) {
 			out[i].Elements[k] = f.element(e)
 		}
 	}
-	answer(w, http.StatusOK, out)
+	return out, nil
 }
 
-func (f *Front) why(w http.ResponseWriter, r *http.Request) {
+func (f *Front) why(r *http.Request) (any, error) {
 	c, err := command(r, cache.Get)
-	var e cache.Explanation
-	if err == nil {
-		e, err = f.Explain(r.Context(), c.Region, c.Key)
-	}
 	if err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
-	answer(w, http.StatusOK, e)
+	return f.Explain(r.Context(), c.Region, c.Key)
 }

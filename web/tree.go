@@ -161,18 +161,16 @@ func (s *sorter) finish() (folders []Folder, keys []string) {
 }
 
 // tree answers with a TreeLevel. The keys are in the order of their hashes, so a part of a region is a fair sample.
-func (b *board) tree(w http.ResponseWriter, r *http.Request) {
+func (b *board) tree(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	region := q.Get("region")
 	prefix, prefixErr := base64.RawURLEncoding.DecodeString(q.Get("prefix"))
 	cursor, cursorErr := strconv.ParseUint(cmp.Or(q.Get("cursor"), "0"), 10, 64)
 	if prefixErr != nil || cursorErr != nil {
-		fail(w, fmt.Errorf("%w: prefix and cursor are those of an earlier answer", ErrRequest))
-		return
+		return nil, fmt.Errorf("%w: prefix and cursor are those of an earlier answer", ErrRequest)
 	}
 	if err := b.front.known(region); err != nil {
-		fail(w, err)
-		return
+		return nil, err
 	}
 	s := sorter{prefix: string(prefix), branches: map[string]*branch{}}
 	level := TreeLevel{Keys: []Listed{}}
@@ -198,5 +196,5 @@ func (b *board) tree(w http.ResponseWriter, r *http.Request) {
 	for _, key := range keys {
 		level.Keys = append(level.Keys, b.listed(region, key))
 	}
-	answer(w, http.StatusOK, level)
+	return level, nil
 }
