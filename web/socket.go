@@ -3,7 +3,6 @@
 package web
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,7 +12,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
+
+	"lateral/internal/ops/host"
 )
 
 // suffix of a service's socket.
@@ -53,7 +53,7 @@ func Listen(dir, service string) (net.Listener, error) {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
 	}
 	defer unlock()
-	switch pid, err := knock(path); {
+	switch pid, err := host.Knock(path); {
 	case err == nil:
 		return nil, failureOf(fmt.Errorf("%w: %s, pid %d, answers at %s", ErrRunning, service, pid, path))
 	case !isDead(err):
@@ -112,20 +112,6 @@ func (s *socket) Close() error {
 	return s.UnixListener.Close()
 }
 
-// knock connects to a socket and returns the pid of the listening process, 0 if the system
-// does not report it.
-func knock(path string) (pid int, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", path)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	return peerPID(conn.(*net.UnixConn)), nil
-}
-
 // Discover returns a client for each service that listens in the runtime directory, by name.
 // Sockets of dead processes are removed if permissions allow it. A directory that does not
 // exist has no services.
@@ -144,7 +130,7 @@ func Discover(dir string) ([]*Client, error) {
 		if !serviceName.MatchString(name) {
 			continue
 		}
-		switch _, err := knock(p); {
+		switch _, err := host.Knock(p); {
 		case err == nil:
 			cs = append(cs, NewClient(name, p))
 		case isDead(err):
@@ -163,7 +149,7 @@ func removeStaleSocket(dir, path string) {
 		return
 	}
 	defer unlock()
-	if _, err := knock(path); isDead(err) {
+	if _, err := host.Knock(path); isDead(err) {
 		os.Remove(path)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"lateral/internal/ops/host"
 )
 
 func listen(t *testing.T, dir, service string) net.Listener {
@@ -151,7 +153,7 @@ func TestLockedDirectory(t *testing.T) {
 			t.Fatalf("a second service: %v", err)
 		}
 		<-buried
-		if _, err := knock(path); err != nil {
+		if _, err := host.Knock(path); err != nil {
 			t.Fatalf("a live socket was removed: %v", err)
 		}
 		ln.Close()

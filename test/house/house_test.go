@@ -112,7 +112,7 @@ var importRules = map[string]struct {
 	"internal/redis/resp/eventloop":       {[]string{"internal/cluster/rawsock"}, "it knows descriptors, and no protocol"},
 	"internal/redis/script":               {[]string{"internal/redis/wire"}, "a script asks for commands and knows none"},
 	"internal/redis/wire":                 {nil, "a codec knows no command"},
-	"web":                                 {[]string{"internal/ops/health", "cache", "secret", "internal/cluster/netconn", "internal/ops/history"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
+	"web":                                 {[]string{"internal/ops/host", "internal/ops/health", "cache", "secret", "internal/cluster/netconn", "internal/ops/history"}, "a listener is handed Do, Status and an authenticator and knows nothing else"},
 	"internal/ops/doctor":                 {[]string{"internal/base/textfmt", "internal/ops/health", "internal/ops/host", "beacon", "ccf", "cache", "internal/base/sleep"}, "checks that need a protocol are lent to it by internal/app/cli/doctor"},
 	"internal/app/console":                {[]string{"internal/base/textfmt", "ccf", "web"}, "it prints errors of files and of requests, and knows no command"},
 	"internal/app/ccffiles":               {[]string{"ccf", "internal/app/console"}, "files are found without running or asking a service"},

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
+	"lateral/internal/ops/host"
 	"lateral/internal/ops/inspect"
 )
 
@@ -78,9 +80,9 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 
 // processOf returns the pid of a service as this process sees it. In a container the service has another one.
 func processOf(answer inspect.Answer) (int, error) {
-	pid, known := listenerPID(answer.Client.Socket)
-	if !known {
-		pid = answer.Status.PID
+	pid := answer.Status.PID
+	if runtime.GOOS == "linux" { // only there the kernel tells
+		pid, _ = host.Knock(answer.Client.Socket)
 	}
 	if pid <= 0 {
 		return 0, cmp.Or[error](answer.Err,

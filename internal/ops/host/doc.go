@@ -4,7 +4,7 @@
 // sockets and the pid that owns them, the host's name and what it resolves to.
 //
 // It reads, and never changes anything; Delivered alone sends, on a connection
-// that it is given. The sources are
+// that it is given, and Knock alone connects. The sources are
 //
 //	interfaces      the Go runtime (rtnetlink on Linux)
 //	Routes          /proc/net/route, /proc/net/ipv6_route   what route -n prints

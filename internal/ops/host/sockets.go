@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // A State is the state of a socket, by the kernel's numbers (net/tcp_states.h).
@@ -131,4 +133,15 @@ func (s Socket) clashes(family string, addr netip.Addr, port uint16) bool {
 	addr = addr.Unmap().WithZone("")
 	here := s.Local.Addr()
 	return !addr.IsValid() || addr.IsUnspecified() || here.IsUnspecified() || here == addr
+}
+
+// Knock connects to a unix socket, and returns the pid of the listening process. That is 0 if this process
+// cannot see it, and on systems other than Linux.
+func Knock(path string) (pid int, err error) {
+	conn, err := net.DialTimeout("unix", path, time.Second)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	return peerPID(conn.(*net.UnixConn)), nil
 }

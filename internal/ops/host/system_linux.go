@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"math"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -93,4 +94,19 @@ func memoryRlimits() (data, addressSpace int64) {
 		return int64(l.Cur)
 	}
 	return soft(unix.RLIMIT_DATA), soft(unix.RLIMIT_AS)
+}
+
+// peerPID asks the kernel for the listening process: that works even if the process does not
+// answer.
+func peerPID(c *net.UnixConn) (pid int) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	raw.Control(func(fd uintptr) {
+		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+			pid = int(cred.Pid)
+		}
+	})
+	return pid
 }

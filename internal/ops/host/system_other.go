@@ -54,3 +54,5 @@ func InMemory(string) bool { return false }
 func totalRAM(fs.FS) int64 { return 0 }
 
 func memoryRlimits() (data, addressSpace int64) { return 0, 0 }
+
+func peerPID(*net.UnixConn) int { return 0 }
