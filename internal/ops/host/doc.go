@@ -28,6 +28,6 @@
 // Linux is the target. Elsewhere Interfaces and Identify work and the rest
 // returns an error that is errors.ErrUnsupported.
 //
-// Limits: a line of 64 KiB, a table of 1,048,576 rows, a command line of
-// 4 KiB; see limits.go. All functions may be called by many goroutines.
+// Limits: a line of 64 KiB, a table of 1,048,576 rows; see limits.go.
+// All functions may be called by many goroutines.
 package host

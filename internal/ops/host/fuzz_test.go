@@ -30,7 +30,7 @@ func FuzzParseSockets(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		got, _ := ParseSockets(strings.NewReader(text), "tcp")
 		for _, s := range got {
-			if !s.Local.IsValid() || !s.Remote.IsValid() || s.UID < 0 || s.State.String() == "" {
+			if !s.Local.IsValid() || !s.Remote.IsValid() || s.UID < 0 {
 				t.Errorf("an unusable socket: %#v", s)
 			}
 		}

@@ -70,23 +70,10 @@ func ParseIGMP(r io.Reader) ([]Membership, error) {
 
 // ParseIGMP6 reads /proc/net/igmp6: index, interface, group, users, flags, timer.
 func ParseIGMP6(r io.Reader) ([]Membership, error) {
-	var all []Membership
-	err := eachLine(r, func(_ int, line string) error {
-		f := strings.Fields(line)
-		if len(f) == 0 {
-			return nil
-		}
-		if len(f) < 4 {
-			return fmt.Errorf("%d columns, a row has at least 4", len(f))
-		}
+	return parseTable(r, "IPv6 memberships", "", 4, func(f []string) (Membership, error) {
 		index, err1 := strconv.Atoi(f[0])
 		group, err2 := plainAddr(f[2])
 		users, err3 := strconv.Atoi(f[3])
-		all = append(all, Membership{Interface: f[1], Index: index, Group: group, Users: users})
-		return errors.Join(err1, err2, err3)
+		return Membership{Interface: f[1], Index: index, Group: group, Users: users}, errors.Join(err1, err2, err3)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("host: IPv6 memberships: %w", err)
-	}
-	return all, nil
 }

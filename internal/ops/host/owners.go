@@ -3,7 +3,6 @@
 package host
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -25,9 +24,8 @@ var (
 
 // A Process is one that holds a socket.
 type Process struct {
-	PID     int    `json:"pid"`
-	Name    string `json:"name"`    // the kernel's short name, at most 15 bytes
-	Cmdline string `json:"cmdline"` // its arguments joined by blanks; at most 4 KiB; may hold secrets
+	PID  int    `json:"pid"`
+	Name string `json:"name"` // the kernel's short name, at most 15 bytes
 }
 
 // String prints the process as netstat does: "3706/java".
@@ -161,24 +159,8 @@ func socketInode(link string) (uint64, bool) {
 	return n, err == nil
 }
 
-// process reads a process's names; what can't be read stays empty.
+// process reads a process's name, which stays empty if it can't be read.
 func (p procfs) process(pid int) Process {
-	at := p.path(strconv.Itoa(pid))
-	name, _ := readSome(at+"/comm", 64)
-	args, _ := readSome(at+"/cmdline", maxCmdline)
-	return Process{
-		PID:     pid,
-		Name:    strings.TrimRight(string(name), "\n"),
-		Cmdline: string(bytes.ReplaceAll(bytes.TrimRight(args, "\x00"), []byte{0}, []byte(" "))),
-	}
-}
-
-// readSome reads at most n bytes of a file.
-func readSome(path string, n int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, n))
+	name, _ := os.ReadFile(p.path(strconv.Itoa(pid), "comm"))
+	return Process{PID: pid, Name: strings.TrimRight(string(name), "\n")}
 }

@@ -91,7 +91,6 @@ func (r Route) ForMulticast() bool {
 
 // Flags of a row (linux/route.h).
 const (
-	rtfUp      = 0x0001
 	rtfGateway = 0x0002
 	rtfReject  = 0x0200
 	rtfLocal   = 0x80000000
@@ -99,25 +98,7 @@ const (
 
 // ParseRoutes reads /proc/net/route: IPv4, the main table.
 func ParseRoutes(r io.Reader) ([]Route, error) {
-	var all []Route
-	err := eachLine(r, func(n int, line string) error {
-		f := strings.Fields(line)
-		if n == 1 && len(f) > 0 && f[0] == "Iface" || len(f) == 0 {
-			return nil
-		}
-		if len(f) < 8 {
-			return fmt.Errorf("%d columns, a route has at least 8", len(f))
-		}
-		rt, err := route4(f)
-		if err == nil {
-			all = append(all, rt)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("host: IPv4 routes: %w", err)
-	}
-	return all, nil
+	return parseTable(r, "IPv4 routes", "Iface", 8, route4)
 }
 
 // route4 reads Iface Destination Gateway Flags RefCnt Use Metric Mask …
@@ -152,25 +133,7 @@ func route4(f []string) (Route, error) {
 // ParseRoutes6 reads /proc/net/ipv6_route: all tables, so that the kernel's
 // own ff00::/8 per interface is among them.
 func ParseRoutes6(r io.Reader) ([]Route, error) {
-	var all []Route
-	err := eachLine(r, func(_ int, line string) error {
-		f := strings.Fields(line)
-		if len(f) == 0 {
-			return nil
-		}
-		if len(f) < 10 {
-			return fmt.Errorf("%d columns, an IPv6 route has 10", len(f))
-		}
-		rt, err := route6(f)
-		if err == nil {
-			all = append(all, rt)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("host: IPv6 routes: %w", err)
-	}
-	return all, nil
+	return parseTable(r, "IPv6 routes", "", 10, route6)
 }
 
 // route6 reads destination length source length gateway metric refs use flags iface.

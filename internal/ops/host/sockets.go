@@ -16,28 +16,8 @@ import (
 // A State is the state of a socket, by the kernel's numbers (net/tcp_states.h).
 type State uint8
 
-// The states that matter here; the others print by number.
-const (
-	Established State = 1  // also a UDP socket with a fixed peer
-	TimeWait    State = 6  // no process owns it any more
-	Unconnected State = 7  // a UDP socket that hears anyone
-	Listen      State = 10 // TCP only
-)
-
-// String returns the name that netstat gives the state.
-func (s State) String() string {
-	switch s {
-	case Established:
-		return "ESTABLISHED"
-	case TimeWait:
-		return "TIME_WAIT"
-	case Unconnected:
-		return "UNCONN"
-	case Listen:
-		return "LISTEN"
-	}
-	return "state " + strconv.Itoa(int(s))
-}
+// Listen is the state of a TCP socket that accepts connections.
+const Listen State = 10
 
 // A Socket is one row of /proc/net/{tcp,tcp6,udp,udp6}. IPv4 addresses that an
 // IPv6 socket carries are unmapped, so both ends of a link compare equal.
@@ -55,30 +35,11 @@ var tables = []string{"tcp", "tcp6", "udp", "udp6"}
 
 // ParseSockets reads one of the tables; proto is its name.
 func ParseSockets(r io.Reader, proto string) ([]Socket, error) {
-	var all []Socket
-	err := eachLine(r, func(n int, line string) error {
-		f := strings.Fields(line)
-		if n == 1 && len(f) > 0 && f[0] == "sl" || len(f) == 0 {
-			return nil
-		}
-		if len(f) < 10 {
-			return fmt.Errorf("%d columns, a socket has at least 10", len(f))
-		}
-		s, err := socket(f)
-		if err == nil {
-			s.Proto = proto
-			all = append(all, s)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("host: %s sockets: %w", proto, err)
-	}
-	return all, nil
+	return parseTable(r, proto+" sockets", "sl", 10, func(f []string) (Socket, error) { return socket(proto, f) })
 }
 
 // socket reads sl local remote state queues timer retransmits uid timeout inode …
-func socket(f []string) (Socket, error) {
+func socket(proto string, f []string) (Socket, error) {
 	local, err1 := addrPort(f[1])
 	remote, err2 := addrPort(f[2])
 	state, err3 := strconv.ParseUint(f[3], 16, 8)
@@ -87,7 +48,7 @@ func socket(f []string) (Socket, error) {
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return Socket{}, err
 	}
-	return Socket{Local: local, Remote: remote, State: State(state), UID: int(uid), Inode: inode}, nil
+	return Socket{Proto: proto, Local: local, Remote: remote, State: State(state), UID: int(uid), Inode: inode}, nil
 }
 
 // addrPort reads "0100007F:1F90". The port is in the order people write it.
