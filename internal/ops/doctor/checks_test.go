@@ -184,18 +184,14 @@ func TestNamedInterface(t *testing.T) {
 // Nothing is ever sent on an interface that is not selected.
 func TestLoopOnlyWhereSelected(t *testing.T) {
 	for _, c := range []struct {
-		group, only []string
-		noRoute     bool
-		want        []string
+		group   []string
+		noRoute bool
+		want    []string
 	}{
 		{want: []string{"eth0"}},
 		{noRoute: true, want: []string{"lo"}},
-		{only: []string{"lo"}, want: []string{"lo"}},
+		{group: []string{"*"}, want: []string{"docker0", "eth0", "eth1"}},
 		{group: []string{"eth1"}, want: []string{"eth1"}},
-		{group: []string{"eth0", "eth1"}, only: []string{"eth1"}, want: []string{"eth1"}},
-		{group: []string{"eth0"}, only: []string{"lo"}, want: nil},
-		{group: []string{"*"}, only: []string{"eth1", "lo"}, want: []string{"eth1"}},
-		{only: []string{"*"}, want: []string{"docker0", "eth0", "eth1"}},
 	} {
 		m := gateway()
 		if c.noRoute {
@@ -211,7 +207,7 @@ func TestLoopOnlyWhereSelected(t *testing.T) {
 		}
 		g := group("224.0.0.1:6780")
 		g.Interfaces = c.group
-		examine(t, Options{Groups: []Group{g}, Interfaces: c.only}, m)
+		examine(t, Options{Groups: []Group{g}}, m)
 		slices.Sort(got)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%+v: sent on %v", c, got)
@@ -320,8 +316,8 @@ func TestHostname(t *testing.T) {
 		{"127.0.0.1 192.0.2.99", Warning, []string{"this machine does not have", "replace line 2"}},
 		{"127.0.1.1 10.0.2.11", Ok, []string{"127.0.1.1, 10.0.2.11"}},
 	} {
-		o := page
-		o.Identity = func(ctx context.Context) (host.Identity, error) {
+		m := gateway()
+		m.identity = func(ctx context.Context) (host.Identity, error) {
 			return host.IdentityOf(ctx, "oxgw01", strings.NewReader(hosts), func(context.Context, string) (all []netip.Addr, err error) {
 				for _, a := range strings.Fields(c.addrs) {
 					all = append(all, netip.MustParseAddr(a))
@@ -332,7 +328,7 @@ func TestHostname(t *testing.T) {
 				return all, err
 			})
 		}
-		expect(t, examine(t, o, gateway()), "hostname", c.severity, c.texts...)
+		expect(t, examine(t, page, m), "hostname", c.severity, c.texts...)
 	}
 }
 
@@ -362,11 +358,10 @@ func TestFilesAndConfig(t *testing.T) {
 	m := gateway()
 	m.files = func() (uint64, uint64, error) { return 64, 256, nil }
 	o := page
-	o.Config = []Finding{{Severity: Warning, Saw: "cache.ccf:7: unknown key", Why: "w", Do: "d"}, {Check: "config-ports", Severity: Failure, Saw: "x", Why: "w", Do: "d"}}
+	o.Config = []Finding{{Severity: Warning, Saw: "cache.ccf:7: unknown key", Why: "w", Do: "d"}}
 	o.Checks = []Check{says("clock", nil, Finding{Saw: "in step"})}
 	o.Timeout = DefaultTimeout
 	r := examine(t, o, m)
 	expect(t, r, "file-limit", Warning, "256", "LimitNOFILE")
 	expect(t, r, "config", Warning, "cache.ccf:7")
-	expect(t, r, "config-ports", Failure, "x")
 }

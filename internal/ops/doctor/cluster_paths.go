@@ -18,7 +18,6 @@ const maxPairs = 12
 // A way is from one member to another, on different hosts.
 type way struct {
 	from, to *cache.Surveyed
-	on       []string // interfaces on which it is heard
 	lost     bool
 }
 
@@ -42,7 +41,7 @@ func (g *groupView) multicast() []Finding {
 					Why: "services of one host find each other by the same packets as others do; one drops them, or they use different interfaces",
 					Do:  "on " + b.Host + ": lateral doctor; check that both have the same Interface"})
 			case a.Host != b.Host:
-				far = append(far, way{a, b, on, len(on) == 0})
+				far = append(far, way{a, b, len(on) == 0})
 				if len(on) == 0 {
 					lost++
 				}

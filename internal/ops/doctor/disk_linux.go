@@ -28,7 +28,7 @@ func diskAt(path string) (d disk, err error) {
 	}
 	unit := uint64(st.Bsize)
 	return disk{free: st.Bavail * unit, size: st.Blocks * unit, files: st.Ffree, countsFiles: st.Files > 0,
-		readOnly: st.Flags&unix.ST_RDONLY != 0, inMemory: st.Type == unix.TMPFS_MAGIC, mount: mountOf(path), whose: path}, nil
+		readOnly: st.Flags&unix.ST_RDONLY != 0, inMemory: st.Type == unix.TMPFS_MAGIC, mount: mountOf(path)}, nil
 }
 
 // mountOf returns where the file system of a path is mounted: the last

@@ -8,8 +8,6 @@ import (
 	"net/netip"
 	"slices"
 	"time"
-
-	"lateral/internal/ops/host"
 )
 
 // DefaultTimeout bounds each check: long enough to hear a neighbour that announces every
@@ -72,10 +70,6 @@ func (n Neighbour) member() bool { return n.Cluster == "" && n.Refused == "" }
 type Options struct {
 	Groups []Group
 	Ports  []Port
-	// Interfaces restricts every check to these, by name; "*" is all. Nothing
-	// is ever sent on another. Empty: those that the groups name, or the
-	// kernel's route to them.
-	Interfaces []string
 	// OwnPIDs are processes that may hold the ports: running services.
 	OwnPIDs []int
 	// Neighbours listens until ctx ends, or less, and returns the nodes that were heard; nil
@@ -85,8 +79,8 @@ type Options struct {
 	Peers []Peer
 	// Places are where services write.
 	Places []Place
-	// Config are findings of other rooms, such as those of the ccf files. An
-	// empty Check becomes "config".
+	// Config are findings of other rooms, such as those of the ccf files. They are
+	// listed as the check "config".
 	Config []Finding
 	// Checks are further ones. They come before neighbours, which may follow
 	// from one called security, and depend on those built in that stand before.
@@ -100,8 +94,6 @@ type Options struct {
 	NoJava bool
 	// Timeout bounds each check; 0 is DefaultTimeout.
 	Timeout time.Duration
-	// Identity names this machine; nil asks it.
-	Identity func(ctx context.Context) (host.Identity, error)
 }
 
 // Run makes all checks and returns what they found. It takes one Timeout and a
@@ -205,28 +197,7 @@ func builtin(o Options, m machine) []Check {
 		checks = append(checks, Check{Name: "disk-space", Run: s.disks})
 	}
 	if len(o.Config) > 0 {
-		checks = append(checks, lent("config", o.Config)...)
-	}
-	return checks
-}
-
-// lent makes checks of findings that the caller has made, one for each name, in the order of
-// their first appearance.
-func lent(name string, findings []Finding) []Check {
-	var order []string
-	by := map[string][]Finding{}
-	for _, f := range findings {
-		if f.Check == "" {
-			f.Check = name
-		}
-		if by[f.Check] == nil {
-			order = append(order, f.Check)
-		}
-		by[f.Check] = append(by[f.Check], f)
-	}
-	var checks []Check
-	for _, n := range order {
-		checks = append(checks, Check{Name: n, Run: func(context.Context) []Finding { return by[n] }})
+		checks = append(checks, Check{Name: "config", Run: func(context.Context) []Finding { return o.Config }})
 	}
 	return checks
 }

@@ -14,11 +14,7 @@ import (
 
 // hostname checks where this machine's own name leads.
 func (s *scene) hostname(ctx context.Context) []Finding {
-	ask := s.identity
-	if s.Identity != nil {
-		ask = s.Identity
-	}
-	id, err := ask(ctx)
+	id, err := s.identity(ctx)
 	f := Finding{Severity: Warning, About: []string{id.Hostname}}
 	const javas = "Lateral announces the source address of its packets, but JCS and other software announce the address of the hostname"
 	switch {

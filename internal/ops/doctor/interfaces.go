@@ -50,9 +50,7 @@ func (s *scene) candidates() []string {
 		}
 	}
 	if len(s.Groups) == 0 {
-		if names = s.expand(s.Interfaces, netip.Addr{}); len(names) == 0 && len(s.Interfaces) == 0 {
-			names = append(names, s.likely(netip.Addr{}))
-		}
+		names = append(names, s.likely(netip.Addr{}))
 	}
 	return slices.DeleteFunc(distinct(names), func(n string) bool {
 		i, ok := s.find(n)
@@ -61,10 +59,9 @@ func (s *scene) candidates() []string {
 	})
 }
 
-// asked reports whether the configuration or the caller names the interface.
+// asked reports whether the configuration names the interface.
 func (s *scene) asked(name string) bool {
-	return slices.Contains(s.Interfaces, name) ||
-		slices.ContainsFunc(s.Groups, func(g Group) bool { return slices.Contains(g.Interfaces, name) })
+	return slices.ContainsFunc(s.Groups, func(g Group) bool { return slices.Contains(g.Interfaces, name) })
 }
 
 // onlyLoopback reports whether none of the names is a real interface.

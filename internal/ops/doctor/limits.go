@@ -62,7 +62,6 @@ func (s *scene) filesOfOne(pid int) []Finding {
 type Place struct {
 	Path string
 	For  string // what for: "sockets of services"
-	At   string // where it is configured; may be empty
 	Need uint64 // bytes
 }
 
@@ -84,14 +83,14 @@ func (s *scene) disks(context.Context) []Finding {
 			f.Severity, f.Saw = Warning, err.Error()
 			f.Why, f.Do = "so it is not known whether there is room for "+p.For, "check with: df -h "+p.Path
 		case d.readOnly:
-			f.Severity, f.Saw = Failure, what+" is read-only"+at(p.At)
+			f.Severity, f.Saw = Failure, what+" is read-only"
 			f.Why, f.Do = "nothing can be written there", "find out why it was mounted so (dmesg shows errors of the disk), or name another directory"
 			f.Run = []string{"mount -o remount,rw " + d.mount}
 		case d.free < p.Need, d.countsFiles && d.files < enoughInodes:
 			f.Severity = Failure
-			f.Saw = fmt.Sprintf("%s has %s free%s", what, bytesText(d.free), at(p.At))
+			f.Saw = fmt.Sprintf("%s has %s free", what, bytesText(d.free))
 			if d.free >= p.Need {
-				f.Saw = fmt.Sprintf("%s has room for %d files%s", what, d.files, at(p.At))
+				f.Saw = fmt.Sprintf("%s has room for %d files", what, d.files)
 			}
 			f.Why = "services cannot start without free space, and files there may be truncated"
 			f.Do = "see what fills it: du -xah " + d.mount + " | sort -h | tail"

@@ -73,12 +73,12 @@ func (s *scene) kernel(family, dev, key string) (name, value string) {
 
 // A disk is the file system that a path is on.
 type disk struct {
-	free, size   uint64 // bytes
-	files        uint64 // that can still be made
-	countsFiles  bool
-	readOnly     bool
-	inMemory     bool   // tmpfs
-	mount, whose string // where it is mounted; the path that was asked about, or its nearest ancestor
+	free, size  uint64 // bytes
+	files       uint64 // that can still be made
+	countsFiles bool
+	readOnly    bool
+	inMemory    bool   // tmpfs
+	mount       string // where it is mounted
 }
 
 var errNoDisk = errors.New("it is not known on this system how full a disk is")

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -91,9 +92,11 @@ func run(t *testing.T, groups ...string) Report {
 	for _, g := range groups {
 		o.Groups = append(o.Groups, group(g))
 	}
-	o.Timeout = 20 * time.Second
-	o.Identity = gateway().identity
-	r := Run(t.Context(), o)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	m := look(ctx)
+	m.identity = gateway().identity
+	r := runAll(ctx, builtin(o, m))
 	var b strings.Builder
 	if err := r.Write(&b, false); err != nil {
 		t.Error(err)
@@ -105,9 +108,12 @@ func run(t *testing.T, groups ...string) Report {
 // Restricted to loopback, the real machine may be looked at anywhere.
 func TestRunOnLoopback(t *testing.T) {
 	o := page
-	o.Interfaces = []string{"lo"}
-	o.Ports = nil                   // a process may have them here
-	o.Identity = gateway().identity // and no resolver is to be asked
+	o.Groups = slices.Clone(page.Groups)
+	for i := range o.Groups {
+		o.Groups[i].Interfaces = []string{"lo"}
+	}
+	o.Ports = nil   // a process may have them here
+	o.NoJava = true // and no resolver is to be asked
 	r := Run(t.Context(), o)
 	expect(t, r, "interfaces", Ok, "lo 127.0.0.1/8")
 	expect(t, r, "multicast-route", Ok, "224.0.0.1 leaves by lo from 127.0.0.1, as configured")

@@ -160,14 +160,14 @@ func TestDisks(t *testing.T) {
 		texts []string
 	}{
 		{disk{free: 5 << 20, size: 1 << 30, mount: "/run"}, nil, Ok, []string{"/run/lateral (sockets) on /run has 5120 KiB free"}},
-		{disk{free: 1000, size: 1 << 20, mount: "/run", inMemory: true}, nil, Failure, []string{"has 1000 B free (f:1)", "mount -o remount,size=18M /run", "du -xah /run"}},
+		{disk{free: 1000, size: 1 << 20, mount: "/run", inMemory: true}, nil, Failure, []string{"has 1000 B free", "mount -o remount,size=18M /run", "du -xah /run"}},
 		{disk{free: 1000, size: 1 << 20, mount: "/"}, nil, Failure, []string{"du -xah /"}},
 		{disk{free: 1 << 40, countsFiles: true, files: 3, mount: "/run", inMemory: true}, nil, Failure, []string{"has room for 3 files", "nr_inodes"}},
 		{disk{free: 1 << 40, readOnly: true, mount: "/"}, nil, Failure, []string{"is read-only", "mount -o remount,rw /"}},
 		{disk{}, fs.ErrPermission, Warning, []string{"df -h /run/lateral"}},
 	} {
 		o := page
-		o.Places = []Place{{Path: "/run/lateral", For: "sockets", At: "f:1", Need: 1 << 20}}
+		o.Places = []Place{{Path: "/run/lateral", For: "sockets", Need: 1 << 20}}
 		m := gateway()
 		m.disk = func(string) (disk, error) { return c.d, c.err }
 		expect(t, examine(t, o, m), "disk-space", c.want, c.texts...)

@@ -110,21 +110,14 @@ func (s *scene) places(group netip.Addr) string {
 	return strings.Join(all, ", ")
 }
 
-// named returns the interfaces that the configuration names for a group and
-// that Options.Interfaces lets through; none where the kernel is to decide.
+// named returns the interfaces that the configuration names for a group;
+// none where the kernel is to decide.
 func (s *scene) named(group netip.Addr) []string {
 	var names []string
 	for _, g := range s.Groups {
 		if g.Addr.Addr() == group {
 			names = append(names, s.expand(g.Interfaces, group)...)
 		}
-	}
-	only := s.expand(s.Interfaces, group)
-	if len(names) == 0 {
-		names = only
-	}
-	if len(s.Interfaces) > 0 {
-		names = slices.DeleteFunc(names, func(n string) bool { return !slices.Contains(only, n) })
 	}
 	return distinct(names)
 }
@@ -158,12 +151,12 @@ func (s *scene) bridgeOf(name string) string {
 // routed reports whether some configuration leaves a group's interface to the
 // kernel.
 func (s *scene) routed(group netip.Addr) bool {
-	return len(s.Interfaces) == 0 && slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Addr.Addr() == group && len(s.expand(g.Interfaces, group)) == 0 })
+	return slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Addr.Addr() == group && len(s.expand(g.Interfaces, group)) == 0 })
 }
 
 // used returns the interfaces that packets to a group would take: the named
 // ones, else the one of the kernel's route, else loopback alone, as beacon has
-// it. With a restriction it never returns another.
+// it.
 func (s *scene) used(group netip.Addr) []string {
 	names := s.named(group)
 	if !s.routed(group) {
@@ -216,9 +209,6 @@ func (s *scene) likely(group netip.Addr) string {
 		if i, ok := s.find(n); ok && !i.Loopback {
 			return n
 		}
-	}
-	if len(s.Interfaces) > 0 {
-		return ""
 	}
 	return s.main()
 }
