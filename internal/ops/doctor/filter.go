@@ -4,7 +4,6 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -69,32 +68,14 @@ func (f filters) bars(hook string) bool {
 // dropping returns the base chains of a ruleset, as nft -j lists it, in whose
 // table something is dropped.
 func dropping(ruleset string) (out []chain) {
-	var all struct {
-		Nftables []struct {
-			Chain *chain
-			Rule  *struct {
-				Family, Table string
-				Expr          []map[string]json.RawMessage
-			}
-		}
-	}
-	if json.Unmarshal([]byte(ruleset), &all) != nil {
-		return nil
-	}
+	objects := nftObjects(ruleset)
 	drops := map[string]bool{}
-	for _, n := range all.Nftables {
-		if n.Rule == nil {
-			continue
-		}
-		for _, e := range n.Rule.Expr {
-			_, drop := e["drop"]
-			_, reject := e["reject"]
-			if drop || reject {
-				drops[n.Rule.Family+" "+n.Rule.Table] = true
-			}
+	for _, n := range objects {
+		if n.Rule != nil && (hasExpr(n.Rule.Expr, "drop") || hasExpr(n.Rule.Expr, "reject")) {
+			drops[n.Rule.Family+" "+n.Rule.Table] = true
 		}
 	}
-	for _, n := range all.Nftables {
+	for _, n := range objects {
 		if c := n.Chain; c != nil && c.Type == "filter" && c.Hook != "" && (c.Policy == "drop" || drops[c.Family+" "+c.Table]) {
 			out = append(out, *c)
 		}

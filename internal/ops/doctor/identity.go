@@ -5,7 +5,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -26,11 +25,11 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 		f.Why = javas
 		s.hostsRemedy(&f, id)
 	case id.Loopback():
-		f.Saw = fmt.Sprintf("the hostname %s resolves to %s only%s", id.Hostname, addresses(id.Addrs), lines(id))
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s only%s", id.Hostname, inRow(id.Addrs), lines(id))
 		f.Why = javas + ": other hosts would dial themselves"
 		s.hostsRemedy(&f, id)
 	case s.foreign(id):
-		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, addresses(id.Addrs))
+		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, inRow(id.Addrs))
 		f.Why = javas
 		for _, name := range s.candidates() { // whose it may have been
 			if i, ok := s.find(name); ok && !s.addressed(i) {
@@ -40,7 +39,7 @@ func (s *scene) hostname(ctx context.Context) []Finding {
 		s.hostsRemedy(&f, id)
 	default:
 		f.Severity = Ok
-		f.Saw = fmt.Sprintf("%s resolves to %s", id.Hostname, addresses(id.Addrs))
+		f.Saw = fmt.Sprintf("%s resolves to %s", id.Hostname, inRow(id.Addrs))
 	}
 	return []Finding{f}
 }
@@ -51,9 +50,6 @@ func (s *scene) foreign(id host.Identity) bool {
 		return !i.Loopback && slices.ContainsFunc(id.Addrs, i.Has)
 	})
 }
-
-// hostsFile is where the system keeps fixed names.
-const hostsFile = host.HostsFile
 
 // hostsRemedy names the line of /etc/hosts to write, and the one to replace.
 // Its commands write into the file: in containers it is a mount, in whose place
@@ -77,9 +73,9 @@ func (s *scene) hostsRemedy(f *Finding, id host.Identity) {
 		}
 		return
 	}
-	f.Do = fmt.Sprintf("add to %s:\n    %s %s", hostsFile, addr, id.Hostname)
+	f.Do = fmt.Sprintf("add to %s:\n    %s %s", host.HostsFile, addr, id.Hostname)
 	if safe {
-		f.Run = []string{fmt.Sprintf("echo '%s %s' >>%s", addr, id.Hostname, hostsFile)}
+		f.Run = []string{fmt.Sprintf("echo '%s %s' >>%s", addr, id.Hostname, host.HostsFile)}
 	}
 }
 
@@ -99,11 +95,11 @@ func lines(id host.Identity) string {
 	return at(strings.Join(all, ", "))
 }
 
-// addresses prints them in a row.
-func addresses(all []netip.Addr) string {
+// inRow prints addresses or processes: "3706/java, 3582/java".
+func inRow[T fmt.Stringer](all []T) string {
 	var words []string
-	for _, a := range all {
-		words = append(words, a.String())
+	for _, one := range all {
+		words = append(words, one.String())
 	}
 	return strings.Join(words, ", ")
 }

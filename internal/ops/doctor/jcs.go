@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -206,7 +207,7 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 		groups[key] = append(groups[key], n)
 	}
 	compared := 0
-	for _, key := range sorted(groups) {
+	for _, key := range slices.Sorted(maps.Keys(groups)) {
 		of := groups[key]
 		if len(of) < 2 {
 			continue
@@ -222,7 +223,7 @@ func (j JCS) regions(nodes []JavaNode) []Finding {
 			Why: "changes of a region do not reach nodes that lack the region",
 			Do: "compare the cache.ccf of these nodes. An undeclared region is created on first use, so check again in a minute.\n" +
 				"Where it is needed, declare it, with the node's lateral auxiliary in place of AUX, and restart the Java process:"}
-		for _, r := range sorted(have) {
+		for _, r := range slices.Sorted(maps.Keys(have)) {
 			if len(have[r]) < len(of) {
 				f.Details = append(f.Details, fmt.Sprintf("region %s: on %s; not on %s", r, list(have[r]), list(without(of, have[r]))))
 				if len(f.Details) <= maxDeclared {
@@ -262,12 +263,4 @@ func clip(lines []string) []string {
 		return append(lines[:most:most], fmt.Sprintf("and %d more", len(lines)-most))
 	}
 	return lines
-}
-
-func sorted[V any](m map[string]V) (keys []string) {
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }

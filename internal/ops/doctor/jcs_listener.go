@@ -20,15 +20,7 @@ import (
 
 // listeners finds nodes that are deaf.
 func (j JCS) listeners(nodes []JavaNode) []Finding {
-	all := twice(nodes)
-	told := map[netip.AddrPort]bool{}
-	for _, f := range all {
-		told[f.at] = true
-	}
-	var out []Finding
-	for _, f := range all {
-		out = append(out, f.Finding)
-	}
+	out, told := twice(nodes)
 	fine := 0
 	for _, n := range nodes {
 		if told[n.Dialled] {
@@ -49,15 +41,11 @@ func (j JCS) listeners(nodes []JavaNode) []Finding {
 	return out
 }
 
-type listenerFinding struct {
-	Finding
-	at netip.AddrPort
-}
-
 // twice finds two living processes that say that they listen at one place. A
 // process that started anew has another id, too, but its former self is silent.
-func twice(nodes []JavaNode) (out []listenerFinding) {
-	done := map[netip.AddrPort]bool{}
+// done has the places that the findings are about.
+func twice(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
+	done = map[netip.AddrPort]bool{}
 	for i, n := range nodes {
 		if !n.Dialled.IsValid() || done[n.Dialled] {
 			continue
@@ -80,9 +68,9 @@ func twice(nodes []JavaNode) (out []listenerFinding) {
 		for _, r := range rivals {
 			f.Details = append(f.Details, fmt.Sprintf("%s, id %s, regions %s, last heard %s", r.Generation, r.ID, list(r.Regions), r.Last.Format(time.TimeOnly)))
 		}
-		out = append(out, listenerFinding{f, n.Dialled})
+		out = append(out, f)
 	}
-	return out
+	return out, done
 }
 
 // overlap reports whether both were heard after the other had been.
@@ -124,7 +112,7 @@ func (j JCS) listener(n JavaNode) Finding {
 		return Finding{Saw: "it listens"} // or only root sees more
 	}
 	return Finding{Severity: Failure, About: n.about(),
-		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), processes(owners), group.Port()),
+		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), inRow(owners), group.Port()),
 		Why: "its port was taken when it started: JCS keeps running without a listener, and changes meant for it go to that process",
 		Do: "give the Java process another TcpListenerPort, and restart the Java process; or, if what holds the port is not needed, stop that before" +
 			ended(stop(owners, func(path string) string { text, _ := smallFile(path); return text }))}

@@ -56,13 +56,13 @@ func (s *scene) port(p Port) Finding {
 		f.Why = "so it is not known whether it is free"
 		f.Do = "check with: ss -ltnp"
 	case len(others) == 0 && len(owners) > 0:
-		f.Saw = fmt.Sprintf("%s is held by our own %s", what, processes(owners))
+		f.Saw = fmt.Sprintf("%s is held by our own %s", what, inRow(owners))
 	default:
 		f.Severity = Failure
 		f.Why = "the service can't listen there and refuses to start"
 		f.Do = "stop what holds it, or give one of the two another port" + at(p.At)
 		if len(others) > 0 {
-			f.Saw = fmt.Sprintf("%s is taken by %s%s", what, processes(others), at(p.At))
+			f.Saw = fmt.Sprintf("%s is taken by %s%s", what, inRow(others), at(p.At))
 			f.Do = "give one of the two another port" + at(p.At) + "; or, if it is not needed, stop it" + ended(s.stop(others))
 			break
 		}
@@ -101,15 +101,6 @@ func ended(commands []string) string {
 	return ":\n    " + strings.Join(commands, "\n    ")
 }
 
-// processes prints them: "3706/java, 3582/java".
-func processes(all []host.Process) string {
-	var words []string
-	for _, p := range all {
-		words = append(words, p.String())
-	}
-	return strings.Join(words, ", ")
-}
-
 // shared checks that discovery's UDP ports can be shared, as several services
 // of one host must.
 func (s *scene) shared(context.Context) []Finding {
@@ -132,7 +123,7 @@ func (s *scene) shareOne(g Group) Finding {
 	owners, ownErr := s.owners("udp", netip.Addr{}, port)
 	who := "not in use yet"
 	if len(owners) > 0 {
-		who = "used by " + processes(owners)
+		who = "used by " + inRow(owners)
 	} else if errors.Is(ownErr, host.ErrHidden) {
 		who = "used by a process of another user"
 	}

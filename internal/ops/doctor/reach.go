@@ -56,13 +56,13 @@ func (s *scene) peerName(ctx context.Context, p Peer) Finding {
 	case err != nil:
 		f.Saw = fmt.Sprintf("the name %s does not resolve: %v%s", p.Host, host.LookupError(err), at(p.At))
 		f.Why = "that peer cannot be dialled; the name is resolved again at each attempt"
-		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", hostsFile, p.Host)
+		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", host.HostsFile, p.Host)
 	case loops && p.Host != "localhost":
-		f.Saw = fmt.Sprintf("the name %s resolves to %s%s", p.Host, addresses(addrs), at(p.At))
+		f.Saw = fmt.Sprintf("the name %s resolves to %s%s", p.Host, inRow(addrs), at(p.At))
 		f.Why = "this host would dial itself in place of the peer"
-		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", hostsFile, p.Host)
+		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", host.HostsFile, p.Host)
 	default:
-		return Finding{About: f.About, Saw: fmt.Sprintf("%s resolves to %s", p.Host, addresses(addrs))}
+		return Finding{About: f.About, Saw: fmt.Sprintf("%s resolves to %s", p.Host, inRow(addrs))}
 	}
 	return f
 }

@@ -123,8 +123,11 @@ func (t rules) follow(chain string, k knock, depth int, left *int) verdict {
 	return falls
 }
 
-// both is the answer of two questions that are both asked.
-func both(a, b answer) answer { return min(a, b) }
+// require adds a question that a packet must meet as well.
+func (r *rule) require(q func(knock) answer) {
+	before := r.asks
+	r.asks = func(k knock) answer { return min(before(k), q(k)) }
+}
 
 func known(ok bool) answer {
 	if ok {
@@ -151,10 +154,6 @@ func iptablesRules(text string) (t rules, policy string) {
 // iptablesRule reads the words behind -A CHAIN.
 func iptablesRule(f []string) rule {
 	r := rule{asks: func(knock) answer { return yes }}
-	add := func(q func(k knock) answer) {
-		before := r.asks
-		r.asks = func(k knock) answer { return both(before(k), q(k)) }
-	}
 	for i := 0; i < len(f); i++ {
 		value := ""
 		if i+1 < len(f) {
@@ -162,19 +161,19 @@ func iptablesRule(f []string) rule {
 		}
 		switch f[i] {
 		case "-i":
-			add(func(k knock) answer { return onDevice(k, value) })
+			r.require(func(k knock) answer { return onDevice(k, value) })
 		case "-p":
-			add(func(k knock) answer { return known(value == k.proto || value == "all") })
+			r.require(func(k knock) answer { return known(value == k.proto || value == "all") })
 		case "--dport", "--dports":
-			add(func(k knock) answer { return known(portIn(k.port, value)) })
+			r.require(func(k knock) answer { return known(portIn(k.port, value)) })
 		case "--tcp-flags": // FIN,SYN,RST,ACK SYN
 			if i+2 < len(f) {
 				syn := f[i+2] == "SYN"
-				add(func(knock) answer { return known(syn) })
+				r.require(func(knock) answer { return known(syn) })
 			}
 			i++
 		case "--ctstate", "--state":
-			add(func(knock) answer { return known(slices.Contains(strings.Split(value, ","), "NEW")) })
+			r.require(func(knock) answer { return known(slices.Contains(strings.Split(value, ","), "NEW")) })
 		case "-m", "--comment", "--reject-with", "--log-prefix", "--log-level":
 			if f[i] == "--comment" || f[i] == "--log-prefix" { // quoted texts have several words
 				for strings.HasPrefix(value, `"`) && i+2 < len(f) && !strings.HasSuffix(f[i+1], `"`) {
@@ -188,7 +187,7 @@ func iptablesRule(f []string) rule {
 				r.does = value
 			}
 		default:
-			add(func(knock) answer { return maybe })
+			r.require(func(knock) answer { return maybe })
 			continue // its value, if any, is one more word that is not known
 		}
 		i++

@@ -14,20 +14,26 @@ type nftTable struct {
 	all  rules
 }
 
-// nftRules reads the tables of a ruleset: "inet fw" → its chains.
-func nftRules(ruleset string) map[string]*nftTable {
-	var text struct {
-		Nftables []struct {
-			Chain *chain
-			Rule  *struct {
-				Family, Table, Chain string
-				Expr                 []map[string]json.RawMessage
-			}
-		}
+// An nftObject is a chain or a rule of nft -j list ruleset.
+type nftObject struct {
+	Chain *chain
+	Rule  *struct {
+		Family, Table, Chain string
+		Expr                 []map[string]json.RawMessage
 	}
+}
+
+// nftObjects returns none for a ruleset that cannot be read.
+func nftObjects(ruleset string) []nftObject {
+	var text struct{ Nftables []nftObject }
 	if json.Unmarshal([]byte(ruleset), &text) != nil {
 		return nil
 	}
+	return text.Nftables
+}
+
+// nftRules reads the tables of a ruleset: "inet fw" → its chains.
+func nftRules(ruleset string) map[string]*nftTable {
 	tables := map[string]*nftTable{}
 	at := func(name string) *nftTable {
 		if tables[name] == nil {
@@ -35,7 +41,7 @@ func nftRules(ruleset string) map[string]*nftTable {
 		}
 		return tables[name]
 	}
-	for _, n := range text.Nftables {
+	for _, n := range nftObjects(ruleset) {
 		switch {
 		case n.Chain != nil && n.Chain.Hook != "":
 			t := at(n.Chain.Family + " " + n.Chain.Table)
@@ -94,24 +100,18 @@ func nftRule(exprs []map[string]json.RawMessage) rule {
 				if name == "match" {
 					q = nftMatch(value)
 				}
-				before := r.asks
-				r.asks = func(k knock) answer { return both(before(k), q(k)) }
+				r.require(q)
 			}
 		}
 	}
-	if _, mapped := lookFor(exprs, "vmap"); mapped {
+	if hasExpr(exprs, "vmap") {
 		r.does = "accept" // or whatever the map says: not known
 	}
 	return r
 }
 
-func lookFor(exprs []map[string]json.RawMessage, name string) (json.RawMessage, bool) {
-	for _, e := range exprs {
-		if v, ok := e[name]; ok {
-			return v, true
-		}
-	}
-	return nil, false
+func hasExpr(exprs []map[string]json.RawMessage, name string) bool {
+	return slices.ContainsFunc(exprs, func(e map[string]json.RawMessage) bool { return e[name] != nil })
 }
 
 // nftMatch reads one comparison.

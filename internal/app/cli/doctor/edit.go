@@ -57,7 +57,7 @@ func commentOut(a ccf.Auxiliary, attribute string) string {
 	if key == "" {
 		return ""
 	}
-	return fmt.Sprintf("sed -i 's/%s/#&/' %s", keyPattern(key), quoted(p.File))
+	return fmt.Sprintf("sed -i 's/%s/#&/' %s", keyPattern(key), textfmt.Quoted(p.File))
 }
 
 // setValue is the command that sets an attribute, in its line or in a new one
@@ -72,7 +72,7 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 		if key == "" {
 			return ""
 		}
-		return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, quoted(p.File))
+		return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.Quoted(p.File))
 	}
 	for _, beside := range []string{"TcpListenerPort", "UdpDiscoveryPort", "UdpDiscoveryAddr"} {
 		p, ok := a.Lateral.Where[beside]
@@ -80,7 +80,7 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 			continue
 		}
 		if key := keyAt(p, beside); key != "" {
-			return fmt.Sprintf("sed -i '/%s/a %s%s=%s' %s", keyPattern(key), strings.TrimSuffix(key, beside), attribute, value, quoted(p.File))
+			return fmt.Sprintf("sed -i '/%s/a %s%s=%s' %s", keyPattern(key), strings.TrimSuffix(key, beside), attribute, value, textfmt.Quoted(p.File))
 		}
 	}
 	return ""
@@ -91,8 +91,6 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 func plainText(text string) bool {
 	return text != "" && !strings.ContainsFunc(text, func(r rune) bool { return !strings.ContainsRune(textfmt.PlainRunes, r) })
 }
-
-func quoted(name string) string { return textfmt.Quoted(name) }
 
 // joining is the command that moves the endpoints of a group to another
 // cluster.
@@ -129,8 +127,8 @@ func setBelow(declared string, where ccf.Pos, setting, value string) string {
 	key := declared + "." + setting
 	for line := range strings.Lines(string(b)) {
 		if k, _, eq := strings.Cut(line, "="); eq && strings.TrimSpace(k) == key {
-			return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, quoted(where.File))
+			return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.Quoted(where.File))
 		}
 	}
-	return fmt.Sprintf("sed -i '/%s/a %s=%s' %s", keyPattern(declared), key, value, quoted(where.File))
+	return fmt.Sprintf("sed -i '/%s/a %s=%s' %s", keyPattern(declared), key, value, textfmt.Quoted(where.File))
 }

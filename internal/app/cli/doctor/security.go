@@ -16,6 +16,7 @@ import (
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/secret"
 )
@@ -72,7 +73,7 @@ func saysOptional(services []ccf.Service, service, endpoint string) bool {
 // right one is not known here.
 func makePrivate(path string, err error) []string {
 	if st, statErr := os.Stat(path); statErr == nil && errors.Is(err, secret.ErrLoose) && st.Mode().Perm()&0o077 != 0 {
-		return []string{"chmod 600 " + quoted(path)}
+		return []string{"chmod 600 " + textfmt.Quoted(path)}
 	}
 	return nil
 }

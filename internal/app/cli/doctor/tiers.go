@@ -14,6 +14,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 )
 
@@ -56,11 +57,11 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	if known && d.MaxBytes > 0 && free < uint64(3*d.MaxBytes) {
 		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
-			Do:  "see what fills it: du -xah " + quoted(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
+			Do:  "see what fills it: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
 		if fits := free / 4 >> 20; fits > 0 { // leaves a quarter of the space free
 			if c := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.MaxDiskBytes", fmt.Sprintf("%dM", fits)); c != "" {
 				f.Run = []string{c}
-				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + quoted(dir) + " | sort -h | tail"
+				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail"
 			}
 		}
 		return f
