@@ -164,3 +164,13 @@ func Position(a ccf.Auxiliary, key string) ccf.Pos {
 	}
 	return a.Where
 }
+
+// Endpoints returns the auxiliaries of a configuration that are for peers.
+func Endpoints(c *ccf.Config) []ccf.Auxiliary {
+	return slices.DeleteFunc(slices.Clone(c.Auxiliaries), func(a ccf.Auxiliary) bool { return a.Lateral == nil })
+}
+
+// Linking returns the endpoints that are not standalone.
+func Linking(c *ccf.Config) []ccf.Auxiliary {
+	return slices.DeleteFunc(Endpoints(c), func(a ccf.Auxiliary) bool { return a.Lateral.Standalone })
+}

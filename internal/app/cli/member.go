@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -151,7 +150,7 @@ func (m *member) parse() error {
 	if err != nil {
 		return err
 	}
-	endpoints := slices.DeleteFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral == nil })
+	endpoints := ccffiles.Endpoints(c)
 	switch {
 	case len(endpoints) != 1:
 		return &console.Problem{Saw: fmt.Sprintf("%s has %s for peers, and an invitation is for one", m.path, console.Count(len(endpoints), "endpoint")),

@@ -63,10 +63,8 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 				uses = append(uses, portUse{v.Name, l.API, "tcp", cmp.Or(l.Host, "*"), l.Port, clientUses[l.API], l.At})
 			}
 		}
-		for _, a := range v.Config.Auxiliaries {
-			if a.Lateral != nil && !a.Lateral.Standalone {
-				uses = append(uses, portsOf(v.Name, a)...)
-			}
+		for _, a := range ccffiles.Linking(v.Config) {
+			uses = append(uses, portsOf(v.Name, a)...)
 		}
 	}
 	if len(errs) > 0 {

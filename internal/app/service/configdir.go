@@ -96,7 +96,7 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 
 // checkShadowing refuses to open the data of a host of a cluster with a secret under a ./cache.ccf that has none.
 func (o *Options) checkShadowing(p *Plan) error {
-	if len(o.Config) > 0 || o.Service != DefaultName || o.StateDir != "" || hasSecret(p.Config) {
+	if len(o.Config) > 0 || o.Service != DefaultName || o.StateDir != "" || isAuthenticated(p.Config) {
 		return nil
 	}
 	hidden := ccffiles.Installed()
@@ -105,14 +105,10 @@ func (o *Options) checkShadowing(p *Plan) error {
 	}
 	member, _ := ccf.Load(hidden...) // what can be read of it is enough
 	dir, err := o.dirForData()
-	if err != nil || member == nil || !hasSecret(member) || !o.hasDataIn(dir) {
+	if err != nil || member == nil || !isAuthenticated(member) || !o.hasDataIn(dir) {
 		return nil
 	}
 	return &console.Problem{Saw: p.Files[0] + " would take the place of " + hidden[0] + ", which has the cluster of this host",
 		Why: "the data of that cluster would be served without its secret, and apart from the other hosts",
 		Do:  "start in another directory, or choose the file with --config; a server of its own also needs --state-dir"}
-}
-
-func hasSecret(c *ccf.Config) bool {
-	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
 }

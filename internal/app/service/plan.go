@@ -43,9 +43,7 @@ type Plan struct {
 }
 
 // Standalone reports whether the node opens no port for peers.
-func (p *Plan) Standalone() bool {
-	return !slices.ContainsFunc(p.Config.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone })
-}
+func (p *Plan) Standalone() bool { return len(ccffiles.Linking(p.Config)) == 0 }
 
 // clone returns options that Resolve may change.
 func (o *Options) clone() Options {
@@ -134,10 +132,7 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 	if err != nil || len(settings) == 0 {
 		return c, err
 	}
-	for _, a := range c.Auxiliaries {
-		if a.Lateral == nil {
-			continue
-		}
+	for _, a := range ccffiles.Endpoints(c) {
 		prefix := "jcs.auxiliary." + a.Name + ".attributes."
 		if a.Lateral.Standalone { // short keys imply that only without a key of the endpoint
 			overrides[prefix+"Standalone"] = "true"

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/ops/health"
 )
@@ -95,10 +96,8 @@ func (v *service) joins(now *ccf.Config) bool {
 func isResetting(st *cache.Status) bool { return st.Order != nil && st.Order.Resetting }
 
 func inviters(c *ccf.Config) (addresses []string) {
-	for _, a := range c.Auxiliaries {
-		if a.Lateral != nil {
-			addresses = append(addresses, a.Lateral.InvitedBy...)
-		}
+	for _, a := range ccffiles.Endpoints(c) {
+		addresses = append(addresses, a.Lateral.InvitedBy...)
 	}
 	return addresses
 }

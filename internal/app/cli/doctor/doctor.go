@@ -92,10 +92,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	for _, v := range list {
 		o.Config = append(o.Config, startFindings(v.Flags)...)
 		addListeners(&o, v)
-		for _, a := range v.Config.Auxiliaries {
-			if a.Lateral != nil && !a.Lateral.Standalone {
-				addAuxiliary(&o, v.Name, a, running)
-			}
+		for _, a := range ccffiles.Linking(v.Config) {
+			addAuxiliary(&o, v.Name, a, running)
 		}
 	}
 	for _, st := range running {

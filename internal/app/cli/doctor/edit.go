@@ -96,17 +96,15 @@ func plainText(text string) bool {
 // cluster.
 func joining(services []ccf.Service, group, cluster string) string {
 	var all []string
-	for _, v := range services {
-		for _, a := range v.Config.Auxiliaries {
-			if a.Lateral == nil || a.Lateral.Group() != group {
-				continue
-			}
-			c := setValue(a, "ClusterName", cluster)
-			if c == "" {
-				return ""
-			}
-			all = append(all, c)
+	for _, a := range endpoints(services) {
+		if a.Lateral.Group() != group {
+			continue
 		}
+		c := setValue(a, "ClusterName", cluster)
+		if c == "" {
+			return ""
+		}
+		all = append(all, c)
 	}
 	return strings.Join(all, " && ")
 }

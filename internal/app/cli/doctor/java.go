@@ -4,7 +4,6 @@ package doctor
 
 import (
 	"context"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -18,6 +17,7 @@ import (
 	"lateral/beacon"
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/ops/doctor"
@@ -36,9 +36,7 @@ func javaNodes(running []cache.Status, services []ccf.Service) doctor.JCS {
 // wantMembers reports whether any service expects other members. One with
 // ListenOnly does not.
 func wantMembers(services []ccf.Service) bool {
-	return slices.ContainsFunc(services, func(v ccf.Service) bool {
-		return slices.ContainsFunc(v.Config.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.ListenOnly })
-	})
+	return slices.ContainsFunc(endpoints(services), func(a ccf.Auxiliary) bool { return !a.Lateral.ListenOnly })
 }
 
 // knownJava returns the Java nodes that running services have discovered, each
@@ -121,38 +119,34 @@ const (
 // regions does. It does not join.
 func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNode, error) {
 	ctx, cancel := context.WithTimeout(ctx, javaTimeout)
+	g, ctx := errgroup.WithContext(ctx)
+	defer g.Wait()
 	defer cancel()
-	quiet := slog.New(slog.DiscardHandler)
 	var mu sync.Mutex // guards found
 	found := map[string]*doctor.JavaNode{}
-	g, ctx := errgroup.WithContext(ctx)
 	done := map[string]bool{}
-	for _, v := range services {
-		for _, a := range v.Config.Auxiliaries {
-			l := a.Lateral
-			if l == nil || l.Group() == "" || l.Secured() && !l.AllowUnauthenticatedJCS || done[l.Group()+" "+a.Generation] {
-				continue
-			}
-			done[l.Group()+" "+a.Generation] = true
-			ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
-			if err != nil {
-				continue // a finding about the files says so
-			}
-			conn, err := openGroup(l, quiet)
-			if err != nil {
-				cancel()
-				g.Wait()
-				return nil, err
-			}
-			d := discovery.New(discovery.Config{Observe: true, Conn: conn, Log: quiet, Also: javaQuestion(a, &ser), Alien: func(from beacon.Source, b []byte) {
-				mu.Lock()
-				defer mu.Unlock()
-				javaPacket(found, l.Group(), from, b, &ser)
-			}, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Cluster: "doctor", Endpoint: a.Name}})
-			g.Go(func() error { return conn.Run(ctx) })
-			g.Go(func() error { return d.Run(ctx) })
-			g.Go(func() error { askAll(ctx, d); return nil })
+	for _, a := range endpoints(services) {
+		l := a.Lateral
+		if l.Group() == "" || (l.Secured() && !l.AllowUnauthenticatedJCS) || done[l.Group()+" "+a.Generation] {
+			continue
 		}
+		done[l.Group()+" "+a.Generation] = true
+		ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
+		if err != nil {
+			continue // a finding about the files says so
+		}
+		d, err := discover(ctx, g, l, discovery.Config{Observe: true, Also: javaQuestion(a, &ser), Alien: func(from beacon.Source, b []byte) {
+			mu.Lock()
+			defer mu.Unlock()
+			javaPacket(found, l.Group(), from, b, &ser)
+		}, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Cluster: "doctor", Endpoint: a.Name}})
+		if err != nil {
+			return nil, err
+		}
+		g.Go(func() error {
+			sleep.Every(ctx, javaTimeout/5, d.Solicit) // nodes that answer twice are alive
+			return nil
+		})
 	}
 	early := time.AfterFunc(firstAnswerTimeout, func() {
 		mu.Lock()
@@ -170,20 +164,6 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 	}
 	slices.SortFunc(out, func(a, b doctor.JavaNode) int { return a.Source.Compare(b.Source) })
 	return out, err
-}
-
-// askAll repeats the request. Nodes that answer twice are alive.
-func askAll(ctx context.Context, d *discovery.Discoverer) {
-	tick := time.NewTicker(javaTimeout / 5)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			d.Solicit()
-		}
-	}
 }
 
 // javaQuestion encodes REQUEST for the JCS generation of the ccf. Java nodes

@@ -83,42 +83,30 @@ const (
 // count an endpoint that does not receive.
 func listen(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
 	ctx, cancel := context.WithTimeout(ctx, most)
+	g, ctx := errgroup.WithContext(ctx)
+	defer g.Wait()
 	defer cancel()
-	quiet := slog.New(slog.DiscardHandler)
 	name, _ := os.Hostname() // "" matches no host
 	var listeners []listener
-	g, ctx := errgroup.WithContext(ctx)
 	done := map[string]bool{}
-	for _, v := range services {
-		for _, a := range v.Config.Auxiliaries {
-			l := a.Lateral
-			if l == nil || l.Group() == "" {
-				continue
-			}
-			key := fmt.Sprint(l.Group(), l.ClusterName, l.Interface)
-			if done[key] {
-				continue
-			}
-			done[key] = true
-			ring, err := ringOf(l)
-			if err != nil {
-				cancel()
-				g.Wait()
-				return nil, err // members would refuse a request without it, and report an unauthenticated peer
-			}
-			conn, err := openGroup(l, quiet)
-			if err != nil {
-				cancel()
-				g.Wait()
-				return nil, err
-			}
-			x := listener{l: l, refused: &refusals{why: map[netip.Addr]string{}}}
-			x.Discoverer = discovery.New(discovery.Config{Ring: ring, Refuse: x.refused.add, Conn: conn, Log: quiet, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Node: cache.NodeID(rand.Uint64() | 1),
-				Cluster: cmp.Or(l.ClusterName, "default"), Host: name, Service: "doctor", Endpoint: a.Name, PID: os.Getpid()}})
-			listeners = append(listeners, x)
-			g.Go(func() error { return conn.Run(ctx) })
-			g.Go(func() error { return x.Run(ctx) })
+	for _, a := range endpoints(services) {
+		l := a.Lateral
+		key := fmt.Sprint(l.Group(), l.ClusterName, l.Interface)
+		if l.Group() == "" || done[key] {
+			continue
 		}
+		done[key] = true
+		ring, err := ringOf(l)
+		if err != nil {
+			return nil, err // members would refuse a request without it, and report an unauthenticated peer
+		}
+		x := listener{l: l, refused: &refusals{why: map[netip.Addr]string{}}}
+		x.Discoverer, err = discover(ctx, g, l, discovery.Config{Ring: ring, Refuse: x.refused.add, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Node: cache.NodeID(rand.Uint64() | 1),
+			Cluster: cmp.Or(l.ClusterName, "default"), Host: name, Service: "doctor", Endpoint: a.Name, PID: os.Getpid()}})
+		if err != nil {
+			return nil, err
+		}
+		listeners = append(listeners, x)
 	}
 	waitForAll(ctx, listeners, name)
 	cancel()
@@ -228,12 +216,21 @@ func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor
 	return out
 }
 
-// openGroup joins the multicast group as a service with these settings does.
-func openGroup(l *ccf.Lateral, log *slog.Logger) (*beacon.Beacon, error) {
+// discover joins the multicast group as a service with these settings does, and runs a discoverer there until ctx ends.
+func discover(ctx context.Context, g *errgroup.Group, l *ccf.Lateral, c discovery.Config) (*discovery.Discoverer, error) {
+	quiet := slog.New(slog.DiscardHandler)
 	source, _ := netip.ParseAddr(l.TcpListenerHost) // invalid for the address of the interface
-	return beacon.Open(beacon.Config{Group: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)), Interfaces: l.Interface,
-		Source: source, TTL: l.UdpTTL, Log: log, RouteTo: func(g netip.Addr) (string, error) {
-			r, err := host.RouteTo(g)
+	conn, err := beacon.Open(beacon.Config{Group: netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)), Interfaces: l.Interface,
+		Source: source, TTL: l.UdpTTL, Log: quiet, RouteTo: func(group netip.Addr) (string, error) {
+			r, err := host.RouteTo(group)
 			return r.Interface, err
 		}})
+	if err != nil {
+		return nil, err
+	}
+	c.Conn, c.Log = conn, quiet
+	d := discovery.New(c)
+	g.Go(func() error { return conn.Run(ctx) })
+	g.Go(func() error { return d.Run(ctx) })
+	return d, nil
 }

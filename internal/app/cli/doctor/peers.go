@@ -24,11 +24,9 @@ func advertisedAddresses(services []ccf.Service) doctor.Check {
 		if err != nil {
 			return nil // the check of interfaces reports it
 		}
-		for _, v := range services {
-			for _, a := range v.Config.Auxiliaries {
-				if a.Lateral != nil && a.Lateral.AdvertiseHost != "" {
-					out = append(out, checkAdvertised(ctx, a, ifs))
-				}
+		for _, a := range endpoints(services) {
+			if a.Lateral.AdvertiseHost != "" {
+				out = append(out, checkAdvertised(ctx, a, ifs))
 			}
 		}
 		return out
@@ -76,10 +74,7 @@ func peersMoved(running []cache.Status, services []ccf.Service, lookup host.Look
 				if v.Name != st.Service {
 					continue
 				}
-				for _, a := range v.Config.Auxiliaries {
-					if a.Lateral == nil {
-						continue
-					}
+				for _, a := range ccffiles.Endpoints(v.Config) {
 					for _, p := range a.Lateral.TcpServers {
 						f := peerMoved(ctx, st, a, p, lookup)
 						if f == nil {

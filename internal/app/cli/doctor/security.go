@@ -32,10 +32,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 				out = append(out, startFindings(v.Secrets)...)
 				continue
 			}
-			for _, a := range v.Config.Auxiliaries {
-				if a.Lateral == nil || a.Lateral.Standalone {
-					continue
-				}
+			for _, a := range ccffiles.Linking(v.Config) {
 				f := checkEndpoint(a, fileUser(v, running))
 				if f == nil {
 					proven++

@@ -57,9 +57,16 @@ func addListeners(o *doctor.Options, v preflight.Service) {
 	}
 }
 
+// endpoints returns those of all services.
+func endpoints(services []ccf.Service) (all []ccf.Auxiliary) {
+	for _, v := range services {
+		all = append(all, ccffiles.Endpoints(v.Config)...)
+	}
+	return all
+}
+
 func allStandalone(services []ccf.Service) bool {
-	links := func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone }
-	return !slices.ContainsFunc(services, func(v ccf.Service) bool { return slices.ContainsFunc(v.Config.Auxiliaries, links) })
+	return !slices.ContainsFunc(endpoints(services), func(a ccf.Auxiliary) bool { return !a.Lateral.Standalone })
 }
 
 // concernsJava reports whether a Java node was found, or may use the files: only those that name its classes.
