@@ -135,7 +135,6 @@ func (c *completeCmd) here(ctx context.Context, words []string) (services, regio
 	ctx, cancel := context.WithTimeout(ctx, completeWait)
 	defer cancel()
 	for _, h := range inspect.Ask(ctx, cs) {
-		h.Client.Close()
 		services = append(services, h.Client.Service)
 		nouns := health.NounsOf(h.Status)
 		for _, r := range h.Status.Regions {

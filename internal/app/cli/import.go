@@ -170,7 +170,6 @@ func exportDirectory(ctx context.Context, services *inspect.Selector, x service.
 		return err
 	}
 	for _, a := range inspect.Ask(ctx, running) {
-		a.Client.Close()
 		if p := a.Status.Persistence; p != nil && sameFile(p.Dir, x.Dir) {
 			return &console.Problem{Saw: x.Dir + " is in use by service " + a.Status.Service, Do: "import a file of lateral backup"}
 		}

@@ -58,7 +58,7 @@ func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
 
 // ask leaves the other hosts alone while this one knows that the mesh is incomplete.
 func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err error) {
-	r, err = c.look(ctx)
+	r, err = surveyAll(ctx, &c.Locator, c.Service, c.Nodes)
 	if err != nil {
 		return nil, false, err
 	}
@@ -78,10 +78,10 @@ func (c *meshCmd) passes(r *inspect.Report) bool {
 	return r.Healthy
 }
 
-// look asks the services of this host once.
-func (c *meshCmd) look(ctx context.Context) (*inspect.Report, error) {
-	return lookAll(func() ([]*web.Client, error) { return c.Services(c.Service) },
-		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, c.Nodes) })
+// surveyAll asks the services of this host, or the one with a name, once.
+func surveyAll(ctx context.Context, p *inspect.Locator, service string, wanted int) (*inspect.Report, error) {
+	return lookAll(func() ([]*web.Client, error) { return p.Services(service) },
+		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, wanted) })
 }
 
 // lookAll asks the services that list returns. If others have started
@@ -96,9 +96,6 @@ func lookAll(list func() ([]*web.Client, error), ask func([]*web.Client) *inspec
 			return r, nil
 		}
 		if cs, err = list(); err == nil && inspect.Names(cs) == asked {
-			for _, c := range cs {
-				c.Close()
-			}
 			return r, nil
 		}
 	}

@@ -5,11 +5,11 @@ package cli
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/base/sleep"
 	"lateral/internal/ops/inspect"
 	"lateral/web"
 )
@@ -51,10 +51,7 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 		if err != nil && !errors.Is(err, inspect.ErrNoService) {
 			break
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(meshPoll):
-		}
+		sleep.For(ctx, meshPoll)
 		list, err = c.look(context.WithoutCancel(ctx)) // the end of the time must not interrupt it
 	}
 	if err != nil {
@@ -77,23 +74,13 @@ func (c *readyCmd) look(ctx context.Context) ([]readiness, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
-	defer cancel()
-	out := make([]readiness, len(cs))
-	ask := readinessOf
 	if c.Live {
-		ask = livenessOf
+		return inspect.Each(ctx, cs, inspect.Timeout, livenessOf), nil
 	}
-	var all sync.WaitGroup
-	for i, one := range cs {
-		all.Go(func() { out[i] = ask(ctx, one) })
-	}
-	all.Wait()
-	return out, nil
+	return inspect.Each(ctx, cs, inspect.Timeout, readinessOf), nil
 }
 
 func readinessOf(ctx context.Context, c *web.Client) readiness {
-	defer c.Close()
 	r, err := c.Ready(ctx)
 	if err != nil {
 		return readiness{Service: c.Service, Error: err.Error()}
@@ -102,7 +89,6 @@ func readinessOf(ctx context.Context, c *web.Client) readiness {
 }
 
 func livenessOf(ctx context.Context, c *web.Client) readiness {
-	defer c.Close()
 	if err := c.Alive(ctx); err != nil {
 		return readiness{Service: c.Service, Error: err.Error()}
 	}

@@ -131,7 +131,6 @@ func fileProblem(path string, err error) error {
 func (c *restoreCmd) stateDir(ctx context.Context) (dir string) {
 	running, _ := c.Services(c.Service)
 	for _, a := range inspect.Ask(ctx, running) {
-		a.Client.Close()
 		if p := a.Status.Persistence; p != nil && len(service.DataFiles(p.Dir)) > 0 {
 			dir = filepath.Dir(p.Dir)
 		}

@@ -44,7 +44,6 @@ func (c *statsCmd) Run(ctx context.Context, s *console.Streams) error {
 	answers := inspect.Ask(ctx, cs)
 	s.Out.Nouns = health.NounsOf(inspect.Statuses(answers)...)
 	for _, h := range answers {
-		h.Client.Close()
 		if h.Err != nil {
 			return h.Err
 		}

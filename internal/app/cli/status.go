@@ -9,7 +9,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
-	"lateral/web"
 )
 
 type statusCmd struct {
@@ -35,8 +34,7 @@ Examples:
 
 func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 	r, err := awaitReport(ctx, s, c.Wait, func(ctx context.Context) (*inspect.Report, bool, error) {
-		r, err := lookAll(func() ([]*web.Client, error) { return c.Services(c.Service) },
-			func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, 0) })
+		r, err := surveyAll(ctx, &c.Locator, c.Service, 0)
 		if err != nil {
 			return nil, false, err
 		}

@@ -46,8 +46,6 @@ func (c *stopCmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(running) > 1 {
 		return &console.Problem{Saw: "several services run: " + inspect.Names(running), Do: "choose one with --service"}
 	}
-	client := running[0]
-	defer client.Close()
 	return stop(ctx, s, inspect.Ask(ctx, running)[0])
 }
 

@@ -87,7 +87,6 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 	var best *web.Client // the service that reaches the most members
 	most := -1
 	for _, h := range inspect.Ask(ctx, cs) {
-		defer h.Client.Close()
 		if h.Err != nil {
 			l.silent = append(l.silent, h.Client.Service)
 			continue
@@ -98,6 +97,7 @@ func (c *topCmd) look(ctx context.Context) (*look, error) {
 		}
 	}
 	if best != nil {
+		defer best.Close()
 		c.hour = c.hour.refreshed(ctx, best)
 		l.hour = c.hour
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 )
@@ -138,22 +139,16 @@ func (m *Monitor) Run(ctx context.Context) {
 
 // maintain does the periodic work that waits for peers.
 func (m *Monitor) maintain(ctx context.Context) {
-	tick := time.NewTicker(compareEvery)
-	defer tick.Stop()
-	restored := false
-	for round := 0; ; round++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	restored, round := false, 0
+	sleep.Every(ctx, compareEvery, func() {
 		restored = restored || m.restore(ctx)
 		// Not in the first round: a neighbour that has just restarted restores its history first.
 		if round%int(backupEvery/compareEvery) == 1 {
 			m.backUp(ctx)
 		}
 		m.compareReplicas(ctx)
-	}
+		round++
+	})
 }
 
 // Mark records an event of this node, such as "reloaded its configuration".

@@ -104,20 +104,28 @@ type Answer struct {
 	Err    error
 }
 
-// Ask requests the status of services concurrently.
-func Ask(ctx context.Context, cs []*web.Client) []Answer {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+// Each puts a question to services concurrently, and returns the answers in their order. It leaves no connection open.
+func Each[T any](ctx context.Context, cs []*web.Client, timeout time.Duration, ask func(context.Context, *web.Client) T) []T {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	out := make([]Answer, len(cs))
+	out := make([]T, len(cs))
 	var wg sync.WaitGroup
 	for i, c := range cs {
 		wg.Go(func() {
-			st, err := c.Status(ctx)
-			out[i] = Answer{c, st, err}
+			defer c.Close()
+			out[i] = ask(ctx, c)
 		})
 	}
 	wg.Wait()
 	return out
+}
+
+// Ask requests the status of services concurrently.
+func Ask(ctx context.Context, cs []*web.Client) []Answer {
+	return Each(ctx, cs, Timeout, func(ctx context.Context, c *web.Client) Answer {
+		st, err := c.Status(ctx)
+		return Answer{c, st, err}
+	})
 }
 
 // A Selector finds the service of this host that has a region. Its tags are the
@@ -171,7 +179,6 @@ func RegionOf(st *cache.Status, name string) (region string, found bool) {
 func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, error) {
 	a, region, err := o.Pick(ctx, name)
 	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
-		a.Client.Close()
 		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists those in use"}
 	}
 	return a, region, err

@@ -68,12 +68,11 @@ func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
 }
 
 // Merge makes a report of the answers of services. It also returns the status
-// of each service that answered, and closes the clients.
+// of each service that answered.
 func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r = &Report{Wanted: wanted, Services: []Service{}, answers: answers}
 	unanswered := map[string]error{}
 	for _, h := range answers {
-		h.Client.Close()
 		if h.Err != nil {
 			r.Services = append(r.Services, Service{Service: h.Client.Service, Error: h.Err.Error()})
 			unanswered[h.Client.Service] = h.Err

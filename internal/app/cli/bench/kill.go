@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
+	"lateral/internal/base/sleep"
 	"lateral/web"
 )
 
@@ -134,7 +135,7 @@ func (b *measurement) failOnce(ctx context.Context, kind string, acks cache.Acks
 		})
 	}
 	half, cancel := context.WithTimeout(ctx, b.Duration/2)
-	b.watch(half, func() { b.say("failover: writing with acks %s; %s is killed soon", run.Acks, victim.Name()) })
+	sleep.Every(half, showEvery, func() { b.say("failover: writing with acks %s; %s is killed soon", run.Acks, victim.Name()) })
 	cancel()
 	victim.Kill()
 	wg.Wait()

@@ -15,6 +15,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
+	"lateral/internal/base/sleep"
 	"lateral/web"
 )
 
@@ -25,6 +26,9 @@ type measurement struct {
 	p       *console.Progress
 	report  report
 }
+
+// showEvery is the time between two lines of progress.
+const showEvery = 100 * time.Millisecond
 
 // say shows progress on a terminal.
 func (b *measurement) say(format string, args ...any) {
@@ -67,7 +71,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 			}
 		})
 	}
-	b.watch(end, func() {
+	sleep.Every(end, showEvery, func() {
 		b.say("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
 	})
 	wg.Wait()
@@ -129,7 +133,7 @@ func (b *measurement) compare(ctx context.Context, run *throughputRun, last []ma
 	}
 	done, cancel := context.WithCancel(ctx)
 	go func() { wg.Wait(); cancel() }()
-	b.watch(done, func() { b.say("throughput: %d of %d keys compared", seen.Load(), run.Keys) })
+	sleep.Every(done, showEvery, func() { b.say("throughput: %d of %d keys compared", seen.Load(), run.Keys) })
 	wg.Wait()
 	run.Lost = int(lost.Load())
 	return errors.Join(errs...)
@@ -144,20 +148,6 @@ func (b *measurement) await(ctx context.Context, at *web.Client, key, value stri
 			return ok, err
 		}
 		time.Sleep(50 * time.Microsecond)
-	}
-}
-
-// watch calls show ten times per second until the context ends.
-func (b *measurement) watch(ctx context.Context, show func()) {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			show()
-		}
 	}
 }
 

@@ -172,18 +172,12 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 }
 
 // running returns the status of the services of this host that answer.
-func (c *Cmd) running(ctx context.Context) (out []cache.Status) {
+func (c *Cmd) running(ctx context.Context) []cache.Status {
 	cs, err := c.Services("")
 	if err != nil {
 		return nil // that no service runs is no fault of the host
 	}
-	for _, h := range inspect.Ask(ctx, cs) {
-		h.Client.Close()
-		if h.Err == nil {
-			out = append(out, h.Status)
-		}
-	}
-	return out
+	return inspect.Statuses(inspect.Ask(ctx, cs))
 }
 
 // fileFinding makes a finding of the doctor of one about a ccf file.

@@ -12,6 +12,8 @@ import (
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
 )
 
 // problems returns those that a check lists.
@@ -36,20 +38,12 @@ const minLasting = 10
 func (c *Cmd) health(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "health", Run: func(ctx context.Context) []doctor.Finding {
 		cs, _ := c.Services("") // other checks report services that do not answer
-		answers := make(chan []history.Finding, len(cs))
-		for _, client := range cs {
-			go func() {
-				defer client.Close()
-				var h history.Health
-				client.Dashboard(ctx, "health", &h) // an older version has none
-				answers <- h.Findings
-			}()
-		}
-		var all []history.Finding
-		for range cs {
-			all = append(all, <-answers...)
-		}
-		return append(findingsOf("health", running...), lasting(all)...)
+		answers := inspect.Each(ctx, cs, inspect.MembersTimeout, func(ctx context.Context, client *web.Client) []history.Finding {
+			var h history.Health
+			client.Dashboard(ctx, "health", &h) // an older version has none
+			return h.Findings
+		})
+		return append(findingsOf("health", running...), lasting(slices.Concat(answers...))...)
 	}}
 }
 
