@@ -96,14 +96,9 @@ func (c *checkCmd) Run(_ context.Context, s *console.Streams) error {
 		return err
 	}
 	l := check(list)
-	if c.JSON {
-		if err := s.Out.JSON(l); err != nil {
-			return err
-		}
-	} else {
-		printLint(s.Out, l)
-	}
-	switch {
+	switch err := s.Out.Result(c.JSON, l, func() { printLint(s.Out, l) }); {
+	case err != nil:
+		return err
 	case l.Errors > 0:
 		return console.Exit(2)
 	case l.Warnings > 0:

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,15 +51,8 @@ func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		err = s.Out.JSON(list)
-	} else {
-		c.show(s.Out, list)
-	}
-	if err == nil && c.Member == "" && len(list) > 0 {
-		return console.No
-	}
-	return err
+	err = s.Out.Result(c.JSON, list, func() { c.show(s.Out, list) })
+	return cmp.Or(err, console.NoUnless(c.Member != "" || len(list) == 0))
 }
 
 // ask sends the request to every service. It is no error if one does not know

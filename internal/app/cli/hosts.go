@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"lateral/internal/app/console"
@@ -86,8 +87,5 @@ func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	default:
 		s.Out.Printf("if this host takes over: %s\nnothing was changed; add --force to take over\n", console.Escape(t.Risk))
 	}
-	if err == nil && !t.Done {
-		return console.No
-	}
-	return err
+	return cmp.Or(err, console.NoUnless(t.Done))
 }

@@ -114,11 +114,7 @@ func (c *keysCmd) everywhere(ctx context.Context, s *console.Streams) error {
 	for _, k := range own.Keys {
 		all.Keys = append(all.Keys, web.KeyOf(k))
 	}
-	if c.JSON {
-		err = s.Out.JSON(all)
-	} else {
-		printHolders(s.Out, client.Service, &all, c.Values)
-	}
+	err = s.Out.Result(c.JSON, all, func() { printHolders(s.Out, client.Service, &all, c.Values) })
 	if err == nil && slices.ContainsFunc(java, func(h web.JavaHeld) bool { return h.Error != "" }) {
 		err = console.Exit(2)
 	}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -45,15 +46,8 @@ func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	s.Out.Nouns = r.Nouns
-	if c.JSON {
-		err = s.Out.JSON(r)
-	} else {
-		inspect.Print(s.Out, r)
-	}
-	if err == nil && !c.passes(r) {
-		return console.No
-	}
-	return err
+	err = s.Out.Result(c.JSON, r, func() { inspect.Print(s.Out, r) })
+	return cmp.Or(err, console.NoUnless(c.passes(r)))
 }
 
 // ask leaves the other hosts alone while this one knows that the mesh is incomplete.

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -57,15 +58,8 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		err = s.Out.JSON(list)
-	} else {
-		c.print(s.Out, list)
-	}
-	if err == nil && !allReady(list, nil) {
-		return console.No
-	}
-	return err
+	err = s.Out.Result(c.JSON, list, func() { c.print(s.Out, list) })
+	return cmp.Or(err, console.NoUnless(allReady(list, nil)))
 }
 
 // look asks each service once.

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"lateral/internal/app/console"
@@ -48,8 +49,5 @@ func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	default:
 		s.Out.Printf("if %s is recovered here: %s\nnothing was changed; add --force to recover\n", c.Region, r.Risk)
 	}
-	if err == nil && !r.Recovered {
-		return console.No
-	}
-	return err
+	return cmp.Or(err, console.NoUnless(r.Recovered))
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,15 +45,8 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		err = s.Out.JSON(r.Status)
-	} else {
-		inspect.PrintStatus(s.Out, r.Status)
-	}
-	if err == nil && !r.Status.Healthy {
-		return console.No
-	}
-	return err
+	err = s.Out.Result(c.JSON, r.Status, func() { inspect.PrintStatus(s.Out, r.Status) })
+	return cmp.Or(err, console.NoUnless(r.Status.Healthy))
 }
 
 // awaitReport asks until a report is good or the time is over, shows the progress, and returns the last report.

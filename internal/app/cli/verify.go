@@ -55,11 +55,7 @@ func (c *verifyCmd) Run(ctx context.Context, s *console.Streams) error {
 		all.Regions = append(all.Regions, v.Regions...)
 	}
 	all.Sum()
-	if c.JSON {
-		err = s.Out.JSON(all)
-	} else {
-		printVerification(s.Out, &all)
-	}
+	err = s.Out.Result(c.JSON, all, func() { printVerification(s.Out, &all) })
 	if err != nil {
 		return err
 	}

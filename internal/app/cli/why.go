@@ -46,11 +46,7 @@ func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		return s.Out.JSON(x)
-	}
-	printExplanation(s.Out, &x)
-	return nil
+	return s.Out.Result(c.JSON, x, func() { printExplanation(s.Out, &x) })
 }
 
 func printExplanation(s *console.Screen, x *cache.Explanation) {

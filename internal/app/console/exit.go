@@ -44,3 +44,11 @@ func Exit(status int) error {
 	}
 	return ExitStatus(status)
 }
+
+// NoUnless returns nil for the answer yes, and otherwise No.
+func NoUnless(yes bool) error {
+	if yes {
+		return nil
+	}
+	return No
+}

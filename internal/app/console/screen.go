@@ -89,6 +89,15 @@ func (s *Screen) JSON(v any) error {
 	return err
 }
 
+// Result prints what a command has found: as JSON, or else by calling printText.
+func (s *Screen) Result(asJSON bool, v any, printText func()) error {
+	if asJSON {
+		return s.JSON(v)
+	}
+	printText()
+	return nil
+}
+
 // escapeJSON escapes the control characters that JSON allows in strings, which are those beyond ASCII.
 func escapeJSON(text string) string {
 	var b strings.Builder

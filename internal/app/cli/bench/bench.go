@@ -5,6 +5,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,15 +49,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 			return err
 		}
 	}
-	if c.JSON {
-		err = s.Out.JSON(b.report)
-	} else {
-		printReport(s.Out, &b.report)
-	}
-	if err == nil && !b.report.OK {
-		return console.No
-	}
-	return err
+	err = s.Out.Result(c.JSON, b.report, func() { printReport(s.Out, &b.report) })
+	return cmp.Or(err, console.NoUnless(b.report.OK))
 }
 
 // all runs the parts until ctx ends.

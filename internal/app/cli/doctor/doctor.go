@@ -6,6 +6,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,10 +128,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	} else {
 		err = r.Write(s.Out, s.Out.Colours)
 	}
-	if err != nil {
-		return err
-	}
-	return console.Exit(r.ExitCode)
+	return cmp.Or(err, console.Exit(r.ExitCode))
 }
 
 // survey has the members of the running services' groups test each other.
@@ -165,10 +163,7 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	} else {
 		err = errors.Join(doctor.WriteTable(s.Out, r.Surveys), r.Write(s.Out, s.Out.Colours))
 	}
-	if err != nil {
-		return err
-	}
-	return console.Exit(r.ExitCode)
+	return cmp.Or(err, console.Exit(r.ExitCode))
 }
 
 // running returns the status of the services of this host that answer.
