@@ -45,11 +45,10 @@ func parse(parser *kong.Kong, args []string) (*kong.Context, error) {
 	return c, validate(c)
 }
 
-// validate returns the first violation of the tags enum, required, arg, cmd and xor.
+// validate returns the first violation of the tags enum, arg, cmd and xor.
 func validate(c *kong.Context) error {
 	selected := cmp.Or(c.Selected(), c.Model.Node)
-	flags := c.Flags()
-	return cmp.Or(checkEnums(selected), checkRequired(flags), checkArguments(selected), checkSubcommand(selected), checkExclusive(flags))
+	return cmp.Or(checkEnums(selected), checkArguments(selected), checkSubcommand(selected), checkExclusive(c.Flags()))
 }
 
 func checkEnums(command *kong.Node) error {
@@ -63,20 +62,6 @@ func checkEnums(command *kong.Node) error {
 		}
 	}
 	return nil
-}
-
-func checkRequired(flags []*kong.Flag) error {
-	var missing []string
-	for _, f := range flags {
-		if f.Required && !f.Set {
-			missing = append(missing, f.Summary())
-		}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	slices.Sort(missing)
-	return fmt.Errorf("missing flags: %s", strings.Join(missing, ", "))
 }
 
 func checkArguments(command *kong.Node) error {

@@ -153,14 +153,13 @@ func hookOf(target reflect.Value) string {
 }
 
 func unsupported(node *kong.Node, v *kong.Value) string {
-	inGroup := len(v.Tag.Xor)+len(v.Tag.LastWins) > 0
 	switch {
 	case !node.Leaf():
 		return "values of a command that has subcommands"
 	case len(v.Tag.And) > 0:
 		return "the tag and"
-	case v.Required && inGroup:
-		return "a required flag in a group"
+	case v.Required && v.Flag != nil:
+		return "a required flag"
 	case v.Enum != "" && v.Target.Kind() != reflect.String:
 		return "an enum that is no string"
 	}

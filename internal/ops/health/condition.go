@@ -3,9 +3,7 @@
 package health
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -54,7 +52,7 @@ type Condition struct {
 
 	// Delay is for how long the condition must last before its alert fires. Other outputs show the present.
 	Delay time.Duration
-	// Alert replaces the rule that is derived from the other fields; see Rule.
+	// Alert replaces the rule that is derived from the other fields; see Rule in alerts_test.go.
 	Alert Alert
 	// Check is the check of lateral doctor that lists the condition, if that is not "health".
 	Check string
@@ -77,9 +75,6 @@ const (
 	Warning
 	Failure
 )
-
-// Severity returns the level as a label for Prometheus.
-func (l Level) Severity() string { return [...]string{"info", "warning", "critical"}[l] }
 
 // Outputs is a set of the places that show conditions. A Status, the metric and the JSON of lateral mesh have all.
 type Outputs uint8
@@ -117,17 +112,3 @@ var unknown Condition
 
 // An Alert is a rule for Prometheus.
 type Alert struct{ Name, Expr, Summary, Description string }
-
-// Rule returns the alert of a condition. Unless the row has its own, it reads the metric of the code.
-func (c *Condition) Rule() Alert {
-	if c.Alert.Name != "" {
-		return c.Alert
-	}
-	name := "Lateral"
-	for word := range strings.SplitSeq(c.Code, "-") {
-		name += strings.ToUpper(word[:1]) + word[1:]
-	}
-	p := c.Describe(Problem{Subject: "NAME"})
-	return Alert{name, fmt.Sprintf("lateral_health_problems{code=%q} > 0", c.Code), "{{ $labels.instance }}: " + c.Headline,
-		"lateral status has the details. Why it matters: " + p.Why + ". What to do: " + p.RemedyLine() + "."}
-}

@@ -30,9 +30,6 @@ func NewReader(from io.Reader) *Reader {
 // Offset returns how many bytes have been decoded.
 func (r *Reader) Offset() int64 { return r.in.offset() }
 
-// Version returns that of the file, once Next has been called.
-func (r *Reader) Version() Version { return r.in.version }
-
 // Notes names what has been skipped or changed so far.
 func (r *Reader) Notes() []string { return r.in.notes }
 
