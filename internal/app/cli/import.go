@@ -107,8 +107,6 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 	}
 	if file != nil {
 		defer file.Close()
-	}
-	if file != nil && err == nil {
 		err = checkKind(file, c.Source)
 	}
 	if err == nil {
@@ -142,25 +140,19 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		}
 		in = f
 	}
-	f, err := os.CreateTemp(c.TempDir, "lateral-import")
-	if err != nil {
-		return nil, err
-	}
-	os.Remove(f.Name())
-	if _, err := io.Copy(f, in); err != nil {
-		return f, &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
-	}
-	return f, nil
+	return importer.Spool(c.TempDir, "lateral-import", func(to io.Writer) error {
+		if _, err := io.Copy(to, in); err != nil {
+			return &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
+		}
+		return nil
+	})
 }
 
 // export returns the databases of a data directory as an RDB file.
 func (c *importCmd) export(ctx context.Context, note func(string)) (*os.File, error) {
-	f, err := os.CreateTemp(c.TempDir, "lateral-import")
-	if err != nil {
-		return nil, err
-	}
-	os.Remove(f.Name())
-	return f, exportDirectory(ctx, &c.Selector, service.Export{Dir: c.Source, TempDir: c.TempDir}, f, note)
+	return importer.Spool(c.TempDir, "lateral-import", func(to io.Writer) error {
+		return exportDirectory(ctx, &c.Selector, service.Export{Dir: c.Source, TempDir: c.TempDir}, to, note)
+	})
 }
 
 // exportDirectory takes the mapping of databases from the running services.

@@ -31,10 +31,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
-	if d, err := os.Open(dir); err == nil {
-		d.Sync() // not every system can sync a directory
-		d.Close()
-	}
+	vfs.OS{}.SyncDir(dir) // not every system can sync a directory
 	return nil
 }
 

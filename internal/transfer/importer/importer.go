@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"slices"
@@ -168,4 +169,18 @@ func (j *job) newTempFile() (tempFile, error) {
 func (f tempFile) discard() {
 	f.Close()
 	os.Remove(f.Name())
+}
+
+// Spool returns a file with what write writes. It has no name, so that a crash leaves no data.
+func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
+	f, err := os.CreateTemp(dir, prefix)
+	if err != nil {
+		return nil, err
+	}
+	os.Remove(f.Name())
+	if err := write(f); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }

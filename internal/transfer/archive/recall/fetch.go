@@ -16,8 +16,11 @@ import (
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 )
+
+const tempPrefix = "lateral-restore"
 
 // Open returns a point as an RDB file. If the copy of one host fails, it takes that of the next.
 func (c *Client) Open(ctx context.Context, e *Entry) (f *os.File, err error) {
@@ -37,25 +40,11 @@ func (c *Client) Open(ctx context.Context, e *Entry) (f *os.File, err error) {
 func (c *Client) openCopy(ctx context.Context, h *hostCopy) (*os.File, error) {
 	switch {
 	case h.Kind == archive.Flush:
-		return c.temporary(func(to io.Writer) error { return c.writeFlushed(ctx, h, to) })
+		return importer.Spool(c.TempDir, tempPrefix, func(to io.Writer) error { return c.writeFlushed(ctx, h, to) })
 	case h.Kind.IsSetAside():
-		return c.temporary(func(to io.Writer) error { return c.writeDirectory(ctx, h, to) })
+		return importer.Spool(c.TempDir, tempPrefix, func(to io.Writer) error { return c.writeDirectory(ctx, h, to) })
 	}
 	return c.openFile(ctx, h, filepath.Base(h.Path()))
-}
-
-// temporary returns a file without a name, so that a crash leaves no data.
-func (c *Client) temporary(write func(io.Writer) error) (*os.File, error) {
-	f, err := os.CreateTemp(c.TempDir, "lateral-restore")
-	if err != nil {
-		return nil, err
-	}
-	os.Remove(f.Name())
-	if err := write(f); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return f, nil
 }
 
 // openFile fetches a file, unless this process can open it where it is.
@@ -65,7 +54,7 @@ func (c *Client) openFile(ctx context.Context, h *hostCopy, name string) (*os.Fi
 			return f, nil
 		}
 	}
-	return c.temporary(func(to io.Writer) error { return c.fetch(ctx, h, name, to) })
+	return importer.Spool(c.TempDir, tempPrefix, func(to io.Writer) error { return c.fetch(ctx, h, name, to) })
 }
 
 func (c *Client) fetch(ctx context.Context, h *hostCopy, name string, to io.Writer) error {
@@ -92,7 +81,7 @@ func (c *Client) writeDirectory(ctx context.Context, h *hostCopy, to io.Writer) 
 	if _, err := os.ReadDir(h.Dir); err == nil && h.node == 0 {
 		return c.Export(ctx, h.Dir, to)
 	}
-	dir, err := os.MkdirTemp(c.TempDir, "lateral-restore")
+	dir, err := os.MkdirTemp(c.TempDir, tempPrefix)
 	if err != nil {
 		return err
 	}
