@@ -3,6 +3,7 @@
 package metrics
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -25,55 +26,36 @@ type Config struct {
 	Healthy func() bool
 }
 
-var levels = struct {
-	node     *level[view]
-	reasons  *level[why]
-	health   *level[condition]
-	endpoint *level[endpoint]
-	region   *level[region]
-	disk     *level[disk]
-	remote   *level[remote]
-	exact    *level[exact]
-	order    *level[order]
-	link     *level[link]
-	memory   *level[memory]
-	shares   *level[cache.RegionMemory]
-	persist  *level[persistence]
-}{
-	newLevel(nil, nodeInfos, nodeFamilies),
-	newLevel([]string{"reason"}, nil, reasonFamilies),
-	newLevel([]string{"code"}, nil, conditionFamilies),
-	newLevel([]string{"endpoint"}, endpointInfos, endpointFamilies, javaFamilies),
-	newLevel([]string{"region"}, regionInfos, regionFamilies),
-	newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies),
-	newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies),
-	newLevel([]string{"region"}, nil, exactFamilies),
-	newLevel(nil, nil, orderFamilies),
-	newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies),
-	newLevel(nil, nil, memoryFamilies),
-	newLevel([]string{"region"}, nil, regionMemoryFamilies),
-	newLevel(nil, nil, persistenceFamilies),
+var (
+	nodeLevel     = newLevel(nil, nodeInfos, nodeFamilies)
+	reasonLevel   = newLevel([]string{"reason"}, nil, reasonFamilies)
+	healthLevel   = newLevel([]string{"code"}, nil, conditionFamilies)
+	endpointLevel = newLevel([]string{"endpoint"}, endpointInfos, endpointFamilies, javaFamilies)
+	regionLevel   = newLevel([]string{"region"}, regionInfos, regionFamilies)
+	diskLevel     = newLevel([]string{"region", "auxiliary"}, diskInfos, diskFamilies)
+	remoteLevel   = newLevel([]string{"region", "auxiliary"}, remoteInfos, remoteFamilies)
+	exactLevel    = newLevel([]string{"region"}, nil, exactFamilies)
+	orderLevel    = newLevel(nil, nil, orderFamilies)
+	linkLevel     = newLevel([]string{"endpoint", "peer"}, linkInfos, linkFamilies)
+	memoryLevel   = newLevel(nil, nil, memoryFamilies)
+	shareLevel    = newLevel([]string{"region"}, nil, regionMemoryFamilies)
+	persistLevel  = newLevel(nil, nil, persistenceFamilies)
+)
+
+// listNode returns the metrics of a node as a whole.
+func listNode() []Family {
+	return slices.Concat(nodeLevel.list(), reasonLevel.list(), healthLevel.list(), memoryLevel.list(), shareLevel.list(), persistLevel.list())
+}
+
+// listParts returns the metrics of its regions and endpoints.
+func listParts() []Family {
+	return slices.Concat(regionLevel.list(), diskLevel.list(), remoteLevel.list(), exactLevel.list(), orderLevel.list(),
+		endpointLevel.list(), linkLevel.list(), []Family{propagation})
 }
 
 // Families lists all metrics, in the order of the documentation.
 func Families() (out []Family) {
-	out = append(out, levels.node.list()...)
-	out = append(out, levels.reasons.list()...)
-	out = append(out, levels.health.list()...)
-	out = append(out, levels.memory.list()...)
-	out = append(out, levels.shares.list()...)
-	out = append(out, levels.persist.list()...)
-	out = append(out, callFamilies()...)
-	out = append(out, listResp()...)
-	out = append(out, logLevel.list()...)
-	out = append(out, levels.region.list()...)
-	out = append(out, levels.disk.list()...)
-	out = append(out, levels.remote.list()...)
-	out = append(out, levels.exact.list()...)
-	out = append(out, levels.order.list()...)
-	out = append(out, levels.endpoint.list()...)
-	out = append(out, levels.link.list()...)
-	return append(out, propagation)
+	return slices.Concat(listNode(), callFamilies(), listResp(), logLevel.list(), listParts())
 }
 
 // A Collector is a prometheus.Collector of one node.
@@ -94,27 +76,14 @@ func New(c Config) *Collector {
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
-	levels.node.describe(out)
-	levels.reasons.describe(out)
-	levels.health.describe(out)
-	levels.endpoint.describe(out)
-	levels.region.describe(out)
-	levels.disk.describe(out)
-	levels.remote.describe(out)
-	levels.exact.describe(out)
-	levels.order.describe(out)
-	levels.link.describe(out)
-	levels.memory.describe(out)
-	levels.shares.describe(out)
-	levels.persist.describe(out)
-	out <- propagationDesc
+	describe(out, slices.Concat(listNode(), listParts()))
 }
 
 // Collect implements prometheus.Collector. It reads the Status once.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	st := c.c.Status()
-	nodes := []view{{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}}
-	nodes[0].healthy = c.healthy(&st, nodes[0].reasons)
+	node := view{Status: st, mesh: c.c.Mesh(st), reasons: c.c.Reasons(&st)}
+	node.healthy = c.healthy(&st, node.reasons)
 	var links []link
 	for i := range st.Endpoints {
 		for _, l := range st.Endpoints[i].Links {
@@ -122,19 +91,19 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	endpoints, regions, peers := c.group(&st, links)
-	levels.node.collect(out, rows(nodes, func(*view) []string { return nil }))
-	levels.reasons.collect(out, rows(whys(nodes[0].reasons), func(w *why) []string { return []string{w.name} }))
-	levels.health.collect(out, rows(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
-	levels.endpoint.collect(out, endpoints)
-	levels.region.collect(out, regions)
-	levels.disk.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
-	levels.exact.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
-	levels.order.collect(out, rows(orderOf(&st), func(*order) []string { return nil }))
-	levels.remote.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
-	levels.memory.collect(out, rows([]memory{st.Memory}, func(*memory) []string { return nil }))
-	levels.shares.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
-	levels.persist.collect(out, rows(persistenceOf(&st), func(*persistence) []string { return nil }))
-	levels.link.collect(out, peers)
+	nodeLevel.collect(out, single(&node))
+	reasonLevel.collect(out, rows(whys(node.reasons), func(w *why) []string { return []string{w.name} }))
+	healthLevel.collect(out, rows(conditionsOf(&st, c.c.Sampled), func(x *condition) []string { return []string{x.code} }))
+	endpointLevel.collect(out, endpoints)
+	regionLevel.collect(out, regions)
+	diskLevel.collect(out, rows(disksOf(&st), func(d *disk) []string { return []string{c.regionName(d.region), d.Name} }))
+	exactLevel.collect(out, rows(exactsOf(&st), func(x *exact) []string { return []string{c.regionName(x.region)} }))
+	orderLevel.collect(out, single(st.Order))
+	remoteLevel.collect(out, rows(remotesOf(&st), func(r *remote) []string { return []string{c.regionName(r.region), r.Name} }))
+	memoryLevel.collect(out, single(&st.Memory))
+	shareLevel.collect(out, rows(st.Memory.Regions, func(r *cache.RegionMemory) []string { return []string{c.regionName(r.Region)} }))
+	persistLevel.collect(out, single(st.Persistence))
+	linkLevel.collect(out, peers)
 	propagate(out, peers)
 }
 

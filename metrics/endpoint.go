@@ -27,13 +27,7 @@ func tally(name, key, help string) family[endpoint] {
 var endpointFamilies = []family[endpoint]{
 	gauge("endpoint_members", "Known members, this endpoint included.", sum, func(e *endpoint) float64 { return float64(len(e.Members)) }),
 	gauge("endpoint_stale_members", "Members without an announcement for several periods.", sum, func(e *endpoint) float64 {
-		n := 0
-		for _, m := range e.Members {
-			if m.Stale {
-				n++
-			}
-		}
-		return float64(n)
+		return countOf(e.Members, func(m cache.Member) bool { return m.Stale })
 	}),
 	gauge("endpoint_open", "1 if any host that reaches the endpoint may join: there is no cluster secret.", most, func(e *endpoint) float64 {
 		if e.Security.Open != "" {
@@ -43,22 +37,10 @@ var endpointFamilies = []family[endpoint]{
 	}),
 	gauge("endpoint_strangers", "Neighbours that were refused in the last minutes.", sum, func(e *endpoint) float64 { return float64(len(e.Security.Strangers)) }),
 	gauge("endpoint_leases_missing", "Members that strict regions have no lease from, so that they are not served.", sum, func(e *endpoint) float64 {
-		n := 0
-		for _, l := range e.Leases {
-			if l.Why != "" {
-				n++
-			}
-		}
-		return float64(n)
+		return countOf(e.Leases, func(l cache.LeaseStatus) bool { return l.Why != "" })
 	}),
 	gauge("java_nodes", "Java nodes seen in the discovery group.", sum, func(e *endpoint) float64 {
-		n := 0
-		for _, j := range e.JavaNodes {
-			if !j.Lateral && !j.Observer {
-				n++
-			}
-		}
-		return float64(n)
+		return countOf(e.JavaNodes, func(j cache.JavaNode) bool { return !j.Lateral && !j.Observer })
 	}),
 	gauge("java_nodes_down", "Java nodes to which there is no connection.", sum, func(e *endpoint) float64 { return float64(len(e.JavaDown)) }),
 
@@ -68,11 +50,8 @@ var endpointFamilies = []family[endpoint]{
 	count("log_appended_changes_total", "Changes of this node, appended to the log.", func(e *endpoint) uint64 { return max(e.Log.Next, 1) - 1 }),
 	tally("log_fallen_cursors_total", "fallen_cursors", "Times a peer fell behind the start of the change log and needed a sync."),
 
-	gauge("frontier_known", "1 if the time is known up to which all changes are replicated to all members.", least, func(e *endpoint) float64 {
-		if e.Stable.Known || e.Stable.Holder == "" {
-			return 1
-		}
-		return 0
+	yes("frontier_known", "1 if the time is known up to which all changes are replicated to all members.", func(e *endpoint) bool {
+		return e.Stable.Known || e.Stable.Holder == ""
 	}),
 	gauge("frontier_age_seconds", "Changes older than that are replicated to all members; tombstones of later removals are kept.", most, func(e *endpoint) float64 {
 		if !e.Stable.Known || e.Stable.Holder == "" {

@@ -106,12 +106,9 @@ func (l *level[T]) list() (out []Family) {
 	return out
 }
 
-func (l *level[T]) describe(out chan<- *prometheus.Desc) {
-	for _, f := range l.infos {
-		out <- f.desc
-	}
-	for _, f := range l.families {
-		out <- f.desc
+func describe(out chan<- *prometheus.Desc, families []Family) {
+	for _, f := range families {
+		out <- prometheus.NewDesc(f.Name, f.Help, f.Labels, nil)
 	}
 }
 
@@ -160,4 +157,14 @@ func (l *level[T]) inform(out chan<- prometheus.Metric, r *row[T]) {
 			}
 		}
 	}
+}
+
+// countOf returns how many items have a property.
+func countOf[T any](all []T, has func(T) bool) (n float64) {
+	for _, item := range all {
+		if has(item) {
+			n++
+		}
+	}
+	return n
 }

@@ -86,3 +86,11 @@ func rows[T any](all []T, labels func(*T) []string) (out []*row[T]) {
 	}
 	return out
 }
+
+// single returns the row of an item without labels, or none for nil.
+func single[T any](item *T) []*row[T] {
+	if item == nil {
+		return nil
+	}
+	return []*row[T]{{of: []*T{item}}}
+}

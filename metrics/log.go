@@ -15,9 +15,9 @@ type Log struct {
 }
 
 // Describe implements prometheus.Collector.
-func (Log) Describe(out chan<- *prometheus.Desc) { logLevel.describe(out) }
+func (Log) Describe(out chan<- *prometheus.Desc) { describe(out, logLevel.list()) }
 
 // Collect implements prometheus.Collector.
 func (l Log) Collect(out chan<- prometheus.Metric) {
-	logLevel.collect(out, rows([]named{{n: l.Dropped()}}, func(*named) []string { return nil }))
+	logLevel.collect(out, single(&named{n: l.Dropped()}))
 }

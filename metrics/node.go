@@ -34,36 +34,25 @@ var nodeFamilies = []family[view]{
 	gauge("mesh_nodes", "Processes that are known, this one included; 0 without any endpoint.", sum, func(v *view) float64 { return float64(v.mesh.Nodes) }),
 }
 
-func differingSettings(v *view) (n float64) {
-	for _, f := range v.mesh.Faults {
-		if f.Kind == cache.FaultSettings {
-			n++
-		}
-	}
-	return n
+func differingSettings(v *view) float64 {
+	return countOf(v.mesh.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }
 
 // A why is the number of reasons with one name.
 type why struct {
 	name string
-	n    int
+	n    float64
 }
 
 var reasonFamilies = []family[why]{
 	gauge("unready_reasons", "Why the node is not ready: how many reasons of each name (region, mesh, stopping) there are.", sum,
-		func(w *why) float64 { return float64(w.n) }),
+		func(w *why) float64 { return w.n }),
 }
 
 // whys counts the reasons by name, including names without any.
 func whys(reasons []cache.Reason) (out []why) {
 	for _, name := range cache.ReasonNames {
-		w := why{name: name}
-		for _, r := range reasons {
-			if r.Name == name {
-				w.n++
-			}
-		}
-		out = append(out, w)
+		out = append(out, why{name, countOf(reasons, func(r cache.Reason) bool { return r.Name == name })})
 	}
 	return out
 }

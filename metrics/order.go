@@ -6,14 +6,6 @@ import "lateral/cache"
 
 type order = cache.OrderStatus
 
-// orderOf returns nothing for a node without ordered regions.
-func orderOf(st *cache.Status) []order {
-	if st.Order == nil {
-		return nil
-	}
-	return []order{*st.Order}
-}
-
 // ofLastPartition makes a metric that is absent until there has been a partition.
 func ofLastPartition(value func(p *cache.Partition) float64) func(*order) float64 {
 	return func(o *order) float64 {
@@ -25,14 +17,7 @@ func ofLastPartition(value func(p *cache.Partition) float64) func(*order) float6
 }
 
 func countHosts(counts func(h cache.HostStatus) bool) func(*order) float64 {
-	return func(o *order) (n float64) {
-		for _, h := range o.Hosts {
-			if counts(h) {
-				n++
-			}
-		}
-		return n
-	}
+	return func(o *order) float64 { return countOf(o.Hosts, counts) }
 }
 
 var orderFamilies = []family[order]{

@@ -19,10 +19,3 @@ var persistenceFamilies = []family[persistence]{
 	gauge("persist_warnings", "Missing nodes, files that were set aside, and a state directory in memory; lateral stats names them.", sum,
 		func(p *persistence) float64 { return float64(len(p.Warnings)) }),
 }
-
-func persistenceOf(st *cache.Status) []persistence {
-	if st.Persistence == nil {
-		return nil
-	}
-	return []persistence{*st.Persistence}
-}

@@ -15,10 +15,7 @@ var regionFamilies = []family[region]{
 	gauge("region_tombstones", "Tombstones in memory.", sum, func(r *region) float64 { return float64(r.Tombstones) }),
 	gauge("region_bytes", "Bytes of keys and values in memory.", sum, func(r *region) float64 { return float64(r.Bytes) }),
 	gauge("region_max_elements", "Most elements in memory (MaxObjects); no series if there is no limit.", sum, func(r *region) float64 {
-		if r.MaxObjects <= 0 {
-			return unknown
-		}
-		return float64(r.MaxObjects)
+		return limit(int64(r.MaxObjects))
 	}),
 	yes("region_ready", "1 if the region lacks nothing that peers held when they were first linked.", func(r *region) bool { return r.Ready }),
 	yes("region_writable", "0 if every write to the region fails here: for lack of replicas (Acks) or of a majority, or while its mode is changed.", func(r *region) bool { return r.Unwritable == "" }),

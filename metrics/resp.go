@@ -48,14 +48,14 @@ var (
 
 func of(n *named) uint64 { return n.n }
 
-var respLevels = struct {
-	front    *level[cache.RespStatus]
-	commands *level[named]
-	errors   *level[named]
-}{newLevel(nil, nil, respFamilies), newLevel([]string{"command"}, nil, respCommands), newLevel([]string{"code"}, nil, respErrors)}
+var (
+	respLevel    = newLevel(nil, nil, respFamilies)
+	commandLevel = newLevel([]string{"command"}, nil, respCommands)
+	errorLevel   = newLevel([]string{"code"}, nil, respErrors)
+)
 
 func listResp() []Family {
-	return slices.Concat(respLevels.front.list(), respLevels.commands.list(), respLevels.errors.list())
+	return slices.Concat(respLevel.list(), commandLevel.list(), errorLevel.list())
 }
 
 // Resp is a prometheus.Collector of a service's RESP API. The names are those of its own
@@ -66,11 +66,7 @@ type Resp struct {
 }
 
 // Describe implements prometheus.Collector.
-func (Resp) Describe(out chan<- *prometheus.Desc) {
-	respLevels.front.describe(out)
-	respLevels.commands.describe(out)
-	respLevels.errors.describe(out)
-}
+func (Resp) Describe(out chan<- *prometheus.Desc) { describe(out, listResp()) }
 
 // Collect implements prometheus.Collector.
 func (r Resp) Collect(out chan<- prometheus.Metric) {
@@ -81,9 +77,9 @@ func (r Resp) Collect(out chan<- prometheus.Metric) {
 	if st == nil {
 		return
 	}
-	respLevels.front.collect(out, rows([]cache.RespStatus{*st}, func(*cache.RespStatus) []string { return nil }))
-	respLevels.commands.collect(out, byName(st.Commands))
-	respLevels.errors.collect(out, byName(st.Errors))
+	respLevel.collect(out, single(st))
+	commandLevel.collect(out, byName(st.Commands))
+	errorLevel.collect(out, byName(st.Errors))
 }
 
 func byName(counts map[string]uint64) []*row[named] {
