@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -200,7 +201,7 @@ func (r *reader) find(b *block, e entry, attr string, exact bool) (*key, *spelli
 		r.fs.warnOnce("attribute "+attr, e, "an attribute of JCS "+theirs.gens.String(), ignored, "remove the line")
 	default:
 		sp := elsewhere.spelled(b.gen)
-		r.fs.warnOnce("attribute "+attr, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+orNone(sp.def)+", applies",
+		r.fs.warnOnce("attribute "+attr, e, fmt.Sprintf("the spelling of JCS %s, in a file of JCS %s", theirs.gens, b.gen), ignored+": the default, "+cmp.Or(sp.def, "none")+", applies",
 			"write "+sp.name+"="+respell(e.value, &theirs, sp))
 	}
 	return nil, nil
@@ -247,13 +248,6 @@ func respell(value string, from, to *spelling) string {
 	return printable(value)
 }
 
-func orNone(s string) string {
-	if s == "" {
-		return "none"
-	}
-	return s
-}
-
 // names lists what the block's generation and Lateral know.
 func (b *block) names() []string {
 	var names []string
@@ -298,3 +292,27 @@ func (b *block) time(s scope, name string) time.Duration { return look[time.Dura
 func (b *block) text(s scope, name string) string        { return look[string](b, s, name) }
 func (b *block) list(s scope, name string) []string      { return look[[]string](b, s, name) }
 func (b *block) addr(s scope, name string) netip.Addr    { return look[netip.Addr](b, s, name) }
+
+// builtinBlock reads the attributes of an auxiliary that needs no class.
+func (r *reader) builtinBlock(name string, pos Pos, scopes ...scope) *block {
+	b := &block{prefix: "jcs.auxiliary." + name + ".attributes", scopes: scopes, gen: r.gen, native: true, set: map[*key]setting{}, pos: pos}
+	r.fill(b, r.groups[b.prefix])
+	return b
+}
+
+// byDefault gives a key that is not written another default than that of the table.
+func (b *block) byDefault(s scope, name string, v any) {
+	if !b.written(s, name) {
+		b.imply(must(s, name), v, Pos{})
+	}
+}
+
+// A reporter reports a finding at the line of a key, or at the block's declaration if the key is not written.
+type reporter func(sev Severity, name, saw, why, do string)
+
+func (r *reader) reporter(b *block, s scope) reporter {
+	return func(sev Severity, name, saw, why, do string) {
+		pos := cmp.Or(b.set[must(s, name)].pos, b.pos)
+		r.fs.add(sev, pos, b.prefix+"."+name, saw, why, do)
+	}
+}

@@ -55,12 +55,8 @@ func (r *reader) withBuiltinDisk(prefix string, b *block, auxiliaries []string) 
 
 // builtinDisk reads the attributes of the built-in disk tier. Only MaxDiskBytes bounds it by default.
 func (r *reader) builtinDisk() {
-	b := &block{prefix: "jcs.auxiliary." + builtinDiskName + ".attributes", scopes: []scope{scopeDisk, scopeIndexed},
-		gen: r.gen, native: true, set: map[*key]setting{}, pos: r.diskLine.pos}
-	r.fill(b, r.groups[b.prefix])
-	if !b.written(scopeIndexed, "MaxKeySize") {
-		b.imply(must(scopeIndexed, "MaxKeySize"), int64(-1), Pos{})
-	}
+	b := r.builtinBlock(builtinDiskName, r.diskLine.pos, scopeDisk, scopeIndexed)
+	b.byDefault(scopeIndexed, "MaxKeySize", int64(-1))
 	d := r.disk(b)
 	if b.dropped {
 		return
@@ -85,13 +81,7 @@ func (r *reader) disk(b *block) *Disk {
 		d.OptimizeAtRemoveCount, d.OptimizeOnShutdown = b.num(own, "OptimizeAtRemoveCount"), b.bool(own, "OptimizeOnShutdown")
 		d.ClearDiskOnStartup = b.bool(own, "ClearDiskOnStartup")
 	}
-	say := func(sev Severity, name, saw, why, do string) {
-		pos := b.pos
-		if st, ok := b.set[must(s, name)]; ok {
-			pos = st.pos
-		}
-		r.fs.add(sev, pos, b.prefix+"."+name, saw, why, do)
-	}
+	say := r.reporter(b, s)
 	if d.Path == "" {
 		say(Warning, "DiskPath", "missing", "its regions run without a disk", "add "+b.prefix+".DiskPath=/var/cache/lateral")
 		b.dropped = true

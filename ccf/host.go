@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -149,10 +150,7 @@ func (l *Lateral) meets() string {
 	if l.ClusterName != "" && l.ClusterName != "default" {
 		name = " as " + l.ClusterName
 	}
-	if !l.UdpDiscoveryEnabled {
-		return "listed peers" + name
-	}
-	return netip.AddrPortFrom(l.UdpDiscoveryAddr, uint16(l.UdpDiscoveryPort)).String() + name
+	return cmp.Or(l.Group(), "listed peers") + name
 }
 
 // Group returns the discovery group as address:port; "" without discovery.

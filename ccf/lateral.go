@@ -3,6 +3,7 @@
 package ccf
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -78,10 +79,7 @@ func (r *reader) tell(b *block, sev Severity, name, saw, why, do string) {
 	if sev != Error && slices.Contains(b.failed, k) {
 		return
 	}
-	pos := b.pos
-	if st, ok := b.set[k]; ok {
-		pos = st.pos
-	}
+	pos := cmp.Or(b.set[k].pos, b.pos)
 	written := name
 	if sp := k.spelled(b.gen); sp != nil {
 		written = sp.name

@@ -103,9 +103,7 @@ func (r *reader) applyMode(b, el *block, auxiliaries []string) []string {
 	}
 	mode := st.v.(string)
 	line := entry{b.prefix + ".Mode", mode, st.pos}
-	if !b.written(scopeCache, "MaxObjects") {
-		b.imply(must(scopeCache, "MaxObjects"), int64(modeMaxObjects), Pos{})
-	}
+	b.byDefault(scopeCache, "MaxObjects", int64(modeMaxObjects))
 	r.modeLifetime(line, el)
 	if mode == ModeLocal {
 		return slices.DeleteFunc(auxiliaries, r.isLateral)
@@ -216,12 +214,9 @@ func (r *reader) modeEndpoint(mode entry) []string {
 func (r *reader) builtinEndpoint() {
 	const head = "jcs.auxiliary." + builtinName
 	class := r.gen.root() + "auxiliary.lateral.socket.tcp.LateralTCPCacheFactory"
-	b := &block{prefix: head + ".attributes", scopes: []scope{scopeLateral}, gen: r.gen, native: true, set: map[*key]setting{}, pos: r.builtin}
-	r.fill(b, r.groups[b.prefix])
+	b := r.builtinBlock(builtinName, r.builtin, scopeLateral)
 	r.checkUnusedEndpoint()
-	if !b.written(scopeLateral, "TcpListenerPort") {
-		b.imply(must(scopeLateral, "TcpListenerPort"), int64(builtinPort), Pos{})
-	}
+	b.byDefault(scopeLateral, "TcpListenerPort", int64(builtinPort))
 	a := Auxiliary{Name: builtinName, Kind: cache.Lateral, Factory: class, Generation: r.gen.String(), Where: r.builtin, Lateral: r.lateral(b)}
 	r.c.blocks = append(r.c.blocks, b)
 	r.serializer(&a, entry{key: head}, r.gen)

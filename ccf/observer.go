@@ -60,11 +60,7 @@ func (r *reader) checkObserved() {
 		if observer == "" || len(others) == 0 {
 			continue
 		}
-		key := "jcs.region." + g.Name
-		if g.Name == "" {
-			key = "jcs.default"
-		}
-		r.say(Error, entry{key: key, pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
+		r.say(Error, entry{key: regionKey(g), pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
 			"changes from other peers would mix with the observed cluster's data", "name one of them, or declare the region in another service")
 	}
 }

@@ -18,10 +18,7 @@ func (r *reader) checkOrderedEndpoints() {
 		if g.Mode != ModeOrdered {
 			continue
 		}
-		key := "jcs.region." + g.Name
-		if g.Name == "" {
-			key = "jcs.default"
-		}
+		key := regionKey(g)
 		laterals := slices.DeleteFunc(slices.Clone(g.Auxiliaries), func(name string) bool { return !r.isLateral(name) })
 		if len(laterals) == 0 { // an error of its own
 			continue

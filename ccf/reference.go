@@ -4,6 +4,7 @@ package ccf
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -153,7 +154,7 @@ func (k *key) remarks(told string) []string {
 		case sp.typ == before.typ:
 			list = append(list, fmt.Sprintf("JCS %s: %s.", sp.gens, sp.name))
 		default:
-			list = append(list, fmt.Sprintf("JCS %s: %s, as %s, default %s.", sp.gens, sp.name, sp.typ, orNone(sp.def)))
+			list = append(list, fmt.Sprintf("JCS %s: %s, as %s, default %s.", sp.gens, sp.name, sp.typ, cmp.Or(sp.def, "none")))
 		}
 	}
 	if k.idle != told {

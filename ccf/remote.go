@@ -29,13 +29,7 @@ func (r *reader) remote(b *block) *Remote {
 	for name, to := range map[string]*string{"PasswordFile": &c.PasswordFile, "SentinelPasswordFile": &c.SentinelPasswordFile, "CAFile": &c.CAFile, "CertFile": &c.CertFile, "KeyFile": &c.KeyFile} {
 		*to = r.path(b, s, name)
 	}
-	say := func(sev Severity, name, saw, why, do string) {
-		pos, ok := c.Where[name]
-		if !ok {
-			pos = b.pos
-		}
-		r.fs.add(sev, pos, b.prefix+"."+name, saw, why, do)
-	}
+	say := r.reporter(b, s)
 	r.remoteServers(b, c, say)
 	if c.CAFile+c.CertFile+c.KeyFile != "" {
 		c.UseTLS = true
@@ -69,8 +63,6 @@ func (r *reader) remote(b *block) *Remote {
 	}
 	return c
 }
-
-type reporter func(sev Severity, name, saw, why, do string)
 
 func (r *reader) remoteServers(b *block, c *Remote, say reporter) {
 	list := b.list(scopeValkey, "FailoverServers")
@@ -157,14 +149,9 @@ const backingTimeout = 5 * time.Second
 
 // builtinRemote reads the attributes of that tier.
 func (r *reader) builtinRemote() {
-	b := &block{prefix: "jcs.auxiliary." + builtinRemoteName + ".attributes", scopes: valkeyMaker.scopes,
-		gen: r.gen, native: true, set: map[*key]setting{}, pos: r.remoteLine.pos}
-	r.fill(b, r.groups[b.prefix])
-	for name, value := range map[string]any{"Backing": true, "GetTimeoutMillis": backingTimeout} {
-		if !b.written(scopeValkey, name) {
-			b.imply(must(scopeValkey, name), value, Pos{})
-		}
-	}
+	b := r.builtinBlock(builtinRemoteName, r.remoteLine.pos, valkeyMaker.scopes...)
+	b.byDefault(scopeValkey, "Backing", true)
+	b.byDefault(scopeValkey, "GetTimeoutMillis", backingTimeout)
 	r.c.blocks = append(r.c.blocks, b)
 	r.c.Auxiliaries = append(r.c.Auxiliaries, Auxiliary{Name: builtinRemoteName, Kind: cache.RemoteTier, Generation: r.gen.String(),
 		Factory: valkeyFactory, Where: b.pos, Remote: r.remote(b)})
