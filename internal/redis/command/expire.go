@@ -77,7 +77,7 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	applied := false
 	err = ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
-		applied = old.Found() && condition.allows(&old, deadline)
+		applied = old.Found() && condition.allows(ownDeadline(&old), deadline)
 		if !applied {
 			return keyspace.Change{}, nil
 		}
@@ -108,18 +108,26 @@ func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 
 type expireCondition struct{ nx, xx, gt, lt bool }
 
+func (c *expireCondition) parseOption(arg []byte) (known bool) {
+	switch {
+	case isWord(arg, "nx"):
+		c.nx = true
+	case isWord(arg, "xx"):
+		c.xx = true
+	case isWord(arg, "gt"):
+		c.gt = true
+	case isWord(arg, "lt"):
+		c.lt = true
+	default:
+		return false
+	}
+	return true
+}
+
 func parseExpireCondition(args [][]byte) (c expireCondition, err error) {
 	for _, arg := range args {
-		switch {
-		case isWord(arg, "nx"):
-			c.nx = true
-		case isWord(arg, "xx"):
-			c.xx = true
-		case isWord(arg, "gt"):
-			c.gt = true
-		case isWord(arg, "lt"):
-			c.lt = true
-		default:
+		known := c.parseOption(arg)
+		if !known {
 			return c, wire.Error("ERR Unsupported option " + string(prefix(arg, 64)))
 		}
 	}
@@ -132,19 +140,26 @@ func parseExpireCondition(args [][]byte) (c expireCondition, err error) {
 	return c, nil
 }
 
-// allows reports whether a value may be given a deadline. The region's default lifetime counts as none.
-func (c expireCondition) allows(v *keyspace.Value, next int64) bool {
-	current, expires := v.Deadline()
-	if !expires || !v.HasOwnLifetime() {
-		return !c.xx && !c.gt // no deadline is later than all
-	}
+// allows reports whether a deadline may take the place of the current one, which is 0 for none.
+func (c expireCondition) allows(current, next int64) bool {
 	switch {
+	case current == 0:
+		return !c.xx && !c.gt // no deadline is later than all
 	case c.gt:
 		return next > current
 	case c.lt:
 		return next < current
 	}
 	return !c.nx
+}
+
+// ownDeadline returns that of a value, or 0. The region's default lifetime counts as none.
+func ownDeadline(v *keyspace.Value) int64 {
+	deadline, expires := v.Deadline()
+	if !expires || !v.HasOwnLifetime() {
+		return 0
+	}
+	return deadline
 }
 
 func runPersist(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -134,24 +134,11 @@ func (e expire) runOnFields(ks *keyspace.Session, w *wire.Writer, args [][]byte)
 		return err
 	}
 	return editEachField(ks, w, args[1], end.event(), names, func(e *collection.Edit, name string) int8 {
-		if !condition.allowsField(e.Deadline(name), end.deadline) {
+		if !condition.allows(e.Deadline(name), end.deadline) {
 			return fieldSkipped
 		}
 		return end.apply(e, name)
 	})
-}
-
-// allowsField is allows for a field with a deadline, or 0.
-func (c expireCondition) allowsField(current, next int64) bool {
-	switch {
-	case current == 0:
-		return !c.xx && !c.gt
-	case c.gt:
-		return next > current
-	case c.lt:
-		return next < current
-	}
-	return !c.nx
 }
 
 // editEachField answers with the result of f for each field that exists.
@@ -277,16 +264,11 @@ func parseFieldsAndCondition(args [][]byte) (names [][]byte, c expireCondition, 
 			err = wire.Error("ERR FIELDS requires at least numfields and one field argument")
 		case isWord(word, "fields"):
 			names, args, err = cutFields(args, 1, wire.Error("ERR Parameter `numFields` should be greater than 0"))
-		case isWord(word, "nx"):
-			c.nx = true
-		case isWord(word, "xx"):
-			c.xx = true
-		case isWord(word, "gt"):
-			c.gt = true
-		case isWord(word, "lt"):
-			c.lt = true
 		default:
-			err = errUnknownArgument(word)
+			known := c.parseOption(word)
+			if !known {
+				err = errUnknownArgument(word)
+			}
 		}
 		several = several || (before != expireCondition{} && before != c)
 	}

@@ -118,9 +118,8 @@ func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
 
 // An expiry is one of the options EX, PX, EXAT and PXAT. The zero value is none.
 type expiry struct {
-	number   []byte // not checked yet, since Redis reports errors of syntax first
-	unit     int64  // in ms
-	absolute bool   // the time is since 1970, not from now
+	number []byte // not checked yet, since Redis reports errors of syntax first
+	expire
 }
 
 func (e *expiry) given() bool { return e.unit != 0 }
@@ -140,23 +139,14 @@ func (e *expiry) parse(args [][]byte) (used int) {
 	if len(args) < 2 {
 		return 0
 	}
-	var next expiry
-	switch word := args[0]; {
-	case isWord(word, "ex"):
-		next = expiry{number: args[1], unit: seconds}
-	case isWord(word, "px"):
-		next = expiry{number: args[1], unit: milliseconds}
-	case isWord(word, "exat"):
-		next = expiry{number: args[1], unit: seconds, absolute: true}
-	case isWord(word, "pxat"):
-		next = expiry{number: args[1], unit: milliseconds, absolute: true}
-	default:
+	form, ok := expireOption(args[0])
+	if !ok {
 		return 0
 	}
-	if e.given() && (e.unit != next.unit || e.absolute != next.absolute) {
+	if e.given() && e.expire != form {
 		return 0
 	}
-	*e = next
+	*e = expiry{args[1], form}
 	return 2
 }
 

@@ -145,7 +145,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 // setExpiring returns SETEX or PSETEX.
 func setExpiring(unit int64) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-		o := setOptions{expiry: expiry{number: args[2], unit: unit}}
+		o := setOptions{expiry: expiry{args[2], expire{unit: unit}}}
 		if ms, ok := o.onlyLifetime(); ok {
 			w.OK()
 			return ks.PutFor(args[1], args[3], ms)

@@ -4,6 +4,7 @@ package command
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -95,12 +96,7 @@ func merge(ofServer, ofData []Command) []Command {
 
 // All returns the commands in the order of their names.
 func (t *Table) All() []*Command {
-	all := make([]*Command, 0, len(t.byName))
-	for _, cmd := range t.byName {
-		all = append(all, cmd)
-	}
-	slices.SortFunc(all, func(a, b *Command) int { return strings.Compare(a.Name, b.Name) })
-	return all
+	return slices.SortedFunc(maps.Values(t.byName), func(a, b *Command) int { return strings.Compare(a.Name, b.Name) })
 }
 
 // MaxName is the length of the longest name: Lookup converts names in an array on the stack.
