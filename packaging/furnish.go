@@ -65,10 +65,7 @@ func (j *job) unlink(dir string) error {
 			_, err := os.Stat(filepath.Join(filepath.Dir(file), target))
 			return err == nil
 		}
-		if err := os.WriteFile(file, []byte(unlinked(string(text), there)), 0o644); err != nil {
-			return err
-		}
-		return os.Chtimes(file, j.when, j.when)
+		return writeFile(file, []byte(unlinked(string(text), there)), 0o644, j.when)
 	})
 }
 

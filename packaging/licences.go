@@ -140,10 +140,7 @@ func (j *job) license(ctx context.Context, stage, arch string) error {
 		filepath.Join(stage, "copyright"):                       []byte(l.debian()),
 		filepath.Join(stage, "changelog.gz"):                    gzipped([]byte(j.debianLog())),
 	} {
-		if err := os.WriteFile(file, text, 0o644); err != nil {
-			return err
-		}
-		if err := os.Chtimes(file, j.when, j.when); err != nil {
+		if err := writeFile(file, text, 0o644, j.when); err != nil {
 			return err
 		}
 	}

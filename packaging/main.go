@@ -17,7 +17,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -180,11 +179,7 @@ func (j *job) explain(ctx context.Context, stage string) error {
 			file += ".gz" // Debian Policy 12.1
 			text = gzipped(text)
 		}
-		to := filepath.Join(stage, file)
-		if err := os.WriteFile(to, text, 0o644); err != nil {
-			return err
-		}
-		if err := os.Chtimes(to, j.when, j.when); err != nil {
+		if err := writeFile(filepath.Join(stage, file), text, 0o644, j.when); err != nil {
 			return err
 		}
 	}
@@ -223,23 +218,19 @@ func (j *job) pack(ctx context.Context, stage, arch, format string) error {
 
 // place copies a file.
 func place(from, to string, mode os.FileMode, when time.Time) error {
-	in, err := os.Open(from)
+	text, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	defer in.Close()
+	return writeFile(to, text, mode, when)
+}
+
+// writeFile writes a file with the mode and time that it has in a package.
+func writeFile(to string, text []byte, mode os.FileMode, when time.Time) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
-	if err != nil {
-		return err
-	}
-	if _, err := io.Copy(out, in); err != nil {
-		out.Close()
-		return err
-	}
-	if err := out.Close(); err != nil {
+	if err := os.WriteFile(to, text, mode); err != nil {
 		return err
 	}
 	if err := os.Chmod(to, mode); err != nil { // whatever the umask
