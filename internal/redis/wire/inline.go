@@ -5,6 +5,7 @@ package wire
 import (
 	"bytes"
 	"fmt"
+	"strconv"
 )
 
 // inline reads an inline request.
@@ -85,8 +86,8 @@ func quoted(line []byte, quote byte) (b byte, rest []byte) {
 		return line[0], line[1:]
 	}
 	if len(line) > 3 && line[1] == 'x' {
-		if hi, lo := nibble(line[2]), nibble(line[3]); hi >= 0 && lo >= 0 {
-			return byte(hi<<4 | lo), line[4:]
+		if n, err := strconv.ParseUint(string(line[2:4]), 16, 8); err == nil {
+			return byte(n), line[4:]
 		}
 	}
 	b = line[1]
@@ -94,14 +95,4 @@ func quoted(line []byte, quote byte) (b byte, rest []byte) {
 		b = "\n\r\t\b\a"[i]
 	}
 	return b, line[2:]
-}
-
-func nibble(c byte) int {
-	switch {
-	case '0' <= c && c <= '9':
-		return int(c - '0')
-	case 'a' <= c|0x20 && c|0x20 <= 'f':
-		return int(c|0x20-'a') + 10
-	}
-	return -1
 }

@@ -220,16 +220,7 @@ func (w *Writer) Bulks(all []string) {
 }
 
 // Bytes is Bulk of bytes.
-func (w *Writer) Bytes(b []byte) {
-	if w.full(len(b)) {
-		grown := w.grow(len(b))
-		if !grown {
-			return
-		}
-	}
-	w.head('$', int64(len(b)))
-	w.B = append(borrow.Append(w.B, borrow.String(b)), '\r', '\n')
-}
+func (w *Writer) Bytes(b []byte) { w.Bulk(borrow.String(b)) }
 
 // BulkOf writes a string of n bytes, which fill appends unless the string is refused.
 func (w *Writer) BulkOf(n int, fill func([]byte) []byte) {
