@@ -10,11 +10,19 @@ import (
 	"time"
 )
 
+// An inode keeps no second copy of what is durable, because tests write logs of many megabytes.
 type inode struct {
 	dir      bool
 	data     []byte
-	durable  []byte
-	unsynced []write // what makes durable into data, in order
+	unsynced []change // since the last sync, in order
+}
+
+// A change has what it takes to undo a write.
+type change struct {
+	offset, length int // of the bytes that were written
+	truncates      bool
+	oldSize        int
+	oldBytes       []byte // that were overwritten or cut off at the offset
 }
 
 // A write puts bytes at an offset, or makes that the size.
@@ -38,24 +46,40 @@ func (w write) applyTo(data []byte) []byte {
 }
 
 func (n *inode) change(w write) {
+	c := change{offset: int(w.offset), length: len(w.bytes), truncates: w.truncates, oldSize: len(n.data)}
+	lost := n.data[min(c.offset, c.oldSize):]
+	if !w.truncates {
+		lost = lost[:min(c.length, len(lost))]
+	}
+	c.oldBytes = slices.Clone(lost)
 	n.data = w.applyTo(n.data)
-	n.unsynced = append(n.unsynced, w)
+	n.unsynced = append(n.unsynced, c)
 }
 
-func (n *inode) sync() {
-	for _, w := range n.unsynced {
-		n.durable = w.applyTo(n.durable)
-	}
-	n.unsynced = nil
+// undo takes the last change back, and returns its write.
+func (n *inode) undo() write {
+	last := len(n.unsynced) - 1
+	c := n.unsynced[last]
+	w := write{offset: int64(c.offset), bytes: slices.Clone(n.data[c.offset:][:c.length]), truncates: c.truncates}
+	n.data = write{offset: int64(c.oldSize), truncates: true}.applyTo(n.data)
+	copy(n.data[min(c.offset, c.oldSize):], c.oldBytes)
+	n.unsynced = n.unsynced[:last]
+	return w
 }
+
+func (n *inode) sync() { n.unsynced = nil }
 
 func (n *inode) powerFail(random *rand.Rand) {
-	n.unsynced = n.unsynced[:random.IntN(len(n.unsynced)+1)]
-	if len(n.unsynced) > 0 {
-		n.unsynced[len(n.unsynced)-1].tear(random)
+	kept := random.IntN(len(n.unsynced) + 1)
+	for len(n.unsynced) > kept {
+		n.undo()
+	}
+	if kept > 0 {
+		w := n.undo()
+		w.tear(random)
+		n.change(w)
 	}
 	n.sync()
-	n.data = slices.Clone(n.durable)
 }
 
 // tear leaves a write whole, or its beginning, or zeros in place of its beginning or its end: a file
@@ -102,7 +126,7 @@ func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
 			room := max(f.m.capacity-f.m.used(), 0) + int64(len(f.inode.data)) - offset
 			n = int(min(int64(n), max(room, 0)))
 		}
-		f.inode.change(write{offset: offset, bytes: slices.Clone(p[:n])})
+		f.inode.change(write{offset: offset, bytes: p[:n]})
 		if n < len(p) {
 			f.m.faultLocked()
 			return syscall.ENOSPC

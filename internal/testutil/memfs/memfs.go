@@ -166,7 +166,6 @@ func (d *Disk) Corrupt(path string, offset int64) {
 	n := d.names[path]
 	n.sync()
 	n.data[offset] ^= 0xff
-	n.durable[offset] ^= 0xff
 }
 
 // Clone returns a disk with copies of the files.
@@ -175,7 +174,7 @@ func (d *Disk) Clone() *Disk {
 	defer d.mu.Unlock()
 	c := New()
 	for name, n := range d.names {
-		c.names[name] = &inode{dir: n.dir, data: slices.Clone(n.data), durable: slices.Clone(n.data)}
+		c.names[name] = &inode{dir: n.dir, data: slices.Clone(n.data)}
 	}
 	c.durable = maps.Clone(c.names)
 	return c
