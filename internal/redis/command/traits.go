@@ -14,7 +14,10 @@ import (
 // A nameList is names in lower case, with white space between them.
 type nameList string
 
-func (l nameList) has(name string) bool { return slices.Contains(strings.Fields(string(l)), name) }
+func (l nameList) has(name string) bool {
+	// A server asks every list for every command as it starts, and most lists need not be split for that.
+	return strings.Contains(string(l), name) && slices.Contains(strings.Fields(string(l)), name)
+}
 
 // fastCommands get the flag Fast.
 const fastCommands nameList = `append auth bitfield_ro bzpopmax bzpopmin dbsize decr decrby delifeq discard echo exists expire expireat
