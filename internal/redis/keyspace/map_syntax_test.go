@@ -1,22 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package keyspace
+package keyspace_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
+
+	"lateral/internal/redis/keyspace"
 )
 
 func TestMapSyntax(t *testing.T) {
-	want := Map{{Region: "A"}, {Database: 1, Region: "My Users"}, {Prefix: "s:", Region: "A"}}
+	want := keyspace.Map{{Region: "A"}, {Database: 1, Region: "My Users"}, {Prefix: "s:", Region: "A"}}
 	for _, text := range []string{"0=A;1=My Users;s:*=A;", "0=A 1=My Users\ts:*=A", " 0 = A , 1 = My Users ; s:* = A,", "\ufeff0=A\r\n1=My Users\u00a0s:*=A\r\n"} {
-		if got, err := ParseMap(text); err != nil || !slices.Equal(got, want) {
+		if got, err := keyspace.ParseMap(text); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}
 	for text, cause := range map[string]string{`0="A"`: "quotes", "0=A|1=B": "not one region", "0=A;B": "not one region", "0=A\u200b": "invisible", "0=A s=B": "ends in *", "0= 1=B": "NUMBER=REGION"} {
-		if _, err := ParseMap(text); err == nil || !strings.Contains(err.Error(), cause) {
+		if _, err := keyspace.ParseMap(text); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%q: %v, want %s", text, err, cause)
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package shared_test
+package resp_test
 
 import (
 	"context"
@@ -12,12 +12,12 @@ import (
 	"lateral/internal/testutil/cluster"
 )
 
-func storeOf(c *cluster.Cluster, host int) *shared.Store {
+func sharedStoreOf(c *cluster.Cluster, host int) *shared.Store {
 	return node.OfNode(c.Nodes[host].Node).Shared()
 }
 
-func set(c *cluster.Cluster, host int, e shared.Entry) error {
-	ctx, s := context.Background(), storeOf(c, host)
+func setShared(c *cluster.Cluster, host int, e shared.Entry) error {
+	ctx, s := context.Background(), sharedStoreOf(c, host)
 	if err := s.Admit(ctx); err != nil {
 		return err
 	}
@@ -27,10 +27,10 @@ func set(c *cluster.Cluster, host int, e shared.Entry) error {
 	return s.Confirm(ctx)
 }
 
-func expect(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {
+func expectShared(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {
 	t.Helper()
 	for _, host := range hosts {
-		if got, _ := storeOf(c, host).Get("name"); got != want {
+		if got, _ := sharedStoreOf(c, host).Get("name"); got != want {
 			t.Errorf("host %d has %q, want %q", host, got, want)
 		}
 	}
@@ -38,22 +38,22 @@ func expect(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {
 
 func TestSettingsAreKeptAndInherited(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		if err := set(c, 2, shared.Entry{Name: "name", Value: "\xffone"}); err != nil {
+		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "\xffone"}); err != nil {
 			t.Error(err)
 		}
-		expect(t, c, "\xffone", 1, 2)
+		expectShared(t, c, "\xffone", 1, 2)
 		c.PowerFail(1, 2)
 		c.Start(1)
-		expect(t, c, "\xffone", 1)
+		expectShared(t, c, "\xffone", 1)
 		c.Boot(2)
 		c.Boot(3)
-		expect(t, c, "\xffone", 3)
+		expectShared(t, c, "\xffone", 3)
 		c.Stop(3)
-		if err := set(c, c.AwaitPrimary(), shared.Entry{Name: "name", Unset: true}); err != nil {
+		if err := setShared(c, c.AwaitPrimary(), shared.Entry{Name: "name", Unset: true}); err != nil {
 			t.Error(err)
 		}
 		c.Boot(3)
-		expect(t, c, "", 1, 2, 3)
+		expectShared(t, c, "", 1, 2, 3)
 	})
 }
 
@@ -62,14 +62,14 @@ func TestSetWaitsForAllCurrentHostsAndNeedsAPrimary(t *testing.T) {
 		c.Partition(2, 3)
 		c.Delay(1, 3, 100*time.Millisecond)
 		time.Sleep(7 * time.Second)
-		if err := set(c, 2, shared.Entry{Name: "name", Value: "one"}); err != nil {
+		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "one"}); err != nil {
 			t.Error(err)
 		}
-		expect(t, c, "one", 1, 2, 3)
+		expectShared(t, c, "one", 1, 2, 3)
 		c.Isolate(2)
-		if err := set(c, 2, shared.Entry{Name: "name", Value: "two"}); err == nil {
+		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "two"}); err == nil {
 			t.Error("an isolated host has changed a setting")
 		}
-		expect(t, c, "one", 1, 2, 3)
+		expectShared(t, c, "one", 1, 2, 3)
 	})
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package eviction_test
+package resp_test
 
 import (
 	"fmt"
@@ -18,19 +18,19 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-var value = strings.Repeat("v", 10_000)
+var tenKilobytes = strings.Repeat("v", 10_000)
 
-// fill returns how many keys were refused.
-func fill(conn *respconn.Conn, prefix string, n int, options ...string) (refused int) {
+// fillKeys returns how many keys were refused.
+func fillKeys(conn *respconn.Conn, prefix string, n int, options ...string) (refused int) {
 	for i := range n {
-		if reply := conn.Do(append([]string{"SET", fmt.Sprint(prefix, i), value}, options...)...); strings.HasPrefix(reply, "-OOM") {
+		if reply := conn.Do(append([]string{"SET", fmt.Sprint(prefix, i), tenKilobytes}, options...)...); strings.HasPrefix(reply, "-OOM") {
 			refused++
 		}
 	}
 	return refused
 }
 
-func count(conn *respconn.Conn, command, prefix string, n int) int {
+func countKeys(conn *respconn.Conn, command, prefix string, n int) int {
 	request := []string{command}
 	for i := range n {
 		request = append(request, fmt.Sprint(prefix, i))
@@ -39,11 +39,11 @@ func count(conn *respconn.Conn, command, prefix string, n int) int {
 	return found
 }
 
-func small(_ int, c *lateral.Config) { c.MaxMemory = 2 << 20 }
+func withTwoMegabytes(_ int, c *lateral.Config) { c.MaxMemory = 2 << 20 }
 
 func TestPoliciesAtEachLimit(t *testing.T) {
 	for name, o := range map[string]cluster.Options{
-		"maxmemory":     {ConfigureNode: small},
+		"maxmemory":     {ConfigureNode: withTwoMegabytes},
 		"maxmemory-db0": {ConfigureNode: withFlag(1, "maxmemory-db0", "1200000")},
 		"MaxObjects":    {File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxObjects=120")},
 	} {
@@ -66,15 +66,15 @@ func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
 	conn := c.Client(2)
 	conn.Run("FLUSHALL", "CONFIG SET maxmemory-policy "+p.String())
 	time.Sleep(2 * time.Second)
-	fill(conn, "permanent", 10)
-	fill(conn, "read", 10, "EX", "1000")
-	fill(conn, "long", 10, "EX", "9000")
+	fillKeys(conn, "permanent", 10)
+	fillKeys(conn, "read", 10, "EX", "1000")
+	fillKeys(conn, "long", 10, "EX", "9000")
 	refused := 0
 	for round := range 10 {
-		count(conn, "TOUCH", "read", 10)
-		count(conn, "EXISTS", "long", 10)
+		countKeys(conn, "TOUCH", "read", 10)
+		countKeys(conn, "EXISTS", "long", 10)
 		time.Sleep(100 * time.Millisecond)
-		refused += fill(conn, fmt.Sprint(round, "flood"), 30, "EX", "2000")
+		refused += fillKeys(conn, fmt.Sprint(round, "flood"), 30, "EX", "2000")
 	}
 	never := p.Order == eviction.Never
 	for prefix, stays := range map[string]bool{
@@ -82,7 +82,7 @@ func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
 		"read":      never || p.Order == eviction.LRU || p.Order == eviction.LFU,
 		"long":      never || p.Order == eviction.TTL,
 	} {
-		if left := count(conn, "EXISTS", prefix, 10); (left == 10) != stays {
+		if left := countKeys(conn, "EXISTS", prefix, 10); (left == 10) != stays {
 			c.T.Errorf("%s: %d of 10 %s keys are left", p, left, prefix)
 		}
 	}
@@ -93,15 +93,15 @@ func checkPolicy(c *cluster.Cluster, p eviction.Policy) {
 }
 
 func TestCacheBesideQueue(t *testing.T) {
-	cluster.Run(t, cluster.Options{ConfigureNode: small}, func(c *cluster.Cluster) {
+	cluster.Run(t, cluster.Options{ConfigureNode: withTwoMegabytes}, func(c *cluster.Cluster) {
 		queue, pages := c.Client(2), c.Client(2)
 		pages.Run("CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 allkeys-lru maxmemory-db1 500k", "SELECT 1")
-		refused := fill(queue, "lock", 10, "EX", "100") + fill(pages, "page", 100)
-		if left := count(pages, "EXISTS", "page", 100); left != 49 || refused > 0 {
+		refused := fillKeys(queue, "lock", 10, "EX", "100") + fillKeys(pages, "page", 100)
+		if left := countKeys(pages, "EXISTS", "page", 100); left != 49 || refused > 0 {
 			t.Errorf("%d pages are left, and %d writes were refused", left, refused)
 		}
-		refused = fill(queue, "job", 220)
-		if left := count(queue, "EXISTS", "lock", 10); left != 10 || refused == 0 {
+		refused = fillKeys(queue, "job", 220)
+		if left := countKeys(queue, "EXISTS", "lock", 10); left != 10 || refused == 0 {
 			t.Errorf("%d locks are left, and %d jobs were refused", left, refused)
 		}
 		pages.Expect("#0", "DBSIZE")

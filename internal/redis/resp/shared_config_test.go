@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package shared_test
+package resp_test
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-func differences(c *cluster.Cluster, host int) (names string) {
+func differingSettings(c *cluster.Cluster, host int) (names string) {
 	time.Sleep(time.Second)
 	for _, d := range c.Nodes[host].Status().Differences {
 		names += strings.Fields(d.Name)[0] + " "
@@ -31,7 +31,7 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 		}
 	}
 	cluster.Run(t, cluster.Options{ConfigureServer: flags}, func(c *cluster.Cluster) {
-		if got := differences(c, 2); got != "access timeout " {
+		if got := differingSettings(c, 2); got != "access timeout " {
 			t.Errorf("the flags differ in %q", got)
 		}
 		c.Client(2).Run("CONFIG SET requirepass common timeout 900 lua-time-limit 70", "CONFIG REWRITE")
@@ -42,7 +42,7 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 			conn.Expect("-NOAUTH Authentication required.", "GET", "k")
 			conn.Run("AUTH common")
 			conn.Expect("[busy-reply-threshold 70 timeout 900]", "CONFIG", "GET", "timeout", "busy*")
-			if got := differences(c, host) + conn.Words("LATERAL.CONFIG UNSET requirepass"); !strings.HasPrefix(got, "-ERR only") {
+			if got := differingSettings(c, host) + conn.Words("LATERAL.CONFIG UNSET requirepass"); !strings.HasPrefix(got, "-ERR only") {
 				t.Errorf("host %d: %s", host, got)
 			}
 		}
