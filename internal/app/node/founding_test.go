@@ -12,12 +12,13 @@ import (
 	"lateral/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 )
 
 // expectWaiting lets all timeouts pass, and wants a host to serve nothing for a reason.
 func expectWaiting(c *cluster.Cluster, host int, obstacle, problem string) {
 	c.T.Helper()
-	time.Sleep(2 * time.Minute)
+	time.Sleep(lab.Count(70*time.Second, 2*time.Minute))
 	n := c.Nodes[host]
 	if st := n.Status().Order; n.Ready() == nil || st.Obstacle != obstacle || !strings.Contains(st.Problem, problem) {
 		c.T.Fatalf("h%d: ready: %v, obstacle %q, problem %q", host, n.Ready(), st.Obstacle, st.Problem)

@@ -367,7 +367,8 @@ func TestImportsTakeTurnsBesideWriters(t *testing.T) {
 // The check refuses data that takes a little more than the limit, and admits what takes a fifth less.
 func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []rdb.Kind{rdb.String, rdb.List, rdb.Set, rdb.SortedSet, rdb.Hash} {
+	kinds := []rdb.Kind{rdb.String, rdb.Hash, rdb.List, rdb.Set, rdb.SortedSet}
+	for _, kind := range kinds[:lab.Count(2, len(kinds))] {
 		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			random := rand.New(rand.NewPCG(1, uint64(kind)))
 			entries := generation("v")[:importedKeys]

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -177,7 +178,7 @@ func TestRandomProgramsWhileKeysExpire(t *testing.T) {
 			clients := []*respconn.Conn{c.Client(1), c.Client(2)}
 			c.Delay(1, 2, time.Duration(1+10*seed)*time.Millisecond)
 			clients[seed%2].Run("CONFIG SET notify-keyspace-events " + []string{"KEA", "K"}[seed/2])
-			for round := range 100 {
+			for round := range lab.Count(40, 100) {
 				client, parts := clients[random.IntN(2)], randomProgram(random)
 				last := []string{"EVAL", withNap + strings.Join(parts, ""), "0"}
 				if random.IntN(2) == 0 {

@@ -27,7 +27,7 @@ func TestOrderedWritesHaveOneOrder(t *testing.T) {
 }
 
 func TestOrderedPrimariesCrashInTurn(t *testing.T) {
-	for offset := range 4 {
+	for offset := range lab.Count(2, 4) {
 		t.Run(fmt.Sprint("offset ", offset), func(t *testing.T) {
 			t.Parallel()
 			forClusterSizes(t, func(c *cluster.Cluster, n int) {

@@ -19,6 +19,7 @@ import (
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/secret"
 )
 
@@ -108,7 +109,7 @@ func TestStartingHostWaitsForItsPartner(t *testing.T) {
 			c.Client(1).Expect("#1", "INCR", "orders")
 			c.Stop(1)
 			c.Start(2)
-			time.Sleep(10 * time.Minute)
+			time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
 			if waits {
 				expectObstacle(c, 2, cache.ObstacleNoMajority, "waiting for h1")
 			} else {
@@ -131,7 +132,7 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 			c.Kill(1)
 			c.Disks[1].SetCapacity(0)
 			c.Start(first)
-			time.Sleep(10 * time.Minute)
+			time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
 			expectObstacle(c, first, []string{1: cache.ObstacleLacksWrites, 2: cache.ObstacleOutdated}[first], fmt.Sprint("h", 3-first))
 			c.Boot(3 - first)
 			c.Client(1).Expect("1000", "GET", "orders")
@@ -223,7 +224,7 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 		secrets[1] = secret.New()
 		c.Heal()
 		c.Start(1)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(lab.Count(2*takeoverTime, 5*time.Minute)) // each second has several handshakes
 		expectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
 		crash(c, 1)
 		c.Client(2).Expect("#2", "INCR", "orders")

@@ -4,5 +4,5 @@
 
 package sim
 
-// few is how many schedules go test runs by itself.
+// few is how many schedules an exhaustive run has without -rounds.
 const few = 26

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/testutil/lab"
 )
 
 var (
@@ -23,6 +25,13 @@ var (
 	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
 	durationFlag = flag.Duration("duration", 0, "with -rounds: stop after this time, however many schedules have run")
 )
+
+func TestMain(m *testing.M) {
+	if os.Getenv(childEnv) == "" { // a child collects only between schedules
+		lab.CollectRarely()
+	}
+	m.Run()
+}
 
 // knownFlavour fails for a flavour that no schedule has, with which nothing would run.
 func knownFlavour(t *testing.T, name string) {
@@ -62,14 +71,15 @@ func TestSchedules(t *testing.T) {
 	}
 	// A few, in this process: with its own runtime they are not repeated
 	// exactly by their seeds.
-	for seed := uint64(1); seed <= few; seed++ {
+	count := lab.Count[uint64](10, few)
+	for seed := uint64(1); seed <= count; seed++ {
 		p := Make(seed)
 		if r := Run(t, p, nil); len(r.Broken) > 0 {
 			tellSchedule(t, report{Seed: seed, Broken: r.Broken, Plan: p.String(), History: r.History})
 			break
 		}
 	}
-	t.Logf("%d schedules; -rounds 100000 runs as many", few)
+	t.Logf("%d schedules; -rounds 100000 runs as many", count)
 }
 
 func tellSchedule(t *testing.T, r report) {

@@ -57,7 +57,7 @@ func TestSearch(t *testing.T) {
 
 var (
 	depth     = flag.Int("events", lab.Count(1, 2), "the number of faults that TestSearch combines")
-	walks     = flag.Int("walks", lab.Count(100, 3000), "the number of seeds of TestRandomWalks")
+	walks     = flag.Int("walks", lab.Count(40, 3000), "the number of seeds of TestRandomWalks")
 	firstWalk = flag.Uint64("first-walk", 0, "the first of those seeds")
 )
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 func (w *world) handsOver(t *testing.T, p *process) {
@@ -114,7 +115,7 @@ func TestCleanRestartBesideALostHost(t *testing.T) {
 
 func TestFiveHostsSurviveAnyTwo(t *testing.T) {
 	for first := range 5 {
-		for gap := time.Second; gap < 2500*time.Millisecond; gap += 300 * time.Millisecond {
+		for gap := time.Second; gap < 2500*time.Millisecond; gap += lab.Count(600*time.Millisecond, 300*time.Millisecond) {
 			for next := 1; next < 5; next++ {
 				w := counted(t, newWorld(1, 5, 5))
 				for _, slot := range []int{first, (first + next) % 5} {

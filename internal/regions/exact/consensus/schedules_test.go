@@ -18,6 +18,11 @@ var (
 	firstSeed = flag.Uint64("seed", 0, "seed of the first")
 )
 
+func TestMain(m *testing.M) {
+	lab.CollectRarely()
+	m.Run()
+}
+
 // schedule runs clients and random faults, from before the founding on, then ends the faults.
 func schedule(seed uint64) *world {
 	n := []int{3, 3, 3, 3, 2, 4, 4, 5}[seed%8]
