@@ -112,7 +112,7 @@ func TestGroupOfAWriterThatOutlastsItsTerm(t *testing.T) {
 	o.endTerm()
 	o.gate.Lock()
 	o.Begin()
-	o.Append(&cache.Change{Op: cache.RemoveAll})
+	o.Append(&cache.Change{Op: cache.RemoveAll}, "")
 	if end := o.logEnd(); end != 0 {
 		t.Errorf("an open group may be sent up to %d", end)
 	}

@@ -90,6 +90,7 @@ const (
 	NoPause          // not held up by CLIENT PAUSE, so that a pause can be ended
 	Subscriber       // allowed to a subscriber of RESP2
 	IgnoresReplyMode // its replies are sent despite CLIENT REPLY, as in Redis
+	Queues           // begins a transaction
 	Executes         // runs the queued commands
 	Selects          // selects the database that its first argument names
 	Negotiates       // chooses the protocol that its first argument names

@@ -15,7 +15,7 @@ import (
 
 func transactionCommands() []command.Command {
 	return []command.Command{
-		{Name: "MULTI", Arity: 1, Flags: ofConnection | command.NoQueue, Control: onClient(runMulti),
+		{Name: "MULTI", Arity: 1, Flags: ofConnection | command.NoQueue | command.Queues, Control: onClient(runMulti),
 			Summary: "begins a transaction"},
 		{Name: "EXEC", Arity: 1, Flags: ofConnection | command.NoQueue | command.Executes, Control: onClient(runExec),
 			Summary: "carries it out while no other client of this node touches data"},
@@ -70,7 +70,7 @@ func (c *client) tryBehindPending(cmd *command.Command, args [][]byte) (taken bo
 	case c.tx.open && !cmd.Has(command.NoQueue):
 		c.queue(cmd, args)
 		return true
-	case !c.tx.open && cmd.Name == "MULTI":
+	case !c.tx.open && cmd.Has(command.Queues):
 		return runMulti(c, args) == nil
 	}
 	return false

@@ -19,7 +19,7 @@ func FuzzBacklog(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, damaged uint) {
 		old := NewLog(changelog.New(1, 0))
 		from, _ := old.Position()
-		old.Append(&cache.Change{Op: cache.Put, Region: "r", Element: cache.Element{Key: "k", Value: cache.Value{Bytes: text}, Attr: &cache.DefaultAttributes, Stamp: cache.StampAt(5, 1)}})
+		old.Append(&cache.Change{Op: cache.Put, Region: "r", Element: cache.Element{Key: "k", Value: cache.Value{Bytes: text}, Attr: &cache.DefaultAttributes, Stamp: cache.StampAt(5, 1)}}, "")
 		end, _ := old.Position()
 		resumes := func(backlog []byte) bool {
 			l := NewLog(changelog.New(2, 0))

@@ -35,12 +35,12 @@ func put(key, value string) cache.Change {
 }
 
 func (s *store) write(key, value string) {
-	s.log.Append(new(put(key, value)))
+	s.log.Append(new(put(key, value)), "")
 	s.values[key] += value
 }
 
 func (s *store) mark(kind byte) {
-	s.log.Append(&cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: string(kind)}}})
+	s.log.Append(&cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: string(kind)}}}, "")
 }
 
 func (s *store) position() view.Position {
@@ -159,7 +159,7 @@ func TestReadWaitsForItsKeyOnly(t *testing.T) {
 	expect(0, 2, 2)
 	s.log.Commit(9) // of records that never arrive
 	s.log.Continue(epoch)
-	s.log.Append(&cache.Change{Op: cache.RemoveAll})
+	s.log.Append(&cache.Change{Op: cache.RemoveAll}, "")
 	expect(3, 3, 3)
 	s.log.Reset(view.Position{Index: 5}, false)
 	if _, valid := s.log.IndexOf(3); valid {
