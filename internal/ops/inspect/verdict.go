@@ -51,6 +51,10 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 // Settled is the verdict of Judge for a script that waits. Just after a start on this host it asks only whether the
 // next host may be restarted: a problem such as a different setting ends with the restart of the last host.
 func (r *Report) Settled() bool {
+	loading := func(p health.Problem) bool { return p.Code == health.Loading }
+	if !r.changing && slices.ContainsFunc(r.Problems, loading) { // the verdict is newer than the report that would be printed
+		return false
+	}
 	if !r.restarted {
 		return r.Healthy
 	}
