@@ -38,7 +38,7 @@ step_smoke() {
   real_processes
   seeded
   named test/acceptance TestPage TestInvalidate TestReplicate || status=1
-  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
+  named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,RelayedTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
   named internal/redis/command TestScenariosAsRedis || status=1
   named internal/redis/script TestProgramsAsRedis TestCasesAsRedis || status=1
   subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1

@@ -16,6 +16,8 @@ type OrderStatus struct {
 	Primary   string `json:"primary,omitempty"` // host/service.endpoint; "" while one is being chosen
 	IsPrimary bool   `json:"is_primary,omitempty"`
 	Problem   string `json:"problem,omitempty"` // why writes wait here
+	// Relays says that this host serves its clients through the primary, because its own copy is not current.
+	Relays bool `json:"relays,omitempty"`
 
 	// View numbers the agreements on the hosts. It is 0 before the first.
 	View        uint64       `json:"view,omitempty"`

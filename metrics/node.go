@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/ops/health"
 )
 
 // A view is a node with what is derived from its Status.
@@ -27,6 +28,7 @@ var nodeFamilies = []family[view]{
 	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *view) float64 { return float64(len(v.Warnings)) }),
 	yes("healthy", "1 if no host of the cluster has a problem: lateral status exits with 0.", func(v *view) bool { return v.healthy }),
 	yes("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *view) bool { return len(v.reasons) == 0 }),
+	yes("serving", "1 if the node answers its clients, from its own copy or through the primary (GET /readyz?serving).", func(v *view) bool { return health.Serves(&v.Status, v.reasons) }),
 	yes("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, every region takes writes, and the regions with Persist reach the disk.", func(v *view) bool { return v.mesh.Complete }),
 	gauge("mesh_settings_differing", "Settings that differ at a linked peer and change answers; lateral mesh names their lines.", sum, differingSettings),
 	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *view) float64 { return float64(v.mesh.Expected) }),

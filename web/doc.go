@@ -12,6 +12,7 @@
 //	GET    /healthz                                Alive, also while regions load; 503 if the node hangs
 //	GET    /readyz                                 Ready; 503 with named reasons while regions lack what peers hold,
 //	                                               the node stops, or (run --ready-nodes) the mesh was not complete yet
+//	GET    /readyz?serving                         the same, but 200 while the primary answers this host's clients
 //	GET    /v1/status                              cache.Status
 //	GET    /v1/cluster                             ClusterStatus: what lateral status shows
 //	GET    /v1/regions                             []cache.RegionStatus

@@ -87,6 +87,7 @@ func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
 // Ready reports whether a node is ready for work, and if not why.
 type Ready struct {
 	Ready   bool           `json:"ready"`
+	Serves  bool           `json:"serves,omitempty"` // it is not ready, but the primary answers its clients
 	Reasons []cache.Reason `json:"reasons,omitempty"`
 	Error   *Failure       `json:"error,omitempty"` // the same as readable text, and for clients of the other paths
 	Notes   []string       `json:"notes,omitempty"` // problems of a node that is ready all the same
@@ -113,11 +114,16 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 		answer(w, http.StatusOK, Ready{Ready: true, Notes: st.Alone(), Disk: disk})
 		return
 	}
+	serves := health.Serves(&st, reasons)
+	if serves && r.URL.Query().Has("serving") {
+		answer(w, http.StatusOK, Ready{Serves: true, Reasons: reasons, Disk: disk})
+		return
+	}
 	var why []string
 	for _, x := range reasons {
 		why = append(why, x.String())
 	}
 	failure := failureOf(fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; ")))
 	failure.advise(w)
-	answer(w, failure.Status, Ready{Reasons: reasons, Error: failure, Disk: disk})
+	answer(w, failure.Status, Ready{Serves: serves, Reasons: reasons, Error: failure, Disk: disk})
 }

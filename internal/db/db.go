@@ -34,6 +34,8 @@ type Log interface {
 	Append(c *cache.Change, record string)
 	// Note precedes a change whose Writer has a note.
 	Note(key, note string)
+	// Refills reports whether another copy is being refilled from this one.
+	Refills() bool
 }
 
 // Files is a persist.Journal.

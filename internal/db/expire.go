@@ -9,7 +9,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Expiry is not logged, since all copies hold the same lifetimes. Idleness is, because they know of different reads.
+// Expiry is not logged, since all copies hold the same lifetimes. Idleness is, because they know of different reads. So is
+// expiry during a refill, whose copy may not have the key yet, and has to tell its watchers.
 
 // idleHeat marks the notice of a key that has been idle for too long.
 const idleHeat = 1
@@ -31,7 +32,10 @@ func (w *Write) expire(now int64, fields int) {
 	case !e.Expired(now):
 	case !w.isOnlyIdle(now):
 		w.noteExpiry(now)
-		w.lose(cache.Expired, 0)
+		logged := w.db.refills() && e.IsShared() && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
+		if !logged {
+			w.lose(cache.Expired, 0)
+		}
 		return
 	default: // for any copy but the primary it is still live
 		removed := w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
@@ -44,6 +48,8 @@ func (w *Write) expire(now int64, fields int) {
 		w.expireFields(now, fields)
 	}
 }
+
+func (d *DB) refills() bool { return d.config.Log != nil && d.config.Log.Refills() }
 
 // isOnlyIdle reports whether a key that has expired is the primary's to remove.
 func (w *Write) isOnlyIdle(now int64) bool {

@@ -11,7 +11,9 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"
+	"lateral/internal/storage/store"
 )
 
 // Follow applies a change from the primary's log, whose value is no delta of a collection. record is its portable
@@ -47,7 +49,7 @@ func (d *DB) Follow(now int64, c *cache.Change, record string, caller uint64) (e
 	w := d.lock(e.Key, cache.FromLateral)
 	w.by = by
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
-		w.followNotice(heat)
+		w.followNotice(heat, e.Stamp)
 	} else {
 		err = w.follow(&p, record)
 	}
@@ -74,6 +76,9 @@ func (w *Write) follow(p *journal.Put, record string) error {
 	}
 	recalled := d.config.Tiered && !base.IsZero() && w.at.Absent() && d.keys.Recall(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, record: record, caller: w.by.Caller, found: w.at.Live()}
+	if d.partial.refilling.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
+		w.change.found = true
+	}
 	if p.Op == cache.Remove {
 		w.removed()
 		return nil
@@ -90,6 +95,7 @@ func (w *Write) follow(p *journal.Put, record string) error {
 		err = nil
 	case d.partial.refilling.Load(): // the key is still to come
 		w.at.Drop()
+		w.announce()
 		err = nil
 	case d.config.Tiered:
 		w.dropPartial(p.Element.Stamp)
@@ -99,9 +105,27 @@ func (w *Write) follow(p *journal.Put, record string) error {
 	return err
 }
 
-func (w *Write) followNotice(heat int64) {
+// announce tells the watchers of a write that this copy cannot repeat.
+func (w *Write) announce() {
+	if !w.db.watchers.Want(store.Keys) {
+		return
+	}
+	effect := &w.change.Element
+	e := cache.Element{Key: strings.Clone(w.key), Stamp: effect.Stamp}
+	if kind := collection.KindOfOperations(effect.Value.Bytes); effect.Value.Form == changelog.FormOperations && kind != collection.None {
+		e.Value = collection.Empty(kind).Value()
+	}
+	w.db.watchers.SendUpTo(store.Keys, &cache.Event{Kind: cache.Written, Element: e, Found: true, Origin: w.origin, Caller: w.by.Caller})
+}
+
+func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
+	absent, refilling := !w.at.Live(), w.db.partial.refilling.Load()
 	switch {
-	case !w.at.Live():
+	case absent && !refilling:
+	case absent && heat == idleHeat:
+		w.db.watchers.NotifyGone(cache.Expired, strings.Clone(w.key), stamp)
+	case absent:
+		w.db.watchers.NotifyGone(cache.Evicted, strings.Clone(w.key), stamp)
 	case heat == idleHeat:
 		w.evict(cache.Expired, heat)
 	default:

@@ -211,6 +211,8 @@ func (l logOf) Append(c *cache.Change, bytes string) {
 	sink{l.host, &l.host.log, l.db}.AppendEncoded(0, c, bytes)
 }
 
+func (logOf) Refills() bool { return false }
+
 func (l logOf) Note(_, note string) {
 	l.host.mu.Lock()
 	defer l.host.mu.Unlock()

@@ -19,6 +19,7 @@ type readyCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for readiness."`
 	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
 	Live    bool          `help:"Ask only whether it works at all, as GET /healthz does: yes while it loads, no if it hangs."`
+	Serving bool          `help:"Ask only whether it answers clients: yes while the primary does that for it."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
@@ -40,6 +41,7 @@ Examples:
 type readiness struct {
 	Service string         `json:"service"`
 	Ready   bool           `json:"ready"`
+	Serves  bool           `json:"serves,omitempty"` // it is not ready, but the primary answers its clients
 	Reasons []cache.Reason `json:"reasons,omitempty"`
 	Notes   []string       `json:"notes,omitempty"` // faults that do not make it unready
 	Disk    []string       `json:"disk,omitempty"`  // likewise, of the regions with Persist
@@ -48,7 +50,7 @@ type readiness struct {
 
 func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 	list, err := c.look(ctx)
-	for end := time.Now().Add(c.Wait); !allReady(list, err) && time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(c.Wait); !c.allPass(list, err) && time.Now().Before(end) && ctx.Err() == nil; {
 		if err != nil && !errors.Is(err, inspect.ErrNoService) {
 			break
 		}
@@ -59,7 +61,7 @@ func (c *readyCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	err = s.Out.Result(c.JSON, list, func() { c.print(s.Out, list) })
-	return cmp.Or(err, console.NoUnless(allReady(list, nil)))
+	return cmp.Or(err, console.NoUnless(c.allPass(list, nil)))
 }
 
 // look asks each service once.
@@ -79,7 +81,7 @@ func readinessOf(ctx context.Context, c *web.Client) readiness {
 	if err != nil {
 		return readiness{Service: c.Service, Error: err.Error()}
 	}
-	return readiness{Service: c.Service, Ready: r.Ready, Reasons: r.Reasons, Notes: r.Notes, Disk: r.Disk}
+	return readiness{Service: c.Service, Ready: r.Ready, Serves: r.Serves, Reasons: r.Reasons, Notes: r.Notes, Disk: r.Disk}
 }
 
 func livenessOf(ctx context.Context, c *web.Client) readiness {
@@ -89,9 +91,9 @@ func livenessOf(ctx context.Context, c *web.Client) readiness {
 	return readiness{Service: c.Service, Ready: true}
 }
 
-func allReady(list []readiness, err error) bool {
+func (c *readyCmd) allPass(list []readiness, err error) bool {
 	for _, r := range list {
-		if !r.Ready {
+		if !r.Ready && (!c.Serving || !r.Serves) {
 			return false
 		}
 	}
@@ -105,6 +107,8 @@ func (c *readyCmd) print(s *console.Screen, list []readiness) {
 			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "live"))
 		case r.Ready:
 			s.Printf("%s is %s\n", r.Service, s.Paint(console.Green, "ready"))
+		case r.Serves:
+			s.Printf("%s %s through the primary\n", r.Service, s.Paint(console.Green, "serves clients"))
 		case r.Error != "":
 			s.Printf("%s %s: %s\n", r.Service, s.Paint(console.Red, "does not answer"), r.Error)
 		}

@@ -34,7 +34,7 @@ func (e *endpoint) regions() (out []mesh.Region) {
 // region is replica, for the mesh.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	m := e.replica(name)
-	if m == nil {
+	if m == nil || m.isRestoring() {
 		return nil, false
 	}
 	return m, true

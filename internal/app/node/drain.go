@@ -25,6 +25,7 @@ type leftover struct {
 // AwaitSuccessors is the first step of a stop, during which clients are still served: it waits
 // while a peer loads a region of which no other peer has a full copy.
 func (n *Node) AwaitSuccessors(ctx context.Context) {
+	n.awaitFiles()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.life, cancel)()

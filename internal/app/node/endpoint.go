@@ -60,6 +60,7 @@ type endpoint struct {
 	survey    surveying
 
 	rejections rejections
+	hadRecord  bool // there was a viewFile at the start
 	lostView   bool // the files are those of one of several hosts, but their list cannot be read
 
 	recordedPeers atomic.Pointer[map[string][]string] // membership.Peers; nil before it is renewed

@@ -52,20 +52,17 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 // departureMemory is how long the link of a host may last after it has left the list.
 const departureMemory = time.Minute
 
-// forgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends.
+// forgetDeparted ends the mesh's wait for hosts and processes that have left the list, until ctx ends. Its last pass
+// keeps the files from naming a host that has just left.
 func (e *endpoint) forgetDeparted(ctx context.Context) {
+	if e.order == nil || e.c.Standalone {
+		return
+	}
 	lastListed := map[string]time.Time{}
-	for e.order != nil && !e.c.Standalone && ctx.Err() == nil {
-		now := time.Now()
-		for _, h := range e.hosts() {
-			lastListed[h.Name] = now
-		}
-		maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureMemory })
-		for _, name := range slices.Sorted(maps.Keys(lastListed)) {
-			if lastListed[name].Before(now) {
-				e.repairer.ForgetStored(name)
-				e.forgetUnlisted(name)
-			}
+	for ctx.Err() == nil {
+		for _, name := range e.departed(lastListed) {
+			e.repairer.ForgetStored(name)
+			e.forgetUnlisted(name)
 		}
 		// The mesh notices a restart by itself only at the same address, which a container does not keep.
 		for _, id := range e.order.Succeeded() {
@@ -73,6 +70,21 @@ func (e *endpoint) forgetDeparted(ctx context.Context) {
 		}
 		sleep.For(ctx, membershipInterval)
 	}
+	for _, name := range e.departed(lastListed) {
+		e.repairer.ForgetStored(name)
+	}
+}
+
+// departed returns the hosts that have lately been listed and are not now. It updates when each was.
+func (e *endpoint) departed(lastListed map[string]time.Time) []string {
+	now, hosts := time.Now(), e.hosts()
+	for _, h := range hosts {
+		lastListed[h.Name] = now
+	}
+	maps.DeleteFunc(lastListed, func(_ string, at time.Time) bool { return now.Sub(at) > departureMemory })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(lastListed)), func(name string) bool {
+		return slices.ContainsFunc(hosts, func(h order.HostState) bool { return h.Name == name })
+	})
 }
 
 // forgetUnlisted leaves the member to an operator if there are regions of other modes, because its process may still serve them.
@@ -109,6 +121,7 @@ func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, e
 	if !e.order.HasViews() {
 		return cache.HostStatus{}, errNoList
 	}
+	n.awaitFiles() // the request is a part of the rules
 	found := slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return !h.Listed || !e.isCalled(h, name) })
 	switch {
 	case len(found) == 0:
@@ -147,6 +160,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	if e == nil {
 		return errNoOrder
 	}
+	n.awaitFiles() // the request is a part of the rules
 	hosts := e.hosts()
 	self := slices.IndexFunc(hosts, func(h order.HostState) bool { return h.Self && h.Listed })
 	switch {
@@ -185,6 +199,8 @@ func (e *endpoint) takeoverRisk() (string, error) {
 		return "", unchanged("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:
 		return "", unchanged("no takeover is needed, as %s is the primary", textfmt.Host(st.Primary))
+	case e.order.Loading():
+		return "", unchanged("this host is still reading its files")
 	case len(hosts) == 0:
 		return "it has never had the cluster's data, and serves without all of that", nil
 	}
@@ -193,6 +209,8 @@ func (e *endpoint) takeoverRisk() (string, error) {
 	for _, h := range hosts {
 		switch {
 		case h.Witness:
+		case h.Loading && !h.Linked:
+			return "", unchanged("%s is reading its files, which may have later writes; wait for it, or stop it", textfmt.Host(h.Name))
 		case !h.Linked:
 			missing = append(missing, textfmt.Host(h.Name))
 		case h.Position.Writes > self.Position.Writes:
@@ -215,7 +233,7 @@ func (e *endpoint) takeoverRisk() (string, error) {
 
 // missingHosts returns the listed hosts without a link.
 func (e *endpoint) missingHosts() []order.HostState {
-	return slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return h.Linked })
+	return slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return h.Linked || h.Loading })
 }
 
 // withHost marks a host among silent members, or adds it.

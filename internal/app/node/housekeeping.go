@@ -39,6 +39,9 @@ func (rs *regions) housekeep(ctx context.Context) error {
 }
 
 func (m *memoryEngine) housekeep(now time.Time) {
+	if m.isRestoring() {
+		return
+	}
 	if timed, _ := m.FieldStats(); timed > 0 || m.Watchers().Want(store.Losses) {
 		select {
 		case m.n.regions.watched <- struct{}{}:

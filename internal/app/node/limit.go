@@ -102,6 +102,9 @@ func stores(op cache.Op) bool {
 }
 
 func (m *memoryEngine) CheckMemory() error {
+	if m.isRestoring() { // the write goes to the primary, which checks it
+		return nil
+	}
 	fits := m.Table().Admit()
 	if !fits && (m.order == nil || !m.order.Relays()) { // the copy of a host that relays may be outdated
 		m.n.limiter.refusals.Add(1)

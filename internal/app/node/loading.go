@@ -20,7 +20,7 @@ import (
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
 
-// vacancyTimeout takes its place on a host that has lost its lease. It outlasts the default of TakeoverAfter, so
+// vacancyTimeout takes its place on a host that has lost its lease, or reads its files. It outlasts the default of TakeoverAfter, so
 // that clients see a failover as a delay.
 const vacancyTimeout = 35 * time.Second
 
@@ -63,7 +63,7 @@ func (n *Node) isWitnessed(e engine) bool {
 }
 
 func loadTimeout(e engine) time.Duration {
-	if o := e.ordering(); o != nil && o.Interrupted() {
+	if o := e.ordering(); o != nil && (o.Interrupted() || o.Loading()) {
 		return vacancyTimeout
 	}
 	return LoadTimeout

@@ -83,6 +83,7 @@ type Node struct {
 	stateDir    string
 	fs          vfs.FS
 	persistence persistence
+	startup     startup
 	flushes     *flushed.Keeper // nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
 	dataLock    io.Closer  // nil unless a region has Persist
@@ -106,6 +107,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		version: c.Version, loaderFailed: c.LoaderFailed, ccf: c.CCF, network: c.Network, log: c.Logger, done: make(chan struct{})}
 	n.clock.Node = cache.NodeID(rand.Uint64() | 1)
 	n.regions.n = n
+	n.startup.done = make(chan struct{})
 	n.channels.open(n)
 	n.disks.life, n.disks.stop = context.WithCancel(context.WithoutCancel(ctx))
 	n.remotes.life, n.remotes.stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -165,10 +167,10 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		err = n.openRegions()
 	}
 	if err == nil {
-		err = n.loadFiles()
+		err = n.openOrder()
 	}
 	if err == nil {
-		err = n.openOrder()
+		err = n.beginLoad(ctx)
 	}
 	if err != nil {
 		n.endRemotes()
@@ -230,6 +232,7 @@ func (n *Node) start(ctx context.Context) {
 		}
 		g.Go(func() error { return e.run(ctx) })
 	}
+	g.Go(n.awaitFiles)
 	g.Go(func() error { return n.regions.housekeep(ctx) })
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
@@ -258,6 +261,7 @@ func (n *Node) start(ctx context.Context) {
 func (n *Node) Close() error {
 	var left []leftover
 	var leaveErr error
+	n.awaitFiles() // its error is that of the node
 	if !n.stopping.Swap(true) {
 		leaveErr = errors.Join(n.leaveExact(), n.leaveOrder())
 		left = n.drain()

@@ -41,7 +41,7 @@ func (e *endpoint) orderedFiles() *persist.Store {
 	return e.n.persistence.store
 }
 
-// openOrder follows loadFiles.
+// openOrder precedes loadFiles.
 func (n *Node) openOrder() error {
 	e := n.orderedEndpoint()
 	if e == nil {
@@ -64,26 +64,38 @@ func (n *Node) openOrder() error {
 		path := filepath.Join(n.dataDir(), viewFile)
 		record, err := vfs.ReadFile(n.fs, path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			store.Close()
 			return fmt.Errorf("%w: %w", ErrStateDir, err)
 		}
-		_, unreadable := order.ReadRecord(record)
-		hadView := record != nil || n.persistence.mark != ""
-		e.lostView = unreadable != nil && hadView && len(e.startMembership().Peers) > 0
+		e.hadRecord = record != nil
 		h.Record, h.Save = record, func(text []byte) error {
 			store.WriteOut() // the record may make this copy the only one that counts
 			return writeRecord(n.fs, path, text)
 		}
-		n.forks.incomplete.Store(n.persistence.damaged || (n.persistence.found && e.lostAtRestart()))
-		h.Backlog = n.takeBacklog()
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
 		h.FilesLag = func() bool { return store.Status().Lagging }
-		h.Newest, h.Merged = n.persistence.newestOrdered, e.hasMergedFiles()
-		h.Mark, h.Inexact = n.persistence.mark, n.persistence.afterMark
-		h.Lacking, h.Damaged = n.persistence.unused || e.lostAtRestart(), n.persistence.damaged
+		h.Merged = e.hasMergedFiles()
 	}
 	e.order.Open(h)
 	return nil
+}
+
+// startOrder follows loadFiles.
+func (n *Node) startOrder() {
+	e, p := n.orderedEndpoint(), &n.persistence
+	if e == nil {
+		return
+	}
+	var r order.Restored
+	if e.orderedFiles() != nil {
+		r = order.Restored{Mark: p.mark, Inexact: p.afterMark, Lacking: p.unused || e.lostAtRestart(), Damaged: p.damaged,
+			Newest: p.newestOrdered, Backlog: n.takeBacklog()}
+		n.forks.incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
+	}
+	if e.orderedFiles() != nil && !e.order.HasViews() { // so the endpoint is not running yet
+		e.lostView = (e.hadRecord || p.mark != "") && len(e.startMembership().Peers) > 0
+	}
+	e.relink()
+	e.order.Start(r)
 }
 
 // lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.

@@ -31,7 +31,7 @@ func (o evictionOrder) Role() store.Role {
 		return store.Follower
 	case o.Writing():
 		return store.Primary
-	case o.Follows():
+	case o.Follows() && !o.Loading():
 		return store.Follower
 	}
 	return store.Independent // it is still loading, from its files or from peers with another mode

@@ -82,7 +82,7 @@ func (n *Node) resetOrderedTime() {
 // resumeClock follows the reading of the files.
 func (n *Node) resumeClock(notes map[string]string) {
 	offset, err := strconv.ParseInt(notes[offsetNote], 10, 64)
-	if err != nil || n.orderedEndpoint() == nil {
+	if err != nil || n.orderedEndpoint() == nil || n.time.Synced() {
 		return
 	}
 	n.time.resume(time.Duration(offset) * time.Millisecond)

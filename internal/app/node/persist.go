@@ -194,7 +194,7 @@ func (n *Node) persistNotes() map[string]string {
 // closePersistence writes the last changes, when nothing changes the regions any more.
 func (n *Node) closePersistence() error {
 	store := n.persistence.store
-	if store == nil {
+	if store == nil || n.startup.err != nil {
 		return nil
 	}
 	for _, m := range n.persistent() {
@@ -220,6 +220,9 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	p := &n.persistence
 	if p.store == nil {
 		return nil
+	}
+	if n.readsFiles() {
+		return &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}}
 	}
 	files := p.store.Status()
 	st := &cache.PersistenceStatus{Dir: n.dataDir(), Regions: []string{}, Bytes: files.Bytes, Behind: files.Behind,

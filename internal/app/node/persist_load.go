@@ -49,7 +49,7 @@ func (r restoring) Salvage(kind byte, c *cache.Change) error {
 }
 func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
 
-// loadFiles restores the regions, which have been opened and are not used yet, and begins to write.
+// loadFiles restores the regions, which have been opened and serve no client yet, and begins to write.
 func (n *Node) loadFiles() error {
 	p := &n.persistence
 	if p.store == nil {

@@ -110,7 +110,7 @@ func (c *sharedClock) Synced() bool {
 func (c *sharedClock) resume(offset time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shiftLocked(offset)
+	c.shiftLocked(offset - c.Offset())
 }
 
 // notBefore is given the time of the newest restored write, before which a resumed clock cannot be.

@@ -59,8 +59,6 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 var errRestart = errors.New("the service restarts")
 
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
-	restart := watchRestartSignal()
-	defer signal.Stop(restart)
 	v, lns, err := o.open(queue)
 	if err != nil {
 		return err
@@ -92,12 +90,10 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 
 	v.node.AwaitSuccessors(serveCtx) // clients are served meanwhile, as they have no other host to go to
 
-	handOver := v.prepareStop(restart.received())
 	activated.stop()
 	err = cmp.Or(err, clients.stop())
 	activated.served.Wait()
 	closed := v.node.Close()
-	handOver()
 	stopHTTP()
 	err = cmp.Or(err, <-http)
 	defer v.log.Info("stopped")
@@ -131,7 +127,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if err := v.enableBusyPoll(); err != nil {
 		return nil, lns, err
 	}
-	if err := v.inherit(); err != nil {
+	if v.inherited, err = o.inherit(); err != nil {
 		return nil, lns, err
 	}
 	v.given = o.clone()
@@ -177,7 +173,10 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		lns.view.Close()
 		return nil, lns, err
 	}
-	go watchHeap(v.node, &v.heap)
+	go func() {
+		<-v.filesRead // until then the pacer keeps the heap
+		watchHeap(v.node, &v.heap)
+	}()
 	v.recordHistory()
 	return v, lns, nil
 }
@@ -186,7 +185,7 @@ func (v *service) logStart() {
 	v.log.Info("starting", "service", cmp.Or(v.options.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
 }
 
-// openNode returns when the node has read its files.
+// openNode returns when the node has read its files, or can have the primary serve its clients meanwhile.
 func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	o := v.options
 	dir, err := v.stateDir()
@@ -207,11 +206,16 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	}
 	v.heap.DataLimit = v.bounds.dataLimit
 	opened := paceHeap(&v.heap, maxMemory)
-	defer opened()
+	v.filesRead = make(chan struct{})
+	filesRead := func() {
+		opened()
+		v.opened.Store(new(time.Now()))
+		close(v.filesRead)
+	}
 	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
 	ctx := node.WithOrigin(node.WithHeap(context.Background(), &v.heap), origin)
-	n, err := lateral.Open(ctx, lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
+	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
 	if errors.Is(err, node.ErrStateDir) {
 		return nil, stateDirProblem(err)
@@ -219,7 +223,6 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err == nil && origin == node.Granted {
 		v.spendGrant(grant)
 	}
-	v.opened = time.Now()
 	return n, err
 }
 

@@ -100,11 +100,11 @@ type service struct {
 	log            *slog.Logger
 	logQueue       *logQueue
 	inherited      inherited
-	sockets        *storedSockets
 	bounds         memoryBounds
 	heap           node.Heap
 	node           *lateral.Node
-	opened         time.Time // when the node had read its files
+	opened         atomic.Pointer[time.Time] // when the node had read its files; nil before
+	filesRead      chan struct{}             // closed then
 	calls          *metrics.Calls
 	http           *listeners
 	clients        *listeners  // of RESP

@@ -86,7 +86,7 @@ func (v *service) condition() condition {
 	} else {
 		c.patient = c.unready != "" && len(health.Reasons(&st)) == 0
 	}
-	if time.Since(v.opened) < persistWait(v.config) || v.loadsRedisData.Load() {
+	if opened := v.opened.Load(); opened == nil || time.Since(*opened) < persistWait(v.config) || v.loadsRedisData.Load() {
 		c.patient = true
 	}
 	return c

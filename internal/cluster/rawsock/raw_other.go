@@ -5,10 +5,8 @@
 package rawsock
 
 import (
-	"errors"
 	"io"
 	"net"
-	"os"
 )
 
 const supported = false
@@ -37,10 +35,3 @@ func (s *Socket) FD() int                { return -1 }
 func (s *Socket) NonBlocking() io.Reader { return s }
 func (s *Socket) Release()               {}
 func (s *Socket) Unregister()            {}
-func (s *Socket) Closed() bool           { return true }
-
-// Export fails.
-func Export(net.Conn) (*os.File, error) { return nil, errors.ErrUnsupported }
-
-// HungUp reports false.
-func HungUp(net.Conn) bool { return false }

@@ -383,9 +383,9 @@ func (cs *calls) addBarrier(inquiry []byte, now time.Time, done func(answer []by
 // maxOvertaken is the size up to which a message is sure to count as small.
 const maxOvertaken = 64 << 10
 
-// abandonBarriers spares orphans the wait for a refill, which brings no marks.
+// abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
 func (cs *calls) abandonBarriers(then *callbacks) {
-	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "") {
+	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && !cs.Loading()) {
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {

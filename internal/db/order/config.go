@@ -78,13 +78,7 @@ type Host struct {
 	Copy    Copy
 	Records *changelog.Log // empty, and for the order alone
 	Files   Files          // nil unless the copy is kept in files
-	Mark    string         // the last that the files have
-	Inexact bool           // changes follow it
-	Lacking bool           // keys of the files have not been restored
-	Damaged bool
-	Newest  uint64 // the version time of the last change in the files, by which copies without a view are ranked
-	Merged  bool   // without a view: the files are from a time with another mode, in which the peers got their changes
-	Backlog string // what Order.WriteBacklog has written at the last stop
+	Merged  bool           // without a view: the files are from a time with another mode, in which the peers got their changes
 
 	Record []byte                    // what Save has stored last; nil at the first start
 	Save   func(record []byte) error // nil without a state directory

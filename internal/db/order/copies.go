@@ -29,6 +29,7 @@ type lead struct {
 
 	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
 	alone         atomic.Bool                // it leads, and has neither followers nor files
+	refills       atomic.Int32               // that are being sent
 	allPresent    time.Time                  // when no host was absent last
 	flushed       uint64                     // the end of the log that is in the files; no feed goes beyond it
 	writtenCommit uint64                     // the last commit whose changes are in the files
@@ -246,7 +247,9 @@ func (l *lead) beginRefill(f *follower) {
 	ctx, cancel := context.WithCancel(l.life)
 	f.endRefill, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
+	l.refills.Add(1)
 	l.tasks.Go(func() {
+		defer l.refills.Add(-1)
 		emit, flush := link.Bulk(ctx)
 		refill, err := l.log.Refill(id, &l.gate, emit, func() error {
 			l.transferred.Add(1)
@@ -263,6 +266,9 @@ func (l *lead) beginRefill(f *follower) {
 		flush(true) // it fails only with the subscription
 	})
 }
+
+// Refills reports whether a follower is being sent this member's copy.
+func (l *lead) Refills() bool { return l.refills.Load() > 0 }
 
 func (l *lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
 	l.mu.Lock()

@@ -31,6 +31,7 @@ type core struct {
 	ledger ledger
 
 	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
+	loading     atomic.Bool               // see Loading
 	leading     atomic.Bool               // this member is the primary of the view
 	term        atomic.Pointer[Term]      // nil unless this member leads and runs writes
 	doubts      atomic.Uint64             // how often the copy has been given up, with the writes under way

@@ -33,7 +33,7 @@
 // ends after Config.Silence without a frame, which is also the length of a lease.
 //
 // Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
-// ones (copies.go). One that is not current has its commands run by the primary. No request moves the role.
+// ones (copies.go). One that is not current, or still reads its files (loading.go), has its commands run by the primary. No request moves the role.
 //
 // # Requests that lose their primary
 //

@@ -24,6 +24,7 @@ type HostState struct {
 	Primary    bool
 	Listed     bool          // else it is joining, or is this host after its removal
 	Linked     bool          // true of Self
+	Loading    bool          // it reads its files, and does not count as Linked yet
 	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
 	Restarted  bool          // the view lists an earlier process of it
 	CannotVote bool          // see view.Output
@@ -40,7 +41,7 @@ func (v *views) Hosts() (list []HostState) {
 		return nil
 	}
 	for _, h := range inForce.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.machine.Misses(h.ID)})
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: !v.Loading() && v.machine.Misses(h.ID)})
 	}
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
@@ -56,13 +57,16 @@ func (v *views) Hosts() (list []HostState) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(v.roster.members)) {
 		m := v.roster.members[id]
-		if m.link != nil && m.received.ID != 0 && !v.roster.isOutsider(m) {
+		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
+		case m.link == nil, m.received.ID == 0, v.roster.isOutsider(m):
+		case !m.isLoading():
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
+		case i >= 0:
+			list[i].Loading = true
 		}
 	}
 	position, _ := v.log.Position()
-	self := view.Identity{ID: v.self, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral}
-	own := linked(self, nil, v.state.Refused, position)
+	own := linked(v.identity(v.self), nil, v.state.Refused, position)
 	own.Self, own.CannotVote = true, v.out.CannotVote
 	return list
 }
@@ -166,6 +170,7 @@ func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
 		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote}
 	switch {
+	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:
 		st.State = cache.HostMissing
 	case h.Refused != "" && !h.Listed: // the cluster does not count on it
@@ -200,6 +205,7 @@ func (o *Order) Status() cache.OrderStatus {
 	case v.HasRemoved(self.ID):
 		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
 		return st
+	case o.Loading():
 	case out.Apart:
 		st.Obstacle = cache.ObstacleUnrelated
 	case self.Refused != "":
@@ -243,8 +249,8 @@ func isDeadlocked(hosts []HostState) bool {
 func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting}
-	if st.Primary == "" && o.views.loaded.Load() && !o.roster.vacant.IsZero() && time.Since(o.roster.vacant) > o.config.Silence {
+	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.reads.Relays()}
+	if st.Primary == "" && o.views.loaded.Load() && !o.Loading() && !o.roster.vacant.IsZero() && time.Since(o.roster.vacant) > o.config.Silence {
 		st.Problem = "no host has been the primary for " + time.Since(o.roster.vacant).Round(time.Second).String() + ", so writes wait"
 	}
 	st.Problem = cmp.Or(o.views.awaited(), st.Problem)
@@ -268,6 +274,8 @@ func (o *Order) Unready() string {
 		return cmp.Or(o.views.awaited(), "this host has not reached its cluster yet")
 	case v.HasRemoved(o.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
+	case o.Loading():
+		return "reading the data on its disk"
 	case o.views.out.Apart:
 		return apartText
 	case o.state.Refused != "":
@@ -283,8 +291,11 @@ func (o *Order) Unready() string {
 	}
 	var missing []string
 	for _, h := range v.Hosts {
-		linked := o.roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID }) != nil
-		if h.ID != own.ID && !linked {
+		m := o.roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
+		if m != nil && m.isLoading() {
+			return "waiting for " + o.views.nameOf(h) + ", which reads the data on its disk"
+		}
+		if h.ID != own.ID && m == nil {
 			missing = append(missing, o.views.nameOf(h))
 		}
 	}

@@ -56,7 +56,7 @@ func New(c Config) *Order {
 	o.notes = notes{core: &o.core, roster: &o.roster}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true}
+	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true, ParksReads: true}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
 }
@@ -68,7 +68,7 @@ const (
 	beatsPerSilence = 10
 )
 
-// Open gives the order its host, whose files have been read. It is called before Run.
+// Open gives the order its host, before that reads its files. It is called before Run and Start.
 func (o *Order) Open(h Host) {
 	v := &o.views
 	stored, err := decodeRecord(h.Record)
@@ -76,25 +76,13 @@ func (o *Order) Open(h Host) {
 		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
 	}
 	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
-	position := decodeMark(h.Mark)
-	position.Lacking = h.Lacking || h.Damaged
-	position.Inexact = position.Inexact || h.Inexact || position.Lacking
-	position.Writes = cmp.Or(position.Writes, uint64(h.Copy.Keys()))
-	o.log.Reset(position, false)
-	o.log.ReadBacklog(h.Backlog)
-	o.host.Backlog = ""
-
-	c := view.Config{Lease: o.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*o.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart = o.promptTime(), h.TakeoverAtStart
-	if h.TakeoverAfter < 0 {
-		c.TakeoverAfter = view.Never
-	}
-	self := view.Identity{ID: view.HostID(o.config.Node) & view.MaxHostID, Process: o.config.Node, Name: h.Name, Witness: h.Witness, Ephemeral: h.Ephemeral}
-	v.clock.began, v.clock.last = time.Now(), 1
-	v.machine = view.New(v.clock.last, c, self, stored.Record)
+	o.log.Reset(view.Position{}, true)
+	o.loading.Store(true)
+	v.clock.began = time.Now()
 	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
+	v.stored = stored.Record
+	v.newMachine()
 	o.self, v.places = v.machine.Host, newPlaces(stored.Place, &h)
-	v.restored = h.Copy.Keys() > 0
 	if stored.View != nil {
 		v.openBallot(stored.Ballot)
 		o.adopt(stored.View)
@@ -290,7 +278,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 		return errMessage
 	}
 	rules.View = cmp.Or(rules.View, m.received.View)
-	answer := v.machine.Receive(v.now(), *rules, m.addrs)
+	answer := !o.Loading() && v.machine.Receive(v.now(), *rules, m.addrs)
 	m.unanswered = m.unanswered || answer
 	if answer || isNews(rules, &m.received) || !o.reads.Current() {
 		o.wake()

@@ -41,6 +41,7 @@ func newMember(h Host) *Order {
 	h.Name, h.Copy, h.Records = "h1", emptyCopy{}, changelog.New(1, 0)
 	h.HasIP, h.Room, h.PrimaryClock = func(string) bool { return true }, func() Room { return Room{} }, func(int64) {}
 	o.Open(h)
+	o.Start(Restored{})
 	o.SetLoaded(true)
 	return o
 }

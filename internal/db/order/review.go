@@ -45,6 +45,10 @@ func (o *Order) review() (next time.Duration) {
 }
 
 func (o *Order) reviewRole() {
+	if o.Loading() {
+		o.reviewRelay()
+		return
+	}
 	out := o.stepViews()
 	if o.views.machine.View == nil {
 		return
@@ -107,7 +111,7 @@ func (o *Order) stepViews() view.Output {
 
 func (o *Order) input() view.Input {
 	v := &o.views
-	in := view.Input{Damaged: o.host.Damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Moved, in.Vacated = v.reviewAddresses()
 	in.Unsaved = !v.recorder.isSaved()
 	if v.hasBallot() {
@@ -163,7 +167,7 @@ func (o *Order) enforce(out view.Output) {
 	if !next.Contains(position) {
 		out.Lease = 0
 	}
-	o.reads.renew(out, o.roster.primaryActs() && next.Host(o.self).ID != 0 && !o.host.Witness)
+	o.reads.renew(out, o.roster.primaryActs() && !out.Apart && !o.host.Witness)
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}

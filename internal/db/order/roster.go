@@ -20,11 +20,12 @@ type roster struct {
 	calls *calls
 	ticks *ticks
 
-	members   map[cache.NodeID]*member
-	primary   *member     // the one that this member follows; nil: none, or itself
-	vacant    time.Time   // since when no primary acts; zero while one does
-	company   atomic.Bool // a member has a link, or has not been given up yet
-	announced State       // core.state as it was last sent
+	members    map[cache.NodeID]*member
+	primary    *member     // the one that this member follows; nil: none, or itself
+	vacant     time.Time   // since when no primary acts; zero while one does
+	company    atomic.Bool // a member has a link, or has not been given up yet
+	parksReads atomic.Bool // see PrimaryParksReads
+	announced  State       // core.state as it was last sent
 }
 
 // A member is another node, whether or not it has ordered regions.
@@ -164,6 +165,7 @@ func (r *roster) choosePrimary() {
 		r.calls.orphanAll(was)
 	}
 	r.primary = next
+	r.parksReads.Store(next != nil && next.state.ParksReads)
 	if next != nil && next.clock != 0 {
 		r.host.PrimaryClock(next.clock + time.Since(next.clockAt).Milliseconds())
 		next.clock = 0
@@ -174,6 +176,9 @@ func (r *roster) choosePrimary() {
 		r.vacant = time.Now()
 	}
 }
+
+// PrimaryParksReads reports whether a read that blocks may be relayed.
+func (r *roster) PrimaryParksReads() bool { return r.parksReads.Load() }
 
 // isOutsider reports whether a member will not become a host of this cluster by itself.
 func (r *roster) isOutsider(m *member) bool {
@@ -197,9 +202,10 @@ type State struct {
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
 	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
 
-	Compares bool      `json:"compares,omitempty"` // it answers the mark of a comparison, which 7ef80dee does not
-	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
-	AsksSync syncPoint `json:"asks_sync,omitzero"` // what it last wanted all disks to sync
+	Compares   bool      `json:"compares,omitempty"`    // it answers the mark of a comparison, which 7ef80dee does not
+	ParksReads bool      `json:"parks_reads,omitempty"` // as the primary it lets a relayed read wait for entries, which 7ef80dee does not
+	Syncs      bool      `json:"syncs,omitempty"`       // it counts only what its disk has synced
+	AsksSync   syncPoint `json:"asks_sync,omitzero"`    // what it last wanted all disks to sync
 
 	// Of the primary; else zero.
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
@@ -264,7 +270,7 @@ func (r *roster) beatsFor(m *member) bool {
 
 // rulesFor returns the machine's heartbeat for a member, or nil if none is due.
 func (r *roster) rulesFor(m *member, due bool) *view.Heartbeat {
-	h, last := r.views.machine.Heartbeat(m.process), m.sent
+	h, last := r.views.heartbeat(m.process), m.sent
 	if !due && !m.unanswered && !isNews(&h, &last) {
 		return nil
 	}

@@ -32,6 +32,9 @@ type views struct {
 
 	loaded   atomic.Bool // see SetLoaded
 	restored bool        // the copy has begun with keys from files
+	damaged  bool        // see Restored
+	newest   uint64      // likewise
+	stored   view.Record // at the start
 	stopping bool
 	removals []view.HostID
 	takeover bool
@@ -70,6 +73,22 @@ func (v *views) now() view.Time {
 	return v.clock.last
 }
 
+// newMachine starts the rules from the record that the host had at its start.
+func (v *views) newMachine() {
+	h := &v.host
+	c := view.Config{Lease: v.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
+	c.Prompt, c.TakeoverAtStart = v.promptTime(), h.TakeoverAtStart
+	if h.TakeoverAfter < 0 {
+		c.TakeoverAfter = view.Never
+	}
+	v.clock.last = max(time.Since(v.clock.began), v.clock.last+1)
+	v.machine = view.New(v.clock.last, c, v.identity(view.HostID(v.config.Node)&view.MaxHostID), v.stored)
+}
+
+func (v *views) identity(id view.HostID) view.Identity {
+	return view.Identity{ID: id, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral}
+}
+
 func (v *views) openBallot(stored *ballot.State) {
 	var voters []uint64
 	for _, id := range v.machine.View.Voters() {
@@ -102,7 +121,7 @@ func (v *views) receiveVote(from *member, text string) error {
 	if err != nil {
 		return errMessage
 	}
-	allowed := v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
+	allowed := !v.Loading() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
 	if !allowed {
 		return nil
 	}
@@ -120,7 +139,7 @@ func (v *views) receiveVote(from *member, text string) error {
 }
 
 func (v *views) sendVotes() {
-	if !v.hasBallot() || v.machine.Abstains() {
+	if v.Loading() || !v.hasBallot() || v.machine.Abstains() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {
@@ -211,7 +230,7 @@ func (v *views) SetLoaded(loaded bool) {
 
 // describeFounder completes the input of a member without a view.
 func (v *views) describeFounder(in *view.Input) {
-	in.Position = view.Position{Writes: uint64(v.host.Copy.Keys()), Time: v.host.Newest}
+	in.Position = view.Position{Writes: uint64(v.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
 	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.roster.find(v.mayBringView) == nil
 	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"lateral/cache"
+	"lateral/internal/base/coherence"
 )
 
 // A Cluster is the evidence that is judged: the status of one node, or of all services of a host.
@@ -73,6 +74,18 @@ func Reasons(st *cache.Status) (list []cache.Reason) {
 		list = append(list, p.Reason())
 	}
 	return list
+}
+
+// Serves reports whether a node answers its clients, given why it is not ready. One that only lacks a current copy of
+// its databases has the primary answer.
+func Serves(st *cache.Status, reasons []cache.Reason) bool {
+	relayed := func(region string) bool {
+		isOrdered := func(r cache.RegionStatus) bool {
+			return r.Region == region && coherence.Mode(r.Mode) == coherence.Ordered
+		}
+		return st.Order != nil && st.Order.Relays && slices.ContainsFunc(st.Regions, isOrdered)
+	}
+	return !slices.ContainsFunc(reasons, func(r cache.Reason) bool { return r.Name != cache.ReasonRegion || !relayed(r.Region) })
 }
 
 // Reason returns a problem that makes its node unready as /readyz lists it.

@@ -194,6 +194,7 @@ func parseXRead(args [][]byte) (x xread, err error) {
 		return x, wire.Error("ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.")
 	}
 	x.read.Keys, x.ids = streams[:len(streams)/2], streams[len(streams)/2:]
+	x.read.FromEnd = slices.ContainsFunc(x.ids, func(id []byte) bool { return text(id) == "$" || text(id) == "+" })
 	return x, nil
 }
 

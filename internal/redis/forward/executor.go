@@ -208,6 +208,11 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 // PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.
 func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.outcome.publish, args) }
 
+// HandBack has the origin send a command again on its own, as one that blocks. It keeps args.
+func (c *Caller) HandBack(args [][]byte, timeout time.Duration) {
+	c.outcome.retry, c.outcome.timeout = args, uint64(timeout)
+}
+
 // isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.
 func isPublished(args [][]byte) bool { return len(args) == 1 }
 

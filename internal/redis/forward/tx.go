@@ -154,8 +154,7 @@ func (s *txScope) runCommand(args [][]byte) error {
 		return fmt.Errorf("%w: answers of more than %d MiB", cache.ErrTooLarge, s.Out.Limit>>20)
 	}
 	if waiter := s.session.TakeWaiter(); waiter != nil {
-		s.outcome.retry = args
-		s.outcome.timeout = uint64(waiter.Timeout)
+		s.HandBack(args, waiter.Timeout)
 	}
 	return nil
 }

@@ -25,6 +25,8 @@ type Read struct {
 	End         collection.End // from which a pop takes
 	Blocks      bool           // it waits if no key has anything
 	Timeout     time.Duration  // 0: for ever
+	// FromEnd says that it names the end of a stream, which the command replaces by an ID in its request.
+	FromEnd bool
 	// Try carries out the read on one key. It writes nothing unless it has answered.
 	Try func(ks *Session, w *wire.Writer, key []byte) (answered bool, err error)
 	// Ready is set for a read of a consumer group, which takes entries from a stream that stays. It reports
@@ -215,13 +217,17 @@ func (w *Waiter) finish() {
 	close(w.served)
 }
 
-// Delegate takes the place of Wait for a pop that another member has forwarded. deliver is called under the
-// exclusive gate, unless withdraw has been called under it before.
-func (w *Waiter) Delegate(deliver func(reply []byte, err error)) (withdraw func()) {
-	w.deliver = deliver
+// Delegate takes the place of Wait for a read that another member has forwarded. deliver is called under the
+// exclusive gate and in the present term, unless withdraw has been called under the gate before.
+func (w *Waiter) Delegate(term *order.Term, deliver func(reply []byte, err error)) (withdraw func()) {
+	w.Term, w.deliver = term, deliver
+	w.reply.Room = nil          // no client can repeat the read here
 	w.session.writes.ever = nil // the slice is that of a session which goes on
-	return func() { w.session.space.waiters.remove(w) }
+	return w.Cancel
 }
+
+// Cancel withdraws a read that nothing waits for. The caller holds the gate.
+func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
 
 // TakeAcks is the function of that name for a read that has been served.
 func (w *Waiter) TakeAcks() (await func() error) { return TakeAcks(w.session) }

@@ -40,6 +40,9 @@ func (t *Turn) Take() (taken bool) {
 // Held reports whether the session has the turn.
 func (t *Turn) Held() bool { return t.held != nil }
 
+// Term returns that of the turn, or nil.
+func (t *Turn) Term() *order.Term { return t.held }
+
 // Leave gives the turn up, if the session has it.
 func (t *Turn) Leave() {
 	if t.held != nil {

@@ -170,6 +170,17 @@ func (l *Watchlist) AppendOrdered(b []byte) (_ []byte, changed bool) {
 	return b, changed
 }
 
+// Adopt watches the keys in results of Key.AppendVersion, at the versions that another member has given them.
+func (l *Watchlist) Adopt(space *Keyspace, versions string) {
+	for in := (valuecodec.Reader{Rest: versions}); in.Rest != "" && in.Bad == ""; {
+		key := space.readKey(&in)
+		v := version{stamp: in.Stamp(), portable: in.Stamp()}
+		if in.Bad == "" {
+			l.set(key, v)
+		}
+	}
+}
+
 // ReadVersion reads a key, and reports whether it has another version here. Both are zero if the reader fails.
 func (k *Keyspace) ReadVersion(in *valuecodec.Reader) (key Key, changed bool) {
 	key = k.readKey(in)

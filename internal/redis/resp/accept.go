@@ -36,15 +36,14 @@ func (s *Server) forLoops(listeners []net.Listener) (all []net.Listener) {
 
 // accept accepts connections until ctx ends. serving is the context of their commands.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
-	from := arrival{listener: s.config.Listeners[ln.Addr().String()]}
-	_, from.trusted = ln.(trustedListener)
+	_, trusted := ln.(trustedListener)
 	pause := firstPause
 	for {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
 			pause = firstPause
-			s.serve(serving, conn, from)
+			s.serve(serving, conn, trusted)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default: // out of descriptors, most likely
@@ -55,26 +54,13 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	}
 }
 
-// An arrival says where a connection comes from.
-type arrival struct {
-	listener string // see Config.Listeners
-	trusted  bool
-	// These are zero unless an earlier process has served it.
-	id  uint64
-	age int64
-}
-
-func (s *Server) serve(ctx context.Context, conn net.Conn, from arrival) {
-	c := s.addClient(ctx, conn, from)
+// serve gives a connection to an event loop, or else to a goroutine of its own.
+func (s *Server) serve(ctx context.Context, conn net.Conn, trusted bool) {
+	c := s.addClient(ctx, conn, trusted)
 	if c == nil {
 		refuseConnection(conn)
 		return
 	}
-	s.serveClient(c)
-}
-
-// serveClient gives a client to an event loop, or else to a goroutine of its own.
-func (s *Server) serveClient(c *client) {
 	inLoop := c.socket != nil && s.loops.Add(&c.polled.conn)
 	if !inLoop {
 		s.served.Go(func() {
@@ -85,7 +71,7 @@ func (s *Server) serveClient(c *client) {
 }
 
 // addClient returns a client for a connection, or nil if there are too many.
-func (s *Server) addClient(ctx context.Context, conn net.Conn, from arrival) *client {
+func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
@@ -95,15 +81,10 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, from arrival) *cl
 		}
 		s.disconnectUnauthenticatedLocked(s.unauthenticated.Oldest())
 	}
-	if from.id == 0 {
-		s.counts.connections.Add(1)
-		s.lastID++
-		from.id = s.lastID
-	}
-	c := newClient(ctx, s, from.id, conn)
-	c.born -= from.age
-	c.continuity.listener = from.listener
-	if from.trusted {
+	s.counts.connections.Add(1)
+	s.lastID++
+	c := newClient(ctx, s, s.lastID, conn)
+	if trusted {
 		c.trusted, c.renames = true, nil
 		c.access.markAuthenticated(c.access.logInAsDefault())
 	}
@@ -131,11 +112,6 @@ func refuseConnection(conn net.Conn) {
 		conn.SetDeadline(time.Now().Add(100 * time.Millisecond))
 		io.WriteString(conn, "-ERR max number of clients reached\r\n") // the client may have disconnected
 	}
-	closeConnection(conn)
-}
-
-// closeConnection closes one that has no client.
-func closeConnection(conn net.Conn) {
 	closeAtOnce(conn)
 	if socket, ok := conn.(*rawsock.Socket); ok {
 		socket.Release()

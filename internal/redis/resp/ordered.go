@@ -57,7 +57,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if c.peers.forwarded { // the next message may leave from this node
 		c.peers.await(c)
 	}
-	admitted := !c.closing && c.admitFor(cmd, args, c.relay.needOf(cmd))
+	admitted := !c.closing && c.admitFor(cmd, args, anyCopy)
 	if !admitted {
 		return true
 	}
@@ -72,10 +72,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	case isPrimary:
 		c.carryOut(cmd, args)
 	case place == redis.Bound:
-		c.bound.send(cmd, args)
-		if !cmd.Has(command.Executes) {
-			c.track.afterCommand()
-		}
+		c.sendBound(cmd, args)
 	default:
 		c.forwardToPrimary(cmd, args)
 	}
@@ -96,7 +93,20 @@ func (c *client) cachesScript(cmd *command.Command) bool {
 	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
 }
 
+func (c *client) sendBound(cmd *command.Command, args [][]byte) {
+	if c.relay.cachesRelayed() {
+		defer c.relay.invalidate(cmd, args)
+	}
+	c.bound.send(cmd, args)
+	if !cmd.Has(command.Executes) {
+		c.track.afterCommand()
+	}
+}
+
 func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
+	if c.relay.cachesRelayed() {
+		defer c.relay.invalidate(cmd, args)
+	}
 	if cmd.Has(command.Executes) {
 		tx := c.tx
 		c.tx = transaction{}

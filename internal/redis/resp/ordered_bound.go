@@ -12,6 +12,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
 )
 
 // A boundPath carries out the requests of a client that need both the primary and this member.
@@ -42,8 +43,13 @@ func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	c.track.forgetCaching()
 }
 
-// sendReturned answers a unit that has turned out to be bound. Its reads are tracked already.
+// sendReturned answers a unit that has turned out to be bound, or to have a long reply. Its reads are tracked already.
 func (c boundPath) sendReturned(u forward.Unit) {
+	if c.server.relays() {
+		c.session.MayWait()
+		c.server.longReply <- struct{}{}
+		defer func() { <-c.server.longReply }()
+	}
 	b := c.newRequest()
 	b.Multi = u.Multi
 	for _, args := range u.Commands {
@@ -58,7 +64,12 @@ func (c boundPath) sendReturned(u forward.Unit) {
 func (c boundPath) answer(b *redis.BoundRequest) {
 	if !b.Multi {
 		q := b.Requests[0]
-		if read, blocks := c.sender.WaitOf(q.Command, q.Args); blocks {
+		read, blocks := c.sender.WaitOf(q.Command, q.Args)
+		if blocks && read.FromEnd { // each attempt would begin at a new end; this member's copy will know it
+			c.fail(keyspace.ErrLoading)
+			return
+		}
+		if blocks {
 			c.poll(b, read.Timeout)
 			return
 		}

@@ -94,18 +94,6 @@ func TestHostThatIsBehindRelays(t *testing.T) {
 	})
 }
 
-func TestLongReplyIsNotRelayed(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		two, mget := c.Client(2), "MGET"+strings.Repeat(" large", 9)
-		two.Run("SETRANGE large 1048576 x")
-		fallBehind(c)
-		if reply := two.Words(mget); !strings.HasPrefix(reply, "-LOADING") {
-			t.Errorf("%.100q", reply)
-		}
-		two.Run("WATCH k", mget) // WATCH waits until the host has caught up
-	})
-}
-
 func TestCommandsRideOutABlip(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		reader, writer := c.Client(2), c.Client(2)

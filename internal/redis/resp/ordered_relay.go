@@ -21,15 +21,6 @@ const (
 	anyCopy need = true // the primary's will do
 )
 
-// needOf returns the need of a request that the primary can answer. What a client caches is invalidated by
-// this member's copy.
-func (c relayPath) needOf(cmd *command.Command) need {
-	if c.track.on && cmd.Has(command.ReadOnly|command.Script|command.Executes) {
-		return ownCopy
-	}
-	return anyCopy
-}
-
 func (s *Server) relays() bool { return s.config.Order != nil && s.config.Order.Relays() }
 
 // available reports whether a request may use some regions now.
@@ -47,7 +38,7 @@ func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
 		return false
 	}
 	loaded := !c.server.relays() && c.session.CheckLoaded()
-	if loaded || !c.suits(cmd, args) {
+	if loaded || !c.mayRelay(cmd, args) {
 		return false
 	}
 	admitted := c.admitFor(cmd, args, anyCopy)
@@ -59,21 +50,78 @@ func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
 			c.carryOut(cmd, args)
 		}
 	case c.server.relays() || !c.regionsOf(cmd, args).Loaded():
-		c.forwardToPrimary(cmd, args)
+		return c.send(cmd, args)
 	default: // it has caught up
 		return false
 	}
 	return true
 }
 
-func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
+// mayRelay reports whether the primary can answer a request in one of the ways of send.
+func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	switch {
-	case c.needOf(cmd) == ownCopy:
+	case c.suits(cmd, args):
+		return true
+	case cmd.Has(command.Connection) && !cmd.Has(command.Executes), cmd.Has(command.Blocking):
 		return false
-	case cmd.Has(command.Executes):
+	}
+	return c.regionsOf(cmd, args).AnyOrdered() && (cmd.Keys.Any() || cmd.Has(command.Executes))
+}
+
+// suits reports whether the words of a request are all that the primary needs.
+func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
+	if cmd.Has(command.Executes) {
 		return redis.RelayableTransaction(c.session, &c.tx.watched, c.tx.queued)
 	}
 	return redis.Relayable(c.session, cmd, args)
+}
+
+// send has the primary answer a request that writes nothing.
+func (c relayPath) send(cmd *command.Command, args [][]byte) (taken bool) {
+	if _, blocks := c.sender.WaitOf(cmd, args); blocks && !c.server.config.Order.PrimaryParksReads() {
+		return false
+	}
+	if c.suits(cmd, args) {
+		c.forwardToPrimary(cmd, args)
+		return true
+	}
+	c.sender.Flush()
+	switch {
+	case c.closing:
+	case cmd.Has(command.Watches):
+		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
+	default:
+		c.sendBound(cmd, args)
+	}
+	return true
+}
+
+// cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
+// that is outdated. A client with prefixes may also cache what it writes.
+func (c relayPath) cachesRelayed() bool {
+	if !c.track.on || c.server.config.Order.Current() {
+		return false
+	}
+	return c.track.broadcast || c.track.cachesNextRead()
+}
+
+// invalidate follows such a reply at once. The client then caches nothing until this member has a current copy.
+func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
+	c.sender.Flush()
+	var keys []string // nil is all
+	if !cmd.Has(command.Script | command.Executes | command.Indirect) {
+		for key := range cmd.Keys.In(args) {
+			keys = append(keys, string(key))
+		}
+		if keys == nil || (cmd.Has(command.Write) && !c.track.broadcast) {
+			return
+		}
+	}
+	if c.track.redirect == 0 && c.out.RESP3 {
+		pushInvalidation(&c.out, keys)
+		return
+	}
+	trackedClient{c.client, c.track.trackMode}.invalidate(keys, 0)
 }
 
 // missesMemory reports whether a read may need a key that this member's tiers lack, or have in an older version. All of
@@ -83,8 +131,9 @@ func (c relayPath) missesMemory(cmd *command.Command, args [][]byte) bool {
 		ask := c.server.config.TiersMayLack
 		return r.Ordered && r.Asks() && ask != nil && ask(r.Name())
 	}
+	_, blocks := c.sender.WaitOf(cmd, args)
 	switch {
-	case !c.needsData(cmd):
+	case !c.needsData(cmd), blocks, c.track.on: // these depend on the changes of this member's copy
 		return false
 	case cmd.Has(command.Executes | command.Script | command.Indirect):
 		return slices.ContainsFunc(c.regionsOf(cmd, args), mayLack) && c.suits(cmd, args)

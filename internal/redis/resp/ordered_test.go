@@ -328,30 +328,42 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 
 // The scenarios of all commands are answered by a node that forwards as they are by one alone.
 func TestOrderedScenarios(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		alone := cluster.New(c.T, c.Options)
-		alone.Boot(1)
-		c.Delay(1, 2, 0)
-		c.Delay(2, 1, 0)
-		for _, scenario := range resptest.ReadScenarios(t, "../command/testdata/*.txt") {
-			theirs, ours := alone.Client(1), c.Client(2)
-			theirs.Try("FLUSHALL")
-			ours.Try("FLUSHALL")
-			for _, step := range scenario {
-				if step.Reply == "blocked" || strings.HasPrefix(step.Request, "WAIT ") {
-					continue
-				}
-				var args []string
-				for _, word := range resptest.Words(step.Request) {
-					args = append(args, string(word))
-				}
-				if a, b := theirs.Do(args...), ours.Do(args...); !alike(args, a, b) && !varies(args) {
-					t.Errorf("%s: %s\nalone:     %s\nforwarded: %s", step.Where, step.Request, a, b)
-				}
+	inOrderedCluster(t, 2, compareScenarios, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
+}
+
+func TestRelayedScenarios(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		startSlowly(c, 2)
+		compareScenarios(c)
+		expectRelays(c, 2)
+	})
+}
+
+func compareScenarios(c *cluster.Cluster) {
+	t := c.T
+	alone := cluster.New(c.T, c.Options)
+	alone.Boot(1)
+	c.Delay(1, 2, 0)
+	c.Delay(2, 1, 0)
+	for _, scenario := range resptest.ReadScenarios(t, "../command/testdata/*.txt") {
+		theirs, ours := alone.Client(1), c.Client(2)
+		theirs.Try("FLUSHALL")
+		ours.Try("FLUSHALL")
+		for _, step := range scenario {
+			if step.Reply == "blocked" || strings.HasPrefix(step.Request, "WAIT ") {
+				continue
 			}
-			synctest.Wait()
+			var args []string
+			for _, word := range resptest.Words(step.Request) {
+				args = append(args, string(word))
+			}
+			if a, b := theirs.Do(args...), ours.Do(args...); !alike(args, a, b) && !varies(args) {
+				t.Errorf("%s: %s\nalone:     %s\nforwarded: %s", step.Where, step.Request, a, b)
+			}
 		}
-	}, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
+		synctest.Wait()
+	}
 }
 
 func TestOrderedWaitInTransaction(t *testing.T) {

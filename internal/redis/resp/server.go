@@ -28,23 +28,20 @@ import (
 
 // A Server serves RESP clients while Run is running. ARCHITECTURE.md has the order of its locks.
 type Server struct {
-	config  Config
-	log     *slog.Logger
-	space   *keyspace.Keyspace
-	table   *command.Table
-	scripts command.Scripts
-	router  *forward.Router
-	primary forward.Target // nil if no region is ordered
-	loops   *eventloop.Group
+	config    Config
+	log       *slog.Logger
+	space     *keyspace.Keyspace
+	table     *command.Table
+	scripts   command.Scripts
+	router    *forward.Router
+	primary   forward.Target // nil if no region is ordered
+	longReply chan struct{}  // has an item while a relayed read fetches a long reply
+	loops     *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that no loop has served
 	stopped context.Context // ends when no more requests are to be read
 	stop    context.CancelCauseFunc
 	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
-	parking parking
-	// waitsEnded ends WAIT: with stopped, or at a restart parkedWaitTime later.
-	waitsEnded context.Context
-	endWaits   context.CancelCauseFunc
 
 	started time.Time
 	second  atomic.Int64 // since the start; saves reading the clock for each command
@@ -125,11 +122,10 @@ func New(c Config) (*Server, error) {
 	}
 	s.router = forward.NewRouter(s.space, s.serveExact)
 	if c.Order != nil {
-		s.primary = redis.NewTarget(c.Order)
+		s.primary, s.longReply = redis.NewTarget(c.Order), make(chan struct{}, 1)
 	}
 	s.scripts.Limit = s.scriptLimit
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
-	s.waitsEnded, s.endWaits = context.WithCancelCause(context.Background())
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError
 	s.subscribers.init()
@@ -182,7 +178,7 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 }
 
 // Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
-// replies under way, and returns when all connections have ended or are parked. It may be called once.
+// replies under way, and returns when all connections have ended. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.options.unwatch()
 	if mesh := s.config.Mesh; mesh != nil {
@@ -200,7 +196,6 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
-	s.resume(serving)
 	if s.archive != nil && !s.isWitness() {
 		background.Go(func() { s.archive.Run(ctx) })
 	}
@@ -220,7 +215,6 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	s.drain(cancel)
 	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
 	s.broker.drain()
-	s.finishParking()
 	cancel()
 	background.Wait()
 	s.saver.background.Wait()

@@ -343,11 +343,7 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 	case receiver == nil:
 		c.reportBrokenRedirect()
 	case receiver.pushes.isRESP3():
-		receiver.pushes.add(func(w *wire.Writer) {
-			w.Push(2)
-			w.Bulk("invalidate")
-			writeInvalidated(w, keys)
-		})
+		receiver.pushes.add(func(w *wire.Writer) { pushInvalidation(w, keys) })
 	case c.mode.redirect != 0 && c.server.subscribers.has(receiver, invalidationChannel):
 		receiver.pushes.add(func(w *wire.Writer) {
 			w.Push(3)
@@ -367,6 +363,12 @@ func (c trackedClient) reportBrokenRedirect() {
 		w.Bulk("tracking-redir-broken")
 		w.Int(int64(c.mode.redirect))
 	})
+}
+
+func pushInvalidation(w *wire.Writer, keys []string) {
+	w.Push(2)
+	w.Bulk("invalidate")
+	writeInvalidated(w, keys)
 }
 
 func writeInvalidated(w *wire.Writer, keys []string) {

@@ -3,6 +3,7 @@
 package resp_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
@@ -75,6 +77,23 @@ func TestExactTypesAsRedis(t *testing.T) {
 // The first node forwards its writes.
 func TestOrderedTypesAsRedis(t *testing.T) {
 	typesAsRedis(t, respconn.Dial(t, redis(t)), siteBesidePrimary(t), "0")
+}
+
+// The first node has given up its copy, so the primary answers its reads too.
+func TestRelayedTypesAsRedis(t *testing.T) {
+	s := mappedOrderedSite(t, "0=O,1=X")
+	s.swap()
+	leaveOrder(t, s.nodes[0])
+	lab.Eventually(t, time.Minute, func() error {
+		if !orderOf(s.nodes[0]).Relays() {
+			return errors.New("the node has its lease")
+		}
+		return nil
+	})
+	typesAsRedis(t, respconn.Dial(t, redis(t)), s, "0")
+	if !orderOf(s.nodes[0]).Relays() {
+		t.Error("the node has got its copy back")
+	}
 }
 
 func siteBesidePrimary(t *testing.T) *site {

@@ -23,8 +23,6 @@ type Writer struct {
 	Limit int
 	// Loan, if it is not nil, returns by how much a reply may exceed Limit at present. It takes no lock.
 	Loan func() int
-	// TooLong, if it is not nil, is the error for a reply that exceeds Limit.
-	TooLong error
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
 
@@ -101,9 +99,6 @@ func (w *Writer) LimitFor(size int) int {
 }
 
 func (w *Writer) tooLong() error {
-	if w.TooLong != nil {
-		return w.TooLong
-	}
 	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.LimitFor(math.MaxInt)>>20)
 }
 

@@ -72,7 +72,7 @@ func (d *denier) narrow(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return
 	}
-	stored := d.l.rp.reunion.stored.Coverages[d.region.Name()]
+	stored := d.l.rp.reunion.files().Coverages[d.region.Name()]
 	if d.l.rp.refills.has(d.region.Name()) {
 		stored = converge.Coverage{}
 	}

@@ -62,7 +62,7 @@ func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	if !theirs.loading && own.Common(&theirs.Coverage) != 0 && !u.lacksMembers() {
 		return
 	}
-	_, restored := u.stored.Coverages[region]
+	_, restored := u.files().Coverages[region]
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, member := range theirs.lacking {

@@ -29,7 +29,7 @@ func (f *refills) has(region string) bool {
 // refillIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
 func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverage) bool {
 	r, ok := rp.mesh.Held(region).(PersistentRegion)
-	if !ok || !mesh.IsLongAbsence(rp.reunion.stored.End.UnixMilli(), rp.began.UnixMilli()) {
+	if !ok || !mesh.IsLongAbsence(rp.reunion.files().End.UnixMilli(), rp.began.UnixMilli()) {
 		return false
 	}
 	rp.refills.mu.Lock()
@@ -42,7 +42,7 @@ func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverag
 	}
 	rp.refills.regions.Store(region, true)
 	rp.WithdrawCoverage(region)
-	r.SetFilesAside(rp.reunion.stored.End)
+	r.SetFilesAside(rp.reunion.files().End)
 	r.DropChanges(func(cache.Stamp) bool { return true })
 	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
 	rp.Compare()
@@ -51,7 +51,7 @@ func (rp *Repairer) refillIfOutdated(l *link, region string, theirs *peerCoverag
 
 // supersedesFiles reports whether a peer serves a later state of what this node has restored.
 func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage) bool {
-	s := &rp.reunion.stored
+	s := rp.reunion.files()
 	own := s.Coverages[region]
 	if !theirs.serving || l.process.Version < mesh.AgelessVersion || theirs.lacks(rp.storedName()) {
 		return false

@@ -3,12 +3,14 @@
 package repair
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -47,7 +49,7 @@ const (
 
 // A reunion is the state of the members that keep files. Its lock is taken last.
 type reunion struct {
-	stored Stored // does not change after Restore
+	stored atomic.Pointer[Stored] // nil before Restore
 
 	mu       sync.Mutex // guards what follows
 	members  map[string]*StoredMember
@@ -57,6 +59,11 @@ type reunion struct {
 	running  map[string]bool   // restored regions that have been compared with a running cluster
 	deadline time.Time
 }
+
+// files returns what Restore was given, or nothing.
+func (u *reunion) files() *Stored { return cmp.Or(u.stored.Load(), &noFiles) }
+
+var noFiles Stored
 
 // memberName is the name of the peer as a StoredMember. A peer with this node's own name, as on a cloned machine, is named
 // with its address: else neither would wait for the other's files.
@@ -87,12 +94,28 @@ func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 // storedName is the name of this node as a StoredMember.
 func (rp *Repairer) storedName() string { return rp.c.Host + "/" + rp.c.Service }
 
-// Restore is called before Run by a node that has read its files.
+// Restore is called once by a node that has read its files. Only one whose regions are all ordered may have links by then.
 func (rp *Repairer) Restore(s Stored) {
-	u := &rp.reunion
-	u.stored, u.deadline, u.running = s, time.Now().Add(s.Wait), map[string]bool{}
+	rp.reunion.restore(&s, rp.storedName())
+	rp.coverages.mu.Lock()
+	defer rp.coverages.mu.Unlock()
+	for region, c := range s.Coverages {
+		own := rp.coverages.ofLocked(region)
+		own.Merge(&c)
+		own.Restored = true
+	}
+}
+
+func (u *reunion) restore(s *Stored, self string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.stored.Store(s)
+	u.deadline, u.running = time.Now().Add(s.Wait), map[string]bool{}
 	for _, member := range s.Members {
-		if member.Name == rp.storedName() { // the files are a copy of a peer's
+		if member.Name == self { // the files are a copy of a peer's
+			continue
+		}
+		if u.members[member.Name] != nil { // it has been linked since the start
 			continue
 		}
 		if member.Until == 0 {
@@ -102,11 +125,6 @@ func (rp *Repairer) Restore(s Stored) {
 		if !member.Missing {
 			u.awaited[member.Name] = true
 		}
-	}
-	for region, c := range s.Coverages {
-		own := rp.coverages.ofLocked(region)
-		own.Merge(&c)
-		own.Restored = true
 	}
 }
 
@@ -229,7 +247,7 @@ func (rp *Repairer) ExpectsFiles() bool {
 
 // stoppedAt is peerCoverage.stopped.
 func (rp *Repairer) stoppedAt(region string) uint64 {
-	stored, restored := rp.reunion.stored.Coverages[region]
+	stored, restored := rp.reunion.files().Coverages[region]
 	if !restored || (rp.supervisor.IsFilled(region) && !rp.reunion.lacksMembers()) {
 		return 0
 	}
@@ -239,7 +257,7 @@ func (rp *Repairer) stoppedAt(region string) uint64 {
 // continuesFiles reports whether a peer's region goes back to the same writes as this node's files. One that
 // has begun empty, as after the loss of a disk, says nothing about what the other members have.
 func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) bool {
-	stored := rp.reunion.stored.Coverages[region]
+	stored := rp.reunion.files().Coverages[region]
 	return len(stored.Writers) == 0 || stored.Common(theirs) != 0
 }
 
@@ -252,12 +270,12 @@ func (p *peer) isRunning(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if state := p.State(); state.Version < coverageVersion {
-		return state.Began < p.rp.reunion.stored.End.UnixMilli()
+		return state.Began < p.rp.reunion.files().End.UnixMilli()
 	}
 	if theirs := p.coverages.regions[region]; theirs != nil && theirs.lossy {
 		return false
 	}
-	_, restored := p.rp.reunion.stored.Coverages[region]
+	_, restored := p.rp.reunion.files().Coverages[region]
 	return p.coverages.related[region] || !restored
 }
 
@@ -282,7 +300,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	}
 	u, peers := &rp.reunion, rp.peers(rp.roster.Linked())
 	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
-	_, restored := u.stored.Coverages[region]
+	_, restored := u.files().Coverages[region]
 	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
 	if !restored && !running && reuniting >= 0 {
 		return "waiting with " + textfmt.Host(peers[reuniting].Name()) + " for the files of other hosts"
@@ -299,7 +317,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 		if !whole { // that cluster may know nothing of them
 			rp.goOnWithoutLocked(names)
 		}
-		if len(u.running) == len(u.stored.Coverages) { // the peer may have only some of the regions
+		if len(u.running) == len(u.files().Coverages) { // the peer may have only some of the regions
 			clear(u.awaited)
 		}
 	}
@@ -318,10 +336,10 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 func (u *reunion) release(region string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if _, restored := u.stored.Coverages[region]; restored {
+	if _, restored := u.files().Coverages[region]; restored {
 		u.running[region] = true
 	}
-	if len(u.running) == len(u.stored.Coverages) {
+	if len(u.running) == len(u.files().Coverages) {
 		clear(u.awaited)
 	}
 }
@@ -348,7 +366,7 @@ func (member *StoredMember) Effect() string {
 // isCompared reports whether a region that is being loaded needs no further round with the peer. A restored one
 // needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
 func (p *peer) isCompared(region string) bool {
-	_, restored := p.rp.reunion.stored.Coverages[region]
+	_, restored := p.rp.reunion.files().Coverages[region]
 	state := p.State()
 	needsTheirs := restored && state.Version >= coverageVersion
 	return state.Compared[region] > 0 && (state.Through > 0 || !needsTheirs)

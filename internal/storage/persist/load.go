@@ -102,7 +102,9 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 		s.Abandon()
 		return l.Loaded, err
 	}
+	s.mu.Lock()
 	s.status.Bytes = l.older
+	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
 	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
 		s.queue.latest = marking{l.Mark, l.AfterMark}

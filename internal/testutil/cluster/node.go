@@ -68,7 +68,7 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	}
 	config.Network, config.Logger = env, n.logger
 	var err error
-	n.Node, err = lateral.Open(node.WithOrigin(ctx, m.Origin), config)
+	n.Node, err = lateral.Open(node.WithLinkFirst(node.WithOrigin(ctx, m.Origin), func() {}), config)
 	if err != nil {
 		cancel()
 		return nil, err

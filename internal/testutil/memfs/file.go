@@ -5,6 +5,7 @@ package memfs
 import (
 	"bytes"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -103,6 +104,9 @@ type file struct {
 }
 
 func (f file) ReadAt(p []byte, offset int64) (n int, err error) {
+	if kind := filepath.Ext(f.path); kind == ".snapshot" || kind == ".log" {
+		time.Sleep(time.Duration(f.m.loadDelay.Swap(0)))
+	}
 	failed := f.m.do("read", f.path, func() error {
 		n, err = bytes.NewReader(f.inode.data).ReadAt(p, offset)
 		return nil

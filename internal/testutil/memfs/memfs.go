@@ -37,6 +37,7 @@ type Disk struct {
 	syncs    int
 
 	writeDelay atomic.Int64
+	loadDelay  atomic.Int64
 }
 
 // A rename moves an inode. Without from it is a creation, and without to a removal.
@@ -94,6 +95,9 @@ func (d *Disk) SetCapacity(bytes int64) {
 
 // SetWriteDelay makes each write take that long.
 func (d *Disk) SetWriteDelay(delay time.Duration) { d.writeDelay.Store(int64(delay)) }
+
+// SetLoadDelay makes the next read of a snapshot or a log take that long, as if the file were large.
+func (d *Disk) SetLoadDelay(delay time.Duration) { d.loadDelay.Store(int64(delay)) }
 
 // SetDelay makes each sync take that long.
 func (d *Disk) SetDelay(delay time.Duration) {

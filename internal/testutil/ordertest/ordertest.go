@@ -16,6 +16,7 @@ func New() *order.Order {
 	o := order.New(order.Config{Node: 1, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute, Now: time.Now,
 		ViewsBegin: func() {}, Logger: slog.New(slog.DiscardHandler)})
 	o.Open(Host())
+	o.Start(order.Restored{})
 	return o
 }
 

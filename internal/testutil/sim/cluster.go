@@ -239,6 +239,10 @@ func (c *cluster) start(n int) error {
 	if c.p.Set.FullMemory {
 		config.MaxMemory = smallMemory
 	}
+	if c.p.isInvited() {
+		c.power.disks[n].SetLoadDelay(c.p.Set.Load)
+		ctx = node.WithLinkFirst(ctx, func() {})
+	}
 	l.node, err = lateral.Open(node.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
 		stop()

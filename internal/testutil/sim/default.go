@@ -104,6 +104,10 @@ func (p *Plan) clockLag() time.Duration {
 	return time.Millisecond
 }
 
+func (m *maker) loadTime() time.Duration {
+	return []time.Duration{0, 0, 200 * time.Millisecond, 900 * time.Millisecond}[m.IntN(4)]
+}
+
 func (m *maker) defaultCluster() {
 	m.startHosts(Settings{
 		Regions:   []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},
@@ -113,6 +117,7 @@ func (m *maker) defaultCluster() {
 		Sweeps:    m.chance(10),
 		Always:    m.chance(25),
 		Compares:  m.chance(30),
+		Load:      m.loadTime(),
 	}, 76, 12, 11, 1)
 	if m.chance(25) {
 		m.add(0, "skew", m.node(), m.roughly(0, maxSkew))

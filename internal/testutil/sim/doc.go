@@ -86,7 +86,7 @@
 //
 // Of the cluster that lateral invite and lateral join make (flavour default, nearly half of all schedules): mostly two
 // hosts with the product's own settings, TLS and simulated disks, with and without multicast. Clocks differ a little,
-// and advance while a command runs. It has the same judges, and all troubles that are shorter than TakeoverAfter.
+// and advance while a command runs. A host that starts may read its files slowly, and relays meanwhile. It has the same judges, and all troubles that are shorter than TakeoverAfter.
 // Its clients do more (default_clients.go, default_keys.go):
 //
 //   - Transactions, scripts and renames move amounts between keys, whose sum stays the same in every read.

@@ -61,11 +61,13 @@ type Settings struct {
 	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
 
 	// Of flavour survival, beside Witness, Takeover, Sync and Multicast.
-	Named      bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
-	Compares   bool `json:",omitempty"` // the content of the copies is compared all the time
-	Always     bool `json:",omitempty"` // appendfsync always
-	Password   bool `json:",omitempty"`
-	FullMemory bool `json:",omitempty"` // keys with a TTL are evicted for each write
+	Named    bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
+	Compares bool `json:",omitempty"` // the content of the copies is compared all the time
+	Always   bool `json:",omitempty"` // appendfsync always
+	// Load is how long a host takes to read its files. It relays meanwhile, if there is a primary.
+	Load       time.Duration `json:",omitempty"`
+	Password   bool          `json:",omitempty"`
+	FullMemory bool          `json:",omitempty"` // keys with a TTL are evicted for each write
 }
 
 // DefaultSettings are what a story starts from.

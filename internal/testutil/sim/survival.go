@@ -36,6 +36,7 @@ func (m *maker) survival() {
 		Sync:       []time.Duration{0, 2 * time.Millisecond, 20 * time.Millisecond}[m.IntN(3)],
 		Multicast:  m.chance(40),
 		Named:      m.chance(45),
+		Load:       m.loadTime(),
 		Password:   m.chance(30),
 		FullMemory: m.chance(12),
 	}

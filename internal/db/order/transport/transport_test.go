@@ -52,6 +52,7 @@ func withEndpoint(t *testing.T, f func(e *endpoint)) {
 			Region: func(string) (mesh.Region, bool) { return nil, false }})
 		e.order = Attach(e.mesh, Config{})
 		e.order.Open(ordertest.Host())
+		e.order.Start(order.Restored{})
 		var running sync.WaitGroup
 		running.Go(func() { e.mesh.Run(t.Context()) })
 		t.Cleanup(running.Wait)

@@ -160,3 +160,19 @@ func (v *View) withEpoch(primary HostID, e Epoch) *View {
 	v.Epochs = append(v.Epochs[max(0, len(v.Epochs)+1-maxEpochs):], e)
 	return v
 }
+
+// YieldsTo reports whether a view succeeds the stored one, and its primary has every answered write that this host's
+// files can have.
+func (r *Record) YieldsTo(later *View) bool {
+	descends, _ := later.descendsFrom(r.View)
+	if !descends {
+		return false
+	}
+	for _, e := range later.Epochs[later.find(r.View.Epoch())+1:] {
+		wasCurrent := e.First == r.View.Number+1 && r.View.IsCurrent(e.Process) && !r.Voted && !r.Behind
+		if e.Lossy && !wasCurrent {
+			return false
+		}
+	}
+	return true
+}

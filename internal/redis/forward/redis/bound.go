@@ -3,6 +3,7 @@
 package redis
 
 import (
+	"bytes"
 	"errors"
 
 	"lateral/cache"
@@ -29,6 +30,8 @@ type BoundRequest struct {
 	Watched  keyspace.Watchlist
 	// Read is called with each key that was read. changed reports whether it has been written since. Read may be nil.
 	Read func(key keyspace.Key, changed func() bool)
+
+	adopts *keyspace.Watchlist // is given the versions that were read; see Watch
 }
 
 // maxRounds bounds how often a request is sent with further keys.
@@ -60,11 +63,39 @@ func (b *BoundRequest) Run() {
 		return
 	}
 	u, protocols := b.prepare(export)
-	target := &annexed{b.Target, annex{tracks: b.Read != nil, protocols: protocols, watched: string(watched)}}
+	target := &annexed{b.Target, annex{tracks: b.Read != nil || b.adopts != nil, protocols: protocols, watched: string(watched)}}
 	from := len(b.Out.B)
 	if err := b.send(target, u, export); err != nil {
 		b.Out.Truncate(from)
 		b.Target.Fail(b.Sender, u, err)
+	}
+}
+
+// Watch answers WATCH on a member without a current copy. The versions of ordered keys are those that the primary
+// reports for a read of them.
+func (b *BoundRequest) Watch(watched *keyspace.Watchlist, keys [][]byte) {
+	ks := b.Runner.Session
+	read := [][]byte{[]byte("EXISTS")}
+	for _, name := range keys {
+		if key := ks.Key(name); key.Region.Ordered && !watched.Has(key) { // one that is watched keeps its older version
+			read = append(read, name)
+		}
+	}
+	if err := watched.Add(ks, keys); err != nil {
+		b.Runner.Fail(b.Out, err)
+		return
+	}
+	for _, name := range read[1:] {
+		watched.Fail(ks.Key(name)) // without an answer, the transaction that follows must not run unguarded
+	}
+	from := len(b.Out.B)
+	if len(read) > 1 {
+		b.Requests, b.adopts = []command.Request{{Command: b.Runner.Table.Lookup(read[0]), Args: read}}, watched
+		b.Run()
+	}
+	if len(read) == 1 || bytes.HasPrefix(b.Out.B[from:], []byte(":")) {
+		b.Out.Truncate(from)
+		b.Out.OK()
 	}
 }
 
@@ -155,6 +186,9 @@ func (b *BoundRequest) answer(u *forward.Unit, r *result) {
 
 func (b *BoundRequest) reportReads(reads []byte) {
 	space := b.Runner.Session.Keyspace()
+	if b.adopts != nil {
+		b.adopts.Adopt(space, borrow.String(reads))
+	}
 	for in := (valuecodec.Reader{Rest: borrow.String(reads)}); in.Rest != "" && b.Read != nil; {
 		again := in
 		key, _ := space.ReadVersion(&in)

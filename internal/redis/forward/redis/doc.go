@@ -6,7 +6,8 @@
 // it within a group. Both plug into package forward, which has the batches, the executor and the format.
 //
 // A blocking pop waits at the primary, so that the clients of all members are served in the order of their
-// arrival. It is sent to the next primary if that one goes.
+// arrival. It is sent to the next primary if that one goes. So does a relayed read of streams, once the primary
+// has handed it back with IDs in place of $.
 //
 // A request that needs more of its origin than its words is a BoundRequest. Where that shows only on the primary, as with a
 // script that computes its keys or with an unknown map of databases, the primary returns the unit without an effect.

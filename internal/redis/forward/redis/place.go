@@ -99,19 +99,9 @@ func ordersOnly(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool 
 	return !f.bound
 }
 
-// Relayable reports whether the primary can answer a request in place of a copy that is behind. The versions
-// of WATCH belong to one copy, and a read that blocks could miss entries between two primaries.
+// Relayable reports whether the primary can answer a request from its words alone.
 func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
-	if cmd.Has(command.Watches) {
-		return false
-	}
-	if cmd.Has(command.Blocking) && !cmd.Has(command.Write) {
-		read, err := cmd.ParseWait(ks.Now(), args)
-		if err == nil && read.Blocks {
-			return false
-		}
-	}
-	return ordersOnly(ks, cmd, args)
+	return !cmd.Has(command.Watches) && ordersOnly(ks, cmd, args)
 }
 
 // RelayableTransaction is Relayable for a transaction.

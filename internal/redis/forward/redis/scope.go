@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -40,13 +39,10 @@ const sessionID = math.MaxUint32
 func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
+	s.Out.Loan = c.ReplyLoan
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
-		s.request, s.Out.Loan = r, nil
-		s.relayed = r.Relayed()
-		if !s.relayed {
-			s.Out.Loan = c.ReplyLoan
-		}
+		s.request, s.relayed = r, r.Relayed()
 		defer s.release()
 		s.session.InGroup(func() { s.finish(x.Handle(borrow.String(r.Payload))) })
 	}
@@ -164,7 +160,12 @@ func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 		return forward.ErrBadUnit
 	}
 	err := s.runUnit(u)
-	if waiter := s.session.TakeWaiter(); waiter != nil {
+	switch waiter := s.session.TakeWaiter(); {
+	case waiter == nil:
+	case waiter.FromEnd: // the origin must know the ID, or it would miss the entries between two primaries
+		waiter.Cancel()
+		s.HandBack(u.Commands[0], waiter.Timeout)
+	default:
 		s.park(waiter)
 		return errParked
 	}
@@ -184,10 +185,10 @@ func (s *scope) EndUnit() (written int) {
 	return 0
 }
 
-// park leaves a blocked pop to the session that writes one of its keys.
+// park leaves a blocked read to the session that writes one of its keys.
 func (s *scope) park(w *keyspace.Waiter) {
 	r := s.request
-	r.Park(w.Delegate(func(reply []byte, err error) {
+	r.Park(w.Delegate(s.session.Turn.Term(), func(reply []byte, err error) {
 		if err != nil {
 			reply = []byte(errorReply(err))
 		}
@@ -216,10 +217,37 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	if err != nil {
 		return err
 	}
-	if s.relayed && !slices.ContainsFunc(requests, mayWrite) {
-		defer s.limitReply(s.Out.Limit, nil)
-		s.limitReply(s.Out.Limit/relayedPart, errRelayedTooLong)
+	if s.relayed && s.bound == nil && !slices.ContainsFunc(requests, runsOnce) {
+		return s.runRelayed(u, requests, changed)
 	}
+	return s.runChecked(u, requests, changed)
+}
+
+// relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
+// its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
+const relayedPart = 8
+
+// errLongReply returns a unit to its origin, which fetches such replies one at a time.
+var errLongReply = errors.New("the reply is too long to be fetched beside others")
+
+// runRelayed runs a unit that only reads, for an origin without a current copy.
+func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
+	limit, tooLong := s.Out.Limit, false
+	s.Out.Limit, s.Out.Loan = limit/relayedPart, func() int {
+		tooLong = true // only a reply beyond the limit asks for a loan
+		return 0
+	}
+	err := s.runChecked(u, requests, changed)
+	s.Out.Limit, s.Out.Loan = limit, s.config.ReplyLoan
+	if err == nil && tooLong {
+		return errLongReply
+	}
+	return err
+}
+
+// runChecked runs a unit that is within reach. changed says that a watched key has.
+func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
+	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
 	s.readClock(requests)
 	refusal := CheckReplicasOfAll(ks, requests)
@@ -259,15 +287,10 @@ func (s *scope) findScript(u *forward.Unit, requests []command.Request) error {
 	return nil
 }
 
-// relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
-// its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
-const relayedPart = 8
-
-var errRelayedTooLong = fmt.Errorf("%w: the reply is too long to be fetched from the primary", cache.ErrLoading)
-
-func (s *scope) limitReply(limit int, tooLong error) { s.Out.Limit, s.Out.TooLong = limit, tooLong }
-
-func mayWrite(q command.Request) bool { return q.Command.Has(command.Write) }
+// runsOnce reports whether a command cannot be taken back and sent again.
+func runsOnce(q command.Request) bool {
+	return q.Command.Replicates() || q.Command.Has(command.Blocking)
+}
 
 func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
 
@@ -350,7 +373,7 @@ func (s *scope) runTransaction(requests []command.Request) {
 
 func (*scope) String() string { return "forwarded" }
 
-// Watch is never forwarded: the origin has the same versions.
+// Watch is never forwarded: an origin that lacks the versions asks for them by BoundRequest.Watch.
 func (*scope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 
 // AdmitFromScript keeps a script from what only its origin has. It starts again as a BoundRequest.

@@ -74,7 +74,7 @@ func (primary) NoteWrite(ks *keyspace.Session) {
 
 func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
 	read, blocks := s.WaitOf(cmd, args)
-	return read.Timeout, blocks
+	return read.Timeout, blocks && !read.FromEnd
 }
 
 // Block waits at the primary, among the blocked pops of all members.

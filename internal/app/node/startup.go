@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/ccf"
+)
+
+// A host of a running cluster needs no copy to serve, since the primary can run the commands of its clients. So a
+// service links first, and reads its files afterwards. For a Go program Open returns when they have been read.
+
+type linkFirstKey struct{}
+
+// WithLinkFirst returns the context for Open of a node that may return before it has read its files. It calls filesRead
+// when it has, or has failed to. Such a failure ends the node, and Close returns it.
+func WithLinkFirst(ctx context.Context, filesRead func()) context.Context {
+	return context.WithValue(ctx, linkFirstKey{}, filesRead)
+}
+
+// A startup is the reading of the files.
+type startup struct {
+	done chan struct{}
+	err  error // valid when done is closed
+}
+
+// quickLoad is how long Open waits for the files in any case. It spares small ones the detour by the primary.
+const quickLoad = 50 * time.Millisecond
+
+// beginLoad returns when the files have been read, unless the node may link meanwhile.
+func (n *Node) beginLoad(ctx context.Context) error {
+	filesRead, linksFirst := ctx.Value(linkFirstKey{}).(func())
+	var patience <-chan time.Time
+	if linksFirst && n.mayLinkFirst() {
+		patience = time.After(quickLoad)
+	}
+	s := &n.startup
+	go func() {
+		defer close(s.done)
+		s.err = n.loadFiles()
+		if s.err == nil {
+			n.startOrder()
+		}
+		if linksFirst {
+			filesRead()
+		}
+	}()
+	select {
+	case <-s.done:
+		return s.err
+	case <-patience:
+		n.log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.dataDir())
+		return nil
+	}
+}
+
+// mayLinkFirst reports whether the files have only ordered regions, which other hosts hold too. A region that merges
+// must know its files before it meets a peer.
+func (n *Node) mayLinkFirst() bool {
+	e, c := n.orderedEndpoint(), n.ccf
+	if e == nil || len(n.endpoints) > 1 || e.java != nil || !e.order.HasViews() {
+		return false
+	}
+	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }
+	return len(e.order.View().Hosts) > 1 && !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
+}
+
+// readsFiles reports whether the node is still reading its files.
+func (n *Node) readsFiles() bool {
+	select {
+	case <-n.startup.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// awaitFiles returns when the files have been read, with the error of that.
+func (n *Node) awaitFiles() error {
+	<-n.startup.done
+	return n.startup.err
+}
+
+// isRestoring reports whether the region belongs to the goroutine that reads the files.
+func (m *memoryEngine) isRestoring() bool { return m.order != nil && m.order.Loading() }
+
+var errRelink = errors.New("this host has read its files, and links anew")
+
+// relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
+// peer that merges has not been shown the regions.
+func (e *endpoint) relink() {
+	if e.n.time.Synced() && !e.mesh.MirrorsOrdered() {
+		return
+	}
+	for _, l := range e.mesh.Roster().Links() {
+		l.End(errRelink)
+	}
+}

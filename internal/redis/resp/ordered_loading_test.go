@@ -1,0 +1,276 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// A host without a current copy serves through the primary.
+
+// slowLoad is how long the files of a host take in these tests.
+const slowLoad = 20 * time.Second
+
+func startSlowly(c *cluster.Cluster, host int) {
+	c.Disks[host].SetLoadDelay(slowLoad)
+	c.Start(host)
+}
+
+// withoutCopy calls a test on host 2 in each state in which it has none, and host 1 is the primary.
+func withoutCopy(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
+	slowRefill := func(c *cluster.Cluster) {
+		for i := range 200 {
+			c.Client(1).Expect("OK", "EVAL", "redis.call('select', 1) return redis.call('set', KEYS[1], string.rep('x', 65536))", "1", fmt.Sprint("ballast", i))
+		}
+		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 1<<20)
+	}
+	for name, lose := range map[string]func(c *cluster.Cluster){
+		"restarted": func(c *cluster.Cluster) { c.Stop(2); startSlowly(c, 2) },
+		"killed":    func(c *cluster.Cluster) { c.Kill(2); startSlowly(c, 2) },
+		"new":       func(c *cluster.Cluster) { c.Stop(2); c.Reinstall(2); slowRefill(c); c.Start(2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				c.Client(1).Run("SET k old", "HSET h f 1", "XADD s 1 f v")
+				lose(c)
+				began, two := time.Now(), c.Client(2)
+				two.Expect("old", "GET", "k")
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("the first reply took %v", took)
+				}
+				test(c, c.Client(1), two)
+			})
+		})
+	}
+}
+
+func expectRelays(c *cluster.Cluster, host int) {
+	c.T.Helper()
+	st := c.Nodes[host].Status()
+	if reasons := health.Reasons(&st); len(reasons) == 0 || !health.Serves(&st, reasons) {
+		c.T.Errorf("h%d is to serve without being ready: %v, %+v", host, reasons, st.Order)
+	}
+}
+
+func TestHostWithoutACopyServes(t *testing.T) {
+	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		one.Run("SET k new")
+		dialogue(two, "GET k -> new", "INCR n -> #1", "HGETALL h -> [f 1]", "DBSIZE -> #4", "SCAN 0 MATCH k COUNT 100000 -> [0 [k]]", "PING -> PONG",
+			"RPUSH l a -> #1", "BLPOP l 0 -> [l a]", "CONFIG SET maxmemory-policy noeviction -> OK", "WAIT 0 0 -> #0")
+		two.Expect("new", "EVAL_RO", "return redis.call('get', KEYS[1])", "1", "k")
+		expectLast(two, "[OK new]", "MULTI", "CLIENT SETNAME a", "GET k", "EXEC")
+		expectRelays(c, 2)
+		hosts := c.Nodes[1].Status().Order.Hosts
+		if !slices.ContainsFunc(hosts, func(h cache.HostStatus) bool { return !h.Self && h.State == cache.HostBehind }) {
+			t.Errorf("the primary sees %+v", hosts)
+		}
+		c.AwaitReady(2)
+		dialogue(two, "GET k -> new", "INCR n -> #2")
+	})
+}
+
+func TestWatchWithoutACopy(t *testing.T) {
+	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		expectLast(two, "[#1]", "WATCH k absent", "MULTI", "INCR n", "EXEC")
+		for _, change := range []string{"SET k changed", "PEXPIRE k 900000", "DEL k", "SET k new"} {
+			two.Run("WATCH k")
+			one.Run(change)
+			expectLast(two, "nil", "WATCH k", "MULTI", "GET n", "EXEC")
+		}
+		kept, spoiled := c.Client(2), c.Client(2)
+		kept.Run("WATCH k h")
+		spoiled.Run("WATCH n")
+		one.Run("INCR n")
+		expectRelays(c, 2)
+		c.AwaitReady(2)
+		expectLast(kept, "[new]", "MULTI", "GET k", "EXEC")
+		expectLast(spoiled, "nil", "MULTI", "GET k", "EXEC")
+	})
+}
+
+func TestBlockedReadWithoutACopy(t *testing.T) {
+	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		two.Expect("nil", "XREAD", "BLOCK", "100", "STREAMS", "s", "$")
+		two.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+		time.Sleep(time.Second)
+		one.Run("XADD s 2 f v")
+		expectReplies(two, "[[s [[2-0 [f v]]]]]")
+		two.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+		time.Sleep(time.Second)
+		expectRelays(c, 2)
+		c.AwaitReady(2)
+		c.Stop(1)
+		c.Client(2).Run("XADD s 3 f v")
+		expectReplies(two, "[[s [[3-0 [f v]]]]]")
+	})
+}
+
+func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Client(1).Run("XADD s 1 f v")
+		c.Stop(2)
+		startSlowly(c, 2)
+		reader := c.Client(2)
+		reader.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+		time.Sleep(time.Second)
+		c.Partition(2, 3)
+		c.Stop(1)
+		c.Boot(1)
+		c.Client(3).Run("XADD s 2 f v")
+		c.Heal()
+		expectReplies(reader, "[[s [[2-0 [f v]]]]]")
+	})
+}
+
+func TestTrackingWithoutACopy(t *testing.T) {
+	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		time.Sleep(time.Second) // the beginning of a refill clears all caches
+		two.Run("HELLO 3", "CLIENT TRACKING ON")
+		two.Expect("old", "GET", "k")
+		expectReplies(two, ">invalidate [k]<")
+		two.Expect("#1", "INCR", "n")
+		expectLast(two, "[old]", "MULTI", "GET k", "EXEC")
+		expectReplies(two, ">invalidate nil<")
+		expectRelays(c, 2)
+	})
+}
+
+func TestNotificationsWithoutACopy(t *testing.T) {
+	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
+		one.Run("CONFIG SET notify-keyspace-events KA")
+		time.Sleep(time.Second)
+		for _, key := range []string{"k", "h", "s"} {
+			two.Words("SUBSCRIBE __keyspace@0__:" + key)
+		}
+		one.Run("HSET h f 2", "DEL s", "PEXPIRE k 10")
+		time.Sleep(time.Second)
+		one.Run("GET k")
+		expectRelays(c, 2)
+		expectReplies(two, "[message __keyspace@0__:h hset]", "[message __keyspace@0__:s del]", "[message __keyspace@0__:k expire]",
+			"[message __keyspace@0__:k expired]")
+		c.AwaitReady(2)
+		one.Run("SET k new")
+		expectReplies(two, "[message __keyspace@0__:k set]")
+	})
+}
+
+func TestLongReplyWithoutACopy(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(1).Run("SETRANGE large 1048575 x")
+		c.Stop(2)
+		startSlowly(c, 2)
+		if reply := c.Client(2).Words("MGET" + strings.Repeat(" large", 9)); len(reply) < 9<<20 {
+			t.Errorf("%.100q", reply)
+		}
+		expectRelays(c, 2)
+	})
+}
+
+func TestFormerPrimaryServesWhileItLoads(t *testing.T) {
+	for name, end := range map[string]func(c *cluster.Cluster){
+		"stop":  func(c *cluster.Cluster) { c.Stop(1) },
+		"crash": func(c *cluster.Cluster) { c.Kill(1) },
+		"power": func(c *cluster.Cluster) { c.Isolate(1); c.PowerFail(1); time.Sleep(time.Minute); c.Heal() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+				c.Client(1).Expect("#1", "INCR", "n")
+				time.Sleep(2 * time.Second)
+				end(c)
+				startSlowly(c, 1)
+				began := time.Now()
+				c.Client(1).Expect("#2", "INCR", "n")
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("the first reply took %v", took)
+				}
+				expectPrimary(c, 2)
+				c.Client(1).Expect("2", "GET", "n")
+			})
+		})
+	}
+}
+
+func TestClientsWaitWhileAllHostsLoad(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(1).Expect("#1", "INCR", "n")
+		c.Kill(1)
+		c.Kill(2)
+		startSlowly(c, 1)
+		startSlowly(c, 2)
+		c.Client(2).Expect("#2", "INCR", "n")
+	})
+}
+
+// The primary has gone on without writes that only the loading host has. A write there would give them up.
+func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Client(1).Expect("#1", "INCR", "n")
+		c.Stop(1)
+		c.Start(2)
+		time.Sleep(time.Minute)
+		if _, err := c.Nodes[2].Takeover(c.T.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		startSlowly(c, 1)
+		time.Sleep(slowLoad / 2)
+		if c.Nodes[1].Status().Order.Relays {
+			t.Error("it relays")
+		}
+		expectPrimary(c, 1)
+		c.Client(2).Expect("#2", "INCR", "n")
+	})
+}
+
+func TestLoadingHostHasTheClustersUsers(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Client(1).Run("SET k v", "CONFIG SET requirepass secret")
+		startSlowly(c, 2)
+		if reply := c.Client(2).Try("GET k"); reply == "v" {
+			t.Error("a client has read a key without the password")
+		}
+		expectLast(c.Client(2), "v", "AUTH secret", "GET k")
+		expectRelays(c, 2)
+	})
+}
+
+func TestRemovedHostDoesNotRelay(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Client(1).Run("SET k v")
+		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h2"); err != nil {
+			t.Fatal(err)
+		}
+		startSlowly(c, 2)
+		if reply := c.Client(2).Try("GET k"); !strings.HasPrefix(reply, "-LOADING") {
+			t.Error(reply)
+		}
+	})
+}
+
+func TestOutcomesReachAHostThatLoads(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Stop(2)
+		c.Disks[2].SetLoadDelay(5 * time.Minute)
+		c.Start(2)
+		two := c.Client(2)
+		two.Expect("#1", "INCR", "n")
+		c.Block(1, 2)
+		two.Send("INCR", "n")
+		time.Sleep(10 * time.Second)
+		c.Heal()
+		expectReplies(two, "#2")
+		two.Expect("#3", "INCR", "n")
+		expectRelays(c, 2)
+	})
+}
