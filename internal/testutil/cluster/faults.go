@@ -78,6 +78,11 @@ func (c *Cluster) Delay(from, to int, d time.Duration) {
 	c.Net.SetDelay(Addr(from), Addr(to), d)
 }
 
+// Throttle lets a host run only for a part of each period, as far as other hosts can tell. A period of 0 ends that.
+func (c *Cluster) Throttle(host int, runs, period time.Duration) {
+	c.Net.Throttle(Addr(host), runs, period)
+}
+
 // wire gives the hosts up to a number the default delay, unless they have one.
 func (c *Cluster) wire(last int) {
 	for ; c.wired < last; c.wired++ {

@@ -26,6 +26,7 @@
 //     the seed alone, not on what other hosts do meanwhile.
 //   - SetPacketLoss also holds connections up, by TCP's timeouts. Each write
 //     counts as one packet, whose fate is drawn when it is sent.
+//   - Throttle holds the connections of a host up as a CPU quota would.
 //   - A Net is its own DNS server, with the records that Name has given it.
 //
 // Not imitated: congestion control, reordering, keep-alive, and the end of a connection

@@ -25,16 +25,17 @@ const (
 // A Net is a set of hosts and the ways between them. Its methods may be called
 // by many goroutines at once.
 type Net struct {
-	mu       sync.Mutex // guards everything in this package but what says otherwise
-	seed     uint64
-	machines map[netip.Addr]*machine
-	names    map[string][]netip.Addr
-	ways     map[[2]netip.Addr]*way
-	leads    map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
-	behind   map[netip.Addr]netip.Addr                       // see Masquerade
-	conns    []*conn                                         // one per connection that is still held: its dialling end
-	groups   []*Group
-	changed  chan struct{} // closed, and replaced, whenever a dial may go on
+	mu        sync.Mutex // guards everything in this package but what says otherwise
+	seed      uint64
+	machines  map[netip.Addr]*machine
+	names     map[string][]netip.Addr
+	ways      map[[2]netip.Addr]*way
+	leads     map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
+	behind    map[netip.Addr]netip.Addr                       // see Masquerade
+	throttles map[netip.Addr]*throttle
+	conns     []*conn // one per connection that is still held: its dialling end
+	groups    []*Group
+	changed   chan struct{} // closed, and replaced, whenever a dial may go on
 }
 
 // A way is one direction between two hosts.
@@ -49,6 +50,8 @@ type way struct {
 	repeats float64   // probability that a packet of a connection has to be sent again
 	rnd     *rand.Rand
 	traffic Traffic
+
+	sender, receiver *throttle
 }
 
 // Traffic counts what was sent from one host to another.
@@ -61,13 +64,14 @@ type Traffic struct {
 // New returns a network with no host on it, seeded with 1.
 func New() *Net {
 	return &Net{
-		seed:     1,
-		machines: make(map[netip.Addr]*machine),
-		names:    make(map[string][]netip.Addr),
-		ways:     make(map[[2]netip.Addr]*way),
-		leads:    make(map[netip.Addr]func(netip.Addr) netip.Addr),
-		behind:   make(map[netip.Addr]netip.Addr),
-		changed:  make(chan struct{}),
+		seed:      1,
+		machines:  make(map[netip.Addr]*machine),
+		names:     make(map[string][]netip.Addr),
+		ways:      make(map[[2]netip.Addr]*way),
+		leads:     make(map[netip.Addr]func(netip.Addr) netip.Addr),
+		behind:    make(map[netip.Addr]netip.Addr),
+		throttles: make(map[netip.Addr]*throttle),
+		changed:   make(chan struct{}),
 	}
 }
 
@@ -249,7 +253,10 @@ func (n *Net) wayLocked(from, to netip.Addr) *way {
 	k := [2]netip.Addr{from, to}
 	w := n.ways[k]
 	if w == nil {
-		w = &way{rnd: n.randFor(k)}
+		w = &way{rnd: n.randFor(k), sender: new(throttle), receiver: new(throttle)}
+		if from != to {
+			w.sender, w.receiver = n.throttleLocked(from), n.throttleLocked(to)
+		}
 		n.ways[k] = w
 	}
 	return w

@@ -40,7 +40,8 @@ func newStream(n *Net, to *conn, way, back *way) *stream {
 
 // sendLocked puts a segment on its way.
 func (s *stream) sendLocked(g segment) {
-	g.due = s.way.passed(len(g.data)).Add(s.way.transit())
+	sent := s.way.sender.next(s.way.passed(len(g.data)))
+	g.due = s.way.receiver.next(sent.Add(s.way.transit()))
 	s.size += len(g.data)
 	s.way.traffic.Bytes += uint64(len(g.data))
 	s.flight = append(s.flight, g)
