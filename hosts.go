@@ -30,3 +30,10 @@ func (n *Node) Reset(rejoin bool) error { return n.n.Reset(rejoin) }
 func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	return n.n.Takeover(ctx, confirm)
 }
+
+// Failover has the primary hand its role to a host, which is named as for RemoveHost, or with "" to the fastest other
+// copy. It returns the new primary. No write is lost, and commands wait meanwhile. It fails with cache.ErrHostsUnchanged
+// if that host cannot take over now.
+func (n *Node) Failover(ctx context.Context, name string) (cache.HostStatus, error) {
+	return n.n.Failover(ctx, name)
+}

@@ -18,6 +18,8 @@ type HostStatus struct {
 	Votes     bool `json:"votes,omitempty"`
 	// CannotVote says that its vote does not count at present, because its disk does not take it.
 	CannotVote bool `json:"cannot_vote,omitempty"`
+	// Slow says that it has lacked CPU or has delayed writes for seconds, and has not been prompt for long enough since.
+	Slow bool `json:"slow,omitempty"`
 }
 
 // The states of a host: a stable interface.
@@ -47,7 +49,7 @@ const (
 var (
 	// ErrNoHost is the error for a name that is not in the list of hosts.
 	ErrNoHost = errors.New("no such host")
-	// ErrHostsUnchanged is wrapped by the error of a removal or takeover that is refused.
+	// ErrHostsUnchanged is wrapped by the error of a removal, takeover or failover that is refused.
 	ErrHostsUnchanged = errors.New("the hosts stay as they are")
 	// ErrWitness is the error of a command for an ordered region on a witness.
 	ErrWitness = errors.New("this host is a witness and holds no data; connect to another host of the cluster")

@@ -35,6 +35,9 @@ func (f *Front) Admin() http.Handler {
 	if f.Hosts != nil {
 		f.hostRoutes(m)
 	}
+	if f.Failover != nil {
+		m.Handle("POST /v1/failover", jsonRoute(f.failover))
+	}
 	if f.Acknowledge != nil {
 		m.Handle("POST /v1/acknowledge", jsonRoute(f.acknowledge))
 	}

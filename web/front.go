@@ -28,6 +28,8 @@ type Front struct {
 	Survey func(ctx context.Context) []cache.Survey
 	// Recover is lateral.Node.Recover; nil: exact regions cannot be recovered here.
 	Recover func(ctx context.Context, region string, confirm bool) (risk string, err error)
+	// Failover is lateral.Node.Failover, for Admin. It may be nil.
+	Failover func(ctx context.Context, name string) (cache.HostStatus, error)
 
 	// Acknowledge is lateral.Node.Acknowledge, for Admin. It may be nil.
 	Acknowledge func() ([]cache.Partition, error)

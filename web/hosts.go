@@ -45,6 +45,10 @@ func (f *Front) takeover(r *http.Request) (any, error) {
 	return Takeover{confirm, risk}, err
 }
 
+func (f *Front) failover(r *http.Request) (any, error) {
+	return f.Failover(r.Context(), r.URL.Query().Get("host"))
+}
+
 // RemoveHost is lateral.Node.RemoveHost at the service.
 func (c *Client) RemoveHost(ctx context.Context, name string) (host cache.HostStatus, err error) {
 	err = c.ask(ctx, http.MethodPost, "/v1/remove?host="+url.QueryEscape(name), nil, &host)
@@ -73,4 +77,10 @@ func (c *Client) Takeover(ctx context.Context, confirm bool) (t Takeover, err er
 	}
 	err = c.ask(ctx, method, "/v1/takeover", nil, &t)
 	return t, err
+}
+
+// Failover is lateral.Node.Failover at the service.
+func (c *Client) Failover(ctx context.Context, name string) (primary cache.HostStatus, err error) {
+	err = c.ask(ctx, http.MethodPost, "/v1/failover?host="+url.QueryEscape(name), nil, &primary)
+	return primary, err
 }

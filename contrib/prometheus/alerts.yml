@@ -199,6 +199,14 @@ groups:
           summary: "{{ $labels.instance }}: Host removed"
           description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: on that host, run lateral join --again, or lateral leave to use it for something else."
 
+      - alert: LateralHostSlow
+        expr: lateral_health_problems{code="host-slow"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Host slow"
+          description: "lateral status has the details. Why it matters: its own clients wait. Writes go on without it if another copy is prompt, and otherwise they wait too. What to do: check the CPU load and quota, swap, disk and network of NAME; once it has been prompt for a while, it counts again."
+
       - alert: LateralHostUnadmitted
         expr: lateral_health_problems{code="host-unadmitted"} > 0
         for: 2m

@@ -66,6 +66,7 @@ type commands struct {
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
 	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
+	Failover failoverCmd `cmd:"" group:"operate" help:"Have the primary hand its role to another host."`
 	Takeover takeoverCmd `cmd:"" group:"operate" help:"Let this host go on without the missing ones."`
 	Forget   forgetCmd   `cmd:"" group:"operate" help:"List missing hosts and peers, or remove one from the cluster."`
 	Recover  recoverCmd  `cmd:"" group:"operate" help:"Let an exact region go on after the loss of its majority."`

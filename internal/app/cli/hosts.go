@@ -48,6 +48,43 @@ func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
+type failoverCmd struct {
+	Host string `arg:"" optional:"" help:"The new primary: its name, address or id. The default is the fastest other copy."`
+	inspect.Selector
+}
+
+func (*failoverCmd) Help() string {
+	return `Run it on any host. The primary finishes its writes and hands over, so no write
+is lost, and clients only wait for a moment. A primary that lacks CPU, or that is
+stopped, does this by itself.
+
+Without a running primary, see lateral takeover.
+
+Examples:
+
+  lateral failover
+  lateral failover web2`
+}
+
+func (c *failoverCmd) Run(ctx context.Context, s *console.Streams) error {
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	node, err := c.PickHost(ctx)
+	if err != nil {
+		return err
+	}
+	defer node.Client.Close()
+	primary, err := node.Client.Failover(ctx, c.Host)
+	if err != nil {
+		return err
+	}
+	if c.JSON {
+		return s.Out.JSON(primary)
+	}
+	s.Out.Printf("%s is the primary\n", console.Escape(textfmt.Host(primary.Name)))
+	return nil
+}
+
 type takeoverCmd struct {
 	Force bool `help:"Take over; without it, only say what may be lost."`
 	inspect.Selector

@@ -112,24 +112,55 @@ func (e *endpoint) isCalled(h order.HostState, word string) bool {
 	return word != "" && slices.Contains(names, word)
 }
 
+// findHost returns the one listed host that a word stands for.
+func (e *endpoint) findHost(name string) (none order.HostState, err error) {
+	if !e.order.HasViews() {
+		return none, errNoList
+	}
+	e.n.awaitFiles() // a request about a host is a part of the rules
+	found := slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return !h.Listed || !e.isCalled(h, name) })
+	switch {
+	case len(found) == 0:
+		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
+	case len(found) > 1:
+		return none, unchanged("%d hosts are called %s; name one by its id", len(found), name)
+	}
+	return found[0], nil
+}
+
+// Failover has the primary hand over. See package lateral.
+func (n *Node) Failover(ctx context.Context, name string) (none cache.HostStatus, err error) {
+	e := n.orderedEndpoint()
+	if e == nil {
+		return none, errNoOrder
+	}
+	n.awaitFiles() // the request is a part of the rules
+	var named order.HostState
+	if name != "" {
+		named, err = e.findHost(name)
+	}
+	if err != nil {
+		return none, err
+	}
+	id, err := e.order.Failover(ctx, named.ID)
+	if err != nil {
+		return none, err
+	}
+	primary := order.HostState{Host: e.order.View().Host(id), Primary: true, Listed: true, Linked: true, Self: id == e.order.Self()}
+	n.log.Info("failover by operator", "primary", primary.Name)
+	return primary.Status(), nil
+}
+
 // RemoveHost takes a host off the list. See package lateral.
 func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	e := n.orderedEndpoint()
 	if e == nil {
 		return cache.HostStatus{}, errNoOrder
 	}
-	if !e.order.HasViews() {
-		return cache.HostStatus{}, errNoList
+	h, err := e.findHost(name)
+	if err != nil {
+		return cache.HostStatus{}, err
 	}
-	n.awaitFiles() // the request is a part of the rules
-	found := slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return !h.Listed || !e.isCalled(h, name) })
-	switch {
-	case len(found) == 0:
-		return cache.HostStatus{}, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
-	case len(found) > 1:
-		return cache.HostStatus{}, unchanged("%d hosts are called %s; name one by its id", len(found), name)
-	}
-	h := found[0]
 	if err := e.remove(ctx, h); err != nil {
 		return cache.HostStatus{}, err
 	}

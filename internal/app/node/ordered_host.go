@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
@@ -53,6 +54,9 @@ func (n *Node) openOrder() error {
 		Spare: n.limiter.spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
 		HasIP: n.hasIP, MayFound: e.foundsViews, Awaits: e.awaitedByFounder, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
+	}
+	if simulated, ok := n.network.(interface{ Stall() time.Duration }); ok {
+		h.Stall = simulated.Stall
 	}
 	if len(e.c.DnsPeers) > 0 {
 		h.Resolved = e.disc.Resolved

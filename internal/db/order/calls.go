@@ -54,6 +54,7 @@ type calls struct {
 	following *following
 	executor  *executor
 	syncs     *syncs
+	probes    *probes
 
 	lastID   uint64
 	waiting  []*Call
@@ -222,6 +223,7 @@ func (cs *calls) send(c *Call, a attempt, single bool) {
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.following.gaps
+	cs.probes.expect(a.to)
 	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
 		c.notBefore = p.Index
 	}

@@ -91,10 +91,11 @@ type Host struct {
 	Awaits       func() string // why no view may be founded yet, or ""; may be nil
 	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
 	Room         func() Room
-	LacksRoom    func() bool        // see Order.LacksRoom; may be nil
-	CommonAhead  func() int64       // see Order.CommonAhead; may be nil
-	PrimaryClock func(ms int64)     // is given the time of the primary that this host follows
-	Leads        func(company bool) // is called again and again on the primary; may be nil
+	LacksRoom    func() bool          // see Order.LacksRoom; may be nil
+	CommonAhead  func() int64         // see Order.CommonAhead; may be nil
+	PrimaryClock func(ms int64)       // is given the time of the primary that this host follows
+	Stall        func() time.Duration // only in simulations: for how long the process would not run from now on
+	Leads        func(company bool)   // is called again and again on the primary; may be nil
 }
 
 // Room is the memory that a host has for its copy.

@@ -26,6 +26,9 @@ type lead struct {
 	executor *executor
 	reads    *reads
 	syncs    *syncs
+	roster   *roster
+	stalls   *stalls
+	probes   *probes
 
 	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
 	alone         atomic.Bool                // it leads, and has neither followers nor files
@@ -33,6 +36,7 @@ type lead struct {
 	allPresent    time.Time                  // when no host was absent last
 	flushed       uint64                     // the end of the log that is in the files; no feed goes beyond it
 	writtenCommit uint64                     // the last commit whose changes are in the files
+	lastCopyDelay time.Duration              // see SetLastCopyDelay
 
 	commits    []commit                   // by position; they may outlast the lead
 	lastCommit atomic.Uint64              // the number of the last commit
@@ -88,6 +92,7 @@ func (l *lead) end() {
 		f.unsubscribe()
 	}
 	l.followers, l.state.Claim = nil, 0
+	l.roster.forgetPaces()
 	l.syncs.reset()
 	l.leading.Store(false)
 	l.alone.Store(false)
@@ -157,12 +162,13 @@ func (l *lead) noteRoundTrip(m *member, took time.Duration) {
 
 // reviewCopies returns view.Input.InSync and Late.
 func (l *lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
+	l.reviewPaces()
 	for process, f := range l.followers {
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.flushed, now, l.transferTime(f)
 		}
 		l.judge(f, now)
-		if f.late || f.needsRefill {
+		if f.late || f.needsRefill || f.isLeftOut() {
 			late = append(late, process)
 		}
 		if f.joined && f.acked >= f.joinAt {
@@ -181,13 +187,16 @@ func (l *lead) judge(f *follower, now time.Time) {
 	slow := !f.slowSince.IsZero() && (f.late || (waited > l.host.AckTimeout && now.Sub(f.slowSince) > l.maxDelay()))
 	overdue := slow || waited > l.maxDelay()
 	if overdue {
-		f.late, f.joined = true, false
+		f.late = true
 	}
+	barred := overdue || f.isLeftOut()
+	f.joined = f.joined && !barred
 	if !f.whole || f.acked < f.sample {
 		return
 	}
 	f.sampledAt, f.late = time.Time{}, overdue
-	if !overdue && !f.awaited() && f.member != nil && !f.member.received.Stopping {
+	l.noteWait(f, now, waited)
+	if !barred && !f.awaited() && f.member != nil && !f.member.received.Stopping {
 		f.joined, f.joinAt = true, l.log.Index()
 	}
 }
@@ -314,7 +323,7 @@ func (l *lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	f.acked, f.whole = max(f.acked, min(index, l.log.Index())), f.whole || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
 		l.judge(f, time.Now())
-		if f.whole && (f.late || !f.listed) {
+		if f.whole && (f.late || !f.listed) && !f.isLeftOut() {
 			l.wake()
 		}
 	}

@@ -15,8 +15,8 @@
 // members a write takes one round trip on either. With more, the other copies acknowledge to the origin too, which
 // then takes the reply from the log: three hops in place of four (peer_acks.go).
 //
-// The parts of an Order are roster, views, lead, following, calls, executor, reads, syncs, comparisons, ticks, scripts
-// and notes. They share a core, and each has a field for every other part that it uses. These packages are below it:
+// The parts of an Order are roster, views, lead, following, calls, executor, reads, syncs, comparisons, ticks, scripts,
+// notes, stalls, failovers and probes. They share a core, and each has a field for every other part that it uses. These packages are below it:
 //
 //	view       the primary, the current copies, and their leases
 //	ballot     the agreement on one view
@@ -33,7 +33,17 @@
 // ends after Config.Silence without a frame, which is also the length of a lease.
 //
 // Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
-// ones (copies.go). One that is not current, or still reads its files (loading.go), has its commands run by the primary. No request moves the role.
+// ones (copies.go). One that is not current, or still reads its files (loading.go), has its commands run by the primary.
+//
+// # Slow hosts and lost packets
+//
+// Each host measures how late its own timers fire (stalls.go), and the primary how long the log waits for each follower.
+// A host is slow when either has averaged over 20 ms for two seconds, and stays so for a probation that grows with each
+// relapse (pace.go). Roles change only in favour of a host that is not slow and four times as fast: a slow copy is left
+// out (slow_copies.go), and a slow primary hands over (failover.go). Both are ordinary changes of the view, so a wrong
+// measurement costs time, and never a write.
+//
+// A late answer is followed by probes, which make the kernel repeat a lost packet early (probes.go).
 //
 // # Requests that lose their primary
 //
@@ -68,6 +78,8 @@
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
 //   - The same holds for the handover after a comparison has found the primary to differ from most copies.
+//   - A primary finds that it is slow only by its own timers. If its disk or its network delays all writes by less
+//     than Host.AckTimeout, it keeps the role until a Failover.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
 //   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
 //     first, lateral mesh reports that there is no single order.
@@ -88,6 +100,8 @@
 //	10 confirm  the last id of a request, and the distances between the ids that still need their outcomes
 //	11 synced   first view of the epoch, index: the answer to State.AsksSync
 //	12 sum      id of a comparison, keys, uint64 hash, byte 1 if they are known
+//	13 probe    a time of the sender's
+//	14 echo     that of a probe
 //
 // A barrier's payload has id, claim and an index for each request whose outcome it asks for: that has not run
 // up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.

@@ -28,6 +28,7 @@ type HostState struct {
 	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
 	Restarted  bool          // the view lists an earlier process of it
 	CannotVote bool          // see view.Output
+	Slow       bool          // it lacks a processor, or the primary leaves it out for its delays
 	Refused    string        // why it takes no copy
 	Position   view.Position // as it has last announced it
 }
@@ -49,6 +50,7 @@ func (v *views) Hosts() (list []HostState) {
 			i, list = len(list), append(list, HostState{Host: view.Host{Identity: who, Addrs: addrs}})
 		}
 		list[i].Linked, list[i].Refused, list[i].Position = true, refused, p
+		list[i].Slow = v.roster.isSlow(who.Process)
 		list[i].Restarted = list[i].Process != who.Process
 		if list[i].Restarted && len(addrs) > 0 {
 			list[i].Addrs = addrs
@@ -168,7 +170,7 @@ func (v *views) Succeeded() (list []cache.NodeID) {
 // Status returns the host as operators see it.
 func (h *HostState) Status() cache.HostStatus {
 	st := cache.HostStatus{ID: fmt.Sprintf("%014x", uint64(h.ID)), Name: h.Name, Addrs: slices.Clone(h.Addrs), State: cache.HostBehind,
-		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote}
+		Self: h.Self, Primary: h.Primary, Witness: h.Witness, Ephemeral: h.Ephemeral, Votes: h.Votes, CannotVote: h.CannotVote, Slow: h.Slow && !h.Silent}
 	switch {
 	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:
@@ -284,6 +286,8 @@ func (o *Order) Unready() string {
 		return ""
 	case o.roster.primaryActs() && o.following.unfinished:
 		return "copying the data from " + textfmt.Host(o.roster.primary.received.Name)
+	case o.roster.primaryActs() && o.roster.isSlow(o.config.Node):
+		return "this host is slow, and passes its commands to " + textfmt.Host(o.roster.primary.received.Name)
 	case o.roster.primaryActs():
 		return "catching up with " + textfmt.Host(o.roster.primary.received.Name)
 	case !own.Current && !own.Witness:

@@ -28,6 +28,7 @@ func (l *lead) flushLog() {
 	for _, f := range l.followers {
 		if f.feed != nil && end > l.flushed {
 			f.member.link.Wake()
+			l.probes.expect(f.member)
 		}
 	}
 	l.flushed, l.writtenCommit = max(l.flushed, end), max(l.writtenCommit, commits)

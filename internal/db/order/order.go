@@ -34,6 +34,9 @@ type Order struct {
 	ticks       // the primary's time in the log
 	scripts     // long scripts, and SCRIPT KILL
 	notes       // which client has made a change
+	stalls      // how long this process waits for a processor
+	failovers   // the handover on request, and that of a slow primary
+	probes      // the messages that make the kernel repeat a lost packet early
 }
 
 // New returns an Order that is not running yet. Open must follow.
@@ -42,21 +45,24 @@ func New(c Config) *Order {
 		c.Atomic = func(bool) {}
 	}
 	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
-	o.roster = roster{core: &o.core, views: &o.views, calls: &o.calls, ticks: &o.ticks, members: map[cache.NodeID]*member{}, vacant: time.Now()}
+	o.roster = roster{core: &o.core, views: &o.views, calls: &o.calls, ticks: &o.ticks, stalls: &o.stalls, members: map[cache.NodeID]*member{}, vacant: time.Now()}
 	o.views = views{core: &o.core, roster: &o.roster, reads: &o.reads}
-	o.lead = lead{core: &o.core, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs}
+	o.lead = lead{core: &o.core, roster: &o.roster, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, stalls: &o.stalls, probes: &o.probes, lastCopyDelay: MaxLastCopyDelay}
 	o.following = following{core: &o.core, roster: &o.roster, views: &o.views, lead: &o.lead, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, ticks: &o.ticks, notes: &o.notes}
-	o.calls = calls{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, executor: &o.executor, syncs: &o.syncs}
+	o.calls = calls{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, executor: &o.executor, syncs: &o.syncs, probes: &o.probes}
 	o.executor = executor{core: &o.core, lead: &o.lead, calls: &o.calls, comparisons: &o.comparisons, ticks: &o.ticks}
-	o.reads = reads{core: &o.core, views: &o.views, lead: &o.lead}
+	o.reads = reads{core: &o.core, views: &o.views, lead: &o.lead, roster: &o.roster, probes: &o.probes}
 	o.syncs = syncs{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, reads: &o.reads}
 	o.comparisons = comparisons{core: &o.core, lead: &o.lead, following: &o.following, calls: &o.calls, executor: &o.executor, reads: &o.reads, ticks: &o.ticks, turn: make(chan struct{}, 1)}
 	o.ticks = ticks{core: &o.core, roster: &o.roster, following: &o.following, executor: &o.executor}
 	o.scripts = scripts{core: &o.core, roster: &o.roster, calls: &o.calls, executor: &o.executor}
 	o.notes = notes{core: &o.core, roster: &o.roster}
+	o.stalls = stalls{core: &o.core, roster: &o.roster}
+	o.failovers = failovers{core: &o.core, roster: &o.roster, views: &o.views, stalls: &o.stalls}
+	o.probes = probes{core: &o.core, roster: &o.roster, lead: &o.lead, calls: &o.calls, reads: &o.reads, began: time.Now()}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true, ParksReads: true}
+	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true, ParksReads: true, Paces: true}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
 }
@@ -93,6 +99,7 @@ func (o *Order) Open(h Host) {
 func (o *Order) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
 	serving.Go(func() { o.executor.serve(ctx) })
+	serving.Go(func() { o.stalls.run(ctx) })
 	defer o.views.recorder.close(o.config.LinkTimeout)
 	defer o.tasks.Wait()
 	defer o.close()
@@ -155,6 +162,8 @@ const (
 	confirmMessage
 	syncedMessage
 	sumMessage
+	probeMessage
+	echoMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -188,6 +197,10 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.syncs.receiveSynced(m, &r)
 	case sumMessage:
 		o.comparisons.receiveSum(m, &r)
+	case probeMessage:
+		o.probes.receiveProbe(m, &r)
+	case echoMessage:
+		o.probes.receiveEcho(m, &r)
 	case requestMessage:
 		o.executor.takeRequest(m, &r)
 	case replyMessage:
@@ -217,7 +230,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 		o.roster.members[m.id] = m
 	}
 	m.link, m.ordered = l, hello != nil
-	m.beaten, m.confirmed = time.Time{}, 0
+	m.beaten, m.confirmed, m.probing = time.Time{}, 0, probing{}
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
@@ -270,6 +283,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	o.ticks.receive(m, h.Tick)
 	o.scripts.review(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
+	m.stall, m.leavesOut = h.Stall, h.LeavesOut
 	rules, v := h.Rules, &o.views
 	if rules == nil {
 		return nil

@@ -4,6 +4,7 @@ package order
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +68,8 @@ func FuzzReceive(f *testing.F) {
 	f.Add("\x03\x01\x00\x00", "\x03\x01\x00\x00")
 	f.Add("\x03\x01\x03\x00", "\x03\x02\x00\x00\x02\x03job")
 	f.Add("\x0a\x09\x01\x02", "\x02\x01\x01\x00\x01\x01\x00")
+	f.Add("\x0d\x05", "\x0e\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01")
+	f.Add("\x01"+`{"paces":true,"slow":true,"stall":-1,"leaves_out":[1]}`, "\x0e\x01")
 	f.Fuzz(func(t *testing.T, first, second string) {
 		link := new(bulkLink)
 		o := newFollower(t, link)
@@ -106,5 +109,13 @@ func TestOriginAppliesBeforeReply(t *testing.T) {
 	o.review()
 	if got != "ok" {
 		t.Fatalf("with all changes it delivers %q", got)
+	}
+}
+
+func TestFailoverNamesAnOlderRelease(t *testing.T) {
+	o := newFollower(t, new(fakeLink))
+	o.View().Hosts[0].Name = "h2/lateral"
+	if err := o.failovers.checkReleases(); err == nil || !strings.HasPrefix(err.Error(), "h2 runs an older release") {
+		t.Error(err)
 	}
 }

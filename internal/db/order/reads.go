@@ -19,8 +19,10 @@ import (
 // all current copies have the changes that it has seen.
 type reads struct {
 	*core
-	views *views
-	lead  *lead
+	views  *views
+	lead   *lead
+	roster *roster
+	probes *probes
 
 	lease   atomic.Int64 // the view.Time until which the copy is current; 0 once it is given up
 	relays  atomic.Bool  // a primary acts, and would run the commands of this member
@@ -87,6 +89,7 @@ func (rs *reads) CommitRead(ticket uint64, done func(error)) {
 	ended := rs.end(r, &then)
 	if !ended {
 		rs.waiting = append(rs.waiting, r)
+		rs.probes.expect(rs.roster.primary)
 	}
 }
 

@@ -112,6 +112,7 @@ func (o *Order) stepViews() view.Output {
 func (o *Order) input() view.Input {
 	v := &o.views
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
+	in.Failover = o.failovers.due(time.Now())
 	in.Moved, in.Vacated = v.reviewAddresses()
 	in.Unsaved = !v.recorder.isSaved()
 	if v.hasBallot() {
@@ -181,6 +182,7 @@ func (o *Order) adopt(next *view.View) {
 		o.config.ViewsBegin()
 	}
 	if was.Epoch() != next.Epoch() {
+		o.failovers.noteEpochEnd(was)
 		o.lead.end()
 		o.following.unsubscribe()
 		o.log.Rename(was)

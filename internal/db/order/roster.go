@@ -16,9 +16,10 @@ import (
 // roster knows the other members, and sends them heartbeats.
 type roster struct {
 	*core
-	views *views
-	calls *calls
-	ticks *ticks
+	views  *views
+	calls  *calls
+	ticks  *ticks
+	stalls *stalls
 
 	members    map[cache.NodeID]*member
 	primary    *member     // the one that this member follows; nil: none, or itself
@@ -47,6 +48,15 @@ type member struct {
 	acked                peerAck   // the last that it has sent to this follower
 	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last that it was sent
 	confirmed            uint64    // calls.ended at the last confirmation on its link
+	probing              probing
+
+	stall     time.Duration  // see heartbeat
+	leavesOut []cache.NodeID // likewise
+
+	// While this member is the primary (slow_copies.go).
+	waits    gauge // of the log for its acknowledgements
+	outpaced bool  // it is slow, and a prompt copy stands in for it
+	tooSlow  bool  // it is slower than even the last copy may be
 
 	lostAt  time.Time // when its last link ended
 	heardAt time.Time // when that link had last delivered something
@@ -202,6 +212,9 @@ type State struct {
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
 	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
 
+	Paces bool `json:"paces,omitempty"` // it measures its pace, echoes probes and follows a view.Failover, which 7ef80dee does not
+	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)
+
 	Compares   bool      `json:"compares,omitempty"`    // it answers the mark of a comparison, which 7ef80dee does not
 	ParksReads bool      `json:"parks_reads,omitempty"` // as the primary it lets a relayed read wait for entries, which 7ef80dee does not
 	Syncs      bool      `json:"syncs,omitempty"`       // it counts only what its disk has synced
@@ -223,6 +236,10 @@ type heartbeat struct {
 	State
 	Tick        // only of a primary that acts
 	Clock int64 `json:"clock,omitempty"` // of a primary: ms since 1970
+
+	Stall     time.Duration  `json:"stall,omitempty"`      // its average wait for a processor
+	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // of a primary: the processes that are too slow to be current
+
 	// Rules leaves out a view that the link has carried already.
 	Rules *view.Heartbeat `json:"rules,omitempty"`
 }
@@ -286,12 +303,12 @@ func isNews(h, last *view.Heartbeat) bool {
 }
 
 func (r *roster) heartbeat(rules *view.Heartbeat) []byte {
-	h := heartbeat{State: r.state, Rules: rules}
+	h := heartbeat{State: r.state, Stall: r.stalls.own.delay.Truncate(time.Millisecond), Rules: rules}
 	if h.Acting {
 		h.Tick = r.ticks.own
 	}
 	if r.leading.Load() {
-		h.Clock = r.config.Now().UnixMilli()
+		h.Clock, h.LeavesOut = r.config.Now().UnixMilli(), r.leftOut()
 	}
 	text, _ := json.Marshal(&h) // none of its types can fail
 	return append([]byte{stateMessage}, text...)

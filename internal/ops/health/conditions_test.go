@@ -31,6 +31,12 @@ func ofHost(state string) cache.Status {
 	return ofOrder(cache.OrderStatus{Hosts: []cache.HostStatus{{ID: "1", State: cache.HostCurrent}, {ID: "2", Name: "b/s", State: state}}})
 }
 
+func slowHost() cache.Status {
+	st := ofHost(cache.HostCurrent)
+	st.Order.Hosts[1].Slow = true
+	return st
+}
+
 func ofLink(l cache.LinkStatus) cache.Status {
 	l.Protocol, l.From, l.To = "mesh", cache.Party{Host: "a", Service: "s"}, cache.Party{Host: "b", Service: "s"}
 	return ofEndpoint(cache.EndpointStatus{Links: []cache.LinkStatus{l}})
@@ -76,6 +82,7 @@ var examples = map[string]struct {
 	"state-lost":       {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleNoState}), "a/s has lost its state directory, and waits for another host of its cluster"},
 	"host-left":        {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleLeft}), "a/s has left its cluster"},
 	"host-missing":     {ofHost(cache.HostMissing), "host b/s is missing"},
+	"host-slow":        {slowHost(), "host b/s is slow"},
 	"host-behind":      {ofHost(cache.HostBehind), "host b/s is behind"},
 	"host-unadmitted":  {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnadmitted}), "a/s has not reached the cluster that invited it"},
 	"host-refused":     {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleRefused, Problem: "x"}), "a/s is refused: x"},

@@ -14,6 +14,7 @@ const (
 	HostMissing  = "host-missing"
 	TooFewCopies = "too-few-copies"
 	HostBehind   = "host-behind"
+	HostSlow     = "host-slow"
 )
 
 const obstacleWhy = "it is not ready, and serves no data"
@@ -32,6 +33,13 @@ var hostConditions = []*Condition{
 		Why:      "writes go on without it, so it cannot take over until it has caught up",
 		Remedy:   "wait; if it lasts, run lateral doctor on {subject}, and check its CPU, memory and network",
 		Find:     hostsThatAre(cache.HostBehind),
+	},
+	{
+		Code: HostSlow, Level: Warning, Relative: true, Topic: TopicSpeed, Headline: "Host slow", Delay: 2 * time.Minute,
+		Sentence: "host {subject} is slow",
+		Why:      "its own clients wait. Writes go on without it if another copy is prompt, and otherwise they wait too",
+		Remedy:   "check the CPU load and quota, swap, disk and network of {subject}; once it has been prompt for a while, it counts again",
+		Find:     hostsThat(func(h cache.HostStatus) bool { return h.Slow }),
 	},
 	{
 		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute,
@@ -107,8 +115,12 @@ var hostConditions = []*Condition{
 	},
 }
 
-// hostsThatAre reports each host once, however many nodes list it.
 func hostsThatAre(state string) Finder {
+	return hostsThat(func(h cache.HostStatus) bool { return h.State == state })
+}
+
+// hostsThat reports each host once, however many nodes list it.
+func hostsThat(match func(cache.HostStatus) bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		seen := map[string]bool{}
 		for _, n := range c.Nodes {
@@ -117,7 +129,7 @@ func hostsThatAre(state string) Finder {
 			}
 			for _, h := range n.Order.Hosts {
 				explained := h.Self && n.Order.Obstacle != ""
-				if h.State == state && !seen[h.ID] && !explained {
+				if match(h) && !seen[h.ID] && !explained {
 					seen[h.ID] = true
 					report(Problem{Subject: h.Name, About: h.Addrs})
 				}

@@ -114,9 +114,10 @@ func later(a, b *Backup) *Backup {
 // causes has for a code the others that explain it, if they have the same subject.
 var causes = map[string][]string{
 	Behind:       {HostMissing, Down},
-	Stalled:      {HostMissing, Down},
+	HostBehind:   {HostSlow},
+	Stalled:      {HostMissing, Down, HostSlow},
 	NoAnswer:     {HostMissing, Down, Stalled},
-	Slow:         {HostMissing, Down, Stalled, HostBehind},
+	Slow:         {HostMissing, Down, Stalled, HostBehind, HostSlow},
 	Apart:        {"separated"},
 	"clock-skew": {"clock-wrong"},
 }

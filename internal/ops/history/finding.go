@@ -75,7 +75,7 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 			out = append(out, sampled(health.Down, l.Peer, "", l.Down))
 		case l.Excluded != "":
 			out = append(out, sampled(health.Excluded, l.Peer, "", l.Excluded))
-		case e.Holding != "": // this node is the sick one, and its measurements would blame healthy peers
+		case e.Holding != "", e.Stalls: // this node is the sick one, and its measurements would blame healthy peers
 		case e.stalled(l):
 			out = append(out, sampled(health.Stalled, l.Peer, "", ""))
 		case l.Delay >= slowAfter:

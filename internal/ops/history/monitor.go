@@ -43,6 +43,7 @@ type Endpoint struct {
 	Stable    cache.StableStatus
 	Apart     string // see cache.EndpointStatus
 	Holding   string // see mesh.Vitals
+	Stalls    bool   // this process lacks a processor
 	Links     []Link
 
 	Refused, ProtocolErrors, BytesOut int64

@@ -27,8 +27,6 @@ var Refusals = []Refusal{
 		"`lateral invite` adds a host; to copy the keys of a Redis, run `lateral import`, and to copy them out, `lateral backup`"},
 	{"psync", // a replica reads 255 bytes of this error, and takes the rest for the next reply
 		"there are no replicas; `lateral backup` copies the keys out"},
-	{"failover",
-		"the hosts choose the primary themselves; stop a service to make it hand its role over"},
 	{"shutdown",
 		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
 	{"bgrewriteaof",

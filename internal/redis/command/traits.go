@@ -29,7 +29,7 @@ const fastCommands nameList = `append auth bitfield_ro bzpopmax bzpopmin dbsize 
 	zmscore zpopmax zpopmin zrank zrem zrevrank zscore`
 
 // adminCommands have Redis's flag admin. MONITOR does not show them.
-const adminCommands nameList = `bgrewriteaof bgsave lateral.archive lateral.backup lateral.config lateral.import monitor psync replconf save sync
+const adminCommands nameList = `bgrewriteaof bgsave failover lateral.archive lateral.backup lateral.config lateral.import monitor psync replconf save sync
 	acl|deluser acl|dryrun acl|getuser acl|list acl|load acl|log acl|save acl|setuser acl|users config|rewrite client|kill client|list client|no-evict
 	client|pause client|unblock client|unpause config|get config|resetstat config|set latency|doctor latency|graph
 	latency|histogram latency|history latency|latest latency|reset module|list slowlog|get slowlog|len slowlog|reset`

@@ -24,6 +24,7 @@ var notCompared = []struct{ name, why string }{
 	{"SYNC", "test/transfer has it with real servers"},
 	{"REPLCONF", "test/transfer has it with real servers"},
 	{"MIGRATE", "test/transfer has it with real servers"},
+	{"FAILOVER", "it needs several hosts; see TestFailoverOnRequest"},
 	{"LATERAL.ARCHIVE", "it is not Redis's"},
 	{"LATERAL.BACKUP", "it is not Redis's"},
 	{"LATERAL.CONFIG", "it is not Redis's"},

@@ -51,6 +51,8 @@ type Config struct {
 	// that only another node has as ordered.
 	CreateOrdered func(region string)
 	Barrier       func(context.Context) error
+	// Failover is lateral.Node.Failover. It may be nil.
+	Failover func(ctx context.Context, host string) (cache.HostStatus, error)
 	// TiersMayLack reports whether only the primary can answer for a key that a region's memory lacks. It may be nil.
 	TiersMayLack func(region string) bool
 	// Backing returns the remote tier that has all keys of a region, or nil. It may be nil.

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/db/order"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
@@ -27,15 +28,16 @@ type options struct {
 	own      map[string]string // the values at the start, without those of the cluster
 	unwatch  func()
 
-	maxClients  atomic.Int64
-	idleSeconds atomic.Int64 // 0: no timeout
-	trackedKeys atomic.Int64
-	minReplicas atomic.Int64
-	maxLag      atomic.Int64           // in seconds
-	classes     atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
-	appendFsync atomic.Pointer[string]
-	backupEvery atomic.Pointer[string] // set by New
-	keepFlushed atomic.Pointer[string] // set by New
+	maxClients    atomic.Int64
+	idleSeconds   atomic.Int64 // 0: no timeout
+	trackedKeys   atomic.Int64
+	minReplicas   atomic.Int64
+	maxLag        atomic.Int64           // in seconds
+	lastCopyDelay atomic.Int64           // in ms
+	classes       atomic.Pointer[string] // of notifications, as parseClasses returns them; set by New
+	appendFsync   atomic.Pointer[string]
+	backupEvery   atomic.Pointer[string] // set by New
+	keepFlushed   atomic.Pointer[string] // set by New
 }
 
 func (o *options) init(c *Config) {
@@ -43,6 +45,7 @@ func (o *options) init(c *Config) {
 	o.idleSeconds.Store(int64(c.IdleTimeout / time.Second))
 	o.trackedKeys.Store(int64(c.TrackedKeys))
 	o.maxLag.Store(defaultMaxLag)
+	o.lastCopyDelay.Store(order.MaxLastCopyDelay.Milliseconds())
 	o.appendFsync.Store(new("everysec"))
 }
 
@@ -76,6 +79,7 @@ var setters = map[string]setter{
 	"acl-pubsub-default":        channelDefaultSetter,
 	"min-replicas-to-write":     minReplicasSetter,
 	"min-replicas-max-lag":      maxLagSetter,
+	"last-copy-max-delay":       lastCopyDelaySetter,
 	"notify-keyspace-events":    classesSetter,
 	"slowlog-log-slower-than":   numberSetter(-1, math.MaxInt64, func(s *Server, n int64) { s.slowLog.micros.Store(n) }),
 	"slowlog-max-len":           numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.slowLog.setLength(n) }),
@@ -96,6 +100,13 @@ var (
 	minReplicasSetter = numberSetter(0, math.MaxInt32, func(s *Server, n int64) { s.options.minReplicas.Store(n) })
 	maxLagSetter      = numberSetter(0, math.MaxInt32, func(s *Server, n int64) { s.options.maxLag.Store(n) })
 )
+
+var lastCopyDelaySetter = numberSetter(0, order.MaxLastCopyDelay.Milliseconds(), func(s *Server, ms int64) {
+	s.options.lastCopyDelay.Store(ms)
+	if s.config.Order != nil {
+		s.config.Order.SetLastCopyDelay(time.Duration(ms) * time.Millisecond)
+	}
+})
 
 // replicasToWrite is 0 if either option is, as in Redis. Beyond that the lag does not matter, because a current copy
 // has every answered write.
@@ -236,6 +247,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"dbfilename":                 dumpFile,
 		"dir":                        s.config.SaveDir,
 		"databases":                  strconv.Itoa(s.countDatabases()),
+		"last-copy-max-delay":        strconv.FormatInt(s.options.lastCopyDelay.Load(), 10),
 		"latency-monitor-threshold":  strconv.FormatInt(s.spikes.millis.Load(), 10),
 		"latency-tracking":           "yes",
 		"lua-time-limit":             busyThreshold,

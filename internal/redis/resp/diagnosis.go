@@ -27,6 +27,8 @@ func diagnosisCommands() []command.Command {
 			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
 		{Name: "ROLE", Arity: 1, Flags: ofConnection, Control: onClient(runRole),
 			Summary: "master, as every node takes writes"},
+		{Name: "FAILOVER", Arity: -1, Flags: ofConnection | command.NoMulti, Control: onClient(runFailover),
+			Usage: "[TO host port] [TIMEOUT milliseconds] | ABORT", Summary: "moves the primary as lateral failover does, and answers when that is done"},
 		{Name: "READONLY", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
 			Summary: "has no effect: every node answers reads"},
 		{Name: "READWRITE", Arity: 1, Flags: ofServer, Control: onServer(replyOK),

@@ -131,7 +131,7 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return d.backed || n.HasRegion(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
-		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Shared: inner.Shared(), Eviction: inner.Eviction,
+		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: inner.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
 		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()),
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },

@@ -21,6 +21,9 @@
 // A primary could use its majority to drop every other copy, and then fail. So it keeps the last one, and hands over
 // to it, if the other voters have better links with that copy (handover.go).
 //
+// On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
+// successor, which the voters prefer among copies with equal logs.
+//
 // # Leases
 //
 // Reads are local, and need a lease. A voter that receives a heartbeat of the primary promises to elect no

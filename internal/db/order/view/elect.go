@@ -12,7 +12,11 @@ func (m *Machine) noticeEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
 	}
-	if m.hasEnded(m.View.Host(m.View.Primary)) || slices.ContainsFunc(m.peers, knows) {
+	informant := slices.IndexFunc(m.peers, knows)
+	if informant >= 0 && !m.over {
+		m.successor = m.peers[informant].Successor
+	}
+	if informant >= 0 || m.hasEnded(m.View.Host(m.View.Primary)) {
 		m.endEpoch()
 	}
 }
@@ -140,6 +144,7 @@ func (m *Machine) outranks(p *peer) bool {
 	return cmp.Or(
 		m.compareData(p),
 		prefer(m.isLeaving(), p.Stopping),
+		prefer(p.ID == m.successor, m.Host == m.successor),
 		prefer(p.Preferred, m.in.Preferred),
 		prefer(m.self.Ephemeral, p.Ephemeral),
 		cmp.Compare(v.seniority(p.ID), v.seniority(m.Host)),

@@ -7,8 +7,31 @@ import (
 	"time"
 )
 
-// A primary resigns when it stops, and when it is unfit: another copy could go on with a majority, and it cannot.
+// A primary resigns when it stops, on request, and when it is unfit: another copy could go on with a majority, and it cannot.
 // Resigning is always safe, so these rules decide only how long clients wait.
+
+// A Failover asks the primary of an epoch to hand over to a host. The epoch keeps a request that is still on its way
+// from moving the role a second time. The zero value asks for nothing.
+type Failover struct {
+	From EpochID `json:"from"`
+	To   HostID  `json:"to"`
+}
+
+// requestedSuccessor returns the host that a Failover of this host or of a listed one names, if that could be elected
+// at once. Otherwise it returns 0.
+func (m *Machine) requestedSuccessor() HostID {
+	feasible := func(f Failover) bool { return f.From == m.View.Epoch() && m.isHeir(m.View.Host(f.To)) }
+	for i := range m.peers {
+		p := &m.peers[i]
+		if feasible(p.Failover) && m.hears(p) && m.View.Host(p.ID).Process == p.Process {
+			return p.Failover.To
+		}
+	}
+	if feasible(m.in.Failover) {
+		return m.in.Failover.To
+	}
+	return 0
+}
 
 // resigns reports whether the primary gives up its role now.
 func (m *Machine) resigns() bool {
@@ -23,7 +46,7 @@ func (m *Machine) handsOver() bool {
 		return true
 	}
 	wanted := func(h Host) bool {
-		return m.isHeir(h) && (m.isLeaving() || (m.peer(h.Process).Preferred && !m.in.Preferred))
+		return m.isHeir(h) && (m.isLeaving() || h.ID == m.successor || (m.peer(h.Process).Preferred && !m.in.Preferred))
 	}
 	return slices.ContainsFunc(m.View.Hosts, wanted) && m.View.hasMajority(m.canVote)
 }

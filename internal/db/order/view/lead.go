@@ -11,6 +11,7 @@ import (
 // lead is the step of a primary.
 func (m *Machine) lead(out *Output) {
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
+	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || !sameHosts(next, m.View)
 	unfit := due && m.isUnfit(next)

@@ -69,6 +69,7 @@ type Input struct {
 	// The operator's requests.
 	Remove   []HostID
 	Takeover bool
+	Failover Failover // a slow primary makes this request itself
 }
 
 // An Output is what a host may do until the next.
@@ -117,6 +118,8 @@ type epochState struct {
 	over  bool // the primary has ended or resigned; this host takes no lease and gives none
 	heir  bool // and the primary has decided no view alone that this host lacks
 	lease Time
+
+	successor HostID // the host that the primary hands over to on request, or 0
 }
 
 // viewState is dropped with each new view.

@@ -59,6 +59,9 @@ type Status struct {
 	// Lagging is that of the Record. It names processes, as the first heartbeat of a link leaves before the receiver's host is known.
 	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 
+	Failover  Failover `json:"failover,omitzero"`
+	Successor HostID   `json:"successor,omitempty"` // see epochState
+
 	Ballot ballot.Progress `json:"ballot,omitzero"` // only while it is free
 }
 
@@ -114,9 +117,11 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	if h.Sent <= p.Sent {
 		return false
 	}
-	stale := p.heard == 0 || now-p.heard > m.config.Lease/2
+	// A lease takes two round trips to renew. With a host that runs only now and then, they must fit into one of its turns.
+	gap := min(m.config.Prompt, m.config.Lease/2)
+	stale := p.heard == 0 || now-p.heard > gap
 	renews := h.Ack > p.Ack || p.heard == 0
-	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2))
+	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
 	if p.heard == 0 || now-min(p.arrived, h.Ack) > m.config.Prompt {
 		p.steadySince = now
 	}
@@ -148,7 +153,7 @@ func (m *Machine) receivePrimary(p *peer) {
 		m.lease = max(m.lease, p.Echo+p.Lease)
 	}
 	if p.Over {
-		m.heir = true
+		m.heir, m.successor = true, p.Successor
 		m.endEpoch()
 	}
 }
@@ -176,12 +181,8 @@ func (m *Machine) Refused(now Time, addr string) {
 func (m *Machine) Heartbeat(to Process) Heartbeat {
 	p := m.ensurePeer(to)
 	h := Heartbeat{Position: m.position(), Remove: m.in.Remove, Sent: m.now, Ack: p.Sent, Echo: p.echo}
-	h.Status = Status{
-		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
-		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred, Clone: m.isClone(p),
-		Spared: m.leads() && m.spares(p), Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Lagging: m.Lagging, Apart: m.standsApart(), Completes: m.claim == toComplete,
-	}
+	h.Status = m.OwnStatus()
+	h.Clone, h.Spared = m.isClone(p), m.leads() && m.spares(p)
 	if m.free {
 		h.Ballot = m.in.Ballot
 	}
@@ -202,6 +203,17 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 		h.Lease = m.grant(p)
 	}
 	return h
+}
+
+// OwnStatus returns the part of a Status that is the same for all receivers.
+func (m *Machine) OwnStatus() Status {
+	return Status{
+		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
+		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
+		Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
+		Behind: m.Behind, Lagging: m.Lagging, Apart: m.standsApart(), Completes: m.claim == toComplete,
+		Failover: m.in.Failover, Successor: m.successor,
+	}
 }
 
 // hears reports whether a peer is known to run. p may be nil.

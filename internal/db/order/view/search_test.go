@@ -108,6 +108,16 @@ func TestSearchWhileADelegateCampaigns(t *testing.T) {
 	}
 }
 
+// Each fault comes at each moment of a handover to a named host.
+func TestSearchDuringAFailover(t *testing.T) {
+	lab.Sequential(t)
+	for _, kinds := range []string{"dd", "ddw", "ddd"}[:lab.Count(2, 3)] {
+		w := newWorld(kinds)
+		w.play("failover 0 1")
+		search(t, w, 1)
+	}
+}
+
 // The votes grow from two to three while the primary is killed. The third host may be the only one to know of it.
 func TestSearchWhileAHostReturns(t *testing.T) {
 	w := newWorld("ddd")

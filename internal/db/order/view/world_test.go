@@ -51,6 +51,7 @@ type host struct {
 	machine                                               *Machine // nil while it is down
 	witness, ephemeral, paused, stopping, moved, takeover bool
 	remove                                                []HostID
+	failover                                              Failover
 	out                                                   Output
 	sent                                                  [5]Heartbeat
 	heard                                                 Time // from any other host
@@ -192,7 +193,7 @@ func (w *world) end(i int, proof bool) {
 		h.log, h.epoch = h.full.log, h.full.epoch
 	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
-	h.hung, h.full, h.votes, h.founder = nil, nil, nil, false
+	h.hung, h.full, h.votes, h.founder, h.failover = nil, nil, nil, false, Failover{}
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
@@ -256,7 +257,7 @@ func (h *host) isUnsaved() bool {
 
 func (h *host) input() Input {
 	in := Input{Position: h.position(), Idle: !h.out.Follows && !h.out.Writes, Stopping: h.stopping, Moved: h.moved,
-		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover,
+		Founder: h.founder, Loaded: true, Remove: h.remove, Takeover: h.takeover, Failover: h.failover,
 		Behind: h.full != nil, Unsaved: h.isUnsaved(), Vacated: h.vacated}
 	if h.ballotOf == h.machine.View.ID() {
 		in.Ballot = h.progress
@@ -513,6 +514,9 @@ func (w *world) events() (list []event) {
 		for _, what := range kinds {
 			list = append(list, event{what: what, host: i})
 		}
+		if next := (i + 1) % len(w.hosts); h.machine != nil && h.record.View != nil {
+			list = append(list, event{"failover", i, next, 0})
+		}
 		for j := range w.hosts {
 			if j == i || h.machine == nil || w.hosts[j].machine == nil || w.ways[i][j] != open {
 				continue
@@ -595,6 +599,8 @@ func (w *world) apply(e event) {
 		w.hosts = append(w.hosts, host{record: h.record, log: h.log, epoch: h.epoch, moved: true})
 	case "takeover":
 		h.takeover = true
+	case "failover":
+		h.failover = Failover{From: h.record.View.Epoch(), To: w.hosts[e.other].record.Host}
 	case "remove":
 		h.remove = []HostID{w.hosts[e.other].record.Host}
 	default:

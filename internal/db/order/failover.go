@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/db/order/view"
+)
+
+// failovers moves the role of the primary to another current copy: on request, and when the primary is slow.
+type failovers struct {
+	*core
+	roster *roster
+	views  *views
+	stalls *stalls
+
+	request view.Failover // of the operator, while Failover waits for it
+	// hold keeps a slow primary in its role for a while after another has been replaced. If the role itself makes a host
+	// slow, as under equal CPU quotas, it would otherwise go round every few seconds.
+	hold backoff
+}
+
+const firstHold, maxHold = 30 * time.Second, time.Hour
+
+// Failover has the primary hand over to a host, or with 0 to the fastest that can take over. It returns the new primary
+// when that runs writes. Naming the present primary changes nothing, and neither does a request that fails with
+// cache.ErrHostsUnchanged.
+func (fo *failovers) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
+	request, err := fo.begin(to)
+	if err != nil {
+		return 0, fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, err)
+	}
+	if request == (view.Failover{}) {
+		return to, nil
+	}
+	defer fo.update(func() { fo.request = view.Failover{} })
+	moved := func() bool { return fo.View().Epoch() != request.From && fo.roster.primaryName() != "" }
+	if err := fo.awaitView(ctx, fo.config.LinkTimeout, moved); err != nil {
+		return 0, fmt.Errorf("the handover has not ended in time; lateral status shows the primary: %w", err)
+	}
+	if v := fo.View(); v.Primary != request.To {
+		return 0, fmt.Errorf("the hosts have chosen %s instead", textfmt.Host(v.Host(v.Primary).Name))
+	}
+	return request.To, nil
+}
+
+// begin checks a request and announces it. It returns the zero request if the host is the primary already.
+func (fo *failovers) begin(to view.HostID) (request view.Failover, err error) {
+	fo.mu.Lock()
+	defer fo.mu.Unlock()
+	v := fo.View()
+	switch {
+	case fo.request != request:
+		return request, errors.New("a failover is under way")
+	case fo.roster.primaryName() == "":
+		return request, ErrNoPrimary
+	case to == v.Primary:
+		return request, nil
+	case v.Host(fo.self).Process != fo.config.Node:
+		return request, errors.New("this host is still joining; use another")
+	case to == 0:
+		to, err = fo.fastestSuccessor()
+	default:
+		err = fo.checkSuccessor(v.Host(to))
+	}
+	if err := cmp.Or(fo.checkReleases(), err); err != nil {
+		return request, err
+	}
+	fo.request = view.Failover{From: v.Epoch(), To: to}
+	fo.wake()
+	return fo.request, nil
+}
+
+// checkReleases fails if a possible candidate is of 7ef80dee, which neither hands over on request nor leaves the
+// election to the named successor.
+func (fo *failovers) checkReleases() error {
+	for _, h := range fo.View().Hosts {
+		m := fo.roster.linkedProcess(h.Process)
+		if h.Current && h.Votes && m != nil && !m.state.Paces {
+			return fmt.Errorf("%s runs an older release; upgrade it, or restart the primary to make it hand over", textfmt.Host(h.Name))
+		}
+	}
+	return nil
+}
+
+// checkSuccessor says why a host cannot be handed the role now, or would pass it on at once.
+func (fo *failovers) checkSuccessor(h view.Host) error {
+	v := fo.View()
+	primary := v.Host(v.Primary)
+	status, linked := fo.statusOf(h)
+	primaryStatus, _ := fo.statusOf(primary)
+	var why string
+	switch {
+	case h.Witness:
+		why = "is a witness"
+	case fo.roster.isSlow(h.Process) && !fo.roster.isSlow(primary.Process):
+		why = "is slow"
+	case !h.Current:
+		why = "lacks the latest writes"
+	case !linked:
+		why = "has no link with this host"
+	case status.Stopping:
+		why = "is stopping"
+	case !h.Votes, status.CannotVote:
+		why = "has no vote"
+	case primaryStatus.Preferred && !status.Preferred:
+		why = "serves no Redis clients"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s %s", textfmt.Host(h.Name), why)
+}
+
+// statusOf returns what the listed process of a host announces, which may be this one.
+func (fo *failovers) statusOf(h view.Host) (status view.Status, linked bool) {
+	if h.Process == fo.config.Node {
+		return fo.views.machine.OwnStatus(), true
+	}
+	m := fo.roster.linkedProcess(h.Process)
+	if m == nil {
+		return status, false
+	}
+	return m.received.Status, true
+}
+
+// paceOf is given this host, or one that has a link.
+func (fo *failovers) paceOf(h view.Host) pace {
+	if h.Process == fo.config.Node {
+		return fo.stalls.own.pace
+	}
+	return fo.roster.linkedProcess(h.Process).pace()
+}
+
+// fastestSuccessor fails with the reasons of all hosts if none can take over.
+func (fo *failovers) fastestSuccessor() (view.HostID, error) {
+	v := fo.View()
+	var able []view.Host
+	problem := errors.New("no other host can take over")
+	for _, h := range v.Hosts {
+		if h.ID == v.Primary {
+			continue
+		}
+		if err := fo.checkSuccessor(h); err != nil {
+			problem = fmt.Errorf("%w; %w", problem, err)
+		} else {
+			able = append(able, h)
+		}
+	}
+	if len(able) == 0 {
+		return 0, problem
+	}
+	faster := func(a, b view.Host) int {
+		first, second := fo.paceOf(a), fo.paceOf(b)
+		return cmp.Or(cmp.Compare(bit(first.slow), bit(second.slow)), cmp.Compare(first.delay, second.delay))
+	}
+	return slices.MinFunc(able, faster).ID, nil
+}
+
+// due returns view.Input.Failover: the operator's request, or else that of this primary if it is slow.
+func (fo *failovers) due(now time.Time) view.Failover {
+	resigns := fo.leading.Load() && fo.state.Slow && fo.hold.isOver(now) && fo.checkReleases() == nil
+	if fo.request != (view.Failover{}) || !resigns {
+		return fo.request
+	}
+	v := fo.View()
+	to, err := fo.fastestSuccessor()
+	if err != nil || !fo.paceOf(v.Host(to)).outpaces(fo.stalls.own.pace) {
+		return view.Failover{}
+	}
+	return view.Failover{From: v.Epoch(), To: to}
+}
+
+// noteEpochEnd is given the last view of a primary. Every host keeps the hold, since any may be the next primary.
+func (fo *failovers) noteEpochEnd(last *view.View) {
+	if fo.roster.isSlow(last.Epoch().Process) {
+		fo.hold.grow(time.Now(), firstHold, maxHold)
+	}
+}

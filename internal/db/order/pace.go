@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import "time"
+
+// A pace says how promptly a host works.
+type pace struct {
+	slow  bool          // it has been slow for seconds, or is on probation after that
+	delay time.Duration // that it has lately added to a write, on average
+}
+
+const (
+	// slowDelay is the average delay above which a host counts as slow. A saturated Go process can take nearly that long
+	// to schedule a goroutine.
+	slowDelay = 20 * time.Millisecond
+	// paceFactor is how much faster a host must be to take the place of a slow one. Hosts that are equally busy
+	// differ by less, so they keep their roles.
+	paceFactor = 4
+)
+
+// outpaces reports whether writes would clearly gain if this host took the place of the other.
+func (p pace) outpaces(other pace) bool {
+	return !p.slow && other.slow && other.delay > max(slowDelay, paceFactor*p.delay)
+}
+
+// A gauge derives a pace from samples of a delay. It judges the average of each window, so a single long pause
+// is one strike, and makes no host slow.
+type gauge struct {
+	pace
+	strikes   int // slow windows less prompt ones, from 0 to maxStrikes
+	probation backoff
+
+	began   time.Time // the present window; zero before the first sample
+	sum     time.Duration
+	samples int
+}
+
+const (
+	paceWindow = 500 * time.Millisecond
+	maxStrikes = 4
+
+	// A slow host must be prompt for its probation before writes depend on it again.
+	firstProbation, maxProbation = 2 * time.Second, 5 * time.Minute
+)
+
+func (g *gauge) add(now time.Time, delay time.Duration) {
+	if g.began.IsZero() {
+		g.began = now
+	}
+	g.sum, g.samples = g.sum+delay, g.samples+1
+	if now.Sub(g.began) >= paceWindow {
+		g.endWindow(now)
+	}
+}
+
+func (g *gauge) endWindow(now time.Time) {
+	average := g.sum / time.Duration(g.samples)
+	g.began, g.sum, g.samples = now, 0, 0
+	g.delay = (g.delay + average) / 2
+	if average > slowDelay {
+		g.strikes = min(g.strikes+1, maxStrikes)
+	} else {
+		g.strikes = max(g.strikes-1, 0)
+	}
+	switch {
+	case g.strikes == maxStrikes && g.slow:
+		g.probation.restart(now)
+	case g.strikes == maxStrikes:
+		g.slow = true
+		g.probation.grow(now, firstProbation, maxProbation)
+	case g.strikes == 0 && g.probation.isOver(now):
+		g.slow = false
+	}
+}
+
+// A backoff is a waiting time that grows fourfold whenever its cause returns.
+type backoff struct {
+	length time.Duration
+	end    time.Time
+}
+
+// grow begins the next wait. After a calm of twice the longest wait, that is the first again.
+func (b *backoff) grow(now time.Time, first, longest time.Duration) {
+	if now.Sub(b.end) > 2*longest {
+		b.length = 0
+	}
+	b.length = min(max(4*b.length, first), longest)
+	b.restart(now)
+}
+
+func (b *backoff) restart(now time.Time) { b.end = now.Add(b.length) }
+
+func (b *backoff) isOver(now time.Time) bool { return !now.Before(b.end) }

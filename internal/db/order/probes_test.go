@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// probesWithin returns those that a member sends on a link while some time passes.
+func probesWithin(o *Order, l *fakeLink, d time.Duration) []string {
+	time.Sleep(d)
+	synctest.Wait()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sent := l.sent
+	l.sent = nil
+	return slices.DeleteFunc(sent, func(message string) bool { return message[0] != probeMessage })
+}
+
+func TestProbesFollowALateReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := new(fakeLink)
+		o := newFollower(t, link)
+		call := func() {
+			o.Submit(RESP, []byte("request"), func([]byte, error) {})
+			o.Flush()
+		}
+		expect := func(want int, d time.Duration, when string) []string {
+			t.Helper()
+			sent := probesWithin(o, link, d)
+			if len(sent) != want {
+				t.Fatalf("%d probes %s, and not %d", len(sent), when, want)
+			}
+			return sent
+		}
+		call()
+		expect(0, time.Second, "to a release that would end the link")
+
+		o.roster.primary.state.Paces = true
+		call()
+		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
+		expect(0, time.Second, "after a prompt reply")
+
+		call()
+		first := expect(1, probeSlack, "when the reply is late")[0]
+		expect(5, time.Minute, "for a blocked command")
+		o.Receive(2, string([]byte{echoMessage})+first[1:])
+		call()
+		expect(1, maxProbeGap, "after the echo of a host that was paused")
+		o.close()
+	})
+}
+
+func TestProbesAllowForTheRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const trip = 10 * time.Millisecond
+		link := new(fakeLink)
+		o := newFollower(t, link)
+		defer o.close()
+		o.roster.primary.state.Paces = true
+		time.Sleep(trip)
+		o.Receive(2, string(binary.AppendUvarint([]byte{echoMessage}, 0)))
+		o.Submit(RESP, []byte("request"), func([]byte, error) {})
+		o.Flush()
+		early, due := probesWithin(o, link, 2*trip), probesWithin(o, link, probeSlack)
+		if len(early) != 0 || len(due) != 1 {
+			t.Errorf("%d probes within two round trips, and %d just after", len(early), len(due))
+		}
+	})
+}
+
+// The echo is the later segment that reveals a lost acknowledgement.
+func TestProbeIsEchoed(t *testing.T) {
+	link := new(fakeLink)
+	o := newFollower(t, link)
+	link.sent = nil
+	o.Receive(2, string([]byte{probeMessage, 7}))
+	if got := strings.Join(link.sent, " "); got != string([]byte{echoMessage, 7}) {
+		t.Errorf("it sends %q", got)
+	}
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// Every write waits for the slowest current copy. So the primary leaves a slow copy out while a prompt one can take over
+// in its place. The slow host still follows the log, which shows when it has recovered, and relays its clients' commands.
+
+// MaxLastCopyDelay is the default of SetLastCopyDelay, which leaves only the bound for a single write (lead.maxDelay).
+const MaxLastCopyDelay = time.Second
+
+// SetLastCopyDelay sets the average delay above which a slow copy is left out although no other could take over.
+func (l *lead) SetLastCopyDelay(d time.Duration) { l.update(func() { l.lastCopyDelay = d }) }
+
+// pace joins what a member says about its processor, and how long this primary's writes have waited for it. The latter
+// also covers its disk and its network.
+func (m *member) pace() pace {
+	return pace{slow: m.state.Slow || m.waits.slow, delay: max(m.stall, m.waits.delay)}
+}
+
+// noteWait takes a sample of how long a follower has held the log up. Catching up is no sign of slowness, and
+// neither is a wait in which this process has not run.
+func (l *lead) noteWait(f *follower, now time.Time, waited time.Duration) {
+	if f.member == nil || l.stalls.own.delay > slowDelay {
+		return
+	}
+	waits := &f.member.waits
+	if f.awaited() || waits.slow || waits.strikes > 0 { // strikes that stood still would count again at its return
+		waits.add(now, max(waited, 0))
+	}
+}
+
+// reviewPaces decides which followers are left out for being slow.
+func (l *lead) reviewPaces() {
+	substitutes := l.substitutes()
+	mayBeAlone := l.lastCopyDelay < MaxLastCopyDelay && l.MinReplicas() == 0 && !l.state.Slow
+	for _, f := range l.followers {
+		m := f.member
+		if m == nil {
+			continue
+		}
+		was, own := m.isLeftOut(), m.pace()
+		outpaced := slices.ContainsFunc(substitutes, func(p pace) bool { return p.outpaces(own) })
+		m.outpaced = own.slow && len(substitutes) > 0 && (m.outpaced || outpaced)
+		m.tooSlow = own.slow && mayBeAlone && (m.tooSlow || own.delay > l.lastCopyDelay)
+		if m.isLeftOut() && !was {
+			l.config.Logger.Warn("a host is slow, and writes go on without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
+		}
+	}
+}
+
+func (m *member) isLeftOut() bool { return m.outpaced || m.tooSlow }
+
+func (f *follower) isLeftOut() bool { return f.member != nil && f.member.isLeftOut() }
+
+// substitutes returns the paces of the current copies that are not slow. It returns none unless these suffice: one must
+// have a vote, so that it can take over, and they must be as many as a write needs.
+func (l *lead) substitutes() (paces []pace) {
+	v, votes := l.View(), false
+	for process, f := range l.followers {
+		m := f.member
+		if m != nil && v.IsCurrent(process) && m.stays() && !f.late && !m.pace().slow {
+			paces = append(paces, m.pace())
+			votes = votes || v.Host(m.received.ID).Votes
+		}
+	}
+	if !votes || len(paces) < l.MinReplicas() {
+		return nil
+	}
+	return paces
+}
+
+// leftOut returns the processes that this primary leaves out for being slow.
+func (r *roster) leftOut() (list []cache.NodeID) {
+	for _, m := range r.members {
+		if m.link != nil && m.isLeftOut() {
+			list = append(list, m.process)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// forgetPaces drops what this member has concluded as the primary.
+func (r *roster) forgetPaces() {
+	for _, m := range r.members {
+		m.waits, m.outpaced, m.tooSlow = gauge{}, false, false
+	}
+}
+
+// isSlow reports whether a process says that it is slow, or the primary leaves it out for that.
+func (r *roster) isSlow(process cache.NodeID) bool {
+	if r.primary != nil && slices.Contains(r.primary.leavesOut, process) {
+		return true
+	}
+	if process == r.config.Node {
+		return r.state.Slow
+	}
+	m := r.linkedProcess(process)
+	return m != nil && (m.state.Slow || m.isLeftOut())
+}

@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"context"
+	"time"
+
+	"lateral/internal/base/sleep"
+)
+
+// stalls measures for how long this process has to wait for a processor. A round trip cannot tell which of its two ends
+// is slow, but a timer that fires late can, and it does so without any writes.
+type stalls struct {
+	*core
+	roster *roster
+
+	own gauge
+}
+
+// run samples until ctx ends. A witness, and a host without peers, delay no writes, and count as prompt.
+func (s *stalls) run(ctx context.Context) {
+	for turn := 0; !s.host.Witness && ctx.Err() == nil; turn++ {
+		alone := !s.roster.company.Load()
+		pause := stallPause(turn)
+		if alone {
+			pause = time.Second
+		}
+		due := time.Now().Add(pause)
+		sleep.For(ctx, pause)
+		if s.host.Stall != nil {
+			sleep.For(ctx, s.host.Stall())
+		}
+		s.note(max(time.Since(due), 0), alone)
+	}
+}
+
+// stallPause spreads the samples evenly over 100 ms, which is the period of a CPU quota. At a fixed distance they could
+// all fall into the part of each period in which the process runs.
+func stallPause(turn int) time.Duration { return time.Duration(50+turn%100*61%100) * time.Millisecond }
+
+func (s *stalls) note(late time.Duration, alone bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.own.add(time.Now(), late)
+	if alone {
+		s.own = gauge{}
+	}
+	if s.own.slow == s.state.Slow {
+		return
+	}
+	s.state.Slow = s.own.slow
+	s.wake()
+	if s.own.slow {
+		s.config.Logger.Warn("this host is slow: its process waits for a processor", "delay", s.own.delay.Round(time.Millisecond))
+	} else {
+		s.config.Logger.Info("this host is no longer slow")
+	}
+}
+
+// Stalls reports whether this process lacks a processor, so that its measurements of other hosts mean nothing.
+func (s *stalls) Stalls() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.own.delay > slowDelay
+}

@@ -1,0 +1,243 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/ops/health"
+	"lateral/internal/testutil/cluster"
+)
+
+// starve lets a host run for a tenth of the time.
+func starve(c *cluster.Cluster, host int) {
+	c.Throttle(host, 10*time.Millisecond, 100*time.Millisecond)
+}
+
+// meanWrite writes on a host for some time, and returns the average wait.
+func meanWrite(c *cluster.Cluster, host int, lasts time.Duration) time.Duration {
+	c.T.Helper()
+	client := c.Client(host)
+	defer client.Close()
+	var waited, writes time.Duration
+	for end := time.Now().Add(lasts); time.Now().Before(end); writes++ {
+		began := time.Now()
+		client.Expect("OK", "SET", "k", "v")
+		waited += time.Since(began)
+		time.Sleep(37 * time.Millisecond)
+	}
+	return waited / writes
+}
+
+// expectRoles has a letter for each host as one sees it: P is the primary, c is current and b is behind. A slow
+// host has an exclamation mark.
+func expectRoles(c *cluster.Cluster, seenBy int, want string) {
+	c.T.Helper()
+	var got string
+	for _, h := range c.Nodes[seenBy].Status().Order.Hosts {
+		if h.Primary {
+			got += "P"
+		} else {
+			got += h.State[:1]
+		}
+		if h.Slow {
+			got += "!"
+		}
+	}
+	if got != want {
+		c.T.Fatalf("h%d sees the roles %s, and not %s", seenBy, got, want)
+	}
+}
+
+func TestSlowHostHarmsOnlyItself(t *testing.T) {
+	for slow, roles := range map[int]string{1: "b!Pc", 2: "Pb!c"} {
+		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+			usual := meanWrite(c, 3, time.Second)
+			starve(c, slow)
+			meanWrite(c, 3, 4*time.Second)
+			view := c.Nodes[3].Status().Order.View
+			if took := meanWrite(c, 3, 10*time.Second); took > 2*usual {
+				t.Errorf("beside a slow h%d a write takes %v, and usually %v", slow, took, usual)
+			}
+			for _, host := range c.Running() {
+				expectRoles(c, host, roles)
+			}
+			st := c.Nodes[3].Status()
+			if verdict := health.Judge(&st, health.ReportOf(&st, nil)); verdict.Summary != fmt.Sprintf("unhealthy: host h%d is slow", slow) {
+				t.Error(verdict.Summary)
+			}
+			if st.Order.View != view {
+				t.Errorf("the view has changed from %d to %d", view, st.Order.View)
+			}
+			c.Client(3).Expect("#1", "INCR", "n")
+			c.Client(slow).Expect("1", "GET", "n")
+			c.Client(slow).Expect("#2", "INCR", "n")
+		})
+	}
+}
+
+func TestSlowCopyReturnsAfterItsProbation(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		for _, probation := range []time.Duration{2 * time.Second, 8 * time.Second} {
+			starve(c, 2)
+			time.Sleep(4 * time.Second)
+			c.Throttle(2, 0, 0)
+			time.Sleep(probation - time.Second)
+			expectRoles(c, 1, "Pb!c")
+			time.Sleep(3 * time.Second)
+			expectRoles(c, 1, "Pcc")
+		}
+	})
+}
+
+// Its processor is fine, so only the waits of the log show it.
+func TestCopyWithASlowLinkIsLeftOut(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 150*time.Millisecond)
+		meanWrite(c, 1, 5*time.Second)
+		if took := meanWrite(c, 1, 5*time.Second); took > 4*cluster.Hop {
+			t.Errorf("a write takes %v", took)
+		}
+		expectRoles(c, 3, "Pb!c")
+	})
+}
+
+func TestLastCopyStaysAlthoughSlow(t *testing.T) {
+	for name, lines := range map[string]string{"witness": "Witness=true", "ephemeral": "Ephemeral=true"} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, withSettings(3, map[int]string{3: lines}), func(c *cluster.Cluster) {
+				starve(c, 2)
+				meanWrite(c, 1, 6*time.Second)
+				expectRoles(c, 1, "Pc!c")
+
+				c.Client(1).Run("CONFIG SET last-copy-max-delay 10")
+				meanWrite(c, 1, time.Second)
+				expectRoles(c, 1, "Pb!c")
+
+				c.Client(1).Run("CONFIG SET last-copy-max-delay 1000")
+				meanWrite(c, 1, 2*time.Second)
+				expectRoles(c, 1, "Pc!c")
+			})
+		})
+	}
+}
+
+func TestSlowCopyReturnsWhenItIsNeeded(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		starve(c, 2)
+		time.Sleep(4 * time.Second)
+		expectRoles(c, 1, "Pb!c")
+
+		c.Client(1).Run("CONFIG SET min-replicas-to-write 2")
+		time.Sleep(time.Second)
+		c.Client(1).Expect("#1", "INCR", "n")
+		c.Client(1).Run("CONFIG SET min-replicas-to-write 0")
+		time.Sleep(time.Second)
+		expectRoles(c, 1, "Pb!c")
+
+		c.Kill(3)
+		time.Sleep(time.Second)
+		expectRoles(c, 1, "Pc!m")
+	})
+}
+
+func TestBusyHostsKeepTheirRoles(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		view := c.Nodes[1].Status().Order.View
+		for _, host := range c.Running() { // their phases drift past each other
+			c.Throttle(host, 10*time.Millisecond, time.Duration(98+host)*time.Millisecond)
+			time.Sleep(300 * time.Millisecond)
+		}
+		meanWrite(c, 2, 30*time.Second)
+		expectRoles(c, 2, "P!c!c!")
+		for _, host := range c.Running() {
+			c.Throttle(host, 0, 0)
+		}
+		meanWrite(c, 2, 5*time.Second)
+		expectRoles(c, 2, "Pcc")
+		if now := c.Nodes[1].Status().Order.View; now != view {
+			t.Errorf("the view has changed from %d to %d", view, now)
+		}
+	})
+}
+
+// Each host is slow for as long as it is the primary.
+func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		primary, moves := 1, 0
+		starve(c, primary)
+		for range 100 {
+			time.Sleep(time.Second)
+			if other := 3 - primary; c.Nodes[other].Status().Order.IsPrimary {
+				c.Throttle(primary, 0, 0)
+				starve(c, other)
+				primary, moves = other, moves+1
+			}
+		}
+		if moves != 2 {
+			t.Errorf("the role has moved %d times", moves)
+		}
+	})
+}
+
+func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
+	for hosts, roles := range map[int]string{2: "c!P", 3: "c!Pc"} {
+		cluster.Run(t, withSettings(hosts, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			c.Throttle(1, 100*time.Millisecond, 800*time.Millisecond)
+			var unready []error
+			for range 300 {
+				time.Sleep(50 * time.Millisecond)
+				if err := c.Nodes[2].Ready(); err != nil && !strings.Contains(err.Error(), "choosing the primary") {
+					unready = append(unready, err)
+				}
+			}
+			if len(unready) > 0 {
+				t.Errorf("h2 of %d hosts was unready %d times: %v", hosts, len(unready), slices.CompactFunc(unready, func(a, b error) bool { return a.Error() == b.Error() }))
+			}
+			expectRoles(c, 2, roles)
+		})
+	}
+}
+
+func TestFailoverOnRequest(t *testing.T) {
+	cluster.Run(t, withSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
+		operator, worker := c.Client(2), c.Client(1)
+		worker.Send("BLPOP", "jobs", "0")
+		operator.Run("INCR n")
+		began := time.Now()
+		operator.Run("FAILOVER TO h3 6379 TIMEOUT 5000")
+		if took := time.Since(began); took > 50*time.Millisecond {
+			t.Errorf("the failover took %v", took)
+		}
+		expectRoles(c, 2, "ccPc")
+		operator.Expect("#2", "INCR", "n")
+		operator.Run("RPUSH jobs a", "FAILOVER TO h3 6379")
+		if got := worker.Receive(); got != "[jobs a]" {
+			t.Errorf("the worker gets %s", got)
+		}
+		expectRoles(c, 2, "ccPc")
+
+		c.Kill(1)
+		time.Sleep(time.Second)
+		for request, want := range map[string]string{
+			"TO h1 6379":       "h1 lacks the latest writes",
+			"TO h4 6379":       "h4 is a witness",
+			"TO nobody 6379":   "no such host",
+			"TO h2 port":       "not an integer",
+			"TO h2":            "syntax error",
+			"TO h2 6379 FORCE": "lateral takeover",
+			"TIMEOUT 0":        "greater than 0",
+			"ABORT":            "No failover in progress",
+		} {
+			if got := operator.Words("FAILOVER " + request); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, want) {
+				t.Errorf("FAILOVER %s: %s", request, got)
+			}
+		}
+		operator.Run("FAILOVER")
+		expectRoles(c, 2, "mPcc")
+	})
+}
