@@ -71,7 +71,8 @@
 //
 // Of ordered regions, for which RESP clients and the Go API race (ordered_clients.go) on two hosts, two and a
 // witness, three or five, with disks or without state. Flavour ordered has mostly stops, kills (also of all, and of
-// one host after the other), joins, delays, clock steps, and old, empty and cloned disks. Flavour ordered-cuts has
+// one host after the other), joins, delays, CPU quotas, failovers on request, clock steps, and old, empty and cloned disks.
+// Flavour ordered-cuts has
 // mostly pauses and cuts: whole, one-way, of one link, rejecting and flapping.
 //
 //   - All reads and writes of counters, a lock, sessions and a queue with blocked consumers are linearizable. No

@@ -122,7 +122,11 @@ func (m *maker) cutKind() string { return m.oneOf("drop", "drop", "reject", "fla
 func (m *maker) hostTrouble() (lasts time.Duration) {
 	at, gap := m.span, m.roughly(0, 1500*time.Millisecond)
 	kill := m.oneOf("crash", "exit", "exit")
-	switch m.pick(18, 22, 15, 8, 15, 14, 8) {
+	throttles := 12
+	if m.p.does("throttle") { // the probation after a relapse is longer than a recovery may take
+		throttles = 0
+	}
+	switch m.pick(18, 22, 15, 8, 15, 14, 14, throttles, 8) {
 	case 0:
 		m.add(at, "end", m.role(), "stop", gap)
 	case 1:
@@ -138,6 +142,12 @@ func (m *maker) hostTrouble() (lasts time.Duration) {
 	case 5:
 		m.add(at, "break", m.role())
 		return 0
+	case 6:
+		m.add(at, "failover", m.role())
+		return 0
+	case 7:
+		gap += 4 * time.Second
+		m.add(at, "throttle", m.role(), m.roughly(80*time.Millisecond, 400*time.Millisecond), gap)
 	default:
 		most := []time.Duration{2 * time.Second, maxStep}[m.IntN(2)]
 		m.add(at, "clock", m.role(), m.roughly(-most, most))

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/db/order"
 	"lateral/internal/testutil/memfs"
 )
 
@@ -164,6 +165,9 @@ func (c *cluster) degraded() string {
 	for _, l := range lives {
 		if why := l.order().Unready(); why != "" { // a witness that is not listed yet
 			return fmt.Sprint(l, " says: ", why)
+		}
+		if slices.ContainsFunc(l.order().Hosts(), func(h order.HostState) bool { return h.Slow }) {
+			return fmt.Sprint(l, " takes a host for slow")
 		}
 		if links := len(l.node.Status().Endpoints[0].Links); links != len(lives)-1 {
 			return fmt.Sprintf("%s has %d links", l, links)

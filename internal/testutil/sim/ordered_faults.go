@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -23,7 +24,7 @@ func (c *cluster) orderedStep(s Step) error {
 		c.ordered.striking.Wait()
 		c.awaitRecovery()
 		c.rush()
-	case "end", "swap", "break", "lag", "cut", "pause", "clock", "diverge":
+	case "end", "swap", "break", "lag", "cut", "pause", "clock", "diverge", "throttle", "failover":
 		c.ordered.striking.Go(func() { c.strike(s) })
 	case "outage":
 		c.outage(s.Args[0], s.time(1), s.time(2))
@@ -86,6 +87,10 @@ func (c *cluster) strike(s Step) {
 		c.cut(l, others, s)
 	case "pause":
 		c.pause(l, others, s.time(1))
+	case "throttle":
+		c.throttle(l, others, s.time(1), s.time(2))
+	case "failover":
+		c.failover(l)
 	case "clock":
 		c.stepClock(l, s.time(1))
 	case "diverge":
@@ -243,6 +248,35 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	time.Sleep(lasts)
 	c.blockHost(l.host, false)
 	c.excite()
+}
+
+// throttle imitates a CPU quota. All other hosts have to serve meanwhile.
+func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration) {
+	defer c.begin(trouble{pause: pauseForSilence, sick: []*life{l}})()
+	addr := c.hosts[l.host].addr
+	c.net.Throttle(addr, period/10, period)
+	time.Sleep(lasts)
+	c.net.Throttle(addr, 0, 0)
+	time.Sleep(period) // for what is under way
+	for _, other := range others {
+		c.noteHarm(l.host, other.host)
+	}
+}
+
+// failover has to succeed unless another trouble overlaps it.
+func (c *cluster) failover(l *life) {
+	defer c.begin(trouble{pause: pauseForExit})()
+	var to string
+	if !l.order().Acts() && !c.p.isWitness(l.host) {
+		to = fmt.Sprint("h", l.host)
+	}
+	whole, before := c.degraded() == "" && len(c.copies()) > 1, l.order().View().Epoch()
+	_, err := l.node.Failover(context.Background(), to)
+	e, _ := c.openEpisode()
+	moved := err == nil && l.order().View().Epoch() != before
+	if whole && len(e.troubles) == 1 && !moved {
+		c.breaks("failover: %s has asked for %q in vain: %v", l, to, err)
+	}
 }
 
 // stepClock sets a clock wrong, which excuses no wait. A key with a shorter TTL has to outlast that, and every

@@ -100,6 +100,8 @@ func DefaultSettings() Settings {
 //	cut ROLE WITH WAYS HOW FOR  they drop, reject or flap: with one other host, with all, or (most) with all but
 //	                        one, which is cut off too
 //	pause ROLE FOR          it stands still
+//	throttle ROLE PERIOD FOR  it runs only for a tenth of each period
+//	failover ROLE           it asks for a failover: the primary to any host, and a follower to itself
 //	clock ROLE TIME         its wall clock is off by so much
 //	diverge ROLE FOR        two hosts are cut for longer than TakeoverAfter, and this one writes more
 //	outage HOW APART GAP    all hosts end by stop, exit or crash, APART after each other, and are started GAP later
@@ -164,7 +166,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"heal": {0, 2}, "reset": {2, 2}, "delay": {3, 3}, "slow": {2, 2}, "skew": {2, 2}, "put": {4, 6}, "touch": {4, 4}, "field": {5, 5}, "add": {5, 5}, "drop": {5, 5}, "lock": {6, 6}, "unlock": {5, 5}, "remove": {3, 3}, "clear": {2, 2},
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
-	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3},
+	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
 	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
