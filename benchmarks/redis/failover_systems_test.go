@@ -25,7 +25,8 @@ type site struct {
 
 	launch func(*process.Host) // starts the server of a host
 	dial   func(context.Context, *process.Host) (net.Conn, error)
-	settle func() // waits until there is one primary, which the other server follows
+	settle func()        // waits until there is one primary, which the other server follows
+	roles  func() string // changes whenever a role does, as seen from the third host
 }
 
 var sites = []struct {
@@ -43,12 +44,17 @@ func startLateral(t *testing.T, witness bool) *site {
 	if witness {
 		c.AddWitness().Boot()
 	}
+	return lateralSite(c)
+}
+
+func lateralSite(c *process.Cluster) *site {
 	primary := c.AwaitPrimary()
 	return &site{
 		Cluster: c, primary: primary, follower: c.After(primary),
 		launch: (*process.Host).Launch,
 		dial:   func(ctx context.Context, h *process.Host) (net.Conn, error) { return h.Dial(ctx) },
 		settle: func() { c.AwaitPrimaryOf(c.Copies()...) },
+		roles:  func() string { return fmt.Sprint(c.Hosts[2].Order().View) },
 	}
 }
 
@@ -66,6 +72,7 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 	s := &site{Cluster: c, primary: c.Hosts[0], follower: c.Hosts[1], dial: dialMaster}
 	s.launch = func(h *process.Host) { h.Proc = h.Start("redis-server", h.Path("redis.conf")) }
 	s.settle = func() { awaitReplica(s) }
+	s.roles = func() string { return ask(c.Hosts[2], sentinelPort, "SENTINEL get-master-addr-by-name main") }
 	const common = "protected-mode no\nappendonly yes\nrepl-diskless-sync-delay 0\n"
 	s.primary.Write("redis.conf", common)
 	s.follower.Write("redis.conf", fmt.Sprintln(common+"replicaof", s.primary.Addr, redisPort))
