@@ -5,7 +5,7 @@
 full_first=(processes exhaustive upgrades)
 full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
 # These follow one at a time, because they measure memory or rely on timing.
-full_foreground=(queues large bytes capacity valkey tier peers)
+full_foreground=(queues restarts large bytes capacity valkey tier peers)
 full_background=(modules workflow gosec advisories cross mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -65,7 +65,7 @@ step_tier() { real_processes; gotest ./test/acceptance -run '^TestBeyondMemory$'
 # Data goes from Redis and Valkey to Lateral and back.
 step_transfer() { real_processes; with_race ./test/transfer; }
 
-step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestUnit|TestChart.*|TestRelease)$'; }
+step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestConnectionsUnderSystemd|TestUpgradeUnderApplications|TestUnit|TestChart.*|TestRelease)$'; }
 
 # What needs Helm: the chart's lint, the schemas of Kubernetes and compose, the pods as processes, and the files of a release.
 step_chart() {
@@ -81,6 +81,9 @@ step_chart() {
 }
 
 step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }
+
+# Clients stay connected through restarts and upgrades under systemd.
+step_restarts() { real_processes; named packaging TestConnectionsUnderSystemd TestUpgradeUnderApplications; }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }

@@ -16,7 +16,7 @@ var shown = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*.pn
 	"contrib/container/Containerfile", "contrib/helm/lateral/*.*", "contrib/helm/lateral/templates/*"}
 
 // installed are the files of this directory that nfpm.yaml names.
-var installed = []string{"lateral.service", "lateral.socket", "lateral@.service", "lateral@.socket", "flags",
+var installed = []string{"lateral.service", "lateral.socket", "lateral@.service", "lateral@.socket", "system-lateral.slice", "flags",
 	"sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"}
 
 // furnish puts beside the program what else is in a package, with the modes

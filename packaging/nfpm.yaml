@@ -23,6 +23,8 @@ contents:
   - {src: "${LATERAL_STAGE}/lateral.service", dst: /usr/lib/systemd/system/lateral.service, packager: rpm, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral.socket", dst: /lib/systemd/system/lateral.socket, packager: deb, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/lateral.socket", dst: /usr/lib/systemd/system/lateral.socket, packager: rpm, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/system-lateral.slice", dst: /lib/systemd/system/system-lateral.slice, packager: deb, file_info: {mode: 0644}}
+  - {src: "${LATERAL_STAGE}/system-lateral.slice", dst: /usr/lib/systemd/system/system-lateral.slice, packager: rpm, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/flags", dst: /usr/share/lateral/flags, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/sysusers.conf", dst: /usr/lib/sysusers.d/lateral.conf, file_info: {mode: 0644}}
   - {src: "${LATERAL_STAGE}/tmpfiles.conf", dst: /usr/lib/tmpfiles.d/lateral.conf, file_info: {mode: 0644}}

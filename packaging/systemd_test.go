@@ -69,17 +69,7 @@ func unplant(dir string) error {
 // take effect.
 func TestSystemd(t *testing.T) {
 	t.Parallel()
-	if os.Getuid() != 0 {
-		lab.Missing(t, "needs root")
-	}
-	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/networkctl", "/usr/bin/dbus-daemon", "/usr/bin/dpkg",
-		"/usr/bin/nsenter", "/usr/bin/redis-cli", "/usr/bin/redis-server"} {
-		if _, err := os.Stat(file); err != nil {
-			lab.Missing(t, "needs "+file+", of Debian's systemd, dbus, util-linux, redis-server and redis-tools")
-		}
-	}
-	old, next := versions(t)
-	packages := []string{filepath.Join(old, "lateral_1.0.0_amd64.deb"), filepath.Join(next, "lateral_1.1.0_amd64.deb")}
+	packages := packagesForSystemd(t, "/usr/bin/networkctl", "/usr/bin/nsenter", "/usr/bin/redis-server")
 	t.Run("instances", func(t *testing.T) { testInstances(t, packages) })
 	t.Run("default", func(t *testing.T) { testDefaultService(t, packages) })
 	t.Run("released", func(t *testing.T) { testUpgradeOfRelease(t, packages[1]) })

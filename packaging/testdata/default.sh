@@ -162,7 +162,7 @@ second_boot() {
 	# Both hosts are new and get one line, this one first.
 	rm -r /var/lib/far
 	lateral invite --print --address 10.0.0.2,10.0.0.1 >/root/invitation
-	say "first of two: join $(status lateral join @/root/invitation), again $(status lateral join @/root/invitation), ready $(status lateral ready)"
+	say "first of two: join $(status lateral join --force @/root/invitation), again $(status lateral join @/root/invitation), ready $(status lateral ready)"
 	start_far
 	wait_for redis-cli -e set both both
 	wait_for far_has both

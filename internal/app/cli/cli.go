@@ -24,6 +24,7 @@ import (
 	"lateral/internal/app/cli/demo"
 	"lateral/internal/app/cli/doctor"
 	"lateral/internal/app/console"
+	"lateral/internal/app/service"
 )
 
 // A command has no subcommands. Its fields hold its flags and arguments when Run is called.
@@ -130,6 +131,9 @@ func Main(now func() time.Time) int {
 	var cli commands
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
+	if err := service.EmptyStore(); err != nil { // before the flags are read, which may be wrong
+		s.Err.Printf("systemd still holds the sockets of the last process: %v\n", err)
+	}
 	parser, args := newParser(&cli), os.Args[1:]
 	switch strings.Join(normalize(args), " ") {
 	case "":

@@ -160,10 +160,11 @@ func release(ctx context.Context, s *console.Streams, m *member, last bool) erro
 		future = "The server starts standalone from now on, with its keys."
 	}
 	s.Err.Printf("Took the cluster out of %s. %s\n", m.path, future)
-	if m.underSystemd() {
-		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", packagedUnit, packagedSocket)
+	if name := m.unitName(ctx); name != "" {
+		unit, socket := name+".service", name+".socket"
+		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", unit, socket)
 		// The socket comes first, or a client would start the service again.
-		return errors.Join(systemctl(ctx, packagedSocket, "disable", "stop"), systemctl(ctx, packagedUnit, "disable", "stop"))
+		return errors.Join(systemctl(ctx, socket, "disable", "stop"), systemctl(ctx, unit, "disable", "stop"))
 	}
 	return stop(ctx, s, inspect.Answer{Client: m.node, Status: m.status})
 }

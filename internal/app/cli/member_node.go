@@ -23,7 +23,6 @@ import (
 
 const (
 	packagedUnit     = "lateral.service"
-	packagedSocket   = "lateral.socket"
 	packagedStateDir = "/var/lib/lateral/lateral"
 )
 
@@ -124,6 +123,22 @@ func (m *member) activate(ctx context.Context, s *console.Streams, changed bool)
 }
 
 func (m *member) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
+
+// unitName returns that of the packaged unit which runs the node, without its suffix, or "".
+func (m *member) unitName(ctx context.Context) string {
+	if m.underSystemd() {
+		return strings.TrimSuffix(packagedUnit, ".service")
+	}
+	if !packageInstalled() || filepath.Dir(m.path) != filepath.Join(ccffiles.SystemDir(), m.status.Service) {
+		return ""
+	}
+	instance := "lateral@" + m.status.Service
+	state, _ := exec.CommandContext(ctx, "systemctl", "is-active", instance).Output() // it fails for all states but one
+	if !slices.Contains([]string{"active", "activating", "reloading"}, strings.TrimSpace(string(state))) {
+		return ""
+	}
+	return instance
+}
 
 func (m *member) runCommand() string {
 	if m.named {

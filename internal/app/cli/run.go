@@ -30,7 +30,8 @@ changes cannot be written, the exit status is 1. A second signal stops it at onc
 SIGHUP reloads the files and logs each changed key and whether it needs a restart.
 
 Under systemd it supports Type=notify and notify-reload, socket activation,
-WatchdogSec= and journal priorities (journalctl -p warning).
+WatchdogSec= and journal priorities (journalctl -p warning). If the unit has a
+store of descriptors, SIGINT leaves the Redis clients there for the next process.
 
 Examples:
 

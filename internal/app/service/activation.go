@@ -19,7 +19,12 @@ import (
 type inherited map[string]net.Listener
 
 // inherit takes the sockets of systemd.
-func (o *Options) inherit() (inherited, error) { return o.adopt(activation.Files(true)) }
+func (v *service) inherit() (err error) {
+	var activated []*os.File
+	v.sockets, activated = takeStored(activation.Files(true), v.log)
+	v.inherited, err = v.options.adopt(activated)
+	return err
+}
 
 // adopt assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
 // its address. Any other is added to --http if its name is http, and else to --resp. After Resolve

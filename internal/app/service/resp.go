@@ -57,11 +57,16 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		close(c.done)
 		return c, nil
 	}
-	api, err := v.openRESP()
+	v.warnUndeclaredRegions(v.databases.Mapped)
+	v.warnSmallRegions(v.databases.Mapped)
+	var api *resp.Server
+	names, err := v.listenRESP()
 	if err == nil {
-		err = v.listenRESP()
+		api, err = v.openRESP(names)
 	}
 	if err != nil {
+		v.sockets.release()
+		e.close()
 		cancel()
 		return nil, err
 	}
@@ -88,28 +93,35 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 // prepareRESP reads the passwords and certificates of Redis clients, so that a wrong file is found before the node opens.
 func (v *service) prepareRESP() (err error) {
 	v.clients, err = v.options.respListeners().open()
-	if err == nil && v.clients.cert != nil {
+	if err != nil {
+		return err
+	}
+	v.sockets.closeUnused(v.options, v.clients.addresses)
+	if v.clients.cert != nil {
 		v.clientTLS, err = clientTLS(v.clients.cert, v.options.redis.TLS)
 	}
 	return err
 }
 
-func (v *service) listenRESP() error {
+// listenRESP returns resp.Config.Listeners. Those with TLS are not among them, since its keys cannot be passed on.
+func (v *service) listenRESP() (names map[string]string, err error) {
 	e := v.clients
+	names = map[string]string{}
 	for _, a := range e.addresses {
-		ln, err := v.inherited.listen(a.target, func(string) (net.Listener, error) { return v.options.listenAt(a) })
+		ln, err := v.inherited.listen(a.target, func(string) (net.Listener, error) { return v.sockets.listen(v.options, a) })
 		if err != nil {
-			e.close()
-			return err
+			return nil, err
 		}
 		v.log.Info("serving RESP", "addr", ln.Addr().String(), "tls", e.encrypts(a), "password", v.options.HasPassword())
 		e.warnPlaintext(v.log, "--resp", a)
 		if e.encrypts(a) {
 			ln = tls.NewListener(ln, v.clientTLS)
+		} else {
+			names[ln.Addr().String()] = v.options.listenerName(a)
 		}
 		e.lns = append(e.lns, ln)
 	}
-	return nil
+	return names, nil
 }
 
 func (o *Options) listenAt(a address) (net.Listener, error) {
@@ -129,10 +141,7 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 	return ln, nil
 }
 
-func (v *service) openRESP() (*resp.Server, error) {
-	m := v.databases.Mapped
-	v.warnUndeclaredRegions(m)
-	v.warnSmallRegions(m)
+func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	notify, err := v.notifications()
 	if err != nil {
 		return nil, err
@@ -147,6 +156,7 @@ func (v *service) openRESP() (*resp.Server, error) {
 	}
 	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
 	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace
+	c.Listeners, c.Resumed = listeners, v.resumedClients()
 	return resp.New(c)
 }
 

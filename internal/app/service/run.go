@@ -59,6 +59,8 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 var errRestart = errors.New("the service restarts")
 
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
+	restart := watchRestartSignal()
+	defer signal.Stop(restart)
 	v, lns, err := o.open(queue)
 	if err != nil {
 		return err
@@ -90,10 +92,12 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 
 	v.node.AwaitSuccessors(serveCtx) // clients are served meanwhile, as they have no other host to go to
 
+	handOver := v.prepareStop(restart.received())
 	activated.stop()
 	err = cmp.Or(err, clients.stop())
 	activated.served.Wait()
 	closed := v.node.Close()
+	handOver()
 	stopHTTP()
 	err = cmp.Or(err, <-http)
 	defer v.log.Info("stopped")
@@ -127,7 +131,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if err := v.enableBusyPoll(); err != nil {
 		return nil, lns, err
 	}
-	if v.inherited, err = o.inherit(); err != nil {
+	if err := v.inherit(); err != nil {
 		return nil, lns, err
 	}
 	v.given = o.clone()

@@ -100,6 +100,7 @@ type service struct {
 	log            *slog.Logger
 	logQueue       *logQueue
 	inherited      inherited
+	sockets        *storedSockets
 	bounds         memoryBounds
 	heap           node.Heap
 	node           *lateral.Node

@@ -5,8 +5,10 @@
 package rawsock
 
 import (
+	"errors"
 	"io"
 	"net"
+	"os"
 )
 
 const supported = false
@@ -35,3 +37,10 @@ func (s *Socket) FD() int                { return -1 }
 func (s *Socket) NonBlocking() io.Reader { return s }
 func (s *Socket) Release()               {}
 func (s *Socket) Unregister()            {}
+func (s *Socket) Closed() bool           { return true }
+
+// Export fails.
+func Export(net.Conn) (*os.File, error) { return nil, errors.ErrUnsupported }
+
+// HungUp reports false.
+func HungUp(net.Conn) bool { return false }

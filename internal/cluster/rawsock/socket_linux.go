@@ -3,6 +3,7 @@
 package rawsock
 
 import (
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -24,6 +25,7 @@ type Socket struct {
 
 	mu       sync.Mutex // guards the fields below
 	polled   net.Conn   // the second descriptor, or nil
+	closed   bool
 	released bool
 }
 
@@ -124,7 +126,47 @@ func (s *Socket) Close() error {
 	if s.released {
 		return net.ErrClosed
 	}
+	s.closed = true
 	return shutDown(s.fd)
+}
+
+// Closed reports whether Close has been called.
+func (s *Socket) Closed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closed
+}
+
+// Export returns the socket of a connection as a file. It closes the connection's own descriptors, and does not
+// end it. Nothing may read or write any more.
+func Export(conn net.Conn) (*os.File, error) {
+	s, ok := conn.(*Socket)
+	if !ok {
+		s = Take(conn)
+	}
+	if s == nil {
+		return nil, errors.New("the connection is no open socket")
+	}
+	s.Unregister()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.released = true
+	return os.NewFile(uintptr(s.fd), "client"), nil
+}
+
+// HungUp reports whether the other end of a plain socket has closed it, or its sending side.
+func HungUp(conn net.Conn) (closed bool) {
+	check := func(fd uintptr) {
+		polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
+		unix.Poll(polled, 0) // a failure reports no event
+		closed = polled[0].Revents != 0
+	}
+	if s, ok := conn.(*Socket); ok {
+		check(uintptr(s.fd))
+	} else if raw := descriptorOf(conn); raw != nil {
+		raw.Control(check)
+	}
+	return closed
 }
 
 // CloseWrite ends the sending side.

@@ -36,14 +36,15 @@ func (s *Server) forLoops(listeners []net.Listener) (all []net.Listener) {
 
 // accept accepts connections until ctx ends. serving is the context of their commands.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
-	_, trusted := ln.(trustedListener)
+	from := arrival{listener: s.config.Listeners[ln.Addr().String()]}
+	_, from.trusted = ln.(trustedListener)
 	pause := firstPause
 	for {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
 			pause = firstPause
-			s.serve(serving, conn, trusted)
+			s.serve(serving, conn, from)
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return
 		default: // out of descriptors, most likely
@@ -54,13 +55,26 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	}
 }
 
-// serve gives a connection to an event loop, or else to a goroutine of its own.
-func (s *Server) serve(ctx context.Context, conn net.Conn, trusted bool) {
-	c := s.addClient(ctx, conn, trusted)
+// An arrival says where a connection comes from.
+type arrival struct {
+	listener string // see Config.Listeners
+	trusted  bool
+	// These are zero unless an earlier process has served it.
+	id  uint64
+	age int64
+}
+
+func (s *Server) serve(ctx context.Context, conn net.Conn, from arrival) {
+	c := s.addClient(ctx, conn, from)
 	if c == nil {
 		refuseConnection(conn)
 		return
 	}
+	s.serveClient(c)
+}
+
+// serveClient gives a client to an event loop, or else to a goroutine of its own.
+func (s *Server) serveClient(c *client) {
 	inLoop := c.socket != nil && s.loops.Add(&c.polled.conn)
 	if !inLoop {
 		s.served.Go(func() {
@@ -71,7 +85,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn, trusted bool) {
 }
 
 // addClient returns a client for a connection, or nil if there are too many.
-func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *client {
+func (s *Server) addClient(ctx context.Context, conn net.Conn, from arrival) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
@@ -81,10 +95,15 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, trusted bool) *cl
 		}
 		s.disconnectUnauthenticatedLocked(s.unauthenticated.Oldest())
 	}
-	s.counts.connections.Add(1)
-	s.lastID++
-	c := newClient(ctx, s, s.lastID, conn)
-	if trusted {
+	if from.id == 0 {
+		s.counts.connections.Add(1)
+		s.lastID++
+		from.id = s.lastID
+	}
+	c := newClient(ctx, s, from.id, conn)
+	c.born -= from.age
+	c.continuity.listener = from.listener
+	if from.trusted {
 		c.trusted, c.renames = true, nil
 		c.access.markAuthenticated(c.access.logInAsDefault())
 	}
@@ -112,6 +131,11 @@ func refuseConnection(conn net.Conn) {
 		conn.SetDeadline(time.Now().Add(100 * time.Millisecond))
 		io.WriteString(conn, "-ERR max number of clients reached\r\n") // the client may have disconnected
 	}
+	closeConnection(conn)
+}
+
+// closeConnection closes one that has no client.
+func closeConnection(conn net.Conn) {
 	closeAtOnce(conn)
 	if socket, ok := conn.(*rawsock.Socket); ok {
 		socket.Release()

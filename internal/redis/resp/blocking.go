@@ -36,10 +36,10 @@ func (c *client) endWait() {
 }
 
 // beginBlocking is beginWait for a command that CLIENT UNBLOCK can end. The context ends with that, and
-// at the stop. endBlocking must follow.
-func (c *client) beginBlocking(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+// with stop. endBlocking must follow.
+func (c *client) beginBlocking(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	c.beginWait()
-	ctx, cancel := c.server.untilStop(ctx)
+	ctx, cancel := until(ctx, stop)
 	c.unblock.Store(&cancel)
 	return ctx, cancel
 }
@@ -54,7 +54,8 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 // timeout, unless that is 0, and when the client hangs up.
 func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
 	c.access.noteBlocked(args)
-	ctx, cancel := c.beginBlocking(c.session.Context())
+	timeout = c.continuity.limitWait(timeout)
+	ctx, cancel := c.beginBlocking(c.session.Context(), c.server.stopped)
 	stopWatching := c.watchConnection(cancel)
 	stopTimer := context.CancelFunc(func() {})
 	if timeout > 0 {
@@ -74,7 +75,7 @@ const hangUpDelay = time.Second
 
 // awaitPeers is suspend for WAIT, which takes nothing for a client that has gone, but must not keep its place.
 func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()) {
-	ctx, cancel := c.beginBlocking(ctx)
+	ctx, cancel := c.beginBlocking(ctx, c.server.waitsEnded)
 	if ctx.Err() != nil { // as in a transaction
 		return ctx, func() { c.endBlocking(cancel) }
 	}
@@ -92,7 +93,8 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 // giveUp answers a blocked read after its context has ended.
 func (c *client) giveUp(cause error) {
 	switch _, isReply := cause.(wire.Error); {
-	case cause == errHungUp, cause == errStopping:
+	case cause == errHungUp, cause == errStopping: // the stop also interrupts the read that watches the connection
+		c.postponeRequest(true)
 		c.closing = true
 	case isReply: // of CLIENT UNBLOCK, or of a new ACL rule
 		c.fail(cause)

@@ -59,6 +59,8 @@ type client struct {
 	polled polled
 	memory account
 
+	continuity continuity
+
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
 	in     wire.Reader
@@ -206,8 +208,12 @@ func (c *client) flushBeforeWait() {
 	}
 }
 
-// end cleans up after the connection has ended or is to end. At the stop it waits for the client.
+// end cleans up after the connection has ended or is to end. At the stop it parks the client, or waits for it.
 func (c *client) end() {
+	parked := c.park()
+	if parked {
+		return
+	}
 	if c.server.stopping() {
 		c.linger()
 	}

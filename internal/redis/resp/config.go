@@ -127,6 +127,10 @@ type Config struct {
 
 	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
 	StopGrace time.Duration
+	// Listeners names those whose connections can outlast a restart, by their addresses. A name changes with every
+	// setting that limits access. Resumed has the connections of the last process, and may be zero.
+	Listeners map[string]string
+	Resumed   Handover
 
 	Logger *slog.Logger
 }

@@ -109,6 +109,9 @@
 // been read are carried out and answered, and blocked clients are released without an item. Each
 // connection is then closed in a way that does not reset it (stop.go).
 //
+// At a restart the clients are parked instead (park.go), and the next process resumes them (resume.go). Package
+// handover has the state that passes between the two.
+//
 // # Limits
 //
 // Package wire limits single requests. Here are limited: clients (MaxClients), pending bytes

@@ -130,7 +130,7 @@ func (f forwardClient) Abandoned() bool {
 
 func (f forwardClient) CloseInDoubt(why error) {
 	f.c.server.log.Info("RESP client closed: the outcome of its command is not known", "client", f.c.String(), "error", why)
-	f.c.closing = true
+	f.c.closing, f.c.continuity.state = true, nil
 }
 
 // DelayRefusal is for workers that repeat a refused command at once, as Celery and BullMQ do. A pipeline

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 )
 
 // Listen opens a listener: "host:port", or the path of a unix socket, which contains a slash.
@@ -73,7 +74,12 @@ func bindUnix(path string, access Access) (net.Listener, error) {
 		ln.Close()
 		return nil, err
 	}
-	return &unixSocket{ln, path}, nil
+	return UnixListener(ln, path), nil
+}
+
+// UnixListener returns what ListenUnix does, for a socket that an earlier process has made by that function.
+func UnixListener(ln *net.UnixListener, path string) net.Listener {
+	return &unixSocket{UnixListener: ln, path: path}
 }
 
 func (a Access) apply(path string) error {
@@ -89,8 +95,12 @@ func (a Access) apply(path string) error {
 // A unixSocket removes its file when it is closed.
 type unixSocket struct {
 	*net.UnixListener
-	path string
+	path  string
+	stays atomic.Bool // the file
 }
+
+// SetUnlinkOnClose is that of net.UnixListener.
+func (u *unixSocket) SetUnlinkOnClose(unlink bool) { u.stays.Store(!unlink) }
 
 func (u *unixSocket) Addr() net.Addr { return &net.UnixAddr{Name: u.path, Net: "unix"} }
 
@@ -114,6 +124,9 @@ func (c *unixConn) LocalAddr() net.Addr { return c.at }
 func (c *unixConn) Unwrap() net.Conn { return c.UnixConn }
 
 func (u *unixSocket) Close() error {
+	if u.stays.Load() {
+		return u.UnixListener.Close()
+	}
 	if err := os.Remove(u.path); err != nil && !os.IsNotExist(err) {
 		u.UnixListener.Close()
 		return err

@@ -126,6 +126,10 @@ func (c *client) awaitLoaded(regions keyspace.Regions, n need) bool {
 	if err == nil {
 		return true
 	}
+	postponed := c.postponeRequest(false)
+	if postponed {
+		return false
+	}
 	if errors.Is(err, cache.ErrWitness) {
 		c.out.Error("ERR " + err.Error())
 		return false

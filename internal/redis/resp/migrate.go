@@ -82,7 +82,7 @@ func runMigrate(c *client, args [][]byte) error {
 	defer beginLongCommand(c)()
 	ctx := c.session.Context()
 	near, far := net.Pipe()
-	inner := c.server.addClient(ctx, far, true)
+	inner := c.server.addClient(ctx, far, arrival{trusted: true})
 	if inner == nil {
 		return reply(c, "", wire.Error("ERR max number of clients reached"))
 	}

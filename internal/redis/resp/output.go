@@ -3,6 +3,9 @@
 package resp
 
 import (
+	"errors"
+	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -31,6 +34,10 @@ type output struct {
 	size    int  // bytes in the queue and in the current write
 	running bool // a goroutine writes the queue
 	err     error
+
+	unlimited bool   // the client is about to be parked, and must not wait for room
+	taken     bool   // see takeUnsent
+	unsent    []byte // its result
 }
 
 // A chunk is pending output, at the end of a buffer that may be larger.
@@ -140,9 +147,13 @@ func (o *output) run() {
 			piece := b[:min(len(b), outputPiece)]
 			b = b[len(piece):]
 			o.mu.Unlock()
-			_, err := o.c.conn.Write(piece)
+			n, err := o.c.conn.Write(piece)
 			o.noteProgress()
 			o.mu.Lock()
+			if o.taken && errors.Is(err, os.ErrDeadlineExceeded) {
+				o.keepUnsentLocked(piece[n:], b)
+				err = errTaken
+			}
 			o.size -= len(piece)
 			o.c.server.unread.Add(-int64(len(piece)))
 			if o.err == nil {
@@ -166,14 +177,46 @@ func (o *output) run() {
 	o.queue, o.running = nil, false
 	o.progressed.Store(0)
 	o.changed.Broadcast()
-	if o.err != nil {
+	if o.err != nil && o.err != errTaken {
 		o.c.conn.Close() // wakes the goroutine that reads
 	}
 }
 
+var errTaken = errors.New("the next process writes the output")
+
+// takeUnsent ends the writing, and returns what the socket has not accepted. Nothing may be added afterwards.
+func (o *output) takeUnsent() (unsent []byte, open bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.taken = true
+	if o.running {
+		o.c.conn.SetWriteDeadline(longAgo) // if that fails, so does the write
+	}
+	for o.running {
+		o.changed.Wait()
+	}
+	return o.unsent, o.err == nil || o.err == errTaken
+}
+
+// keepUnsentLocked copies the rest of the current write, and the queue.
+func (o *output) keepUnsentLocked(ofPiece, ofChunk []byte) {
+	o.unsent = slices.Concat(ofPiece, ofChunk)
+	for _, next := range o.queue {
+		o.unsent = append(o.unsent, next.b...)
+	}
+}
+
+// removeLimit ends the waits for room, of a client that carries out at most one more request.
+func (o *output) removeLimit() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.unlimited = true
+	o.changed.Broadcast()
+}
+
 // fullLocked reports whether the client has to read before more requests are answered.
 func (o *output) fullLocked() bool {
-	if o.size == 0 {
+	if o.size == 0 || o.unlimited {
 		return false
 	}
 	most := o.c.server.limits.Load().output

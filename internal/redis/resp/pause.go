@@ -109,6 +109,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 			}
 		case <-s.stopped.Done():
 			c.sender.Flush()
+			c.postponeRequest(false)
 			c.closing = true
 		}
 		expiry.Stop()

@@ -228,7 +228,10 @@ func (s *Server) disconnectSubscribers(host string) {
 	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && !isNotification(name) })
 }
 
-func isNotification(name string) bool { return strings.HasPrefix(name, "__key") }
+// notificationPrefix begins the channels of keyspace notifications.
+const notificationPrefix = "__key"
+
+func isNotification(name string) bool { return strings.HasPrefix(name, notificationPrefix) }
 
 func (s *Server) disconnectIf(source string, missed func(name string) bool) {
 	affected := map[*client]bool{}

@@ -77,6 +77,7 @@ func (c *client) refuseRest(why error) {
 	c.mu.Lock()
 	c.fail(why)
 	c.flush()
+	c.closing = true
 	c.mu.Unlock()
 	c.output.drain()
 }
@@ -131,6 +132,10 @@ func (c *client) runBatch() (more bool) {
 	if c.session.InLoop() {
 		c.polled.conn.FlushIfMany()
 	}
+	if err != nil && c.continuity.state != nil { // its answer would precede those of the postponed requests
+		c.continuity.state = nil
+		return false
+	}
 	if _, skipped := err.(wire.LimitError); skipped {
 		c.refuseSkipped(err)
 		return true
@@ -168,6 +173,10 @@ func (c *client) runRequest(args [][]byte) {
 		c.watch.pause()
 		c.flush()
 		c.watch.resume()
+	}
+	c.continuity.resumed = 0
+	if c.mustPark() {
+		c.postponeRest()
 	}
 	if c.server.overdue.Load() {
 		c.sender.Flush()

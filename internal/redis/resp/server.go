@@ -42,6 +42,10 @@ type Server struct {
 	stopped context.Context // ends when no more requests are to be read
 	stop    context.CancelCauseFunc
 	overdue atomic.Bool // the stop began batchTime ago: no more requests are carried out
+	parking parking
+	// waitsEnded ends WAIT: with stopped, or at a restart parkedWaitTime later.
+	waitsEnded context.Context
+	endWaits   context.CancelCauseFunc
 
 	started time.Time
 	second  atomic.Int64 // since the start; saves reading the clock for each command
@@ -126,6 +130,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.scripts.Limit = s.scriptLimit
 	s.stopped, s.stop = context.WithCancelCause(context.Background())
+	s.waitsEnded, s.endWaits = context.WithCancelCause(context.Background())
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError
 	s.subscribers.init()
@@ -178,7 +183,7 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 }
 
 // Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
-// replies under way, and returns when all connections have ended. It may be called once.
+// replies under way, and returns when all connections have ended or are parked. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.options.unwatch()
 	if mesh := s.config.Mesh; mesh != nil {
@@ -196,6 +201,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
+	s.resume(serving)
 	if s.archive != nil && !s.isWitness() {
 		background.Go(func() { s.archive.Run(ctx) })
 	}
@@ -215,6 +221,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	s.drain(cancel)
 	s.space.Still(func() {}) // a forwarded script gets its reply, or the next primary would run it again
 	s.broker.drain()
+	s.finishParking()
 	cancel()
 	background.Wait()
 	s.saver.background.Wait()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"lateral/internal/base/sleep"
@@ -27,7 +28,7 @@ var errStopping = errors.New("the service is stopping")
 // longAgo is a deadline that ends a blocked read at once.
 var longAgo = time.Unix(1, 0)
 
-// drain ends all connections, and returns when they have ended. No connection is accepted by then.
+// drain ends or parks all connections, and returns when that is done. No connection is accepted by then.
 // Every command that was carried out is answered, unless its client does not read. cancel cancels
 // the commands of all clients.
 func (s *Server) drain(cancel context.CancelFunc) {
@@ -41,15 +42,27 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	})
 	defer cutOff.Stop()
 	s.stop(errStopping)
+	defer s.endWaits(errStopping)
+	if s.parking.enabled.Load() {
+		defer time.AfterFunc(parkedWaitTime, func() { s.endWaits(errStopping) }).Stop()
+	} else {
+		s.endWaits(errStopping)
+	}
+	for _, c := range s.allClients() {
+		if c.mayPark() {
+			c.output.removeLimit()
+		}
+	}
 	s.loops.Close()
 	s.served.Wait()
 	s.space.SendHeld()
 }
 
-// awaitDepartures serves on for Config.StopGrace, or until no client is left. A client that has
+// awaitDepartures serves on for Config.StopGrace, or until no client is left that would be closed. A client that has
 // just connected has not sent its request yet, and would take a closed connection for a failure.
 func (s *Server) awaitDepartures() {
-	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && len(s.allClients()) > 0; {
+	closes := func(c *client) bool { return !c.mayPark() }
+	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && slices.ContainsFunc(s.allClients(), closes); {
 		sleep.For(context.Background(), 5*time.Millisecond)
 	}
 }
@@ -58,7 +71,9 @@ func (s *Server) stopping() bool { return s.stopped.Err() != nil }
 
 func (s *Server) closeClients() {
 	for _, c := range s.allClients() {
-		closeAtOnce(c.conn)
+		if !c.continuity.parked.Load() {
+			closeAtOnce(c.conn)
+		}
 	}
 }
 
@@ -79,8 +94,13 @@ func (c *client) interruptAtStop() (done func()) {
 
 // untilStop returns a context that also ends when the server stops, with the cause errStopping.
 func (s *Server) untilStop(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	return until(ctx, s.stopped)
+}
+
+// until is untilStop for a phase of the stop.
+func until(ctx, stop context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	release := context.AfterFunc(s.stopped, func() { cancel(errStopping) })
+	release := context.AfterFunc(stop, func() { cancel(errStopping) })
 	return ctx, func(cause error) {
 		release()
 		cancel(cause)

@@ -100,6 +100,12 @@ func newBuffer(size int) []byte {
 // Buffered is the number of bytes that have arrived and are not consumed.
 func (p *Reader) Buffered() int { return p.w - p.r }
 
+// AppendBuffered appends those bytes. Another Reader can continue the stream from them, unless Skipping reports true.
+func (p *Reader) AppendBuffered(b []byte) []byte { return append(b, p.buf[p.r:p.w]...) }
+
+// Skipping reports whether the beginning of a request has been dropped, because it exceeds Limit.
+func (p *Reader) Skipping() bool { return p.skipping }
+
 // Large reports whether the buffer is released by the next Fill if it is empty by then.
 func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
 

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
+	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/respconn"
@@ -54,8 +55,9 @@ type Cluster struct {
 	Disks map[int]*memfs.Disk // a host without one gets an empty disk when it starts
 	Dir   func() string       // a real directory, below which host 1 has its RDB files in h1
 
-	wired   int          // the hosts up to this number have their delays
-	started map[int]bool // the hosts that have spent their right to found
+	wired   int                   // the hosts up to this number have their delays
+	started map[int]bool          // the hosts that have spent their right to found
+	parked  map[int]resp.Handover // see StopForRestart
 }
 
 // Run runs a test in virtual time, once all hosts are ready and agree on the primary, if any.
@@ -83,7 +85,7 @@ func Run(t *testing.T, o Options, test func(c *Cluster)) {
 // which a test with real sockets or servers needs.
 func New(t testing.TB, o Options) *Cluster {
 	return &Cluster{Options: o, T: t, Net: memnet.New(), Nodes: map[int]*Node{}, Disks: map[int]*memfs.Disk{}, Dir: sync.OnceValue(t.TempDir),
-		started: map[int]bool{}}
+		started: map[int]bool{}, parked: map[int]resp.Handover{}}
 }
 
 // Addr returns the address of a host. Its network is reserved for documentation, because an invited

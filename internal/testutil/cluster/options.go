@@ -93,11 +93,13 @@ func (c *Cluster) serve(host int, plan databases.Plan) {
 	n := c.Nodes[host]
 	config := n.ServerConfig(plan)
 	config.SaveDir = filepath.Join(c.Dir(), hostName(host))
+	public, err := n.Edge.Listen("", RedisPort)
+	c.check(err)
+	config.Listeners, config.Resumed = map[string]string{public.Addr().String(): "public"}, c.parked[host]
+	delete(c.parked, host)
 	if c.ConfigureServer != nil {
 		c.ConfigureServer(host, &config)
 	}
-	public, err := n.Edge.Listen("", RedisPort)
-	c.check(err)
 	trusted, err := n.Edge.Listen("", TrustedPort)
 	c.check(err)
 	n.Serve(config, public, resp.Trusted(trusted))

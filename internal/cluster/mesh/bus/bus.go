@@ -43,6 +43,7 @@ type Bus struct {
 	server    Server
 	own       counts
 	holding   bool
+	recorded  bool // the peers record what this node misses, so the end of a link is no loss; see RecordMissed
 	peers     []*peer
 	older     []*mesh.Link // see compat.go
 	last      uint64       // numbers records, questions and streams
@@ -124,6 +125,7 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	wanted := make([]candidate, 0, 8)
 	b.mu.Lock()
 	for _, p := range b.peers {
+		p.recordTopic(t)
 		a := p.subscribers.audience(t)
 		if !p.complete || a.direct > 0 || len(p.subscribers.names[Everything]) > 0 {
 			a = audience{direct: 1}
@@ -134,6 +136,9 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	wanted = slices.DeleteFunc(wanted, func(c candidate) bool { return c.size(t.Name, matches) == 0 })
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for _, p := range b.peers {
+		p.recordTopic(t) // its record may have begun during the matching
+	}
 	for _, c := range wanted {
 		receipt.Add(b.sendMessage(c.peer, t, text))
 	}
@@ -156,6 +161,9 @@ func (b *Bus) ReportLoss() {
 func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
 	r := record{kind: messageRecord, name: t.encode(), body: text}
 	p.published++
+	if t == lossTopic {
+		p.record = nil
+	}
 	if !p.linked() {
 		p.keep(r)
 		if t != lossTopic {
@@ -239,7 +247,10 @@ func (b *Bus) Request(verb, text string) Receipt {
 }
 
 // A Reply is that of one peer.
-type Reply struct{ Host, Text string }
+type Reply struct {
+	Node       cache.NodeID
+	Host, Text string
+}
 
 type question struct {
 	awaited map[cache.NodeID]bool

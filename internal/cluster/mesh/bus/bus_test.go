@@ -24,6 +24,21 @@ func FuzzFrames(f *testing.F) {
 		meshtest.Frame(frameBus, []byte{messageRecord}, 0, maxText, maxText, "x"))
 }
 
+func FuzzMissedTopics(f *testing.F) {
+	f.Add(string(valuecodec.AppendText([]byte(recordMark), Topic{ShardChannel, "c"}.encode())))
+	f.Add(recordMark + "\x05cut")
+	f.Fuzz(func(t *testing.T, reply string) {
+		topics, ok := decodeRecord(reply)
+		size := len(recordMark)
+		for _, topic := range topics {
+			size += len(valuecodec.AppendText(nil, topic.encode()))
+		}
+		if ok && size > len(reply) {
+			t.Errorf("%q has become %v", reply, topics)
+		}
+	})
+}
+
 func TestRecordsSpanFrames(t *testing.T) {
 	var sent, received []record
 	for _, name := range []int{0, 1, frameSize - 5, frameSize + 1} {

@@ -145,6 +145,21 @@ func (l *link) send(r record) {
 	l.bus.send(l.peer, r)
 }
 
+// answer carries out a request that concerns the bus itself. It reports whether the request is for the Server instead.
+func (b *Bus) answer(p *peer, r *record) (forServer bool) {
+	switch r.name {
+	case verbOvertakes:
+		b.noteOvertaking(r.body)
+	case verbRecord:
+		b.send(p, record{kind: replyRecord, number: r.number, body: b.beginRecord(p)})
+	case verbCollect:
+		b.send(p, record{kind: replyRecord, number: r.number, body: b.reportRecord(p, r.body)})
+	default:
+		return true
+	}
+	return false
+}
+
 // note updates the state of the peer, and reports whether the record is news to the Server, and
 // whether a message may have been overtaken.
 func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
@@ -178,6 +193,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 	case servingRecord:
 		p.serves = true
 		b.askToFlush(p)
+		b.wake()
 	case messageRecord:
 		l.message++
 		news = l.message > p.received
@@ -186,17 +202,14 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 			b.fenceAll()
 		}
 	case requestRecord:
-		if r.name == verbOvertakes {
-			b.noteOvertaking(r.body)
-			news = false
-		}
+		news = b.answer(p, r)
 	case replyRecord:
 		if r.number == p.fence {
 			p.fence = 0
 		}
 		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
 			delete(q.awaited, p.node)
-			q.replies = append(q.replies, Reply{p.host, strings.Clone(r.body)})
+			q.replies = append(q.replies, Reply{p.node, p.host, strings.Clone(r.body)})
 			b.wake()
 		}
 	}

@@ -49,7 +49,8 @@ type peer struct {
 	owed     bool // it has not acknowledged a message for which the publisher has been answered
 	forsaken bool // it was owed some, and is sent a gap in their place
 
-	absence *absence // nil while it is linked, and after the grace period
+	absence *absence     // nil while it is linked, and after the grace period
+	record  *topicRecord // nil unless it restarts, and all that its subscribers have missed is known
 }
 
 // An absence is the grace period after the end of a peer's last link.
@@ -210,6 +211,7 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	p.absence = nil
 	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
 	harmless := !publishes || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	harmless = harmless || b.recorded
 	if !harmless {
 		b.fenceAll()
 	}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package fdstore
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// perMessage is the kernel's limit of descriptors in one message (SCM_MAX_FD).
+const perMessage = 253
+
+// MemoryFile returns an empty file that is on no disk.
+func MemoryFile(name string) (*os.File, error) {
+	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, os.NewSyscallError("memfd_create", err)
+	}
+	return os.NewFile(uintptr(fd), name), nil
+}
+
+// Bundle returns a socket that holds copies of some descriptors. It uses a path for a moment, which must be in a
+// private directory, since another user could connect first.
+func Bundle(path string, files []*os.File) (*net.UnixListener, error) {
+	addr := &net.UnixAddr{Name: path, Net: "unix"}
+	os.Remove(path) // a process may have been killed here
+	bundle, err := net.ListenUnix("unix", addr)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := net.DialUnix("unix", nil, addr)
+	bundle.SetUnlinkOnClose(false)
+	os.Remove(path)
+	if err == nil {
+		err = sendAll(conn, files)
+		conn.Close()
+	}
+	if err != nil {
+		bundle.Close()
+		return nil, err
+	}
+	return bundle, nil
+}
+
+// sendAll has no reader to wait for. The default buffer of a socket holds some 270 messages, or 68,000 descriptors.
+func sendAll(conn *net.UnixConn, files []*os.File) error {
+	for part := range slices.Chunk(files, perMessage) {
+		var attached []syscall.Conn
+		for _, f := range part {
+			attached = append(attached, f)
+		}
+		if err := send(conn, "\n", attached); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Unbundle takes the descriptors out of a bundle, in their order. It returns none if that has been done before.
+func Unbundle(bundle *os.File) (files []*os.File, err error) {
+	conn, err := acceptWaiting(bundle)
+	if conn == nil {
+		return nil, err
+	}
+	defer conn.Close()
+	conn.SetReadDeadline(time.Now().Add(patience))
+	for err == nil {
+		var part []*os.File
+		part, err = receive(conn)
+		files = append(files, part...)
+	}
+	if errors.Is(err, io.EOF) {
+		return files, nil
+	}
+	for _, f := range files {
+		f.Close()
+	}
+	return nil, err
+}
+
+// acceptWaiting returns nil if no connection waits.
+func acceptWaiting(listener *os.File) (*net.UnixConn, error) {
+	listening := int(listener.Fd())
+	if err := unix.SetNonblock(listening, true); err != nil {
+		return nil, err
+	}
+	fd, _, err := unix.Accept4(listening, unix.SOCK_CLOEXEC)
+	if err == unix.EAGAIN {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, os.NewSyscallError("accept4", err)
+	}
+	file := os.NewFile(uintptr(fd), "bundle")
+	defer file.Close()
+	conn, err := net.FileConn(file)
+	if err != nil {
+		return nil, err
+	}
+	local, ok := conn.(*net.UnixConn)
+	if !ok {
+		conn.Close()
+		return nil, errors.New("it is no unix socket")
+	}
+	return local, nil
+}
+
+func receive(conn *net.UnixConn) (files []*os.File, err error) {
+	const descriptorSize = 4
+	control := make([]byte, unix.CmsgSpace(perMessage*descriptorSize))
+	_, size, flags, _, err := conn.ReadMsgUnix(make([]byte, 1), control)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := unix.ParseSocketControlMessage(control[:size])
+	for i := range messages {
+		fds, _ := unix.ParseUnixRights(&messages[i]) // a message of another type has none
+		for _, fd := range fds {
+			files = append(files, os.NewFile(uintptr(fd), "bundled"))
+		}
+	}
+	if flags&unix.MSG_CTRUNC != 0 {
+		return files, errors.New("the process may not open so many files")
+	}
+	return files, err
+}

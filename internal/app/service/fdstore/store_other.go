@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !linux
+
+package fdstore
+
+import (
+	"errors"
+	"net"
+	"os"
+	"syscall"
+)
+
+// Available reports false, and the other functions fail.
+func Available() bool { return false }
+
+func Add(string, syscall.Conn) error                       { return errors.ErrUnsupported }
+func Remove(...string) error                               { return errors.ErrUnsupported }
+func Sync() error                                          { return errors.ErrUnsupported }
+func MemoryFile(string) (*os.File, error)                  { return nil, errors.ErrUnsupported }
+func Bundle(string, []*os.File) (*net.UnixListener, error) { return nil, errors.ErrUnsupported }
+func Unbundle(*os.File) ([]*os.File, error)                { return nil, errors.ErrUnsupported }

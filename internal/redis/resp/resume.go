@@ -1,0 +1,272 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/cluster/rawsock"
+	"lateral/internal/redis/acl"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/resp/handover"
+	"lateral/internal/redis/wire"
+)
+
+// How a server continues the connections that its predecessor has parked (park.go). The state is checked against
+// the present users, listeners and databases, and a connection that does not pass is closed.
+
+// collectTime is how long subscribers wait for the peers to report which messages they have missed.
+const collectTime = 5 * time.Second
+
+// resume serves the clients of Config.Resumed. It precedes the first new connection.
+func (s *Server) resume(ctx context.Context) {
+	h := s.config.Resumed
+	s.config.Resumed = Handover{} // its buffers may be large
+	if h.State == nil {
+		return
+	}
+	s.mu.Lock()
+	s.lastID = h.LastID
+	s.mu.Unlock()
+	for _, script := range h.Scripts {
+		s.scripts.Apply(command.ScriptChange(script.Change), string(script.Source))
+	}
+	var subscribers, others []*client
+	for i := range h.Clients {
+		c := s.restoreClient(ctx, &h.Clients[i], h.Conns[i])
+		switch {
+		case c == nil:
+		case c.awaitsMessages():
+			subscribers = append(subscribers, c)
+		default:
+			others = append(others, c)
+		}
+	}
+	s.log.Info("RESP clients resumed", "clients", len(subscribers)+len(others), "closed", len(h.Clients)-len(subscribers)-len(others))
+	s.tracking.invalidateAll() // with BCAST a client counts on a message for each change
+	for _, c := range others {
+		c.serveResumed()
+	}
+	if len(subscribers) > 0 {
+		s.served.Go(func() { s.resumeSubscribers(h.State, subscribers) })
+	}
+}
+
+// restoreClient returns a client whose lock is held, which keeps messages from being written. It returns nil if it has
+// closed the connection.
+func (s *Server) restoreClient(ctx context.Context, state *handover.Client, conn net.Conn) *client {
+	addr, listens := s.listenerAddress(state.Listener)
+	abandoned := state.Blocked && rawsock.HungUp(conn) // an item that was taken for it would be lost
+	if !listens || abandoned {
+		closeConnection(conn)
+		return nil
+	}
+	if plain, ok := conn.(*net.UnixConn); ok {
+		conn = &unixConn{plain, &net.UnixAddr{Name: addr, Net: "unix"}}
+	}
+	c := s.addClient(ctx, conn, arrival{listener: state.Listener, id: state.ID, age: state.Age})
+	if c == nil {
+		closeConnection(conn)
+		return nil
+	}
+	c.mu.Lock()
+	restored := c.restoreLogin(state) && c.restoreSession(state)
+	if !restored {
+		c.mu.Unlock()
+		c.disconnect()
+		return nil
+	}
+	return c
+}
+
+func (s *Server) listenerAddress(name string) (addr string, found bool) {
+	for addr, has := range s.config.Listeners {
+		if has == name {
+			return addr, true
+		}
+	}
+	return "", false
+}
+
+// restoreLogin reports whether the client could log in again as it has, and may go on receiving what it does.
+func (c *client) restoreLogin(state *handover.Client) bool {
+	if !state.Authenticated {
+		return true
+	}
+	l := &login{c.server.users.principal(string(state.User)), acl.Password(state.Password)}
+	if l.principal == nil {
+		return false
+	}
+	c.access.login.Store(l) // from here on a change of the user finds the client
+	u := c.access.rights()
+	if !u.Admits(l.password) || c.access.isKeptFrom(u) || (state.Monitors && !c.access.mayMonitor()) {
+		return false
+	}
+	for kind, names := range state.Subscriptions {
+		denied := func(name []byte) bool { return !u.MayReceive(string(name), kind == int(byPattern)) }
+		if slices.ContainsFunc(names, denied) {
+			return false
+		}
+	}
+	c.access.setAuthenticated(true)
+	return true
+}
+
+// restoreSession repeats the commands that have changed the connection, and drops their replies.
+func (c *client) restoreSession(state *handover.Client) (restored bool) {
+	selected := c.session.TrySelect(int64(state.Database))
+	if !selected {
+		return false
+	}
+	c.setProtocol(state.RESP3)
+	c.name.set(string(state.Name))
+	c.libName.set(string(state.LibName))
+	c.libVersion.set(string(state.LibVersion))
+	c.replyMode = map[handover.ReplyMode]replyMode{handover.RepliesOff: replyOff, handover.SkipsNext: replySkipNext}[state.Replies]
+	if state.Monitors {
+		runMonitor(c, nil) // it does not fail
+	}
+	for kind, names := range state.Subscriptions {
+		if len(names) == 0 {
+			continue
+		}
+		if err := subscriptionKind(kind).subscribe(c, append([][]byte{nil}, names...)); err != nil {
+			return false
+		}
+	}
+	c.out.Truncate(0)
+	if err := c.restoreTracking(state.Tracking); err != nil {
+		return false
+	}
+	c.restoreTransaction(state)
+	c.continuity.resumed = state.Deadline
+	c.early.Write(state.Input)
+	c.settleMemory()
+	return len(state.Output) == 0 || c.write(state.Output, false)
+}
+
+func (c *client) restoreTracking(t *handover.Tracking) error {
+	if t == nil {
+		return nil
+	}
+	c.track = trackState{on: true, trackMode: trackMode{t.Broadcast, t.NoLoop, t.Redirect}, optIn: t.OptIn, optOut: t.OptOut, excepted: t.Excepted}
+	for _, prefix := range t.Prefixes {
+		c.track.prefixes = append(c.track.prefixes, string(prefix))
+	}
+	return c.server.tracking.add(c, c.track.trackMode, c.track.prefixes)
+}
+
+func (c *client) restoreTransaction(state *handover.Client) {
+	if state.Watches {
+		c.tx.watched.Fail(c.session.Key(state.WatchedKey))
+	}
+	if state.Transaction == nil {
+		return
+	}
+	c.tx.open, c.tx.failed = true, state.Transaction.Failed
+	for _, args := range state.Transaction.Queued {
+		cmd := c.server.table.LookupValid(args)
+		if cmd == nil || cmd.Has(command.NoQueue|command.NoMulti) { // another build has queued it
+			c.tx.failed = true
+			return
+		}
+		if cmd.Keyless != nil && len(args) == 2 {
+			cmd = cmd.Keyless
+		}
+		c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: args})
+		c.tx.bytes += requestBytes + wire.Size(args) + sliceHeader*len(args)
+	}
+}
+
+// serveResumed releases the lock of a restored client, and serves it.
+func (c *client) serveResumed() {
+	idle := c.early.Len() == 0
+	c.mu.Unlock()
+	s := c.server
+	if idle {
+		s.serveClient(c)
+		return
+	}
+	s.served.Go(func() { // an event loop would wait for further input
+		open := c.serveAlone(func() bool { return c.socket != nil && c.polled.atRest() })
+		if !open {
+			c.end()
+			return
+		}
+		c.socket.Unregister()
+		s.serveClient(c)
+	})
+}
+
+// awaitsMessages reports whether the client subscribes to more than invalidations.
+func (c *client) awaitsMessages() bool {
+	count := c.subscriptions.count
+	if c.subscriptions.names[byChannel][invalidationChannel] {
+		count--
+	}
+	return count > 0
+}
+
+// resumeSubscribers serves those that have missed no message, and closes the others before they get a later one.
+func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client) {
+	var missed []bus.Topic
+	known := state.Recorded
+	if known {
+		var peers []cache.NodeID
+		for _, node := range state.Peers {
+			peers = append(peers, cache.NodeID(node))
+		}
+		ctx, cancel := context.WithTimeout(s.stopped, collectTime)
+		missed, known = s.config.Bus.CollectMissed(ctx, cache.NodeID(state.Node), peers)
+		cancel()
+	}
+	notifies := strings.ContainsAny(s.options.notifyClasses(), "KE") // no process has watched the keys meanwhile
+	closed := 0
+	for _, c := range subscribers {
+		own := &c.subscriptions
+		if known && !slices.ContainsFunc(missed, own.receives) && !(notifies && own.mayReceiveNotifications()) {
+			c.serveResumed()
+			continue
+		}
+		closed++
+		kill(nil, c)
+		c.mu.Unlock()
+		c.disconnect()
+	}
+	if closed > 0 {
+		s.log.Warn("RESP subscribers closed: they may have missed messages", "from", "the restart", "clients", closed)
+	}
+}
+
+func (s *subscriptions) receives(t bus.Topic) bool {
+	if t.Kind != bus.Channel {
+		return s.names[byShardChannel][t.Name]
+	}
+	for pattern := range s.names[byPattern] {
+		if command.MatchGlob(pattern, t.Name) {
+			return true
+		}
+	}
+	return s.names[byChannel][t.Name]
+}
+
+func (s *subscriptions) mayReceiveNotifications() bool {
+	for name := range s.names[byChannel] {
+		if isNotification(name) {
+			return true
+		}
+	}
+	for pattern := range s.names[byPattern] {
+		literal := pattern[:strings.IndexAny(pattern+"*", `*?[\`)]
+		if overlap(literal, notificationPrefix) {
+			return true
+		}
+	}
+	return false
+}
