@@ -32,6 +32,11 @@ func (s *Sender) Block(target Target, cmd *command.Command, args [][]byte, timeo
 	}
 }
 
+// OnePending reports whether a single command is all that waits to be answered. The Sender may be nil.
+func (s *Sender) OnePending() bool {
+	return s.Pending() && len(s.units) == 1 && !s.units[0].Multi && len(s.units[0].trailer) == 0
+}
+
 // answerBlocked answers a command that the executor has handed back, because it would block.
 func (s *Sender) answerBlocked(target Target, o *outcome) {
 	cmd := s.runner.Table.LookupValid(o.retry)

@@ -54,7 +54,7 @@ func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 // timeout, unless that is 0, and when the client hangs up.
 func (c *client) suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func()) {
 	c.access.noteBlocked(args)
-	timeout = c.continuity.limitWait(timeout)
+	timeout = c.continuity.noteWait(c.access.blockedBy.Load(), timeout)
 	ctx, cancel := c.beginBlocking(c.session.Context(), c.server.stopped)
 	stopWatching := c.watchConnection(cancel)
 	stopTimer := context.CancelFunc(func() {})
@@ -94,7 +94,7 @@ func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()
 func (c *client) giveUp(cause error) {
 	switch _, isReply := cause.(wire.Error); {
 	case cause == errHungUp, cause == errStopping: // the stop also interrupts the read that watches the connection
-		c.postponeRequest(true)
+		c.postponeWait()
 		c.closing = true
 	case isReply: // of CLIENT UNBLOCK, or of a new ACL rule
 		c.fail(cause)

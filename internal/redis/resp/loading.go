@@ -126,7 +126,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions, n need) bool {
 	if err == nil {
 		return true
 	}
-	postponed := c.postponeRequest(false)
+	postponed := c.postponeRequest()
 	if postponed {
 		return false
 	}

@@ -52,7 +52,8 @@ type continuity struct {
 
 	// The client's lock guards these.
 	state    *handover.Client // from the end of its last request on; nil if it is not to be kept
-	deadline int64            // of its last wait for an item, in ms since 1970; 0 if that has no timeout
+	wait     *command.Request // its last wait for an item
+	deadline int64            // of that wait, in ms since 1970; 0 if it has no timeout
 	resumed  int64            // the deadline that the current request had in the last process, or 0
 }
 
@@ -68,16 +69,31 @@ func (c *client) mayPark() bool {
 func (c *client) mustPark() bool { return c.mayPark() && c.server.stopping() }
 
 // postponeRequest ends the work of a client that has to be parked, before its current request has had an effect. It
-// reports whether it has. blocked says that the request has waited for an item.
-func (c *client) postponeRequest(blocked bool) bool {
-	if !c.mustPark() || c.closing || c.sender.Pending() { // a pending command may precede the current one
+// reports whether it has. No commands may be pending.
+func (c *client) postponeRequest() bool {
+	if !c.mustPark() || c.closing {
 		return false
 	}
 	c.postponeBatch(0)
-	if k := &c.continuity; blocked {
-		k.state.Blocked, k.state.Deadline = true, k.deadline
-	}
 	return true
+}
+
+// postponeWait is postponeRequest for a read that has waited for an item. One that another member has handed back is
+// still pending. It is kept only after the end of its batch, since the current request may have been pending too.
+func (c *client) postponeWait() {
+	handedBack := c.sender.Pending()
+	if handedBack && !(c.sender.OnePending() && len(c.batch.pending) == 0) {
+		return
+	}
+	postponed := c.postponeRequest()
+	if !postponed {
+		return
+	}
+	k := &c.continuity
+	k.state.Blocked, k.state.Deadline = true, k.deadline
+	if handedBack {
+		k.state.Input = c.appendRequest(nil, k.wait.Command, k.wait.Args)
+	}
 }
 
 // postponeRest ends the work of a client that has to be parked, after its current request.
@@ -90,20 +106,24 @@ func (c *client) postponeRest() {
 
 // postponeBatch keeps the requests of the batch from the current one on, except for the first few.
 func (c *client) postponeBatch(done int) {
-	var requests wire.Writer
+	state := c.snapshot()
 	for i := done; i < len(c.batch.pending); i++ {
-		args := c.batch.pending[i]
-		requests.Array(len(args))
-		for j, arg := range args {
-			if j == 0 && c.batch.command(i) != nil {
-				arg = c.nameAsSent(arg)
-			}
-			requests.Bytes(arg)
-		}
+		state.Input = c.appendRequest(state.Input, c.batch.command(i), c.batch.pending[i])
 	}
-	c.continuity.state = c.snapshot()
-	c.continuity.state.Input = requests.B
-	c.closing = true
+	c.continuity.state, c.closing = state, true
+}
+
+// appendRequest encodes one as the client could have sent it. cmd is nil for an unknown command.
+func (c *client) appendRequest(b []byte, cmd *command.Command, args [][]byte) []byte {
+	w := wire.Writer{B: b}
+	w.Array(len(args))
+	for i, arg := range args {
+		if i == 0 && cmd != nil {
+			arg = c.nameAsSent(arg)
+		}
+		w.Bytes(arg)
+	}
+	return w.B
 }
 
 // nameAsSent returns the name by which the client has called a command, which rename-command may have changed.
@@ -116,9 +136,9 @@ func (c *client) nameAsSent(resolved []byte) []byte {
 	return resolved
 }
 
-// limitWait returns the timeout of a wait for an item. One that a restart has interrupted keeps its deadline.
-func (k *continuity) limitWait(timeout time.Duration) time.Duration {
-	k.deadline = 0
+// noteWait records a wait for an item, and returns its timeout. One that a restart has interrupted keeps its deadline.
+func (k *continuity) noteWait(q *command.Request, timeout time.Duration) time.Duration {
+	k.wait, k.deadline = q, 0
 	if timeout <= 0 {
 		return timeout
 	}

@@ -109,7 +109,7 @@ func (c *client) awaitUnpaused(cmd *command.Command) {
 			}
 		case <-s.stopped.Done():
 			c.sender.Flush()
-			c.postponeRequest(false)
+			c.postponeRequest()
 			c.closing = true
 		}
 		expiry.Stop()

@@ -126,6 +126,29 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 	})
 }
 
+// The next process has no copy yet, and the read that it relays is interrupted by a further restart.
+func TestRestartKeepsRelayedReads(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		one, worker, reader := c.Client(1), c.Client(2), c.Client(2)
+		one.Run("XADD s 1 f old")
+		worker.Send("BRPOP", "jobs", "0")
+		letRequestsArrive()
+		c.StopForRestart(2)
+		one.Run("RPUSH jobs a")
+		startSlowly(c, 2)
+		expectReplies(worker, "[jobs a]")
+		reader.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
+		letRequestsArrive()
+		expectRelays(c, 2)
+		c.AwaitReady(2)
+		c.StopForRestart(2)
+		one.Run("XADD s 2 f new")
+		c.Boot(2)
+		expectReplies(reader, "[[s [[2-0 [f new]]]]]")
+		reader.Expect("PONG", "PING")
+	})
+}
+
 func TestRestartKeepsRequestsThatWait(t *testing.T) {
 	t.Run("paused", func(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
