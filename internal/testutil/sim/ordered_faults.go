@@ -250,9 +250,9 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	c.excite()
 }
 
-// throttle imitates a CPU quota. All other hosts have to serve meanwhile.
+// throttle imitates a CPU quota. All hosts have to serve meanwhile, the slow one through the primary.
 func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration) {
-	defer c.begin(trouble{pause: pauseForSilence, sick: []*life{l}})()
+	defer c.begin(trouble{pause: pauseForSilence})()
 	addr := c.hosts[l.host].addr
 	c.net.Throttle(addr, period/10, period)
 	time.Sleep(lasts)
