@@ -20,21 +20,26 @@ import (
 
 const (
 	quotaPeriod = 100 * time.Millisecond
-	adaptation  = 5 * time.Second        // from the beginning of a slowdown to that of its measurement
-	briskPace   = 5 * time.Millisecond   // of the writes that are timed
-	repeatTime  = 190 * time.Millisecond // a write that takes longer has waited for TCP's timer
+	adaptation  = 5 * time.Second      // from the beginning of a slowdown to that of its measurement
+	briskPace   = 5 * time.Millisecond // of the writes that are timed
+	// lossAllowance is what lost packets may add to the 99th percentile. Without probes the primary's writes exceed that.
+	lossAllowance = 30 * time.Millisecond
 )
 
 // A slowdown is a fault that no timeout notices.
 type slowdown struct {
-	name    string
-	starved func(*site) []*process.Host // they run for a tenth of the time
-	loss    int                         // percent of the packets on every way
-	moves   bool                        // Lateral is to change a role
+	name      string
+	starved   func(*site) []*process.Host // they run for a tenth of the time
+	loss      int                         // percent of the packets on every way
+	atPrimary bool                        // the application runs there, and not on the third host
+	moves     bool                        // Lateral is to change a role
 }
 
+func noHosts(*site) []*process.Host { return nil }
+
 var slowdowns = []slowdown{
-	{name: "all links lose 1 % of their packets", starved: func(*site) []*process.Host { return nil }, loss: 1},
+	{name: "1 % packet loss, application at the primary", starved: noHosts, loss: 1, atPrimary: true},
+	{name: "1 % packet loss", starved: noHosts, loss: 1},
 	{name: "another host runs a tenth of the time", starved: func(s *site) []*process.Host { return []*process.Host{s.follower} }, moves: true},
 	{name: "the primary runs a tenth of the time", starved: func(s *site) []*process.Host { return []*process.Host{s.primary} }, moves: true},
 	{name: "all hosts run a tenth of the time", starved: func(s *site) []*process.Host { return s.Hosts }},
@@ -45,7 +50,7 @@ var slowdowns = []slowdown{
 func TestFailoverOfSlowHosts(t *testing.T) {
 	lab.Long(t)
 	rows := [][]string{{"fault", "three hosts", "Sentinel, 5 s"}}
-	for i, d := range slowdowns {
+	for i, d := range lab.Count(slowdowns[:1], slowdowns) {
 		row := []string{d.name, "–", "–"}
 		t.Run(fmt.Sprint("Lateral/", i), func(t *testing.T) {
 			r := measureSlowdown(lateralSite(process.Start(t, process.Options{Hosts: 3})), d)
@@ -53,7 +58,7 @@ func TestFailoverOfSlowHosts(t *testing.T) {
 			if r.moved != d.moves || r.flapped {
 				t.Errorf("a role has changed within %v: %v; later: %v", adaptation, r.moved, r.flapped)
 			}
-			if d.loss > 0 && r.slowed.percentile(99) > repeatTime {
+			if d.loss > 0 && r.slowed.percentile(99) > r.usual.percentile(99)+lossAllowance {
 				t.Error("lost packets wait for the timer of TCP:", r)
 			}
 		})
@@ -78,6 +83,9 @@ func (r slowdownResult) String() string {
 
 func measureSlowdown(s *site, d slowdown) (r slowdownResult) {
 	app := &application{site: s, host: s.Hosts[2]}
+	if d.atPrimary {
+		app.host = s.primary
+	}
 	r.usual = app.timeWrites(3 * time.Second)
 	before := s.roles()
 
