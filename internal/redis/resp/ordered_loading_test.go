@@ -3,9 +3,11 @@
 package resp_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -272,5 +274,23 @@ func TestOutcomesReachAHostThatLoads(t *testing.T) {
 		expectReplies(two, "#2")
 		two.Expect("#3", "INCR", "n")
 		expectRelays(c, 2)
+	})
+}
+
+func TestHostEndsIfItsFilesFailWhileItRelays(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.Client(2).Expect("#1", "INCR", "n")
+		c.Stop(2)
+		startSlowly(c, 2)
+		c.Client(2).Expect("#2", "INCR", "n")
+		c.Disks[2].SetFailure(syscall.EIO)
+		<-c.Nodes[2].Done()
+		if err := c.Nodes[2].Close(); !errors.Is(err, syscall.EIO) {
+			t.Errorf("Close: %v", err)
+		}
+		c.Kill(2)
+		c.Disks[2].Repair()
+		c.Boot(2)
+		c.Client(2).Expect("2", "GET", "n")
 	})
 }

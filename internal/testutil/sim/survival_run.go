@@ -107,6 +107,9 @@ func (s *survivalRun) doTo(h *site, step Step) {
 	case "down":
 		s.down(h, step.Args[1])
 	case "spoil":
+		for h.life.order().Loading() { // a disk that fails meanwhile is a failed start
+			time.Sleep(10 * time.Millisecond)
+		}
 		s.spoil(h, step.Args[1])
 	case "lossy":
 		s.rewire(func() { h.loss = float64(step.number(1)) / 100 })
