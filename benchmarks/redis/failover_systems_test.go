@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os/exec"
@@ -27,6 +28,9 @@ type site struct {
 	dial   func(context.Context, *process.Host) (net.Conn, error)
 	settle func()        // waits until there is one primary, which the other server follows
 	roles  func() string // changes whenever a role does, as seen from the third host
+
+	grow    func() (_ *process.Host, launch func(*process.Host)) // prepares a third host
+	hasCopy func(*process.Host) error
 }
 
 var sites = []struct {
@@ -51,6 +55,13 @@ func lateralSite(c *process.Cluster) *site {
 	primary := c.AwaitPrimary()
 	return &site{
 		Cluster: c, primary: primary, follower: c.After(primary),
+		grow: func() (*process.Host, func(*process.Host)) { return c.AddHost(), (*process.Host).Launch },
+		hasCopy: func(h *process.Host) error {
+			if output, status := h.Try("ready"); status != 0 {
+				return errors.New(output)
+			}
+			return nil
+		},
 		launch: (*process.Host).Launch,
 		dial:   func(ctx context.Context, h *process.Host) (net.Conn, error) { return h.Dial(ctx) },
 		settle: func() { c.AwaitPrimaryOf(c.Copies()...) },
@@ -74,6 +85,17 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 	s.settle = func() { awaitReplica(s) }
 	s.roles = func() string { return ask(c.Hosts[2], sentinelPort, "SENTINEL get-master-addr-by-name main") }
 	const common = "protected-mode no\nappendonly yes\nrepl-diskless-sync-delay 0\n"
+	s.grow = func() (*process.Host, func(*process.Host)) {
+		master := strings.Trim(ask(c.Hosts[2], sentinelPort, "SENTINEL get-master-addr-by-name main"), "[]")
+		c.Hosts[2].Write("redis.conf", fmt.Sprintln(common+"replicaof", master))
+		return c.Hosts[2], s.launch
+	}
+	s.hasCopy = func(h *process.Host) error {
+		if role := ask(h, redisPort, "ROLE"); !strings.HasPrefix(role, "[master") && !strings.Contains(role, "connected") {
+			return fmt.Errorf("%s has the role %s", h.Name, role)
+		}
+		return nil
+	}
 	s.primary.Write("redis.conf", common)
 	s.follower.Write("redis.conf", fmt.Sprintln(common+"replicaof", s.primary.Addr, redisPort))
 	s.launch(s.primary)

@@ -30,7 +30,7 @@ func scenarios() []harness.Scenario {
 		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},
 		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},
 		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{tests: "TestBytesOf.*"}},
-		{Name: "failover", About: "seconds without service and lost writes, beside Sentinel; needs root", Job: &testJob{tests: "TestFailover|TestFailoverOfSlowHosts"}},
+		{Name: "failover", About: "seconds without service and lost writes, beside Sentinel; needs root", Job: &testJob{tests: "TestFailover.*"}},
 	}
 }
 
