@@ -69,7 +69,7 @@ func encode(l *state, b []byte, v value, depth int) ([]byte, error) {
 		if math.IsNaN(v.n) || math.IsInf(v.n, 0) {
 			return nil, failure("Cannot serialise number: must not be NaN or Inf")
 		}
-		return appendNumber(b, v.n, luaDigits), nil
+		return appendNumber(b, v.n), nil
 	case stringKind:
 		return quote(l, b, v.s), nil
 	case nilKind, userdataKind: // jsonNull is the only userdata

@@ -152,6 +152,8 @@ var luaCases = map[string][]luaCase{
 		{`return type(redis.REDIS_VERSION), redis.REDIS_VERSION_NUM >= 0x070000`, "string true"},
 	},
 	"string": {
+		{`local empty = redis.sha1hex('') return redis.sha1hex(false) == empty, redis.sha1hex(nil) == empty, redis.sha1hex({}) == empty`, "true true true"},
+		{`return redis.sha1hex(0.1 + 0.2) == redis.sha1hex('0.3')`, "true"},
 		{`return string.byte('abc')`, "97"},
 		{`return #string.upper('\255\254'), string.lower('\195\132') == '\195\132'`, "2 true"},
 		{`return (pcall(string.char, 256))`, "false"},

@@ -9,18 +9,17 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"lateral/internal/redis/wire"
 )
 
 // Numbers and strings are converted to each other as C does, whose rules Lua follows.
 
-// The significant digits of a number as a string.
-const (
-	luaDigits     = 14
-	commandDigits = 17 // in an argument of a command
-)
+// luaDigits is how many significant digits Lua gives a number as a string.
+const luaDigits = 14
 
 // appendNumber formats a number as C's %g does.
-func appendNumber(b []byte, f float64, digits int) []byte {
+func appendNumber(b []byte, f float64) []byte {
 	switch {
 	case math.IsNaN(f):
 		return append(b, "-nan"...)
@@ -33,13 +32,26 @@ func appendNumber(b []byte, f float64, digits int) []byte {
 	case f == math.Trunc(f) && math.Abs(f) < 1e14:
 		return strconv.AppendInt(b, int64(f), 10)
 	}
-	return strconv.AppendFloat(b, f, 'g', digits, 64)
+	return strconv.AppendFloat(b, f, 'g', luaDigits, 64)
 }
 
-func numberText(n float64) string { return string(appendNumber(make([]byte, 0, 32), n, luaDigits)) }
+func numberText(n float64) string { return string(appendNumber(make([]byte, 0, 32), n)) }
 
-func (l *state) numberString(n float64, digits int) value {
-	return l.newString(appendNumber(make([]byte, 0, 32), n, digits))
+func (l *state) numberString(n float64) value {
+	return l.newString(appendNumber(make([]byte, 0, 32), n))
+}
+
+// commandWord converts a number for a command. Unlike Lua's own conversion it loses no digit, and an integer has
+// neither an exponent nor the sign of a negative zero, so that commands take it as one.
+func (l *state) commandWord(n float64) value {
+	b := make([]byte, 0, 32)
+	switch {
+	case math.IsNaN(n):
+		return l.numberString(n)
+	case n == math.Trunc(n) && math.Abs(n) < 1<<53:
+		return l.newString(strconv.AppendInt(b, int64(n), 10))
+	}
+	return l.newString(append(b, wire.FormatDouble(n)...))
 }
 
 // textOf converts a string or a number to text.

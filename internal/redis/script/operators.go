@@ -233,7 +233,7 @@ func (l *state) join(at *site, parts []value) value {
 	size := 0
 	for i := range parts {
 		if parts[i].isNumber() {
-			parts[i] = l.numberString(parts[i].n, luaDigits)
+			parts[i] = l.numberString(parts[i].n)
 		}
 		size += len(parts[i].s)
 		if size > MaxString {

@@ -55,7 +55,8 @@ var redisFuncs = map[string]nativeFunc{
 		if l.argCount() != 1 {
 			raise(l, "ERR wrong number of arguments")
 		}
-		return result(l, str(Sum(borrow.Bytes(checkString(l, 1)))))
+		text, _ := textOf(l.arg(1)) // any other value, such as the false of a missing key, counts as empty
+		return result(l, str(Sum(borrow.Bytes(text))))
 	},
 	"acl_check_cmd":      func(l *state) int { return l.run.checkCommand(l) },
 	"replicate_commands": func(l *state) int { return result(l, boolean(true)) },
@@ -112,7 +113,7 @@ func (r *Run) call(l *state, fails bool) int {
 			return refuseCall(l, fails, "ERR Lua redis lib command arguments must be strings or integers")
 		}
 		if v.isNumber() {
-			words[i] = l.numberString(v.n, commandDigits)
+			words[i] = l.commandWord(v.n)
 		}
 		size += len(words[i].s)
 		if size > maxArguments {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/redis/wire"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -26,7 +27,7 @@ const argument = "0755"
 // startReference starts redis-server. The function returns the bytes of its reply to a request.
 func startReference(t *testing.T) (ask func(args ...string) string) {
 	t.Setenv("LC_ALL", "C") // Redis compares strings by its locale
-	conn := respconn.Dial(t, redistest.Start(t).Addr())
+	conn := respconn.Dial(t, redistest.Redis74.Start(t).Addr())
 	return func(args ...string) string {
 		conn.SetDeadline(time.Now().Add(time.Minute))
 		conn.Send(args...)
@@ -91,11 +92,45 @@ for set = 0, 1023 do
 end
 return lengths`
 
-// TestCasesAsRedis: the results that TestLua51 expects are those of redis-server, as are those of holes.
+// TestCasesAsRedis: the results that TestLua51 and TestNumbersInCommands expect are those of redis-server, as are those of holes.
 func TestCasesAsRedis(t *testing.T) {
 	ask := startReference(t)
-	checkCases(t, func(script string) string { return ask("EVAL", script, "0", argument) })
+	eval := func(script string) string { return ask("EVAL", script, "0", argument) }
+	checkCases(t, eval)
+	checkNumberWords(t, eval)
 	if got, want := run(t, holes, ""), ask("EVAL", holes, "0"); got != want {
 		t.Errorf("holes: %s", firstDifference(got, want))
 	}
+}
+
+// An echo answers a call with its last word.
+type echo struct{ host }
+
+func (echo) Call(args [][]byte) []byte {
+	var w wire.Writer
+	w.Bytes(args[len(args)-1])
+	return w.B
+}
+
+// numberWords are expressions, and the words that a command gets for them.
+var numberWords = map[string]string{
+	"19.99": "19.99", "0.1": "0.1", "0.1 + 0.2": "0.30000000000000004", "-tonumber('0')": "0", "-7": "-7", "1/0": "inf", "-1/0": "-inf",
+	"1e15": "1000000000000000", "1800000000 * 1e9": "1800000000000000000", "-2^62": "-4611686018427387904",
+	"2^63": "9223372036854776000", "5e18": "5e+18", "1.2345678912345e20": "123456789123450000000", "1.2345678912345e21": "1.2345678912345e+21",
+	"1e100": "1e+100", "1e-6": "0.000001", "1e-7": "1e-7", "1.25e-5": "1.25e-5", "5e-324": "5e-324",
+	"1/300": "0.0033333333333333335", "-1/3000": "-3.333333333333333e-4", "9999.1234567": "9999.1234567", "10000.1234567": "1.00001234567e+4",
+	"1800000000.123456": "1800000000.123456", "1234567890.1234567": "1.2345678901234567e+9",
+}
+
+func checkNumberWords(t *testing.T, eval func(script string) string) {
+	for expression, word := range numberWords {
+		got := eval("return redis.call('ECHO', " + expression + ")")
+		if got != fmt.Sprintf("$%d\r\n%s\r\n", len(word), word) {
+			t.Errorf("%s: got %q, want %s", expression, got, word)
+		}
+	}
+}
+
+func TestNumbersInCommands(t *testing.T) {
+	checkNumberWords(t, func(script string) string { return runOn(t, echo{}, script) })
 }

@@ -22,6 +22,10 @@ func (host) Allows([][]byte) (allowed, valid bool) { return true, true }
 func (host) Poll(time.Duration) int { return 0 }
 
 func run(t testing.TB, text string, h host, argv ...string) string {
+	return runOn(t, h, text, argv...)
+}
+
+func runOn(t testing.TB, h Host, text string, argv ...string) string {
 	s, err := Compile([]byte(text))
 	if err != nil {
 		return "-" + err.Error()

@@ -18,7 +18,7 @@ func startedState() *state {
 	return l
 }
 
-// TestDecodeAsCJSON: where cjson departs from JSON, values are those of Redis 7.0.
+// TestDecodeAsCJSON: where cjson departs from JSON, values are those of Redis.
 func TestDecodeAsCJSON(t *testing.T) {
 	const refused = "refused"
 	l := startedState()

@@ -287,23 +287,32 @@ func (w *Writer) Push(n int) {
 	w.head('*', int64(n))
 }
 
-// FormatDouble writes a number as Redis does since 7.2: with the fewest digits that identify it.
+// FormatDouble writes a number as Redis does since 7.2: an integer up to 2^62 in full, and any other number with the
+// fewest digits that identify it.
 func FormatDouble(f float64) string {
-	switch size := math.Abs(f); {
+	switch {
 	case math.IsInf(f, 0) || math.IsNaN(f):
 		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))
-	case size > 1<<62:
-		const maxZeros = 7 // that Redis appends to the digits
-		plain := strconv.FormatFloat(f, 'f', -1, 64)
-		if len(plain)-len(strings.TrimRight(plain, "0")) <= maxZeros {
-			return plain
-		}
-	case size >= 1<<53:
+	case f != 0 && f == math.Trunc(f) && math.Abs(f) <= 1<<62:
 		return strconv.FormatInt(int64(f), 10)
-	case size == 0 || size >= 1e-6:
-		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
-	return strings.Replace(strconv.FormatFloat(f, 'e', -1, 64), "e-0", "e-", 1)
+	plain := strconv.FormatFloat(f, 'f', -1, 64)
+	if !needsExponent(f, plain) {
+		return plain
+	}
+	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
+	return mantissa + "e" + exponent[:1] + strings.TrimPrefix(exponent[1:], "0")
+}
+
+// needsExponent reports whether Redis prefers an exponent to the plain form of a number.
+func needsExponent(f float64, plain string) bool {
+	const maxZeros, maxDecimals = 7, 6
+	_, decimals, isFraction := strings.Cut(plain, ".")
+	if !isFraction {
+		return len(plain)-len(strings.TrimRight(plain, "0")) > maxZeros
+	}
+	moderate := 1e-3 <= math.Abs(f) && math.Abs(f) < 1e4
+	return len(decimals) > maxDecimals && !moderate
 }
 
 // Double writes a floating-point number.
