@@ -76,8 +76,14 @@ func hint(name []byte) string {
 // maxEcho is how many bytes of a client's word an error repeats.
 const maxEcho = 128
 
+// errNoCluster has no hint, because clients recognize a single server by this very text.
+var errNoCluster = wire.Error("ERR This instance has cluster support disabled")
+
 // Unknown returns the error for a command name that is not in the table.
 func Unknown(args [][]byte) error {
+	if isWord(args[0], "cluster") || isWord(args[0], "asking") {
+		return errNoCluster
+	}
 	name := prefix(args[0], maxEcho)
 	var b strings.Builder
 	b.Grow(2 * maxEcho)
