@@ -26,6 +26,7 @@ func scenarios() []harness.Scenario {
 	return []harness.Scenario{
 		{Name: "cluster", About: "rates of pages, writes, scripts and connections; waits among millions of keys", Dir: disk, Job: new(clusterJob)},
 		{Name: "features", About: "CPU time of writes with notifications, tracking, MULTI and scripts", Dir: disk, Job: new(featuresJob)},
+		{Name: "passes", About: "CPU time of KEYS and of a whole SCAN among a million keys", Dir: disk, Job: new(passesJob)},
 		{Name: "growth", About: "how the time of each command grows with its data", Dir: disk, Job: new(growthJob)},
 		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},
 		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},

@@ -42,3 +42,7 @@ func TestHitRates(t *testing.T) {
 func TestFeaturesRun(t *testing.T) {
 	execute(t, new(featuresJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
 }
+
+func TestPassesRun(t *testing.T) {
+	execute(t, new(passesJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-keys", "1000")
+}

@@ -30,13 +30,14 @@ var databaseCommands = []Command{
 const maxKeys = 10_000_000
 
 func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	var found []string
-	ks.Keys(func(key string) {
-		if len(found) < maxKeys && matchName(text(args[1]), key) {
-			found = append(found, key)
+	pattern, found := text(args[1]), 0
+	w.Bulks(ks.Keys(func(key string) bool {
+		matches := found < maxKeys && matchName(pattern, key)
+		if matches {
+			found++
 		}
-	})
-	w.Bulks(found)
+		return matches
+	}))
 	return nil
 }
 

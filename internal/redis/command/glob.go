@@ -14,6 +14,9 @@ func MatchGlob(pattern, text string) bool {
 	for t < len(text) {
 		if p < len(pattern) && pattern[p] == '*' {
 			p++
+			if p == len(pattern) { // the last * takes the rest, which need not be read
+				return true
+			}
 			star, mark = p, t
 			continue
 		}

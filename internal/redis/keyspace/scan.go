@@ -52,21 +52,42 @@ func (s *Session) Len() (n int) {
 	return n
 }
 
-// Keys calls f with each key of the selected database that this node holds, in memory or on disk.
-func (s *Session) Keys(f func(key string)) {
+// Keys returns the keys of the selected database that match, and that this node holds in memory or on disk.
+func (s *Session) Keys(match func(key string) bool) (keys []string) {
+	l := lister{s}
 	for _, r := range s.selected.db.Regions {
-		var position uint64
-		for more := true; more; more = position != 0 {
-			var names []string
-			names, position = lister{s}.names(r, position, math.MaxInt)
-			for _, name := range names {
-				key, ok := lister{s}.visible(r, name)
-				if ok {
-					f(key)
-				}
-			}
+		found := l.matching(r, func(name string) bool {
+			key, ok := l.visible(r, name)
+			return ok && match(key)
+		})
+		for i, name := range found {
+			found[i], _ = ClientKey(name)
 		}
+		keys = joinKeys(keys, found)
 	}
+	return keys
+}
+
+// matching returns all names of a region that match. Where the table has them all, no list of the others is made.
+func (l lister) matching(r *Region, match func(name string) bool) (found []string) {
+	if r.memory != nil && !r.mayHaveDisk() && !r.Backed() && !l.drafting() {
+		return r.memory.Table().Keys(l.now, match)
+	}
+	var position uint64
+	for more := true; more; more = position != 0 {
+		var names []string
+		names, position = l.names(r, position, math.MaxInt)
+		found = joinKeys(found, slices.DeleteFunc(names, func(name string) bool { return !match(name) }))
+	}
+	return found
+}
+
+// joinKeys is append, but copies nothing for the first part, which is the only one in most databases.
+func joinKeys(keys, more []string) []string {
+	if len(keys) == 0 {
+		return more
+	}
+	return append(keys, more...)
 }
 
 // ManyKeys is the count above which a call of Scan would hold up other clients.
@@ -92,16 +113,17 @@ func (l lister) scan(cursor uint64, count int, kind string, match func(key strin
 		r := regions[index]
 		var names []string
 		names, position = l.names(r, position, count-len(keys))
-		keys = slices.Grow(keys, len(names))
+		found := names[:0]
 		for _, name := range names {
 			key, ok := l.visible(r, name)
 			if !ok || !match(key) {
 				continue
 			}
 			if kind == "" || l.hasKind(r, name, kind) {
-				keys = append(keys, key)
+				found = append(found, key)
 			}
 		}
+		keys = joinKeys(keys, found)
 		if position == 0 {
 			index++
 		}

@@ -4,7 +4,7 @@
 // eviction, and the Budget that the tables of a node share. It has no socket, file or clock, and never decides between
 // two versions of a key. Its owner says what a key holds, and learns through Hooks what expires or is evicted.
 //
-// A read (read.go, scan.go) takes its own lock. A write locks its key, takes one of two paths, unlocks, and
+// A read (read.go, scan.go, keys.go) takes its own lock. A write locks its key, takes one of two paths, unlocks, and
 // calls Evict:
 //
 //   - Peek copies the entry into a Record, and Store or Drop replaces it. The value of a record is immutable.

@@ -23,7 +23,7 @@ type fixture struct {
 	clock cache.Clock
 }
 
-func open(t *testing.T, c Config) *fixture {
+func open(t testing.TB, c Config) *fixture {
 	g := &fixture{now: base, clock: cache.Clock{Node: 1}}
 	c.Attr = cache.DefaultAttributes
 	c.Hooks.Evicted = func(Record) bool { return false }

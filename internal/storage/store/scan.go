@@ -5,6 +5,7 @@ package store
 import (
 	"math/bits"
 	"math/rand/v2"
+	"unsafe"
 
 	"lateral/cache"
 )
@@ -15,8 +16,12 @@ import (
 // has the number of the shard in its highest bits, and the 32 reversed bits below them.
 
 const (
+	// shardEnd is the number of positions in a shard.
+	shardEnd = 1 << 32
 	// bucketsPerLock bounds for how long a scan keeps the writers of a shard waiting.
 	bucketsPerLock = 1024
+	// bucketsAtOnce is for how many buckets a scan overlaps the cache misses.
+	bucketsAtOnce = 32
 	// A call ends when it has passed over so many tombstones and expired elements for each key that
 	// it was asked for, and minSkips more.
 	skipsPerKey = 10
@@ -51,39 +56,59 @@ func (t *Table) Scan(now int64, from uint64, n int) (keys []string, next uint64)
 
 // scan continues a scan at a position in the shard, and returns by how much that has advanced.
 func (s *shard) scan(sc *scan, from uint32) (advanced uint64) {
-	const end = 1 << 32
 	s.rlock()
 	defer s.mu.RUnlock()
 	at := uint64(from)
 	if s.elements() == 0 {
-		return end - at
+		return shardEnd - at
 	}
-	width := end / uint64(len(s.index)) // of a bucket, in positions
-	for range bucketsPerLock {
-		s.scanBucket(sc, uint32(at))
-		at = at&^(width-1) + width
-		if at == end || sc.done() {
+	for range bucketsPerLock / bucketsAtOnce {
+		at = s.scanBuckets(sc, at)
+		if at == shardEnd || sc.done() {
 			break
 		}
 	}
 	return at - uint64(from)
 }
 
-// scanBucket adds the keys of the bucket that has a position, from that on.
-func (s *shard) scanBucket(sc *scan, from uint32) {
+// A probedEntry is an entry that may belong to the bucket of a position.
+type probedEntry struct{ slot, position uint32 }
+
+// scanBuckets adds the keys of a few buckets from a position on, and returns the position after them. Neighbours in
+// the order of a scan are far apart in memory, so it prefetches all entries, and then all keys, before it reads one.
+func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 	mask := uint32(len(s.index) - 1)
-	bucket := bits.Reverse32(from) & mask
-	for i := bucket; s.index[i] != 0; i = (i + 1) & mask {
-		e := s.at(s.slotIn(s.index[i]))
+	width := shardEnd / uint64(len(s.index))          // of a bucket, in positions
+	bucketTag := tagOf(1<<bucketBits-1) &^ s.slotMask // an index has at least so many buckets
+	probed := make([]probedEntry, 0, 2*bucketsAtOnce)
+	// A bucket has less than one key on average, so these seldom have more than are wanted.
+	for n := min(sc.want-len(sc.keys), bucketsAtOnce); n > 0 && at < shardEnd; n-- {
+		bucket := bits.Reverse32(uint32(at)) & mask
+		for i := bucket; s.index[i] != 0; i = (i + 1) & mask {
+			if (s.index[i]^tagOf(bucket))&bucketTag != 0 {
+				continue
+			}
+			slot := s.slotIn(s.index[i])
+			prefetch(uintptr(unsafe.Pointer(s.at(slot))))
+			probed = append(probed, probedEntry{slot, uint32(at)})
+		}
+		at = at&^(width-1) + width
+	}
+	for _, c := range probed {
+		prefetch(uintptr(unsafe.Pointer(s.at(c.slot).head)))
+	}
+	for _, c := range probed {
+		e := s.at(c.slot)
 		switch hash := s.hashOf(e); {
-		case hash&mask != bucket: // probing has put it here
-		case bits.Reverse32(hash) < from: // it was returned while the index was longer
+		case (hash^bits.Reverse32(c.position))&mask != 0: // probing has put it here
+		case bits.Reverse32(hash) < c.position: // it was returned while the index was longer
 		case e.liveAt(sc.now):
 			sc.keys = append(sc.keys, e.Key())
 		default:
 			sc.skipped++
 		}
 	}
+	return at
 }
 
 func (e *Entry) liveAt(now int64) bool {

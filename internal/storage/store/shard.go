@@ -3,6 +3,7 @@
 package store
 
 import (
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -40,6 +41,7 @@ type shard struct {
 	layout     atomic.Pointer[layout] // index and chunks for Warm, which takes no lock
 	free       []uint32               // the slots below used that have no entry
 	used       uint32                 // slots ever taken
+	removals   uint32                 // rises whenever a slot is freed, and may wrap around
 	valueless  int                    // entries that are not live
 	ranked     bool                   // pos and the heaps are built; until then they are empty
 	pos        []uint32               // by slot: its place in a heap; apart from the entries, which sifting would load
@@ -82,9 +84,16 @@ func (s *shard) prefetchAhead(slot uint32) {
 	}
 }
 
-// cell is what the index holds: slot+1 in the bits of slotMask, and above them what is left of the
-// hash, so that probing hardly ever loads a wrong entry. An empty cell is 0.
-func (s *shard) cell(hash, slot uint32) uint32 { return hash&^s.slotMask | (slot + 1) }
+// cell is what the index holds: slot+1 in the bits of slotMask, and above them a part of the tag,
+// so that probing hardly ever loads a wrong entry. An empty cell is 0.
+func (s *shard) cell(hash, slot uint32) uint32 { return tagOf(hash)&^s.slotMask | (slot + 1) }
+
+// bucketBits is how many of the lowest bits of its bucket a cell has. They tell a scan the neighbouring
+// buckets apart, without a cache miss for the key.
+const bucketBits = 3
+
+// tagOf puts those bits highest, and below them the highest of the hash, which choose no bucket.
+func tagOf(hash uint32) uint32 { return bits.RotateLeft32(hash, -bucketBits) }
 
 func (s *shard) slotIn(cell uint32) uint32 { return cell&s.slotMask - 1 }
 
@@ -99,7 +108,7 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 		if c == 0 {
 			return nil, 0
 		}
-		if (c^hash)&^s.slotMask != 0 {
+		if (c^tagOf(hash))&^s.slotMask != 0 {
 			continue
 		}
 		if e := s.at(s.slotIn(c)); e.Key() == key {
@@ -229,6 +238,7 @@ func (s *shard) remove(slot uint32) {
 	s.byTime.remove(e)
 	*e = Entry{}
 	s.free = append(s.free, slot)
+	s.removals++
 	if len(s.index) > smallIndex && s.count() < len(s.index)/16 {
 		s.resize(len(s.index) / 4)
 	}
@@ -240,6 +250,7 @@ func (s *shard) clear() {
 	s.chunks, s.images = nil, nil
 	s.newest = 0
 	s.free, s.used = nil, 0
+	s.removals++
 	s.ranked, s.pos = false, nil
 	s.purgeQueue = purgeQueue{}
 	s.lfu = frequencies{}

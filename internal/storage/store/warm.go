@@ -76,7 +76,7 @@ func (l *layout) likely(hash uint32) *Entry {
 		switch {
 		case c == 0:
 			return nil
-		case (c^hash)&^l.slotMask == 0 && int(slot/chunkSize) < len(l.chunks):
+		case (c^tagOf(hash))&^l.slotMask == 0 && int(slot/chunkSize) < len(l.chunks):
 			return &l.chunks[slot/chunkSize].entries[slot%chunkSize]
 		}
 	}

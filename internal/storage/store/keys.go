@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import "slices"
+
+// Keys returns the live keys that match, each once. It allocates nothing for the others. A key that is there during
+// the whole call is among them. match runs under no lock, so a costly pattern holds up no writer.
+//
+// Keys that were written together are neighbours on the heap, and have about the same slots in different shards.
+// So the shards take turns, and each page of memory is loaded once and not for each shard.
+func (t *Table) Keys(now int64, match func(key string) bool) []string {
+	var found [MaxShards][]string
+	var removals [MaxShards]uint32
+	for i := range t.shards {
+		t.shards[i].passes.Add(1)
+		removals[i] = t.shards[i].removalsSoFar()
+	}
+	live := make([]string, 0, walkSlots)
+	for from, more := uint32(0), true; more; from += walkSlots {
+		more = false
+		for i := range t.shards {
+			keys, last := t.shards[i].appendLive(live, now, from)
+			more = more || !last
+			found[i] = append(found[i], slices.DeleteFunc(keys, func(key string) bool { return !match(key) })...)
+		}
+	}
+	for i := range t.shards {
+		t.shards[i].passes.Add(-1)
+		// A key that was removed and written again may have moved from a slot behind the walk to one ahead of it.
+		if t.shards[i].removalsSoFar() != removals[i] {
+			found[i] = withoutRepeats(found[i])
+		}
+	}
+	return slices.Concat(found[:]...)
+}
+
+// appendLive appends the live keys of walkSlots slots. Their bytes never change, so they outlast the lock.
+func (s *shard) appendLive(keys []string, now int64, from uint32) (_ []string, last bool) {
+	s.rlock()
+	defer s.mu.RUnlock()
+	for slot := from; slot < min(from+walkSlots, s.used); slot++ {
+		s.prefetchAhead(slot)
+		if e := s.at(slot); !e.free() && e.liveAt(now) {
+			keys = append(keys, e.Key())
+		}
+	}
+	return keys, from+walkSlots >= s.used
+}
+
+func (s *shard) removalsSoFar() uint32 {
+	s.rlock()
+	defer s.mu.RUnlock()
+	return s.removals
+}
+
+func withoutRepeats(keys []string) []string {
+	seen := make(map[string]bool, len(keys))
+	return slices.DeleteFunc(keys, func(key string) bool {
+		repeats := seen[key]
+		seen[key] = true
+		return repeats
+	})
+}
