@@ -388,8 +388,12 @@ func (d *database) contents() map[string]string {
 func describeText(text string) string { return fmt.Sprintf("%.8q %x", text, xxh3.HashString(text)) }
 
 func describeMembers(c *collection.Collection) string {
+	members := slices.Collect(c.All())
+	if c.Kind() == collection.Hash { // copies may differ in the order of one that has been large or has merged
+		slices.SortFunc(members, func(a, b collection.Member) int { return strings.Compare(a.Name, b.Name) })
+	}
 	var b []byte
-	for m := range c.All() {
+	for _, m := range members {
 		b = binary.BigEndian.AppendUint64(append(b, m.Name...), xxh3.HashString(m.Value))
 		b = binary.BigEndian.AppendUint64(b, uint64(m.Deadline()))
 	}

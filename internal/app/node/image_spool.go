@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
 
@@ -39,6 +40,8 @@ type spooledBlock struct {
 const (
 	spoolBlock   = 64 << 10
 	stringFactor = 4
+	// orderedHash stands in place of the region's number in the record of a hash that keeps the order of its fields.
+	orderedHash = 1
 	// spoolPatience is how long one write may take. Writers of a full node may be waiting for it.
 	spoolPatience = 2 * time.Second
 )
@@ -59,7 +62,11 @@ func (s *spool) Add(e *cache.Element) {
 	default:
 		c.Element.Value = e.Value.Encoded()
 	}
-	s.records = changelog.Append(s.records, &c, 0, e.Stamp.Node)
+	var number uint64
+	if members, ok := e.Value.Held.(*collection.Collection); ok && members.KeepsOrder() {
+		number = orderedHash
+	}
+	s.records = changelog.Append(s.records, &c, number, e.Stamp.Node)
 }
 
 func (s *spool) Flush() error {
@@ -146,7 +153,11 @@ func (s *spool) each(yield func(*cache.Element) bool) error {
 func eachRecord(records string, yield func(*cache.Element) bool) (more bool, err error) {
 	var c cache.Change
 	for records != "" {
-		c, _, records, err = changelog.Decode(records, 0, c.Element.Attr)
+		var number uint64
+		c, number, records, err = changelog.Decode(records, 0, c.Element.Attr)
+		if err == nil && number == orderedHash {
+			c.Element.Value = collection.InOrder(c.Element.Value)
+		}
 		if err != nil || !yield(&c.Element) {
 			return false, err
 		}

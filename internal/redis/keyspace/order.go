@@ -37,10 +37,16 @@ func SortIfFew(members []collection.Member) []collection.Member {
 	return members
 }
 
+// isListedSorted reports whether a collection is small, and has no order of its own.
+func isListedSorted(all *collection.Collection) bool {
+	unordered := all.Kind() == collection.Set || (all.Kind() == collection.Hash && !all.KeepsOrder())
+	return unordered && all.Len() <= FewMembers
+}
+
 // Listed returns all members in the order in which replies have them.
 func Listed(all *collection.Collection) []collection.Member {
 	members := slices.AppendSeq(make([]collection.Member, 0, all.Len()), all.All())
-	if kind := all.Kind(); kind == collection.Set || kind == collection.Hash {
+	if isListedSorted(all) {
 		return SortIfFew(members)
 	}
 	return members
@@ -48,7 +54,7 @@ func Listed(all *collection.Collection) []collection.Member {
 
 // EachListed is Listed without memory in proportion to the collection.
 func EachListed(all *collection.Collection) iter.Seq[collection.Member] {
-	if all.Len() > FewMembers {
+	if !isListedSorted(all) {
 		return all.All()
 	}
 	return slices.Values(Listed(all))

@@ -61,7 +61,8 @@ func (c *Collection) Has(name string) bool { return c.lookup(name, new(record)) 
 // SameMembers reports in constant time whether two snapshots are known to have the same members.
 func (c *Collection) SameMembers(other *Collection) bool { return c.members == other.members }
 
-// At returns the member of a rank from 0 to Len()-1. Ranks are by score, by position, or else in hash order.
+// At returns the member of a rank from 0 to Len()-1. Ranks are by score, by position, by insertion
+// (insertion.go), or else in hash order.
 func (c *Collection) At(rank int) Member { return c.lend(c.members.at(rank)) }
 
 // All yields the members by rank.
@@ -92,7 +93,7 @@ func (c *Collection) Scan(cursor uint64, n int) (found []Member, next uint64) {
 	if c.kind == SortedSet {
 		hashed = c.index
 	}
-	if hashed.root == nil { // one leaf, in the order of scores
+	if hashed.root == nil || hashed.isUnsorted() { // one leaf, in the order of scores or of insertion
 		return slices.DeleteFunc(slices.Collect(c.All()), func(m Member) bool { return hashKey(m.Name) < cursor }), 0
 	}
 	hashed.walk(hashed.rank(cursor, ""), c.Len(), func(m Member) bool {

@@ -69,7 +69,11 @@ func (c *cursor) seek(t *tree, o owner, like *Member) {
 	if !t.order.numbered() {
 		c.leaf.load()
 	}
-	c.at, c.found = c.leaf.seek(t.order, key, like.Name)
+	if t.isUnsorted() {
+		c.at, c.found = c.leaf.scan(like.Name, new(record))
+	} else {
+		c.at, c.found = c.leaf.seek(t.order, key, like.Name)
+	}
 }
 
 // seekRank goes to a rank that exists.
@@ -99,7 +103,7 @@ func (c *cursor) put(t *tree, m *Member) {
 	switch {
 	case c.found:
 		n.replace(t.order, c.at, m)
-	case c.overfull(t, n.size+1, len(n.data)+len(n.data)/max(n.size, 1)) && c.atEdge():
+	case !t.isUnsorted() && c.overfull(t, n.size+1, len(n.data)+len(n.data)/max(n.size, 1)) && c.atEdge():
 		right = c.extend(t, m)
 	default:
 		n.insert(t.order, c.at, m)
@@ -153,6 +157,9 @@ func (c *cursor) extend(t *tree, m *Member) (right *node) {
 }
 
 func (t *tree) splitLeaf(n *node) (right *node) {
+	if t.isUnsorted() {
+		n.sortByHash()
+	}
 	whole := *n
 	*n, right = node{owner: n.owner}, &node{owner: n.owner}
 	n.appendLeaf(t.order, &whole, 0, whole.size/2)

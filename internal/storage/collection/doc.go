@@ -14,7 +14,8 @@
 // A command describes its changes in an Edit, and the owner of the key decides what becomes of it:
 //
 //   - In a database the collection is plain (plain.go). The edit becomes operations, which the other copies
-//     repeat, and which have an inverse for a rollback. Only memory bounds such a collection.
+//     repeat, and which have an inverse for a rollback. Only memory bounds such a collection. A small hash keeps
+//     the order of insertion (insertion.go).
 //   - In a cache region each member has a version (a delta-state CRDT). The edit becomes a Delta, which
 //     all replicas merge. A whole collection is sent and stored as a Delta, too.
 //

@@ -109,21 +109,20 @@ func prefixAt(data string, from, to int) uint64 {
 	return prefix(data[from:]) &^ (math.MaxUint64 >> (8 * uint(to-from)))
 }
 
-// scan finds a name that is not numbered without the help of the order.
-func (n *node) scan(name string, r *record) (found bool) {
-	data := view(n.data)
-	for at := 0; at < len(data); {
-		size, body := uvarint(data, at)
+// scan finds a name that is not numbered without the help of the order. The spot of a missing one is the end.
+func (n *node) scan(name string, r *record) (at spot, found bool) {
+	for data := view(n.data); at.offset < len(data); at.index++ {
+		size, body := uvarint(data, at.offset)
 		head, text := uvarint(data, body)
 		if head&1 != 0 || data[text:text+int(head>>1)] == name {
-			n.parse(byHash, at, r)
+			n.parse(byHash, at.offset, r)
 			if r.name == name {
-				return true
+				return at, true
 			}
 		}
-		at = body + int(size)
+		at.offset = body + int(size)
 	}
-	return false
+	return at, false
 }
 
 // load reads each cache line of a leaf. These misses overlap, and those of a walk over its records do not.

@@ -17,7 +17,7 @@ func (c *Collection) lookup(name string, r *record) *node {
 	case c.index.root != nil:
 		return c.index.lookup(&Member{Name: name}, r)
 	}
-	found := c.members.root.scan(name, r)
+	_, found := c.members.root.scan(name, r)
 	if !found {
 		return nil
 	}

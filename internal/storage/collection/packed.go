@@ -64,7 +64,7 @@ type Unpacker struct {
 func (u *Unpacker) Read(packed string, s cache.Stamp) *Collection {
 	c := &u.collection
 	*c = empty[packed[0]]
-	c.plain = true
+	c.makePlain()
 	c.Restamp(s)
 	r := valuecodec.Reader{Rest: packed[2:]}
 	c.bytes = int(r.Uvarint())
@@ -91,7 +91,8 @@ func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
 func (u *Unpacker) Create(kind Kind) *Collection {
 	c := &u.collection
 	*c = empty[kind]
-	c.plain, c.owner = true, newOwner()
+	c.makePlain()
+	c.owner = newOwner()
 	u.leaf = node{owner: c.owner, reused: true, data: u.room()[:0:MaxPacked]}
 	c.members.root = &u.leaf
 	return c

@@ -25,10 +25,14 @@ const (
 	opRetime                 // name, deadline or 0
 	opRemoveRanks            // from, to
 	opRemoveEqual            // from, to, text: see span
+	opMove                   // name, rank; only in an inverse, which is never stored or sent
 )
 
 // IsPlain reports whether the collection is plain.
 func (c *Collection) IsPlain() bool { return c.plain }
+
+// makePlain precedes the first member.
+func (c *Collection) makePlain() { c.plain, c.members.keepsOrder = true, c.kind == Hash }
 
 // Restamp records the last change of a plain collection, in place.
 func (c *Collection) Restamp(s cache.Stamp) { c.born, c.newest = s, s.Time }
@@ -52,7 +56,7 @@ func (c *Collection) ForkPlain() *Collection {
 		return c.Fork()
 	}
 	plain := Empty(c.kind).Fork()
-	plain.plain = true
+	plain.makePlain()
 	for m := range c.members.all {
 		plain.put(Member{Name: m.Name, Value: m.Value, life: lifetime{deadline: m.Deadline()}})
 	}
@@ -147,6 +151,8 @@ func (c *Collection) replay(operations string, whole bool) error {
 			c.replayWrite(op, &r)
 		case opRemove:
 			c.remove(r.Text())
+		case opMove:
+			c.moveForward(r.Text(), r.Uvarint())
 		case opRemoveRanks, opRemoveEqual:
 			if whole {
 				c.removeSpan(readSpan(op, &r, c.Len()))
@@ -181,6 +187,9 @@ func (c *Collection) replayWrite(op byte, r *valuecodec.Reader) {
 		r.Fail("a lifetime for a field that is missing")
 	}
 	if r.Bad == "" {
+		if op != opRetime {
+			c.removeIfExpired(m.Name)
+		}
 		c.put(m)
 		c.stateWritten = c.stateWritten || m.Name == ""
 	}
@@ -227,7 +236,7 @@ func (e *Edit) Result(onto *Collection) *Collection {
 }
 
 // AppendInverse appends the operations that turn the result of the edit into its base again. It gives up if the edit
-// replaces or removes more than about limit bytes.
+// replaces or removes more than about limit bytes, or if a hash may lose its order of insertion.
 func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 	b = append(b, byte(e.Kind()))
 	restore := func(m Member) bool {
@@ -237,16 +246,21 @@ func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 		}
 		return limit >= 0
 	}
+	added := 0
 	for i := range e.changes {
 		name := e.changes[i].Name
 		if old, found := e.base.find(name); found {
 			restore(old)
 		} else {
 			b = valuecodec.AppendText(append(b, opRemove), name)
+			added++
 		}
 	}
 	for _, s := range e.spans {
 		e.base.members.walk(s.from, s.to, restore)
+	}
+	if e.base.members.isUnsorted() {
+		return e.appendMoves(b), limit >= 0 && !e.maySort(added)
 	}
 	return b, limit >= 0
 }

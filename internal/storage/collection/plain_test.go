@@ -44,6 +44,10 @@ func randomEdit(e *Edit, seed uint64, grows bool) {
 				e.SetPending("g", Pending{ID: id, Consumer: strconv.Itoa(rnd.IntN(2))})
 			}
 		}
+	case kind == Hash && (seed%2 == 0 || from == to): // its ranks differ between the forms
+		for _, m := range byName(base)[from:to] {
+			e.Remove(m.Name)
+		}
 	case seed%6 == 0:
 		e.RemoveRange(0, from/2)
 		e.RemoveRange(from, to)
@@ -55,15 +59,23 @@ func randomEdit(e *Edit, seed uint64, grows bool) {
 	case kind == Stream:
 		e.RemoveConsumer("g", "1")
 	case kind == Hash:
-		e.SetDeadline(base.At(from).Name, int64(rnd.IntN(3)))
+		e.SetDeadline(byName(base)[from].Name, int64(rnd.IntN(3)))
 	default:
 		e.RemoveAt(from)
 	}
 }
 
-// visible returns what commands can see of a collection.
+func byName(c *Collection) []Member {
+	return slices.SortedFunc(c.All(), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// visible returns what commands can see of a collection, but for the order of a hash.
 func visible(c *Collection) (all []Member) {
-	for m := range c.All() {
+	members := slices.Collect(c.All())
+	if c.kind == Hash {
+		members = byName(c)
+	}
+	for _, m := range members {
 		if value, found := c.Get(m.Name); !found || value != m.Value {
 			m.Value = "not found by its name"
 		}

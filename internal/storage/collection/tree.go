@@ -10,7 +10,8 @@ type tree struct {
 	order   order
 	isIndex bool // its long texts are those of another tree, and weigh nothing here
 
-	expected uint16 // see Collection.expect
+	keepsOrder bool   // see insertion.go
+	expected   uint16 // see Collection.expect
 }
 
 // A node has children, or is a leaf.
@@ -94,9 +95,9 @@ func (t tree) lookup(like *Member, r *record) *node {
 		n = n.children[n.childFor(key, like.Name)].node
 	}
 	var found bool
-	if t.order == byHash && len(like.Name) <= maxShortName {
+	if t.isUnsorted() || (t.order == byHash && len(like.Name) <= maxShortName) {
 		n.load()
-		found = n.scan(like.Name, r)
+		_, found = n.scan(like.Name, r)
 	} else {
 		var at spot
 		at, found = n.seek(t.order, key, like.Name)

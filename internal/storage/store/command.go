@@ -74,7 +74,7 @@ func decodeCollection(c *cache.Command) error {
 	case c.Op == cache.Expire:
 		c.Value = d.Collect().Value()
 	case c.Stamp.IsZero():
-		edit := d.Collect().Copy()
+		edit := d.CollectInOrder().Copy()
 		c.Value = edit.Value()
 		return edit.Check()
 	case c.Stamp.Before(d.Newest()):

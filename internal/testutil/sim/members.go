@@ -141,6 +141,9 @@ func membersOf(e *cache.Element) (names []string, values map[string]string) {
 			}
 			names, values[name] = append(names, name), m.Value
 		}
+		if all.Kind() == collection.Hash { // equal copies may list its fields in different orders
+			slices.Sort(names)
+		}
 	}
 	return names, values
 }
