@@ -38,10 +38,21 @@ step_smoke() {
   real_processes
   seeded
   named test/acceptance TestPage TestInvalidate TestReplicate || status=1
+  as_redis || status=1
+  subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1
+  return $status
+}
+
+# The comparisons with Redis 7.4, the version that Lateral reports. Debian has none, so they need micromamba.
+as_redis() {
+  local status=0
+  if ! command -v micromamba >/dev/null && [ ! -d "$tools/servers/redis7" ]; then
+    echo "skipped the comparisons with Redis 7.4: install micromamba"
+    return
+  fi
   named internal/redis/resp TestAnswersAsRedisDoes Test{Types,Sketches,Tiers,RemoteTierMerges,ExactTypes,RelayedTypes,Pipelines,Scenes,Messages,Scripts,Patterns}AsRedis || status=1
   named internal/redis/command TestScenariosAsRedis || status=1
   named internal/redis/script TestProgramsAsRedis TestCasesAsRedis || status=1
-  subtests=JCS_3.2.1 named test/interop TestValues TestCommands || status=1
   return $status
 }
 

@@ -52,6 +52,7 @@ step_install() {
     as_root apt-get update -q >/dev/null
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}" >/dev/null
   fi
+  if command -v micromamba >/dev/null; then install_server redis7; fi
   if [ $tier = full ]; then
     unpack_network_tools
     npm_install npm "$axe"
@@ -109,14 +110,17 @@ install_helm() {
 
 # Needs micromamba. Without these servers, the tests that compare with them are skipped.
 step_servers() {
-  local name dir
-  for name in "${!server_@}"; do
-    dir=$tools/servers/${name#server_}
-    [ "$(cat "$dir/installed" 2>/dev/null)" != "${!name}" ] || continue
-    rm -rf "$dir"
-    micromamba create -q -y -p "$dir" --override-channels -c conda-forge "${!name}" >/dev/null
-    echo "${!name}" >"$dir/installed"
-  done
+  local name
+  for name in "${!server_@}"; do install_server "${name#server_}"; done
+}
+
+# install_server NAME installs server_NAME of .ci/versions below .ci/.tools/servers.
+install_server() {
+  local package=server_$1 dir=$tools/servers/$1
+  [ "$(cat "$dir/installed" 2>/dev/null)" != "${!package}" ] || return 0
+  rm -rf "$dir"
+  micromamba create -q -y -p "$dir" --override-channels -c conda-forge "${!package}" >/dev/null
+  echo "${!package}" >"$dir/installed"
 }
 
 # The only step that needs more than package registries, so it runs on request. Without it, the

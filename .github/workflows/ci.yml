@@ -32,6 +32,10 @@ jobs:
           persist-credentials: false
       - name: Let git read the workspace, which another user owns
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install micromamba, which installs the Redis that replies are compared with
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - name: Gate
         run: .ci/run
       - name: Full suite

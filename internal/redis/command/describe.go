@@ -25,9 +25,9 @@ func Describe(r *Runner, w *wire.Writer, args [][]byte) error {
 		writeInfos(w, t.named(rest))
 	case isWord(sub, "docs"):
 		writeDocs(w, slices.DeleteFunc(t.named(rest), func(cmd *Command) bool { return cmd == nil }))
-	case isWord(sub, "getkeys") && len(rest) > 1:
+	case isWord(sub, "getkeys") && len(rest) > 0:
 		return writeKeys(w, t, rest, false)
-	case isWord(sub, "getkeysandflags") && len(rest) > 1:
+	case isWord(sub, "getkeysandflags") && len(rest) > 0:
 		return writeKeys(w, t, rest, true)
 	default:
 		return ErrSubcommand

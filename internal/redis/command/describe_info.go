@@ -70,6 +70,8 @@ func (cmd *Command) changesKeys() bool {
 	return cmd.accesses(Write) || (cmd.Category == "keyspace" && cmd.Has(MayReplicate))
 }
 
+func (cmd *Command) blocks() bool { return cmd.Has(Blocking) || waitingCommands.has(cmd.lowerName) }
+
 func (cmd *Command) hasMovableKeys() bool {
 	return !cmd.Has(Container) && (cmd.Keys.NumKeys != 0 || cmd.Keys.Find != nil || cmd.Has(Indirect))
 }
@@ -82,7 +84,7 @@ func (cmd *Command) reportedFlags() []string {
 		{"admin", cmd.admin},
 		{"pubsub", cmd.Category == "pubsub" && !cmd.Has(Container)},
 		{"noscript", cmd.Has(NoScript) && !cmd.Has(Container)},
-		{"blocking", cmd.Has(Blocking)},
+		{"blocking", cmd.blocks()},
 		{"fast", cmd.Has(Fast)},
 		{"no_auth", cmd.Has(NoAuth)},
 		{"no_multi", cmd.Has(NoMulti)},
@@ -102,7 +104,7 @@ func (cmd *Command) categories() []string {
 		{"admin", cmd.admin},
 		{"fast", cmd.Has(Fast)},
 		{"slow", !cmd.Has(Fast)},
-		{"blocking", cmd.Has(Blocking)},
+		{"blocking", cmd.blocks()},
 		{"dangerous", cmd.admin || dangerousCommands.has(cmd.lowerName)},
 	})
 	name, _, _ := strings.Cut(cmd.lowerName, "|")
@@ -232,10 +234,10 @@ func writeKeys(w *wire.Writer, t *Table, request [][]byte, withFlags bool) error
 	switch {
 	case cmd == nil:
 		return wire.Error("ERR Invalid command specified")
-	case !cmd.Takes(len(request)):
-		return wire.Error("ERR Invalid number of arguments specified for command")
 	case !cmd.Keys.Any():
 		return wire.Error("ERR The command has no key arguments")
+	case !cmd.Takes(len(request)):
+		return wire.Error("ERR Invalid number of arguments specified for command")
 	}
 	flags, others := cmd.flagsOfKeys()
 	if cmd.Overwrites != nil && cmd.Overwrites(request) && flags == "RW access update" { // SET, by its options

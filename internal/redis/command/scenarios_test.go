@@ -104,7 +104,7 @@ func TestEveryCommandHasAScenario(t *testing.T) {
 // The replies that the scenarios expect are those of redis-server.
 func TestScenariosAsRedis(t *testing.T) {
 	lab.Long(t)
-	conn, err := net.Dial("tcp", redistest.Start(t, "--databases", "2").Addr())
+	conn, err := net.Dial("tcp", redistest.Redis74.Start(t, "--databases", "2").Addr())
 	if err != nil {
 		t.Fatal(err)
 	}

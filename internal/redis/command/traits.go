@@ -37,6 +37,9 @@ const adminCommands nameList = `bgrewriteaof bgsave failover lateral.archive lat
 // dangerousCommands are in the ACL category of that name, together with adminCommands.
 const dangerousCommands nameList = "flushall flushdb info keys lastsave migrate restore role sort sort_ro"
 
+// waitingCommands are reported as blocking, although they wait for other hosts and for no key.
+const waitingCommands nameList = "wait waitaof"
+
 // furtherCategories are those that follow neither from a row nor from its group. A command includes its subcommands.
 var furtherCategories = []struct {
 	name     string
@@ -44,7 +47,6 @@ var furtherCategories = []struct {
 }{
 	{"connection", "auth client command echo hello ping quit readonly readwrite reset select wait waitaof"},
 	{"admin", "lastsave role"},
-	{"blocking", "wait waitaof"},
 	{"set", "sort sort_ro"},
 	{"sortedset", "sort sort_ro"},
 	{"string", "lateral.set lateral.tree lateral.type"},
@@ -99,8 +101,8 @@ func (cmd *Command) flagsOfKeys() (first, others string) {
 // subcommandArities has the number of words of each subcommand that does not take exactly its two names.
 const subcommandArities nameList = `acl|cat=-2 acl|deluser=-3 acl|dryrun=-4 acl|genpass=-2 acl|getuser=3 acl|log=-2 acl|setuser=-3
 	client|caching=3 client|kill=-3 client|list=-2 client|no-evict=3 client|no-touch=3 client|pause=-3
-	client|reply=3 client|setinfo=4 client|setname=3 client|tracking=-3 client|unblock=-3 command|docs=-2 command|getkeys=-4
-	command|getkeysandflags=-4 command|info=-2 command|list=-2 config|get=-3 config|set=-4 latency|graph=3 latency|histogram=-2
+	client|reply=3 client|setinfo=4 client|setname=3 client|tracking=-3 client|unblock=-3 command|docs=-2 command|getkeys=-3
+	command|getkeysandflags=-3 command|info=-2 command|list=-2 config|get=-3 config|set=-4 latency|graph=3 latency|histogram=-2
 	latency|history=3 latency|reset=-2 memory|usage=-3 object|encoding=3 object|freq=3 object|idletime=3 object|refcount=3
 	pubsub|channels=-2 pubsub|numsub=-2 pubsub|shardchannels=-2 pubsub|shardnumsub=-2 script|exists=-3 script|flush=-2 script|load=3
 	slowlog|get=-2 xgroup|create=-5 xgroup|createconsumer=5 xgroup|delconsumer=5 xgroup|destroy=4 xgroup|setid=-5 xinfo|consumers=4

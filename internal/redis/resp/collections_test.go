@@ -121,7 +121,6 @@ func TestSlowWriteIsNotStarvedByQuickOnes(t *testing.T) {
 	c.Expect("#0", "EXISTS", "l")
 }
 
-// Redis 7.0, which the other tests compare with, does not have the ID +.
 func TestReadOfTheLastEntry(t *testing.T) {
 	c := newSite(t, 1).client(0, "0")
 	c.Expect("nil", "XREAD", "STREAMS", "x", "+")

@@ -31,8 +31,6 @@ var notCompared = []struct{ name, why string }{
 	{"CONFIG REWRITE", "there is no file to write"},
 	{"LATERAL.IMPORT", "it is not Redis's"},
 	{"LATERAL.LAYOUT", "it is not Redis's"},
-	{"CLIENT SETINFO", "came with Redis 7.2, and Debian's is 7.0"},
-	{"CLIENT NO-TOUCH", "came with Redis 7.2"},
 }
 
 // requests are the fixed parts of what the comparison sends.
@@ -70,7 +68,7 @@ func scenarioSteps(t *testing.T) []resptest.Step {
 	return slices.Concat(resptest.ReadScenarios(t, "../command/testdata/*.txt")...)
 }
 
-// unknownToRedis returns the commands with no step in their scenarios that Redis 7.0 answers alike.
+// unknownToRedis returns the commands with no step in their scenarios that Redis 7.4 answers alike.
 func unknownToRedis(t *testing.T) (names []string) {
 	asRedis := map[string]bool{}
 	for _, step := range scenarioSteps(t) {

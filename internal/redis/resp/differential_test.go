@@ -18,19 +18,14 @@ import (
 
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
-	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
 
-// redis starts a real server on a socket of its own. Without one the test is skipped, or fails
-// with LATERAL_REQUIRE.
+// redis starts the version of Redis that a node reports, on a socket of its own. Without it the test is skipped.
 func redis(t *testing.T) string {
 	t.Helper()
-	lab.Long(t)
-	bin, err := exec.LookPath("redis-server")
-	if err != nil {
-		lab.Missing(t, "needs redis-server to compare with: apt-get install redis-server")
-	}
+	bin := redistest.Redis74.Program(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "redis")
 	cmd := exec.Command(bin, "--port", "0", "--unixsocket", path, "--save", "", "--appendonly", "no", "--dir", dir, "--hash-max-listpack-entries", "1000")

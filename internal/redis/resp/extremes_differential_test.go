@@ -107,7 +107,7 @@ func extremeRequests(random *rand.Rand) (all [][]string) {
 	}
 	add(moreShapes, typeWords)
 	add(conditionalShapes["conditions"], typeWords)
-	add(groupShapes+"|"+laterGroupShapes, groupWords)
+	add(groupShapes, groupWords)
 	add(fieldShapes, fieldWords)
 	return slices.DeleteFunc(slices.DeleteFunc(all, hasNoFixedReply), overflowsInRedis)
 }

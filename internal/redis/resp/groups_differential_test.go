@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -31,10 +30,8 @@ XREADGROUP GROUP $G $C COUNT 1 STREAMS $X $X $NEW $NEW|XREADGROUP COUNT 1 COUNT 
 XACK $X $G $ID|XACK $X $G $ID $ID $ID|XPENDING $X $G|XPENDING $X $G $LOW $HIGH $N|XPENDING $X $G - + 9|XPENDING $X $G $LOW + 9 $C
 XPENDING $X $G IDLE $IDLE - + 9 $C|XPENDING $X $G IDLE 1 -|XCLAIM $X $G $C $IDLE $ID $ID|XCLAIM $X $G $C $IDLE $ID $ID $OPT $OPT
 XCLAIM $X $G $C 0 $ID $ID IDLE 600000|XCLAIM $X $G $C 0 $ID TIME 1500000000000 RETRYCOUNT $N FORCE JUSTID LASTID $ID|XAUTOCLAIM $X $G $C $IDLE $LOW
-XAUTOCLAIM $X $G $C $IDLE $LOW COUNT $N $OPT|XAUTOCLAIM $X $G $C $IDLE - COUNT $N|XINFO STREAM $X|XINFO STREAM $X $OPT|XINFO GROUPS`
-
-// laterGroupShapes need Redis 7.4. Before, consumers were created and lags computed by other rules.
-const laterGroupShapes = `XINFO GROUPS $X|XINFO GROUPS x1|XINFO CONSUMERS $X $G|XINFO STREAM $X FULL|XINFO STREAM $X FULL COUNT $N
+XAUTOCLAIM $X $G $C $IDLE $LOW COUNT $N $OPT|XAUTOCLAIM $X $G $C $IDLE - COUNT $N|XINFO STREAM $X|XINFO STREAM $X $OPT|XINFO GROUPS
+XINFO GROUPS $X|XINFO GROUPS x1|XINFO CONSUMERS $X $G|XINFO STREAM $X FULL|XINFO STREAM $X FULL COUNT $N
 XGROUP CREATECONSUMER $X $G $C|XREADGROUP GROUP $G $C STREAMS $X $AT|XREADGROUP GROUP g c STREAMS $X $X >|XSETID $X $AT
 XSETID $X $ID ENTRIESADDED $N|XSETID $X 9-9 ENTRIESADDED 50 MAXDELETEDID $ID`
 
@@ -62,14 +59,7 @@ func stable(reply string) string {
 // Random requests of consumer groups are answered as Redis answers them. With two nodes they go to both in turn,
 // and both then hold the same.
 func TestGroupsAsRedis(t *testing.T) {
-	compareGroups(t, respconn.Dial(t, redis(t)), splitShapes(groupShapes))
-}
-
-func TestGroupsAsRedis74(t *testing.T) {
-	compareGroups(t, respconn.Dial(t, redistest.Redis74.Start(t).Addr()), splitShapes(groupShapes+"|"+laterGroupShapes))
-}
-
-func compareGroups(t *testing.T, theirs *respconn.Conn, shapes []string) {
+	theirs, shapes := respconn.Dial(t, redis(t)), splitShapes(groupShapes)
 	ordered := emptySite(t, "jcs.region.Rep.cacheattributes.Mode=ordered\n")
 	ordered.add(1)
 	ordered.add(2)

@@ -28,15 +28,12 @@ var intended = []struct {
 	what string
 	is   func(args []string, theirs, ours string) bool
 }{
-	{"fields of hashes, members of sets and keys come in another order", func(args []string, theirs, ours string) bool {
+	{"keys, members of sets, and fields of hashes that are large or in a region that merges come in another order", func(args []string, theirs, ours string) bool {
 		switch args[0] {
 		case "HGETALL", "HKEYS", "HVALS", "HSCAN", "HRANDFIELD", "KEYS", "SCAN", "SMEMBERS", "SSCAN", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER":
 			return sorted(theirs) == sorted(ours)
 		}
 		return false
-	}},
-	{"`ZRANK` takes `WITHSCORE`, as in Redis 7.2", func(args []string, theirs, ours string) bool {
-		return strings.HasSuffix(args[0], "RANK") && len(args) == 4 && strings.HasPrefix(theirs, "-ERR wrong number") && ours == "-ERR syntax error"
 	}},
 	{"remaining TTLs differ by timing", func(args []string, theirs, ours string) bool {
 		switch args[0] {
@@ -77,12 +74,11 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` has fewer fields, plus `lateral_…`, `protocol_errors` and `client_output_buffer_limit_disconnections`", func(args []string, theirs, ours string) bool {
-		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors", "client_output_buffer_limit_disconnections",
-			"expired_subkeys", "acl_access_denied_") // of Redis 7.4
+	{"`INFO` has fewer fields, plus `lateral_…` and `protocol_errors`", func(args []string, theirs, ours string) bool {
+		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors")
 	}},
 	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {
-		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs, "lib-name", "lib-ver") &&
+		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs) &&
 			strings.Count(ours, "\n") == strings.Count(theirs, "\n") && told(ours) == told(theirs)
 	}},
 	{"`TIME` and `CLIENT ID` return other values", func(args []string, theirs, ours string) bool {
@@ -108,7 +104,7 @@ var intended = []struct {
 		case "COUNT":
 			return strings.HasPrefix(ours, "a reads #")
 		case "LIST":
-			return namesIn(regexp.MustCompile(`[a-z.]+`), ours, theirs, append(newerCommands, "lateral.", "setinfo", "touch")...) // these came with 7.2
+			return namesIn(regexp.MustCompile(`[a-z.]+`), ours, theirs, append(newerCommands, "lateral.")...)
 		case "DOCS":
 			return strings.HasPrefix(ours, "a reads "+strings.Split(theirs, " ")[2]+" ") && strings.Contains(ours, "summary ")
 		case "INFO":
@@ -138,9 +134,8 @@ var intended = []struct {
 	}},
 }
 
-// newerCommands are those that Redis 7.0 does not list.
-var newerCommands = strings.Fields(`waitaof delifeq msetex hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat
-	hpexpiretime hpttl hsetex httl`)
+// newerCommands are those that Redis 7.4 does not list.
+var newerCommands = strings.Fields("delifeq msetex hgetdel hgetex hsetex")
 
 var (
 	infoName   = regexp.MustCompile(`(?m)^[#a-z][A-Za-z0-9_ ]*`)
@@ -172,7 +167,7 @@ func told(answer string) string {
 func keySpecs(answer string) string {
 	var out []string
 	for _, m := range keySpec.FindAllStringSubmatch(answer, -1) {
-		out = append(out, strings.Replace(m[1], "rank #3", "rank #-3", 1)+" "+m[2]) // WITHSCORE came with 7.2
+		out = append(out, m[1]+" "+m[2])
 	}
 	return fmt.Sprintf("%d;%s", strings.Count(answer, "nil"), strings.Join(out, ";"))
 }

@@ -16,7 +16,7 @@ type Newer string
 // Their exact versions are in .ci/versions.
 const (
 	Redis6  Newer = "redis6" // older, for its files and its replication stream
-	Redis74 Newer = "redis7" // the version that Lateral reports
+	Redis74 Newer = "redis7" // the version that Lateral reports, with which its replies are compared
 	Redis8  Newer = "redis8"
 	Valkey9 Newer = "valkey9"
 )

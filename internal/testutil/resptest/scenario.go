@@ -20,7 +20,7 @@ import (
 //	SET k "two words"  -> OK
 //	LATERAL.TYPE k     => "bytes"
 //
-// After -> stands the reply of Redis 7.0 too; after => only Lateral's. A reply is written as Show
+// After -> stands the reply of Redis 7.4 too; after => only Lateral's. A reply is written as Show
 // does, and … in it stands for any text. An empty line ends a scenario, and # begins a comment line.
 type Step struct {
 	Where   string // file and line
