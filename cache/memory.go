@@ -4,7 +4,7 @@ package cache
 
 // ErrMemory says that the node is at its memory limit and can evict nothing, so a write that needs
 // memory was not carried out. It wraps ErrFull.
-var ErrMemory error = memoryError{}
+var ErrMemory = error(memoryError{})
 
 // A memoryError leaves out the text of ErrFull, which speaks of a region.
 type memoryError struct{}
