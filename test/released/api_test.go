@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -47,10 +48,35 @@ func TestPublicAPI(t *testing.T) {
 				}
 				apidiff(t, source, "-w", exported, pkg)
 				// The exit status is 0 whatever the report says.
-				if report := apidiff(t, lab.Root(t), "-incompatible", exported, pkg); report != "" {
+				if report := withoutMoves(apidiff(t, lab.Root(t), "-incompatible", exported, pkg)); report != "" {
 					t.Errorf("%s is incompatible with %s:\n%s", pkg, r.Name, report)
 				}
 			}
 		})
+	}
+}
+
+var (
+	changedType  = regexp.MustCompile(`: changed from (.+) to (.+)`)
+	internalPath = regexp.MustCompile(`lateral/internal/(\w+/)*`)
+)
+
+// withoutMoves drops the changes in which only the folder of an internal package differs. A program cannot import
+// such a package, so it knows the type by its public alias alone.
+func withoutMoves(report string) (rest string) {
+	for line := range strings.Lines(report) {
+		types := changedType.FindStringSubmatch(internalPath.ReplaceAllString(line, "internal/"))
+		if types == nil || types[1] != types[2] {
+			rest += line
+		}
+	}
+	return rest
+}
+
+func TestWithoutMoves(t *testing.T) {
+	const moved = "- T: changed from lateral/internal/a.T to lateral/internal/ops/a.T\n"
+	const broken = "- T: changed from lateral/internal/a.T to lateral/internal/ops/b.T\n- F: changed from func() to func(int)\n- G: removed\n"
+	if got := withoutMoves(moved + broken); got != broken {
+		t.Errorf("%q", got)
 	}
 }
