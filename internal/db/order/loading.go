@@ -65,7 +65,7 @@ func (o *Order) reviewRelay() {
 		}
 	}
 	o.roster.choosePrimary()
-	o.reads.renew(view.Output{}, o.roster.primaryActs() && !o.host.Witness)
+	o.reads.renew(view.Output{}, o.roster.mayRelay())
 }
 
 // heartbeat returns the next for a process.

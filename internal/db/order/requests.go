@@ -255,7 +255,7 @@ func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
 	if e.state.Busy {
 		e.wake() // it is sent back
 	}
-	if from.received.View.Epoch() != e.View().Epoch() {
+	if v := e.View(); from.received.View.Epoch() != v.Epoch() || v.HasRemoved(from.received.ID) {
 		r.claim = 0 // it is sent back
 	}
 	if in.Bad == "" {

@@ -168,7 +168,7 @@ func (o *Order) enforce(out view.Output) {
 	if !next.Contains(position) {
 		out.Lease = 0
 	}
-	o.reads.renew(out, o.roster.primaryActs() && !out.Apart && !o.host.Witness)
+	o.reads.renew(out, o.roster.mayRelay() && !out.Apart)
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}

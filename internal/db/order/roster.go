@@ -164,6 +164,12 @@ func (r *roster) primaryActs() bool {
 	return p.state.Claim == r.View().Epoch().First
 }
 
+// mayRelay reports whether the primary may answer this member's reads. Its hello does not suffice: only with its
+// first heartbeat does this member have the cluster's users, and learn whether it has been removed.
+func (r *roster) mayRelay() bool {
+	return !r.host.Witness && r.primaryActs() && r.primary.received.View.Epoch() == r.View().Epoch()
+}
+
 // choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
 func (r *roster) choosePrimary() {
 	v := r.View()

@@ -35,17 +35,18 @@ jcs.region.X.cacheattributes.Founders=2
 	for i := range 2 {
 		s.add(i+1, func(c *resp.Config) { c.Map, _ = keyspace.ParseMap(databases) })
 	}
-	for _, key := range []string{"x:ready", "ready"} { // the exact region needs the link
-		for i := range 2 {
-			s.client(i, "0").Until("#0", "DEL", key)
-		}
-	}
+	// Both may have founded a cluster before they have met, and a write would keep those apart.
 	lab.Eventually(t, time.Minute, func() error {
 		if orderOf(s.nodes[0]).Replicas() != 1 {
 			return errors.New("a node is not current")
 		}
 		return errors.Join(s.nodes[0].Ready(), s.nodes[1].Ready())
 	})
+	for _, key := range []string{"x:ready", "ready"} {
+		for i := range 2 {
+			s.client(i, "0").Until("#0", "DEL", key)
+		}
+	}
 	if !orderOf(s.nodes[0]).Acts() {
 		s.swap()
 	}
