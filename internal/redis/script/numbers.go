@@ -51,7 +51,7 @@ func (l *state) commandWord(n float64) value {
 	case n == math.Trunc(n) && math.Abs(n) < 1<<53:
 		return l.newString(strconv.AppendInt(b, int64(n), 10))
 	}
-	return l.newString(append(b, wire.FormatDouble(n)...))
+	return l.newString(wire.AppendDouble(b, n))
 }
 
 // textOf converts a string or a number to text.

@@ -289,19 +289,22 @@ func (w *Writer) Push(n int) {
 
 // FormatDouble writes a number as Redis does since 7.2: an integer up to 2^62 in full, and any other number with the
 // fewest digits that identify it.
-func FormatDouble(f float64) string {
+func FormatDouble(f float64) string { return string(AppendDouble(make([]byte, 0, 32), f)) }
+
+// AppendDouble appends the text of FormatDouble.
+func AppendDouble(b []byte, f float64) []byte {
 	switch {
 	case math.IsInf(f, 0) || math.IsNaN(f):
-		return strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))
+		return append(b, strings.ToLower(strings.TrimPrefix(strconv.FormatFloat(f, 'f', 0, 64), "+"))...)
 	case f != 0 && f == math.Trunc(f) && math.Abs(f) <= 1<<62:
-		return strconv.FormatInt(int64(f), 10)
+		return strconv.AppendInt(b, int64(f), 10)
 	}
-	plain := strconv.FormatFloat(f, 'f', -1, 64)
-	if !needsExponent(f, plain) {
+	plain := strconv.AppendFloat(b, f, 'f', -1, 64)
+	if !needsExponent(f, string(plain[len(b):])) {
 		return plain
 	}
 	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
-	return mantissa + "e" + exponent[:1] + strings.TrimPrefix(exponent[1:], "0")
+	return append(b, mantissa+"e"+exponent[:1]+strings.TrimPrefix(exponent[1:], "0")...)
 }
 
 // needsExponent reports whether Redis prefers an exponent to the plain form of a number.
@@ -321,7 +324,7 @@ func (w *Writer) Double(f float64) {
 	if f != 0 && math.Abs(f) < 1<<53 && f == float64(int64(f)) { // most scores
 		digits = strconv.AppendInt(digits, int64(f), 10)
 	} else {
-		digits = append(digits, FormatDouble(f)...)
+		digits = AppendDouble(digits, f)
 	}
 	w.Decimal(digits)
 }
