@@ -74,5 +74,7 @@ func measureStart(s *site, h *process.Host, launch func(*process.Host)) string {
 	took := time.Since(began)
 	lab.Eventually(s.T, loadPatience, func() error { return s.hasCopy(h) })
 	s.settle()
-	return fmt.Sprintf("%.1f, copy after %.0f", took.Seconds(), time.Since(began).Seconds())
+	cell := fmt.Sprintf("%.1f, copy after %.0f", took.Seconds(), time.Since(began).Seconds())
+	s.T.Logf("%s: %s", h.Name, cell)
+	return cell
 }
