@@ -20,7 +20,7 @@ import (
 // A clusterJob measures the table of docs/benchmarks.md, beside the faster of the servers:
 //
 //	go run ./benchmarks/redis cluster -write                             all rows, into the page
-//	go run ./benchmarks/redis cluster -rows 'set-16|page.*' -rounds 3    some rows
+//	go run ./benchmarks/redis cluster -rows 'set-16|zadd.*' -rounds 3    some rows
 //	go run ./benchmarks/redis cluster -rows 'growth|fill' -keys 1000000  a smaller data set
 //	go run ./benchmarks/redis cluster -rows bullmq -profile /tmp         with a CPU profile of each host
 //

@@ -32,10 +32,14 @@ func plot(results []result) string {
 	var c canvas
 	c.rates(having(perSecond))
 	c.waits(having("ms"))
+	return svgImage(plotWidth, c.y+lineHeight, c.String())
+}
+
+func svgImage(width, height int, elements string) string {
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">
 <rect width="100%%" height="100%%" fill="#fff"/>
 %s</svg>
-`, plotWidth, c.y+lineHeight, &c.Builder)
+`, width, height, elements)
 }
 
 func (c *canvas) rates(rows []result) {

@@ -35,7 +35,7 @@ func byCPU(a, b *series) int  { return cmp.Compare(harness.Median(a.cpu), harnes
 func (j *clusterJob) compareRates(w workload) error {
 	var all []*series
 	for _, p := range j.products() {
-		s, err := j.start(p, layout{hosts: w.hosts, roundTrip: w.roundTrip})
+		s, err := j.start(p, layout{hosts: w.hosts})
 		if err != nil {
 			return err
 		}
@@ -52,9 +52,7 @@ func (j *clusterJob) compareRates(w workload) error {
 			all = append(all, &series{system: s, clients: clients})
 		}
 	}
-	if w.roundTrip == 0 { // relays need all cores
-		defer confineClients()()
-	}
+	defer confineClients()()
 	samples, err := harness.Interleave(all, 1, j.rounds, func(s *series) (harness.Figures, error) {
 		return s.system.drive(s.clients, j.duration, w.step)
 	})

@@ -66,7 +66,7 @@ func TestSmallRun(t *testing.T) {
 		t.Skip(err)
 	}
 	job := new(clusterJob)
-	execute(t, job, "-servers", server, "-rows", "page-3|bullmq|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
+	execute(t, job, "-servers", server, "-rows", "get-16|bullmq|delete|fill|flush", "-rounds", "1", "-time", "20ms", "-keys", "1000")
 	if len(job.results) != 6 {
 		t.Fatalf("%d rows", len(job.results))
 	}

@@ -24,7 +24,8 @@ import (
 func scenarios() []harness.Scenario {
 	const disk = "/var/tmp" // /tmp may be in memory
 	return []harness.Scenario{
-		{Name: "cluster", About: "rates of pages, writes, scripts and connections; waits among millions of keys", Dir: disk, Job: new(clusterJob)},
+		{Name: "pages", About: "the time of a page by the network's round trip: a model, and WordPress", Dir: disk, Job: new(pagesJob)},
+		{Name: "cluster", About: "rates of reads, writes, scripts and connections; waits among millions of keys", Dir: disk, Job: new(clusterJob)},
 		{Name: "features", About: "CPU time of writes with notifications, tracking, MULTI and scripts", Dir: disk, Job: new(featuresJob)},
 		{Name: "passes", About: "CPU time of KEYS and of a whole SCAN among a million keys", Dir: disk, Job: new(passesJob)},
 		{Name: "growth", About: "how the time of each command grows with its data", Dir: disk, Job: new(growthJob)},

@@ -7,6 +7,7 @@ package main
 import (
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"lateral/benchmarks/internal/harness"
@@ -17,30 +18,64 @@ const near, far = "127.0.0.1", "127.0.0.2"
 
 func address(ip string, port int) string { return net.JoinHostPort(ip, strconv.Itoa(port)) }
 
-// reach returns the IP address at which other hosts reach a port.
-func (s *system) reach(port int) (string, error) {
-	roundTrip := s.layout.roundTrip
-	if roundTrip == 0 {
+// A network is the relays between some hosts. They share one delay, which may change while connections are open.
+type network struct {
+	delay     atomic.Int64 // ns in each direction
+	listeners []net.Listener
+}
+
+// reach returns the IP address at which other hosts reach a port. The nil network has no relays.
+func (n *network) reach(port int) (string, error) {
+	if n == nil {
 		return near, nil
 	}
 	ln, err := net.Listen("tcp", address(far, port))
 	if err != nil {
 		return "", err
 	}
-	s.relays = append(s.relays, ln)
+	n.listeners = append(n.listeners, ln)
 	go func() {
 		for {
 			conn, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			go relay(conn, address(near, port), roundTrip/2)
+			go n.relay(conn, address(near, port))
 		}
 	}()
 	return far, nil
 }
 
-func relay(from net.Conn, addr string, delay time.Duration) {
+func (n *network) close() {
+	for _, ln := range n.listeners {
+		ln.Close()
+	}
+}
+
+// tune sets the delay with which a PING through a relay takes a given time, or comes closest to it. The relay's own
+// work and the kernel's timer add about 0.2 ms, so half the time would be too much.
+func (n *network) tune(through *client, roundTrip time.Duration) {
+	delay := roundTrip / 2
+	n.setDelay(delay)
+	for range 4 {
+		excess := time.Duration(pingTime(through, 31)*float64(time.Millisecond)) - roundTrip
+		delay = max(delay-excess/2, 0)
+		n.setDelay(delay)
+	}
+}
+
+func (n *network) setDelay(d time.Duration) {
+	if n != nil {
+		n.delay.Store(int64(d))
+	}
+}
+
+// pingTime returns the median of some PINGs, in ms.
+func pingTime(c *client, pings int) float64 {
+	return medianTime(pings, func() { c.send("PING").expect("+PONG") })
+}
+
+func (n *network) relay(from net.Conn, addr string) {
 	defer from.Close()
 	// A node may dial the address from which a peer has come, and must not pass the relay by.
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(far)}}
@@ -48,12 +83,12 @@ func relay(from net.Conn, addr string, delay time.Duration) {
 	if err != nil {
 		return
 	}
-	go copyLate(from, to, delay)
-	copyLate(to, from, delay)
+	go n.copyLate(from, to)
+	n.copyLate(to, from)
 }
 
-// copyLate writes each read after a delay, without holding up the next.
-func copyLate(to, from net.Conn, delay time.Duration) {
+// copyLate writes each read after the delay, without holding up the next.
+func (n *network) copyLate(to, from net.Conn) {
 	type packet struct {
 		data []byte
 		due  time.Time
@@ -64,11 +99,11 @@ func copyLate(to, from net.Conn, delay time.Duration) {
 		defer close(packets)
 		buf := make([]byte, 64<<10)
 		for {
-			n, err := from.Read(buf)
+			size, err := from.Read(buf)
 			if err != nil {
 				return
 			}
-			packets <- packet{append([]byte(nil), buf[:n]...), time.Now().Add(delay)}
+			packets <- packet{append([]byte(nil), buf[:size]...), time.Now().Add(time.Duration(n.delay.Load()))}
 		}
 	}()
 	for p := range packets {

@@ -29,10 +29,10 @@ const patience = 4 * time.Minute
 
 // A layout says how a system is started.
 type layout struct {
-	hosts     int           // a server has one replica for any number above 1
-	roundTrip time.Duration // that relays add between hosts, and between a server and its clients
-	socket    bool          // clients connect to a Unix socket
-	settings  []string      // flags of each process, such as --maxmemory
+	hosts    int      // a server has one replica for any number above 1
+	network  *network // between hosts, and between a server and its clients; nil is loopback
+	socket   bool     // clients connect to a Unix socket
+	settings []string // flags of each process, such as --maxmemory
 }
 
 // A system is a running cluster, or a server with its replica.
@@ -42,13 +42,13 @@ type system struct {
 	run        *harness.Run
 	dir        string
 	hosts      []*host // the primary is the first
-	relays     []net.Listener
 	invitation string
 }
 
 type host struct {
 	name, dir string
 	addr      string
+	remote    string // where other hosts reach a server that is no replica
 	entry     string // where an application connects; "" for a replica
 	args      []string
 	process   *harness.Process
@@ -114,12 +114,13 @@ func (s *system) addHost() error {
 func (s *system) configureServer(h *host, port int) error {
 	h.args = []string{"--bind", near, "--dir", h.dataDir(), "--appendonly", "yes", "--save", "", "--repl-diskless-sync-delay", "0"}
 	if len(s.hosts) > 0 {
-		ip, primaryPort, err := net.SplitHostPort(s.hosts[0].addr)
+		ip, primaryPort, err := net.SplitHostPort(s.hosts[0].remote)
 		h.args = append(h.args, "--replicaof", ip, primaryPort)
 		return err
 	}
-	ip, err := s.reach(port)
-	h.entry = address(ip, port)
+	ip, err := s.layout.network.reach(port)
+	h.remote = address(ip, port)
+	h.entry = h.remote
 	return err
 }
 
@@ -127,7 +128,7 @@ var invitationPattern = regexp.MustCompile(`lateral://[^\s']+`)
 
 // configureHost runs "lateral invite" for the first host, and "lateral join" for the others.
 func (s *system) configureHost(h *host, meshPort int) error {
-	ip, err := s.reach(meshPort)
+	ip, err := s.layout.network.reach(meshPort)
 	if err != nil {
 		return err
 	}
@@ -188,9 +189,6 @@ func (s *system) processes() (g harness.Group) {
 
 func (s *system) stop() {
 	s.processes().Kill()
-	for _, ln := range s.relays {
-		ln.Close()
-	}
 	for _, h := range s.hosts {
 		os.RemoveAll(h.dataDir()) // the systems of one run would together fill the disk
 	}

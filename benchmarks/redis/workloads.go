@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // A workload is a row of rates.
@@ -17,7 +16,6 @@ type workload struct {
 	name, title string
 	goal        goal
 	hosts       int
-	roundTrip   time.Duration
 	clients     int
 	waits       bool                // a server gets WAIT 1 0 with each write
 	prepare     func(c *client)     // once for each client; may be nil
@@ -51,8 +49,6 @@ return n`
 
 func workloads(tools string) []workload {
 	all := []workload{
-		{name: "page-2", title: "pages, two hosts", goal: atLeast(3.8), hosts: 2, roundTrip: time.Millisecond, clients: 1, prepare: seed, step: page},
-		{name: "page-3", title: "pages, three hosts", goal: atLeast(2.7), hosts: 3, roundTrip: time.Millisecond, clients: 1, prepare: seed, step: page},
 		{name: "get-16", title: "GET, pipelined", prepare: seed, step: reads},
 		{name: "mixed-16", title: "the same while 10 clients write", prepare: seed, step: mixed},
 	}
@@ -139,17 +135,6 @@ func mixed(c *client) int {
 		c.expect("+OK")
 	}
 	return pipeline
-}
-
-// page reads ten keys and writes two. The read after a write is of the same key.
-func page(c *client) int {
-	for i := range 10 {
-		if i%5 == 0 {
-			set(c, i)
-		}
-		get(c, i)
-	}
-	return 1
 }
 
 // visit is a request of PHP without persistent connections.
