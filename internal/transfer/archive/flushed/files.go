@@ -143,7 +143,7 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 }
 
 func (k *Keeper) fit(costs map[string]int64, room int64) {
-	k.stored.States = choose(k.stored.States, func(s *State) bool {
+	k.stored.choose(func(s *State) bool {
 		links := s.Links()
 		var need int64
 		for name := range links {

@@ -59,15 +59,20 @@ type Keeper struct {
 // An index is some flushes.
 type index struct {
 	States []State                `json:"states"`
-	Last   map[string]cache.Stamp `json:"last"` // the latest flush of each region, kept or not
+	Last   map[string]cache.Stamp `json:"last"`   // the latest flush of each region, kept or not
+	Counts map[string]int         `json:"counts"` // of the flushes of each region that had keys, kept or not
 }
 
-func newIndex() index { return index{Last: map[string]cache.Stamp{}} }
+func newIndex() index { return index{Last: map[string]cache.Stamp{}, Counts: map[string]int{}} }
 
 // take moves the flushes of another index to the end.
 func (x *index) take(later *index) {
-	x.States = limit(join(x.States, later.States...))
+	x.States = join(x.States, later.States...)
 	maps.Copy(x.Last, later.Last)
+	for region, count := range later.Counts {
+		x.Counts[region] += count
+	}
+	x.limit()
 	*later = newIndex()
 }
 
@@ -103,8 +108,9 @@ func (k *Keeper) End(f Flush) {
 	if f.Keys == 0 {
 		return
 	}
+	k.noted.Counts[f.Region]++
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
-		k.noted.States = limit(k.noted.States)
+		k.noted.limit()
 	}
 	k.noted.States = join(k.noted.States, State{k.grouping.name(), k.c.Now(), []Flush{f}})
 }

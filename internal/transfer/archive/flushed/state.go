@@ -5,6 +5,7 @@ package flushed
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"math/bits"
 	"path/filepath"
 	"slices"
@@ -80,25 +81,47 @@ func join(states []State, later ...State) []State {
 	return append(states, later[1:]...)
 }
 
-// choose offers the states to keep: the largest first, and among those of about one size the latest.
-// It returns the ones that were kept, in their order.
-func choose(states []State, keep func(*State) bool) []State {
-	var ranked []*State
-	for i := range slices.Backward(states) {
-		ranked = append(ranked, &states[i])
+// rank returns the states, the most valuable first. Each set of databases gets a turn before any gets a second, and
+// offers its largest state first, or among those of about one size the latest. Within a turn the databases that are
+// flushed least often come first, because a rare flush is more likely a mistake than the routine of a cache.
+func (x *index) rank() (ranked []*State) {
+	for i := range slices.Backward(x.States) {
+		ranked = append(ranked, &x.States[i])
 	}
 	slices.SortStableFunc(ranked, func(a, b *State) int { return cmp.Compare(b.magnitude(), a.magnitude()) })
-	kept := map[*State]bool{}
+	turn, turns := map[*State]int{}, map[string]int{}
 	for _, s := range ranked {
+		turns[s.regions()]++
+		turn[s] = turns[s.regions()]
+	}
+	slices.SortStableFunc(ranked, func(a, b *State) int {
+		return cmp.Or(cmp.Compare(turn[a], turn[b]), cmp.Compare(x.fewestFlushes(a), x.fewestFlushes(b)))
+	})
+	return ranked
+}
+
+// fewestFlushes returns the count of the state's database that is flushed least often.
+func (x *index) fewestFlushes(s *State) int {
+	fewest := math.MaxInt
+	for _, f := range s.Flushes {
+		fewest = min(fewest, x.Counts[f.Region])
+	}
+	return fewest
+}
+
+// choose offers the states in the order of their rank, and drops those that keep refuses.
+func (x *index) choose(keep func(*State) bool) {
+	kept := map[*State]bool{}
+	for _, s := range x.rank() {
 		kept[s] = keep(s)
 	}
 	var chosen []State
-	for i := range states {
-		if kept[&states[i]] {
-			chosen = append(chosen, states[i])
+	for i := range x.States {
+		if kept[&x.States[i]] {
+			chosen = append(chosen, x.States[i])
 		}
 	}
-	return chosen
+	x.States = chosen
 }
 
 // How many states are kept in all, and of the same databases. The second bound keeps a test suite from
@@ -107,13 +130,13 @@ const maxStates, maxAlike = 32, 5
 
 // limit applies those bounds. The latest state of some databases has a place of its own among theirs, and up
 // to half of all places are set apart for such states.
-func limit(states []State) []State {
+func (x *index) limit() {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
-	for i := range states {
-		latest[states[i].regions()] = &states[i]
+	for i := range x.States {
+		latest[x.States[i].regions()] = &x.States[i]
 	}
 	spare := max(maxStates-len(latest), maxStates/2)
-	return choose(states, func(s *State) bool {
+	x.choose(func(s *State) bool {
 		regions := s.regions()
 		if latest[regions] != s {
 			earlier[regions]++

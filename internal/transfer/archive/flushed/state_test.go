@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package flushed
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+// namesInRank takes flushes as "REGION BYTES", the oldest first. After each, only so many states have room.
+func namesInRank(t *testing.T, room int, flushes ...string) string {
+	stored := newIndex()
+	for i, line := range flushes {
+		var f Flush
+		fmt.Sscan(line, &f.Region, &f.Bytes)
+		noted := newIndex()
+		noted.States, noted.Counts[f.Region] = []State{{Name: fmt.Sprint(f.Region, i), Flushes: []Flush{f}}}, 1
+		stored.take(&noted)
+		left := room
+		stored.choose(func(*State) bool {
+			left--
+			return left >= 0
+		})
+		text, _ := json.Marshal(stored) // the order must outlast a restart
+		stored = index{}
+		if err := json.Unmarshal(text, &stored); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var names []string
+	for _, s := range stored.rank() {
+		names = append(names, s.Name)
+	}
+	return strings.Join(names, " ")
+}
+
+func TestRoutineFlushesGiveWay(t *testing.T) {
+	const cache, sessions, fewSessions = "cache 40000000", "sessions 50000", "sessions 100"
+	for _, c := range []struct {
+		room    int
+		flushes []string
+		want    string
+	}{
+		{3, []string{sessions, cache, cache, cache, cache}, "sessions0 cache4 cache3"},
+		{1, []string{cache, cache, sessions, cache}, "sessions2"},
+		{2, []string{sessions, fewSessions, cache, cache, cache}, "sessions0 cache4"},
+		{1, []string{cache, sessions}, "cache0"}, // neither is routine, so the larger loss counts
+	} {
+		if got := namesInRank(t, c.room, c.flushes...); got != c.want {
+			t.Errorf("%q with room for %d: %s, want %s", c.flushes, c.room, got, c.want)
+		}
+	}
+}
