@@ -5,3 +5,6 @@
 package vfs
 
 func (OS) Free(string) (int64, error) { return Unlimited, nil }
+
+// OnDifferentDisks reports whether two paths are known to be in different file systems.
+func OnDifferentDisks(string, string) bool { return false }

@@ -14,3 +14,9 @@ func (OS) Free(dir string) (int64, error) {
 	}
 	return min(int64(s.Bavail)*int64(s.Bsize), Unlimited), err
 }
+
+// OnDifferentDisks reports whether two paths are known to be in different file systems.
+func OnDifferentDisks(a, b string) bool {
+	var first, second unix.Stat_t
+	return unix.Stat(a, &first) == nil && unix.Stat(b, &second) == nil && first.Dev != second.Dev
+}

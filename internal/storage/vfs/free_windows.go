@@ -13,3 +13,6 @@ func (OS) Free(dir string) (int64, error) {
 	err = windows.GetDiskFreeSpaceEx(name, &free, nil, nil)
 	return int64(free), err
 }
+
+// OnDifferentDisks reports whether two paths are known to be in different file systems.
+func OnDifferentDisks(string, string) bool { return false }

@@ -37,7 +37,9 @@ type Host struct {
 type Config struct {
 	Host
 	Dir string // of SaveFile, on the machine's file system; "" without a state directory
-	Log *slog.Logger
+	// BackupDir takes the backups in place of Dir, unless it is "". It must exist, and hosts may share it.
+	BackupDir string
+	Log       *slog.Logger
 	// Write writes all databases as an RDB file.
 	Write func(ctx context.Context, to io.Writer) (keys int, err error)
 }

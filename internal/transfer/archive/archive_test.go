@@ -175,3 +175,37 @@ func TestFirstOfManyRestoresIsUndone(t *testing.T) {
 		}
 	})
 }
+
+func TestHostsShareABackupDir(t *testing.T) {
+	common := filepath.Join(t.TempDir(), "mounted")
+	open := func(name, dir, backupDir string) *Archive {
+		host := Host{Name: name, Service: "s", FS: vfs.OS{}, Now: time.Now, Bytes: new(atomic.Int64).Load}
+		return New(Config{Host: host, Dir: dir, BackupDir: backupDir, Log: slog.New(slog.DiscardHandler), Write: func(context.Context, io.Writer) (int, error) { return 1, nil }})
+	}
+	backUp := func(a *Archive) string {
+		t.Helper()
+		made, err := a.backUp(t.Context(), Regular)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.pruneBackups(made.Name, 2)
+		return made.File
+	}
+	state := t.TempDir()
+	first := backUp(open("web1", state, ""))
+	web1, web2 := open("web1", state, common), open("web2", "", common)
+	if _, err := web1.backUp(t.Context(), Regular); err == nil || !strings.Contains(err.Error(), "mounted does not exist") {
+		t.Errorf("without the directory: %v", err)
+	}
+	os.Mkdir(common, 0o700)
+	other, second := backUp(web2), backUp(web1)
+	if got := web1.backups(); len(got) != 2 || got[1].Path() != first || filepath.Dir(second) != filepath.Join(common, "web1-s") {
+		t.Errorf("%+v", got)
+	}
+	backUp(web1)
+	for path, stays := range map[string]bool{first: false, second: true, other: true} {
+		if _, err := os.Stat(path); (err == nil) != stays {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}

@@ -96,7 +96,7 @@ func (a *Archive) Status() *cache.BackupStatus {
 }
 
 func (a *Archive) backups() []Point {
-	points := a.filesIn(backupsDir)
+	points := a.backupFiles()
 	if info, err := os.Stat(filepath.Join(a.c.Dir, SaveFile)); err == nil && a.c.Dir != "" {
 		p := a.newPoint(Saved, info.ModTime(), vfs.OS{}, a.c.Dir)
 		p.addFile(SaveFile, info.Size())
@@ -107,12 +107,14 @@ func (a *Archive) backups() []Point {
 
 // Refresh finds the last backup anew, after the files have changed.
 func (a *Archive) Refresh() {
-	if a.c.Dir == "" {
+	if a.backupDir() == "" {
 		return
 	}
 	var last Record
 	var regular time.Time
-	readJSON(filepath.Join(a.c.Dir, backupsDir, externalFile), &last)
+	if a.c.Dir != "" {
+		readJSON(filepath.Join(a.c.Dir, backupsDir, externalFile), &last)
+	}
 	for _, p := range a.backups() {
 		if p.Time.After(last.Time) {
 			last = p.record()
@@ -171,11 +173,14 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	case <-ctx.Done():
 		return Record{}, context.Cause(ctx)
 	}
-	p, err := a.newFile(kind, backupsDir)
+	if err := a.prepareBackupDir(); err != nil {
+		return Record{}, err
+	}
+	p, err := a.newFile(kind, a.backupDir())
 	if err != nil {
 		return Record{}, err
 	}
-	out := sparingWriter{dir: p.Dir, reserve: retention.Reserve(a.c.Bytes())}
+	out := sparingWriter{dir: p.Dir, reserve: a.reserveIn(p.Dir)}
 	if err := out.check(0); err != nil {
 		return Record{}, err
 	}
@@ -205,7 +210,7 @@ func (a *Archive) pruneBackups(made string, keep int) {
 	if made != "" {
 		kept++
 	}
-	for _, p := range a.filesIn(backupsDir) {
+	for _, p := range a.backupFiles() {
 		if p.Kind != Regular {
 			continue
 		}
@@ -245,6 +250,9 @@ func (w *sparingWriter) Write(b []byte) (int, error) {
 }
 
 func (w *sparingWriter) check(more int64) error {
+	if w.reserve == 0 {
+		return nil
+	}
 	free, err := vfs.OS{}.Free(w.dir)
 	if err == nil && free-more < w.reserve {
 		return fmt.Errorf("the disk of %s has no room for it beside the %s that stay free for the data", w.dir, textfmt.Bytes(w.reserve))

@@ -3,6 +3,7 @@
 // Package archive has the restore points of one host: the earlier states of its Redis databases that are on disk.
 //
 //	SERVICE.dump/backups/NAME.rdb       regular backups and those on request (backups.go)
+//	BACKUP-DIR/HOST-SERVICE/NAME.rdb    the same, with backup-dir
 //	SERVICE.dump/undo/NAME.rdb          what a restore or an import has replaced (undo.go)
 //	SERVICE.dump/dump.rdb               the file of SAVE
 //	SERVICE.data/flushed/               the states before flushes (package flushed)

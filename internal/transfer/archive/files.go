@@ -35,12 +35,24 @@ type details struct {
 	Regions   []string  `json:"regions,omitempty"`
 }
 
-// filesIn returns the points of a directory below Config.Dir, the latest first.
-func (a *Archive) filesIn(subdirectory string) (points []Point) {
+// ownDir returns a directory below Config.Dir, or "" without a state directory.
+func (a *Archive) ownDir(name string) string {
 	if a.c.Dir == "" {
-		return nil
+		return ""
 	}
-	dir := filepath.Join(a.c.Dir, subdirectory)
+	return filepath.Join(a.c.Dir, name)
+}
+
+// filesIn returns the points of some directories, the latest first. "" has none.
+func filesIn(dirs ...string) (points []Point) {
+	for _, dir := range dirs {
+		points = appendFiles(points, dir)
+	}
+	slices.SortStableFunc(points, func(a, b Point) int { return b.Time.Compare(a.Time) })
+	return points
+}
+
+func appendFiles(points []Point, dir string) []Point {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		match := ownFile.FindStringSubmatch(e.Name())
@@ -59,16 +71,14 @@ func (a *Archive) filesIn(subdirectory string) (points []Point) {
 		p.addFile(e.Name(), info.Size())
 		points = append(points, p)
 	}
-	slices.SortStableFunc(points, func(a, b Point) int { return b.Time.Compare(a.Time) })
 	return points
 }
 
 // newFile returns a Point whose file is still to be written. The directory has no other writer meanwhile.
-func (a *Archive) newFile(kind Kind, subdirectory string) (Point, error) {
-	if a.c.Dir == "" {
+func (a *Archive) newFile(kind Kind, dir string) (Point, error) {
+	if dir == "" {
 		return Point{}, errNoDir
 	}
-	dir := filepath.Join(a.c.Dir, subdirectory)
 	if err := (vfs.OS{}).MkdirAll(dir); err != nil {
 		return Point{}, err
 	}

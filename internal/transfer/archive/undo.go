@@ -35,7 +35,7 @@ func (a *Archive) KeepReplaced(kind Kind, r Replaced) (name string, discard func
 	}
 	a.undoing.Lock()
 	defer a.undoing.Unlock()
-	p, err := a.newFile(kind, undoDir)
+	p, err := a.newFile(kind, a.ownDir(undoDir))
 	if err != nil {
 		return "", nil, err
 	}
@@ -74,7 +74,7 @@ func (a *Archive) undoTime(kind Kind) time.Duration {
 }
 
 func (a *Archive) undoPoints() []Point {
-	points := a.filesIn(undoDir)
+	points := filesIn(a.ownDir(undoDir))
 	for i, p := range points {
 		if !a.isUnfinished(p) {
 			points[i].Expires = p.Time.Add(a.undoTime(p.Kind))
