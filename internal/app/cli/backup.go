@@ -33,7 +33,8 @@ type backupCmd struct {
 
 func (*backupCmd) Help() string {
 	return `Writes all databases as they were at one moment, while clients go on. Redis,
-Valkey and lateral restore load the file. Only its owner can read it, and it
+Valkey and lateral restore load the file. It also has the cluster's settings and
+users, with the hashes of their passwords. Only its owner can read it, and it
 replaces an older one only when it is complete. For regular backups on all hosts:
 lateral config set backup-every 1d
 

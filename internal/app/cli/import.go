@@ -33,11 +33,12 @@ type importCmd struct {
 	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
 	Evict        bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
+	Settings     bool   `help:"Take over the source's eviction policy, notifications, timeouts and users."`
 	PasswordFile string `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
 	CA           string `name:"ca" placeholder:"FILE" help:"Authorities (PEM) of the server's certificate; default the system's."`
 	Cert         string `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
 	Key          string `placeholder:"FILE" help:"Its key; default the file of --cert."`
-	TempDir      string `placeholder:"DIR" help:"Where a snapshot and the writes after it wait; default $$TMPDIR."`
+	TempDir      string `placeholder:"DIR" help:"Where a snapshot and the writes after it wait; default $$TMPDIR if that is on a disk, else the state directory."`
 	inspect.Selector
 }
 
@@ -46,6 +47,9 @@ func (*importCmd) Help() string {
 or too little room on any host leave the cluster as it is. Databases that are
 not empty need --merge or --flush. Their clients wait while the keys are stored,
 and so see the old data or the new.
+
+The command first shows how the source's settings and users differ. They are
+copied only with --settings.
 
 A server is then followed as by a replica. When the command says "caught up",
 move the applications to Lateral, and then press Ctrl-C: it applies the server's
@@ -56,7 +60,7 @@ Exit status: 0 all was copied; 2 not, and the message says why.
 Examples:
 
   lateral import dump.rdb
-  lateral import redis://10.0.0.5:6379
+  lateral import redis://10.0.0.5:6379 --settings
   lateral import rediss://admin@cache.example --password-file password --once`
 }
 
@@ -86,7 +90,8 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
-	config := importer.Config{Evict: c.Evict, TempDir: c.TempDir, Progress: view.show, Note: view.note}
+	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
+	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note}
 	if c.Merge {
 		config.Existing = importer.Merge
 	} else if c.Flush {
@@ -140,12 +145,7 @@ func (c *importCmd) open(in io.Reader) (*os.File, error) {
 		}
 		in = f
 	}
-	return importer.Spool(c.TempDir, "lateral-import", func(to io.Writer) error {
-		if _, err := io.Copy(to, in); err != nil {
-			return &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
-		}
-		return nil
-	})
+	return spool(c.TempDir, in)
 }
 
 // export returns the databases of a data directory as an RDB file.
@@ -248,7 +248,9 @@ func importProblem(err error, changed bool) error {
 		return p
 	}
 	p := &console.Problem{Saw: err.Error(), Why: "nothing was changed", Err: err}
-	if changed {
+	if errors.Is(err, importer.ErrSettings) {
+		p.Why = "the cluster may have only a part of them"
+	} else if changed {
 		p.Why = "the import has ended, and the service may lack keys or writes of the source"
 	}
 	if advised, ok := errors.AsType[*importer.Error](err); ok {

@@ -20,7 +20,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
-	"lateral/internal/ops/host"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/recall"
@@ -30,15 +29,16 @@ import (
 )
 
 type restoreCmd struct {
-	Name    string `arg:"" optional:"" help:"A name from the list, or its beginning; or an RDB file."`
-	DB      []int  `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
-	Merge   bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
-	Replace bool   `xor:"action" help:"Remove the present keys, also for data that was set aside."`
-	Evict   bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
-	Force   bool   `help:"Restore even if the disk has no room to keep the present keys."`
-	To      string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
-	Delete  bool   `xor:"action" help:"Delete it on all hosts."`
-	TempDir string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
+	Name     string `arg:"" optional:"" help:"A name from the list, or its beginning; an RDB file; or - for standard input."`
+	DB       []int  `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
+	Merge    bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
+	Replace  bool   `xor:"action" help:"Remove the present keys, also for data that was set aside."`
+	Evict    bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
+	Settings bool   `help:"Take over the settings and users of a backup too."`
+	Force    bool   `help:"Restore even if the disk has no room to keep the present keys."`
+	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
+	Delete   bool   `xor:"action" help:"Delete it on all hosts."`
+	TempDir  string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
 	inspect.Selector
 }
 
@@ -54,7 +54,8 @@ func (*restoreCmd) Help() string {
 
 With a name it puts that in place of the listed databases, on all hosts. Their
 clients wait meanwhile, and see the old data or the new. TTLs have gone on
-counting. The command prints how to undo it.
+counting. The command prints how to undo it. A backup also has the cluster's
+settings and users: the command shows how they differ, and --settings takes them.
 
 Two settings say what is kept. Both are flags of lateral run too, and take off.
 backup-every is off by default and keeps 7; keep-flushed is 6h.
@@ -65,6 +66,7 @@ Examples:
   lateral restore flush
   lateral restore backup-20270104-000000-5c1e --db 2
   lateral restore dump.rdb
+  lateral restore - --settings < dump.rdb
   lateral config set backup-every 1d,keep=30
   lateral config set keep-flushed 24h,max=2gb`
 }
@@ -78,13 +80,14 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	if c.TempDir == "" && host.InMemory(os.TempDir()) { // as in most containers, where it counts against their limit
-		c.TempDir = c.stateDir(ctx)
-	}
+	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
 	view := &importView{meter: newMeter(s.Err)}
 	client := c.newClient(raw, view)
 	defer client.Conn.Close()
 	defer context.AfterFunc(ctx, client.Conn.Close)()
+	if c.Name == "-" {
+		return c.restoreFile(ctx, s, view)
+	}
 	entries, notes, err := client.List()
 	if err != nil {
 		return err
@@ -127,26 +130,17 @@ func fileProblem(path string, err error) error {
 		Do: "name an RDB file that this user can read, or what lateral restore lists"}
 }
 
-// stateDir returns that of a running service, or "" if this process sees none.
-func (c *restoreCmd) stateDir(ctx context.Context) (dir string) {
-	running, _ := c.Services(c.Service)
-	for _, a := range inspect.Ask(ctx, running) {
-		if p := a.Status.Persistence; p != nil && len(service.DataFiles(p.Dir)) > 0 {
-			dir = filepath.Dir(p.Dir)
-		}
-	}
-	return dir
-}
-
 func (c *restoreCmd) loads() bool { return !c.Delete && c.To == "" }
 
 func (c *restoreCmd) checkFlags() error {
-	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force
+	ofLoad := len(c.DB) > 0 || c.Merge || c.Replace || c.Evict || c.Force || c.Settings
 	switch {
 	case c.Name == "" && (ofLoad || !c.loads()):
 		return &console.Problem{Saw: "the name is missing", Do: "lateral restore lists what there is"}
 	case ofLoad && !c.loads():
-		return &console.Problem{Saw: "--db, --evict and --force do not apply to --to or --delete", Do: "leave them out"}
+		return &console.Problem{Saw: "--db, --evict, --force and --settings do not apply to --to or --delete", Do: "leave them out"}
+	case c.Name == "-" && !c.loads():
+		return &console.Problem{Saw: "--to and --delete do not apply to standard input", Do: "give a name that lateral restore lists"}
 	}
 	return nil
 }
@@ -245,10 +239,18 @@ func openProblem(ctx context.Context, err error) error {
 	return importProblem(err, false)
 }
 
+func (c *restoreCmd) openFile(in io.Reader) (*os.File, error) {
+	if c.Name != "-" {
+		return os.Open(c.Name)
+	}
+	c.Name = "standard input"
+	return spool(c.TempDir, in)
+}
+
 func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *importView) error {
-	file, err := os.Open(c.Name)
+	file, err := c.openFile(s.In)
 	if err != nil {
-		return err
+		return importProblem(err, false)
 	}
 	defer file.Close()
 	if err := checkKind(file, c.Name); err != nil {
@@ -271,10 +273,12 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 	if err != nil {
 		return err
 	}
-	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, TempDir: c.TempDir,
+	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir,
 		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note}, file)
 	view.End()
 	switch {
+	case errors.Is(err, importer.ErrSettings):
+		return importProblem(err, true)
 	case err != nil && result.Changed:
 		return &console.Problem{Saw: err.Error(), Why: "the restore may be unfinished, and then its databases answer -LOADING",
 			Do: "repeat it on any host, or go back to the latest before-restore that lateral restore lists", Err: err}

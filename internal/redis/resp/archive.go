@@ -57,7 +57,7 @@ func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err e
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
-	snapshot, err := s.Snapshot(ctx)
+	snapshot, err := s.backupSnapshot(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -126,7 +126,7 @@ func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
 // take is the first half of save.
 func (v *saver) take() (*backup.Snapshot, error) {
 	s := v.server
-	snapshot, err := s.Snapshot(s.stopped)
+	snapshot, err := s.backupSnapshot(s.stopped)
 	if err != nil {
 		v.end(err)
 	}

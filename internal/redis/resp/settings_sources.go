@@ -101,6 +101,8 @@ func runOwnConfig(c *client, args [][]byte) (err error) {
 		return wire.Error("ERR only lateral config sends this, on the host of the service")
 	case wire.IsWord(args[1], "set"):
 		err = c.setOptions(args[2:])
+	case wire.IsWord(args[1], "check") && len(args) == 4:
+		err = c.server.checkProfileSetting(string(args[2]), string(args[3]))
 	case wire.IsWord(args[1], "unset"):
 		err = c.unsetOptions(args[2:])
 	case !wire.IsWord(args[1], "show"):

@@ -106,7 +106,11 @@ func sendSnapshot(c *client, o backup.Options, frame func(to io.Writer, _ backup
 	case <-ctx.Done():
 		return reply(c, "", context.Cause(ctx))
 	}
-	snapshot, err := s.Snapshot(ctx)
+	take := s.Snapshot
+	if c.trusted {
+		take = s.backupSnapshot
+	}
+	snapshot, err := take(ctx)
 	if err != nil {
 		return reply(c, "", err)
 	}

@@ -55,6 +55,9 @@ type Summary struct {
 
 // A Snapshot is the images of all regions that clients can reach.
 type Snapshot struct {
+	// Aux has further auxiliary fields for the file, by name. It may be set before Write.
+	Aux map[string]string
+
 	space   *keyspace.Keyspace
 	parts   []*part
 	taken   int64 // ms since 1970
@@ -259,6 +262,9 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 // Write writes the file that Plan has described for the same options. It gives the same size each time.
 func (s *Snapshot) Write(ctx context.Context, to io.Writer, o Options, plan Summary) error {
 	w := rdb.NewWriter(to, plan.Version, s.taken)
+	for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
+		w.Aux(name, s.Aux[name])
+	}
 	if err := s.each(ctx, &o, new(tally), w.Write); err != nil {
 		return err
 	}

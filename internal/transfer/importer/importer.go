@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"slices"
 	"time"
 
+	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/restore"
 )
 
@@ -31,6 +33,7 @@ type Config struct {
 	Existing Policy
 	Evict    bool           // keys with a lifetime may be evicted for lack of memory
 	Scope    *restore.Scope // nil unless it is a restore
+	Settings *Settings      // nil: they are not looked at
 	TempDir  string         // "": the system's
 
 	// Progress is called some times a second, and Note once with each thing that an operator should know. They
@@ -68,14 +71,15 @@ type Progress struct {
 
 // A Result says what an import has done.
 type Result struct {
-	Keys      int       `json:"keys"`     // of the last snapshot
-	Expired   int       `json:"expired"`  // further keys of it, which were not stored
-	Commands  int       `json:"commands"` // of the replication stream
-	Recopied  int       `json:"recopied"` // stale keys
-	LastWrite time.Time `json:"last_write,omitzero"`
-	Notes     []string  `json:"notes,omitempty"`
-	Undo      string    `json:"undo,omitempty"` // the restore point that has the keys from before
-	Changed   bool      `json:"changed"`        // the target has been written to
+	Keys        int       `json:"keys"`     // of the last snapshot
+	Expired     int       `json:"expired"`  // further keys of it, which were not stored
+	Commands    int       `json:"commands"` // of the replication stream
+	Recopied    int       `json:"recopied"` // stale keys
+	LastWrite   time.Time `json:"last_write,omitzero"`
+	Notes       []string  `json:"notes,omitempty"`
+	Differences []string  `json:"differences,omitempty"` // of settings and users, before the import
+	Undo        string    `json:"undo,omitempty"`        // the restore point that has the keys from before
+	Changed     bool      `json:"changed"`               // the target has been written to
 }
 
 // An Error has a remedy.
@@ -99,7 +103,8 @@ type job struct {
 	origins   origins    // the same
 	versions  versions
 	source    sourceState
-	caughtUp  bool // that has been reported, so applications may write to the target
+	settings  *profile.Plan // that is still to be applied, or nil
+	caughtUp  bool          // that has been reported, so applications may write to the target
 	result    Result
 
 	shown     Phase
@@ -120,7 +125,12 @@ func run(c Config, work func(*job) error) (Result, error) {
 
 // File loads a file. If ctx ends before the first change, that is an error.
 func File(ctx context.Context, c Config, f *os.File) (Result, error) {
-	return run(c, func(j *job) error { return j.load(ctx, f, c.Existing) })
+	return run(c, func(j *job) error {
+		if err := j.compareFile(io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
+			return err
+		}
+		return j.load(ctx, f, c.Existing)
+	})
 }
 
 // Copy loads a snapshot of a server.

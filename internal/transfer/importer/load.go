@@ -43,9 +43,14 @@ func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
 		return err
 	}
 	if !j.target.layout.LoadsFiles {
-		return j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
+		err = j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
+	} else {
+		err = j.upload(ctx, io.NewSectionReader(f, 0, size), existing, c.total)
 	}
-	return j.upload(ctx, io.NewSectionReader(f, 0, size), existing, c.total)
+	if err != nil {
+		return err
+	}
+	return j.takeSettings()
 }
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }

@@ -239,7 +239,7 @@ func timeOf(r respclient.Reply) (ms int64, ok bool) {
 	return 1000*r.Items[0].Int() + r.Items[1].Int()/1000, true
 }
 
-// inspect notes what is unusual about a source.
+// inspect notes what is unusual about a source, and how its settings differ.
 func (j *job) inspect(ctx context.Context, c *control) error {
 	before := time.Now().UnixMilli()
 	replies, err := c.pipeline(ctx, []string{"INFO", "cluster"}, []string{"TIME"})
@@ -257,5 +257,5 @@ func (j *job) inspect(ctx context.Context, c *control) error {
 	if known && (theirs < before-tolerance || theirs > time.Now().UnixMilli()+tolerance) {
 		j.note("the clocks of the source and this host differ by %v, and so will TTLs", time.Duration(theirs-before)*time.Millisecond)
 	}
-	return nil
+	return j.compareServer(ctx, c)
 }

@@ -19,7 +19,6 @@ type Reader struct {
 
 	in       input
 	database int
-	streamed int // see StreamDatabase
 }
 
 // NewReader returns a Reader of a file from its first byte on.
@@ -167,8 +166,6 @@ func (r *Reader) opcode(op byte) {
 
 func (r *Reader) aux(name, value string) {
 	switch {
-	case name == "repl-stream-db":
-		r.streamed, _ = strconv.Atoi(value)
 	case name == "lua":
 		r.in.note("skipped cached scripts, which clients send again")
 	case name == "aof-base" && value == "1" && !r.TakesBase:
@@ -176,12 +173,38 @@ func (r *Reader) aux(name, value string) {
 	}
 }
 
+// EachAux calls f with the auxiliary fields at the beginning of a file, until f fails. It reads no key.
+func EachAux(file io.Reader, f func(name, value string) error) error {
+	r := NewReader(file)
+	in := &r.in
+	r.header()
+	for in.err == nil && in.byte() == opAux {
+		name := in.text()
+		value := in.text()
+		if in.err != nil {
+			break
+		}
+		if err := f(name, value); err != nil {
+			return err
+		}
+	}
+	if in.err != nil {
+		return fmt.Errorf("at byte %d: %w", in.offset(), in.err)
+	}
+	return nil
+}
+
 // StreamDatabase returns the database that is selected in the replication stream after a snapshot. A
 // primary begins with SELECT, but a replica passes its own primary's stream on as it is.
-func StreamDatabase(snapshot io.ReaderAt) int {
-	r := NewReader(io.NewSectionReader(snapshot, 0, bufferSize))
-	r.Next() // the settings precede the keys; the reader of those reports any damage
-	return max(r.streamed, 0)
+func StreamDatabase(snapshot io.ReaderAt) (database int) {
+	// The reader of the keys reports any damage.
+	EachAux(io.NewSectionReader(snapshot, 0, bufferSize), func(name, value string) error {
+		if name == "repl-stream-db" {
+			database, _ = strconv.Atoi(value)
+		}
+		return nil
+	})
+	return max(database, 0)
 }
 
 // libraryName finds the name in a first line such as "#!lua name=sessions".

@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"lateral/internal/redis/acl"
+	"lateral/internal/transfer/profile"
+	"lateral/internal/transfer/respclient"
+)
+
+// Settings has an import compare the source's settings and users with those of the cluster. That comes before the
+// first change, so that an operator can still stop. They are taken over after the keys, so that a load that is
+// refused leaves them as they are.
+type Settings struct {
+	Catalog *acl.Catalog
+	Take    bool
+}
+
+const settingsByHand = "leave out --settings, and use lateral config set and ACL SETUSER"
+
+func (j *job) compareServer(ctx context.Context, c *control) error {
+	if j.config.Settings == nil {
+		return nil
+	}
+	source, err := profile.ReadServer(func(requests ...[]string) ([]respclient.Reply, error) { return c.pipeline(ctx, requests...) })
+	if err != nil {
+		return err
+	}
+	return j.compareSettings(source)
+}
+
+func (j *job) compareFile(file io.Reader) error {
+	if j.config.Settings == nil {
+		return nil
+	}
+	source, err := profile.ReadFile(file)
+	switch {
+	case err != nil:
+		return err
+	case !source.IsEmpty():
+		return j.compareSettings(source)
+	case j.config.Settings.Take:
+		return advise(settingsByHand, "the source has no settings or users; only a running server and Lateral's backups have them")
+	case j.config.Scope == nil:
+		j.note("the source has no settings or users, so check maxmemory-policy, notify-keyspace-events and the passwords yourself")
+	}
+	return nil
+}
+
+func (j *job) compareSettings(source profile.Profile) error {
+	take := j.config.Settings.Take
+	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
+	if _, refused := errors.AsType[respclient.Error](err); refused && !take { // an earlier build still loads the keys
+		j.note("settings and users are not compared, because the service answers: %v", err)
+		return nil
+	}
+	if err != nil {
+		return serviceError(err)
+	}
+	if take && len(plan.Obstacles) > 0 {
+		return advise(settingsByHand, "%s", strings.Join(plan.Obstacles, "; "))
+	}
+	j.result.Differences = append(plan.Differences, plan.Obstacles...)
+	for _, text := range j.result.Differences {
+		j.config.Note(text)
+	}
+	switch {
+	case !plan.Changes():
+	case take:
+		j.settings = plan
+	case len(plan.Obstacles) == 0:
+		j.note("only the keys are copied; --settings takes over the settings and users too")
+	}
+	return nil
+}
+
+// takeSettings does its work once, since applications may have changed them before a second snapshot.
+func (j *job) takeSettings() error {
+	plan := j.settings
+	if plan == nil {
+		return nil
+	}
+	j.settings, j.target.changed = nil, true
+	if err := plan.Apply(); err != nil {
+		return advise("see lateral status, and repeat the command", "%w: %w", ErrSettings, err)
+	}
+	j.note("the settings and users of the source are taken over")
+	return nil
+}
+
+// ErrSettings is wrapped if a load has succeeded, and the change of the settings after it has not.
+var ErrSettings = errors.New("the keys are loaded, but not all settings and users are taken over")

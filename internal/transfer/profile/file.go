@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package profile
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"lateral/internal/redis/acl"
+	"lateral/internal/transfer/rdb"
+)
+
+const settingPrefix, userPrefix = "lateral-setting:", "lateral-user:"
+
+const (
+	maxFileBytes = 16 << 20 // twice what the cluster's settings and an aclfile may have together
+)
+
+// Fields returns the auxiliary fields that keep the Profile in an RDB file.
+func (p Profile) Fields() map[string]string {
+	fields := map[string]string{}
+	for name, value := range p.Settings {
+		fields[settingPrefix+name] = value
+	}
+	for name, rules := range p.Users {
+		fields[userPrefix+name] = acl.Encode(rules)
+	}
+	return fields
+}
+
+// ReadFile returns the Profile of an RDB file. It does not reach the file's checksum.
+func ReadFile(file io.Reader) (Profile, error) {
+	p, size := New(), 0
+	err := rdb.EachAux(file, func(field, value string) error {
+		size += len(field) + len(value)
+		if size > maxFileBytes {
+			return fmt.Errorf("the file has more than %d MiB of settings and users", maxFileBytes>>20)
+		}
+		if name, isSetting := strings.CutPrefix(field, settingPrefix); isSetting {
+			p.Settings[name] = value
+		}
+		if name, isUser := strings.CutPrefix(field, userPrefix); isUser {
+			p.Users[name] = acl.Decode(value)
+		}
+		return nil
+	})
+	return p, err
+}

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package profile
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/acl"
+	"lateral/internal/transfer/respclient"
+)
+
+// A Cluster is reached by a trusted connection with one of its hosts, to which no password or rule applies.
+type Cluster struct {
+	Conn    *respclient.Conn
+	Catalog *acl.Catalog
+}
+
+// A Plan says how a source differs from a cluster, and can make the cluster follow it. Two things always stay: what the
+// host's own flags and files set, since they would silently lose their effect, and a password that the source lacks.
+type Plan struct {
+	// Differences and Obstacles are sentences. With an obstacle the Plan must not be applied.
+	Differences, Obstacles []string
+
+	cluster  Cluster
+	settings []string   // names and values
+	users    [][]string // each a name with its rules
+}
+
+// Compare changes nothing.
+func (c Cluster) Compare(source Profile) (*Plan, error) {
+	settings, users, err := c.read()
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{cluster: c}
+	for _, part := range source.Unread {
+		p.Obstacles = append(p.Obstacles, "the source does not show "+part)
+	}
+	for _, name := range slices.Sorted(maps.Keys(source.Settings)) {
+		if err := p.compareSetting(name, source.Settings[name], settings[name]); err != nil {
+			return nil, err
+		}
+	}
+	passwordIsOwn := settings["requirepass"].Where != shared.Source
+	for _, name := range slices.Sorted(maps.Keys(source.Users)) {
+		p.compareUser(name, source.Users[name], users[name], passwordIsOwn)
+	}
+	return p, nil
+}
+
+func (c Cluster) read() (settings map[string]cache.Setting, users acl.Users, err error) {
+	replies, err := c.Conn.Pipeline([]string{"LATERAL.CONFIG", "show"}, []string{"ACL", "LIST"})
+	if err != nil {
+		return nil, nil, err
+	}
+	listed := New()
+	if err := errors.Join(replies[0].Err(), listed.addUsers(replies[1])); err != nil {
+		return nil, nil, err
+	}
+	users = acl.Users{}
+	for name, rules := range listed.Users {
+		if err := (acl.Parser{Catalog: c.Catalog}).Declare(users, name, rules); err != nil {
+			return nil, nil, fmt.Errorf("user %.64s: %w", name, err)
+		}
+	}
+	err = json.Unmarshal([]byte(replies[0].Text), &settings)
+	return settings, users, err
+}
+
+func (p *Plan) differs(format string, args ...any) {
+	p.Differences = append(p.Differences, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
+	if comparedForm(name, there) == comparedForm(name, here.Value) {
+		return nil
+	}
+	difference := fmt.Sprintf("%.64s is %.200q in the source, and %q here", name, there, here.Value)
+	if !slices.Contains([]string{"", "default", shared.Source}, here.Where) {
+		p.differs("%s; that stays, because %s sets it", difference, here.Where)
+		return nil
+	}
+	p.differs("%s", difference)
+	p.settings = append(p.settings, name, there)
+	_, err := p.cluster.Conn.Do("LATERAL.CONFIG", "check", name, there)
+	if _, refused := errors.AsType[respclient.Error](err); refused {
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not take the source's %.64s: %s", name, refusalText(err)))
+		return nil
+	}
+	return err
+}
+
+// comparedForm sorts the classes of notifications, whose order depends on the server's version.
+func comparedForm(name, value string) string {
+	if name == notifications {
+		return string(slices.Sorted(slices.Values([]byte(value))))
+	}
+	return value
+}
+
+// compareUser takes nil for a user that the cluster lacks.
+func (p *Plan) compareUser(name string, rules []string, here *acl.User, passwordIsOwn bool) {
+	there, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
+	if err != nil {
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not take the source's user %.64s: %v", name, err))
+		return
+	}
+	if here == nil {
+		p.differs("user %s %s in the source, and is missing here", name, loginText(there))
+		p.users = append(p.users, slices.Concat([]string{name, "reset", "resetchannels"}, there.Rules()))
+		return
+	}
+	changes := slices.Concat(p.compareLogins(there, here, passwordIsOwn), p.comparePermissions(there, here))
+	if len(changes) > 0 {
+		p.users = append(p.users, append([]string{name}, changes...))
+	}
+}
+
+// compareLogins returns the rules that give a user the state and the passwords of the source's.
+func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules []string) {
+	samePasswords := slices.Equal(slices.Sorted(slices.Values(there.Hashes(""))), slices.Sorted(slices.Values(here.Hashes(""))))
+	if samePasswords && loginText(there) == loginText(here) {
+		return nil
+	}
+	difference := fmt.Sprintf("user %s %s in the source, and %s here", there.Name, loginText(there), loginText(here))
+	if loginText(there) == loginText(here) {
+		difference = fmt.Sprintf("user %s has another password in the source", there.Name)
+	}
+	switch {
+	case there.Open():
+		p.differs("%s; that stays, so give the applications a password of this cluster", difference)
+	case here.Name == acl.Default && len(here.Passwords) > 0 && passwordIsOwn:
+		p.differs("%s; the password here stays, because this host's flags or files set it", difference)
+	default:
+		p.differs("%s", difference)
+		return slices.Concat([]string{"resetpass"}, there.Flags(), there.Hashes("#"))
+	}
+	return nil
+}
+
+func loginText(u *acl.User) string {
+	switch {
+	case u.Open():
+		return "needs no password"
+	case u.On && len(u.Passwords) > 0:
+		return "has a password"
+	}
+	return "cannot log in"
+}
+
+// comparePermissions returns the rules that give a user the commands, keys and channels of the source's.
+func (p *Plan) comparePermissions(there, here *acl.User) (rules []string) {
+	if there.Permissions() == here.Permissions() {
+		return nil
+	}
+	rules = acl.Decode(there.Permissions())
+	p.differs("user %s has the rules %.300q in the source, and %.300q here", there.Name, strings.Join(rules, " "), strings.Join(acl.Decode(here.Permissions()), " "))
+	return slices.Concat([]string{"resetkeys", "resetchannels", "clearselectors"}, rules)
+}
+
+// Changes reports whether Apply has anything to do.
+func (p *Plan) Changes() bool { return len(p.settings)+len(p.users) > 0 }
+
+// Apply changes the settings together, and then one user at a time. Users that only the cluster has stay.
+func (p *Plan) Apply() error {
+	conn := p.cluster.Conn
+	if len(p.settings) > 0 {
+		if _, err := conn.Do(append([]string{"LATERAL.CONFIG", "set"}, p.settings...)...); err != nil {
+			return err
+		}
+	}
+	for _, user := range p.users {
+		if _, err := conn.Do(append([]string{"ACL", "SETUSER"}, user...)...); err != nil {
+			return fmt.Errorf("user %s: %w", user[0], err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package profile
+
+import (
+	"bytes"
+	"reflect"
+	"strings"
+	"testing"
+
+	"lateral/internal/transfer/rdb"
+	"lateral/internal/transfer/respclient"
+)
+
+func fileOf(p Profile) []byte {
+	var file bytes.Buffer
+	w := rdb.NewWriter(&file, rdb.Redis6, 0)
+	for name, value := range p.Fields() {
+		w.Aux(name, value)
+	}
+	w.Close()
+	return file.Bytes()
+}
+
+var example = Profile{
+	Settings: map[string]string{"timeout": "30", notifications: ""},
+	Users:    map[string][]string{"\xffshop": {"on", "~\xfe*", "(~a +get)"}},
+}
+
+func TestFileKeepsAnyBytes(t *testing.T) {
+	got, err := ReadFile(bytes.NewReader(fileOf(example)))
+	if err != nil || !reflect.DeepEqual(got, example) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestBadFilesAreRefused(t *testing.T) {
+	large := Profile{Settings: map[string]string{"timeout": strings.Repeat("1", maxFileBytes)}}
+	for cause, file := range map[string][]byte{"ends early": fileOf(example)[:40], "more than 16 MiB": fileOf(large)} {
+		if _, err := ReadFile(bytes.NewReader(file)); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%v, want %q", err, cause)
+		}
+	}
+}
+
+// serverWith answers INFO and ACL LIST, and refuses CONFIG.
+func serverWith(version, line string) Pipeline {
+	return func(requests ...[]string) (replies []respclient.Reply, _ error) {
+		answers := map[string]respclient.Reply{
+			"INFO":   {Type: '$', Text: "redis_version:" + version + "\r\n"},
+			"ACL":    {Type: '*', Items: []respclient.Reply{{Type: '$', Text: line}}},
+			"CONFIG": {Type: '-', Text: "ERR unknown command"},
+		}
+		for _, words := range requests {
+			replies = append(replies, answers[words[0]])
+		}
+		return replies, nil
+	}
+}
+
+func TestUsersOfRedis60HaveAllChannels(t *testing.T) {
+	for version, want := range map[string]string{"6.0.16": "on ~* allchannels", "6.2.0": "on ~*"} {
+		p, err := ReadServer(serverWith(version, "user shop on ~*"))
+		if got := strings.Join(p.Users["shop"], " "); err != nil || got != want {
+			t.Errorf("Redis %s: %q, %v", version, got, err)
+		}
+	}
+}
+
+func FuzzFile(f *testing.F) {
+	f.Add(fileOf(example))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		p, err := ReadFile(bytes.NewReader(file))
+		if err != nil {
+			return
+		}
+		again, err := ReadFile(bytes.NewReader(fileOf(p)))
+		if err != nil || !reflect.DeepEqual(again, p) {
+			t.Errorf("%q becomes %q, %v", p, again, err)
+		}
+	})
+}
+
+func FuzzUsers(f *testing.F) {
+	f.Add("user shop on #00 ~* (+get ~a)")
+	f.Add("user")
+	f.Fuzz(func(t *testing.T, line string) {
+		p, err := ReadServer(serverWith("7.4.0", line))
+		if err != nil || len(p.Users)+len(p.Unread) != 2 { // CONFIG is always unread
+			t.Errorf("the line is neither read nor reported: %q, %v", p, err)
+		}
+	})
+}
