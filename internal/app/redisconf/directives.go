@@ -22,14 +22,14 @@ import (
 	"lateral/internal/redis/resp/outputlimit"
 )
 
-// The directives are those of Redis 6 to 8 and of Valkey 9, those of package retention, and last-copy-max-delay.
+// The directives are those of Redis 6 to 8 and of Valkey 9, those of package retention, backup-dir and last-copy-max-delay.
 var (
 	// Applied are the directives with an equivalent and one value.
 	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendfsync appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
 		databases hide-user-data-from-log lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
 		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
 		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
-		unixsocket unixsocketgroup unixsocketperm backup-every keep-flushed last-copy-max-delay`)
+		unixsocket unixsocketgroup unixsocketperm backup-dir backup-every keep-flushed last-copy-max-delay`)
 
 	// examined have one value, which decides whether they are refused or reported.
 	examined = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command

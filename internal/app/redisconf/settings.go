@@ -32,6 +32,7 @@ type Settings struct {
 
 	Users     acl.Users
 	UsersFile string
+	BackupDir string
 	Renames   acl.Renames
 
 	Dir        string
@@ -203,7 +204,7 @@ func (r *reader) pathOf(name string) string { return r.path(r.last[name], r.word
 
 // finish decides what depends on several lines.
 func (r *reader) finish() {
-	r.UnixSocket = r.pathOf("unixsocket")
+	r.UnixSocket, r.BackupDir = r.pathOf("unixsocket"), r.pathOf("backup-dir")
 	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.word("dbfilename"), "dump.rdb"))
 	name := cmp.Or(r.word("appendfilename"), "appendonly.aof")
 	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}

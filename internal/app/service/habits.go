@@ -21,7 +21,7 @@ import (
 	"lateral/internal/app/redisconf"
 )
 
-// habitOptions are the flags of redis-server, and two settings of the cluster. They are read as the lines of a redis.conf are.
+// habitOptions are the flags of redis-server, and those of backups and flushes. They are read as the lines of a redis.conf are.
 type habitOptions struct {
 	Port            string   `placeholder:"N" help:"Port for Redis clients; default 6379, and 0 is no TCP."`
 	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1, or all with --requirepass or --protected-mode no. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Other hosts need a password."`
@@ -31,6 +31,7 @@ type habitOptions struct {
 	UnixSocketPerm  string   `name:"unixsocketperm" placeholder:"MODE" help:"Octal mode of that socket and those of --resp; default 600."`
 	UnixSocketGroup string   `name:"unixsocketgroup" placeholder:"GROUP" help:"Their group, one that this user is in."`
 	BackupEvery     string   `placeholder:"TIME" help:"Make regular backups, and keep the last 7: 6h, or 1d,keep=30; default off."`
+	BackupDir       string   `placeholder:"DIR" help:"An existing directory for them, which hosts may share; default the state directory."`
 	KeepFlushed     string   `placeholder:"TIME" help:"For how long lateral restore can undo a flush: 24h, 24h,max=2gb or off; default 6h."`
 	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --appendonly yes."`
 }
@@ -113,6 +114,7 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	add("bind", strings.ReplaceAll(strings.Join(o.Bind, " "), ",", " "))
 	add("requirepass", o.RequirePass)
 	add("dir", o.DataDir)
+	add("backup-dir", o.BackupDir)
 	add("backup-every", o.BackupEvery)
 	add("keep-flushed", o.KeepFlushed)
 	add("unixsocket", o.UnixSocket)

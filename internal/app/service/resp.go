@@ -149,6 +149,10 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	o, c := v.options, v.databases.ServerConfig(v.node)
 	c.Open, c.Memory = v.openRegion, directMemory
 	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
+	c.BackupDir, err = v.backupDir()
+	if err != nil {
+		return nil, err
+	}
 	c.Logins = v.logins()
 	c.Notify = notify
 	if !c.Shared.IsKept() {

@@ -37,3 +37,11 @@ func (v *service) saveDir() string {
 	}
 	return dir
 }
+
+// backupDir is absolute, because lateral restore opens the files from another working directory.
+func (v *service) backupDir() (string, error) {
+	if v.options.redis.BackupDir == "" {
+		return "", nil
+	}
+	return filepath.Abs(v.options.redis.BackupDir)
+}

@@ -27,7 +27,7 @@ func (s *Server) openArchive() {
 	s.options.backupEvery.Store(new(retention.Off))
 	s.options.keepFlushed.Store(new(retention.DefaultFlushed))
 	if s.config.Archive != nil {
-		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, Log: s.log, Write: s.writeBackup})
+		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, BackupDir: s.config.BackupDir, Log: s.log, Write: s.writeBackup})
 	}
 }
 

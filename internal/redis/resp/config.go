@@ -67,8 +67,9 @@ type Config struct {
 	Image        backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
-	// Archive serves lateral restore and regular backups. It may be nil.
-	Archive *archive.Host
+	// Archive serves lateral restore and regular backups. It may be nil. BackupDir is that of archive.Config.
+	Archive   *archive.Host
+	BackupDir string
 	// Bulk loads the files of imports, which are refused if it is nil.
 	Bulk bulk.Node
 
