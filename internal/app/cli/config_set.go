@@ -48,6 +48,9 @@ func (r *runningService) change(ctx context.Context, s *console.Streams, verb, n
 	}
 	if now, listed := settings[strings.ToLower(name)]; listed {
 		s.Out.Printf("%s=%s  # %s\n", name, console.Escape(now.Value), console.Escape(now.Where))
+		if strings.EqualFold(name, "requirepass") && now.Value == "" {
+			s.Err.Printf("The user default has no password now.\n")
+		}
 		return nil
 	}
 	s.Out.Printf("%s is %s on all hosts\n", name, verb)
@@ -84,7 +87,7 @@ func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 type unsetCmd struct {
-	Name string `arg:"" help:"A setting, or users for all that ACL commands and requirepass have changed."`
+	Name string `arg:"" help:"A setting, or users for what ACL commands have changed, except the password of default."`
 	runningService
 }
 

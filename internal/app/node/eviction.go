@@ -15,22 +15,29 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/sleep"
+	"lateral/internal/db/order"
+	"lateral/internal/db/order/view"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/eviction"
 )
 
 // The copies of a database must evict alike, so the flags about eviction are published among the shared settings. The
 // primary's replace those of other hosts, and a host withdraws what it no longer has. CONFIG SET overrides them all.
+//
+// An ephemeral host comes and goes, so it publishes only as the primary, which it becomes only among ephemeral hosts.
+// The next primary withdraws those flags when that host has left.
 
 // A publishedFlag is the value of an entry with shared.FlagPrefix.
 type publishedFlag struct {
 	cache.Setting
-	Host uint64 `json:"host"`
+	Host      view.HostID `json:"host"`
+	Ephemeral bool        `json:"ephemeral,omitempty"`
 }
 
 type evictionState struct {
-	self atomic.Uint64 // this host's id, once it has been current
-	mu   sync.Mutex    // held while rules are derived and set
+	reviewed atomic.Bool // this host has published what it may, so the flags of others count before its own
+	passive  atomic.Bool // it may publish nothing, so its own flags do not count
+	mu       sync.Mutex  // held while rules are derived and set
 }
 
 func (n *Node) publishedFlags() map[string]publishedFlag {
@@ -46,11 +53,15 @@ func (n *Node) publishedFlags() map[string]publishedFlag {
 
 // Eviction returns the settings of package eviction that are in force and have no default.
 func (n *Node) Eviction() map[string]cache.Setting {
-	all, self := map[string]cache.Setting{}, n.eviction.self.Load()
-	maps.Copy(all, n.ccf.Directives)
+	all := map[string]cache.Setting{}
 	for name, f := range n.publishedFlags() {
-		if _, own := all[name]; f.Host != self && (!own || self != 0) {
-			all[name] = f.Setting
+		all[name] = f.Setting
+	}
+	reviewed, passive := n.eviction.reviewed.Load(), n.eviction.passive.Load()
+	for name, own := range n.ccf.Directives {
+		published, exists := all[name]
+		if !reviewed || published.Value == own.Value || (!exists && !passive) {
+			all[name] = own
 		}
 	}
 	for name, value := range n.shared.All(shared.ConfigPrefix) {
@@ -105,40 +116,67 @@ func (n *Node) publishFlags(ctx context.Context) {
 	defer stop()
 	for o != nil && ctx.Err() == nil {
 		reviewed := o.Changed()
+		var retry <-chan time.Time
 		if o.Current() {
-			n.reviewFlags(uint64(o.Self()), o.Acts())
+			if err := n.reviewFlags(ctx, o); err != nil {
+				n.log.Debug("the flags about eviction are not published yet", "error", err)
+				retry = time.After(time.Second)
+			}
 		}
 		select {
 		case <-ctx.Done():
 		case <-reviewed:
 		case <-changed:
+		case <-retry:
 		}
 	}
 }
 
-func (n *Node) reviewFlags(self uint64, primary bool) {
-	published := n.publishedFlags()
-	var entries []shared.Entry
-	for name, own := range n.ccf.Directives {
-		f, exists := published[name]
-		if eviction.IsSetting(name) && own.Value != f.Value && (!exists || primary || f.Host == self) {
-			own.Where += " on " + n.host
-			text, _ := json.Marshal(publishedFlag{own, self})
-			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Value: string(text)})
+// publishTimeout bounds one attempt, which waits for the disks of all hosts.
+const publishTimeout = 10 * time.Second
+
+func (n *Node) reviewFlags(ctx context.Context, o *order.Order) error {
+	if len(n.flagChanges(o)) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+		defer cancel()
+		err := n.shared.Change(ctx, func() ([]shared.Entry, error) { return n.flagChanges(o), nil })
+		if err != nil {
+			return err
 		}
 	}
+	passive := o.View().Host(o.Self()).Ephemeral && !o.Acts()
+	wasPassive, wasReviewed := n.eviction.passive.Swap(passive), n.eviction.reviewed.Swap(true)
+	if passive != wasPassive || !wasReviewed {
+		n.applyEviction(n.regions.memories()...)
+	}
+	return nil
+}
+
+// flagChanges returns what this host has to publish or to withdraw.
+func (n *Node) flagChanges(o *order.Order) (entries []shared.Entry) {
+	v, primary, published := o.View(), o.Acts(), n.publishedFlags()
+	self := v.Host(o.Self())
 	for name, f := range published {
-		if _, has := n.ccf.Directives[name]; !has && f.Host == self {
+		_, has := n.ccf.Directives[name]
+		withdrawn := f.Host == self.ID && !has
+		abandoned := primary && f.Ephemeral && v.Host(f.Host).ID != f.Host
+		if withdrawn || abandoned {
+			delete(published, name)
+		}
+		if (withdrawn || abandoned) && !has {
 			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Unset: true})
 		}
 	}
-	if len(entries) > 0 {
-		n.shared.Put(entries...) // if the store is full, the hosts differ, which is a condition of health
+	for name, own := range n.ccf.Directives {
+		f, exists := published[name]
+		counts := primary || f.Host == self.ID || (!exists && !self.Ephemeral)
+		if eviction.IsSetting(name) && counts && (!exists || own.Value != f.Value) {
+			own.Where += " on " + n.host
+			text, _ := json.Marshal(publishedFlag{own, self.ID, self.Ephemeral}) // strings and numbers cannot fail
+			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Value: string(text)})
+		}
 	}
-	was := n.eviction.self.Swap(self)
-	if was != self {
-		n.applyEviction(n.regions.memories()...)
-	}
+	return entries
 }
 
 // usesInterval is how long reads are collected for the peers.

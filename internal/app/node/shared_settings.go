@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db/order"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/vfs"
 )
@@ -23,7 +24,7 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 
 // openShared fails if the file cannot be read, because the node might serve without its password.
 func (n *Node) openShared() error {
-	c := shared.Config{Admit: n.awaitCurrentHosts, Confirm: n.confirmShared}
+	c := shared.Config{Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
 	if n.dataLock != nil {
 		path := filepath.Join(n.dataDir(), SharedFile)
 		file, err := vfs.ReadFile(n.fs, path)
@@ -52,6 +53,18 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 		return nil
 	}
 	return e.order.Barrier(ctx)
+}
+
+func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
+	o := n.Order()
+	if o == nil || !o.HasViews() {
+		return nil, nil
+	}
+	reply, err := o.Do(ctx, order.Settings, request)
+	if grantsNoLocks(err) {
+		return nil, nil
+	}
+	return reply, err
 }
 
 func (n *Node) confirmShared(ctx context.Context) error {

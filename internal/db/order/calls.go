@@ -71,11 +71,12 @@ type calls struct {
 var (
 	// ErrWithdrawn ends a call that was withdrawn before it had an effect.
 	ErrWithdrawn = errors.New("the request was withdrawn")
+	// ErrUnsuited ends a call that the primary has declined, as it does with a service that it lacks.
+	ErrUnsuited = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 
 	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
 	// errLogSkipped comes with the reply of a barrier whose place in the log this member does not wait for.
 	errLogSkipped = errors.New("the copy is being refilled")
-	errUnsuited   = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 )
 
 // Submit has the primary run a request once, and keeps the payload. The request leaves with the next
@@ -275,7 +276,7 @@ func (cs *calls) takeRefusal(c *Call, s status, then *callbacks) {
 	case s == statusNotRun:
 		cs.resend(c, then)
 	case s == statusUnsuited:
-		cs.finish(c, nil, errUnsuited, then)
+		cs.finish(c, nil, ErrUnsuited, then)
 	case c.to != nil && c.service.isPatient(): // a primary that stops does not know, but the next one does
 		cs.orphan(c)
 		cs.wake()

@@ -68,7 +68,7 @@ type comparisons struct {
 // and if the primary is of 7ef80dee.
 func (c *comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
 	reply, err := c.calls.Do(ctx, comparison, []byte(region))
-	if errors.Is(err, errUnsuited) {
+	if errors.Is(err, ErrUnsuited) {
 		return result, nil
 	}
 	if err != nil {

@@ -44,6 +44,7 @@ const (
 	Batches                    // writes of an import
 	emptyWrites                // a group without changes; see Order.Barrier
 	comparison                 // the name of a region; see Order.Compare
+	Settings                   // the lock of the shared settings; see package shared
 	services
 )
 

@@ -36,6 +36,8 @@ type Config struct {
 	Save    func(file []byte) error
 	// Admit fails if this host may not change a setting now.
 	Admit func(context.Context) error
+	// Ask has the primary call Serve. The reply is empty if there is none that does.
+	Ask func(ctx context.Context, request []byte) (reply []byte, err error)
 	// Confirm returns when the other hosts have all entries of this one.
 	Confirm func(context.Context) error
 }
@@ -47,6 +49,9 @@ type Store struct {
 
 	mu       sync.Mutex // held while entries are replaced and watchers are called
 	watchers []*func(Change)
+	granted  grant
+
+	locked chan struct{} // is full while this host has a Lock, or asks for one
 
 	saving chan struct{} // guards saved, and is full during a write; a wait for a mutex would stop simulated time
 	saved  *map[string]Entry
@@ -61,7 +66,7 @@ type Change struct {
 
 // New returns a store with the entries of c.
 func New(c Config) *Store {
-	s := &Store{config: c, saving: make(chan struct{}, 1)}
+	s := &Store{config: c, locked: make(chan struct{}, 1), saving: make(chan struct{}, 1)}
 	s.entries.Store(&map[string]Entry{})
 	s.Merge(Change{Entries: c.Entries})
 	s.saved = s.entries.Load()
@@ -104,33 +109,29 @@ func (s *Store) Watch(f func(Change)) (stop func()) {
 	}
 }
 
-// Admit fails if this host may not change a setting now. A change calls Admit, Put and Confirm in this order.
-// The callers of Admit and Confirm must not hold the gate of commands.
-func (s *Store) Admit(ctx context.Context) error {
-	if s.config.Admit == nil {
-		return nil
+// nextVersion is above those of all entries.
+func (s *Store) nextVersion() uint64 {
+	version := uint64(max(time.Now().UnixMicro(), 1))
+	for _, e := range *s.entries.Load() {
+		version = max(version, e.Version+1)
 	}
-	if err := s.config.Admit(ctx); err != nil {
-		return fmt.Errorf("nothing was changed: %w", err)
-	}
-	return nil
+	return version
 }
 
-// Put applies entries together, and chooses their versions. It does not wait: the file and the other hosts follow
-// in the background.
-func (s *Store) Put(entries ...Entry) error {
+// put numbers entries from a version that the primary has granted, or from the next one if that is 0.
+func (s *Store) put(granted uint64, entries []Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := maps.Clone(*s.entries.Load())
-	before := sizeOf(next)
-	version := uint64(max(time.Now().UnixMicro(), 1))
-	for _, e := range next {
-		version = max(version, e.Version+1)
-	}
+	before, version := sizeOf(next), cmp.Or(granted, s.nextVersion())
 	entries = slices.Clone(entries)
 	for i := range entries {
-		entries[i].Version = min(version+uint64(i), maxVersion)
-		next[entries[i].Name] = entries[i]
+		e := &entries[i]
+		e.Version = min(version+uint64(i), maxVersion)
+		if next[e.Name].Version > e.Version {
+			return errOvertaken
+		}
+		next[e.Name] = *e
 	}
 	if sizeOf(next) > max(MaxBytes, before) {
 		return ErrFull
@@ -147,8 +148,8 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 	return bytes
 }
 
-// Confirm returns when all current hosts have applied the entries of all earlier calls of Put.
-func (s *Store) Confirm(ctx context.Context) error {
+// confirm returns when all current hosts have applied the entries of this one.
+func (s *Store) confirm(ctx context.Context) error {
 	if err := s.Save(); err != nil {
 		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)
 	}

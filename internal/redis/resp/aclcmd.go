@@ -3,7 +3,6 @@
 package resp
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -18,7 +17,6 @@ import (
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/vfs"
 )
@@ -106,58 +104,6 @@ func writeSelector(w *wire.Writer, s *acl.Selector) {
 	w.Bulk(strings.Join(s.Keys(), " "))
 	w.Bulk("channels")
 	w.Bulk(strings.Join(s.Channels(), " "))
-}
-
-// editTimeout bounds the wait for a primary, and for a host whose disk hangs.
-const editTimeout = 10 * time.Second
-
-// editUsers makes the change that edit returns, and waits until all hosts have it. A transaction cannot wait.
-func (c *client) editUsers(edit func(*userTable) ([]shared.Entry, error)) error {
-	store := c.server.config.Shared
-	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)
-	defer cancel()
-	if c.session.Transaction().Active() {
-		if c.server.mayLackUsers() {
-			return keyspace.ErrLoading
-		}
-		return c.access.putUsers(edit)
-	}
-	before := c.access.rights()
-	c.beginWait()
-	defer c.endWait()
-	if err := store.Admit(ctx); err != nil {
-		return wire.Error("ERR " + err.Error())
-	}
-	if c.killed.Load() || c.access.rights().Permissions() != before.Permissions() {
-		return wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
-	}
-	if err := c.access.putUsers(edit); err != nil {
-		return err
-	}
-	if err := store.Confirm(ctx); err != nil {
-		return wire.Error("ERR " + err.Error())
-	}
-	return nil
-}
-
-// mayLackUsers reports whether the cluster may have changed them without this host.
-func (s *Server) mayLackUsers() bool {
-	return s.space.Regions().AnyOrdered() && !s.config.Order.Current() && !s.relays()
-}
-
-func (c *clientAccess) putUsers(edit func(*userTable) ([]shared.Entry, error)) error {
-	t := &c.server.users
-	t.editing.Lock()
-	defer t.editing.Unlock()
-	entries, err := edit(t)
-	if err != nil || len(entries) == 0 {
-		return err
-	}
-	c.editsUsers.Store(true)
-	err = c.server.config.Shared.Put(entries...)
-	c.editsUsers.Store(c.killed.Load()) // a later sweep must not take its reply either
-	c.closing = c.closing || c.killed.Load()
-	return err
 }
 
 func runSetUser(c *client, name string, rules []string) error {
@@ -345,9 +291,10 @@ func runLoadUsers(c *client) error {
 	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.replacedBy(loaded), nil })
 }
 
-// replacedBy returns the change to the users of a file. As at a start, that does not take away the password of a flag.
+// replacedBy returns the change to the users of a file. As at a start, that takes away no password of default.
 func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
 	flags := t.ownPasswords()
+	hasPassword := flags != (Passwords{}) || !t.named(acl.Default).NoPassword
 	_, passwordIsShared := t.server.config.Shared.Get(passwordSetting)
 	entries = append(entries, shared.Entry{Name: loadedSetting})
 	for name := range t.all() {
@@ -357,8 +304,8 @@ func (t *userTable) replacedBy(loaded acl.Users) (entries []shared.Entry) {
 		}
 	}
 	for _, u := range loaded {
-		keepsFlag := (u.NoPassword && flags != (Passwords{})) || (!passwordIsShared && flags.OfFile && hasOnly(u, flags.Default))
-		if u.Name == acl.Default && keepsFlag {
+		keepsPassword := (u.NoPassword && hasPassword) || (!passwordIsShared && flags.OfFile && hasOnly(u, flags.Default))
+		if u.Name == acl.Default && keepsPassword {
 			entries = append(entries, t.entriesOf(u)[1:]...)
 		} else {
 			entries = append(entries, t.entriesOf(u)...)

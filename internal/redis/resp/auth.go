@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
@@ -32,6 +33,7 @@ type clientAccess struct {
 	login      atomic.Pointer[login]           // never nil
 	blockedBy  atomic.Pointer[command.Request] // nil unless it waits for an item
 	editsUsers atomic.Bool                     // see expel
+	execLock   *shared.Lock                    // during an EXEC that changes settings; only the client's goroutine uses it
 }
 
 // rights returns the present rules of the client's user.

@@ -30,7 +30,11 @@ func (c *client) dispatch(args [][]byte) {
 		c.server.log.Info("a client flushes", "command", cmd.Name, "client", c.String())
 	}
 	before := len(c.batch.pending)
-	c.route(row, args, refusal)
+	if runs && cmd.Has(command.Executes) && c.tx.editsSettings() {
+		c.execLocked(row, args)
+	} else {
+		c.route(row, args, refusal)
+	}
 	if !runs {
 		return
 	}

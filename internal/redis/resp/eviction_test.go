@@ -163,3 +163,27 @@ func TestFlagOfOneHostCountsForAll(t *testing.T) {
 		expect("allkeys-random")
 	})
 }
+
+func TestFlagOfAnEphemeralHostChangesNothing(t *testing.T) {
+	file := func(host int) string {
+		return invitation.Regions + fmt.Sprintln(invitation.Endpoint+"Ephemeral =", host == 3)
+	}
+	cluster.Run(t, cluster.Options{File: file, ConfigureNode: withFlag(3, "lfu-log-factor", "3")}, func(c *cluster.Cluster) {
+		c.Boot(3)
+		time.Sleep(time.Second)
+		for _, host := range c.Running() {
+			c.Client(host).Expect("[lfu-log-factor 10]", "CONFIG", "GET", "lfu-log-factor")
+		}
+	})
+}
+
+func TestFlagOfAnEphemeralPrimaryLeavesWithIt(t *testing.T) {
+	file := cluster.Same(invitation.Regions + invitation.Endpoint + "Ephemeral=true\n")
+	cluster.Run(t, cluster.Options{File: file, ConfigureNode: withFlag(1, "lfu-log-factor", "3")}, func(c *cluster.Cluster) {
+		time.Sleep(time.Second)
+		c.Client(2).Expect("[lfu-log-factor 3]", "CONFIG", "GET", "lfu-log-factor")
+		c.Stop(1)
+		time.Sleep(5 * time.Second)
+		c.Client(2).Expect("[lfu-log-factor 10]", "CONFIG", "GET", "lfu-log-factor")
+	})
+}

@@ -117,25 +117,39 @@ func runOwnConfig(c *client, args [][]byte) (err error) {
 }
 
 // unsetOptions lets the flags of the hosts count again.
-func (c *client) unsetOptions(names [][]byte) error {
-	var entries []shared.Entry
-	unset := func(name string) { entries = append(entries, shared.Entry{Name: name, Unset: true}) }
-	for _, word := range names {
-		switch name := settingName(word); {
-		case name == "requirepass":
-			unset(passwordSetting)
-		case name == "users":
-			for user := range c.server.config.Shared.All(accessPrefix) {
-				unset(accessPrefix + user)
+func (c *client) unsetOptions(words [][]byte) error {
+	return c.editUsers(func(t *userTable) (entries []shared.Entry, _ error) {
+		for _, word := range words {
+			names, err := c.server.storedAs(settingName(word))
+			if err != nil {
+				return nil, err
 			}
-		case eviction.IsSetting(name):
-			unset(shared.ConfigPrefix + name)
-			unset(shared.FlagPrefix + name) // its host may be gone
-		case setters[name] != nil && !slices.Contains(hostSettings, name):
-			unset(shared.ConfigPrefix + name)
-		default:
-			return wire.Error(fmt.Sprintf("ERR %.64q is no setting of the cluster", name))
+			for _, name := range names {
+				entries = append(entries, shared.Entry{Name: name, Unset: true})
+			}
 		}
+		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == passwordSetting })
+		if !namesPassword && t.opensWithout(entries) {
+			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
+		}
+		return entries, nil
+	})
+}
+
+// storedAs returns the names of the shared settings that hold a setting, or the users.
+func (s *Server) storedAs(name string) (names []string, err error) {
+	switch {
+	case name == "requirepass":
+		return []string{passwordSetting}, nil
+	case name == "users":
+		for user := range s.config.Shared.All(userPrefix) {
+			names = append(names, userPrefix+user)
+		}
+		return names, nil
+	case eviction.IsSetting(name): // the host of a flag may be gone
+		return []string{shared.ConfigPrefix + name, shared.FlagPrefix + name}, nil
+	case setters[name] != nil && !slices.Contains(hostSettings, name):
+		return []string{shared.ConfigPrefix + name}, nil
 	}
-	return c.storeSettings(entries...)
+	return nil, wire.Error(fmt.Sprintf("ERR %.64q is no setting of the cluster", name))
 }

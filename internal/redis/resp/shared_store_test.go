@@ -17,14 +17,7 @@ func sharedStoreOf(c *cluster.Cluster, host int) *shared.Store {
 }
 
 func setShared(c *cluster.Cluster, host int, e shared.Entry) error {
-	ctx, s := context.Background(), sharedStoreOf(c, host)
-	if err := s.Admit(ctx); err != nil {
-		return err
-	}
-	if err := s.Put(e); err != nil {
-		return err
-	}
-	return s.Confirm(ctx)
+	return sharedStoreOf(c, host).Change(context.Background(), func() ([]shared.Entry, error) { return []shared.Entry{e}, nil })
 }
 
 func expectShared(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {

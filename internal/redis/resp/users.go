@@ -109,7 +109,6 @@ type userTable struct {
 	lockoutLog  logLimiter
 
 	saving  sync.Mutex // held while the aclfile is written
-	editing sync.Mutex // held from reading a user to storing it; taken before the lock of the shared settings
 
 	mu      sync.Mutex // guards what follows, and is held to replace byName
 	own     Logins
@@ -183,7 +182,7 @@ func (t *userTable) sweepAgain() {
 func (t *userTable) rebuild() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	users, old := t.combineLocked(), *t.byName.Load()
+	users, old := t.combineLocked(t.server.config.Shared.All("")), *t.byName.Load()
 	next := make(map[string]*principal, len(users))
 	for name, u := range users {
 		next[name] = old[name]
@@ -204,8 +203,8 @@ func (t *userTable) rebuild() {
 }
 
 // combineLocked returns the cluster's users, and the host's own of other names.
-func (t *userTable) combineLocked() acl.Users {
-	own, settings := t.own, t.server.config.Shared.All("")
+func (t *userTable) combineLocked(settings map[string]string) acl.Users {
+	own := t.own
 	if _, loaded := settings[loadedSetting]; loaded {
 		own.Users = maps.Clone(own.Users)
 		maps.DeleteFunc(own.Users, func(name string, _ *acl.User) bool { return name != acl.Default })
@@ -247,6 +246,17 @@ func (t *userTable) decode(name, value string) *acl.User {
 		return Catalog().Disabled(name)
 	}
 	return u
+}
+
+// opensWithout reports whether clients would no longer have to log in if some shared settings were unset.
+func (t *userTable) opensWithout(unset []shared.Entry) bool {
+	settings := t.server.config.Shared.All("")
+	for _, e := range unset {
+		delete(settings, e.Name)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return !t.named(acl.Default).Open() && t.combineLocked(settings)[acl.Default].Open()
 }
 
 // logOverridden points out flags and files that have no effect.

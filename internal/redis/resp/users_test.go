@@ -5,10 +5,12 @@ package resp_test
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -274,5 +276,52 @@ func TestChangeOfUsersDoesNotWaitForAHungDisk(t *testing.T) {
 		c.Disks[1].SetDelay(0)
 		time.Sleep(2 * time.Minute)
 		c.Client(1).Expect("[app default]", "ACL", "USERS")
+	})
+}
+
+func TestSimultaneousEditsOfAUserAllHold(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 5*time.Millisecond)
+		c.Delay(1, 3, 5*time.Millisecond)
+		for _, inTransaction := range []bool{false, true} {
+			c.Client(1).Run("ACL SETUSER app reset")
+			var editors sync.WaitGroup
+			for _, host := range c.Running() {
+				conn := c.Client(host)
+				editors.Go(func() {
+					for i := range 5 {
+						requests := []string{fmt.Sprintf("ACL SETUSER app ~key:%d:%d", host, i)}
+						if inTransaction {
+							requests = []string{"MULTI", "INCR edits", requests[0], "EXEC"}
+						}
+						conn.Run(requests...)
+					}
+				})
+			}
+			editors.Wait()
+			c.Client(1).Run("ACL SETUSER app on") // it follows the last transaction on all hosts
+			for _, host := range c.Running() {
+				if got := c.Client(host).Words("ACL GETUSER app"); strings.Count(got, "~key:") != 15 {
+					t.Errorf("in a transaction: %v; host %d has %s", inTransaction, host, got)
+				}
+			}
+		}
+	})
+}
+
+func TestOnlyACommandThatNamesThePasswordRemovesIt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "users.acl")
+	cluster.Run(t, withLogins(resp.Logins{File: path}), func(c *cluster.Cluster) {
+		raw, err := c.Dial(c.T.Context(), 2, cluster.TrustedPort)
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		operator := respconn.New(c.T, raw)
+		operator.Run("ACL SAVE", "CONFIG SET requirepass word", "ACL LOAD", "ACL SETUSER app on", "LATERAL.CONFIG UNSET users")
+		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH word -> OK", "ACL USERS -> [default]")
+
+		operator.Run("ACL SETUSER default off", "LATERAL.CONFIG UNSET requirepass")
+		dialogue(operator, "LATERAL.CONFIG UNSET users -> -ERR nothing was changed")
+		dialogue(c.Client(1), "GET k -> -NOAUTH")
 	})
 }

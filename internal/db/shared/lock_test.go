@@ -1,0 +1,40 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shared
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+)
+
+// A holder that is paused beyond lockTime must not undo the change that another host has made meanwhile.
+func TestLateHolderLoses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := New(Config{Entries: []Entry{{Name: "of a host whose clock is ahead", Version: 1 << 60}}})
+		c := Config{Ask: func(_ context.Context, request []byte) ([]byte, error) { return primary.Serve(request), nil }}
+		paused, prompt := New(c), New(c)
+		late, err := paused.Lock(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = prompt.Change(t.Context(), func() ([]Entry, error) { return []Entry{{Name: "a", Value: "new"}}, nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := late.Put(Entry{Name: "b"}, Entry{Name: "a", Value: "stale"}); err != nil {
+			t.Fatal(err)
+		}
+		paused.Merge(Change{Entries: prompt.Entries()})
+		if got, _ := paused.Get("a"); got != "new" {
+			t.Errorf("the value is %q", got)
+		}
+		if err := late.Put(Entry{Name: "a", Value: "stale"}); err != errOvertaken {
+			t.Errorf("a change over a later one: %v", err)
+		}
+		if err := late.Unlock(t.Context()); !errors.Is(err, errLockLost) {
+			t.Errorf("the end of an expired lock: %v", err)
+		}
+	})
+}
