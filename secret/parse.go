@@ -33,7 +33,7 @@ func Parse(text []byte) ([]Secret, error) {
 		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrFile, maxFile)
 	}
 	var out []Secret
-	for i, line := range textLines(text) {
+	for i, line := range textfmt.Lines(text) {
 		n := i + 1
 		if line == "" || line[0] == '#' {
 			continue
@@ -54,16 +54,6 @@ func Parse(text []byte) ([]Secret, error) {
 		return nil, fmt.Errorf("%w: there is no secret in it", ErrFile)
 	}
 	return out, nil
-}
-
-// textLines returns the trimmed lines of a file, whatever its encoding and line ends.
-func textLines(data []byte) []string {
-	data, _ = textfmt.Decode(data)
-	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), "\n")
-	for i, line := range lines {
-		lines[i] = textfmt.Trim(line)
-	}
-	return lines
 }
 
 func parseLine(line string) (s Secret, err error) {

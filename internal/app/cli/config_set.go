@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"strings"
@@ -76,14 +75,27 @@ Examples:
 }
 
 func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
-	if c.Value == "-" {
-		line, _ := bufio.NewReader(s.In).ReadString('\n')
-		c.Value = strings.TrimPrefix(strings.TrimRight(line, "\r\n"), "\ufeff")
-		if c.Value == "" { // it would remove a password
-			return &console.Problem{Saw: "standard input has no value", Do: `write "" for the empty one`}
-		}
+	value, err := c.value(ctx, s)
+	if err != nil {
+		return err
 	}
-	return c.change(ctx, s, "set", c.Name, c.Value)
+	return c.change(ctx, s, "set", c.Name, value)
+}
+
+// value asks twice on a terminal, because a typing error that nobody sees would lock the applications out.
+func (c *setCmd) value(ctx context.Context, s *console.Streams) (string, error) {
+	if c.Value != "-" {
+		return c.Value, nil
+	}
+	value, err := s.ReadSecret(ctx, "New "+console.Escape(c.Name))
+	if err != nil || !s.Interactive() {
+		return value, err
+	}
+	again, err := s.ReadSecret(ctx, "Repeat it")
+	if err == nil && again != value {
+		err = &console.Problem{Saw: "the two inputs differ", Why: "nothing was changed", Do: "run the command again"}
+	}
+	return value, err
 }
 
 type unsetCmd struct {

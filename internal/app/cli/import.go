@@ -22,6 +22,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/base/password"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
@@ -202,12 +203,10 @@ func (c *importCmd) server(note func(string)) (*importer.Source, error) {
 	inURL, _ := u.User.Password()
 	from.Password = cmp.Or(inURL, os.Getenv("REDISCLI_AUTH"))
 	if c.PasswordFile != "" {
-		text, err := os.ReadFile(c.PasswordFile)
-		if err != nil {
-			return nil, fmt.Errorf("--password-file: %w", err)
-		}
-		line, _, _ := strings.Cut(string(text), "\n")
-		from.Password = strings.TrimSuffix(line, "\r")
+		from.Password, err = readPasswordFile(c.PasswordFile)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--password-file: %w", err)
 	}
 	switch {
 	case u.Scheme == "rediss" || u.Scheme == "valkeys":
@@ -218,6 +217,16 @@ func (c *importCmd) server(note func(string)) (*importer.Source, error) {
 		err = &console.Problem{Saw: "--ca and --cert are for TLS, which " + u.Scheme + ":// does not use", Do: form}
 	}
 	return from, err
+}
+
+// readPasswordFile takes a pipe and a file that others can read too, since the password is that of another server.
+func readPasswordFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	return password.Read(f)
 }
 
 func (c *importCmd) tlsConfig() (*tls.Config, error) {

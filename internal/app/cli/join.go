@@ -3,17 +3,13 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"os"
 	"slices"
 	"strings"
 	"time"
-
-	"golang.org/x/term"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
@@ -59,7 +55,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Again && c.Invitation == "" {
 		return c.rejoin(ctx, s)
 	}
-	v, err := c.read(s)
+	v, err := c.read(ctx, s)
 	if err != nil {
 		return &console.Problem{Saw: err.Error(), Do: "run lateral invite on a host of the cluster, and paste the line that it prints", Err: err}
 	}
@@ -111,17 +107,16 @@ func (c *joinCmd) write(ctx context.Context, s *console.Streams, m *member, v in
 	return true, answered, err
 }
 
-func (c *joinCmd) read(s *console.Streams) (invitation.Invitation, error) {
+func (c *joinCmd) read(ctx context.Context, s *console.Streams) (invitation.Invitation, error) {
 	argument := cmp.Or(c.Invitation, os.Getenv("LATERAL_JOIN"), "-")
 	if argument != "-" {
 		return invitation.Read(argument)
 	}
-	if f, ok := s.In.(*os.File); !ok || !term.IsTerminal(int(f.Fd())) {
+	if !s.Interactive() {
 		return invitation.From(s.In)
 	}
-	s.Err.Printf("Paste the invitation: ")
-	line, err := bufio.NewReader(s.In).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
+	line, err := s.ReadSecret(ctx, "Paste the invitation (it is not shown)")
+	if err != nil {
 		return invitation.Invitation{}, err
 	}
 	return invitation.Parse(line)

@@ -7,11 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
-
-	"golang.org/x/term"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
@@ -107,7 +104,7 @@ func (c *putCmd) value(s *console.Streams) (string, error) {
 	if c.Value != nil {
 		return *c.Value, nil
 	}
-	if f, ok := s.In.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+	if s.Interactive() {
 		s.Err.Printf("reading the value from the terminal; end it with Ctrl-D\n")
 	}
 	b, err := io.ReadAll(io.LimitReader(s.In, cache.MaxValue+1))

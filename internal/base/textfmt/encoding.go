@@ -46,3 +46,13 @@ func Blank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r)
 
 // Trim removes Blank characters from both ends.
 func Trim(s string) string { return strings.TrimFunc(s, Blank) }
+
+// Lines returns the trimmed lines of a file, whatever its encoding and line ends.
+func Lines(data []byte) []string {
+	data, _ = Decode(data)
+	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), "\n")
+	for i, line := range lines {
+		lines[i] = Trim(line)
+	}
+	return lines
+}

@@ -128,7 +128,7 @@ func (s start) checkSecrets(v *Service, o *service.Options) {
 			check(ccffiles.Position(a, "CertFile"), open, l.CertFile, l.KeyFile, l.CAFile)
 		}
 		if r := a.Remote; r != nil && r.PasswordFile != "" {
-			check(a.Where, func() error { return errorOf(os.ReadFile(r.PasswordFile)) }, r.PasswordFile)
+			check(a.Where, func() error { return errorOf(secret.ReadPassword(r.PasswordFile)) }, r.PasswordFile)
 		}
 	}
 	check(ccf.Pos{File: s.origin}, o.OpenCredentials, o.CredentialFiles()...)

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package password reads a password from a file or a pipe, so that the same bytes mean the same password everywhere.
+package password
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"unicode/utf8"
+
+	"lateral/internal/base/textfmt"
+)
+
+const (
+	// maxLength is the maximum number of bytes in the line; a longer one means that it is another kind of file.
+	maxLength = 4 << 10
+	maxInput  = 64 << 10
+)
+
+// Read returns the first line, whatever its encoding and line end, without the blanks around it. It does not wait for
+// the end of a pipe. Errors never quote the input.
+func Read(r io.Reader) (string, error) {
+	in := bufio.NewReaderSize(r, maxInput)
+	first, err := in.ReadSlice('\n')
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
+		return "", err
+	}
+	rest, _ := in.Peek(in.Buffered()) // it has the second half of a line end in UTF-16
+	return Parse(bytes.Join([][]byte{first, rest}, nil))
+}
+
+// Parse is Read for a text in memory.
+func Parse(text []byte) (string, error) {
+	lines := textfmt.Lines(text)
+	switch line := lines[0]; {
+	case line == "":
+		return "", errors.New("its first line is empty, and must have the password")
+	case len(line) > maxLength:
+		return "", fmt.Errorf("its first line has more than %d bytes, which is too long for a password", maxLength)
+	case strings.ContainsRune(line, 0), !utf8.ValidString(line):
+		return "", errors.New("its first line is not UTF-8 text, which clients send; save the file as UTF-8")
+	case strings.HasPrefix(line, "# "), line[0] == '#' && strings.Join(lines[1:], "") != "":
+		// A password may begin with #, so the line can be neither skipped nor trusted.
+		return "", errors.New("its first line looks like a comment; leave only the password in the file")
+	}
+	return lines[0], nil
+}
