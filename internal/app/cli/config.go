@@ -38,7 +38,7 @@ func (*configCmd) Help() string {
 
 // hostFiles are arguments that name the files of all services of a host.
 type hostFiles struct {
-	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services. Default: the services of the package, else what lateral run would use."`
+	Paths   []string `arg:"" optional:"" name:"file" help:"Files (those of one directory are one service), or directories: of a service, or of services. Default: the services of the package, else those that run, else what lateral run would use."`
 	Service []string `placeholder:"NAME=FILE,…" sep:"none" help:"The files of one service, if they are in several directories."`
 	ccffiles.Properties
 }
@@ -47,7 +47,7 @@ type hostFiles struct {
 func (h *hostFiles) services() ([]preflight.Service, error) {
 	finder := preflight.Finder{Parse: RunOptions, Properties: h.Properties}
 	if len(h.Paths)+len(h.Service) == 0 {
-		return finder.Default(), nil
+		return finder.OfHost(), nil
 	}
 	more, err := ccffiles.Named(h.Service)
 	if err != nil {

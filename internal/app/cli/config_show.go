@@ -8,11 +8,13 @@ import (
 	"os"
 	"slices"
 
+	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/db/shared"
 	"lateral/internal/ops/inspect"
 )
 
@@ -24,7 +26,7 @@ func (c *showCmd) configuration(ctx context.Context, s *console.Streams) (*ccf.C
 	}
 	running, err := c.Services(c.Service)
 	if err != nil {
-		s.Err.Printf("%s, so these are the values of the next start, without those of the cluster\n", console.ProblemOf(err).Saw)
+		s.Err.Printf("%s, so these are the values of the next start\n", console.ProblemOf(err).Saw)
 		return c.ofNextStart(finder.Default())
 	}
 	if len(running) > 1 {
@@ -48,6 +50,11 @@ func (c *showCmd) ofNextStart(services []preflight.Service) (*ccf.Config, error)
 	services = slices.DeleteFunc(services, func(v preflight.Service) bool { return c.Service != "" && v.Name != c.Service })
 	if len(services) != 1 {
 		return nil, &console.Problem{Saw: console.Count(len(services), "service") + " would start here", Do: "choose one with --service, or name its files"}
+	}
+	for name, value := range services[0].Stored {
+		if directives := services[0].Config.Directives; directives != nil {
+			directives[name] = cache.Setting{Value: value, Where: shared.Source}
+		}
 	}
 	if failures := slices.DeleteFunc(check(services).Findings, func(f ccf.Finding) bool { return f.Severity != ccf.Error }); len(failures) > 0 {
 		return services[0].Config, ccf.Errors(failures)

@@ -14,15 +14,18 @@ const unreachableNote = `Only this container or pod can reach the Redis port. Fo
   -e LATERAL_BIND=0.0.0.0 -e LATERAL_REQUIREPASS=PASSWORD -p 6379:6379
 `
 
-// applyImageDefaults makes the choice for which the image has no shell. Mounted files say all that the node
+// takeMountedFiles makes the choice for which the image has no shell. Mounted files say all that the node
 // does, as with --service and --config. Without any it is a Redis server.
-func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
-	if c.File != "" || len(c.Config) > 0 {
-		return
-	}
+func (c *runCmd) takeMountedFiles() {
 	dir := ccffiles.SystemDir()
-	if c.Service+c.Join == "" && len(ccffiles.In(dir)) > 0 {
+	if c.File+c.Service+c.Join == "" && len(c.Config) == 0 && len(ccffiles.In(dir)) > 0 {
 		c.Service, c.Config = imageService, []string{dir}
+	}
+}
+
+func (c *runCmd) applyImageDefaults(stderr *console.Screen) {
+	c.takeMountedFiles()
+	if c.File != "" || len(c.Config) > 0 {
 		return
 	}
 	namesListener := len(c.Resp)+len(c.Bind) > 0 || c.UnixSocket != "" || c.Origins["requirepass"] == "--requirepass" || c.Origins["protected-mode"] != ""

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/host"
@@ -62,9 +64,14 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
+	invited := m.takeInvitedEndpoint()
 	v, err := c.invitationOf(m)
 	if err != nil {
 		return err
+	}
+	if invited {
+		printInvitation(s, m, v)
+		return nil
 	}
 	changed, err := m.enter(v, nil)
 	if err != nil {
@@ -80,6 +87,28 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	if runs && isReinstalled(ctx, s, m) {
 		return console.No
 	}
+	printInvitation(s, m, v)
+	return nil
+}
+
+// takeInvitedEndpoint reports whether the server has its cluster from --join, and then takes that in place of the files'.
+func (m *member) takeInvitedEndpoint() bool {
+	if m.named && m.node == nil {
+		return false
+	}
+	server, found := preflight.Finder{Parse: RunOptions, Locator: m.Locator}.Behind(m.node)
+	if !found || !server.Invited {
+		return false
+	}
+	endpoints := ccffiles.Endpoints(server.Config)
+	if len(endpoints) != 1 {
+		return false
+	}
+	m.endpoint, m.dropped = endpoints[0], false
+	return true
+}
+
+func printInvitation(s *console.Streams, m *member, v invitation.Invitation) {
 	if m.customized {
 		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
 	}
@@ -89,7 +118,6 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	} else {
 		s.Out.Printf("lateral join %s\n", shellWord(v.Text()))
 	}
-	return nil
 }
 
 // foundingPatience is how long invite waits for a node to found its cluster.

@@ -206,6 +206,10 @@ func (m *member) secrets() ([]secret.Secret, error) {
 func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
+	if !l.Secured() && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
+		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,
+			Why: "they would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
+	}
 	if hosts := peersOf(&m.status); !l.Secured() && len(hosts) > 0 {
 		return false, &console.Problem{Saw: "the server is linked with " + strings.Join(hosts, ", ") + ", without a secret",
 			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}

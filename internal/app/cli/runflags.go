@@ -32,6 +32,9 @@ func RunOptions(args []string, getenv func(string) string) (*service.Options, er
 	if err != nil {
 		return nil, usage(line, err)
 	}
+	if cli.Run.ImageDefaults {
+		cli.Run.takeMountedFiles()
+	}
 	o := cli.Run.Options
 	o.RuntimeDir, o.OwnRuntimeDir = cli.Run.Locator.Dir(), cli.Run.Locator.RuntimeDir != ""
 	return &o, nil

@@ -27,11 +27,9 @@ func (n *Node) openShared() error {
 	c := shared.Config{Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
 	if n.dataLock != nil {
 		path := filepath.Join(n.dataDir(), SharedFile)
-		file, err := vfs.ReadFile(n.fs, path)
-		if err == nil {
-			c.Entries, err = shared.DecodeFile(file)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		var err error
+		c.Entries, err = ReadShared(n.fs, n.dataDir())
+		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host takes the settings of the others, or else those of its flags", path, err)
 		}
 		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.fs, path, file) }
@@ -39,6 +37,18 @@ func (n *Node) openShared() error {
 	n.shared = shared.New(c)
 	n.shared.Watch(func(shared.Change) { n.applyEviction(n.regions.memories()...) })
 	return nil
+}
+
+// ReadShared returns the settings that a node has stored in its DataDir; none if there is no such file.
+func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
+	file, err := vfs.ReadFile(files, filepath.Join(dataDir, SharedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return shared.DecodeFile(file)
 }
 
 // awaitCurrentHosts returns when all current hosts have received what the primary has sent them so far.

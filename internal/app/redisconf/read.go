@@ -57,9 +57,15 @@ type reader struct {
 	userLines []Line
 }
 
-// Load reads files, and then the lines of flags, which take precedence. The error is a ccf.Errors.
-func Load(files []string, flags []Line) (*Settings, error) {
-	r := &reader{read: readFile, glob: filepath.Glob}
+// Load reads files, and then the lines of flags, which take precedence. texts stand in for the files of their names.
+// The error is a ccf.Errors.
+func Load(files []string, flags []Line, texts map[string][]byte) (*Settings, error) {
+	r := &reader{glob: filepath.Glob, read: func(path string) ([]byte, error) {
+		if text, given := texts[path]; given {
+			return text, nil
+		}
+		return ReadFile(path)
+	}}
 	return r.load(files, flags)
 }
 
@@ -80,7 +86,8 @@ func (r *reader) load(files []string, flags []Line) (*Settings, error) {
 	return &r.Settings, nil
 }
 
-func readFile(path string) ([]byte, error) {
+// ReadFile returns the text of a file, unless that is too large or could block.
+func ReadFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -245,7 +252,7 @@ func (r *reader) path(l Line, path string) string {
 // Recognize reports whether a file is a redis.conf: it has a directive, and no key of a cache.ccf. A file that
 // has such keys and restricts access with a directive is an error, since neither reader would apply all of it.
 func Recognize(path string) (bool, error) {
-	data, err := readFile(path)
+	data, err := ReadFile(path)
 	if err != nil {
 		return false, nil // the reader of ccf files reports it, and also takes pipes
 	}

@@ -184,7 +184,7 @@ func TestRecognize(t *testing.T) {
 }
 
 func TestUsualFileIsQuiet(t *testing.T) {
-	s, err := Load([]string{"testdata/usual.conf"}, nil)
+	s, err := Load([]string{"testdata/usual.conf"}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,9 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/db/shared"
+	"lateral/internal/redis/resp"
+	"lateral/internal/storage/vfs"
 )
 
 // habitOptions are the flags of redis-server, and those of backups and flushes. They are read as the lines of a redis.conf are.
@@ -39,6 +42,7 @@ type habitOptions struct {
 // habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
 type habits struct {
 	redis          *redisconf.Settings
+	stored         map[string]string // the cluster's settings in the state directory
 	findings       []ccf.Finding
 	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
 	respAddresses  []address           // those of Resp, unless that has the default
@@ -65,7 +69,7 @@ func (o *Options) applyHabits() error {
 	if err != nil {
 		return err
 	}
-	o.redis, err = redisconf.Load(o.RedisFiles, lines)
+	o.redis, err = redisconf.Load(o.RedisFiles, lines, o.RedisTexts)
 	if err != nil {
 		return err
 	}
@@ -74,7 +78,19 @@ func (o *Options) applyHabits() error {
 	if err := o.applyStorage(); err != nil {
 		return err
 	}
+	o.stored = o.readStored()
 	return o.applyListeners()
+}
+
+// readStored returns the settings that the cluster had when this host last ran. It leaves errors to the node, which
+// does not start with a file that it cannot read.
+func (o *Options) readStored() map[string]string {
+	dir, err := o.dirForData()
+	if err != nil {
+		return nil
+	}
+	entries, _ := node.ReadShared(vfs.OS{}, node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	return resp.StoredSettings(shared.New(shared.Config{Entries: entries}))
 }
 
 // takeRedisFiles moves each redis.conf from Config to RedisFiles.

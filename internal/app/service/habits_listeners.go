@@ -168,7 +168,7 @@ func (o *Options) noteExposure() {
 	case !exposed && o.foundRedisFile && o.HasPassword() && !o.redis.Has("bind"):
 		o.findings = append(o.findings, ccf.Finding{File: o.RedisFiles[0], Severity: ccf.Note,
 			Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
-	case !exposed, o.HasPassword():
+	case !exposed, o.HasPassword(), o.stored["requirepass"] != "":
 	case o.redis.Unprotected:
 		o.note(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
 	case o.redis.Has("bind"):

@@ -35,6 +35,8 @@ type Plan struct {
 	Server bool
 	Files  []string    // empty if the built-in configuration applies
 	Config *ccf.Config // with the regions of the databases
+	// Stored are the cluster's settings, which take the place of Config.Directives.
+	Stored map[string]string
 
 	MaxMemory    int64 // 0 is no limit
 	MemorySource string
@@ -59,7 +61,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err := o.applyHabits(); err != nil {
 		return nil, err
 	}
-	p := &Plan{Server: o.Service == "" || len(o.Config) == 0}
+	p := &Plan{Server: o.Service == "" || len(o.Config) == 0, Stored: o.stored}
 	o.Service = cmp.Or(o.Service, DefaultName)
 	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
 		o.Resp = []string{DefaultAddress}

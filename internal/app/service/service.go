@@ -45,6 +45,7 @@ type Options struct {
 	// Origins has the flag or the variable that has set an option, by the name of the flag.
 	Origins    map[string]string `kong:"-"`
 	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
+	RedisTexts map[string][]byte `kong:"-"` // the contents of those of them that the caller has read
 	habits     `kong:"-"`
 
 	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself

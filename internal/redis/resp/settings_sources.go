@@ -17,12 +17,21 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
+// StoredSettings returns the values that the cluster has chosen, as CONFIG GET shows them.
+func StoredSettings(store *shared.Store) map[string]string {
+	stored := store.All(shared.ConfigPrefix)
+	switch rules, ok := store.Get(passwordSetting); {
+	case rules == noPassword:
+		stored["requirepass"] = ""
+	case ok:
+		stored["requirepass"] = "(redacted)"
+	}
+	return stored
+}
+
 // describeSettings returns the values in force with their sources.
 func (s *Server) describeSettings() map[string]cache.Setting {
-	all, stored := map[string]cache.Setting{}, s.config.Shared.All(shared.ConfigPrefix)
-	if _, ok := s.config.Shared.Get(passwordSetting); ok {
-		stored["requirepass"] = ""
-	}
+	all, stored := map[string]cache.Setting{}, StoredSettings(s.config.Shared)
 	for name, value := range s.reportedOptions() {
 		where := cmp.Or(s.config.Directives[name].Where, "default")
 		switch _, ofCluster := stored[name]; {

@@ -81,6 +81,9 @@ const (
 	loadedSetting   = userPrefix // after ACL LOAD: of the users in the hosts' files only default counts
 )
 
+// noPassword is the value of passwordSetting while any password is accepted.
+const noPassword = "nopass"
+
 // ofReaderFile begins the value of the user reader while its password is that of each host's file.
 const ofReaderFile = "file\t"
 
@@ -108,7 +111,7 @@ type userTable struct {
 	denials     acl.Log
 	lockoutLog  logLimiter
 
-	saving  sync.Mutex // held while the aclfile is written
+	saving sync.Mutex // held while the aclfile is written
 
 	mu      sync.Mutex // guards what follows, and is held to replace byName
 	own     Logins
@@ -291,7 +294,7 @@ func (t *userTable) entriesOf(u *acl.User) []shared.Entry {
 	}
 	credentials := acl.Encode(append([]string{"resetpass"}, u.Hashes("#")...))
 	if u.NoPassword {
-		credentials = "nopass"
+		credentials = noPassword
 	}
 	return []shared.Entry{{Name: passwordSetting, Value: credentials}, {Name: userPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
 }

@@ -34,3 +34,12 @@ func LookupAccount(name string) *Account {
 	}
 	return a
 }
+
+// lookupID is LookupAccount for the number of a user.
+func lookupID(uid int) *Account {
+	u, err := user.LookupId(strconv.Itoa(uid))
+	if err != nil {
+		return nil
+	}
+	return LookupAccount(u.Username)
+}

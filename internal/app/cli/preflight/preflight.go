@@ -8,14 +8,12 @@
 package preflight
 
 import (
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/redisconf"
@@ -43,6 +41,8 @@ type Service struct {
 	FlagsFile string   // "" unless the service is a unit
 	Account   *Account // nil unless it is a unit of this host
 	Listeners []Listener
+	Stored    map[string]string // see service.Plan
+	Invited   bool              // --join or its variable gives it its cluster
 
 	// Findings beyond those of Config.
 	Flags   []ccf.Finding
@@ -122,36 +122,6 @@ func hasFiles(dir string) bool {
 	return err == nil
 }
 
-// Running returns a service that runs, given the absolute names of its files. One that is a unit is
-// returned as it will start the next time.
-func (f Finder) Running(st *cache.Status, files []string) Service {
-	proc := fmt.Sprintf("/proc/%d/", st.PID)
-	group, _ := os.ReadFile(proc + "cgroup")
-	if u, ok := unitAt(string(group)); ok && u.installed() && u.alteredBy() == "" {
-		return f.unit(u)
-	}
-	s := start{dir: proc + "cwd", env: variables(os.Environ())}
-	o := &service.Options{Service: st.Service, Config: files}
-	args, env := procList(proc+"cmdline"), procList(proc+"environ")
-	if len(args) > 1 && args[1] == "run" && len(env) > 0 {
-		s.env = variables(env)
-		if given, err := f.Parse(args[2:], s.getenv); err == nil {
-			o.Join, o.Define = given.Join, given.Define
-		}
-	}
-	f.define(o)
-	found := Service{Service: ccf.Service{Name: st.Service}, Files: files}
-	_ = s.enter(func() { // the errors of the files are among the findings of Config
-		if plan, _ := o.Resolve(); plan != nil {
-			found.Config = plan.Config
-		}
-	})
-	if found.Config == nil {
-		return f.files(ccffiles.Set{Service: st.Service, Files: files})
-	}
-	return found
-}
-
 // Stopped returns the enabled services of the package that are not among the running ones.
 func (f Finder) Stopped(running []Service) []Service {
 	if !f.packaged() {
@@ -172,10 +142,21 @@ func hasRedisLines(path string) bool {
 	return is || err != nil
 }
 
-// server returns the service of files among which is a redis.conf, which stands for flags.
+// server returns the service of files among which is a redis.conf, which stands for flags. With the package it is
+// lateral.service as it would run with a copy of that file, so the service's user need not be able to read the original.
 func (f Finder) server(set ccffiles.Set) Service {
-	s := start{origin: set.Files[slices.IndexFunc(set.Files, hasRedisLines)], env: variables(os.Environ())}
+	s := start{env: variables(os.Environ())}
+	forUnit := f.packaged() && len(set.Files) == 1
+	if forUnit {
+		s, _ = defaultUnit().start() // the findings are about the flags file, which was not named
+	}
+	s.origin = set.Files[slices.IndexFunc(set.Files, hasRedisLines)]
 	for _, path := range set.Files {
+		text, err := redisconf.ReadFile(path)
+		if forUnit && err == nil {
+			s.redisTexts = map[string][]byte{path: text}
+			continue
+		}
 		s.args = append(s.args, "--config="+path)
 	}
 	v := f.resolve(s)
@@ -228,15 +209,6 @@ func (f Finder) define(o *service.Options) {
 		o.Define = map[string]string{}
 	}
 	maps.Copy(o.Define, f.Define)
-}
-
-// procList reads a file of /proc with strings that end in NUL. It returns none if that is not allowed.
-func procList(path string) []string {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil
-	}
-	return strings.Split(strings.TrimSuffix(string(text), "\x00"), "\x00")
 }
 
 func variables(environ []string) map[string]string {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -25,6 +26,8 @@ type start struct {
 	dir     string   // "" is the present working directory
 	account *Account // nil is the present user
 	unit    *unit    // nil unless systemd starts it
+
+	redisTexts map[string][]byte // see service.Options
 }
 
 func (s start) getenv(name string) string { return s.env[name] }
@@ -89,12 +92,13 @@ func (f Finder) inspect(s start, v *Service) error {
 		return err
 	}
 	f.define(o)
+	o.RedisFiles, o.RedisTexts = slices.Collect(maps.Keys(s.redisTexts)), s.redisTexts
 	plan, err := o.Resolve()
 	v.Name = cmp.Or(o.Service, v.Name)
 	if plan == nil {
 		return err
 	}
-	v.Files, v.Config = plan.Files, plan.Config
+	v.Files, v.Config, v.Stored, v.Invited = plan.Files, plan.Config, plan.Stored, o.Join != ""
 	if inFiles := (ccf.Errors)(nil); errors.As(err, &inFiles) && len(ccf.CheckHost(v.Service)) > 0 {
 		return nil
 	}
