@@ -29,6 +29,13 @@ type Status struct {
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 	Differences []HostDifference   `json:"differences,omitempty"`
 	Backup      *BackupStatus      `json:"backup,omitempty"` // nil without Redis databases, and on a witness
+	Access      ClientAccess       `json:"access,omitzero"`
+}
+
+// ClientAccess says which credentials a service asks of its clients.
+type ClientAccess struct {
+	Password bool     `json:"password,omitempty"`  // Redis clients must log in
+	OpenHTTP []string `json:"open_http,omitempty"` // the addresses of --http, if that has no token
 }
 
 // EndpointStatus is one lateral auxiliary of a node: a listener, a discovery group and the

@@ -110,11 +110,8 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 		p.env = append(p.env, v.Name+"="+v.Value)
 	}
 	for _, m := range spec.Mounts {
-		switch {
-		case m.Path == stateDir:
+		if m.Path == stateDir {
 			p.mountVolume()
-		case m.Name == "token":
-			p.mountFile(m.Path+"/token", in.secret(chartName, "token"))
 		}
 	}
 	return &statefulPod{pod: p, name: name, spec: spec}
@@ -126,11 +123,17 @@ func (in *installation) start(pods ...*statefulPod) {
 	in.run(pods...)
 	for _, p := range in.pods {
 		for _, probe := range []probe{p.spec.StartupProbe, p.spec.LivenessProbe, p.spec.ReadinessProbe} {
-			p.retry(probe.Exec.Command[1:]...)
+			in.awaitProbe(p, probe)
 		}
 		p.retry("mesh", "--nodes", fmt.Sprint(len(in.pods)))
 		p.retry("status")
 	}
+}
+
+func (in *installation) awaitProbe(p *statefulPod, probe probe) {
+	in.t.Helper()
+	url := fmt.Sprintf("http://%s:%d%s", p.host.Addr, probe.HTTP.Port, probe.HTTP.Path)
+	in.client.Run("curl", "-fsS", "--noproxy", "*", "--retry", "60", "--retry-delay", "1", "--retry-all-errors", url)
 }
 
 func (in *installation) run(pods ...*statefulPod) {
@@ -284,7 +287,7 @@ func (in *installation) checkOptions(witness *statefulPod) {
 	p := in.served[0]
 	in.expect(p, "maxmemory-policy\nallkeys-lru", "config", "get", "maxmemory-policy")
 	in.expect(p, "timeout\n300", "config", "get", "timeout")
-	metrics := in.client.Run("curl", "-fsS", "--noproxy", "*", "--oauth2-bearer", in.secret(chartName, "token"), "http://"+p.host.Addr.String()+":8080/metrics")
+	metrics := in.client.Run("curl", "-fsS", "--noproxy", "*", "http://"+p.host.Addr.String()+":8080/metrics")
 	if !strings.Contains(metrics, "\nlateral_mesh_complete 1") {
 		in.t.Errorf("metrics: %.300s", metrics)
 	}

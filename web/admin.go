@@ -17,36 +17,7 @@ import (
 // Admin returns Handler with what only those who run the service may use: profiles, which show
 // what is in memory, the log level, and changes of members and hosts.
 func (f *Front) Admin() http.Handler {
-	m := http.NewServeMux()
-	m.HandleFunc("GET /debug/pprof/", pprof.Index)
-	m.HandleFunc("GET /debug/pprof/block", blockProfile)
-	m.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
-	m.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	m.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	m.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
-	if f.Level != nil {
-		m.HandleFunc("GET /v1/loglevel", f.level)
-		m.HandleFunc("PUT /v1/loglevel", f.setLevel)
-	}
-	if f.Recover != nil {
-		m.Handle("GET /v1/recover", jsonRoute(f.recoverRegion))
-		m.Handle("POST /v1/recover", jsonRoute(f.recoverRegion))
-	}
-	if f.Hosts != nil {
-		f.hostRoutes(m)
-	}
-	if f.Failover != nil {
-		m.Handle("POST /v1/failover", jsonRoute(f.failover))
-	}
-	if f.Acknowledge != nil {
-		m.Handle("POST /v1/acknowledge", jsonRoute(f.acknowledge))
-	}
-	if f.Members != nil {
-		m.HandleFunc("GET /v1/silent", f.silent)
-		m.HandleFunc("POST /v1/forget", f.forget)
-	}
-	m.Handle("/", f.routes())
-	return guard(m, overSocket)
+	return guard(f.routes().grant(administers, notFound), overSocket)
 }
 
 // A Level is the log level of a service. Its methods may be called concurrently.

@@ -76,37 +76,37 @@ type board struct {
 	front *Front
 }
 
-// dashboard adds the page and the requests that it makes, if there is one.
-func (f *Front) dashboard(m *http.ServeMux) {
+// dashboardRoutes returns the page and the requests that it makes, if there is one.
+func (f *Front) dashboardRoutes() []route {
 	if f.Dashboard == nil {
-		return
+		return nil
 	}
 	b := &board{f.Dashboard, f}
-	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Location", "dashboard/") // relative, for proxies that serve it under another path
-		w.WriteHeader(http.StatusSeeOther)
-	})
-	fs.WalkDir(pageFiles, "dashboard", func(name string, d fs.DirEntry, err error) error {
-		if kind, ok := pageTypes[path.Ext(name)]; ok && err == nil {
-			m.HandleFunc("GET /"+name, page(name, kind))
+	list := []route{
+		{"GET /{$}", reads, http.HandlerFunc(redirectToDashboard)},
+		{"GET /dashboard/{$}", reads, page("dashboard/index.html", pageTypes[".html"])},
+		{"GET /dashboard/events", reads, http.HandlerFunc(b.events)},
+		{"GET /dashboard/keys", reads, jsonRoute(b.keys)},
+		{"GET /dashboard/element", reads, jsonRoute(b.element)},
+		{"GET /dashboard/why", reads, jsonRoute(b.why)},
+		{"GET /dashboard/clients", reads, http.HandlerFunc(b.clients)},
+		{"POST /dashboard/act", writes, http.HandlerFunc(b.act)},
+	}
+	for name, served := range pageNames {
+		if served {
+			list = append(list, route{"GET " + name, reads, page(name[1:], pageTypes[path.Ext(name)])})
 		}
-		return nil
-	})
-	m.HandleFunc("GET /dashboard/{$}", page("dashboard/index.html", pageTypes[".html"]))
-	m.HandleFunc("GET /dashboard/events", b.events)
-	m.Handle("GET /dashboard/keys", jsonRoute(b.keys))
-	m.Handle("GET /dashboard/element", jsonRoute(b.element))
-	m.Handle("GET /dashboard/why", jsonRoute(b.why))
-	m.HandleFunc("POST /dashboard/act", b.act)
-	m.HandleFunc("GET /dashboard/clients", b.clients)
-	if b.Browser != nil {
-		m.Handle("GET /dashboard/tree", jsonRoute(b.tree))
 	}
-	if b.History != nil {
-		m.HandleFunc("GET /dashboard/health", b.health)
-		m.Handle("GET /dashboard/timeline", jsonRoute(b.timeline))
-		m.Handle("GET /dashboard/usage", jsonRoute(b.usage))
-	}
+	list = appendIf(b.Browser != nil, list, route{"GET /dashboard/tree", reads, jsonRoute(b.tree)})
+	return appendIf(b.History != nil, list,
+		route{"GET /dashboard/health", reads, http.HandlerFunc(b.health)},
+		route{"GET /dashboard/timeline", reads, jsonRoute(b.timeline)},
+		route{"GET /dashboard/usage", reads, jsonRoute(b.usage)})
+}
+
+func redirectToDashboard(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Location", "dashboard/") // relative, for proxies that serve it under another path
+	w.WriteHeader(http.StatusSeeOther)
 }
 
 // page serves one file of the page.

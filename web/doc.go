@@ -82,6 +82,7 @@
 // Its mode is 0600, and every process that can open it may do everything. The socket of a dead
 // process is removed by the next program that looks for services.
 //
+// Each route names the access that it needs (routes.go). ServeMetrics offers /metrics, /healthz and /readyz alone.
 // By TCP (ServeTCP) a Door checks bearer tokens, except for /healthz and the page; with the
 // token for reading only GET is allowed. Without a Door, which is for loopback, only requests for
 // names of this machine are answered.

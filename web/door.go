@@ -28,26 +28,26 @@ func (f *Front) ServeTCP(ctx context.Context, ln net.Listener, e Entrance, log *
 	if e.TLS != nil {
 		ln = tls.NewListener(ln, e.TLS)
 	}
-	return f.serve(ctx, ln, f.entered(e.Door), log)
+	return f.serve(ctx, ln, f.routes().behind(e.Door), log)
 }
 
-// entered returns the handler with access control.
-func (f *Front) entered(d *secret.Door) http.Handler {
-	h := f.routes()
+// behind returns the handler of a TCP listener with a Door, or without one.
+func (t routeTable) behind(d *secret.Door) http.Handler {
+	h := t.grant(writes, notFound)
 	if d == nil {
 		return guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			letIn(r)
 			h.ServeHTTP(w, r)
 		}), func(*http.Request) bool { return true })
 	}
-	return guard(judged(d, h), func(*http.Request) bool { return false })
+	return guard(judged(d, t.grant(reads, refuseReader), h), func(*http.Request) bool { return false })
 }
 
 // judged admits requests with a valid token, as far as its rights go.
-func judged(d *secret.Door, h http.Handler) http.Handler {
+func judged(d *secret.Door, forReader, forWriter http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if open(r) {
-			h.ServeHTTP(w, r)
+			forReader.ServeHTTP(w, r)
 			return
 		}
 		word, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
@@ -65,16 +65,23 @@ func judged(d *secret.Door, h http.Handler) http.Handler {
 			turnAway(w, http.StatusTooManyRequests, err.Error(), "; the right one is looked at again in a minute")
 		case err != nil:
 			turnAway(w, http.StatusUnauthorized, "a token that is none of this service's", "")
-		case rights == secret.Reads && r.Method != http.MethodGet && r.Method != http.MethodHead:
-			refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: r.Method + " with a token for reading",
-				Why: "it may look and change nothing", Do: "use the token of --http-token-file"})
+		case rights == secret.Reads:
+			r.Header.Set(readOnlyHeader, "true")
+			forReader.ServeHTTP(w, r)
 		default:
-			if rights == secret.Reads {
-				r.Header.Set(readOnlyHeader, "true")
-			}
-			h.ServeHTTP(w, r)
+			forWriter.ServeHTTP(w, r)
 		}
 	})
+}
+
+// refuseReader answers a request that has no route for the token for reading.
+func refuseReader(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		notFound(w, r)
+		return
+	}
+	refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: r.Method + " with a token for reading",
+		Why: "it may look and change nothing", Do: "use the token of --http-token-file"})
 }
 
 // open reports whether a request needs no token: those for the health of the process, and the

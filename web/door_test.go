@@ -46,7 +46,7 @@ func TestEntered(t *testing.T) {
 	n := newNode()
 	f := n.front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}
-	h := f.entered(doorOf(t, "all", "reads"))
+	h := f.routes().behind(doorOf(t, "all", "reads"))
 	for _, x := range []struct {
 		method, path, token string
 		want                int
@@ -132,7 +132,7 @@ func TestReaderIsToldSo(t *testing.T) {
 		h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { got = b.writes(r) }))
 		r := httptest.NewRequest("GET", "/x", nil)
 		r.Header.Set("Authorization", "Bearer "+token)
-		judged(doorOf(t, "all", "reads"), h).ServeHTTP(httptest.NewRecorder(), r)
+		judged(doorOf(t, "all", "reads"), h, h).ServeHTTP(httptest.NewRecorder(), r)
 		if got != want {
 			t.Errorf("with %q: writes %v", token, got)
 		}
@@ -142,7 +142,7 @@ func TestReaderIsToldSo(t *testing.T) {
 // TestLoopbackAlone: without a door only names of this machine are answered, since DNS can
 // make a browser use another name for this machine.
 func TestLoopbackAlone(t *testing.T) {
-	h := newNode().front().entered(nil)
+	h := newNode().front().routes().behind(nil)
 	for host, want := range map[string]int{"127.0.0.1:8080": 200, "localhost:8080": 200, "[::1]:8080": 200, "evil.example.com": 421, "10.0.0.7": 421} {
 		r := httptest.NewRequest("GET", "/v1/status", nil)
 		r.Host = host

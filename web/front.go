@@ -59,34 +59,7 @@ const metaHeader = "Lateral-Element"
 const tokenHeader = "X-Mesh-Stamp"
 
 // Handler returns the interface that the package comment describes.
-func (f *Front) Handler() http.Handler { return guard(f.routes(), overSocket) }
-
-func (f *Front) routes() http.Handler {
-	m := http.NewServeMux()
-	f.watched(m)
-	m.HandleFunc("GET /v1/status", f.status)
-	m.Handle("GET /v1/cluster", jsonRoute(f.cluster))
-	m.HandleFunc("GET /v1/regions", f.regions)
-	m.Handle("GET /v1/regions/{region}", jsonRoute(f.region))
-	m.Handle("GET /v1/regions/{region}/keys", jsonRoute(f.keys))
-	m.HandleFunc("DELETE /v1/regions/{region}/elements", f.remove(cache.RemoveAll))
-	m.HandleFunc("GET /v1/regions/{region}/elements/{key...}", f.value(cache.Get))
-	m.HandleFunc("PUT /v1/regions/{region}/elements/{key...}", f.put)
-	m.Handle("POST /v1/regions/{region}/touch/{key...}", jsonRoute(f.touch))
-	m.HandleFunc("POST /v1/regions/{region}/take/{key...}", f.value(cache.Take))
-	m.HandleFunc("DELETE /v1/regions/{region}/elements/{key...}", f.remove(cache.Remove))
-	m.HandleFunc("DELETE /v1/regions/{region}/groups/{group}", f.remove(cache.RemoveGroup))
-	m.HandleFunc("DELETE /v1/regions/{region}/tags/{tag}", f.remove(cache.RemoveTag))
-	m.Handle("POST /v1/verify", jsonRoute(f.verify))
-	m.Handle("POST /v1/survey", jsonRoute(f.survey))
-	m.Handle("GET /v1/regions/{region}/why/{key...}", jsonRoute(f.why))
-	m.Handle("GET /v1/regions/{region}/java", jsonRoute(f.java))
-	f.dashboard(m)
-	m.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		fail(w, fmt.Errorf("%w: nothing is at %s %.100q", ErrRequest, r.Method, r.URL.Path))
-	})
-	return m
-}
+func (f *Front) Handler() http.Handler { return guard(f.routes().grant(writes, notFound), overSocket) }
 
 func (f *Front) status(w http.ResponseWriter, r *http.Request) { answer(w, http.StatusOK, f.Status()) }
 

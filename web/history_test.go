@@ -34,7 +34,7 @@ func TestHistoryRequests(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"health", "timeline", "usage"} {
-		if w := ask(f.entered(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
+		if w := ask(f.routes().behind(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
 			t.Errorf("%s without a token: %d", path, w.Code)
 		}
 	}

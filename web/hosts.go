@@ -24,18 +24,14 @@ type Takeover struct {
 	Risk string `json:"risk"` // what may be lost
 }
 
-func (f *Front) hostRoutes(m *http.ServeMux) {
-	m.Handle("POST /v1/remove", jsonRoute(func(r *http.Request) (any, error) {
-		return f.Hosts.RemoveHost(r.Context(), r.URL.Query().Get("host"))
-	}))
-	m.Handle("POST /v1/leave", jsonRoute(func(r *http.Request) (any, error) {
-		return struct{}{}, f.Hosts.Leave(r.Context())
-	}))
-	m.Handle("POST /v1/reset", jsonRoute(func(r *http.Request) (any, error) {
-		return struct{}{}, f.Hosts.Reset(r.URL.Query().Has("rejoin"))
-	}))
-	m.Handle("GET /v1/takeover", jsonRoute(f.takeover))
-	m.Handle("POST /v1/takeover", jsonRoute(f.takeover))
+func (f *Front) removeHost(r *http.Request) (any, error) {
+	return f.Hosts.RemoveHost(r.Context(), r.URL.Query().Get("host"))
+}
+
+func (f *Front) leave(r *http.Request) (any, error) { return struct{}{}, f.Hosts.Leave(r.Context()) }
+
+func (f *Front) reset(r *http.Request) (any, error) {
+	return struct{}{}, f.Hosts.Reset(r.URL.Query().Has("rejoin"))
 }
 
 // takeover describes one for GET, and carries it out for POST.

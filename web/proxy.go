@@ -60,7 +60,7 @@ func shows(w http.ResponseWriter, r *http.Request) bool {
 // ServeView serves the dashboard, read-only, and nothing else on a listener until ctx ends or
 // the listener fails, and closes it. It is for the socket of ListenView.
 func (f *Front) ServeView(ctx context.Context, ln net.Listener, log *slog.Logger) error {
-	h := f.Handler()
+	h := guard(f.routes().grant(reads, notFound), overSocket)
 	return f.serve(ctx, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if shows(w, r) {
 			r.Header.Set(readOnlyHeader, "true")

@@ -3,8 +3,11 @@
 package web
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,13 +18,19 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// watched adds the requests of monitoring systems and load balancers.
-func (f *Front) watched(m *http.ServeMux) {
-	m.HandleFunc("GET /healthz", (&prober{f: f}).alive)
-	m.HandleFunc("GET /readyz", f.ready)
-	if f.Metrics != nil {
-		m.Handle("GET /metrics", f.Metrics)
-	}
+// ServeMetrics is Serve for a TCP listener that offers metrics and probes to everyone, and nothing else.
+func (f *Front) ServeMetrics(ctx context.Context, ln net.Listener, log *slog.Logger) error {
+	return f.serve(ctx, limit(ln, maxConns, maxConnsOfOne), f.routes().forMetrics(), log)
+}
+
+// forMetrics answers under any host name, since a scraper may know the machine by one.
+func (t routeTable) forMetrics() http.Handler {
+	return guard(t.grant(monitors, refuseAllButMetrics), func(*http.Request) bool { return false })
+}
+
+func refuseAllButMetrics(w http.ResponseWriter, r *http.Request) {
+	refuse(w, &Failure{Status: http.StatusNotFound, Code: "metrics_only", Saw: fmt.Sprintf("%s %.100q", r.Method, r.URL.Path),
+		Why: "this port serves only /metrics, /healthz and /readyz", Do: "use --http for the HTTP API and the dashboard"})
 }
 
 // Alive is the answer of a process that serves requests.

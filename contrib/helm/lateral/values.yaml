@@ -28,7 +28,7 @@ witness:
 # The password of Redis clients. The default is a random one, which upgrades keep.
 password: ""
 
-# A Secret of your own, with the keys "password" and "invitation", and "token" for metrics.
+# A Secret of your own, with the keys "password" and "invitation".
 # The invitation is the output of: lateral invite --print --address NAME-peers
 # Set it wherever the chart is rendered without access to the cluster, as by "helm template" and
 # Argo CD. Each rendering would make a new secret, and new pods could not link with the old ones.
@@ -55,8 +55,9 @@ service:
   port: 6379
   annotations: {}
 
-# Serves /metrics and the read-only dashboard at each pod's port "http", for the Secret's token.
+# Each pod's port "http" serves /metrics and the probes. It needs no token, and shows no key.
 metrics:
+  # Lets the clients of the network policy reach that port.
   enabled: false
   port: 8080
 

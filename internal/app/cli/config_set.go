@@ -79,7 +79,11 @@ func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	return c.change(ctx, s, "set", c.Name, value)
+	err = c.change(ctx, s, "set", c.Name, value)
+	if err == nil && strings.EqualFold(c.Name, "requirepass") {
+		c.warnOpenHTTP(ctx, s)
+	}
+	return err
 }
 
 // value asks twice on a terminal, because a typing error that nobody sees would lock the applications out.

@@ -36,7 +36,7 @@ Examples:
 // A portUse is a port that a service listens on.
 type portUse struct {
 	Service  string `json:"service"`
-	Endpoint string `json:"endpoint"` // redis or http for clients
+	Endpoint string `json:"endpoint"` // redis, http or metrics for clients
 	Protocol string `json:"protocol"` // tcp, udp
 	Address  string `json:"address"`  // of the listener, "*" for all; or of the multicast group
 	Port     int    `json:"port"`
@@ -44,7 +44,7 @@ type portUse struct {
 	At       string `json:"at"` // file and line
 }
 
-var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.HTTP: "HTTP API and dashboard"}
+var clientUses = map[string]string{preflight.Redis: "Redis clients", preflight.HTTP: "HTTP API and dashboard", preflight.Metrics: "metrics and probes"}
 
 func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 	list, err := c.services()

@@ -86,8 +86,9 @@ type Node struct {
 	startup     startup
 	flushes     *flushed.Keeper // nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
-	dataLock    io.Closer  // nil unless a region has Persist
-	membership  membership // as it was at the start
+	access      atomic.Pointer[func() cache.ClientAccess] // see ReportAccess
+	dataLock    io.Closer                                 // nil unless a region has Persist
+	membership  membership                                // as it was at the start
 	recorder    membershipRecorder
 	founding    founding
 	roster      *roster // nil without stateDir or exact regions

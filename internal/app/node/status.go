@@ -33,11 +33,17 @@ func (n *Node) Status() cache.Status {
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	st.Persistence = n.persistenceStatus()
 	st.Backup = n.archive.Load().Status()
+	if access := n.access.Load(); access != nil {
+		st.Access = (*access)()
+	}
 	if e := n.orderedEndpoint(); e != nil {
 		st.Differences = e.gossip.Differences()
 	}
 	return st
 }
+
+// ReportAccess has Status describe the listeners of the service, which the node does not know.
+func (n *Node) ReportAccess(access func() cache.ClientAccess) { n.access.Store(&access) }
 
 func (n *Node) databaseRegions() map[string]string {
 	if len(n.ccf.Databases) == 0 {

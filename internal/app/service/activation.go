@@ -43,7 +43,7 @@ func (o *Options) adopt(files []*os.File) (inherited, error) {
 		o.activated = append(o.activated, ln.Addr())
 		claimed := claim("--http", o.HTTP, ln.Addr()) || claim("--resp", o.Resp, ln.Addr())
 		switch {
-		case claimed:
+		case claimed, o.Metrics != "" && claim("--metrics", []string{o.Metrics}, ln.Addr()):
 		case f.Name() == "http":
 			o.HTTP = append(o.HTTP, addr)
 		default:

@@ -64,22 +64,24 @@ func targets(list []address) (out []string) {
 }
 
 var schemes = map[string]map[string]tlsUse{
-	"--resp": {"redis": tlsNever, "valkey": tlsNever, "rediss": tlsAlways, "valkeys": tlsAlways},
-	"--http": {"http": tlsNever, "https": tlsAlways},
+	"--resp":    {"redis": tlsNever, "valkey": tlsNever, "rediss": tlsAlways, "valkeys": tlsAlways},
+	"--http":    {"http": tlsNever, "https": tlsAlways},
+	"--metrics": {"http": tlsNever},
 }
 
 var (
 	defaultPorts = map[string]string{"redis": "6379", "valkey": "6379", "rediss": "6379", "valkeys": "6379", "http": "80", "https": "443"}
 	addressForms = map[string]string{
-		"--resp": "write PORT, HOST:PORT, redis://HOST:PORT, rediss:// for TLS, or the path of a socket, with a slash",
-		"--http": "write PORT or HOST:PORT",
+		"--resp":    "write PORT, HOST:PORT, redis://HOST:PORT, rediss:// for TLS, or the path of a socket, with a slash",
+		"--http":    "write PORT or HOST:PORT",
+		"--metrics": "write PORT, :PORT or HOST:PORT",
 	}
 )
 
 func parseAddresses(flag string, texts []string) (list []address, err error) {
 	for _, text := range texts {
 		a, err := parseAddress(flag, text)
-		if err == nil && a.isSocket() && flag == "--http" {
+		if err == nil && a.isSocket() && flag != "--resp" {
 			err = errors.New("a path is no TCP address")
 		}
 		if err != nil {
@@ -90,7 +92,7 @@ func parseAddresses(flag string, texts []string) (list []address, err error) {
 	return list, nil
 }
 
-// parseAddress reads a value of --resp or --http. Its errors do not quote what may be a password.
+// parseAddress reads a value of --resp, --http or --metrics. Its errors do not quote what may be a password.
 func parseAddress(flag, text string) (address, error) {
 	if path, ok := strings.CutPrefix(text, "unix:"); ok && strings.HasPrefix(path, "/") {
 		path = strings.TrimPrefix(path, "//")

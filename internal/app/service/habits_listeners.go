@@ -35,6 +35,9 @@ func (o *Options) applyListeners() error {
 	o.noteExposure()
 	o.Resp = targets(o.respAddresses)
 
+	if err := o.applyMetrics(); err != nil {
+		return err
+	}
 	o.httpAddresses, err = parseAddresses("--http", o.HTTP)
 	o.httpAddresses = o.settle(o.httpAddresses, o.HTTPTokenFile+o.HTTPReadTokenFile != "")
 	o.HTTP = targets(o.httpAddresses)

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/cluster/jcs"
+	"lateral/internal/ops/health"
 	"lateral/web"
 )
 
@@ -35,6 +36,34 @@ func (o *Options) listenHTTP(from inherited) (*listeners, error) {
 		e.lns = append(e.lns, ln)
 	}
 	return e, nil
+}
+
+func (v *service) closeHTTP() {
+	v.http.close()
+	if v.metricsPort != nil {
+		v.metricsPort.Close()
+	}
+}
+
+// access returns which credentials the ports for clients ask for.
+func (v *service) access() (a cache.ClientAccess) {
+	if server := v.resp.Load(); server != nil {
+		a.Password = server.HasPassword()
+	}
+	if v.http.auth == nil {
+		for _, ln := range v.http.lns {
+			a.OpenHTTP = append(a.OpenHTTP, ln.Addr().String())
+		}
+	}
+	return a
+}
+
+// warnOpenHTTP logs the ports that bypass the password.
+func (v *service) warnOpenHTTP() {
+	st := cache.Status{Host: v.node.Status().Host, Service: v.options.Service, Access: v.access()}
+	for _, p := range health.Of(st).Select(func(c *health.Condition) bool { return c.Code == health.OpenHTTP }) {
+		v.log.Warn(p.Text + "; " + p.RemedyLine())
+	}
 }
 
 // activatedHTTP controls the HTTP listeners that systemd has passed. They stop before the node does,
@@ -62,6 +91,10 @@ func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activat
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return f.Serve(ctx, lns.all, v.log) })
 	g.Go(func() error { return f.ServeView(ctx, lns.view, v.log) })
+	if ln := v.metricsPort; ln != nil {
+		v.log.Info("serving metrics and probes", "addr", ln.Addr().String())
+		g.Go(func() error { return f.ServeMetrics(ctx, ln, v.log) })
+	}
 	e := v.http
 	e.watchFiles(ctx, g, v.log)
 	for i, ln := range e.lns {

@@ -78,6 +78,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 		return errors.Join(err, <-http)
 	}
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
+	v.warnOpenHTTP()
 	v.welcome(stderr)
 	notify, endNotifying := v.notifySystemd(v.condition)
 	defer endNotifying()
@@ -158,12 +159,16 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	if v.http, err = o.listenHTTP(v.inherited); err != nil {
 		return nil, lns, err
 	}
-	opened := v.http // returns set v
+	opened := v // returns set v
 	defer func() {
 		if err != nil {
-			opened.close()
+			opened.closeHTTP()
 		}
 	}()
+	v.metricsPort, err = o.listenMetrics(v.inherited)
+	if err != nil {
+		return nil, lns, err
+	}
 	if lns.all, err = web.Listen(o.RuntimeDir, o.Service); err != nil {
 		return nil, lns, err
 	}
@@ -182,6 +187,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		watchHeap(v.node, &v.heap)
 	}()
 	v.recordHistory()
+	node.OfNode(v.node).ReportAccess(v.access)
 	return v, lns, nil
 }
 

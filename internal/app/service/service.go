@@ -76,6 +76,7 @@ type httpOptions struct {
 	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a read-only token, for monitoring."`
 	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --http. Reloaded when it changes."`
 	HTTPKey           string   `name:"http-key" placeholder:"FILE" help:"Its key, a private file."`
+	Metrics           string   `placeholder:"ADDR" help:"Serve /metrics, /healthz and /readyz, and nothing else, at PORT on loopback, at :PORT on all addresses, or at HOST:PORT. It needs no token."`
 }
 
 // respOptions are those of the RESP API.
@@ -109,8 +110,9 @@ type service struct {
 	filesRead      chan struct{}             // closed then
 	calls          *metrics.Calls
 	http           *listeners
-	clients        *listeners  // of RESP
-	clientTLS      *tls.Config // nil without a certificate
+	metricsPort    net.Listener // nil without --metrics
+	clients        *listeners   // of RESP
+	clientTLS      *tls.Config  // nil without a certificate
 	databases      databases.Plan
 	resp           atomic.Pointer[resp.Server]
 	restarts       bool        // it stops in order to start again with other files

@@ -4,13 +4,18 @@ package health
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"lateral/cache"
 )
 
-// Strangers is the code of peers that were refused.
-const Strangers = "strangers"
+// Codes that other packages look for.
+const (
+	Strangers = "strangers" // peers were refused
+	OpenHTTP  = "open-http" // a port bypasses the password
+)
 
 var securityConditions = []*Condition{
 	{
@@ -22,6 +27,29 @@ var securityConditions = []*Condition{
 		Delay:    time.Hour, Alert: Alert{"LateralOpen", "lateral_endpoint_open == 1",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} accepts unauthenticated peers",
 			"There is no cluster secret; lateral keygen makes one (docs/jcs/security.md)."},
+	},
+	{
+		Code: OpenHTTP, Level: Warning, Topic: TopicMesh, Headline: "Password bypassed", Delay: 15 * time.Minute,
+		Sentence: "{node} serves keys without the password at --http {value}",
+		Why:      "every user of that host can read and change all keys there",
+		Remedy:   "on that host, replace --http with --metrics if it is for metrics and probes, or else add --http-token-file; then restart it",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if n.Access.Password && len(n.Access.OpenHTTP) > 0 {
+				report(Problem{Value: strings.Join(n.Access.OpenHTTP, ", ")})
+			}
+		}),
+	},
+	{
+		Code: "open-beside-password", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers need no secret", Delay: time.Hour,
+		Sentence: "{node} has a password for clients, but admits peers without a secret",
+		Why:      "whoever reaches its port for peers can read and change all keys",
+		Remedy:   `follow "Adding a secret to a running cluster" in docs/jcs/security.md`,
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			isOpen := func(e cache.EndpointStatus) bool { return e.Security.Open != "" }
+			if n.Access.Password && slices.ContainsFunc(n.Endpoints, isOpen) {
+				report(Problem{})
+			}
+		}),
 	},
 	{
 		Code: "certificate", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,

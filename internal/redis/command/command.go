@@ -32,6 +32,9 @@ type Command struct {
 
 	// The other fields are optional.
 
+	// Reserved returns the command of lateral that alone may make a request, by the socket of the service's
+	// own user; or "". It is for requests that pass the rules of users, such as one for all keys.
+	Reserved func(args [][]byte) (tool string)
 	// Overwrites reports whether a request does not depend on what its keys hold. They are then not
 	// fetched from tiers or peers first, so creating a session waits for neither.
 	Overwrites func(args [][]byte) bool
@@ -151,6 +154,9 @@ func (cmd *Command) Subcommands() []string {
 
 // Always is for a field of a row that holds whatever the arguments are.
 func Always([][]byte) bool { return true }
+
+// For returns the Reserved of a row all of whose requests belong to one tool.
+func For(tool string) func([][]byte) string { return func([][]byte) string { return tool } }
 
 // Keys says which arguments are keys. The zero value is none.
 type Keys struct {

@@ -14,7 +14,6 @@ import (
 	"lateral/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/retention"
 	"lateral/internal/transfer/backup"
@@ -75,8 +74,6 @@ func runArchive(c *client, args [][]byte) error {
 	switch {
 	case c.server.archive == nil:
 		return errNoBackups
-	case !c.trusted:
-		return wire.Error("ERR only lateral restore sends this, on the host of the service")
 	case malformed != nil:
 		return command.ErrSyntax
 	}

@@ -52,6 +52,9 @@ func (c *clientAccess) logInAsDefault() (authenticated bool) {
 	return u.Open() && !c.isKeptFrom(u)
 }
 
+// HasPassword reports whether a new client must log in.
+func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).Open() }
+
 // isKeptFrom applies Logins.Protected.
 func (c *clientAccess) isKeptFrom(u *acl.User) bool {
 	remote := c.ip.IsValid() && !c.ip.IsLoopback()

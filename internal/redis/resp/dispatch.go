@@ -96,6 +96,8 @@ func (c *client) check(cmd *command.Command, args [][]byte) error {
 		return err
 	}
 	switch {
+	case cmd.Reserved != nil && !c.trusted && cmd.Reserved(args) != "":
+		return wire.Error("ERR only " + cmd.Reserved(args) + " sends this, on the host of the service")
 	case c.session.SelectErr() != nil && cmd.TouchesData():
 		return c.session.SelectErr()
 	case c.tx.open && cmd.Has(command.NoMulti):

@@ -76,6 +76,14 @@ func (all *imports) start(job *restore.Job, cancel context.CancelCauseFunc, run 
 	})
 }
 
+// reservedImport leaves only ABANDON to other clients, because a file may fill the disk.
+func reservedImport(args [][]byte) (tool string) {
+	if wire.IsWord(args[1], "abandon") {
+		return ""
+	}
+	return "lateral import"
+}
+
 func runImport(c *client, args [][]byte) error {
 	u := &c.upload
 	is := func(word string, words int) bool { return len(args) == words && wire.IsWord(args[1], word) }
@@ -84,8 +92,6 @@ func runImport(c *client, args [][]byte) error {
 		return wire.Error("ERR this listener takes no imports")
 	case is("abandon", 2):
 		return abandonImport(c)
-	case !c.trusted: // a file may fill the disk
-		return wire.Error("ERR only lateral import sends files, on the host of the service")
 	case is("part", 3):
 		c.session.MayWait()
 		c.out.OK()

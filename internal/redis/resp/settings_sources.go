@@ -106,8 +106,6 @@ func (s *Server) checkKept() error {
 // runOwnConfig serves lateral config, also where CONFIG is renamed.
 func runOwnConfig(c *client, args [][]byte) (err error) {
 	switch {
-	case !c.trusted:
-		return wire.Error("ERR only lateral config sends this, on the host of the service")
 	case wire.IsWord(args[1], "set"):
 		err = c.setOptions(args[2:])
 	case wire.IsWord(args[1], "check") && len(args) == 4:

@@ -73,15 +73,12 @@ spec:
             - {name: LATERAL_REQUIREPASS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
             - {name: LATERAL_FOUNDING_HOSTS, valueFrom: {configMapKeyRef: {name: {{ $name }}, key: hosts}}}
             - {name: LATERAL_BIND, value: "* -::*"}
+            - {name: LATERAL_METRICS, value: ":{{ $values.metrics.port }}"}
             {{- if eq .component "witness" }}
             - {name: LATERAL_WITNESS, value: "true"}
             {{- end }}
             {{- with $values.config }}
             - {name: LATERAL_REDIS_LINE, value: {{ join "\n" . | quote }}}
-            {{- end }}
-            {{- if $values.metrics.enabled }}
-            - {name: LATERAL_HTTP, value: ":{{ $values.metrics.port }}"}
-            - {name: LATERAL_HTTP_READ_TOKEN_FILE, value: /run/secrets/lateral/token}
             {{- end }}
             {{- with $values.extraEnv }}
             {{- toYaml . | nindent 12 }}
@@ -89,25 +86,23 @@ spec:
           ports:
             - {name: redis, containerPort: 6379}
             - {name: peers, containerPort: 7462}
-            {{- if $values.metrics.enabled }}
             - {name: http, containerPort: {{ $values.metrics.port }}}
-            {{- end }}
           {{- if eq .component "data" }}
           # The Service drops the pod meanwhile. In an upgrade the witness stops first, so two votes never go at once.
           lifecycle:
             preStop: {sleep: {seconds: 5}}
           {{- end }}
           startupProbe: # there is no answer while the files are read
-            exec: {command: [/usr/bin/lateral, ready, --live]}
+            httpGet: {path: /healthz, port: {{ $values.metrics.port }}}
             periodSeconds: 2
             timeoutSeconds: 6
             failureThreshold: 300
           livenessProbe:
-            exec: {command: [/usr/bin/lateral, ready, --live]}
+            httpGet: {path: /healthz, port: {{ $values.metrics.port }}}
             timeoutSeconds: 6
             failureThreshold: 6
           readinessProbe:
-            exec: {command: [/usr/bin/lateral, ready]}
+            httpGet: {path: /readyz, port: {{ $values.metrics.port }}}
             periodSeconds: 2
             timeoutSeconds: 5
           securityContext: {{- toYaml $values.securityContext | nindent 12 }}
@@ -115,19 +110,9 @@ spec:
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: data, mountPath: /var/lib/lateral}
-            {{- if $values.metrics.enabled }}
-            - {name: token, mountPath: /run/secrets/lateral, readOnly: true}
-            {{- end }}
       volumes:
         - name: tmp # the socket of the command line
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
-        {{- if $values.metrics.enabled }}
-        - name: token
-          secret:
-            secretName: {{ $secret }}
-            defaultMode: 288 # 0440
-            items: [{key: token, path: token}]
-        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -105,7 +105,7 @@ func (f Finder) inspect(s start, v *Service) error {
 	if err != nil {
 		return err
 	}
-	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(HTTP, o.HTTP, s.origin))
+	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
 			Why: "the keys go to another region than on hosts with the right name", Do: "correct the name, or declare the region"})
@@ -131,8 +131,9 @@ func finding(at ccf.Pos, err error) ccf.Finding {
 
 // The APIs of listeners.
 const (
-	Redis = "redis"
-	HTTP  = "http"
+	Redis   = "redis"
+	HTTP    = "http"
+	Metrics = "metrics"
 )
 
 // A Listener is a socket for clients.

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+)
+
+// warnOpenHTTP names the ports of all hosts that bypass the password which has just been set.
+func (r *runningService) warnOpenHTTP(ctx context.Context, s *console.Streams) {
+	problems, err := r.problems(ctx)
+	if err != nil {
+		s.Err.Printf("lateral status shows whether a port bypasses the password; asking for it has failed: %v\n", err)
+	}
+	for _, p := range problems {
+		if p.Code == health.OpenHTTP {
+			s.Err.Printf("Warning: %s; %s.\n", console.Escape(p.Text), console.Escape(p.RemedyLine()))
+		}
+	}
+}
+
+func (r *runningService) problems(ctx context.Context) ([]health.Problem, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	running, err := r.Services(r.Service)
+	if err != nil {
+		return nil, err
+	}
+	defer running[0].Close()
+	st, err := running[0].Cluster(ctx)
+	return st.Problems, err
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/pprof"
+	"slices"
+
+	"lateral/cache"
+)
+
+// An access is what a route requires of its caller, and what a listener or a token grants. Each includes the lower ones.
+// The zero value is none of them, so that a route without a rule is served nowhere.
+type access int
+
+const (
+	monitors access = iota + 1 // metrics and probes, which show no key
+	reads                      // keys, values and the state of the cluster
+	writes
+	administers // only by the socket: profiles, which show what is in memory, and changes of the cluster
+)
+
+// A route is a row of the table of requests.
+type route struct {
+	pattern string // of http.ServeMux
+	needs   access
+	handler http.Handler
+}
+
+// A routeTable has all requests that a Front answers.
+type routeTable []route
+
+// routes returns the table, without the rows for which the Front lacks a function.
+func (f *Front) routes() routeTable {
+	return slices.Concat(f.monitorRoutes(), f.dataRoutes(), f.dashboardRoutes(), f.adminRoutes())
+}
+
+func (f *Front) monitorRoutes() []route {
+	list := []route{
+		{"GET /healthz", monitors, http.HandlerFunc((&prober{f: f}).alive)},
+		{"GET /readyz", monitors, http.HandlerFunc(f.ready)},
+	}
+	return appendIf(f.Metrics != nil, list, route{"GET /metrics", monitors, f.Metrics})
+}
+
+func (f *Front) dataRoutes() []route {
+	return []route{
+		{"GET /v1/status", reads, http.HandlerFunc(f.status)},
+		{"GET /v1/cluster", reads, jsonRoute(f.cluster)},
+		{"GET /v1/regions", reads, http.HandlerFunc(f.regions)},
+		{"GET /v1/regions/{region}", reads, jsonRoute(f.region)},
+		{"GET /v1/regions/{region}/keys", reads, jsonRoute(f.keys)},
+		{"GET /v1/regions/{region}/elements/{key...}", reads, f.value(cache.Get)},
+		{"GET /v1/regions/{region}/why/{key...}", reads, jsonRoute(f.why)},
+		{"GET /v1/regions/{region}/java", reads, jsonRoute(f.java)},
+		{"PUT /v1/regions/{region}/elements/{key...}", writes, http.HandlerFunc(f.put)},
+		{"POST /v1/regions/{region}/touch/{key...}", writes, jsonRoute(f.touch)},
+		{"POST /v1/regions/{region}/take/{key...}", writes, f.value(cache.Take)},
+		{"DELETE /v1/regions/{region}/elements", writes, f.remove(cache.RemoveAll)},
+		{"DELETE /v1/regions/{region}/elements/{key...}", writes, f.remove(cache.Remove)},
+		{"DELETE /v1/regions/{region}/groups/{group}", writes, f.remove(cache.RemoveGroup)},
+		{"DELETE /v1/regions/{region}/tags/{tag}", writes, f.remove(cache.RemoveTag)},
+		{"POST /v1/verify", writes, jsonRoute(f.verify)},
+		{"POST /v1/survey", writes, jsonRoute(f.survey)},
+	}
+}
+
+func (f *Front) adminRoutes() []route {
+	list := []route{
+		{"GET /debug/pprof/", administers, http.HandlerFunc(pprof.Index)},
+		{"GET /debug/pprof/block", administers, http.HandlerFunc(blockProfile)},
+		{"GET /debug/pprof/cmdline", administers, http.HandlerFunc(pprof.Cmdline)},
+		{"GET /debug/pprof/profile", administers, http.HandlerFunc(pprof.Profile)},
+		{"GET /debug/pprof/symbol", administers, http.HandlerFunc(pprof.Symbol)},
+		{"GET /debug/pprof/trace", administers, http.HandlerFunc(pprof.Trace)},
+	}
+	list = appendIf(f.Level != nil, list,
+		route{"GET /v1/loglevel", administers, http.HandlerFunc(f.level)},
+		route{"PUT /v1/loglevel", administers, http.HandlerFunc(f.setLevel)})
+	list = appendIf(f.Recover != nil, list,
+		route{"GET /v1/recover", administers, jsonRoute(f.recoverRegion)},
+		route{"POST /v1/recover", administers, jsonRoute(f.recoverRegion)})
+	list = appendIf(f.Hosts != nil, list,
+		route{"POST /v1/remove", administers, jsonRoute(f.removeHost)},
+		route{"POST /v1/leave", administers, jsonRoute(f.leave)},
+		route{"POST /v1/reset", administers, jsonRoute(f.reset)},
+		route{"GET /v1/takeover", administers, jsonRoute(f.takeover)},
+		route{"POST /v1/takeover", administers, jsonRoute(f.takeover)})
+	list = appendIf(f.Failover != nil, list, route{"POST /v1/failover", administers, jsonRoute(f.failover)})
+	list = appendIf(f.Acknowledge != nil, list, route{"POST /v1/acknowledge", administers, jsonRoute(f.acknowledge)})
+	return appendIf(f.Members != nil, list,
+		route{"GET /v1/silent", administers, http.HandlerFunc(f.silent)},
+		route{"POST /v1/forget", administers, http.HandlerFunc(f.forget)})
+}
+
+func appendIf(offered bool, list []route, rows ...route) []route {
+	if !offered {
+		return list
+	}
+	return append(list, rows...)
+}
+
+// grant serves the routes that an access suffices for, and has refuse answer all other requests. It is the one
+// place that compares the two.
+func (t routeTable) grant(granted access, refuse http.HandlerFunc) http.Handler {
+	m := http.NewServeMux()
+	for _, r := range t {
+		if r.needs >= monitors && r.needs <= granted {
+			m.Handle(r.pattern, r.handler)
+		}
+	}
+	m.Handle("/", refuse)
+	return m
+}
+
+func notFound(w http.ResponseWriter, r *http.Request) {
+	fail(w, fmt.Errorf("%w: nothing is at %s %.100q", ErrRequest, r.Method, r.URL.Path))
+}

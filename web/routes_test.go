@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/ops/history"
+)
+
+// completeFront has every optional part, and so every route. None of its functions is called.
+func completeFront() *Front {
+	return &Front{
+		Metrics:     http.NotFoundHandler(),
+		Level:       new(slog.LevelVar),
+		Members:     struct{ Members }{},
+		Hosts:       struct{ Hosts }{},
+		Recover:     func(context.Context, string, bool) (string, error) { return "", nil },
+		Failover:    func(context.Context, string) (cache.HostStatus, error) { return cache.HostStatus{}, nil },
+		Acknowledge: func() ([]cache.Partition, error) { return nil, nil },
+		Dashboard:   &Dashboard{Browser: new(Browser), History: new(history.Monitor)},
+	}
+}
+
+// TestAccessToEveryRoute sends each request of the table as each kind of caller.
+func TestAccessToEveryRoute(t *testing.T) {
+	var reached string
+	routes := completeFront().routes()
+	for i, row := range routes {
+		routes[i].handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { reached = row.pattern })
+	}
+	withDoor := routes.behind(doorOf(t, "all", "reads"))
+	for _, row := range routes {
+		method, path, _ := strings.Cut(row.pattern, " ")
+		path = strings.NewReplacer("{$}", "", "{", "", "...}", "", "}", "").Replace(path)
+		isProbe := slices.Contains([]string{"/metrics", "/healthz", "/readyz"}, path)
+		isPage := path == "/" || path == "/dashboard/" || pageNames[path]
+		byTCP := row.needs != administers
+		if row.needs == 0 {
+			t.Errorf("%s has no rule of access", row.pattern)
+		}
+		for _, caller := range []struct {
+			name, token string
+			handler     http.Handler
+			admitted    bool
+		}{
+			{"a stranger at the port for metrics", "", routes.forMetrics(), isProbe},
+			{"a token at the port for metrics", "all", routes.forMetrics(), isProbe},
+			{"a stranger", "", withDoor, isPage || path == "/healthz"},
+			{"a wrong token", "guess", withDoor, isPage || path == "/healthz"},
+			{"the token for reading", "reads", withDoor, byTCP && method == http.MethodGet},
+			{"the token", "all", withDoor, byTCP},
+			{"a port without a token", "", routes.behind(nil), byTCP},
+			{"the socket", "", routes.grant(administers, notFound), true},
+		} {
+			r := httptest.NewRequest(method, "http://localhost"+path, nil)
+			r.Header.Set("Authorization", "Bearer "+caller.token)
+			reached = ""
+			caller.handler.ServeHTTP(httptest.NewRecorder(), r)
+			if got := reached == row.pattern; got != caller.admitted {
+				t.Errorf("%s as %s: admitted %v", row.pattern, caller.name, got)
+			}
+		}
+	}
+}
+
+func TestRouteWithoutRuleIsNotServed(t *testing.T) {
+	routes := routeTable{{pattern: "GET /new", handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}}
+	if w := ask(routes.grant(administers, notFound), "GET", "/new", ""); w.Code != http.StatusBadRequest {
+		t.Errorf("status %d", w.Code)
+	}
+}
