@@ -23,7 +23,7 @@ import (
 // importRules says which other packages of this module a package may import, and why it
 // must not import more. The root package and cmd may import all, and all may import
 // internal/base/invariant and internal/base/borrow, which check nothing in normal
-// builds, internal/base/coherence, which only names the modes, and internal/base/textfmt,
+// builds, internal/base/coherence and internal/base/role, which only name modes and roles, and internal/base/textfmt,
 // which gives messages their nouns.
 var importRules = map[string]struct {
 	may []string
@@ -153,6 +153,7 @@ var importRules = map[string]struct {
 	"internal/testutil/memnet":            {[]string{"beacon", "internal/ops/host"}, "a twin of the network edges and nothing more"},
 	"internal/ops/history":                {[]string{"internal/base/textfmt", "internal/ops/health", "cache", "internal/base/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
 	"internal/base/borrow":                {nil, "every package may import it"},
+	"internal/base/role":                  {nil, "every package may import it"},
 	"internal/base/coherence":             {nil, "every package may import it"},
 	"internal/testutil/mutant":            {[]string{"internal/testutil/lab"}, "it builds and runs the tests of other packages"},
 	"internal/testutil/release":           {[]string{"internal/testutil/lab"}, "released builds come from git, not from today's source"},
@@ -169,7 +170,7 @@ var importRules = map[string]struct {
 }
 
 // universal lists the packages that every package may import.
-var universal = []string{"internal/base/borrow", "internal/base/coherence", "internal/base/invariant", "internal/base/textfmt"}
+var universal = []string{"internal/base/borrow", "internal/base/coherence", "internal/base/invariant", "internal/base/role", "internal/base/textfmt"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{

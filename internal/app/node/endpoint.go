@@ -120,6 +120,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.orderLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
 		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
+		e.mesh.On.LinkReleased.Add(e.forgetRemoved)
 		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)
 	}

@@ -2,7 +2,10 @@
 
 package node
 
-import "lateral/cache"
+import (
+	"lateral/cache"
+	"lateral/internal/cluster/mesh"
+)
 
 // Stopped reports whether a get of a strict region would serve what it read
 // from memory, had the process been stopped right after.
@@ -17,3 +20,6 @@ func (n *Node) Auxiliary(name string) cache.Auxiliary { return n.endpoint(name).
 
 // Compact has a snapshot written soon.
 func (n *Node) Compact() { n.persistence.store.Compact() }
+
+// OrderedMesh returns the mesh of the databases, with all its protocols.
+func (n *Node) OrderedMesh() *mesh.Mesh { return n.orderedEndpoint().mesh }

@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/repair"
 )
@@ -87,10 +89,23 @@ func (e *endpoint) departed(lastListed map[string]time.Time) []string {
 	})
 }
 
-// forgetUnlisted leaves the member to an operator if there are regions of other modes, because its process may still serve them.
 func (e *endpoint) forgetUnlisted(name string) {
+	if e.order.Acts() {
+		e.forgetHost(name)
+	}
+}
+
+// forgetRemoved follows the end of a link. No host misses a removed one, however long ago that was removed.
+func (e *endpoint) forgetRemoved(l *mesh.Link) {
+	if l.Role() == role.Removed {
+		e.forgetHost(l.Member().ID().String())
+	}
+}
+
+// forgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
+func (e *endpoint) forgetHost(name string) {
 	unordered := func(m *memoryEngine) bool { return m.order == nil }
-	if e.order.Acts() && len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
+	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
 		e.mesh.Forget(name)
 	}
 }

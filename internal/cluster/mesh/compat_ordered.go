@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
-	"lateral/internal/storage/changelog"
 )
 
 // A build before viewVersion takes no part in a region that is ordered here, whichever mode it gives that region.
@@ -17,9 +15,6 @@ import (
 
 // predatesViews reports whether the sender of a hello is such a build.
 func (h *hello) predatesViews() bool { return h.Version < viewVersion }
-
-// withholds reports whether the peer is refused a region, which may be nil.
-func (l *Link) withholds(r Region) bool { return l.peerHello.predatesViews() && isOrderedRegion(r) }
 
 // isRefusedLocked reports whether the peer is linked, and has a replica of a region that it is refused.
 func (p *Member) isRefusedLocked() bool {
@@ -61,24 +56,4 @@ func (p *Member) reviewRefusalLocked(r *report) {
 	if p.m.supervisor.released.Load() {
 		r.Excluded, r.Others = "this release is "+health.TooOld, maxMembers
 	}
-}
-
-// withholdOrdered replaces the records of ordered regions, which the log has for Java nodes and for peers with
-// another mode. Records are numbered by their place, so each becomes a removal that is older than any element.
-func (l *Link) withholdOrdered(records []byte) []byte {
-	log, ordered := l.m.c.Log, l.m.supervisor.OrderedRegions()
-	if !l.peerHello.predatesViews() || len(ordered) == 0 {
-		return records
-	}
-	void := cache.Change{Op: cache.Remove, Element: cache.Element{Key: "-", Stamp: cache.Stamp{Time: 1}, State: cache.Tombstone}}
-	names, out := log.Names(0), make([]byte, 0, len(records))
-	for record := range changelog.Records(records) {
-		region := changelog.RegionOf(record)
-		if slices.Contains(ordered, names[region]) {
-			out = changelog.Append(out, &void, region, log.Owner())
-		} else {
-			out = append(out, record...)
-		}
-	}
-	return out
 }

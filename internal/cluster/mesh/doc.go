@@ -208,6 +208,8 @@
 // the port and knows the cluster's name is a member; only the memory and the log lines that
 // one connection can cause are bounded.
 //
+// A peer with the secret may still be a witness or a removed host. roles.go says what it is refused.
+//
 // # Compatibility
 //
 // Frame types and JSON fields are only ever added, and unknown fields are ignored. A frame

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
 )
@@ -69,27 +70,27 @@ const BatchFrameSize = 64 << 10
 // linkFrames returns the frames that this package receives itself.
 func linkFrames() []Frame {
 	return []Frame{
-		{Type: frameHello, Name: "hello", Limit: maxHello, Receive: (*Link).takeSecondHello},
-		{Type: frameResume, Name: "resume", Receive: (*Link).takeResume},
-		{Type: frameNames, Name: "names", Limit: maxHello, Receive: (*Link).takeNames},
-		{Type: frameChanges, Name: "changes", Limit: MaxDataFrame, Receive: (*Link).applyChanges},
-		{Type: frameAck, Name: "ack", Receive: (*Link).takeAck},
-		{Type: frameBeat, Name: "beat", Receive: (*Link).heartbeat},
-		{Type: frameRow, Name: "row", Limit: maxRow, Receive: (*Link).takeRow},
-		{Type: frameGap, Name: "gap", Receive: (*Link).gap},
-		{Type: frameGoaway, Name: "goaway", Receive: (*Link).takeGoaway},
-		{Type: frameShares, Name: "shares", Limit: maxHello, Receive: (*Link).takeShares},
-		{Type: frameMessage, Name: "message", Limit: maxMessage, Receive: (*Link).takeMessage},
-		{Type: frameReckon, Name: "reckon", Receive: (*Link).takeMemberSet},
-		{Type: frameFront, Name: "front", Receive: (*Link).takeFront},
-		{Type: frameReplay, Name: "replay", Receive: (*Link).takeReplay},
-		{Type: frameExact, Name: "exact", Limit: maxMessage, Receive: (*Link).takeExact},
-		{Type: frameFragment, Name: "fragment", Limit: MaxListFrame},
-		{Type: framePriority, Name: "priority", Limit: maxMessage, Receive: (*Link).takePriority},
-		{Type: framePriorityAck, Name: "priority-ack", Receive: (*Link).takePriorityAck},
-		{Type: frameLoaded, Name: "loaded", Limit: maxHello, Receive: (*Link).takeLoaded},
-		{Type: frameHealth, Name: "health", Receive: (*Link).takeHealth},
-		{Type: frameLifeline, Name: "lifeline", Receive: (*Link).takeLifeline},
+		{Type: frameHello, Name: "hello", Needs: role.Any, Limit: maxHello, Receive: (*Link).takeSecondHello},
+		{Type: frameResume, Name: "resume", Needs: role.Any, Receive: (*Link).takeResume},
+		{Type: frameNames, Name: "names", Needs: role.Any, Limit: maxHello, Receive: (*Link).takeNames},
+		{Type: frameChanges, Name: "changes", Needs: role.Any, Limit: MaxDataFrame, Receive: (*Link).applyChanges},
+		{Type: frameAck, Name: "ack", Needs: role.Any, Receive: (*Link).takeAck},
+		{Type: frameBeat, Name: "beat", Needs: role.Any, Receive: (*Link).heartbeat},
+		{Type: frameRow, Name: "row", Needs: role.Any, Limit: maxRow, Receive: (*Link).takeRow},
+		{Type: frameGap, Name: "gap", Needs: role.Any, Receive: (*Link).gap},
+		{Type: frameGoaway, Name: "goaway", Needs: role.Any, Receive: (*Link).takeGoaway},
+		{Type: frameShares, Name: "shares", Needs: role.Any, Limit: maxHello, Receive: (*Link).takeShares},
+		{Type: frameMessage, Name: "message", Needs: role.Witness, Limit: maxMessage, Receive: (*Link).takeMessage},
+		{Type: frameReckon, Name: "reckon", Needs: role.Any, Receive: (*Link).takeMemberSet},
+		{Type: frameFront, Name: "front", Needs: role.Any, Receive: (*Link).takeFront},
+		{Type: frameReplay, Name: "replay", Needs: role.Any, Receive: (*Link).takeReplay},
+		{Type: frameExact, Name: "exact", Needs: role.Any, Limit: maxMessage, Receive: (*Link).takeExact},
+		{Type: frameFragment, Name: "fragment", Needs: role.Any, Limit: MaxListFrame},
+		{Type: framePriority, Name: "priority", Needs: role.Any, Limit: maxMessage, Receive: (*Link).takePriority},
+		{Type: framePriorityAck, Name: "priority-ack", Needs: role.Any, Receive: (*Link).takePriorityAck},
+		{Type: frameLoaded, Name: "loaded", Needs: role.Any, Limit: maxHello, Receive: (*Link).takeLoaded},
+		{Type: frameHealth, Name: "health", Needs: role.Any, Receive: (*Link).takeHealth},
+		{Type: frameLifeline, Name: "lifeline", Needs: role.Any, Receive: (*Link).takeLifeline},
 	}
 }
 

@@ -154,11 +154,13 @@ type boundRegion struct {
 }
 
 func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Link {
-	return &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
+	l := &Link{m: m, conn: conn, out: out, own: *own, peerHello: *peer, since: time.Now(), in: in,
 		exactTurn: make(chan struct{}, 1),
 		done:      make(chan struct{}), resumeAt: make(chan resume, 1),
 		Out:      Outbox{bytesOut: &m.counters.bytesOut, poke: make(chan struct{}, 1), bulk: make(chan []byte, 1)},
 		syncPoke: make(chan struct{}, 1), stop: func() {}}
+	l.Out.link = l
+	return l
 }
 
 // bySmaller reports whether the side with the smaller id dialled.
@@ -250,8 +252,8 @@ type goaway struct {
 // Party describes the peer.
 func (l *Link) Party() cache.Party { return party(l.peerHello.identity, l.conn.RemoteAddr().String()) }
 
-// Send queues a frame of a registered type. It returns false if the queue is full, or if the peer's
-// version does not have the frame.
+// Send queues a frame of a registered type. It returns false if the queue is full, or if the frame is
+// not for the peer's version or role.
 func (l *Link) Send(t FrameType, payload []byte) bool {
 	if l.Version() < l.m.frames[t].Since {
 		return false

@@ -17,7 +17,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]bool) {
 	}
 	f := AppendFrame(nil, frameMessage, p)
 	for _, l := range m.roster.Links() {
-		if !l.peerHello.Messages || told[cache.NodeID(l.peerHello.Node)] {
+		if !l.peerHello.Messages || !l.Permits(frameMessage) || told[cache.NodeID(l.peerHello.Node)] {
 			continue
 		}
 		if l.Out.Queue(f) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 )
 
 // Vitals is the part of Status that is cheap enough to be read several times a second: its
@@ -47,7 +48,9 @@ func (m *Mesh) Vitals() Vitals {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, l := range m.roster.Links() {
 		up[l.peer.id] = true
-		v.Links = append(v.Links, l.vitals())
+		if l.Role() != role.Removed { // its problems are not the cluster's
+			v.Links = append(v.Links, l.vitals())
+		}
 	}
 	reasons := m.dialer.Failures()
 	for _, p := range m.c.Directory.Peers() {

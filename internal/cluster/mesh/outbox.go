@@ -5,6 +5,7 @@ package mesh
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +16,9 @@ import (
 
 // An Outbox has the frames that wait for the write loop of a link. Any goroutine may add some. Queue and
 // Offer drop a frame if too many wait. The Send methods drop none, so their protocol bounds how many there are.
+// All drop a frame that is not for the peer's role.
 type Outbox struct {
+	link     *Link         // nil permits every frame
 	bytesOut *atomic.Int64 // for what the bypass writes
 	poke     chan struct{}
 	bulk     chan []byte  // frames of a sync, one at a time
@@ -39,8 +42,13 @@ const (
 // Wake makes the write loop look for something to send.
 func (o *Outbox) Wake() { sleep.Wake(o.poke) }
 
+func (o *Outbox) forbids(t FrameType) bool { return o.link != nil && !o.link.Permits(t) }
+
 // Queue queues a frame in its lane, and reports whether there was room.
 func (o *Outbox) Queue(f []byte) bool {
+	if o.forbids(FrameType(f[0])) {
+		return false
+	}
 	q := &o.queue
 	if isOrdered(f) {
 		q = &o.ordered
@@ -54,6 +62,9 @@ func (o *Outbox) Queue(f []byte) bool {
 
 // Offer queues a frame that may be lost, unless many are queued already.
 func (o *Outbox) Offer(f []byte, many int) bool {
+	if o.forbids(FrameType(f[0])) {
+		return false
+	}
 	o.mu.Lock()
 	few := len(o.queue.frames) < many && o.queue.push(f)
 	o.mu.Unlock()
@@ -64,27 +75,37 @@ func (o *Outbox) Offer(f []byte, many int) bool {
 }
 
 // SendOrdered queues whole frames in the ordered lane, and keeps them.
-func (o *Outbox) SendOrdered(frames [][]byte) {
+func (o *Outbox) SendOrdered(frames [][]byte) { o.send(&o.ordered, frames) }
+
+// SendUrgent is SendOrdered for the urgent lane.
+func (o *Outbox) SendUrgent(frames [][]byte) { o.send(&o.queue, frames) }
+
+func (o *Outbox) send(q *frameQueue, frames [][]byte) {
 	o.mu.Lock()
 	for _, f := range frames {
-		o.ordered.force(f)
+		if !o.forbids(FrameType(f[0])) {
+			q.force(f)
+		}
 	}
 	o.mu.Unlock()
 	o.Wake()
 }
 
-// SendUrgent is SendOrdered for the urgent lane.
-func (o *Outbox) SendUrgent(frames [][]byte) {
+// Answer queues the answer of a Frame.Refuse, whatever the peer's role is.
+func (o *Outbox) Answer(f []byte) {
 	o.mu.Lock()
-	for _, f := range frames {
-		o.queue.force(f)
-	}
+	o.queue.push(f)
 	o.mu.Unlock()
 	o.Wake()
 }
+
+var errForbidden = errors.New("the frame is not for the role of the peer")
 
 // SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one.
 func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
+	if len(frame) > 0 && o.forbids(FrameType(frame[0])) {
+		return errForbidden
+	}
 	select {
 	case o.bulk <- frame:
 		o.Wake()
@@ -97,6 +118,9 @@ func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 // SendExpress queues a frame, and does not keep the payload. Small ones stay in order, and are sent
 // before any later acknowledgement. With now the caller may write to the socket.
 func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
+	if o.forbids(t) {
+		return
+	}
 	o.mu.Lock()
 	if len(payload) > fragmentSize {
 		o.ordered.force(AppendFrame(nil, t, payload))

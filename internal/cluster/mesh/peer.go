@@ -112,8 +112,9 @@ func (m *Mesh) goodbye(p *Member, h *hello) goaway {
 type Member struct {
 	m       *Mesh
 	id      cache.NodeID
-	touched time.Time   // last looked up; guarded by Roster.mu
-	lapsed  atomic.Bool // see lapse.go
+	touched time.Time    // last looked up; guarded by Roster.mu
+	lapsed  atomic.Bool  // see lapse.go
+	role    atomic.Int32 // see roles.go
 
 	// adopting is held while one link replaces another. It is a channel because its holder
 	// waits for the old link to end, and synctest does not count a goroutine that waits for a

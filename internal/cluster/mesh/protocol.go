@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -18,6 +19,12 @@ type Frame struct {
 	Limit int // of the payload; 0 is 64 KiB
 	Since int // the first protocol version that has it; see Link.Send
 
+	// Needs is the least role of a peer with which the frame is exchanged, in either direction (roles.go).
+	Needs role.Role
+	// Refuse takes the place of Receive for a peer with a lower role, which may wait for an answer. With nil the
+	// frame is dropped.
+	Refuse func(*Link, *Payload) error
+
 	// Receive runs in the link's read loop, and must neither block nor keep the Payload. It may keep
 	// the strings that it reads. An error ends the link, and so does a payload that was too short.
 	Receive func(*Link, *Payload) error
@@ -26,11 +33,14 @@ type Frame struct {
 // A frameTable has the registered frames by type.
 type frameTable [256]*Frame
 
-// Handle registers frames. It is called before Run, and panics if a type is taken.
+// Handle registers frames. It is called before Run, and panics if a type is taken or a row names no role.
 func (m *Mesh) Handle(frames ...Frame) {
 	for _, f := range frames {
 		if old := m.frames[f.Type]; old != nil {
 			panic(fmt.Sprintf("mesh: the frames %s and %s both have type %d", old.Name, f.Name, f.Type))
+		}
+		if f.Needs == 0 {
+			panic(fmt.Sprintf("mesh: the frame %s does not say which role it needs", f.Name))
 		}
 		f.Limit = cmp.Or(f.Limit, maxControl)
 		m.frames[f.Type] = &f

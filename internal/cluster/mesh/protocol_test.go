@@ -9,6 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"lateral/internal/base/role"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -20,7 +21,7 @@ func TestRegisteredFrame(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		got := make(chan uint64, 3)
-		a.Handle(Frame{Type: frameProbe, Name: "probe", Since: OldestVersion + 1, Limit: 8, Receive: func(_ *Link, p *Payload) error {
+		a.Handle(Frame{Type: frameProbe, Name: "probe", Needs: role.Any, Since: OldestVersion + 1, Limit: 8, Receive: func(_ *Link, p *Payload) error {
 			got <- p.Uint64()
 			return nil
 		}})
@@ -84,4 +85,13 @@ func TestEventsOfLinks(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestFrameWithoutRolePanics(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("it was registered")
+		}
+	}()
+	New(Config{}).Handle(Frame{Type: 200, Name: "probe"})
 }

@@ -147,7 +147,7 @@ func (l *Link) handle(t FrameType, p []byte) error {
 	}
 	s := &l.payload
 	s.Rest, s.Bad, s.Frame = string(p), "", l.m.frames[t]
-	err := s.Frame.Receive(l, s)
+	err := l.receiver(s.Frame)(l, s)
 	s.Rest = "" // so that an idle link does not keep a frame in memory
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func (s *Supervisor) noteMirrors() {
 func (p *Member) needsMirror() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left || !p.known.Receive || p.known.predatesViews() {
+	if p.left || !p.known.Receive || p.withholdsOrderedLocked() {
 		return false
 	}
 	if p.known.Layer == nil { // it may create a region when a change names it
@@ -61,7 +61,7 @@ func (p *Member) Merges(r Region) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.known.predatesViews() {
+	if p.withholdsOrderedLocked() {
 		return false
 	}
 	mode := p.shares[r.Name()]
@@ -80,7 +80,7 @@ func (p *Member) Replicates(region string) bool {
 
 func (p *Member) replicatesLocked(region string) bool {
 	mode := p.shares[region]
-	if mode == coherence.Ordered || p.known.predatesViews() {
+	if mode == coherence.Ordered || p.withholdsOrderedLocked() {
 		return mode.Replicated() && !p.m.supervisor.IsOrdered(region)
 	}
 	return mode.Replicated()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/changelog"
@@ -55,6 +56,8 @@ type Link interface {
 	// Silence returns for how long a read of the connection has been waiting.
 	Silence() time.Duration
 	Abandon(why error)
+	// SetRole limits what the peer may ask, and what it is sent.
+	SetRole(role.Role)
 
 	// Addrs returns where the peer may be dialled, and LocalIP the address of this end.
 	Addrs() []string

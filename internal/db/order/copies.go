@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
@@ -216,7 +217,7 @@ func (l *lead) receiveSubscribe(m *member, text string) error {
 	}
 	l.endFeed(m)
 	v := l.View()
-	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || v.HasRemoved(m.received.ID) {
+	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full {
 		return nil
 	}
 	f := l.followerOf(m.process)

@@ -32,6 +32,7 @@ type core struct {
 
 	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
 	loading     atomic.Bool               // see Loading
+	removed     atomic.Bool               // the view has removed this host
 	leading     atomic.Bool               // this member is the primary of the view
 	term        atomic.Pointer[Term]      // nil unless this member leads and runs writes
 	doubts      atomic.Uint64             // how often the copy has been given up, with the writes under way
@@ -121,7 +122,7 @@ func (c *core) Self() view.HostID {
 }
 
 // isRemoved reports whether this member will never have a primary again.
-func (c *core) isRemoved() bool { return c.View().HasRemoved(c.self) }
+func (c *core) isRemoved() bool { return c.removed.Load() }
 
 // IsWitness reports whether this member only votes.
 func (c *core) IsWitness() bool { return c.host.Witness }

@@ -237,7 +237,9 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	o.roster.company.Store(true)
 	if hello != nil {
 		o.takeState(m, *hello)
+		m.host, m.witness = cmp.Or(hello.Host, m.host), hello.Witness || m.witness
 	}
+	o.passRole(m)
 	m.gone = false
 	o.wake()
 }
@@ -297,7 +299,8 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	if answer || isNews(rules, &m.received) || !o.reads.Current() {
 		o.wake()
 	}
-	m.received = *rules
+	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
+	o.passRole(m)
 	o.lead.noteRoundTrip(m, v.clock.last-rules.Ack)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/storage/changelog"
 )
 
@@ -33,6 +34,7 @@ func (l *fakeLink) SendLong(head, body []byte)  { l.Send(append(head, body...), 
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
 func (l *fakeLink) Idle() bool                  { return true }
 func (l *fakeLink) Silence() time.Duration      { return 0 }
+func (l *fakeLink) SetRole(role.Role)           {}
 func (l *fakeLink) Abandon(error)               {}
 
 // newMember returns an Order that only the test reviews.

@@ -15,6 +15,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -73,6 +74,7 @@ type Request struct {
 	service   Service
 	began     uint64 // the index of the log before it ran
 	published bool
+	forbidden bool          // to the role of its origin
 	withdraw  func()        // of a request that is parked
 	after     func() []byte // see AnswerAfter
 }
@@ -256,9 +258,11 @@ func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
 	if e.state.Busy {
 		e.wake() // it is sent back
 	}
-	if v := e.View(); from.received.View.Epoch() != v.Epoch() || v.HasRemoved(from.received.ID) {
+	origin := e.roleOf(from)
+	if from.received.View.Epoch() != e.View().Epoch() || origin == role.Removed {
 		r.claim = 0 // it is sent back
 	}
+	r.forbidden = !r.service.permits(origin)
 	if in.Bad == "" {
 		r.Payload = bytesOf(in.Rest)
 		e.queue.push(job{request: r})
@@ -350,6 +354,8 @@ func (e *executor) runRequest(r *Request) {
 	}
 	r.began = e.log.Index()
 	switch {
+	case r.forbidden:
+		r.Decline()
 	case r.service == emptyWrites:
 		e.Changing()
 		r.Answer(nil)

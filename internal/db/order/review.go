@@ -188,6 +188,10 @@ func (o *Order) adopt(next *view.View) {
 		o.log.Rename(was)
 	}
 	o.view.Store(next)
+	o.removed.Store(next.HasRemoved(o.self))
+	for _, m := range o.roster.members {
+		o.passRole(m)
+	}
 	o.views.logView(was, next)
 }
 

@@ -38,6 +38,8 @@ type member struct {
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
+	host                 view.HostID // as it has last named itself; 0 before the first heartbeat of 7ef80dee
+	witness              bool
 	process              cache.NodeID
 	addrs                []string
 	localIP              string
@@ -81,7 +83,9 @@ func (r *roster) find(matches func(*member) bool) (found *member) {
 func (r *roster) Hello() *State {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return new(r.state)
+	hello := r.state
+	hello.Host, hello.Witness = r.self, r.host.Witness
+	return &hello
 }
 
 // A member that was given up is remembered, to recognise a partition. One that seems to have ended may be
@@ -210,6 +214,10 @@ func (r *roster) linkedProcess(process cache.NodeID) *member {
 // A State is what a member announces.
 type State struct {
 	compatState
+
+	// Only in a hello, so that the role is known before the first frame. 7ef80dee has them only in its heartbeats.
+	Host    view.HostID `json:"host,omitempty"`
+	Witness bool        `json:"witness,omitempty"`
 
 	InView   bool   `json:"in_view,omitempty"`   // it has a view
 	Limit    int64  `json:"limit,omitempty"`     // of its memory

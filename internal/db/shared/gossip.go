@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
@@ -53,10 +54,10 @@ func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
 		// Hosts that were apart may each have filled their store.
-		mesh.Frame{Type: frameSettings, Name: "settings", Since: sinceVersion, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
-		mesh.Frame{Type: frameConfirm, Name: "confirm", Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
-		mesh.Frame{Type: frameStored, Name: "stored", Since: sinceVersion, Receive: g.receiveStored},
-		mesh.Frame{Type: frameInForce, Name: "in-force", Since: sinceVersion, Limit: MaxBytes, Receive: g.receiveReport},
+		mesh.Frame{Type: frameSettings, Name: "settings", Needs: role.Witness, Since: sinceVersion, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
+		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: role.Witness, Since: sinceVersion, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
+		mesh.Frame{Type: frameStored, Name: "stored", Needs: role.Any, Since: sinceVersion, Receive: g.receiveStored},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Needs: role.Witness, Since: sinceVersion, Limit: MaxBytes, Receive: g.receiveReport},
 	)
 	m.On.LinkUp.Add(g.linkUp)
 	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
@@ -150,7 +151,7 @@ func (g *Gossip) Confirm(ctx context.Context) error {
 	defer g.requests.Close(number)
 	expected := 0
 	for _, l := range links {
-		asked := shares(l) && g.requests.Expect(l, number)
+		asked := shares(l) && l.Permits(frameConfirm) && g.requests.Expect(l, number)
 		if asked {
 			send(l, frameConfirm, binary.AppendUvarint(nil, number))
 			expected++

@@ -62,7 +62,7 @@ func (g *Gossip) Differences() (list []cache.HostDifference) {
 			there, reported := g.stateOf(l).reported[name]
 			underWay := here.Where == Source || there.Where == Source
 			derived := here.Where == "default" && there.Where == "default" // from the machine
-			if reported && here.Value != there.Value && !underWay && !derived {
+			if reported && l.Permits(frameInForce) && here.Value != there.Value && !underWay && !derived {
 				there = cache.Setting{Value: mesh.Clean(there.Value, mesh.MaxName), Where: mesh.Clean(there.Where, mesh.MaxName)}
 				list = append(list, cache.HostDifference{Name: name, Peer: l.Party(), Here: here, There: there})
 			}

@@ -96,10 +96,17 @@ func (s *Server) routeArchive(ctx context.Context, r archive.Request) ([]byte, e
 	for _, reply := range s.askArchives(ctx, r) {
 		return archiveAnswer(reply.Text)
 	}
-	return nil, errNoAnswer
+	return nil, s.whyUnanswered()
 }
 
 var errNoAnswer = errors.New("the host has not answered")
+
+func (s *Server) whyUnanswered() error {
+	if s.checkRole() != nil {
+		return errors.New("it gives its backups only to hosts with a copy; run the command on one of those")
+	}
+	return errNoAnswer
+}
 
 func (s *Server) askArchives(ctx context.Context, r archive.Request) []bus.Reply {
 	ctx, cancel := context.WithTimeout(ctx, peerTime)
@@ -137,7 +144,7 @@ func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listing
 		name := hostOf(h.Name)
 		answered := slices.ContainsFunc(listings, func(l archive.Listing) bool { return l.Host == name })
 		if !answered && !h.Witness {
-			listings = append(listings, archive.Listing{Host: name, Error: errNoAnswer.Error()})
+			listings = append(listings, archive.Listing{Host: name, Error: s.whyUnanswered().Error()})
 		}
 	}
 	return listings

@@ -84,6 +84,9 @@ func (h commandHost) Subscribed() bool { return h.c.subscriptions.count > 0 }
 
 func (h commandHost) Publish(args [][]byte, shard bool) (int, error) {
 	c := h.c
+	if err := c.server.checkRole(); err != nil {
+		return 0, err
+	}
 	return c.server.broker.publish(c.session, args, shard, c.peers.noteMessage)
 }
 

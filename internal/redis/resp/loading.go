@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/db/order"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
 )
 
 const (
@@ -75,6 +77,14 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) boo
 }
 
 func (s *Server) isWitness() bool { return s.config.Order != nil && s.config.Order.IsWitness() }
+
+// checkRole fails on a host that the others exclude from messages and backups.
+func (s *Server) checkRole() error {
+	if o := s.config.Order; o != nil && o.Role() < role.Full {
+		return wire.Error("ERR this host is " + o.Role().String() + "; connect to another host of the cluster")
+	}
+	return nil
+}
 
 // needsData reports whether a command has to wait for regions.
 func (c *client) needsData(cmd *command.Command) bool {

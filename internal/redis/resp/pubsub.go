@@ -66,6 +66,9 @@ type subscriptions struct {
 func (c *client) inSubscriberMode() bool { return c.subscriptions.count > 0 && !c.out.RESP3 }
 
 func (kind subscriptionKind) subscribe(c *client, args [][]byte) error {
+	if err := c.server.checkRole(); err != nil {
+		return err
+	}
 	own, names := &c.subscriptions, args[1:]
 	if own.count+len(names) > maxSubscriptions || own.bytes+wire.Size(names) > maxSubscriptionBytes {
 		return wire.OverLimit("a client may listen to %d channels and patterns with names of %d MiB together",

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"
@@ -54,10 +55,10 @@ func New(m *mesh.Mesh, c Config) *Fetcher {
 		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[answer](m)}
 	f.touches.poke = make(chan struct{}, 1)
 	m.Handle(
-		mesh.Frame{Type: frameGet, Name: "get", Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
-		mesh.Frame{Type: frameReply, Name: "reply", Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
-		mesh.Frame{Type: frameTouches, Name: "touches", Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
-		mesh.Frame{Type: frameUses, Name: "uses", Since: usesVersion, Limit: maxUsesFrame, Receive: f.receiveUses},
+		mesh.Frame{Type: frameGet, Name: "get", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
+		mesh.Frame{Type: frameReply, Name: "reply", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
+		mesh.Frame{Type: frameTouches, Name: "touches", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
+		mesh.Frame{Type: frameUses, Name: "uses", Needs: role.Full, Since: usesVersion, Limit: maxUsesFrame, Receive: f.receiveUses},
 	)
 	m.AddTask(f.publishTouches)
 	m.On.Status.Add(f.touches.export)
@@ -157,7 +158,7 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 	for _, p := range peers {
 		// a peer that applies no changes might answer with stale elements
 		switch l := p.Link(); {
-		case l == nil || !l.Receives():
+		case l == nil || !l.Receives() || l.Forbids(f.mesh.Held(region)):
 			continue
 		case f.requests.Expect(l, number):
 			l.Out.Queue(frame)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -47,11 +48,11 @@ func New(m *mesh.Mesh, length time.Duration) *Leases {
 	})
 	s.linkOf = of
 	m.Handle(
-		mesh.Frame{Type: frameAsk, Name: "ask", Receive: mesh.With(of, (*link).receiveAsk)},
-		mesh.Frame{Type: frameLease, Name: "lease", Receive: mesh.With(of, (*link).receiveLease)},
-		mesh.Frame{Type: frameHold, Name: "hold", Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
-		mesh.Frame{Type: frameHeld, Name: "held", Receive: mesh.With(of, (*link).receiveHeld)},
-		mesh.Frame{Type: frameRelease, Name: "release", Receive: mesh.With(of, (*link).receiveRelease)},
+		mesh.Frame{Type: frameAsk, Name: "ask", Needs: role.Any, Receive: mesh.With(of, (*link).receiveAsk)},
+		mesh.Frame{Type: frameLease, Name: "lease", Needs: role.Any, Receive: mesh.With(of, (*link).receiveLease)},
+		mesh.Frame{Type: frameHold, Name: "hold", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
+		mesh.Frame{Type: frameHeld, Name: "held", Needs: role.Any, Receive: mesh.With(of, (*link).receiveHeld)},
+		mesh.Frame{Type: frameRelease, Name: "release", Needs: role.Any, Receive: mesh.With(of, (*link).receiveRelease)},
 	)
 	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })
 	m.On.LinkUp.Add(func(l *mesh.Link) { of(l).start() })

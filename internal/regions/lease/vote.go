@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )
@@ -33,8 +34,8 @@ type Voters struct {
 func NewVoters(m *mesh.Mesh) *Voters {
 	v := &Voters{mesh: m, roster: m.Roster(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
 	m.Handle(
-		mesh.Frame{Type: frameTake, Name: "take", Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
-		mesh.Frame{Type: frameVote, Name: "vote", Receive: v.receiveVote},
+		mesh.Frame{Type: frameTake, Name: "take", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
+		mesh.Frame{Type: frameVote, Name: "vote", Needs: role.Any, Receive: v.receiveVote},
 	)
 	return v
 }

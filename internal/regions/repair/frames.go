@@ -3,6 +3,7 @@
 package repair
 
 import (
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -48,21 +49,21 @@ const (
 func (rp *Repairer) frames() []mesh.Frame {
 	queue := mesh.With(rp.linkOf, (*link).queueSync)
 	return []mesh.Frame{
-		{Type: frameRoot, Name: "root", Receive: queue},
-		{Type: frameSame, Name: "same", Receive: queue},
-		{Type: frameCells, Name: "cells", Limit: mesh.MaxSketchFrame, Receive: queue},
-		{Type: frameOn, Name: "on", Receive: queue},
-		{Type: frameKeys, Name: "keys", Limit: mesh.MaxListFrame, Receive: queue},
-		{Type: frameWant, Name: "want", Limit: mesh.MaxListFrame, Receive: queue},
-		{Type: frameNext, Name: "next", Receive: queue},
-		{Type: frameWhich, Name: "which", Limit: mesh.MaxSketchFrame, Receive: queue},
-		{Type: frameRound, Name: "round", Receive: queue},
-		{Type: frameEnd, Name: "end", Receive: queue},
-		{Type: frameEnded, Name: "ended", Receive: queue},
-		{Type: frameFill, Name: "fill", Receive: queue},
-		{Type: frameShare, Name: "share", Receive: queue},
-		{Type: frameLater, Name: "later", Receive: queue},
-		{Type: frameElements, Name: "elements", Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
-		{Type: frameCoverage, Name: "coverage", Since: coverageVersion, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
+		{Type: frameRoot, Name: "root", Needs: role.Any, Receive: queue},
+		{Type: frameSame, Name: "same", Needs: role.Any, Receive: queue},
+		{Type: frameCells, Name: "cells", Needs: role.Any, Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameOn, Name: "on", Needs: role.Any, Receive: queue},
+		{Type: frameKeys, Name: "keys", Needs: role.Any, Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameWant, Name: "want", Needs: role.Any, Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameNext, Name: "next", Needs: role.Any, Receive: queue},
+		{Type: frameWhich, Name: "which", Needs: role.Any, Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameRound, Name: "round", Needs: role.Any, Receive: queue},
+		{Type: frameEnd, Name: "end", Needs: role.Any, Receive: queue},
+		{Type: frameEnded, Name: "ended", Needs: role.Any, Receive: queue},
+		{Type: frameFill, Name: "fill", Needs: role.Any, Receive: queue},
+		{Type: frameShare, Name: "share", Needs: role.Any, Receive: queue},
+		{Type: frameLater, Name: "later", Needs: role.Any, Receive: queue},
+		{Type: frameElements, Name: "elements", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
+		{Type: frameCoverage, Name: "coverage", Needs: role.Any, Since: coverageVersion, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
 	}
 }

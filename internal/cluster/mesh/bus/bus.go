@@ -98,7 +98,9 @@ func (b *Bus) Linked() bool {
 
 func (b *Bus) broadcast(r record) (receipt Receipt) {
 	for _, p := range b.peers {
-		receipt.Add(b.send(p, r))
+		if !p.isExcluded() {
+			receipt.Add(b.send(p, r))
+		}
 	}
 	return receipt
 }
@@ -159,6 +161,10 @@ func (b *Bus) ReportLoss() {
 }
 
 func (b *Bus) sendMessage(p *peer, t Topic, text string) (receipt Receipt) {
+	if p.isExcluded() {
+		b.cutOff(p)
+		return receipt
+	}
 	r := record{kind: messageRecord, name: t.encode(), body: text}
 	p.published++
 	if t == lossTopic {
@@ -267,7 +273,8 @@ func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]
 	b.questions[id] = q
 	defer delete(b.questions, id)
 	for _, p := range b.peers {
-		if p.linked() && p.serves && (node == 0 || node == p.node) {
+		addressed := node == p.node || (node == 0 && !p.isExcluded())
+		if p.linked() && p.serves && addressed {
 			q.awaited[p.node] = true
 			b.send(p, record{kind: requestRecord, number: id, name: verb, body: text})
 		}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -34,8 +35,8 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 	b.meshes = append(b.meshes, m)
 	of := mesh.PerLink(m, func(l *mesh.Link) *link { return &link{Link: l, bus: b} })
 	m.Handle(
-		mesh.Frame{Type: frameBus, Name: "bus", Since: since, Receive: mesh.With(of, (*link).receive)},
-		mesh.Frame{Type: frameAck, Name: "bus-ack", Since: since, Receive: mesh.With(of, (*link).receiveAck)},
+		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Since: since, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
+		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Since: since, Receive: mesh.With(of, (*link).receiveAck)},
 	)
 	m.On.LinkUp.Add(func(l *mesh.Link) {
 		if l.Process().Node != m.Config().Node {
@@ -80,7 +81,10 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 	return nil
 }
 
-func (l *link) receive(in *mesh.Payload) error {
+func (l *link) receive(in *mesh.Payload) error { return l.read(in, l.handle) }
+
+// read acknowledges the records of a frame once they have been taken.
+func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 	if l.peer == nil {
 		return mesh.ProtocolErrorf("a bus frame in protocol %d", l.Version())
 	}
@@ -88,7 +92,7 @@ func (l *link) receive(in *mesh.Payload) error {
 	for in.Rest != "" {
 		r, whole, err := l.decoder.next(&in.Reader)
 		if whole {
-			err = l.handle(&r)
+			err = take(&r)
 			handled++
 		}
 		if err != nil {

@@ -42,6 +42,7 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
+	excluded    bool   // see isExcluded
 	left        bool   // its last link has ended with a goodbye
 	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
 
@@ -127,8 +128,12 @@ func (b *Bus) forgetAbsent() {
 
 // open begins the stream on a peer's first link. Its queue has only messages.
 func (b *Bus) open(p *peer) {
+	own, serves := b.own, b.server != nil
+	if p.isExcluded() {
+		own, serves, p.queue = counts{}, false, nil
+	}
 	head := []record{{kind: openRecord, name: p.stream, number: p.published - uint64(len(p.queue))}}
-	for kind, names := range b.own.names {
+	for kind, names := range own.names {
 		for name, n := range names {
 			head = append(head, record{kind: subscribersRecord, number: uint64(n), name: Topic{Kind(kind), name}.encode()})
 		}
@@ -137,7 +142,7 @@ func (b *Bus) open(p *peer) {
 	if b.holding {
 		head = append(head, record{kind: holdingRecord})
 	}
-	if b.server != nil {
+	if serves {
 		head = append(head, record{kind: servingRecord})
 	}
 	p.queue, p.encoder = append(head, p.queue...), encoder{}
@@ -163,6 +168,7 @@ func (b *Bus) linkEnding(l *link) {
 	if p.from == l {
 		p.from, p.subscribers, p.complete = nil, counts{}, false
 	}
+	p.excluded = p.isExcluded() // while the link still shows it
 	wasFirst := p.links[0] == l
 	p.links = slices.DeleteFunc(p.links, func(other *link) bool { return other == l })
 	if !wasFirst {
@@ -211,7 +217,7 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	p.absence = nil
 	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
 	harmless := !publishes || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
-	harmless = harmless || b.recorded
+	harmless = harmless || b.recorded || p.excluded
 	if !harmless {
 		b.fenceAll()
 	}

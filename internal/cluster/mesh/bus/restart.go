@@ -158,6 +158,8 @@ func (b *Bus) awaitServer(ctx context.Context, node cache.NodeID) {
 
 // servedOnlyBy reports whether no other node is known to run a Server.
 func (b *Bus) servedOnlyBy(nodes []cache.NodeID) bool {
-	isOther := func(p *peer) bool { return p.serves && !p.left && !p.ended && !slices.Contains(nodes, p.node) }
+	isOther := func(p *peer) bool {
+		return p.serves && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)
+	}
 	return len(b.older) == 0 && !slices.ContainsFunc(b.peers, isOther)
 }

@@ -132,6 +132,8 @@ func (b *Bus) eachNode(visit func(*counts)) {
 	defer b.mu.Unlock()
 	visit(&b.own)
 	for _, p := range b.peers {
-		visit(&p.subscribers)
+		if !p.isExcluded() {
+			visit(&p.subscribers)
+		}
 	}
 }

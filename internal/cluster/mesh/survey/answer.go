@@ -131,6 +131,10 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 	if err := s.JSON(&q); err != nil {
 		return err
 	}
+	if l.Forbids(in.mesh.Held(q.Region)) {
+		refuse(l, number)
+		return nil
+	}
 	pending := in.pending(l)
 	count := pending.Add(1)
 	if count > maxPending {
@@ -147,6 +151,15 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 		l.Out.Queue(appendJSONOf(frameSaw, number, a))
 	})
 	return nil
+}
+
+func refuseRequest(l *mesh.Link, s *mesh.Payload) error {
+	refuse(l, s.Uint64())
+	return nil
+}
+
+func refuse(l *mesh.Link, number uint64) {
+	l.Out.Answer(appendJSONOf(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
 }
 
 // surveyed answers a survey, from this endpoint or from a linked member.

@@ -47,7 +47,7 @@ func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Ho
 	out := []cache.Holding{own}
 	var links []*mesh.Link
 	for _, p := range in.roster.Linked() {
-		if l := p.Link(); l != nil && p.Mode(region) != "" {
+		if l := p.Link(); l != nil && p.Mode(region) != "" && !l.Forbids(in.mesh.Held(region)) {
 			links = append(links, l)
 			out = append(out, cache.Holding{Member: p.Name(), Known: cache.Known{State: cache.KnownAbsent}})
 		}

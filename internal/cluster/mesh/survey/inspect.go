@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )
@@ -64,8 +65,8 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(
-		mesh.Frame{Type: frameLook, Name: "look", Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest},
-		mesh.Frame{Type: frameSaw, Name: "saw", Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
+		mesh.Frame{Type: frameLook, Name: "look", Needs: role.Witness, Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest, Refuse: refuseRequest},
+		mesh.Frame{Type: frameSaw, Name: "saw", Needs: role.Witness, Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
 	)
 	return in
 }
@@ -140,6 +141,9 @@ var (
 
 // inspect sends a request to one peer and waits for the response.
 func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*response, error) {
+	if !l.Permits(frameLook) || l.Forbids(in.mesh.Held(q.Region)) { // a request may name keys
+		return nil, fmt.Errorf("it is %v", l.Role())
+	}
 	ctx, cancel := context.WithTimeout(ctx, settlePatience+time.Second)
 	defer cancel()
 	answers := make(chan mesh.Response[*response], 1)

@@ -19,6 +19,9 @@ func (f *frames) emit(head, body []byte) {
 
 // AppendFrames appends the next records of the log.
 func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
+	if !l.Permits(frameLog) {
+		return buf
+	}
 	f := frames{buf}
 	t.order.SendLog(l.Process().Node, t.linkOf(l), f.emit)
 	return f.buf

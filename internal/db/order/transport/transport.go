@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/changelog"
@@ -36,7 +37,8 @@ type layer struct {
 	linkOf  func(*mesh.Link) *link
 }
 
-// Attach returns the Order of a mesh that is not running yet. It runs with that mesh.
+// Attach returns the Order of a mesh that is not running yet. It runs with that mesh. It is called before other
+// protocols subscribe to new links, since it sets their roles.
 func Attach(m *mesh.Mesh, c Config) *order.Order {
 	t, mc := &layer{mesh: m}, m.Config()
 	silence := mc.LinkTimeout * 2 / 5 // after which a primary and a follower go on without each other: 2 s by default
@@ -54,11 +56,11 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(
-		mesh.Frame{Type: frameLog, Name: "log", Limit: maxPayload, Receive: t.receiveLog},
-		mesh.Frame{Type: frameOrder, Name: "order", Limit: maxPayload, Receive: t.receiveMessage},
-		mesh.Frame{Type: framePart, Name: "part", Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
-		mesh.Frame{Type: frameStable, Name: "stable", Receive: dropFrame},
-		mesh.Frame{Type: frameRelay, Name: "relay", Limit: maxPayload, Receive: dropFrame},
+		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog},
+		mesh.Frame{Type: frameOrder, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage},
+		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
+		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
+		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node_test
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/internal/app/node"
+	"lateral/internal/base/role"
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/memnet"
+	"lateral/internal/testutil/meshtest"
+)
+
+// framesByRole has each frame under the least role that it is exchanged with. One for any role must give no key
+// of a database: it belongs to the link or to cache regions, or, as order does, it checks each message.
+var framesByRole = map[role.Role]string{
+	role.Any: `hello resume names changes ack beat row gap goaway shares reckon front replay exact fragment priority priority-ack
+		loaded health lifeline order stable relay stored bus-ack ask lease hold held release take vote get reply touches
+		root same cells on keys want next which round end ended fill share later elements coverage`,
+	role.Witness: "message settings confirm in-force look saw",
+	role.Full:    "log part bus uses",
+}
+
+func TestAccessToEveryFrame(t *testing.T) {
+	var table []mesh.Frame
+	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
+		m := node.OfNode(c.Nodes[1].Node).OrderedMesh()
+		for number := range 256 {
+			if f := m.Frame(mesh.FrameType(number)); f != nil {
+				table = append(table, *f)
+			}
+		}
+	})
+	for _, f := range table {
+		if !slices.Contains(strings.Fields(framesByRole[f.Needs]), f.Name) {
+			t.Errorf("framesByRole does not list the frame %s for %v", f.Name, f.Needs)
+		}
+	}
+	for r := range framesByRole {
+		synctest.Test(t, func(t *testing.T) { exchangeFrames(t, table, r) })
+	}
+}
+
+// exchangeFrames sends the frames of all protocols both ways between two stations, of which one gives the other a role.
+func exchangeFrames(t *testing.T, table []mesh.Frame, r role.Role) {
+	n := memnet.New()
+	stations := []*meshtest.Station{meshtest.New(t, n, 1, 1), meshtest.New(t, n, 2, 2)}
+	table = slices.DeleteFunc(slices.Clone(table), func(f mesh.Frame) bool { return stations[0].Frame(f.Type) != nil })
+	var mu sync.Mutex
+	arrived := []map[string]bool{{}, {}}
+	for i, s := range stations {
+		for _, f := range table {
+			s.Handle(mesh.Frame{Type: f.Type, Name: f.Name, Needs: f.Needs, Receive: func(*mesh.Link, *mesh.Payload) error {
+				mu.Lock()
+				defer mu.Unlock()
+				arrived[i][f.Name] = true
+				return nil
+			}})
+		}
+	}
+	meshtest.Join(t, stations...)
+	stations[0].Roster().Links()[0].SetRole(r)
+	want := map[string]bool{}
+	for _, f := range table {
+		frame := mesh.AppendFrame(nil, f.Type, nil)
+		for _, s := range stations {
+			out := &s.Roster().Links()[0].Out
+			out.Queue(frame)
+			out.Offer(frame, 1000)
+			out.SendUrgent([][]byte{frame})
+			out.SendOrdered([][]byte{frame})
+			out.SendExpress(f.Type, nil, false)
+			out.SendBulk(t.Context(), frame)
+		}
+		if r >= f.Needs {
+			want[f.Name] = true
+		}
+	}
+	time.Sleep(time.Second)
+	mu.Lock()
+	defer mu.Unlock()
+	for i, direction := range []string{"from", "to"} {
+		if !maps.Equal(arrived[i], want) {
+			t.Errorf("%s %v: %v, want %v", direction, r, slices.Sorted(maps.Keys(arrived[i])), slices.Sorted(maps.Keys(want)))
+		}
+	}
+}
