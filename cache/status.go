@@ -87,6 +87,24 @@ type Security struct {
 	Strangers []Stranger `json:"strangers,omitempty"` // refused in the last minutes
 	// Optional is set while peers without the secret are accepted too (AllowUnauthenticatedPeers).
 	Optional bool `json:"optional,omitempty"`
+	// Rotation is the latest one of lateral rotate; nil if there has been none.
+	Rotation *Rotation `json:"rotation,omitempty"`
+}
+
+// A Rotation is a replacement of the cluster's secret, as one node sees it.
+type Rotation struct {
+	Fingerprint string        `json:"fingerprint,omitempty"` // of the new secret
+	Pending     bool          `json:"pending,omitempty"`     // the old one is still valid
+	Awaited     []AwaitedHost `json:"awaited,omitempty"`     // those that are not known to have come as far as this node
+	Problem     string        `json:"problem,omitempty"`     // why this node cannot go on
+	File        string        `json:"file,omitempty"`        // in which it keeps the secret
+	Volatile    []string      `json:"volatile,omitempty"`    // the nodes that have no such file
+}
+
+// An AwaitedHost is one that a Rotation waits for.
+type AwaitedHost struct {
+	Name string `json:"name"`
+	Why  string `json:"why,omitempty"` // "" if its answer is only under way
 }
 
 // A Stranger is an unauthenticated peer that was refused.

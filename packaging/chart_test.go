@@ -243,6 +243,10 @@ func TestChart(t *testing.T) {
 			in.increment(replaced)
 			in.start(both...)
 
+			// The pods start again with the old invitation in their variable.
+			if printed := in.pods[0].exec("rotate"); !strings.Contains(printed, "@"+chartName+"-peers:7462") || strings.Contains(printed, in.secret(chartName, "invitation")) {
+				t.Errorf("rotate has printed no new invitation: %q", printed)
+			}
 			in.delete(in.pods...)
 			in.start(in.pods...)
 			in.increment(nil)

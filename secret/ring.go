@@ -24,9 +24,11 @@ type Ring struct {
 
 	heard heard
 
-	mu    sync.Mutex         // guards the fields below
-	stamp stamp              // of the file when it was read
-	links map[*conn]struct{} // they are closed when their secret is removed
+	mu         sync.Mutex                         // guards the fields below
+	stamp      stamp                              // of the file when it was read
+	configured []Secret                           // of the file, or of NewRing
+	override   func(configured []Secret) []Secret // may be nil
+	links      map[*conn]struct{}                 // they are closed when their secret is removed
 }
 
 // keys are the secrets of a ring and what is derived from each, in the same order.
@@ -56,7 +58,7 @@ func NewRing(now func() time.Time, list ...Secret) *Ring {
 	if now == nil {
 		now = time.Now
 	}
-	r := &Ring{now: now, links: map[*conn]struct{}{}}
+	r := &Ring{now: now, links: map[*conn]struct{}{}, configured: list}
 	r.set(list)
 	return r
 }
@@ -111,13 +113,44 @@ func (r *Ring) Reload() (changed bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stamp = at
-	if err != nil || slices.Equal(list, r.keys.Load().secrets) {
+	if err != nil {
 		return false, err
+	}
+	r.configured = list
+	return r.applyLocked(), nil
+}
+
+// Override makes the valid secrets the result of f, now and after each Reload. That must not be empty. Links are
+// closed as by Reload.
+func (r *Ring) Override(f func(configured []Secret) []Secret) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.override = f
+	r.applyLocked()
+}
+
+func (r *Ring) applyLocked() (changed bool) {
+	list := r.configured
+	if r.override != nil {
+		list = r.override(slices.Clone(list))
+	}
+	if slices.Equal(list, r.keys.Load().secrets) {
+		return false
 	}
 	r.set(list)
 	r.closeForeignLocked()
-	return true, nil
+	return true
 }
+
+// Configured returns the secrets of the file, or of NewRing, before any Override.
+func (r *Ring) Configured() []Secret {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.configured)
+}
+
+// Secrets returns the valid ones; the first is used for sending.
+func (r *Ring) Secrets() []Secret { return slices.Clone(r.keys.Load().secrets) }
 
 // lookEvery is how often files are checked for changes.
 const lookEvery = 2 * time.Second

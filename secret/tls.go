@@ -140,7 +140,7 @@ func (r *Ring) adopt(c *conn) (net.Conn, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.validLocked(c) {
-		return nil, fmt.Errorf("the secret %s has just been removed from this host's file", c.theirs.secret.Fingerprint())
+		return nil, fmt.Errorf("the secret %s has just ended on this host", c.theirs.secret.Fingerprint())
 	}
 	r.links[c] = struct{}{}
 	return c, nil

@@ -64,6 +64,8 @@
 //	POST   /v1/reset                               its next start is that of a new host; rejoin
 //	GET    /v1/takeover                            Takeover: what going on without the missing hosts may lose; POST does it
 //	POST   /v1/failover?host=H                     cache.HostStatus: the new primary; without a host, the fastest other copy
+//	GET    /v1/secret                              Secret: the cluster's
+//	POST   /v1/rotate                              Secret: begins to replace it on all hosts
 //	GET    /v1/loglevel                            LogLevel
 //	PUT    /v1/loglevel                            LogLevel: body is debug, info, warn or error
 //	GET    /debug/pprof/                           profiles of the process, as package net/http/pprof has them

@@ -64,6 +64,8 @@ var failures = []struct {
 	{cache.ErrNoHost, Failure{Status: http.StatusNotFound, Code: "no_host", Why: "nothing was changed", Do: "lateral status lists the hosts"}},
 	{cache.ErrHostsUnchanged, Failure{Status: http.StatusConflict, Code: "hosts_unchanged", Why: "a change of the hosts must keep the data and one primary",
 		Do: "lateral status shows the state of each host"}},
+	{errNotRotated, Failure{Status: http.StatusConflict, Code: "not_rotated", Why: "every host must be able to take the new secret",
+		Do: "lateral status shows the state of each host"}},
 	{cache.ErrWitness, Failure{Status: http.StatusMisdirectedRequest, Code: "witness", Why: "a witness only votes", Do: "lateral status lists the hosts with a copy"}},
 	{cache.ErrKey, Failure{Status: http.StatusBadRequest, Code: "bad_key", Why: `a key is not empty, and one that ends in ":" names a prefix, which can only be removed`,
 		Do: "use another key"}},

@@ -46,6 +46,7 @@ type Front struct {
 	Metrics http.Handler // answers scrapes; nil: no metrics
 	Members Members      // nil: members cannot be forgotten here
 	Hosts   Hosts        // nil: the list of hosts cannot be changed here
+	Secrets Secrets      // nil: the secret can be neither read nor rotated here
 	Level   Level        // the log level; nil: it cannot be changed here
 	// Dashboard is the web page for people; nil: none.
 	Dashboard *Dashboard

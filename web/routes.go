@@ -90,6 +90,9 @@ func (f *Front) adminRoutes() []route {
 		route{"POST /v1/takeover", administers, jsonRoute(f.takeover)})
 	list = appendIf(f.Failover != nil, list, route{"POST /v1/failover", administers, jsonRoute(f.failover)})
 	list = appendIf(f.Acknowledge != nil, list, route{"POST /v1/acknowledge", administers, jsonRoute(f.acknowledge)})
+	list = appendIf(f.Secrets != nil, list,
+		route{"GET /v1/secret", administers, jsonRoute(f.secret)},
+		route{"POST /v1/rotate", administers, jsonRoute(f.rotate)})
 	return appendIf(f.Members != nil, list,
 		route{"GET /v1/silent", administers, http.HandlerFunc(f.silent)},
 		route{"POST /v1/forget", administers, http.HandlerFunc(f.forget)})

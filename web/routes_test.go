@@ -21,6 +21,7 @@ func completeFront() *Front {
 		Metrics:     http.NotFoundHandler(),
 		Level:       new(slog.LevelVar),
 		Members:     struct{ Members }{},
+		Secrets:     struct{ Secrets }{},
 		Hosts:       struct{ Hosts }{},
 		Recover:     func(context.Context, string, bool) (string, error) { return "", nil },
 		Failover:    func(context.Context, string) (cache.HostStatus, error) { return cache.HostStatus{}, nil },

@@ -426,6 +426,14 @@ groups:
           summary: "{{ $labels.region }} of {{ $labels.instance }} is over capacity"
           description: "Keys, such as sessions, are evicted before they expire. lateral status has the remedy."
 
+      - alert: LateralRotationWaits
+        expr: lateral_health_problems{code="rotation-waits"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Old secret valid"
+          description: "lateral status has the details. Why it matters: earlier invitations and removed hosts can still use it. What to do: start, repair or upgrade that host, or take it off the list with lateral remove; the rotation then ends by itself."
+
       - alert: LateralSettingsDiffer
         expr: lateral_mesh_settings_differing > 0
         for: 15m

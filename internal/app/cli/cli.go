@@ -65,7 +65,8 @@ type commands struct {
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
 	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
-	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or rotate a cluster secret."`
+	Rotate   rotateCmd   `cmd:"" group:"operate" help:"Replace the cluster's secret on all hosts."`
+	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or edit a file of cluster secrets."`
 	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
 	Failover failoverCmd `cmd:"" group:"operate" help:"Have the primary hand its role to another host."`
 	Takeover takeoverCmd `cmd:"" group:"operate" help:"Let this host go on without the missing ones."`

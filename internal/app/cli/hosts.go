@@ -19,7 +19,7 @@ type removeCmd struct {
 func (*removeCmd) Help() string {
 	return `Run it on any host that is ready. The removed host is no longer missed, and has no
 vote. If it runs or returns, it serves nothing until lateral join --again is run
-there. It still has the cluster's secret, which lateral keygen can rotate.
+there. It still has the cluster's secret, which lateral rotate replaces.
 
 Keys are removed with lateral rm.
 

@@ -37,8 +37,9 @@ and name it in cache.ccf:
 To add a secret to a running cluster without losing its data, restart host by
 host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
 
-Rotate a secret in three steps (--add, --turn, --drop), and copy the file to all
-nodes after each (docs/reference/security.md). The last step reconnects links.
+lateral rotate replaces the secret of a cluster with Redis databases. Any other takes
+three steps (--add, --turn, --drop), with a copy of the file to all nodes after each
+(docs/jcs/security.md). The last step reconnects links.
 
 Examples:
 

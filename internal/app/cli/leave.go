@@ -150,7 +150,11 @@ func release(ctx context.Context, s *console.Streams, m *member, last bool) erro
 	if err := writeConfig(m.path, m.sources[0].Data); err != nil {
 		return err
 	}
-	for _, name := range []string{m.secretPath(), invitation.GrantFile(m.path)} {
+	private := []string{m.secretPath(), invitation.GrantFile(m.path)}
+	if r := rotationOf(&m.status); r != nil && r.File != "" {
+		private = append(private, r.File)
+	}
+	for _, name := range private {
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -19,6 +19,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
+	"lateral/internal/app/service"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/storage/vfs"
@@ -186,8 +187,29 @@ func (m *member) secretPath() string {
 	return cmp.Or(m.endpoint.Lateral.ClusterSecretFile, filepath.Join(filepath.Dir(m.path), secretFile))
 }
 
-// secrets returns none if their file does not exist.
+// secrets returns those in force, the one for invitations first. After a rotation they are not those of the files.
 func (m *member) secrets() ([]secret.Secret, error) {
+	configured, err := m.configuredSecrets()
+	switch {
+	case len(configured) == 0:
+		return nil, err
+	case m.node == nil:
+		options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
+		return options.RotatedSecrets(m.endpoint.Name, configured), nil
+	case rotationOf(&m.status) == nil:
+		return configured, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), inspect.Timeout)
+	defer cancel()
+	inForce, err := m.node.Secret(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return secret.Parse([]byte(strings.Join(inForce.Valid, "\n")))
+}
+
+// configuredSecrets returns none if their file does not exist.
+func (m *member) configuredSecrets() ([]secret.Secret, error) {
 	if m.dropped {
 		return nil, nil
 	}

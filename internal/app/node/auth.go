@@ -23,6 +23,7 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/cluster/rotation"
 	"lateral/secret"
 )
 
@@ -31,8 +32,9 @@ import (
 // seals announcements, and certificates prove links), or not at all.
 type authenticator struct {
 	e         *endpoint
-	ring      *secret.Ring // nil: announcements are plain
-	guard     guard        // nil: links are plain
+	ring      *secret.Ring    // nil: announcements are plain
+	record    rotation.Record // at the start
+	guard     guard           // nil: links are plain
 	strangers secret.Strangers
 	often     *rate.Limiter // of log lines that strangers can cause
 }
@@ -70,7 +72,7 @@ func (e *endpoint) openAuthenticator() (*authenticator, error) {
 		}
 		s.guard = p
 	}
-	return s, nil
+	return s, s.applyRotation()
 }
 
 // run keeps to the files as they change, until ctx ends.

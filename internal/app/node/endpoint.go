@@ -21,6 +21,7 @@ import (
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/cluster/rotation"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/transport"
 	"lateral/internal/db/shared"
@@ -57,6 +58,7 @@ type endpoint struct {
 	java      *javaSide      // nil: Java nodes are not spoken to
 	prober    link.Prober
 	auth      *authenticator
+	rotator   *rotation.Rotator // nil unless rotates
 	survey    surveying
 
 	rejections rejections
@@ -136,6 +138,7 @@ func (e *endpoint) registerProtocols() {
 	e.leases = lease.New(e.mesh, leaseOf(e.n.ccf, e.name))
 	e.voters = lease.NewVoters(e.mesh)
 	e.n.channels.bus.Attach(e.mesh)
+	e.registerRotation()
 	e.repairer = repair.New(e.mesh, e.repairConfig())
 	e.fetcher = fetch.New(e.mesh, fetch.Config{Timeout: e.c.SocketTimeOut, Unmerged: e.repairer.Unmerged})
 	e.inspector = survey.New(e.mesh, survey.Config{Probe: e.surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
@@ -202,7 +205,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	mc.Rejected, mc.Refused, mc.MemoryChanged = e.reject, e.refusedAt, n.limiter.wake
 	mc.Refuse, mc.Linking, mc.Question = e.auth.refuseLink, e.linking, link.Question
-	mc.Keys = e.keys
+	mc.Keys, mc.Rotates = e.keys, e.rotates()
 	mc.Settings = e.settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil

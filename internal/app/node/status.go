@@ -97,6 +97,7 @@ func (e *endpoint) status() cache.EndpointStatus {
 	st.Counters["packets_undecodable"], st.Counters["packets_sent"] = int64(h.Undecodable), int64(h.Sent)
 	st.Counters["packets_failed"], st.Counters["packets_unproven"] = int64(h.Failed), int64(h.Unproven)
 	st.Security = e.auth.status()
+	st.Security.Rotation = e.rotationStatus()
 	st.Apart, st.Served = e.apart()
 	for addr, cluster := range e.disc.Foreigners() {
 		if st.Others == nil {

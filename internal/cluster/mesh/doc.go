@@ -37,7 +37,7 @@
 // length (uvarint) and its bytes. Records are those of package changelog.
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
-//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), dial (number of the dial, 0 from a listener), now (ms), synced (that is a primary's time), age (ms since the process began), regions,
+//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), rotates (see package rotation), dial (number of the dial, 0 from a listener), now (ms), synced (that is a primary's time), age (ms since the process began), regions,
 //	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
 //	             silent (from version 9: id → ms since which that member has had no link with the sender),
 //	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)

@@ -130,6 +130,7 @@ type hello struct {
 	Receive  bool         `json:"receive"`            // wants changes
 	Messages bool         `json:"messages,omitempty"` // supports message frames
 	Persists bool         `json:"persists,omitempty"` // keeps regions in files
+	Rotates  bool         `json:"rotates,omitempty"`  // takes part in rotations of the secret
 	Dial     uint64       `json:"dial"`               // number of this dial among all of the dialler's
 	Now      int64        `json:"now"`                // its wall clock, ms
 	Synced   bool         `json:"synced,omitempty"`   // see SharedClock
@@ -208,6 +209,7 @@ func (m *Mesh) hello(conn net.Conn, dial uint64) *hello {
 	h := &hello{Version: Version, Cluster: m.c.Cluster, Group: m.c.Group, identity: m.identityOn(conn), Receive: m.c.Receive, Messages: m.c.Message != nil,
 		Dial: dial, Now: m.c.Now().UnixMilli(), Age: max(1, m.Age().Milliseconds()), Siblings: m.c.Siblings, Exact: m.c.Exact, Settings: m.c.Settings}
 	h.InForce, h.Persists, h.Synced = m.inForce(), m.c.Persists, synced
+	h.Rotates = m.c.Rotates
 	h.Silent = m.reviewSilences()
 	h.Layer = m.layer.Hello()
 	room := maxHello / 2

@@ -270,6 +270,9 @@ func (l *Link) Version() int { return l.peerHello.Version }
 // Receives reports whether the peer wants changes.
 func (l *Link) Receives() bool { return l.peerHello.Receive }
 
+// Rotates reports whether the peer has Config.Rotates.
+func (l *Link) Rotates() bool { return l.peerHello.Rotates }
+
 // Successor waits for the link that follows an ended one. It returns nil if the peer has said goodbye, or if
 // ctx ends first.
 func (l *Link) Successor(ctx context.Context) *Link {

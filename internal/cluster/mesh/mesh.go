@@ -164,6 +164,7 @@ type Config struct {
 
 	// Persists says that the node keeps regions in files.
 	Persists bool
+	Rotates  bool // package rotation is registered, and Guard admits no plain link
 
 	Logger *slog.Logger
 

@@ -76,6 +76,8 @@ var examples = map[string]struct {
 	"open-http":       {cache.Status{Access: cache.ClientAccess{Password: true, OpenHTTP: []string{"127.0.0.1:80"}}}, "a/s serves keys without the password at --http 127.0.0.1:80"},
 	"open-beside-password": {cache.Status{Access: cache.ClientAccess{Password: true}, Endpoints: []cache.EndpointStatus{{Security: cache.Security{Open: "x"}}}},
 		"a/s has a password for clients, but admits peers without a secret"},
+	"rotation-waits": {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Rotation: &cache.Rotation{Pending: true, Awaited: []cache.AwaitedHost{{Name: "b/s", Why: "x"}}}}}),
+		"the old secret is still valid, because the rotation waits for b/s (x)"},
 	"backup-failed":    {cache.Status{Backup: &cache.BackupStatus{Error: "x"}}, "the regular backup of a/s has failed: x"},
 	"backup-overdue":   {cache.Status{Backup: &cache.BackupStatus{Overdue: true}}, "the regular backup of a/s is overdue"},
 	"volatile":         {warned(Volatile), "a/s: x"},

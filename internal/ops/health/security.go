@@ -3,12 +3,14 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // Codes that other packages look for.
@@ -52,6 +54,17 @@ var securityConditions = []*Condition{
 		}),
 	},
 	{
+		Code: "rotation-waits", Level: Warning, Topic: TopicMesh, Headline: "Old secret valid", Relative: true, Delay: time.Hour,
+		Sentence: "the old secret is still valid, because {value}",
+		Why:      "earlier invitations and removed hosts can still use it",
+		Remedy:   "start, repair or upgrade that host, or take it off the list with lateral remove; the rotation then ends by itself",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			if r := e.Security.Rotation; r != nil && (r.Pending || r.Problem != "") {
+				report(Problem{Value: RotationObstacle(r)})
+			}
+		}),
+	},
+	{
 		Code: "certificate", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Certificate expires", Only: InMesh,
 		Sentence: "{node}: {value}",
 		Why:      certificateWhy,
@@ -88,6 +101,21 @@ const (
 	certificateWhy    = "peers refuse new links with an expired certificate"
 	certificateRemedy = "renew the certificate in CertFile"
 )
+
+// RotationObstacle says why a rotation of the secret has not ended.
+func RotationObstacle(r *cache.Rotation) string {
+	var hosts []string
+	for _, h := range r.Awaited {
+		hosts = append(hosts, textfmt.Host(h.Name)+" ("+cmp.Or(h.Why, "it has not answered yet")+")")
+	}
+	switch {
+	case r.Problem != "":
+		return "on this host " + r.Problem
+	case len(hosts) == 0:
+		return "the rotation waits for the primary"
+	}
+	return "the rotation waits for " + strings.Join(hosts, ", ")
+}
 
 func findCertificates(expired bool) Finder {
 	return EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {

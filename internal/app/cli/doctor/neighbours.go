@@ -100,6 +100,11 @@ func listen(ctx context.Context, services []ccf.Service, most time.Duration) ([]
 		if err != nil {
 			return nil, err // members would refuse a request without it, and report an unauthenticated peer
 		}
+		if ring != nil {
+			ring.Override(func(configured []secret.Secret) []secret.Secret {
+				return preflight.RotatedSecrets(services, a.Name, configured)
+			})
+		}
 		x := listener{l: l, refused: &refusals{why: map[netip.Addr]string{}}}
 		x.Discoverer, err = discover(ctx, g, l, discovery.Config{Ring: ring, Refuse: x.refused.add, Self: discovery.Self{ID: cache.NodeID(rand.Uint64() | 1), Node: cache.NodeID(rand.Uint64() | 1),
 			Cluster: cmp.Or(l.ClusterName, "default"), Host: name, Service: "doctor", Endpoint: a.Name, PID: os.Getpid()}})

@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package preflight
+
+import (
+	"lateral/ccf"
+	"lateral/internal/app/service"
+	"lateral/secret"
+)
+
+// RotatedSecrets returns the secrets with which an endpoint of stopped services would start.
+func RotatedSecrets(services []ccf.Service, endpoint string, configured []secret.Secret) []secret.Secret {
+	for _, s := range services {
+		configured = (&service.Options{Service: s.Name}).RotatedSecrets(endpoint, configured)
+	}
+	return configured
+}

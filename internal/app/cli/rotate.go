@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
+)
+
+type rotateCmd struct {
+	Wait    time.Duration `default:"10s" placeholder:"DUR" help:"How long to wait for all hosts."`
+	Service string        `placeholder:"NAME" help:"The service to ask, if this host has several."`
+	inspect.Locator
+}
+
+func (*rotateCmd) Help() string {
+	return `Run it on any one host. The hosts pass a new secret over their links, and keep it in
+their state directories. The old one ends when all listed hosts have the new one, and
+all earlier invitations end with it. Clients only wait for a moment.
+
+If a host is off, the rotation ends by itself when that host returns or is removed.
+Until then, running the command again only waits for the same rotation.
+
+On a host with --join or LATERAL_JOIN it prints the new invitation. Store that in the
+place of the old one: new hosts need it, and so do those that keep nothing on disk.
+
+Exit status: 0 the old secret has ended; 1 it still waits for a host; 2 refused.
+
+Examples:
+
+  lateral rotate
+  lateral rotate --wait 5m`
+}
+
+func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
+	askCtx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	node, err := (&inspect.Selector{Locator: c.Locator, Service: c.Service}).PickHost(askCtx)
+	if err != nil {
+		return err
+	}
+	defer node.Client.Close()
+	fresh, err := node.Client.Rotate(askCtx)
+	if err != nil {
+		return err
+	}
+	var r *cache.Rotation
+	(&member{node: node.Client}).await(ctx, max(c.Wait, time.Second), func(st *cache.Status) bool {
+		r = cmp.Or(rotationOf(st), r)
+		return r != nil && !r.Pending && len(r.Awaited) == 0
+	})
+	if r == nil {
+		return &console.Problem{Saw: "the rotation has begun, but the server does not answer any more", Do: "lateral status shows how far it has come"}
+	}
+	printRotation(s, r, fresh.Invitation)
+	return console.NoUnless(!r.Pending)
+}
+
+func rotationOf(st *cache.Status) *cache.Rotation {
+	for _, e := range st.Endpoints {
+		if e.Security.Rotation != nil {
+			return e.Security.Rotation
+		}
+	}
+	return nil
+}
+
+// printRotation leaves standard output to the invitation, for scripts.
+func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
+	if r.Pending {
+		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation ends by itself when all hosts have the new one; lateral status shows that.\n",
+			console.Escape(health.RotationObstacle(r)))
+	} else {
+		s.Err.Printf("All hosts have the new secret %s. The old one has ended, and so have all earlier invitations.\n", r.Fingerprint)
+	}
+	if len(r.Volatile) > 0 {
+		s.Err.Printf("These keep nothing on disk, and need the new invitation for their next start: %s.\n",
+			console.Escape(strings.Join(textfmt.Redis.Names(r.Volatile), ", ")))
+	}
+	if invitation == "" {
+		s.Err.Printf("lateral invite prints the new invitation.\n")
+		return
+	}
+	s.Err.Printf("Store this invitation in the place of the old one, for new hosts:\n")
+	s.Out.Printf("%s\n", invitation)
+}

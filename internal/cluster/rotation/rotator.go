@@ -1,0 +1,289 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rotation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/role"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/mesh"
+	"lateral/secret"
+)
+
+const (
+	frameSecret mesh.FrameType = 80 // the sender's state of the rotation
+
+	// reviewEvery is how often a pending rotation looks at the list of hosts, and a failed write is repeated.
+	reviewEvery = 250 * time.Millisecond
+)
+
+// Config connects a Rotator with its node.
+type Config struct {
+	Ring   *secret.Ring // Record.Resolve is its override already
+	Record Record
+	Save   func(file []byte) error // nil if the node has no state directory
+	// Others returns the listed hosts but this one. leads says that this is the primary, whose list is the latest.
+	Others func() (hosts []Host, leads bool)
+}
+
+// A Host is an entry in the list of hosts.
+type Host struct {
+	Name    string
+	Process cache.NodeID
+}
+
+// A Rotator is one endpoint's part in rotations. Its methods may be called concurrently.
+type Rotator struct {
+	config  Config
+	mesh    *mesh.Mesh
+	stateOf func(*mesh.Link) *linkState
+	poke    chan struct{}
+	begins  chan chan error // requests of Begin
+
+	own atomic.Pointer[standing] // only run replaces it
+}
+
+// A standing is what this host has stored, and why it has stored nothing later.
+type standing struct {
+	Record
+	problem string
+}
+
+// A report is the last frame of a peer.
+type report struct {
+	state
+	problem  string
+	volatile bool
+}
+
+type linkState struct {
+	mu       sync.Mutex // guards received
+	received report
+
+	sent string // the last frame; it belongs to run
+}
+
+func (s *linkState) report() report {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.received
+}
+
+// New registers rotations with a mesh that is not running yet, and whose Config has Rotates.
+func New(m *mesh.Mesh, c Config) *Rotator {
+	r := &Rotator{config: c, mesh: m, poke: make(chan struct{}, 1), begins: make(chan chan error)}
+	r.own.Store(&standing{Record: c.Record})
+	r.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return new(linkState) })
+	m.Handle(mesh.Frame{Type: frameSecret, Name: "secret", Needs: role.Witness, Receive: r.receive})
+	m.On.LinkUp.Add(func(l *mesh.Link) { sleep.Wake(r.poke) })
+	m.AddTask(r.run)
+	return r
+}
+
+func (r *Rotator) receive(l *mesh.Link, p *mesh.Payload) error {
+	m, s, err := decode([]byte(p.Rest))
+	if err != nil {
+		return mesh.ProtocolErrorf("a secret frame: %v", err)
+	}
+	peer := r.stateOf(l)
+	peer.mu.Lock()
+	peer.received = report{s, mesh.Clean(m.Problem, mesh.MaxReason), m.Volatile}
+	peer.mu.Unlock()
+	sleep.Wake(r.poke)
+	return nil
+}
+
+// record returns the zero Record once the operator has replaced the secrets by hand.
+func (r *Rotator) record() Record {
+	if own := r.own.Load(); own.appliesTo(r.config.Ring.Configured()) {
+		return own.Record
+	}
+	return Record{}
+}
+
+// links returns those whose peers may have the secret.
+func (r *Rotator) links() []*mesh.Link {
+	return slices.DeleteFunc(r.mesh.Roster().Links(), func(l *mesh.Link) bool { return !l.Permits(frameSecret) })
+}
+
+// run makes all changes, one at a time, because each waits for the disk.
+func (r *Rotator) run(ctx context.Context) error {
+	var due <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.poke:
+		case <-due:
+		case answer := <-r.begins:
+			r.catchUp()
+			answer <- r.begin()
+		}
+		r.catchUp()
+		r.advance()
+		r.announce()
+		due = nil
+		if own := r.record(); own.isPending() || r.own.Load().problem != "" {
+			due = time.After(reviewEvery)
+		}
+	}
+}
+
+// catchUp adopts the latest state of the peers. One without a secret of this host was left over by lateral keygen.
+func (r *Rotator) catchUp() {
+	own, inForce := r.record(), r.config.Ring.Secrets()
+	latest := own.state
+	for _, l := range r.links() {
+		theirs := r.stateOf(l).report().state
+		related := slices.ContainsFunc(theirs.valid(), func(s secret.Secret) bool { return slices.Contains(inForce, s) })
+		if l.Rotates() && related && theirs.compare(&latest) > 0 {
+			latest = theirs
+		}
+	}
+	if latest.compare(&own.state) > 0 {
+		r.noteFailure(r.adopt(latest))
+	}
+}
+
+func (r *Rotator) advance() {
+	for {
+		own := r.record()
+		if !own.isPending() {
+			return
+		}
+		hosts, leads := r.config.Others()
+		if !leads || len(r.awaited(&own.state, hosts)) > 0 {
+			return
+		}
+		err := r.adopt(own.next())
+		if err != nil {
+			r.noteFailure(err)
+			return
+		}
+	}
+}
+
+// adopt stores a state, and then puts it in force.
+func (r *Rotator) adopt(s state) error {
+	next := r.record().with(s, r.config.Ring.Configured())
+	if r.config.Save != nil {
+		if err := r.config.Save(next.encode()); err != nil {
+			return fmt.Errorf("the new secret cannot be stored: %w", err)
+		}
+	}
+	r.config.Ring.Override(next.Resolve)
+	r.own.Store(&standing{Record: next})
+	r.mesh.Config().Logger.Info("the cluster's secrets have changed", "fingerprints", r.config.Ring.Fingerprints())
+	return nil
+}
+
+func (r *Rotator) noteFailure(err error) {
+	own := r.own.Load()
+	if err != nil && err.Error() != own.problem {
+		r.mesh.Config().Logger.Error("the rotation of the secret waits; it is tried again", "error", err)
+		r.own.Store(&standing{own.Record, err.Error()})
+	}
+}
+
+// announce sends nothing before the first rotation.
+func (r *Rotator) announce() {
+	own, problem := r.record(), r.own.Load().problem
+	if own.phase == 0 && problem == "" {
+		return
+	}
+	m := messageOf(&own.state)
+	m.Problem, m.Volatile = problem, r.config.Save == nil
+	text := m.encode()
+	for _, l := range r.links() {
+		if peer := r.stateOf(l); l.Rotates() && peer.sent != string(text) {
+			peer.sent = string(text)
+			l.Out.SendUrgent([][]byte{mesh.AppendFrame(nil, frameSecret, text)})
+		}
+	}
+}
+
+// awaited returns the listed hosts and the linked peers that have not reported a state.
+func (r *Rotator) awaited(s *state, hosts []Host) (list []cache.AwaitedHost) {
+	links := r.links()
+	for _, h := range hosts {
+		if !slices.ContainsFunc(links, func(l *mesh.Link) bool { return l.Member().Node() == h.Process }) {
+			list = append(list, cache.AwaitedHost{Name: h.Name, Why: "it is not linked"})
+		}
+	}
+	for _, l := range links {
+		switch theirs := r.stateOf(l).report(); {
+		case !l.Rotates():
+			list = append(list, cache.AwaitedHost{Name: nameOf(l), Why: cannotRotate})
+		case theirs.compare(s) < 0:
+			list = append(list, cache.AwaitedHost{Name: nameOf(l), Why: theirs.problem})
+		}
+	}
+	slices.SortFunc(list, func(a, b cache.AwaitedHost) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+const cannotRotate = "it runs an earlier release, or allows unauthenticated peers"
+
+func nameOf(l *mesh.Link) string { return l.Party().Host + "/" + l.Party().Service }
+
+// Begin makes a new secret, unless a rotation is pending. Only a listed host may call it.
+func (r *Rotator) Begin(ctx context.Context) error {
+	answer := make(chan error, 1)
+	select {
+	case r.begins <- answer:
+		return <-answer
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (r *Rotator) begin() error {
+	own := r.record()
+	if own.isPending() {
+		return nil
+	}
+	for _, l := range r.links() {
+		if !l.Rotates() {
+			return errors.New(textfmt.Host(nameOf(l)) + " cannot take a new secret: " + cannotRotate)
+		}
+	}
+	return r.adopt(state{generation: own.generation + 1, phase: offered, fresh: secret.New(), old: r.config.Ring.Secrets()})
+}
+
+// ForInvitations returns the valid secrets, first the one that outlasts a pending rotation.
+func (r *Rotator) ForInvitations() []secret.Secret {
+	return r.record().ForInvitations(r.config.Ring.Configured())
+}
+
+// Status returns nil before the first rotation.
+func (r *Rotator) Status() *cache.Rotation {
+	own, problem := r.record(), r.own.Load().problem
+	if own.phase == 0 && problem == "" {
+		return nil
+	}
+	hosts, _ := r.config.Others()
+	st := &cache.Rotation{Pending: own.isPending(), Problem: problem, Awaited: r.awaited(&own.state, hosts)}
+	if own.phase != 0 {
+		st.Fingerprint = own.fresh.Fingerprint()
+	}
+	if r.config.Save == nil {
+		st.Volatile = append(st.Volatile, r.mesh.Config().Host+"/"+r.mesh.Config().Service)
+	}
+	for _, l := range r.links() {
+		if r.stateOf(l).report().volatile {
+			st.Volatile = append(st.Volatile, nameOf(l))
+		}
+	}
+	slices.Sort(st.Volatile)
+	return st
+}

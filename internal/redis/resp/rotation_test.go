@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/testutil/cluster"
+)
+
+func securityOf(c *cluster.Cluster, host int) cache.Security {
+	return c.Nodes[host].Status().Endpoints[0].Security
+}
+
+func rotateOn(c *cluster.Cluster, host int) {
+	c.T.Helper()
+	if err := node.OfNode(c.Nodes[host].Node).Rotate(c.T.Context()); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// expectRotated wants some hosts to have one secret, which is not the old one.
+func expectRotated(c *cluster.Cluster, old string, hosts ...int) {
+	c.T.Helper()
+	want := securityOf(c, hosts[0]).Secrets
+	for _, host := range hosts {
+		s := securityOf(c, host)
+		if len(want) != 1 || want[0] == old || !slices.Equal(s.Secrets, want) || s.Rotation.Pending {
+			c.T.Fatalf("h%d has the secrets %v in %+v; the old one was %s, and h%d has %v", host, s.Secrets, s.Rotation, old, hosts[0], want)
+		}
+	}
+}
+
+// expectWaiting wants a host to accept both secrets, and its status to name the cause.
+func expectWaiting(c *cluster.Cluster, host int, old, cause string) {
+	c.T.Helper()
+	if secrets := securityOf(c, host).Secrets; len(secrets) != 2 || secrets[0] != old {
+		c.T.Fatalf("h%d has the secrets %v; the old one is %s", host, secrets, old)
+	}
+	st, err := c.Nodes[host].History().Status(c.T.Context())
+	if problems := fmt.Sprint(st.Problems); err != nil || st.Healthy || !strings.Contains(problems, "the rotation waits for "+cause) {
+		c.T.Errorf("the status of h%d: %s, %v", host, problems, err)
+	}
+}
+
+// countOn has clients of some hosts increment one counter until stop, which fails for an error or a number given twice.
+func countOn(c *cluster.Cluster, hosts ...int) (stop func()) {
+	var done atomic.Bool
+	var clients sync.WaitGroup
+	replies := make([][]string, len(hosts))
+	for i, host := range hosts {
+		client := c.Client(host)
+		clients.Go(func() {
+			for !done.Load() {
+				replies[i] = append(replies[i], client.Try("INCR orders"))
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+	return func() {
+		c.T.Helper()
+		done.Store(true)
+		clients.Wait()
+		seen := map[string]bool{}
+		for _, reply := range slices.Concat(replies...) {
+			if seen[reply] || !strings.HasPrefix(reply, "#") {
+				c.T.Fatalf("a client has got %q", reply)
+			}
+			seen[reply] = true
+		}
+		c.Client(hosts[0]).Expect(fmt.Sprint(len(seen)), "GET", "orders")
+	}
+}
+
+func TestRotationUnderLoadWithAHostOff(t *testing.T) {
+	for _, hosts := range []int{2, 3} {
+		cluster.Run(t, withSettings(hosts, nil), func(c *cluster.Cluster) {
+			old, off, all := securityOf(c, 1).Secrets[0], hosts, cluster.UpTo(hosts)
+			c.Stop(off)
+			stop := countOn(c, c.Running()...)
+			subscriber := c.Client(hosts - 1)
+			subscriber.Run("SUBSCRIBE news")
+			rotateOn(c, hosts-1)
+			time.Sleep(2 * time.Second)
+			expectWaiting(c, 1, old, fmt.Sprintf("h%d (it is not linked)", off))
+
+			c.Boot(off)
+			time.Sleep(2 * time.Second)
+			expectRotated(c, old, all...)
+			stop()
+			c.Client(off).Expect("#1", "PUBLISH", "news", "still there")
+
+			c.PowerFail(all...)
+			c.Boot(all...)
+			expectRotated(c, old, all...)
+		})
+	}
+}
+
+// TestRotationOfAPair outlasts the time after which a host that is cut off would take over.
+func TestRotationOfAPair(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		stop := countOn(c, 1, 2)
+		for _, host := range []int{1, 2} {
+			old := securityOf(c, 1).Secrets[0]
+			rotateOn(c, host)
+			time.Sleep(2 * time.Second)
+			expectRotated(c, old, 1, 2)
+		}
+		stop()
+		time.Sleep(40 * time.Second)
+		if st, err := c.Nodes[2].History().Status(c.T.Context()); err != nil || !st.Healthy || c.AwaitPrimary() != 1 {
+			t.Errorf("afterwards: %+v, %v", st.Problems, err)
+		}
+
+		c.Start(3) // with the old invitation
+		time.Sleep(5 * time.Second)
+		if links := c.Nodes[3].Status().Endpoints[0].Links; len(links) > 0 {
+			t.Errorf("the old invitation still links: %+v", links)
+		}
+	})
+}
+
+func TestRotationsThatBeginAtOnce(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		old := securityOf(c, 1).Secrets[0]
+		for host := 1; host <= 3; host++ {
+			rotateOn(c, host)
+		}
+		time.Sleep(2 * time.Second)
+		expectRotated(c, old, 1, 2, 3)
+	})
+}
+
+func TestRotationReachesTheWitnessAndNoRemovedHost(t *testing.T) {
+	withWitnessAndRemovedHost(t, func(*cluster.Cluster) {}, func(c *cluster.Cluster) {
+		old := securityOf(c, 1).Secrets[0]
+		if err := node.OfNode(c.Nodes[3].Node).Rotate(c.T.Context()); err == nil {
+			t.Error("a removed host has begun a rotation")
+		}
+		rotateOn(c, 4)
+		time.Sleep(2 * time.Second)
+		expectRotated(c, old, 1, 2, 4)
+		if st := c.Nodes[3].Status().Endpoints[0]; len(st.Links) > 0 || !slices.Equal(st.Security.Secrets, []string{old}) {
+			t.Errorf("the removed host has the secrets %v, and %d links", st.Security.Secrets, len(st.Links))
+		}
+		if st, err := c.Nodes[1].History().Status(c.T.Context()); err != nil || !st.Healthy {
+			t.Errorf("beside the removed host: %+v, %v", st.Problems, err)
+		}
+	})
+}
+
+func TestRotationWaitsForAFailingDisk(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		old := securityOf(c, 1).Secrets[0]
+		c.Disks[3].SetFailure(syscall.EIO)
+		rotateOn(c, 2)
+		time.Sleep(time.Second)
+		expectWaiting(c, 1, old, "h3 (the new secret cannot be stored")
+		c.Disks[3].SetFailure(nil)
+		time.Sleep(2 * time.Second)
+		expectRotated(c, old, 1, 2, 3)
+	})
+}
+
+func TestRotationEndsWhenTheMissingHostIsRemoved(t *testing.T) {
+	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		old := securityOf(c, 1).Secrets[0]
+		rotateOn(c, 1)
+		c.Kill(1) // the primary, before any host has answered
+		c.AwaitPrimary()
+		rotateOn(c, 2)
+		if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h1"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		expectRotated(c, old, 2, 3)
+	})
+}
+
+func TestRotationSendsNoSecretWhereALinkMayBePlain(t *testing.T) {
+	file := func(host int) string {
+		return fmt.Sprint(invitation.Regions, invitation.Endpoint, "AllowUnauthenticatedPeers=", host == 2, "\n")
+	}
+	cluster.Run(t, cluster.Options{File: file}, func(c *cluster.Cluster) {
+		for host := range c.Nodes {
+			err := node.OfNode(c.Nodes[host].Node).Rotate(c.T.Context())
+			if err == nil || !strings.Contains(err.Error(), "allows unauthenticated peers") {
+				t.Errorf("h%d: %v", host, err)
+			}
+		}
+	})
+}
