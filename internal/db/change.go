@@ -17,7 +17,7 @@ import (
 // A change is what a write has done, as the log, the files and the watchers learn it.
 type change struct {
 	cache.Change
-	record string // its portable encoding, if it has arrived with one
+	head   string // the portable head of its record, if it has arrived with one
 	origin cache.Origin
 	caller uint64
 	note   string
@@ -117,8 +117,8 @@ func (d *DB) record(c *change) {
 		e.Value, kind = c.written, 0
 		d.fileWhole(e)
 	}
-	if c.record != "" && kind != 0 && d.config.Files != nil {
-		d.config.Files.AppendEncoded(kind, &c.Change, c.record)
+	if c.head != "" && kind != 0 && d.config.Files != nil {
+		d.config.Files.AppendEncoded(kind, &c.Change, c.head)
 		return
 	}
 	if len(c.Element.Value.Bytes) <= changelog.PartSize {
@@ -128,7 +128,8 @@ func (d *DB) record(c *change) {
 	}
 }
 
-// recordParts is apart because its function moves the change to the heap.
+// recordParts is apart because its function moves the change to the heap. The log and the files keep the value, which
+// must therefore never change.
 func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
 	if c.Element.Value.Form < changelog.FormOperations {
 		c.Replaced = cache.Stamp{} // a value in parts counts as an effect, and builds on nothing
@@ -152,7 +153,7 @@ func (d *DB) recordPart(c *cache.Change, kind byte, toLog bool) {
 	}
 	buffer := buffers.Get().(*[]byte)
 	defer buffers.Put(buffer)
-	*buffer = changelog.Append((*buffer)[:0], c, 0, changelog.NoOwner)
+	*buffer = changelog.AppendHead((*buffer)[:0], c, 0, changelog.NoOwner)
 	if toLog {
 		d.config.Log.Append(c, borrow.String(*buffer))
 	}

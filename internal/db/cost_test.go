@@ -62,8 +62,9 @@ func TestAppendsInATransactionHoldAboutTheirBytes(t *testing.T) {
 			d.write(true, "k", func(w *db.Write) { appendText(w, tail) })
 		}
 	})
-	if size := appends * len(tail); held > 4*size || h.tx.Bytes() > 3*size || h.tx.Bytes() < size {
-		t.Errorf("appends of %d bytes hold %d, of which the transaction counts %d", size, held, h.tx.Bytes())
+	counted := h.tx.Bytes() / 4 // it includes the three copies that follow at the commit
+	if size := appends * len(tail); held > 4*size || counted > 3*size || counted < size {
+		t.Errorf("appends of %d bytes hold %d, of which the transaction counts %d", size, held, counted)
 	}
 }
 

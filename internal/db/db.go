@@ -28,10 +28,11 @@ type Config struct {
 	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
 }
 
-// A Log takes the changes of the primary. It keeps no argument, and may be called under the lock of a shard.
+// A Log takes the changes of the primary. It keeps nothing but what changelog.SharesValue allows, and
+// may be called under the lock of a shard.
 type Log interface {
-	// Append is also given the change as a portable record.
-	Append(c *cache.Change, record string)
+	// Append is also given the portable head of the change's record.
+	Append(c *cache.Change, head string)
 	// Note precedes a change whose Writer has a note.
 	Note(key, note string)
 	// Refills reports whether another copy is being refilled from this one.
@@ -41,7 +42,7 @@ type Log interface {
 // Files is a persist.Journal.
 type Files interface {
 	journal.Sink
-	AppendEncoded(kind byte, c *cache.Change, record string)
+	AppendEncoded(kind byte, c *cache.Change, head string)
 }
 
 // A Reader keeps what depends on the keys beside the log: tiers, loads that are under way, and a digest.

@@ -49,15 +49,24 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	case performs:
 		w.restamp(w.change.Element.Stamp, w.collectionAttributes())
 	case changed:
+		w.editing = w.editing && !w.gathers // the removal says it all
 		w.remove()
 	case done:
 		w.at.Touch(w.by.Now)
 	}
 	w.at.CountEdits(1)
-	if len(w.operations) >= maxEdits {
+	if len(w.operations) >= maxEdits && !w.gathers {
 		w.endEdits()
 	}
 	return done, changed
+}
+
+// Gather precedes edits that are the steps of one command, whose operations take about so many bytes. They share one
+// record however long that gets, and no undo makes a later one fail.
+func (w *Write) Gather(bytes int) {
+	w.endEdits()
+	w.saveWhole()
+	w.gathers, w.operations = true, make([]byte, 0, bytes)
 }
 
 // perform makes the changes of the Write's edit, and adds them to its change.
@@ -77,7 +86,7 @@ func (w *Write) perform(members *collection.Collection) {
 func (w *Write) endEdits() {
 	if w.editing {
 		w.editing = false
-		w.wrote(cache.Value{Bytes: borrow.String(w.operations), Form: changelog.FormOperations})
+		w.wroteEffect(changelog.FormOperations)
 	}
 }
 
@@ -140,7 +149,7 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 	var operations string
 	whole := onto.Len() > 0 && w.change.Replaced.IsZero() // other copies may lack the base
 	if !whole && w.db.isRecorded() {
-		operations = borrow.String(edit.AppendOperations(make([]byte, 0, edit.Size())))
+		operations = borrow.String(edit.AppendOperations(make([]byte, 0, edit.OperationsSize())))
 	}
 	members := edit.Result(onto)
 	members.Restamp(stamp)

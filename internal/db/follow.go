@@ -16,10 +16,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Follow applies a change from the primary's log, whose value is no delta of a collection. record is its portable
-// encoding, or "". Neither the clock nor the memory limit makes it refuse one. After an error the copy differs from the
+// Follow applies a change from the primary's log, whose value is no delta of a collection. head is the portable head of
+// its record, or "". Neither the clock nor the memory limit makes it refuse one. After an error the copy differs from the
 // primary's.
-func (d *DB) Follow(now int64, c *cache.Change, record string, caller uint64) (err error) {
+func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err error) {
 	e := &c.Element
 	d.keys.Observe(e)
 	by := Writer{Now: now, Caller: caller}
@@ -31,7 +31,7 @@ func (d *DB) Follow(now int64, c *cache.Change, record string, caller uint64) (e
 	}
 	if removesMany(c.Op, e.Key) {
 		d.table.CountReceived()
-		removal := &change{Change: *c, record: record}
+		removal := &change{Change: *c, head: head}
 		removal.Element.Key = strings.Clone(e.Key) // a tier keeps it
 		d.removeMany(&by, cache.FromLateral, removal)
 		return nil
@@ -44,14 +44,14 @@ func (d *DB) Follow(now int64, c *cache.Change, record string, caller uint64) (e
 		}
 	}
 	if p.Hash != c.Hash { // the files get the parts together, under the lock of the key
-		record = ""
+		head = ""
 	}
 	w := d.lock(e.Key, cache.FromLateral)
 	w.by = by
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
 		w.followNotice(heat, e.Stamp)
 	} else {
-		err = w.follow(&p, record)
+		err = w.follow(&p, head)
 	}
 	w.End()
 	if e.Value.Form == changelog.FormCopy {
@@ -64,7 +64,7 @@ func (d *DB) Follow(now int64, c *cache.Change, record string, caller uint64) (e
 }
 
 // follow finds the key as the writer did, however late the change arrives: live if it builds on the key, and else perhaps expired.
-func (w *Write) follow(p *journal.Put, record string) error {
+func (w *Write) follow(p *journal.Put, head string) error {
 	d, base := w.db, p.Base()
 	d.table.CountReceived()
 	if base.IsZero() {
@@ -75,7 +75,7 @@ func (w *Write) follow(p *journal.Put, record string) error {
 		w.expire(at, math.MaxInt)
 	}
 	recalled := d.config.Tiered && !base.IsZero() && w.at.Absent() && d.keys.Recall(&w.at, w.key, w.by.Now)
-	w.change = change{Change: p.Change, record: record, caller: w.by.Caller, found: w.at.Live()}
+	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
 	if d.partial.refilling.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
 		w.change.found = true
 	}

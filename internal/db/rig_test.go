@@ -189,16 +189,16 @@ type sink struct {
 }
 
 func (s sink) Append(kind byte, c cache.Change) {
-	s.AppendEncoded(kind, &c, string(changelog.Append(nil, &c, 0, changelog.NoOwner)))
+	s.AppendEncoded(kind, &c, string(changelog.AppendHead(nil, &c, 0, changelog.NoOwner)))
 }
 
-func (s sink) AppendEncoded(kind byte, _ *cache.Change, bytes string) {
+func (s sink) AppendEncoded(kind byte, c *cache.Change, head string) {
 	if s.host.discards {
 		return
 	}
 	s.host.mu.Lock()
 	defer s.host.mu.Unlock()
-	*s.to = append(*s.to, record{s.db, kind, strings.Clone(bytes)})
+	*s.to = append(*s.to, record{s.db, kind, strings.Clone(head + c.Element.Value.Bytes)})
 }
 
 // A logOf is the db.Log of one database.
@@ -305,7 +305,7 @@ func (h *host) replay(records tape, from journal.Origin) error {
 			_, err = d.mirror.Apply(h.now, cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
 				Stamp: e.Stamp, Replaced: c.Replaced, Accessed: e.Accessed})
 		default:
-			err = d.Follow(h.now, &c, bytes, 0)
+			err = d.Follow(h.now, &c, bytes[:len(bytes)-len(e.Value.Bytes)], 0)
 		}
 		q.end()
 		if err != nil {

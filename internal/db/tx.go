@@ -4,7 +4,6 @@ package db
 
 import (
 	"iter"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"unsafe"
@@ -27,8 +26,8 @@ type Tx struct {
 	byKey [1024]atomic.Uint64 // the last turn that has written a key, by its hash
 
 	keys    map[place]touched
-	undos   []undo
-	changes []heldChange
+	undos   list[undo]
+	changes list[heldChange]
 	sealed  int    // the changes before this one take no further write
 	texts   []byte // has the short strings of the fields above
 	bytes   int
@@ -55,14 +54,39 @@ type heldChange struct {
 	length int    // of the string after such a patch
 	keys   int    // that a removal of everything has found
 	bytes  int64
+
+	removals *list[removal] // if it is not nil, the change stands for these
 }
 
 // What the parts of a Tx take of the heap, beside keys and values.
 const (
-	keyBytes    = 96
-	undoBytes   = int(unsafe.Sizeof(undo{}))
-	changeBytes = int(unsafe.Sizeof(heldChange{}))
+	keyBytes        = 160
+	undoBytes       = int(unsafe.Sizeof(undo{}))
+	changeBytes     = int(unsafe.Sizeof(heldChange{}))
+	recordFraming   = 24
+	publishedCopies = 3 // see publishedBytes
 )
+
+// publishedBytes estimates what a change takes beside itself: its value in the table, and its record in the log and in
+// the queue for the disk. Those two share a long value, which another host has to receive in addition.
+func publishedBytes(key, value string) int {
+	if len(value) > changelog.PartSize {
+		return len(value)
+	}
+	return publishedCopies*len(value) + 2*(recordFraming+len(key))
+}
+
+// TxBytes estimates Tx.Bytes for a command that writes so many keys, and has arguments of a size. Unless it stores
+// anything, it counts as a removal in a long transaction.
+func TxBytes(keys, size int, stores bool) int {
+	switch {
+	case !stores:
+		return keys*(removalBytes+2*recordFraming) + 2*size
+	case size/keys > changelog.PartSize:
+		return 2 * size
+	}
+	return keys*(keyBytes+undoBytes+changeBytes+2*recordFraming) + 4*size
+}
 
 // Mark precedes a read that does not hold the gate. The Tx may be nil.
 func (tx *Tx) Mark() uint64 {
@@ -128,9 +152,9 @@ func (tx *Tx) keep(text string) string {
 }
 
 // HasWrites reports whether Commit would publish anything.
-func (tx *Tx) HasWrites() bool { return tx != nil && len(tx.changes) > 0 }
+func (tx *Tx) HasWrites() bool { return tx != nil && tx.changes.len > 0 }
 
-// Bytes estimates the heap that the transaction holds beside the keys.
+// Bytes estimates the heap that the writes of the transaction take up to its commit.
 func (tx *Tx) Bytes() int {
 	if tx == nil {
 		return 0
@@ -141,21 +165,25 @@ func (tx *Tx) Bytes() int {
 // add holds the change of a write back. Where it can it joins that to the last change of the key, so a series of
 // increments keeps one value, and one of pushes is one record.
 func (tx *Tx) add(w *Write) {
+	if w.removing.active {
+		tx.addToRemovals(w)
+		return
+	}
 	t, c := tx.touch(w), &w.change
 	if t.last > tx.sealed && !w.by.Named {
-		joined := tx.join(&tx.changes[t.last-1], w)
+		joined := tx.join(tx.changes.at(t.last-1), w)
 		if joined {
 			return
 		}
 	}
 	held := heldChange{change: *c, db: w.db}
 	held.Element.Key, held.note, held.Element.Value = t.key, tx.keep(c.note), tx.keepValue(w)
-	tx.changes = append(tx.changes, held)
-	tx.bytes += changeBytes
-	t.last = len(tx.changes)
+	tx.changes.add(held)
+	tx.bytes += changeBytes + publishedBytes(t.key, held.Element.Value.Bytes)
+	t.last = tx.changes.len
 	tx.set(w.db, t)
 	if c.Element.Value.Form == changelog.FormCopy { // it names a version of its source
-		tx.sealed = len(tx.changes)
+		tx.sealed = tx.changes.len
 	}
 }
 
@@ -181,16 +209,16 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 	switch {
 	case v.Form == changelog.FormLifetime:
 	case v.Form < changelog.FormOperations:
-		tx.bytes -= len(was.Bytes) + len(last.joined)
+		tx.bytes += publishedBytes("", v.Bytes) - publishedBytes("", was.Bytes) - len(was.Bytes) - len(last.joined)
 		*was, last.joined = tx.keepValue(w), nil
 	case v.Form == changelog.FormOperations && follows:
 		last.joined = append(append(last.joined, was.Bytes...), v.Bytes[1:]...) // the first byte is the type
 		was.Bytes = ""
-		tx.bytes += len(v.Bytes)
+		tx.bytes += (1 + publishedCopies) * len(v.Bytes)
 	case v.Form == changelog.FormPatch && follows:
 		last.joined = append(append(last.joined, changelog.RunsOf(was.Bytes)...), changelog.RunsOf(v.Bytes)...)
 		was.Bytes, last.length = "", len(w.at.Entry.Bytes())
-		tx.bytes += len(v.Bytes)
+		tx.bytes += (1 + publishedCopies) * len(v.Bytes)
 	default:
 		return false
 	}
@@ -201,9 +229,9 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 
 // addRemoval holds a removal of many keys back, and keeps what it has dropped.
 func (tx *Tx) addRemoval(c heldChange, dropped iter.Seq[store.Record]) {
-	tx.changes = append(tx.changes, c)
-	tx.undos = append(tx.undos, undo{db: c.db, dropped: dropped})
-	tx.sealed = len(tx.changes)
+	tx.changes.add(c)
+	tx.undos.add(undo{db: c.db, dropped: dropped})
+	tx.sealed = tx.changes.len
 	tx.bytes += changeBytes + undoBytes
 }
 
@@ -212,8 +240,8 @@ func (tx *Tx) Commit() {
 	if tx == nil {
 		return
 	}
-	for i := range tx.changes {
-		tx.changes[i].publish()
+	for i := range tx.changes.len {
+		tx.changes.at(i).publish()
 	}
 	for at := range tx.keys {
 		if at.db.table.BoundsBytes() {
@@ -225,6 +253,9 @@ func (tx *Tx) Commit() {
 
 func (c *heldChange) publish() {
 	switch v := &c.Element.Value; {
+	case c.removals != nil:
+		c.publishRemovals()
+		return
 	case c.Op == cache.RemoveAll:
 		defer c.db.config.Flushing(c.keys, c.bytes)(c.Element.Stamp)
 	case v.Form == changelog.FormPatch && v.Bytes == "": // joined is empty too if the patches have only added zeros
@@ -240,8 +271,8 @@ func (tx *Tx) Rollback(now int64) {
 	if tx == nil {
 		return
 	}
-	for i := range slices.Backward(tx.undos) {
-		tx.undos[i].run(now)
+	for i := tx.undos.len - 1; i >= 0; i-- {
+		tx.undos.at(i).run(now)
 	}
 	tx.end()
 }
@@ -253,13 +284,13 @@ func (tx *Tx) end() {
 		return
 	}
 	tx.turn.Add(1)
-	if max(len(tx.undos), len(tx.changes), len(tx.keys)) > small {
-		tx.keys, tx.undos, tx.changes = nil, nil, nil
+	if len(tx.keys) > small {
+		tx.keys = nil
 	}
 	clear(tx.keys)
-	clear(tx.undos)
-	clear(tx.changes)
+	tx.undos.reset(small)
+	tx.changes.reset(small)
 	borrow.Release(tx.texts)
-	tx.undos, tx.changes, tx.texts = tx.undos[:0], tx.changes[:0], tx.texts[:0]
+	tx.texts = tx.texts[:0]
 	tx.sealed, tx.bytes = 0, 0
 }

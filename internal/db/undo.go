@@ -14,14 +14,15 @@ import (
 )
 
 // An undo takes back a write of a transaction. It costs by the change: keeping the old value would make the write
-// copy a long string, or the path to a member. It has one of three forms: all that a key held; the entries that a
-// removal of many has dropped; or an inverse effect, with the stamp and the lifetime of before.
+// copy a long string, or the path to a member. It has one of four forms: all that a key held; the entries that a
+// removal of many has dropped; those of consecutive removals; or an inverse effect, with the stamp and the lifetime of before.
 type undo struct {
 	db  *DB
 	key string
 
-	whole   *store.Record // without a key if that was absent
-	dropped iter.Seq[store.Record]
+	whole    *store.Record // without a key if that was absent
+	dropped  iter.Seq[store.Record]
+	removals *list[removal]
 
 	form    cache.Form
 	inverse string
@@ -57,7 +58,7 @@ func (w *Write) saveWhole() {
 		u.whole = new(w.at.Entry.Record())
 		tx.bytes += int(unsafe.Sizeof(absent))
 	}
-	tx.undos = append(tx.undos, u)
+	tx.undos.add(u)
 	tx.bytes += undoBytes
 	t.whole = true
 	tx.set(w.db, t)
@@ -82,7 +83,7 @@ func (w *Write) saveIfDue() (needsInverse bool) {
 func (w *Write) keepInverse(form cache.Form, inverse []byte) {
 	tx, e := w.db.config.Tx, w.at.Entry
 	t := tx.touch(w)
-	tx.undos = append(tx.undos, undo{db: w.db, key: t.key, form: form, inverse: tx.keep(borrow.String(inverse)), attr: e.Attr(), stamp: e.Stamp()})
+	tx.undos.add(undo{db: w.db, key: t.key, form: form, inverse: tx.keep(borrow.String(inverse)), attr: e.Attr(), stamp: e.Stamp()})
 	tx.bytes += undoBytes
 	t.inverses += undoBytes + len(inverse)
 	tx.set(w.db, t)
@@ -121,6 +122,8 @@ func (w *Write) saveLifetime() {
 
 func (u *undo) run(now int64) {
 	switch {
+	case u.removals != nil:
+		u.restoreRemovals(now)
 	case u.dropped != nil:
 		for rec := range u.dropped {
 			u.db.putBack(rec.Key, &rec, now)

@@ -37,9 +37,11 @@ type Write struct {
 	read    bool        // the Reader follows
 	version cache.Stamp // the SharedVersion that the Reader knows
 
-	change     change // the last one
-	quiet      bool   // watchers are not to learn of it
-	editing    bool   // change is edits, and is not published yet
+	change     change   // the last one
+	quiet      bool     // watchers are not to learn of it
+	editing    bool     // change is edits, and is not published yet
+	gathers    bool     // see Gather
+	removing   removing // see Tx.prepareRemoval
 	edit       collection.Edit
 	operations []byte // of those edits; or a patch
 	scratch    []byte
@@ -81,6 +83,7 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 // close drops what would keep a request or a value from the garbage collector.
 func (w *Write) close() {
 	w.key, w.by, w.at, w.change = "", Writer{}, store.Cursor{}, change{}
+	w.gathers = false
 	if cap(w.operations)+cap(w.scratch) > maxScratch {
 		w.operations, w.scratch = nil, nil
 	}
@@ -167,9 +170,21 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 		patch = changelog.AppendDifference(patch, borrow.String(w.scratch), value)
 	}
 	w.operations = appendSpans(patch, value, length, spans)
-	w.wrote(cache.Value{Bytes: borrow.String(w.operations), Form: changelog.FormPatch})
+	w.wroteEffect(changelog.FormPatch)
 	return true
 }
+
+// wroteEffect ends a put whose effect is in the buffer for operations. The log keeps a buffer that it has to split.
+func (w *Write) wroteEffect(form cache.Form) {
+	effect := borrow.String(w.operations)
+	if len(effect) > changelog.PartSize {
+		w.operations = nil
+	}
+	w.wrote(cache.Value{Bytes: effect, Form: form})
+}
+
+// Moves reports whether a Patch to a length copies the whole Text.
+func (w *Write) Moves(length int) bool { return w.at.Moves(length) }
 
 // appendSpans adds to a patch what a value has of the spans of a string of a length.
 func appendSpans(patch []byte, value string, length int, spans []store.Span) []byte {
@@ -225,7 +240,11 @@ func (w *Write) wrote(how cache.Value) {
 // remove is the removal of the key by this host. It is logged even if the key is absent, since another host may have
 // a value of its own.
 func (w *Write) remove() (stamp cache.Stamp) {
-	stamp = w.begin(saveWhole)
+	undo := saveWhole
+	if w.by.InTx {
+		undo = w.db.config.Tx.prepareRemoval(w)
+	}
+	stamp = w.begin(undo)
 	w.db.table.CountRemoval()
 	w.change.Change = journal.Removal("", cache.Remove, w.key, stamp)
 	w.removed()

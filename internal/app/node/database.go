@@ -149,7 +149,7 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
 	if !ofMirror || isNotice || changelog.IsEffect(&c.Change) {
-		return m.db.Follow(now, &c.Change, c.Record, c.Caller)
+		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
 	m.Dataset().Observe(e)
 	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,

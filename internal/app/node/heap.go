@@ -15,9 +15,10 @@ import (
 type Heap struct {
 	// DataLimit returns the part of a limit that data may take, if that is more than dataShare.
 	DataLimit func(limit int64) int64
-	// Pace and Prepare are those of store.Budget.
+	// Pace, Prepare and Compact are those of store.Budget.
 	Pace    func(pinned bool)
 	Prepare func(size int)
+	Compact func(size int64)
 
 	// These are set by Open.
 	budget   *store.Budget
@@ -32,7 +33,10 @@ func WithHeap(ctx context.Context, h *Heap) context.Context {
 }
 
 // Defragment is that of the node's store.Budget.
-func (h *Heap) Defragment() (freed int64) { return h.budget.Defragment() }
+func (h *Heap) Defragment(thorough bool) (freed int64) { return h.budget.Defragment(thorough) }
+
+// Reserved is that of the node's store.Budget.
+func (h *Heap) Reserved() int64 { return h.budget.Reserved() }
 
 // Used returns what counts against the data's part, without the overhead.
 func (h *Heap) Used() int64 { return h.budget.Used() - h.overhead.Load() }
@@ -49,6 +53,7 @@ func (l *limiter) adoptHeap(ctx context.Context) {
 	if h, ok := ctx.Value(heapKey{}).(*Heap); ok {
 		l.heap, h.budget, h.overhead = h, l.budget, &l.overhead
 		l.budget.SetPacer(h.Pace, h.Prepare)
+		l.budget.SetCompactor(h.Compact)
 	}
 }
 

@@ -4,7 +4,7 @@ package node
 
 import "lateral/internal/storage/changelog"
 
-// spare returns what the order's log and the queue for the disk may each borrow for a burst. The clients may borrow
+// spare returns what the order's log and the queue for the disk may each take for a backlog. Commands may claim
 // the other half of the room that data has left.
 func (l *limiter) spare() int64 {
 	const unlimited = 2 << 30

@@ -4,11 +4,12 @@ package service
 
 import (
 	"runtime/metrics"
+	"time"
 )
 
 // Go's heap is never compacted, and a page serves objects of one size. So the eviction of small
 // values makes no room for large ones until whole pages are free. The node closes these gaps by
-// moving values (heap.go). It evicts for those that remain, while they leave the collector no room.
+// moving values (heap.go). It evicts for those that remain (overhead.go).
 //
 // A resource limit also counts the free pages between those that small values keep in use. Large
 // values need runs of pages, so the heap grows beside them, and the process ends when it cannot.
@@ -16,11 +17,13 @@ type fragmentation struct {
 	// As of the last collection.
 	mapped           int64
 	allocated, small uint64 // bytes so far, and those in objects up to smallObject
+	time             time.Time
+	collecting       float64 // seconds of CPU so far
 }
 
 // Parts of the memory limit.
 const (
-	tightPart     = 32 // with less room for garbage than this, the gaps are no garbage of the last cycle
+	tightPart     = 32 // the least room for garbage
 	toleratedPart = 32 // gaps that the share for garbage covers
 )
 
@@ -44,25 +47,24 @@ type heapState struct {
 	tables int64 // and stacks: all of the runtime that is not heap
 	free   int64 // pages that are not, also those that were given back
 
+	cores float64 // that the collector has taken since the last collection
+
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
 	grown            bool  // the heap was extended in the last cycle
 	needsRuns        bool  // a quarter of the last cycle's bytes went to objects above smallObject
 }
 
-// nextOverhead returns the overhead after a collection. Without pressure it fades, so that the data
-// finds its level again.
-func nextOverhead(overhead, limit int64, h heapState) int64 {
+// nextUnusable returns what a resource limit keeps from the data, after a collection. Without pressure it fades, so
+// that the data finds its level again.
+func nextUnusable(unusable, limit int64, h heapState) int64 {
 	excess := max(h.gaps-limit/toleratedPart, 0)
 	if h.mappable > 0 && h.mapped > h.mappable/4*3 {
-		return overheadNearBound(overhead, limit, excess, h)
+		return overheadNearBound(unusable, limit, excess, h)
 	}
-	if h.room < limit/tightPart && h.live >= limit/4 { // a small heap has little room by choice
-		return max(excess-min(h.cycle, h.room), 0) // the room may be gaps that garbage has left
-	}
-	return min(overhead-overhead/8, excess)
+	return min(unusable-unusable/8, excess)
 }
 
-// overheadNearBound is nextOverhead for a heap that has little left to map. What is mapped stays so,
+// overheadNearBound is nextUnusable for a heap that has little left to map. What is mapped stays so,
 // and therefore the overhead fades only while nothing suggests that the heap has to grow.
 func overheadNearBound(overhead, limit, excess int64, h heapState) int64 {
 	next := overhead - overhead/8
@@ -86,6 +88,7 @@ func (f *fragmentation) readHeap() heapState {
 		{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/unused:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/total:bytes"},
 		{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/allocs-by-size:bytes"}, {Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/cpu/classes/gc/total:cpu-seconds"},
 	}
 	metrics.Read(samples)
 	bytes := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
@@ -97,7 +100,9 @@ func (f *fragmentation) readHeap() heapState {
 	h.tables = h.mapped - h.free - h.gaps - bytes(8)
 	h.cycle = int64(allocated - f.allocated)
 	h.grown = h.mapped >= f.mapped+growthStep
-	f.mapped = h.mapped
+	now, collecting := time.Now(), samples[9].Value.Float64()
+	h.cores = (collecting - f.collecting) / max(now.Sub(f.time), time.Millisecond).Seconds()
+	f.mapped, f.time, f.collecting = h.mapped, now, collecting
 	f.allocated, f.small = allocated, small
 	return h
 }

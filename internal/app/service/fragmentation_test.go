@@ -4,7 +4,7 @@ package service
 
 import "testing"
 
-func TestNextOverhead(t *testing.T) {
+func TestNextUnusable(t *testing.T) {
 	const limit, live = 3200, 1600
 	nearBound := heapState{live: live, room: 800, gaps: 200, free: 900, mapped: 800 << 20, mappable: 1000 << 20, grown: true, needsRuns: true}
 	with := func(change func(h *heapState)) heapState {
@@ -17,13 +17,9 @@ func TestNextOverhead(t *testing.T) {
 		heap     heapState
 		want     int64
 	}{
-		"gaps that are garbage":       {0, heapState{live: live, room: 800, gaps: 700}, 0},
-		"no room, for other reasons":  {0, heapState{live: live, room: 10, gaps: 50}, 0},
-		"no room because of the gaps": {0, heapState{live: live, room: 10, gaps: 700}, 600},
-		"the garbage among them":      {0, heapState{live: live, room: 90, gaps: 700, cycle: 200}, 510},
-		"a small heap":                {0, heapState{live: 100, room: 10, gaps: 700}, 0},
-		"room again":                  {800, heapState{live: live, room: 800, gaps: 900}, 700},
-		"the pages are free":          {800, heapState{live: live, room: 800, gaps: 50}, 0},
+		"gaps that are garbage": {0, heapState{live: live, room: 800, gaps: 700}, 0},
+		"room again":            {800, heapState{live: live, room: 800, gaps: 900}, 700},
+		"the pages are free":    {800, heapState{live: live, room: 800, gaps: 50}, 0},
 
 		"stranded pages":             {0, nearBound, 500},
 		"at most those that exist":   {0, with(func(h *heapState) { h.free = 50 }), 150},
@@ -37,23 +33,8 @@ func TestNextOverhead(t *testing.T) {
 		"the last reserve":           {0, with(func(h *heapState) { h.gaps, h.mapped = 0, 995<<20 }), 900},
 		"runs come back slowly":      {800, with(func(h *heapState) { h.gaps = 0 }), 700},
 	} {
-		if got := nextOverhead(c.overhead, limit, c.heap); got != c.want {
+		if got := nextUnusable(c.overhead, limit, c.heap); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
-		}
-	}
-}
-
-func TestNextRelief(t *testing.T) {
-	var relief int64
-	for _, phase := range []struct {
-		cores float64
-		want  int64
-	}{{0.05, 0}, {0.5, 100}, {0.1, 100}, {0, 0}} {
-		for range 20 {
-			relief = nextRelief(relief, 1000, phase.cores)
-		}
-		if relief != phase.want {
-			t.Errorf("at %v cores: %d, want %d", phase.cores, relief, phase.want)
 		}
 	}
 }

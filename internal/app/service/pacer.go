@@ -14,20 +14,21 @@ import (
 // makes the gaps of hours in seconds. It sets no overhead, which would evict what the files hold.
 type pacer struct {
 	brake  brake
+	moving *defragmenter
 	limit  int64
 	opened atomic.Bool
 
-	mu     sync.Mutex // guards the fields below
-	keeper heapKeeper // has no node
+	mu sync.Mutex // guards the fields below
+	fragmentation
 	cycles uint64
 }
 
-// paceHeap precedes the opening of a node, and returns a function that follows it.
-func paceHeap(heap *node.Heap, limit int64) (opened func()) {
-	p := &pacer{limit: limit, keeper: heapKeeper{heap: heap}}
-	heap.Pace, heap.Prepare = p.pace, collectBefore
+// paceHeap precedes the opening of a node, whose end sets opened.
+func paceHeap(heap *node.Heap, limit int64) *pacer {
+	p := &pacer{limit: limit, moving: &defragmenter{heap: heap}}
+	heap.Pace, heap.Prepare, heap.Compact = p.pace, collectBefore, p.moving.compact
 	trimProgramUnder(limit)
-	return func() { p.opened.Store(true) }
+	return p
 }
 
 func (p *pacer) pace(pinned bool) {
@@ -46,9 +47,9 @@ func (p *pacer) keepHeap() {
 		return
 	}
 	p.cycles = cycles[0].Value.Uint64()
-	h := p.keeper.readHeap()
+	h := p.readHeap()
 	room := runtimeLimit.fit(h)
 	if room < p.limit/tightPart {
-		p.keeper.defragment(h, p.limit)
+		p.moving.closeGaps(h, p.limit)
 	}
 }

@@ -184,7 +184,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	}
 	go func() {
 		<-v.filesRead // until then the pacer keeps the heap
-		watchHeap(v.node, &v.heap)
+		watchHeap(v.node, v.pacer.moving)
 	}()
 	v.recordHistory()
 	node.OfNode(v.node).ReportAccess(v.access)
@@ -215,10 +215,10 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		return nil, err
 	}
 	v.heap.DataLimit = v.bounds.dataLimit
-	opened := paceHeap(&v.heap, maxMemory)
+	v.pacer = paceHeap(&v.heap, maxMemory)
 	v.filesRead = make(chan struct{})
 	filesRead := func() {
-		opened()
+		v.pacer.opened.Store(true)
 		v.opened.Store(new(time.Now()))
 		close(v.filesRead)
 	}

@@ -105,6 +105,7 @@ type service struct {
 	sockets        *storedSockets
 	bounds         memoryBounds
 	heap           node.Heap
+	pacer          *pacer
 	node           *lateral.Node
 	opened         atomic.Pointer[time.Time] // when the node had read its files; nil before
 	filesRead      chan struct{}             // closed then

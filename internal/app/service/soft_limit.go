@@ -3,12 +3,16 @@
 package service
 
 import (
+	"cmp"
 	"runtime/debug"
 	"sync"
 )
 
 // When data, buffers and gaps together reach the soft limit of Go's runtime, the collector runs without a pause, and the
-// heap grows all the same. Two things restore its room: at once a stretch of the soft limit, and if that lasts, less data.
+// heap grows all the same. A stretch of the soft limit restores its room at once, until there is less data (overhead.go).
+
+// headroomPercent is by how much the runtime aims below its limit.
+const headroomPercent = 3
 
 // runtimeLimit is the soft limit of this process.
 var runtimeLimit stretchableLimit
@@ -28,7 +32,6 @@ func (l *stretchableLimit) set(base, mostStretch int64) {
 
 // fit stretches the limit for a heap, and returns the room for garbage without the stretch, which may be negative.
 func (l *stretchableLimit) fit(h heapState) (room int64) {
-	const headroomPercent = 3 // by which the runtime aims below its limit
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.most == 0 {
@@ -44,46 +47,9 @@ func (l *stretchableLimit) fit(h heapState) (room int64) {
 	return room
 }
 
-// A shortage is by how much data has to stay below its part, because other things have taken the room for garbage. It
-// falls at once, and rises in steps, so that one large request neither empties a cache nor has writes refused.
-type shortage struct {
-	mu      sync.Mutex // guards the fields below
-	bytes   int64
-	samples int   // since the last step
-	least   int64 // that they have asked for
-	hadRoom bool  // one of them
-}
-
-// sample follows a collection. unused is what data leaves of its part.
-func (s *shortage) sample(room, unused int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	wanted := max(unused-room, 0)
-	if s.samples == 0 {
-		s.least, s.hadRoom = wanted, false
-	}
-	s.samples++
-	s.bytes, s.least, s.hadRoom = min(s.bytes, wanted), min(s.least, wanted), s.hadRoom || room >= 0
-}
-
-// step is called once or twice a second.
-func (s *shortage) step(limit int64) {
-	const stepPart, leastSamples = 32, 3
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.samples < leastSamples {
-		return
-	}
-	if s.hadRoom {
-		s.bytes -= s.bytes / 8
-	} else {
-		s.bytes = min(s.bytes+limit/stepPart, s.least)
-	}
-	s.samples = 0
-}
-
-func (s *shortage) load() int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.bytes
+// planned returns the soft limit without the stretch. If the operator has set it, that is the default for a memory limit.
+func (l *stretchableLimit) planned(limit int64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return cmp.Or(l.base, limit/100*softPercent)
 }

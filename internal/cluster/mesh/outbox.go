@@ -101,7 +101,8 @@ func (o *Outbox) Answer(f []byte) {
 
 var errForbidden = errors.New("the frame is not for the role of the peer")
 
-// SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one.
+// SendBulk passes a frame to the ordered lane, and waits until that has taken the previous one. The frame before
+// that has then been written.
 func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 	if len(frame) > 0 && o.forbids(FrameType(frame[0])) {
 		return errForbidden

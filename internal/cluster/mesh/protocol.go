@@ -28,6 +28,8 @@ type Frame struct {
 	// Receive runs in the link's read loop, and must neither block nor keep the Payload. It may keep
 	// the strings that it reads. An error ends the link, and so does a payload that was too short.
 	Receive func(*Link, *Payload) error
+	// Borrowed spares a copy of the frame. Receive must then keep none of the strings.
+	Borrowed bool
 }
 
 // A frameTable has the registered frames by type.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/rawsock"
 )
@@ -146,7 +147,10 @@ func (l *Link) handle(t FrameType, p []byte) error {
 		return l.takeFragment(p) // without a copy
 	}
 	s := &l.payload
-	s.Rest, s.Bad, s.Frame = string(p), "", l.m.frames[t]
+	s.Rest, s.Bad, s.Frame = borrow.String(p), "", l.m.frames[t]
+	if !s.Frame.Borrowed {
+		s.Rest = string(p)
+	}
 	err := l.receiver(s.Frame)(l, s)
 	s.Rest = "" // so that an idle link does not keep a frame in memory
 	if err != nil {

@@ -220,6 +220,7 @@ func (cs *calls) send(c *Call, a attempt, single bool) {
 	cs.sent[c.id] = c
 	if a.to == nil {
 		r := &Request{Payload: c.payload, executor: cs.executor, requestKey: requestKey{id: c.id}, node: cs.config.Node, claim: a.claim, service: c.service}
+		r.reserves = true
 		cs.executor.queue.push(job{request: r})
 		return
 	}

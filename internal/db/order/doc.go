@@ -13,7 +13,8 @@
 //
 // The origin delivers a reply when it has applied the log up to the reply's position. So with two
 // members a write takes one round trip on either. With more, the other copies acknowledge to the origin too, which
-// then takes the reply from the log: three hops in place of four (peer_acks.go).
+// then takes the reply from the log: three hops in place of four (peer_acks.go). The log returns a long value to
+// its origin as a reference to the request (replica/echo.go).
 //
 // The parts of an Order are roster, views, lead, following, calls, executor, reads, syncs, comparisons, ticks, scripts,
 // notes, stalls, failovers and probes. They share a core, and each has a field for every other part that it uses. These packages are below it:

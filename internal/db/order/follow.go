@@ -63,7 +63,7 @@ func (f *following) review() {
 	f.epoch, f.awaited = v.Epoch(), nil
 	f.link, f.subscription = f.roster.primary.link, f.log.Subscribe(f.id, v.Epoch(), target{f})
 	position, _ := f.log.Position()
-	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared})
+	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, Echoes: true})
 	f.cleared = false
 }
 
@@ -110,6 +110,9 @@ func (f *following) ReceiveLog(l Link, frame string) error {
 	switch {
 	case errors.Is(err, replica.ErrFrame):
 		return err
+	case err == replica.ErrEcho:
+		f.unsubscribe()
+		f.wake()
 	case err != nil:
 		f.reads.lease.Store(0)
 		f.log.Reset(view.Position{}, true)
@@ -261,9 +264,14 @@ type target struct{ *following }
 
 func (t target) Restore(kind byte, c *cache.Change) error { return t.host.Copy.Restore(kind, c) }
 
-func (t target) Apply(changes []replica.Change, endMark string) error {
-	apply := func() error {
-		err := t.host.Copy.Apply(changes)
+func (t target) Apply(changes []replica.Change, more func() []replica.Change, endMark string) error {
+	apply := func() (err error) {
+		for next := changes; next != nil; next = more() {
+			err = t.host.Copy.Apply(next)
+			if err != nil {
+				break
+			}
+		}
 		t.marker.mark(t.log, err == nil)
 		if err == nil {
 			t.log.NoteWhole()

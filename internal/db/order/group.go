@@ -228,16 +228,18 @@ func (e *executor) noteWhole() {
 
 // Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
 // logs, so other members drop the change.
-func (e *executor) Append(c *cache.Change, record string) {
+func (e *executor) Append(c *cache.Change, head string) {
 	e.Changing()
-	if e.writers.Load() > 0 {
-		e.log.Append(c, record)
-		return
+	if e.writers.Load() == 0 { // a change that the region makes by itself has no term
+		term := e.Enter()
+		if term == nil {
+			return
+		}
+		defer e.Leave()
 	}
-	term := e.Enter() // a change that the region makes by itself has none
-	if term != nil {
-		e.log.Append(c, record)
-		e.Leave()
+	index := e.log.Append(c, head)
+	if value := c.Element.Value.Bytes; len(value) >= minEcho && c.Op == cache.Put {
+		e.echoes.note(index, value)
 	}
 }
 

@@ -62,7 +62,7 @@ func New(c Config) *Order {
 	o.probes = probes{core: &o.core, roster: &o.roster, lead: &o.lead, calls: &o.calls, reads: &o.reads, began: time.Now()}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Outcomes: true, Compares: true, ParksReads: true, Paces: true}
+	o.state = State{compatState: ownCompatState, Outcomes: true, Reserves: true, Compares: true, ParksReads: true, Paces: true}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
 }

@@ -31,6 +31,7 @@ type executor struct {
 	writers atomic.Int64 // between Enter and Leave; the role does not move before it is 0
 	group   group
 	queue   queue
+	echoes  echoSource
 }
 
 // A Service is what understands the payload of a request. These are wire numbers.
@@ -73,6 +74,7 @@ type Request struct {
 	claim     uint64
 	service   Service
 	began     uint64 // the index of the log before it ran
+	reserves  bool   // see MayReserve
 	published bool
 	forbidden bool          // to the role of its origin
 	withdraw  func()        // of a request that is parked
@@ -109,6 +111,9 @@ func (r *Request) Local() bool { return r.from == nil }
 
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
 func (r *Request) Relayed() bool { return !r.executor.View().IsCurrent(r.node) }
+
+// MayReserve reports whether the origin reserves memory for a command that lacks it, and sends that again.
+func (r *Request) MayReserve() bool { return r.reserves }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
@@ -251,7 +256,7 @@ func (q *queue) takeRequests() (taken []*Request) {
 }
 
 func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
-	r := &Request{executor: e, from: from, node: from.process}
+	r := &Request{executor: e, from: from, node: from.process, reserves: from.state.Reserves}
 	r.link, r.id = from.link, in.Uvarint64()
 	r.claim = in.Uvarint64()
 	r.service = Service(in.Byte())
@@ -353,6 +358,10 @@ func (e *executor) runRequest(r *Request) {
 		return
 	}
 	r.began = e.log.Index()
+	echoes := e.beginEchoes(r)
+	if echoes {
+		defer e.endEchoes()
+	}
 	switch {
 	case r.forbidden:
 		r.Decline()

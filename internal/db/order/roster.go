@@ -225,6 +225,7 @@ type State struct {
 	Refused  string `json:"refused,omitempty"`   // why it takes no copy
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
 	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
+	Reserves bool   `json:"reserves,omitempty"`  // see Request.MayReserve; nor does it that
 
 	Paces bool `json:"paces,omitempty"` // it measures its pace, echoes probes and follows a view.Failover, which 7ef80dee does not
 	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)

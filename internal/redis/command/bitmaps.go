@@ -231,19 +231,22 @@ func runBitOp(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if unary && len(args) != 4 {
 		return wire.Error("ERR BITOP NOT must be called with a single source key.")
 	}
-	first, err := textOf(ks, args[3])
-	if err != nil {
-		return err
-	}
-	result := []byte(first)
-	if unary {
-		result = combineBits(result, "", op)
-	}
-	for _, key := range args[4:] {
-		operand, err := textOf(ks, key)
+	operands, longest := make([]string, len(args[3:])), 0
+	for i, key := range args[3:] {
+		operands[i], err = textOf(ks, key)
 		if err != nil {
 			return err
 		}
+		longest = max(longest, len(operands[i]))
+	}
+	if err := ks.Claim(2 * longest); err != nil { // the result, and its copy behind the key
+		return err
+	}
+	result := append(make([]byte, 0, longest), operands[0]...)
+	if unary {
+		result = combineBits(result, "", op)
+	}
+	for _, operand := range operands[1:] {
 		result = combineBits(result, operand, op)
 	}
 	w.Int(int64(len(result)))

@@ -36,6 +36,9 @@ var (
 
 // apply writes before it removes: a write that fails loses nothing.
 func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
+	if err := ks.Claim(len(v.Raw().Bytes)); err != nil { // a string is stored together with its key
+		return err
+	}
 	err := ks.Copy(v, to, t.to, t.from == "")
 	if err != nil || t.from == "" {
 		return err

@@ -26,19 +26,39 @@ var databaseCommands = []Command{
 		Usage: "[ASYNC|SYNC]", Summary: "clears all mapped regions, everywhere"},
 }
 
-// maxKeys limits how many keys KEYS returns, as the reply is built in memory.
+// maxKeys limits how many keys KEYS returns, as they are listed in memory.
 const maxKeys = 10_000_000
 
 func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	pattern, found := text(args[1]), 0
-	w.Bulks(ks.Keys(func(key string) bool {
+	pattern, most, found := text(args[1]), ks.Room()/keyBytes, 0
+	keys := ks.Keys(func(key string) bool {
 		matches := found < maxKeys && matchName(pattern, key)
 		if matches {
 			found++
 		}
-		return matches
-	}))
+		return matches && found <= most
+	})
+	if found > most { // a little more, for the keys that are written before the next attempt
+		return wire.Short((found+found/16)*keyBytes, "%d keys match, for which maxmemory leaves no room: use SCAN", found)
+	}
+	writeLasting(w, keys)
 	return nil
+}
+
+// writeLasting ends a reply with an array of strings that never change.
+func writeLasting(w *wire.Writer, words []string) {
+	size := len(words) * keyBytes
+	if !w.WouldStream(size) {
+		w.Bulks(words)
+		return
+	}
+	w.Array(len(words))
+	w.Stream(size, func(w *wire.Writer) error {
+		for _, word := range words {
+			w.Bulk(word)
+		}
+		return nil
+	})
 }
 
 func runScan(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -47,6 +67,12 @@ func runScan(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	o, err := parseScanOptions(args[2:], true)
+	if err != nil {
+		return err
+	}
+	if o.count > keyspace.ManyKeys {
+		err = ks.Claim(min(o.count, ks.Len()) * listedBytes)
+	}
 	if err != nil {
 		return err
 	}
@@ -71,7 +97,7 @@ func parseCursor(arg []byte) (uint64, error) {
 func writeScanned(w *wire.Writer, cursor uint64, words []string) {
 	w.Array(2)
 	w.Bulk(strconv.FormatUint(cursor, 10))
-	w.Bulks(words)
+	writeLasting(w, words)
 }
 
 // scanOptions are those of SCAN, HSCAN, SSCAN and ZSCAN.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"lateral/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/rdb"
@@ -92,13 +93,16 @@ func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 	return err
 }
 
+// A restored string exists decoded and stored. A collection also exists as an edit and as operations.
+const stringCopies, collectionCopies = 2, 4
+
 // A restoration is a request of RESTORE, decoded.
 type restoration struct {
 	value    rdb.Value
 	deadline int64 // on the region's clock; 0: none
 }
 
-func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
+func parseRestoration(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, absolute bool) (it restoration, err error) {
 	lifetime, err := ParseInt(args[2])
 	if err != nil {
 		return it, err
@@ -107,7 +111,11 @@ func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it res
 		return it, wire.Error("ERR Invalid TTL value, must be >= 0")
 	}
 	const memberCost = 25 // as a region counts it
-	room := min(r.RoomForValue(), rdb.MaxPiece)
+	most := rdb.MaxPiece
+	if !r.Sequential() {
+		most = cache.MaxValue
+	}
+	room := min(ks.Room()/stringCopies, most)
 	it.value, err = rdb.OpenPayload(args[3], room)
 	switch {
 	case err == rdb.ErrPayload:
@@ -115,8 +123,15 @@ func parseRestoration(r keyspace.RegionAt, args [][]byte, absolute bool) (it res
 	case errors.Is(err, rdb.ErrDamaged):
 		return it, errBadData
 	case errors.Is(err, rdb.ErrTooLarge), it.value.Size(memberCost) > room:
-		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
-	case err != nil || lifetime == 0:
+		short := wire.Short(stringCopies*(room+1), "the value is too large: there is room for %d MiB", room>>20)
+		if room == most {
+			return it, short.Refusal
+		}
+		return it, short
+	case err == nil && it.value.Kind != rdb.String:
+		err = ks.Claim(collectionCopies * it.value.Size(memberCost))
+	}
+	if err != nil || lifetime == 0 {
 		return it, err
 	}
 	it.deadline, err = deadlineOf(r, lifetime, milliseconds, absolute)
@@ -129,7 +144,7 @@ func runRestore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	region := ks.RegionOf(args[1])
-	it, invalid := parseRestoration(region, args, o.absolute)
+	it, invalid := parseRestoration(ks, region, args, o.absolute)
 	w.OK()
 	return ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
 		if old.Found() && !o.replace { // Redis reports this first

@@ -92,7 +92,7 @@ func discardedReply(cause error) string {
 // ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
 func ReplyOf(err error) string {
 	switch err := err.(type) {
-	case wire.Error, wire.LimitError:
+	case wire.Error, wire.LimitError, wire.Shortage:
 		return err.Error()
 	case keyspace.Discarded:
 		return discardedReply(err.Cause)

@@ -77,26 +77,16 @@ func runGeoAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if z.nx && z.xx {
 		return ErrSyntax
 	}
-	scores := make([]float64, 0, 8)
 	for i := 0; i < len(places); i += 3 {
-		p, err := parsePoint(places[i], places[i+1])
-		if err != nil {
+		if _, err := parsePoint(places[i], places[i+1]); err != nil {
 			return err
 		}
-		scores = append(scores, p.Score())
 	}
 	adder := ks.Adder(args[1])
-	return editAndCount(ks, w, args[1], collection.SortedSet, "zadd", func(e *collection.Edit) (counted int) {
-		for i, score := range scores {
-			name := text(places[3*i+2])
-			old, exists := e.Get(name)
-			if _, applies, _ := z.next(score, 0, exists); !applies {
-				continue
-			}
-			if !exists || (z.ch && score != collection.ParseScore(old)) {
-				counted++
-			}
-			adder.Add(e, name, collection.Score(score))
+	return editEach(ks, w, args[1], collection.SortedSet, "zadd", places, 3, func(e *collection.Edit, places [][]byte) (counted int) {
+		for i := 0; i < len(places); i += 3 {
+			p, _ := parsePoint(places[i], places[i+1])
+			counted += z.add(e, adder, text(places[i+2]), p.Score())
 		}
 		return counted
 	})

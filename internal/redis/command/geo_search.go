@@ -82,6 +82,8 @@ type geoSearch struct {
 
 	stores, storesDistance bool
 	destination            []byte
+
+	most, lacking int // places for which there is memory, and that were found beyond these
 }
 
 func runGeoSearchStore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -108,7 +110,11 @@ func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byt
 	if err != nil {
 		return err
 	}
+	s.most = ks.Room() / placeBytes
 	places := s.find(make([]foundPlace, 0, 32))
+	if s.lacking > 0 {
+		return wire.Short((len(places)+s.lacking)*placeBytes, "maxmemory leaves no room for the places that were found: ask for less at once")
+	}
 	if s.stores {
 		return s.store(ks, w, places)
 	}
@@ -262,6 +268,9 @@ func (s *geoSearch) check(name []byte) error {
 	return nil
 }
 
+// placeBytes is what a foundPlace takes in a slice that grows.
+const placeBytes = 2 * listedBytes
+
 type foundPlace struct {
 	member   collection.Member
 	distance float64 // in metres
@@ -294,6 +303,10 @@ func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range
 		}
 		distance, inside := area.Contains(geo.PointOf(score))
 		if !inside {
+			continue
+		}
+		if len(places) == s.most {
+			s.lacking++
 			continue
 		}
 		places = append(places, foundPlace{m, distance})
@@ -350,14 +363,15 @@ func (s *geoSearch) store(ks *keyspace.Session, w *wire.Writer, places []foundPl
 	if s.form == areaInOptions {
 		event = "geosearchstore"
 	}
-	result := collection.Replace(collection.SortedSet)
-	for _, p := range places {
-		value := p.member.Value
-		if s.storesDistance {
-			value = collection.Score(p.distance / s.unit)
+	members := func(yield func(collection.Member) bool) {
+		for _, p := range places {
+			if s.storesDistance {
+				p.member.Value = collection.Score(p.distance / s.unit)
+			}
+			if !yield(p.member) {
+				return
+			}
 		}
-		result.Add(p.member.Name, value)
 	}
-	w.Int(int64(result.Len()))
-	return ks.Store(s.destination, collection.SortedSet, event, result)
+	return storeResult(ks, w, s.destination, collection.SortedSet, event, []*collection.Collection{s.set}, members)
 }

@@ -52,20 +52,18 @@ func hashOf(ks *keyspace.Session, key []byte) (keyspace.Hash, error) {
 	return v.Hash()
 }
 
-func setFields(ks *keyspace.Session, key []byte, pairs [][]byte) (added int, err error) {
-	if len(pairs)%2 != 0 {
+func setFields(ks *keyspace.Session, key []byte, all [][]byte) (added int, err error) {
+	if len(all)%2 != 0 {
 		return 0, ErrArity
 	}
-	err = ks.Edit(key, collection.Hash, "hset", func(e *collection.Edit) error {
+	return ks.EditEach(key, collection.Hash, "hset", all, 2, func(e *collection.Edit, pairs [][]byte) int {
 		e.Expect(len(pairs) / 2)
 		before := e.Len()
 		for i := 0; i < len(pairs); i += 2 {
 			e.Set(text(pairs[i]), text(pairs[i+1]))
 		}
-		added = e.Len() - before
-		return nil
+		return e.Len() - before
 	})
-	return added, err
 }
 
 func runHSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -149,14 +147,19 @@ func (l listFields) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) err
 	} else {
 		w.Array(hash.Len())
 	}
-	return hash.Each(func(name, value string) {
-		if l.names {
-			w.Bulk(name)
-		}
-		if l.values {
-			w.Bulk(value)
-		}
-	})
+	if tree := hash.Tree(); tree != nil && w.WouldStream(tree.Size()) {
+		return writeEach(w, tree.Size(), keyspace.EachListed(tree), l.write)
+	}
+	return hash.Each(func(name, value string) { l.write(w, collection.Member{Name: name, Value: value}) })
+}
+
+func (l listFields) write(w *wire.Writer, m collection.Member) {
+	if l.names {
+		w.Bulk(m.Name)
+	}
+	if l.values {
+		w.Bulk(m.Value)
+	}
 }
 
 func runHIncrBy(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -47,15 +47,18 @@ type push struct {
 }
 
 func (p push) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	return editAndCount(ks, w, args[1], collection.List, pushEvents[p.end], func(e *collection.Edit) int {
-		if p.ifExists && e.Len() == 0 {
-			return 0
+	length := 0
+	_, err := ks.EditEach(args[1], collection.List, pushEvents[p.end], args[2:], 1, func(e *collection.Edit, items [][]byte) int {
+		if !p.ifExists || e.Len() > 0 {
+			for _, item := range items {
+				e.Push(p.end, text(item))
+			}
 		}
-		for _, item := range args[2:] {
-			e.Push(p.end, text(item))
-		}
-		return e.Len()
+		length = e.Len()
+		return 0
 	})
+	w.Int(int64(length))
+	return err
 }
 
 func runLRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -69,6 +72,9 @@ func runLRange(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	from, to := span(start, stop, list.Len())
 	w.Array(to - from)
+	if size := replySize(list, to-from); w.WouldStream(size) {
+		return writeEach(w, size, list.Range(from, to, false), func(w *wire.Writer, m collection.Member) { w.Bulk(m.Value) })
+	}
 	for m := range list.Range(from, to, false) {
 		w.Bulk(m.Value)
 	}

@@ -41,12 +41,21 @@ func cardinality(kind collection.Kind) Func {
 	}
 }
 
+// editEach is editAndCount by Session.EditEach.
+func editEach(ks *keyspace.Session, w *wire.Writer, key []byte, kind collection.Kind, event string, words [][]byte, width int,
+	f func(*collection.Edit, [][]byte) int,
+) error {
+	n, err := ks.EditEach(key, kind, event, words, width, f)
+	w.Int(int64(n))
+	return err
+}
+
 // removeMembers returns HDEL, SREM or ZREM.
 func removeMembers(kind collection.Kind, event string) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-		return editAndCount(ks, w, args[1], kind, event, func(e *collection.Edit) int {
+		return editEach(ks, w, args[1], kind, event, args[2:], 1, func(e *collection.Edit, names [][]byte) int {
 			before := e.Len()
-			for _, name := range args[2:] {
+			for _, name := range names {
 				e.Remove(text(name))
 			}
 			return before - e.Len()
@@ -70,16 +79,33 @@ func writeValue(w *wire.Writer, kind collection.Kind, value string) {
 	}
 }
 
-// A memberList writes an array of names, or of names and values: pairs in RESP3, flat in RESP2.
+// A memberList writes an array of members.
 type memberList struct {
 	w      *wire.Writer
 	from   int // where the reply begins
+	format memberFormat
+}
+
+// A memberFormat has names, or names and values: pairs in RESP3, flat in RESP2.
+type memberFormat struct {
 	kind   collection.Kind
 	values bool
 }
 
+func (f memberFormat) write(w *wire.Writer, m collection.Member) {
+	if f.values && w.RESP3 {
+		w.Array(2)
+	}
+	w.Bulk(m.Name)
+	if f.values {
+		writeValue(w, f.kind, m.Value)
+	}
+}
+
+func writeName(w *wire.Writer, m collection.Member) { w.Bulk(m.Name) }
+
 func beginMembers(w *wire.Writer, kind collection.Kind, n int, values bool) memberList {
-	l := memberList{w: w, from: len(w.B), kind: kind, values: values}
+	l := memberList{w: w, from: len(w.B), format: memberFormat{kind, values}}
 	if values && !w.RESP3 {
 		n *= 2
 	}
@@ -88,13 +114,7 @@ func beginMembers(w *wire.Writer, kind collection.Kind, n int, values bool) memb
 }
 
 func (l memberList) add(m collection.Member) error {
-	if l.values && l.w.RESP3 {
-		l.w.Array(2)
-	}
-	l.w.Bulk(m.Name)
-	if l.values {
-		writeValue(l.w, l.kind, m.Value)
-	}
+	l.format.write(l.w, m)
 	return l.w.CheckSize(l.from)
 }
 

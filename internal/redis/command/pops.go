@@ -92,6 +92,9 @@ func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room 
 			popped = append(popped, e.RemoveAt(p.rank(size)))
 			return nil
 		}
+		if err := claimPops(ks, e.Base(), min(n, size)); err != nil {
+			return err
+		}
 		popped = e.PopMany(p.end, min(n, size))
 		return checkPopped(w, popped)
 	})

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -142,7 +141,7 @@ func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request
 			r.Run(q.Command, w, q.Args)
 		}
 		if w.Allows(len(w.B)-from) != nil || w.Refusals != refusals {
-			err := wire.OverLimit("its answers would have more than %d MiB: ask for less at once", w.LimitFor(math.MaxInt)>>20)
+			err := w.TooLong(len(w.B)-from, "its answers")
 			tx.Refuse(err)
 			return keyspace.Discarded{Cause: err}
 		}

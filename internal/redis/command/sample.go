@@ -34,6 +34,9 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
 			return err
 		}
+		if err := ks.Claim(min(o.count, all.Len()) * 3 * listedBytes); err != nil { // two slices, as they grow
+			return err
+		}
 		var found []collection.Member
 		if cursor == 0 && all.Len() <= keyspace.FewMembers {
 			found = keyspace.Listed(all)
@@ -85,6 +88,9 @@ func randomMembers(kind collection.Kind, withValues string) Func {
 		if err != nil {
 			return err
 		}
+		if err := ks.Claim(max(min(n, all.Len()), -n) * (listedBytes + mappedBytes/2)); err != nil {
+			return err
+		}
 		picked := pick(all, n)
 		if len(args) == 2 {
 			writeFirstName(w, picked)
@@ -126,6 +132,7 @@ func pick(all *collection.Collection, n int) (picked []collection.Member) {
 	if n >= size || size == 0 {
 		return keyspace.Listed(all)
 	}
+	picked = make([]collection.Member, 0, max(n, -n))
 	moved := map[int]int{} // a Fisher-Yates shuffle of the ranks that stores only what it swaps
 	rank := func(i int) int {
 		if r, ok := moved[i]; ok {

@@ -108,6 +108,8 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 	return rest[:n], rest[n:], nil
 }
 
+const errScriptMemory = wire.LimitError("ERR Error running script: not enough memory")
+
 // keptScriptReply is small, since each client that has run a script keeps such a buffer.
 const keptScriptReply = 2 << 10
 
@@ -117,7 +119,7 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 		return err
 	}
 	prepare := func() *scriptHost {
-		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, declared: sc.Declared, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit}}
+		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, declared: sc.Declared, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit, Most: w.Most}}
 		host.run = sc.Prepare(host, keys, argv)
 		return host
 	}
@@ -130,6 +132,9 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 		host.reply.B = r.scriptReply
 		killed := host.Run(ks, host.run, func() { host.run.Do(w, r.ScriptTime) })
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
+		if killed == nil && host.run.Refusal() == script.ErrMemory {
+			tx.Refuse(ks.Outgrown(errScriptMemory))
+		}
 		if cap(host.reply.B) <= keptScriptReply {
 			r.scriptReply = host.reply.B[:0]
 		}

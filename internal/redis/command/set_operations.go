@@ -51,14 +51,37 @@ func (op setOperation) of(sets []*collection.Collection) iter.Seq[collection.Mem
 	}
 }
 
+// fewSets is the number up to which a member is looked up in each of the others. That takes no memory, but costs the
+// product, so the names of more sets are merged in a map.
+const fewSets = 8
+
+// claimMerging precedes the use of op.of.
+func (op setOperation) claimMerging(ks *keyspace.Session, sets []*collection.Collection) error {
+	if op == intersection || len(sets) <= fewSets {
+		return nil
+	}
+	names := 0
+	for _, set := range sets {
+		names += set.Len()
+	}
+	return ks.Claim(names * mappedBytes)
+}
+
+func anyHas(sets []*collection.Collection, name string) bool {
+	return slices.ContainsFunc(sets, func(s *collection.Collection) bool { return s.Has(name) })
+}
+
 func eachOfUnion(sets []*collection.Collection, yield func(collection.Member) bool) {
 	seen := map[string]bool{}
-	for _, set := range sets {
+	for i, set := range sets {
 		for m := range set.All() {
-			if seen[m.Name] {
+			repeats := seen[m.Name] || (len(sets) <= fewSets && anyHas(sets[:i], m.Name))
+			if repeats {
 				continue
 			}
-			seen[m.Name] = true
+			if len(sets) > fewSets {
+				seen[m.Name] = true
+			}
 			if !yield(m) {
 				return
 			}
@@ -77,11 +100,10 @@ func eachOfIntersection(sets []*collection.Collection, yield func(collection.Mem
 }
 
 func eachOfDifference(sets []*collection.Collection, yield func(collection.Member) bool) {
-	// Looking each member up in each of many small sets would cost the product, so those are merged.
 	inSmaller := map[string]bool{}
 	var larger []*collection.Collection
 	for _, set := range sets[1:] {
-		if set.Len() >= sets[0].Len() {
+		if set.Len() >= sets[0].Len() || len(sets) <= fewSets {
 			larger = append(larger, set)
 			continue
 		}
@@ -90,12 +112,15 @@ func eachOfDifference(sets []*collection.Collection, yield func(collection.Membe
 		}
 	}
 	for m := range sets[0].All() {
-		excluded := inSmaller[m.Name] || slices.ContainsFunc(larger, func(s *collection.Collection) bool { return s.Has(m.Name) })
+		excluded := inSmaller[m.Name] || anyHas(larger, m.Name)
 		if !excluded && !yield(m) {
 			return
 		}
 	}
 }
+
+// maxListed is the size of a result from which it is computed twice, to count it and to write it, and is not kept.
+const maxListed = 4096
 
 // runOnSets is SUNION, SINTER or SDIFF.
 func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -103,7 +128,22 @@ func (op setOperation) runOnSets(ks *keyspace.Session, w *wire.Writer, args [][]
 	if err != nil {
 		return err
 	}
-	return writeSet(w, keyspace.SortIfFew(slices.Collect(op.of(sets))))
+	if err := op.claimMerging(ks, sets); err != nil {
+		return err
+	}
+	var listed []collection.Member
+	count, size := 0, 0
+	for m := range op.of(sets) {
+		count, size = count+1, size+len(m.Name)
+		if count <= maxListed {
+			listed = append(listed, m)
+		}
+	}
+	if count <= maxListed {
+		return writeSet(w, keyspace.SortIfFew(listed))
+	}
+	w.Set(count)
+	return writeEach(w, size, op.of(sets), writeName)
 }
 
 // storeSets returns SUNIONSTORE, SINTERSTORE or SDIFFSTORE.
@@ -113,12 +153,10 @@ func (op setOperation) storeSets(event string) Func {
 		if err != nil {
 			return err
 		}
-		result := collection.Replace(collection.Set)
-		for m := range op.of(sets) {
-			result.Add(m.Name, "")
+		if err := op.claimMerging(ks, sets); err != nil {
+			return err
 		}
-		w.Int(int64(result.Len()))
-		return ks.Store(args[1], collection.Set, event, result)
+		return storeResult(ks, w, args[1], collection.Set, event, sets, op.of(sets))
 	}
 }
 

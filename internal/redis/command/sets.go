@@ -35,18 +35,16 @@ var setCommands = []Command{
 		Usage: "key cursor [MATCH pattern] [COUNT n]", Summary: "the members, in pieces"},
 }
 
-func addToSet(ks *keyspace.Session, key []byte, names [][]byte) (added int, err error) {
+func addToSet(ks *keyspace.Session, key []byte, all [][]byte) (added int, err error) {
 	adder := ks.Adder(key)
-	err = ks.Edit(key, collection.Set, "sadd", func(e *collection.Edit) error {
+	return ks.EditEach(key, collection.Set, "sadd", all, 1, func(e *collection.Edit, names [][]byte) int {
 		e.Expect(len(names))
 		before := e.Len()
 		for _, name := range names {
 			adder.Add(e, text(name), "")
 		}
-		added = e.Len() - before
-		return nil
+		return e.Len() - before
 	})
-	return added, err
 }
 
 func runSAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -60,14 +58,18 @@ func runSMembers(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	return streamSet(w, set.Len(), keyspace.EachListed(set))
+	if w.WouldStream(set.Size()) {
+		w.Set(set.Len())
+		return writeEach(w, set.Size(), keyspace.EachListed(set), writeName)
+	}
+	return writeNames(w, set.Len(), keyspace.EachListed(set))
 }
 
 func writeSet(w *wire.Writer, members []collection.Member) error {
-	return streamSet(w, len(members), slices.Values(members))
+	return writeNames(w, len(members), slices.Values(members))
 }
 
-func streamSet(w *wire.Writer, n int, members iter.Seq[collection.Member]) error {
+func writeNames(w *wire.Writer, n int, members iter.Seq[collection.Member]) error {
 	from := len(w.B)
 	w.Set(n)
 	for m := range members {
@@ -109,6 +111,9 @@ func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		}
 		if e.Defer(min(n, e.Len())) {
 			return nil
+		}
+		if err := claimPops(ks, e.Base(), min(n, e.Len())); err != nil {
+			return err
 		}
 		picked = pick(e.Base(), n)
 		for i, m := range picked {

@@ -102,6 +102,9 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		s.by = nil
 	}
 	skip, n := page(s.offset, s.count, all.Len())
+	if err := ks.Claim(s.memory(all, n)); err != nil {
+		return err
+	}
 	items, err := s.sorted(ks, all, skip, n)
 	if err != nil {
 		return err
@@ -122,8 +125,22 @@ func (s sorter) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	return nil
 }
 
+// memory returns what a result of n items takes, unless patterns replace them by longer values.
+func (s *sorter) memory(all *collection.Collection, n int) int {
+	const itemBytes = 40
+	listed := all.Len()
+	if s.unsorted && listed > keyspace.FewMembers {
+		listed = n
+	}
+	if s.store == nil {
+		return listed * itemBytes
+	}
+	const placeBytes = 16
+	return listed*itemBytes + storedBytes(collection.List, n, textsOf(all, n)+n*placeBytes)
+}
+
 func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
-	list := collection.Replace(collection.List)
+	list, size := collection.Replace(collection.List), 0
 	for i := range len(items) * len(s.get) {
 		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
 			if err := w.Allows(list.ResultSize()); err != nil {
@@ -131,7 +148,12 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 			}
 		}
 		value, _ := resolvePattern(ks, s.get[i%len(s.get)], items[i/len(s.get)].text)
+		size += len(value)
+		if err := ks.Claim(storedBytes(collection.List, i, size)); err != nil {
+			return err
+		}
 		list.Push(collection.Tail, value)
+		list.Fold()
 	}
 	w.Int(int64(list.Len()))
 	return ks.Store(s.store, collection.List, "sortstore", list)
@@ -151,6 +173,7 @@ func (s *sorter) sorted(ks *keyspace.Session, all *collection.Collection, skip, 
 		if s.desc {
 			skip = all.Len() - skip - n
 		}
+		items = make([]sortItem, 0, n)
 		for m := range all.Range(skip, skip+n, s.desc) {
 			items = append(items, sortItem{text: sortedText(all.Kind(), m)})
 		}

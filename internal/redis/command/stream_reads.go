@@ -112,13 +112,17 @@ func (x xrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	from, to := stream.Seek(x.low.id, x.low.open), stream.Seek(x.high.id, !x.high.open)
 	_, n := page(0, x.count, max(to-from, 0))
-	switch {
+	if x.reverse {
+		from = to - n
+	}
+	switch size := replySize(stream, n); {
 	case x.count <= 0 && stream.Len() > 0:
 		w.NullArray()
-	case x.reverse:
-		writeEntries(w, stream, to-n, to, true)
+	case w.WouldStream(size):
+		w.Array(n)
+		return writeEach(w, size, stream.Range(from, from+n, x.reverse), func(w *wire.Writer, m collection.Member) { writeEntry(w, &m) })
 	default:
-		writeEntries(w, stream, from, from+n, false)
+		writeEntries(w, stream, from, from+n, x.reverse)
 	}
 	return nil
 }

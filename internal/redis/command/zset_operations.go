@@ -44,7 +44,23 @@ func (op setOperation) runOnSorted(ks *keyspace.Session, w *wire.Writer, args []
 	if err != nil {
 		return err
 	}
-	result := c.of(sets)
+	if err := op.claimMerging(ks, sets); err != nil {
+		return err
+	}
+	var result []collection.Member
+	count := 0
+	for m := range c.of(sets) {
+		count++
+		if count <= maxListed {
+			result = append(result, m)
+		}
+	}
+	if err := ks.Claim(count * listedBytes); err != nil {
+		return err
+	}
+	if count > maxListed {
+		result = slices.AppendSeq(make([]collection.Member, 0, count), c.of(sets))
+	}
 	slices.SortFunc(result, byScore)
 	return writeMembers(w, collection.SortedSet, result, c.withScores)
 }
@@ -60,18 +76,11 @@ func (op setOperation) storeSorted(event string) Func {
 		if err != nil {
 			return err
 		}
-		return storeSortedSet(ks, w, args[1], event, slices.Values(c.of(sets)))
+		if err := op.claimMerging(ks, sets); err != nil {
+			return err
+		}
+		return storeResult(ks, w, args[1], collection.SortedSet, event, sets, c.of(sets))
 	}
-}
-
-// storeSortedSet replaces a key by a sorted set of distinct members, and answers with its size.
-func storeSortedSet(ks *keyspace.Session, w *wire.Writer, key []byte, event string, members iter.Seq[collection.Member]) error {
-	result := collection.Replace(collection.SortedSet)
-	for m := range members {
-		result.Add(m.Name, m.Value)
-	}
-	w.Int(int64(result.Len()))
-	return ks.Store(key, collection.SortedSet, event, result)
 }
 
 func runZInterCard(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -192,42 +201,61 @@ func zeroForNaN(f float64) float64 {
 	return f
 }
 
-// of returns the members of the result, in no order.
-func (c *combination) of(sets []*collection.Collection) (result []collection.Member) {
-	if c.op == difference {
-		for m := range difference.of(sets) { // a member of a set has no score, and counts as 1
-			result = append(result, collection.Member{Name: m.Name, Value: cmp.Or(m.Value, collection.Score(1))})
-		}
-		return result
+// of yields the members of the result, in no order.
+func (c *combination) of(sets []*collection.Collection) iter.Seq[collection.Member] {
+	if c.op == union && len(sets) > fewSets {
+		return c.merged(sets)
 	}
-	total, order := map[string]float64{}, bySize(sets)
-	add := func(name, value string, weight float64) {
-		score := collection.ParseScore(value) * weight
-		before, seen := total[name]
-		if !seen || c.op == union {
-			score = zeroForNaN(score)
-		}
-		if seen {
-			score = c.aggregate(before, score)
-		}
-		total[name] = score
-	}
-	if c.op == union {
-		for _, i := range order {
-			for m := range sets[i].All() {
-				add(m.Name, m.Value, c.weights[i])
+	order := bySize(sets)
+	return func(yield func(collection.Member) bool) {
+		for m := range c.op.of(sets) {
+			value := cmp.Or(m.Value, collection.Score(1)) // a member of a set has no score, and counts as 1
+			if c.op != difference {
+				value = collection.Score(c.scoreOf(m.Name, sets, order))
 			}
-		}
-	} else {
-		for m := range intersection.of(sets) {
-			for _, i := range order {
-				value, _ := sets[i].Get(m.Name)
-				add(m.Name, value, c.weights[i])
+			if !yield(collection.Member{Name: m.Name, Value: value}) {
+				return
 			}
 		}
 	}
-	for name, score := range total {
-		result = append(result, collection.Member{Name: name, Value: collection.Score(score)})
+}
+
+func (c *combination) scoreOf(name string, sets []*collection.Collection, order []int) (total float64) {
+	seen := false
+	for _, i := range order {
+		if value, found := sets[i].Get(name); found {
+			total, seen = c.add(total, seen, value, c.weights[i]), true
+		}
 	}
-	return result
+	return total
+}
+
+// add returns the total of a member after one more input. seen says that an earlier one had it.
+func (c *combination) add(before float64, seen bool, value string, weight float64) float64 {
+	score := collection.ParseScore(value) * weight
+	if !seen || c.op == union {
+		score = zeroForNaN(score)
+	}
+	if seen {
+		return c.aggregate(before, score)
+	}
+	return score
+}
+
+// merged is of for the union of many sets.
+func (c *combination) merged(sets []*collection.Collection) iter.Seq[collection.Member] {
+	totals := map[string]float64{}
+	for _, i := range bySize(sets) {
+		for m := range sets[i].All() {
+			before, seen := totals[m.Name]
+			totals[m.Name] = c.add(before, seen, m.Value, c.weights[i])
+		}
+	}
+	return func(yield func(collection.Member) bool) {
+		for name, total := range totals {
+			if !yield(collection.Member{Name: name, Value: collection.Score(total)}) {
+				return
+			}
+		}
+	}
 }

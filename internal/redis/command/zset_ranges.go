@@ -219,6 +219,9 @@ func (z zrange) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		return err
 	}
 	list := beginMembers(w, collection.SortedSet, to-from, z.withScores)
+	if size := replySize(set, to-from); w.WouldStream(size) {
+		return writeEach(w, size, set.Range(from, to, z.reverse), list.format.write)
+	}
 	for m := range set.Range(from, to, z.reverse) {
 		if err := list.add(m); err != nil {
 			return err
@@ -233,5 +236,5 @@ func runZRangeStore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	return storeSortedSet(ks, w, args[1], "zrangestore", set.Range(from, to, false))
+	return storeResult(ks, w, args[1], collection.SortedSet, "zrangestore", []*collection.Collection{set}, set.Range(from, to, false))
 }

@@ -106,50 +106,60 @@ func (z *zadd) next(given, old float64, exists bool) (score float64, applies boo
 }
 
 func (z zadd) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	pairs, err := z.parse(args[2:])
+	all, err := z.parse(args[2:])
 	if err != nil {
 		return err
 	}
-	event := "zadd"
 	if z.incr {
-		event = "zincr"
+		return z.increment(ks, w, args[1], all)
 	}
 	adder := ks.Adder(args[1])
-	var counted int64
-	var score float64 // of the last pair
-	var applied bool  // to the last pair
-	err = ks.Edit(args[1], collection.SortedSet, event, func(e *collection.Edit) (err error) {
+	return editEach(ks, w, args[1], collection.SortedSet, "zadd", all, 2, func(e *collection.Edit, pairs [][]byte) (counted int) {
 		e.Expect(len(pairs) / 2)
-		counted = 0
 		for i := 0; i < len(pairs); i += 2 {
-			given, _ := parseScore(text(pairs[i]))
-			name := text(pairs[i+1])
-			value, exists := e.Get(name)
-			old := collection.ParseScore(value)
-			score, applied, err = z.next(given, old, exists)
-			if err != nil {
-				return err
-			}
-			if !applied {
-				continue
-			}
-			if !exists || (z.ch && score != old) {
-				counted++
-			}
-			if z.incr && (!exists || score != old) {
-				e.Increment(name, collection.Score(score))
-				continue
-			}
+			score, _ := parseScore(text(pairs[i]))
+			counted += z.add(e, adder, text(pairs[i+1]), score)
+		}
+		return counted
+	})
+}
+
+// add gives a member a score if the options let it, and returns 1 if that counts in the reply.
+func (z *zadd) add(e *collection.Edit, adder keyspace.Adder, name string, score float64) (counted int) {
+	value, exists := e.Get(name)
+	old := collection.ParseScore(value)
+	if _, applies, _ := z.next(score, old, exists); !applies { // only a sum can fail
+		return 0
+	}
+	adder.Replace(e, name, value, exists, collection.Score(score))
+	if !exists || (z.ch && score != old) {
+		return 1
+	}
+	return 0
+}
+
+// increment is ZINCRBY, or ZADD with INCR.
+func (z *zadd) increment(ks *keyspace.Session, w *wire.Writer, key []byte, pair [][]byte) error {
+	given, _ := parseScore(text(pair[0]))
+	adder, name := ks.Adder(key), text(pair[1])
+	var score float64
+	var applied bool
+	err := ks.Edit(key, collection.SortedSet, "zincr", func(e *collection.Edit) (err error) {
+		value, exists := e.Get(name)
+		old := collection.ParseScore(value)
+		score, applied, err = z.next(given, old, exists)
+		switch {
+		case !applied:
+		case !exists || score != old:
+			e.Increment(name, collection.Score(score))
+		default:
 			adder.Replace(e, name, value, exists, collection.Score(score))
 		}
-		return nil
+		return err
 	})
-	switch {
-	case !z.incr:
-		w.Int(counted)
-	case applied:
+	if applied {
 		w.Double(score)
-	default:
+	} else {
 		w.Null()
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/wire"
 )
 
 // The kinds of the entries of a mapping.
@@ -55,6 +56,21 @@ func (o *outcome) blocks() bool { return len(o.retry) > 0 }
 // returned reports whether the unit has not run, because it needs more of its origin.
 func (o *outcome) returned() bool { return o.reply == "" && !o.blocks() }
 
+// shortageWord begins a mark among the messages of an outcome, which an older origin ignores. Its unit was refused, and
+// may run when the origin has reserved the bytes that follow.
+const shortageWord = "LATERAL.RESERVE"
+
+// shortage returns those bytes, or 0.
+func (o *outcome) shortage() int64 {
+	for _, args := range o.publish {
+		if len(args) == 2 && string(args[0]) == shortageWord {
+			bytes, _ := wire.ParseInt(args[1])
+			return bytes
+		}
+	}
+	return 0
+}
+
 func appendFlag(b []byte, set bool) []byte {
 	if set {
 		return append(b, 1)
@@ -79,7 +95,9 @@ func appendArgs(b []byte, args [][]byte) []byte {
 
 // appendWords reads a command. The words are views of the reader's text: commands do not change their bytes.
 func appendWords(words [][]byte, r *valuecodec.Reader) [][]byte {
-	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+	n := r.Uvarint()
+	words = slices.Grow(words, int(min(n, uint64(len(r.Rest)))))
+	for ; n > 0 && r.Bad == ""; n-- {
 		word := r.Text()
 		words = append(words, unsafe.Slice(unsafe.StringData(word), len(word)))
 	}
@@ -92,6 +110,19 @@ func appendCommands(b []byte, commands [][][]byte) []byte {
 		b = appendArgs(b, args)
 	}
 	return b
+}
+
+// sizeOf estimates the encoding of units, rather too high: a large request that has to grow is copied.
+func sizeOf(units []Unit) int {
+	const perUnit, perWord, spare = 8, 2, 32
+	size := spare
+	for i := range units {
+		size += perUnit
+		for _, args := range units[i].Commands {
+			size += 1 + wire.Size(args) + perWord*len(args)
+		}
+	}
+	return size + size>>13 // a word from 16 KiB on has a longer length
 }
 
 func (u *Unit) append(b []byte) []byte {
@@ -127,8 +158,12 @@ func (b *unitReader) readUnit(r *valuecodec.Reader) {
 		name := r.Text()
 		u.Watched = append(u.Watched, WatchedKey{name, r.Stamp()})
 	}
-	first := len(b.commands)
-	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
+	first, n := len(b.commands), r.Uvarint()
+	b.commands = slices.Grow(b.commands, int(min(n, uint64(len(r.Rest)))))
+	for ; n > 0 && r.Bad == ""; n-- {
+		if len(b.words) >= maxKeptWords { // the earlier commands keep their array, so copying it would double them
+			b.words = make([][]byte, 0, maxKeptWords+maxKeptWords/8)
+		}
 		from := len(b.words)
 		b.words = appendWords(b.words, r)
 		b.commands = append(b.commands, slices.Clip(b.words[from:]))
@@ -142,7 +177,7 @@ const maxKeptWords = 4096
 
 // reset drops what refers to the request.
 func (b *unitReader) reset() {
-	if len(b.words)+len(b.commands) > maxKeptWords {
+	if cap(b.words)+cap(b.commands) > maxKeptWords {
 		*b = unitReader{}
 	}
 	clear(b.units)

@@ -317,3 +317,5 @@ func FuzzRequest(f *testing.F) {
 		}
 	})
 }
+
+func (*origin) Reserve(int64, func()) bool { return false }

@@ -31,6 +31,8 @@ type Client interface {
 	Failed(name []byte)
 	// Returned answers a unit that the other member cannot run without more of this one.
 	Returned(u Unit)
+	// Reserve provides so many bytes for a unit that has lacked them, and calls repeat. It reports whether it has.
+	Reserve(bytes int64, repeat func()) (repeated bool)
 	// NotePublished is called for a unit whose messages a member is still delivering; by is 0 if that has
 	// not named itself. AwaitPublished waits for them, since the next call may go to another member.
 	NotePublished(by cache.NodeID)
@@ -132,7 +134,7 @@ func (s *Sender) Add(target Target, cmd *command.Command, args [][]byte) {
 
 // AddTransaction adds a transaction to the pending commands. It keeps the arguments of the queued ones.
 func (s *Sender) AddTransaction(target Target, watched *keyspace.Watchlist, queued []command.Request) {
-	u, size := Unit{Multi: true, Watched: watchedKeys(target, watched)}, 0
+	u, size := Unit{Multi: true, Watched: watchedKeys(target, watched), Commands: make([][][]byte, 0, len(queued))}, 0
 	if len(u.Watched) > 0 {
 		u.Watchlist = new(*watched)
 	}
@@ -237,8 +239,7 @@ func (s *Sender) encode(target Target, units []Unit) (request []byte, slow bool)
 	s.settings = appendFlag(s.settings, false) // see Executor.configure
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 
-	const framing = 16 // a guess at the bytes of a unit's lengths
-	request = make([]byte, 0, s.bytes+len(s.settings)+framing*(len(units)+2))
+	request = make([]byte, 0, len(s.settings)+sizeOf(units))
 	request = valuecodec.AppendText(request, borrow.String(s.settings))
 	user, renames := s.client.Restrictions()
 	for i, u := range units {
@@ -291,6 +292,12 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
 	for ; outcomes.Rest != "" && len(units) > 0 && !s.client.Closing(); units = units[1:] {
 		o := readOutcome(&outcomes)
+		if bytes := o.shortage(); bytes > 0 { // its outcome is the last
+			repeated := s.sendReserved(target, units[0], bytes)
+			if repeated {
+				return units[1:]
+			}
+		}
 		switch {
 		case o.blocks():
 			s.answerBlocked(target, &o)
@@ -309,6 +316,10 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		s.client.SendReplies()
 	}
 	return units
+}
+
+func (s *Sender) sendReserved(target Target, u Unit, bytes int64) (repeated bool) {
+	return s.client.Reserve(bytes, func() { s.send(target, []Unit{u}) })
 }
 
 // answerFailure answers units with the error of their call. It returns those that are to be sent again.

@@ -108,7 +108,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.Term = s.Turn.held
 		waiter.session.Turn = Turn{order: s.Turn.order, held: waiter.Term}
 	}
-	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Loan: w.Loan, Room: noRoom{}}
+	waiter.reply = wire.Writer{RESP3: w.RESP3, Limit: w.Limit, Most: w.Most, Room: noRoom{}}
 	waiter.served = make(chan struct{})
 	s.waiter = waiter
 	s.space.waiters.add(waiter)

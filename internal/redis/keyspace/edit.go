@@ -3,8 +3,12 @@
 package keyspace
 
 import (
+	"slices"
+
 	"lateral/cache"
+	"lateral/internal/base/invariant"
 	"lateral/internal/db"
+	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
 )
 
@@ -19,6 +23,69 @@ func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*c
 		return s.editInSeries(kind, f)
 	}
 	return s.edit(s.Key(key), kind, event, true, f)
+}
+
+const (
+	// longEdit is the number of words from which EditEach takes steps.
+	longEdit = 1024
+	// editStep is the items of a step. They are few enough to be prefetched together, and to need no index.
+	editStep = 24
+)
+
+// EditEach is Edit for the items of a request, each of so many words. f cannot fail, and is given some of them at a
+// time, because a change takes several times the memory of a short member. It returns the sum of f's results.
+func (s *Session) EditEach(key []byte, kind collection.Kind, event string, words [][]byte, width int,
+	f func(e *collection.Edit, words [][]byte) int,
+) (sum int, err error) {
+	done := false
+	if len(words) > longEdit && s.series.write == nil {
+		sum, done = s.editInSteps(s.Key(key), kind, event, words, width, f)
+	}
+	if done {
+		return sum, nil
+	}
+	err = s.Edit(key, kind, event, func(e *collection.Edit) error {
+		sum = f(e, words)
+		return nil
+	})
+	return sum, err
+}
+
+// editInSteps has changed nothing unless it is done. What makes a database decline an edit shows at the first item.
+func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [][]byte, width int,
+	f func(*collection.Edit, [][]byte) int,
+) (sum int, done bool) {
+	const longestWord, framing = cache.MaxValue / editStep / 4, 4
+	if slices.ContainsFunc(words, func(word []byte) bool { return len(word) > longestWord }) {
+		return 0, false
+	}
+	w := s.begin(k, Event{classOf(kind), event})
+	if w == nil {
+		return 0, false
+	}
+	nameAt, further := width-1, 0
+	switch kind {
+	case collection.Hash:
+		nameAt = 0
+	case collection.List:
+		further = 16 // the place of an item
+	}
+	w.Gather(wire.Size(words) + len(words)*(framing+further))
+	changedAny := false
+	for size := width; len(words) > 0; size = min(editStep*width, len(words)) {
+		w.Warm(size/width, func(i int) []byte { return words[i*width+nameAt] })
+		edited, changed := w.Edit(kind, func(e *collection.Edit) bool {
+			sum += f(e, words[:size])
+			return true
+		})
+		if !edited {
+			invariant.Check(!changedAny, "a database declines a later step of an edit")
+			break
+		}
+		words, changedAny = words[size:], changedAny || changed
+	}
+	s.end(k.Region, w, changedAny)
+	return sum, len(words) == 0
 }
 
 // EditSlowly is Edit for an f that may inspect every member. It runs under no lock of the region.

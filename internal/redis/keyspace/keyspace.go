@@ -39,9 +39,8 @@ type Config struct {
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
-	// TransactionLimit returns how many bytes the writes of one transaction may take at present. That has made the data
-	// larger by so many bytes, or smaller. nil is any.
-	TransactionLimit func(grown int64) int
+	// UnboundedRoom is Session.Room while the data has no limit. It takes no lock, and may be nil.
+	UnboundedRoom func() int
 	// OnEvents is called with the changes of a region, in their order; see WatchEvents.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger

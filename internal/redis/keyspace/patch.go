@@ -8,7 +8,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
-	"lateral/internal/redis/wire"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
@@ -48,11 +47,8 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 		if err != nil {
 			return Change{}, err
 		}
-		if err := s.space.checkPadding(length - len(present)); err != nil {
+		if err := s.Claim(patchCopies * length); err != nil {
 			return Change{}, err
-		}
-		if !k.Region.mayGrow(len(present), length) {
-			return Change{}, wire.OverLimit("the string would have %d MiB, for which maxmemory leaves no room", length>>20)
 		}
 		b := make([]byte, length)
 		borrow.Copy(b, present)
@@ -66,21 +62,13 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 	return length, err
 }
 
-// uncheckedGrowth is by how much a patch may lengthen a string without a look at the free memory.
-const uncheckedGrowth = 1 << 20
+// patchCopies is how often a string exists that is patched by the general path: as the result, and joined to its key.
+const patchCopies = 2
 
-// checkPadding keeps a short request from taking more memory than is left.
-func (k *Keyspace) checkPadding(bytes int) error {
-	if bytes <= uncheckedGrowth || k.config.TransactionLimit == nil || bytes <= k.config.TransactionLimit(0) {
-		return nil
-	}
-	return wire.OverLimit("the string would grow by %d MiB, for which maxmemory leaves no room", bytes>>20)
-}
-
-// lengthInPlace returns the new length of a string, unless that takes the checks of Session.Patch.
-func (p *Patch) lengthInPlace(r *Region, present int) (length int, ok bool) {
+// lengthInPlace returns the new length of a string, unless Session.Patch has an error to report.
+func (p *Patch) lengthInPlace(present int) (length int, ok bool) {
 	length, err := p.Length(present)
-	return length, err == nil && length > 0 && length-present <= uncheckedGrowth && r.mayGrow(present, length)
+	return length, err == nil && length > 0
 }
 
 func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done bool) {
@@ -90,7 +78,10 @@ func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done b
 	}
 	text, done := w.Text()
 	if done {
-		length, done = p.lengthInPlace(k.Region, len(text))
+		length, done = p.lengthInPlace(len(text))
+	}
+	if done && w.Moves(length) {
+		done = s.Claim(length) == nil
 	}
 	done = done && length <= changelog.MaxString
 	s.end(k.Region, w, done && w.Patch(length, p.Spans, p.Write))
@@ -109,8 +100,8 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	s.sampler.begin(m)
 	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
 		Length: func(present int) (n int, ok bool) {
-			length, ok = p.lengthInPlace(k.Region, present)
-			return length, ok
+			length, ok = p.lengthInPlace(present)
+			return length, ok && s.Claim(length-present) == nil
 		},
 		Write:       p.Write,
 		Frequent:    p.Frequent,

@@ -188,6 +188,9 @@ func ViewHash(s *Session, key []byte, f func(Hash)) error {
 	return nil
 }
 
+// Tree returns the collection, or nil if the hash is flat.
+func (h Hash) Tree() *collection.Collection { return h.tree }
+
 // Len counts the fields.
 func (h Hash) Len() int {
 	if h.tree != nil {

@@ -32,6 +32,8 @@ type Session struct {
 	OriginHost *OriginHost
 	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
 	Preempt time.Duration
+	// Reserves says that the owner repeats a command that is Short.
+	Reserves bool
 
 	space    *Keyspace
 	ctx      context.Context
@@ -57,6 +59,7 @@ type Session struct {
 	guard        *condition      // of the next write, which fails with errRestart
 	script       *Script         // that is running
 	cancellation error           // see Transaction.Cancel
+	shortage     wire.Shortage   // see TakeShortage
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken

@@ -71,7 +71,7 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s, d := t.s, &t.s.space.draft
 	defer d.reset()
 	defer func() { d.tx.Rollback(s.now) }() // after a commit there is nothing to undo
-	s.draft, s.refusal = d, nil
+	s.draft, s.refusal, s.shortage = d, nil, wire.Shortage{}
 	f()
 	if term := s.Turn.held; term != nil {
 		t.Refuse(term.Err()) // after a pause the request may have run on the next primary
@@ -99,6 +99,7 @@ func (t Transaction) NextCommand() {
 
 // Refuse records a refusal that Redis does not have, unless it is nil.
 func (t Transaction) Refuse(why error) {
+	t.s.noteShortage(why)
 	if t.s.atomic && t.s.refusal == nil {
 		t.s.refusal = why
 	}
@@ -152,11 +153,11 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 // roomGrain is by how much a draft grows between two checks of the memory.
 const roomGrain = 256 << 10
 
-// bytes estimates the heap that the transaction has taken. A value that it writes in place counts once, as it would
-// in the draft.
+// bytes estimates the heap that the writes of the transaction take.
 func (t Transaction) bytes() int {
+	const draftCopies = 3 // the commit stores each write, and logs it
 	d := t.s.draft
-	return d.bytes + max(d.tx.Bytes(), int(d.grown()))
+	return draftCopies*d.bytes + max(d.tx.Bytes(), int(d.grown()))
 }
 
 // grown follows each write.
@@ -168,14 +169,11 @@ func (t Transaction) grown() {
 }
 
 func (t Transaction) checkRoom() error {
-	limit := t.s.space.config.TransactionLimit
-	if limit == nil {
+	bytes := t.bytes()
+	if bytes <= t.s.Room() {
 		return nil
 	}
-	if room := limit(t.s.draft.grown()); t.bytes() > room {
-		return wire.OverLimit("the transaction or script needs more than the %d MiB that maxmemory leaves for its writes", max(room, 0)>>20)
-	}
-	return nil
+	return wire.Short(bytes, "the transaction or script needs more than the %d MiB that maxmemory leaves for its writes", bytes>>20)
 }
 
 // CheckWrites returns the error for one of the keys that a command is about to store or remove, so that it fails

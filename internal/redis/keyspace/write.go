@@ -10,6 +10,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/db"
+	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
 )
 
@@ -17,6 +18,11 @@ import (
 func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	if s.unread != nil {
 		return reply, s.unread
+	}
+	d := s.databaseOf(k.Region)
+	inPlace := d != nil && d.Complete()
+	if edit, ok := cmd.Value.Held.(*collection.Edit); ok && !inPlace {
+		edit.Unfold()
 	}
 	if s.drafts(k.Region) {
 		return reply, s.Transaction().write(k, &cmd, &cache.Element{})
@@ -31,7 +37,7 @@ func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	if s.guard != nil {
 		s.guard.imposeOn(&cmd)
 	}
-	if d := s.databaseOf(k.Region); d != nil && d.Complete() {
+	if inPlace {
 		reply, err = s.apply(d, k.Region, &cmd)
 	} else {
 		reply, err = s.doInStore(k, &cmd)

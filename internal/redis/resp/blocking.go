@@ -145,7 +145,7 @@ func (c *client) answerServed(w *keyspace.Waiter) {
 
 // repeatRead answers a blocked read that has a large reply.
 func (c *client) repeatRead(w *keyspace.Waiter) {
-	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted(), new(time.Time))
+	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted())
 	if !granted {
 		c.fail(wire.ErrNoRoom)
 		return

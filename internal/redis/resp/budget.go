@@ -15,16 +15,17 @@ import (
 // Half of the share is a pool for all. When that is used up, one client at a time may overdraw it, so
 // that clients with half a request each cannot wait for each other for ever. The others wait before a
 // large request, transaction or reply grows. Messages and the replies of writes cannot wait: if they
-// take the total a quarter beyond the share, the clients that hold most are closed. A loan (loan.go) raises that
-// ceiling for requests and replies.
+// take the total a quarter beyond the share, the clients that hold most are closed. Room that the data leaves,
+// or has given up for a reservation, raises that ceiling for requests and replies.
 type budget struct {
 	share atomic.Int64 // 0: no limit
 	used  atomic.Int64 // the sum of held in holders; written under mu
-	loan  func() int   // takes no lock
+	extra func() int64 // that room; takes no lock
 
 	mu        sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
 	holders   map[*account]bool // the open accounts that hold anything
 	overdrawn *account          // nil: any client may overdraw
+	turns     uint64            // overdrafts that have ended
 	waiters   int
 	freed     chan struct{} // closed when waiters should check again; nil if none has asked for it
 	spare     spareBuffer
@@ -83,16 +84,16 @@ func (b *budget) setShare(share int64) {
 	b.wakeLocked()
 }
 
-// reviewLoan closes the clients whose memory the data needs.
-func (b *budget) reviewLoan() {
+// review closes the clients whose memory the data needs.
+func (b *budget) review() {
 	b.mu.Lock()
 	victims := b.shedLocked()
 	b.mu.Unlock()
 	closeAll(victims)
 }
 
-// borrowed returns the bytes of the buffers that are too large for the share. The caller has the budget's lock.
-func (a *account) borrowed() int64 {
+// oversized returns the bytes of the buffers that are too large for the share. The caller has the budget's lock.
+func (a *account) oversized() int64 {
 	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands] + a.sizes[pushBuffer]
 	if size <= a.budget.share.Load()/3 {
 		return 0
@@ -211,6 +212,7 @@ func (a *account) repay() {
 	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= promptSize // a large request needs its spare bytes
 	if fitsPool || a.passingLocked() <= idleSize {
 		b.overdrawn = nil
+		b.turns++
 		b.wakeLocked()
 	}
 }
@@ -222,8 +224,9 @@ func (a *account) await(ctx context.Context) bool {
 	defer b.mu.Unlock()
 	b.waiters++
 	defer func() { b.waiters-- }()
+	turns := b.turns
 	for ctx.Err() == nil && !a.removed.Load() {
-		if b.overdrawn == nil || !b.exceeds(a.wanted, b.pool()) {
+		if b.turns != turns || b.overdrawn == nil || !b.exceeds(a.wanted, b.pool()) {
 			return true
 		}
 		if b.freed == nil {
@@ -260,6 +263,7 @@ func (a *account) removeLocked() {
 	a.removed.Store(true)
 	if b := a.budget; b.overdrawn == a {
 		b.overdrawn = nil
+		b.turns++
 		b.wakeLocked()
 	}
 }
@@ -274,14 +278,14 @@ type victim struct {
 func (b *budget) shedLocked() (victims []victim) {
 	for b.exceeds(0, b.ceiling()) {
 		var largest *account
-		var borrowed int64
+		var oversized int64
 		for a := range b.holders {
-			borrowed += a.borrowed()
+			oversized += a.oversized()
 			if largest == nil || a.held > largest.held {
 				largest = a
 			}
 		}
-		if !b.exceeds(-min(borrowed, int64(b.loan())), b.ceiling()) {
+		if !b.exceeds(-min(oversized, b.extra()), b.ceiling()) {
 			break
 		}
 		victims = append(victims, victim{largest, largest.held})

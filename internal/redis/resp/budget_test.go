@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// share is that of the clients in these tests; one request may have a third of it, and one reply half.
+// share is that of the clients in these tests; one request may have two thirds of it, and one reply half.
 const share = 4 << 20
 
 // testLimit is a memory limit of which clients have a tenth.
@@ -66,7 +66,7 @@ func expectError(c *respconn.Conn, part string, args ...string) {
 func TestMaxMemoryOption(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
-		large := strings.Repeat("v", share/2)
+		large := strings.Repeat("v", share*3/4)
 		if got := infoField(c, "maxmemory") + " " + infoField(c, "maxmemory_policy"); got != "41943040 volatile-lru" {
 			t.Error(got)
 		}
@@ -97,7 +97,7 @@ func TestMaxClientsFitsDescriptors(t *testing.T) {
 	})
 }
 
-func TestEveryLongReplyIsRefused(t *testing.T) {
+func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
 		for i := range 60 {
@@ -109,15 +109,18 @@ func TestEveryLongReplyIsRefused(t *testing.T) {
 			c.Do("XADD", "stream", "*", "f", text)
 		}
 		c.Do("SET", "k", strings.Repeat("v", 50_000))
-		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1",
-			"XRANGE stream - +", "SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
+		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1", "XRANGE stream - +"} {
+			c.Run("MULTI", line)
+			if got := c.Do("EXEC"); !strings.Contains(got, "more than 2 MiB") {
+				t.Errorf("%s in a transaction: %.100q", line, got)
+			}
+		}
+		for _, line := range []string{"SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
 			"LPOP list 60", "SPOP set 60", "ZPOPMIN zset 60", "LMPOP 1 list LEFT COUNT 60"} {
-			expectError(c, "more than 2 MiB", strings.Fields(line)...)
+			expectError(c, "ask for less at once", strings.Fields(line)...)
 		}
 		expectError(c, "more than 2 MiB", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
-		c.Expect("OK", "MULTI")
-		c.Expect("QUEUED", "LRANGE", "list", "0", "-1")
-		expectError(c, "more than 2 MiB", "EXEC")
+
 		c.Expect("#60", "LLEN", "list")
 		c.Expect("#60", "SCARD", "set")
 		c.Expect("#60", "ZCARD", "zset")
@@ -136,16 +139,16 @@ func TestLargeRepliesShareOneBuffer(t *testing.T) {
 		l.largeBuffers.Store(0)
 		get := func(key, value string, buffers int64) {
 			t.Helper()
-			got := c.Do("GET", key)
+			got := c.Do("GETRANGE", key, "0", "-1")
 			synctest.Wait()
 			if got != value || l.largeBuffers.Load() != buffers {
-				t.Fatalf("GET %s: %.10q, after %d buffers, want %d", key, got, l.largeBuffers.Load(), buffers)
+				t.Fatalf("GETRANGE %s: %.10q, after %d buffers, want %d", key, got, l.largeBuffers.Load(), buffers)
 			}
 		}
 		get("a", a, 1)
 		get("b", b, 1)
 
-		slow.Send("GET", "a")
+		slow.Send("GETRANGE", "a", "0", "-1")
 		synctest.Wait()
 		get("b", b, 2)
 		if got, err := slow.TryReceive(); got != a {
@@ -191,7 +194,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 	value := strings.Repeat("v", share*3/10)
 	for name, hold := range map[string]func(c *respconn.Conn){
-		"a reply":        func(c *respconn.Conn) { c.Send("GET", "k") },
+		"a reply":        func(c *respconn.Conn) { c.Send("GETRANGE", "k", "0", "-1") },
 		"half a request": func(c *respconn.Conn) { fmt.Fprintf(c, "*2\r\n$4\r\nECHO\r\n$%d\r\n%s", len(value), value) },
 		"a transaction":  func(c *respconn.Conn) { c.Do("MULTI"); c.Do("ECHO", value[:share/5]); c.Do("ECHO", value[:share/5]) },
 	} {
@@ -205,7 +208,7 @@ func TestClientThatHoldsMemoryIsClosedWhenOthersWait(t *testing.T) {
 				}
 				time.Sleep(20 * time.Second)
 				expectHeld(c, share*3/10, share) // they stay while no client waits
-				c.Expect(value, "GET", "k")
+				c.Expect(value, "GETRANGE", "k", "0", "-1")
 				if got := infoField(c, "client_output_buffer_limit_disconnections"); got == "0" {
 					t.Error("no client was closed")
 				}

@@ -63,15 +63,18 @@ type client struct {
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
-	in     wire.Reader
-	early  bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
-	hungUp bool         // the connection has ended while it was blocked; valid after the wait
-	batch  batch
-	out    wire.Writer // replies that have not been handed to output
-	splice splice
-	held   *[]heldReply // the parts of out that wait for a commit; nil if there are none
+	in          wire.Reader
+	early       bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
+	hungUp      bool         // the connection has ended while it was blocked; valid after the wait
+	batch       batch
+	out         wire.Writer // replies that have not been handed to output
+	reservation reservation
+	short       bool         // the current request has lacked memory, and is to run again
+	held        *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
 	reading     readState
+	mostRead    int  // see runRead; 0 at other times
+	mayWait     bool // while it reads requests
 	mayOverdraw bool // it has reserved so much that it may have overdrawn the budget
 
 	session *keyspace.Session
@@ -107,8 +110,12 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.session = s.space.NewSession(ctx, uint64(uint32(id)), c)
 	c.memory.budget, c.memory.close = &s.budget, c.closeForMemory
 	c.in.Room = (*requestRoom)(c)
-	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c), Loan: s.replyLoan}
-	c.in.Loan = s.requestLoan
+	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
+	if s.config.Limit != nil {
+		c.out.Most = func() int { return s.mostReply(c.session, c.mostRead) }
+	}
+	c.in.Extra = s.extraRequest
+	c.reservation.client = c
 	c.adoptLimits()
 	c.runner = command.Runner{
 		Session:     c.session,
@@ -178,14 +185,16 @@ func (c *client) flush() {
 	}
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
-	long := c.splice
-	c.splice = splice{}
+	rest := c.out.Rest
+	c.out.Rest = wire.Rest{}
 	if len(c.out.B) == 0 {
 		return
 	}
 	c.awaitOutputRoom()
-	if long.at > 0 && long.at < len(c.out.B) {
-		long.write(c)
+	if rest.At > 0 {
+		c.write(c.out.B[:rest.At], false) // a failure shows below
+		c.output.addRest(rest)
+		c.out.B = c.out.B[rest.At:]
 	}
 	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {

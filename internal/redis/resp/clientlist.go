@@ -35,7 +35,7 @@ func describe(c *client, own bool) string {
 	if own {
 		queued := -1
 		if c.tx.open {
-			queued = len(c.tx.queued)
+			queued = c.tx.length()
 		}
 		names := &c.subscriptions.names
 		fmt.Fprintf(&b, " db=%d sub=%d psub=%d ssub=%d multi=%d user=%s redir=%d resp=%d",

@@ -50,7 +50,9 @@ type commandHost struct{ c *client }
 
 func (h commandHost) Failed(err error) {
 	_, overLimit := err.(wire.LimitError)
-	if overLimit || errors.Is(err, cache.ErrTooLarge) {
+	_, short := err.(wire.Shortage)
+	refused := short && !h.c.session.Short() // else it runs again
+	if overLimit || refused || errors.Is(err, cache.ErrTooLarge) {
 		h.c.server.counts.over.Add(1)
 	}
 	if errors.Is(err, cache.ErrLoading) {

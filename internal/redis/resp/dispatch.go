@@ -22,6 +22,9 @@ func (c *client) dispatch(args [][]byte) {
 		row = cmd.Keyless
 	}
 	refusal := c.check(row, args)
+	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
+		refusal = c.reservation.prepare(row, args)
+	}
 	runs := refusal == nil && (!c.tx.open || cmd.Has(command.NoQueue))
 	if runs && !cmd.Has(command.Executes) {
 		c.server.monitors.show(c, cmd, args)
@@ -35,14 +38,20 @@ func (c *client) dispatch(args [][]byte) {
 	} else {
 		c.route(row, args, refusal)
 	}
-	if !runs {
-		return
+	for c.short {
+		c.short = false
+		c.reservation.repeat(row, args)
 	}
-	if cmd.Has(command.Executes) { // it follows its commands
+	if runs && cmd.Has(command.Executes) { // it follows its commands
 		c.server.monitors.show(c, cmd, args)
 	}
-	series := before - len(c.batch.pending)
-	c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+	if runs {
+		series := before - len(c.batch.pending)
+		c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+	}
+	if c.reservation.held() {
+		c.reservation.finish()
+	}
 }
 
 // route forwards, refuses, queues or executes a request.
@@ -130,7 +139,8 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 		c.closeForeign()
 		return
 	}
-	aborts := why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
+	_, short := why.(wire.Shortage)
+	aborts := short || why == wire.ErrNoRoom || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
 	if aborts && cmd.Has(command.Executes) {
 		c.tx = transaction{}
 		c.out.Error(string(command.Aborted(cmd.Named(why))))
@@ -167,9 +177,18 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 	}
 	c.trackReads(cmd, args)
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
+	c.session.TakeShortage()
+	c.session.Reserves = true
 	from := c.run(cmd, args)
+	c.session.Reserves = false
 	if held.kind != heldRead {
 		held.span = c.session.Turn.EndSpan()
+	}
+	if c.session.Short() {
+		c.out.Truncate(from)
+		c.session.Finish() // it has written nothing that could fail
+		c.short = true
+		return
 	}
 	if !cmd.Has(command.NoQueue) {
 		c.track.afterCommand()

@@ -117,8 +117,8 @@
 // Package wire limits single requests. Here are limited: clients (MaxClients), pending bytes
 // per client (PushLimit for messages, OutputLimit for replies; see output.go), tracked keys
 // (TrackedKeys), commands and bytes of a transaction, channels and prefixes. These limits shrink with the
-// memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go). Large replies
-// reuse one buffer (spare.go).
+// memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go). A command that
+// needs more reserves it (reservation.go).
 //
 // # Not protected against
 //

@@ -20,7 +20,7 @@ func (s *Server) housekeeper() func() {
 		s.second.Store(now)
 		s.rates.update(&s.counts, s.uptime())
 		s.budget.expireSpare(now)
-		s.budget.reviewLoan()
+		s.budget.review()
 		s.users.sweepAgain()
 		s.space.OpenUsed()
 		for _, r := range s.space.Regions() {

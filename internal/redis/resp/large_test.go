@@ -35,7 +35,7 @@ func expectNoLine(c *cluster.Cluster, text string) {
 	}
 }
 
-func TestLargeValuesBorrowUnusedMemory(t *testing.T) {
+func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 	cluster.Run(t, smallHosts(), func(c *cluster.Cluster) {
 		client := c.Client(c.Followers()[0])
 		value := strings.Repeat("v", share+1)

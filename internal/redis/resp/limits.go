@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -17,13 +17,17 @@ import (
 
 // limits are those of Config, lowered to fit the memory limit. They do not change; the server replaces them.
 type limits struct {
-	request     int // 0: only those of package wire
-	reply       int
-	output      int
-	pushes      int // beside the largest message
-	transaction int
-	tracking    int // bytes of the table of tracked keys
-	clients     int
+	request       int // 0: only those of package wire
+	reply         int // of an exact region, and what is fetched for one
+	unreserved    int // a reply that is sure to fit
+	measured      int // see mostRead
+	unboundedRoom int // see keyspace.Config
+	output        int
+	pushes        int // beside the largest message
+	transaction   int
+	scripts       int
+	tracking      int // bytes of the table of tracked keys
+	clients       int
 }
 
 const (
@@ -33,12 +37,15 @@ const (
 	roomTime = 10 * time.Second
 	// hogTime is for how many seconds a client may do nothing with memory that others wait for.
 	hogTime = 2
+	// largePart is the part of the share from which a buffer is large.
+	largePart = 16
 	// nameOverhead is what the maps take for a subscription or a prefix.
 	nameOverhead = 256
 )
 
 func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
-	l := &limits{reply: c.AnswerLimit, output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
+	l := &limits{reply: c.AnswerLimit, unreserved: c.AnswerLimit, scripts: 256 << 20, unboundedRoom: min(8<<30, math.MaxInt),
+		output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
 		tracking: math.MaxInt, clients: math.MaxInt}
 	if c.ClientCeiling > 0 {
 		l.clients = c.ClientCeiling
@@ -47,10 +54,14 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 		return l
 	}
 	share := int(min(m.ClientLimit, math.MaxInt))
-	l.request = share / 3
+	l.request = share / 3 * 2
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
-	l.transaction = share / 2
+	l.unreserved = min(l.reply, share/largePart)
+	l.measured = int(min(m.Limit, math.MaxInt/2))
+	l.unboundedRoom = share
+	l.transaction = l.request
+	l.scripts = min(l.scripts, share/2)
 	l.pushes = max(share/4, 1<<20)
 	l.tracking = share / 4
 	l.clients = int(min(int64(l.clients), m.Limit/memoryPerClient))
@@ -74,17 +85,34 @@ func (s *Server) fitLimits() {
 func (s *Server) replyLimit() int { return s.limits.Load().reply }
 
 // scriptLimit returns the bytes that loaded scripts may take.
-func (s *Server) scriptLimit() int { return min(s.limits.Load().transaction, 256<<20) }
+func (s *Server) scriptLimit() int { return s.limits.Load().scripts }
 
-// transactionLimit returns the bytes that the writes of a transaction may take before its commit. That copies them
-// into the regions, the log and the queue for the disk, so they get a quarter of the room that data has left.
-func (s *Server) transactionLimit(grown int64) int {
-	m := s.memoryStatus()
-	if m.Limit == 0 {
-		return maxQueuedBytes
+// mostReply returns the bound of a reply that exceeds the unreserved size. A read outside a transaction has its own.
+func (s *Server) mostReply(ks *keyspace.Session, ofRead int) int {
+	// Without a limit a reply may have so many times the data, which RESP spells out at more length than memory does. A
+	// longer one repeats values, by which a short request could take all of the machine's memory.
+	const perData = 4
+	budget := s.space.Budget()
+	switch {
+	case ofRead > 0:
+		return ofRead
+	case budget.Bound() > 0, s.budget.share.Load() > 0:
+		return ks.Room() / wire.ReplyCopies
 	}
-	free := m.DataLimit - m.Data - m.Tombstones - m.Overhead + grown // what it has removed is kept for its undo
-	return int(min(m.ClientLimit+free/4, math.MaxInt))
+	return int(min(int64(s.replyLimit())+perData*budget.Used(), int64(ks.Room())))
+}
+
+// extraRequest returns by how much a request or transaction may exceed its limit. Keys are evicted only for one that
+// has arrived whole, so this counts only the room that is unused.
+func (s *Server) extraRequest() int {
+	const copies = 4 // the buffer, the message to the primary, the log, and the value
+	return int(min(s.space.Budget().Unused()/copies, wire.MaxRequest))
+}
+
+// extraBuffers returns by how much the buffers of requests and replies may exceed the share. It takes no lock.
+func (s *Server) extraBuffers() int64 {
+	budget := s.space.Budget()
+	return max(budget.Unused(), budget.Reserved())
 }
 
 // maxClients is the option of that name, as far as descriptors and memory allow.
@@ -119,7 +147,7 @@ func (c *client) closeForMemory(held int64) {
 // adoptLimits is called before the client's requests are parsed.
 func (c *client) adoptLimits() {
 	l := c.server.limits.Load()
-	c.in.Limit, c.out.Limit = l.request, l.reply
+	c.in.Limit, c.out.Limit = l.request, l.unreserved
 }
 
 // requestRoom and replyRoom are a client as the wire.Room of its reader and its writer.
@@ -128,12 +156,23 @@ type (
 	replyRoom   client
 )
 
-func (r *requestRoom) Reserve(size int) bool { return (*client)(r).reserve(requestBuffer, size) }
+func (r *requestRoom) Reserve(size int) bool {
+	c := (*client)(r)
+	large := c.server.isLarge(size)
+	if large && !c.mayWait {
+		return false
+	}
+	granted := c.reserve(requestBuffer, size)
+	if granted && large {
+		c.server.space.Budget().Compact(int64(size))
+	}
+	return granted
+}
 
 func (r *replyRoom) Reserve(size int) bool {
 	c := (*client)(r)
 	switch {
-	case c.reading == notReading:
+	case c.reading == notReading || (c.reading == repeatedRead && c.reservation.held()): // it must not wait for those who wait for its turn
 		c.mayOverdraw = c.mayOverdraw || size > promptSize
 		c.memory.charge(replyBuffer, size)
 		c.server.beforeBuffer(size)
@@ -153,7 +192,7 @@ func (c *client) reserve(kind buffer, size int) (granted bool) {
 		copies = 2 * size // storing a value copies it into the region and into the change log
 	}
 	granted = c.memory.reserve(kind, size, copies)
-	if granted && kind != queuedCommands {
+	if granted && kind == replyBuffer {
 		c.server.beforeBuffer(size)
 	}
 	return granted
@@ -162,7 +201,7 @@ func (c *client) reserve(kind buffer, size int) (granted bool) {
 // isLarge reports whether a buffer is a notable part of the memory limit.
 func (s *Server) isLarge(size int) bool {
 	share := s.budget.share.Load()
-	return size > promptSize && share > 0 && int64(size) > share/16
+	return size > promptSize && share > 0 && int64(size) > share/largePart
 }
 
 func (s *Server) beforeBuffer(size int) {
@@ -201,81 +240,20 @@ func (c *client) namesSize() int {
 	return size + totalLength(c.track.prefixes) + nameOverhead*len(c.track.prefixes)
 }
 
-// awaitMemory waits until a refused buffer may be asked for again. It returns false after a deadline,
-// which it sets if that is zero.
-func (c *client) awaitMemory(deadline *time.Time) bool {
-	if deadline.IsZero() {
-		*deadline = time.Now().Add(roomTime)
-	}
+// awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
+// roomTime.
+func (c *client) awaitMemory() bool {
 	c.waiting.Store(true)
 	defer c.endWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
-	ctx, stop := context.WithDeadline(ctx, *deadline)
+	ctx, stop := context.WithTimeout(ctx, roomTime)
 	defer stop()
 	return c.memory.await(ctx)
 }
 
-// A readState says whether the running command can be run again.
-type readState byte
-
-const (
-	notReading readState = iota
-	firstRead
-	repeatedRead
-)
-
-// runRead runs a command that only reads. If its reply lacks room, it runs again with a buffer that fits.
-func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
-	var deadline time.Time
-	for state := firstRead; ; state = repeatedRead {
-		from = len(c.out.B)
-		hits, misses := c.session.Hits, c.session.Misses
-		c.reading = state
-		c.runner.Run(cmd, &c.out, args)
-		c.reading = notReading
-		lackedRoom := c.out.Wanted > 0 && len(c.out.B) == from
-		size := c.out.Wanted
-		c.out.Wanted = 0
-		if !lackedRoom && cmd.ReadsSeveral(args) && c.session.Sharing() && c.session.Overtaken() {
-			c.out.Truncate(from)
-			c.session.Hits, c.session.Misses = hits, misses
-			c.runExclusively(cmd, args)
-		}
-		if !lackedRoom {
-			return from
-		}
-		c.session.Hits, c.session.Misses = hits, misses
-		if !c.server.hasRoomFor(size) {
-			replyWithoutRoom(c, cmd, args, size)
-			return from
-		}
-		c.session.Release()
-		buffer := c.awaitReplyBuffer(size, &deadline)
-		if buffer == nil {
-			from = len(c.out.B)
-			c.fail(wire.ErrNoRoom)
-			return from
-		}
-		c.out.B = append(buffer, c.out.B...)
-		c.session.Share()
-	}
-}
-
-// awaitReplyBuffer returns an empty buffer that is charged to the client, or nil after the deadline.
-func (c *client) awaitReplyBuffer(size int, deadline *time.Time) []byte {
-	if spare := c.reserveSpare(size); spare != nil {
-		return spare
-	}
-	granted := c.awaitReserved(replyBuffer, size, deadline)
-	if !granted {
-		return nil
-	}
-	return make([]byte, 0, size)
-}
-
 // awaitReserved is reserve, after a wait if need be.
-func (c *client) awaitReserved(kind buffer, size int, deadline *time.Time) (granted bool) {
+func (c *client) awaitReserved(kind buffer, size int) (granted bool) {
 	for {
 		granted = c.reserve(kind, size)
 		if granted {
@@ -283,13 +261,18 @@ func (c *client) awaitReserved(kind buffer, size int, deadline *time.Time) (gran
 		}
 		c.session.MayWait()
 		c.flushBeforeWait()
-		c.out.B = bytes.Clone(c.out.B) // a client that waits holds as little as it can
-		c.memory.charge(replyBuffer, cap(c.out.B))
-		available := c.awaitMemory(deadline)
+		c.shrinkReplyBuffer()
+		available := c.awaitMemory()
 		if !available {
 			return false
 		}
 	}
+}
+
+// shrinkReplyBuffer precedes a wait for memory, during which a client holds as little as it can.
+func (c *client) shrinkReplyBuffer() {
+	c.out.B = append([]byte(nil), c.out.B...)
+	c.memory.charge(replyBuffer, cap(c.out.B))
 }
 
 // isHogging reports whether other clients wait for memory that this one has long done nothing with.

@@ -4,13 +4,12 @@ package resp
 
 import (
 	"slices"
-	"time"
 
-	"lateral/internal/base/borrow"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
+	"lateral/internal/storage/store"
 )
 
 func transactionCommands() []command.Command {
@@ -26,11 +25,14 @@ func transactionCommands() []command.Command {
 
 // A transaction has the commands that a client has queued since MULTI, and the keys that it watches.
 type transaction struct {
-	open    bool
-	failed  bool              // a request was refused since MULTI; only while open
-	queued  []command.Request // with copies of their arguments; only while open
-	bytes   int               // of queued
-	watched keyspace.Watchlist
+	open      bool
+	failed    bool              // a request was refused since MULTI; only while open
+	queued    []command.Request // with copies of their arguments; only while open
+	packed    packedQueue       // the commands that follow those
+	bytes     int               // of both
+	work      store.Work        // what they need to run
+	compacted bool              // the heap has pages for the longest queue
+	watched   keyspace.Watchlist
 }
 
 // The limits of a transaction.
@@ -95,25 +97,27 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, err)
 		return
 	}
-	size, most := c.tx.bytes+listed+requestBytes+wire.Size(args)+sliceHeader*len(args), c.server.limits.Load().transaction
+	size, most := c.tx.bytes+listed+c.tx.sizeOf(args), c.server.limits.Load().transaction
 	if size > most {
-		most = max(most, min(most+c.server.requestLoan(), maxQueuedBytes))
+		most = min(most+c.server.extraRequest(), max(most, maxQueuedBytes))
 	}
 	if size > most {
 		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
 		return
 	}
-	granted := c.awaitReserved(queuedCommands, size, new(time.Time))
+	granted := c.awaitReserved(queuedCommands, size)
 	if !granted {
 		c.refuse(cmd, args, wire.ErrNoRoom)
 		return
 	}
-	c.tx.bytes = size
-	kept := make([][]byte, len(args))
-	for i, arg := range args {
-		kept[i] = borrow.Append([]byte{}, borrow.String(arg))
+	if !c.tx.compacted && c.server.isLarge(size) {
+		c.tx.compacted = true
+		c.session.MayWait()
+		c.session.Turn.Leave()
+		c.server.space.Budget().Compact(int64(max(size, c.server.limits.Load().transaction)))
 	}
-	c.tx.queued = append(c.tx.queued, command.Request{Command: cmd, Args: kept})
+	c.tx.bytes = size
+	c.tx.add(cmd, args)
 	c.acknowledge("QUEUED")
 }
 
@@ -151,7 +155,7 @@ func runExec(c *client, _ [][]byte) error {
 		return err
 	}
 	err = tx.run(c)
-	if c.session.Transaction().Cancelled() { // runRestartable repeats it
+	if c.session.Transaction().Cancelled() || c.session.Short() { // it runs again
 		c.tx = tx
 		return nil
 	}

@@ -19,8 +19,13 @@ import (
 
 // servePrimary lets this member run the commands of others while it is the primary.
 func (s *Server) servePrimary() {
-	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier, ReplyLoan: s.forwardedLoan}
-	s.config.Order.Handle(order.RESP, redis.NewHandler(s.executorConfig(), config))
+	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier}
+	if s.config.Limit != nil {
+		config.MostReply = func(ks *keyspace.Session) int { return s.mostReply(ks, 0) }
+	}
+	executor := s.executorConfig()
+	executor.AnswerLimit = func() int { return s.limits.Load().unreserved }
+	s.config.Order.Handle(order.RESP, redis.NewHandler(executor, config))
 }
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }

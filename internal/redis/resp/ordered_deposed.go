@@ -136,7 +136,7 @@ func (c commitWait) refuseHeld(refused []heldReply) {
 	if len(refused) == 0 {
 		return
 	}
-	replies, next := slices.Clone(c.out.B), 0
+	replies, rest, next := slices.Clone(c.out.B), c.out.Rest, 0
 	c.out.Truncate(0)
 	for _, r := range refused {
 		c.out.B = append(c.out.B, replies[next:r.from]...)
@@ -145,10 +145,9 @@ func (c commitWait) refuseHeld(refused []heldReply) {
 		}
 		next = r.to
 	}
-	if c.splice.at > next { // the long value of the last reply stays
-		c.splice.at += len(c.out.B) - next
-	} else {
-		c.splice = splice{}
+	if rest.At > next { // the last reply stays
+		rest.At += len(c.out.B) - next
+		c.out.Rest = rest
 	}
 	c.out.B = append(c.out.B, replies[next:]...)
 	c.sender.RefuseRest(c.server.primary)

@@ -3,14 +3,14 @@
 package resp
 
 import (
+	"cmp"
 	"errors"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 
-	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/rawsock"
+	"lateral/internal/redis/wire"
 )
 
 // output holds the answers that a client's socket has not accepted yet. Most client libraries
@@ -40,10 +40,11 @@ type output struct {
 	unsent    []byte // its result
 }
 
-// A chunk is pending output, at the end of a buffer that may be larger.
+// A chunk is pending output, at the end of a buffer that may be larger, or else the rest of a long reply.
 type chunk struct {
 	b      []byte
 	buffer []byte
+	rest   *wire.Rest
 }
 
 const (
@@ -73,7 +74,7 @@ func (o *output) init(c *client) {
 func (o *output) add(b []byte, own bool) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err != nil {
+	if o.err != nil || len(b) == 0 {
 		return o.err
 	}
 	buffer := b
@@ -88,19 +89,23 @@ func (o *output) add(b []byte, own bool) error {
 		}
 		b = b[n:]
 	}
-	o.keepLocked(chunk{b, buffer}, own)
+	o.keepLocked(chunk{b: b, buffer: buffer}, own)
 	o.startLocked()
 	return nil
 }
 
-// addShared queues a string that takes no memory of the client's.
-func (o *output) addShared(text string) {
+// addRest queues the rest of a reply, which takes no memory of the client's.
+func (o *output) addRest(rest wire.Rest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.size += len(text)
-	o.c.server.unread.Add(int64(len(text)))
-	o.queue = append(o.queue, chunk{b: borrow.Bytes(text)})
+	o.countLocked(rest.Size)
+	o.queue = append(o.queue, chunk{rest: &rest})
 	o.startLocked()
+}
+
+func (o *output) countLocked(bytes int) {
+	o.size += bytes
+	o.c.server.unread.Add(int64(bytes))
 }
 
 func (o *output) startLocked() {
@@ -115,8 +120,7 @@ func (o *output) noteProgress() { o.progressed.Store(max(o.c.server.second.Load(
 
 func (o *output) keepLocked(rest chunk, own bool) {
 	b := rest.b
-	o.size += len(b)
-	o.c.server.unread.Add(int64(len(b)))
+	o.countLocked(len(b))
 	if last := len(o.queue) - 1; last >= 0 && len(o.queue[last].b)+len(b) <= cap(o.queue[last].b) {
 		o.queue[last].b = append(o.queue[last].b, b...)
 		return
@@ -124,7 +128,7 @@ func (o *output) keepLocked(rest chunk, own bool) {
 	if !own || len(b) < outputChunk {
 		room := max(len(b), min(o.size, outputChunk)) // the first buffer is small: most answers are written at once
 		buffer := append(make([]byte, 0, room), b...)
-		rest = chunk{buffer, buffer}
+		rest = chunk{b: buffer, buffer: buffer}
 	}
 	o.queue = append(o.queue, rest)
 	o.holdLocked(cap(rest.buffer))
@@ -139,40 +143,18 @@ func (o *output) holdLocked(more int) {
 func (o *output) run() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.queue) > 0 && o.err == nil {
-		b, buffer := o.queue[0].b, o.queue[0].buffer
+	for len(o.queue) > 0 {
+		next := o.queue[0]
 		o.queue[0] = chunk{}
 		o.queue = o.queue[1:]
-		for len(b) > 0 && o.err == nil {
-			piece := b[:min(len(b), outputPiece)]
-			b = b[len(piece):]
-			o.mu.Unlock()
-			n, err := o.c.conn.Write(piece)
-			o.noteProgress()
-			o.mu.Lock()
-			if o.taken && errors.Is(err, os.ErrDeadlineExceeded) {
-				o.keepUnsentLocked(piece[n:], b)
-				err = errTaken
-			}
-			o.size -= len(piece)
-			o.c.server.unread.Add(-int64(len(piece)))
-			if o.err == nil {
-				o.err = err
-			}
-			o.changed.Broadcast()
+		if next.rest != nil {
+			o.sendRestLocked(next.rest)
+			continue
 		}
-		if o.err != nil {
-			o.size -= len(b)
-			o.c.server.unread.Add(-int64(len(b)))
-		}
-		o.holdLocked(-cap(buffer))
-		o.c.server.recycle(buffer)
+		o.sendLocked(next.b)
+		o.holdLocked(-cap(next.buffer))
+		o.c.server.recycle(next.buffer)
 	}
-	for _, unsent := range o.queue {
-		o.size -= len(unsent.b)
-		o.c.server.unread.Add(-int64(len(unsent.b)))
-	}
-	o.holdLocked(-o.held)
 	o.c.memory.repay()
 	o.queue, o.running = nil, false
 	o.progressed.Store(0)
@@ -180,6 +162,44 @@ func (o *output) run() {
 	if o.err != nil && o.err != errTaken {
 		o.c.conn.Close() // wakes the goroutine that reads
 	}
+}
+
+// sendLocked writes bytes that are counted, without the lock. After an error it drops them, or keeps them for takeUnsent.
+func (o *output) sendLocked(b []byte) {
+	for len(b) > 0 && o.err == nil {
+		o.mu.Unlock()
+		n, err := o.c.conn.Write(b[:min(len(b), outputPiece)])
+		o.noteProgress()
+		o.mu.Lock()
+		if o.taken && errors.Is(err, os.ErrDeadlineExceeded) {
+			err = errTaken
+		}
+		b, o.err = b[max(n, 0):], cmp.Or(o.err, err)
+		o.countLocked(-max(n, 0))
+		o.changed.Broadcast()
+	}
+	if o.err == errTaken {
+		o.unsent = append(o.unsent, b...)
+	}
+	o.countLocked(-len(b))
+}
+
+// sendRestLocked makes the parts without the lock. Each takes the place of a piece of the estimate that is counted.
+func (o *output) sendRestLocked(rest *wire.Rest) {
+	estimate := rest.Size
+	o.mu.Unlock()
+	rest.Send(func(part []byte) (more bool) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		covered := min(estimate, len(part))
+		estimate -= covered
+		o.countLocked(len(part) - covered)
+		o.c.server.counts.out.Add(int64(len(part)))
+		o.sendLocked(part)
+		return o.err == nil || o.err == errTaken
+	})
+	o.mu.Lock()
+	o.countLocked(-estimate)
 }
 
 var errTaken = errors.New("the next process writes the output")
@@ -196,14 +216,6 @@ func (o *output) takeUnsent() (unsent []byte, open bool) {
 		o.changed.Wait()
 	}
 	return o.unsent, o.err == nil || o.err == errTaken
-}
-
-// keepUnsentLocked copies the rest of the current write, and the queue.
-func (o *output) keepUnsentLocked(ofPiece, ofChunk []byte) {
-	o.unsent = slices.Concat(ofPiece, ofChunk)
-	for _, next := range o.queue {
-		o.unsent = append(o.unsent, next.b...)
-	}
 }
 
 // removeLimit ends the waits for room, of a client that carries out at most one more request.

@@ -177,6 +177,7 @@ func (c *client) snapshot() *handover.Client {
 	}
 	if c.tx.open {
 		state.Transaction = &handover.Transaction{Failed: c.tx.failed}
+		c.tx.unpack()
 		for _, q := range c.tx.queued {
 			state.Transaction.Queued = append(state.Transaction.Queued, q.Args)
 		}

@@ -21,6 +21,7 @@ const (
 	verbDrain   = "drain"   // reply when the messages so far have reached all nodes
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
 	verbArchive = "archive" // see archive.go
+	verbReserve = "reserve" // a workRequest
 	verbScript  = "script " // followed by a command.ScriptChange; the source
 )
 
@@ -66,6 +67,8 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	case verb == verbArchive:
 		request := strings.Clone(text)
 		go func() { reply(s.answerArchive(request)) }()
+	case verb == verbReserve:
+		s.handleWork(text, reply)
 	case verb == verbClient:
 		reply(s.answerClientRequest(text))
 	default:

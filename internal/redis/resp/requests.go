@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"strings"
-	"time"
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/redis/command"
@@ -40,21 +39,23 @@ func (b *batch) command(ahead int) *command.Command {
 // It returns true if pause does after a turn; that may be nil.
 func (c *client) serveAlone(pause func() bool) (open bool) {
 	defer c.interruptAtStop()()
-	var deadline time.Time // of the wait for memory; zero if the last read did not lack it
+
 	for !c.server.stopping() {
 		var from io.Reader = c.conn
 		if c.early.Len() > 0 {
 			from = &c.early
 		}
+		c.mayWait = true
 		err := c.in.Fill(from)
+		c.mayWait = false
 		if err == wire.ErrNoRoom {
-			available := c.awaitMemory(&deadline)
+			available := c.awaitMemory()
 			if available {
 				continue
 			}
 			c.refuseRest(err)
 		}
-		deadline = time.Time{}
+
 		if errors.Is(err, io.EOF) { // the client may have closed only its sending side
 			c.output.drain()
 		}
@@ -169,7 +170,7 @@ func (c *client) runRequest(args [][]byte) {
 			borrow.Release(arg)
 		}
 	}
-	if len(c.out.B) >= wire.FlushSize || c.splice.at > 0 {
+	if len(c.out.B) >= wire.FlushSize || c.out.Rest.At > 0 {
 		c.watch.pause()
 		c.flush()
 		c.watch.resume()

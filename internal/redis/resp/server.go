@@ -57,6 +57,7 @@ type Server struct {
 
 	limits atomic.Pointer[limits] // set by New
 	budget budget
+	turn   chan struct{} // has an item while a client has a reservation
 
 	broker       broker
 	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
@@ -106,20 +107,21 @@ func New(c Config) (*Server, error) {
 	}
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
-	s.budget.loan = s.replyLoan
+	s.budget.extra, s.turn = s.extraBuffers, make(chan struct{}, 1)
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
-		Map:              c.Map,
-		Open:             s.openRegion,
-		OnDemand:         c.OnDemand,
-		Exists:           c.Exists,
-		Order:            c.Order,
-		CreateOrdered:    c.CreateOrdered,
-		Atomic:           c.Atomic,
-		FetchLimit:       s.replyLimit,
-		TransactionLimit: s.transactionLimit,
-		OnEvents:         s.handleEvents,
-		Logger:           c.Logger,
+		Map:           c.Map,
+		Open:          s.openRegion,
+		OnDemand:      c.OnDemand,
+		Exists:        c.Exists,
+		Order:         c.Order,
+		CreateOrdered: c.CreateOrdered,
+		Atomic:        c.Atomic,
+		FetchLimit:    s.replyLimit,
+		UnboundedRoom: func() int { return s.limits.Load().unboundedRoom },
+
+		OnEvents: s.handleEvents,
+		Logger:   c.Logger,
 	})
 	if err != nil {
 		return nil, err

@@ -154,7 +154,7 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
-	layout.MaxRequest = min(cmp.Or(c.in.Limit, wire.MaxBulk)+c.server.requestLoan(), wire.MaxBulk)
+	layout.MaxRequest = min(cmp.Or(c.in.Limit/2, wire.MaxBulk)+c.server.extraRequest()/2, wire.MaxBulk) // RESTORE takes many copies
 	text, err := json.Marshal(layout)
 	c.out.Bytes(text)
 	return err

@@ -44,7 +44,8 @@
 //     it is cancelled, or when memory is short even after a collection (memory.go).
 //   - The heap and the stacks of the process may fill three quarters of the runtime's soft memory limit,
 //     or grow by about 384 MiB without one. A fuller process may pass the collector's goal by 128 MiB or a
-//     sixteenth of the limit, whichever is less. Measuring begins after a run's first millisecond or 256 KiB.
+//     64th of the limit, whichever is less; for more, the host evicts keys and runs the script again.
+//     Measuring begins after a run's first millisecond or 256 KiB.
 //   - Long tables grow by pages (paged.go). Other large allocations are checked before they are made.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long
 //     strings check that.

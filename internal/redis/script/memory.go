@@ -12,11 +12,12 @@ import (
 
 // maxMemory is by how much the heap of a full process may grow beyond the size at which the next collection
 // starts. What a script allocates between two checks adds to it. Under a soft limit of the runtime,
-// memoryShare of that is the most.
+// memoryShare of that is the most: the host makes more room by evicting keys, and runs the script again.
 var maxMemory uint64 = 128 << 20
 
 const (
-	memoryShare     = 16
+	memoryShare     = 64
+	stringShare     = 16 // of the soft limit: the longest string that a script may make
 	roomPercent     = 80 // of the soft limit: up to there, a script may use whatever is free
 	unlimitedFactor = 3  // times maxMemory is the room without a soft limit
 	heldFactor      = 4  // the host's figure is an estimate, and garbage grows with the heap
@@ -45,9 +46,8 @@ func (l *state) becomeHeavy(now memoryUse) {
 	l.functions.stop()
 	l.captured.stop()
 	m, before := &l.meter, max(now.used, now.goal)
-	m.heavy = true
-	m.allowance = min(maxMemory, now.limit/memoryShare)
-	m.heapMost, m.room = before+m.allowance, now.limit/100*roomPercent
+	m.heavy, m.longest = true, now.limit/stringShare
+	m.heapMost, m.room = before+min(maxMemory, now.limit/memoryShare), now.limit/100*roomPercent
 	if now.limit == math.MaxInt64 {
 		m.room = before + unlimitedFactor*maxMemory
 	}
@@ -60,12 +60,15 @@ func (l *state) checkHeap(more uint64) {
 	if !m.heavy {
 		l.becomeHeavy(now)
 	}
-	most := max(m.heapMost+heldFactor*m.held, m.room)
+	most := max(m.heapMost, m.room)
+	if now.limit == math.MaxInt64 { // under a limit the host has reserved what it holds
+		most = max(most, m.heapMost+heldFactor*m.held)
+	}
 	if now.used+more <= most {
 		return
 	}
 	l.collect()
-	const sparePart = 16 // with less, the run would do little but collect
+	const sparePart = 32 // with less, the run would do little but collect
 	if readMemory().used+more > most-most/sparePart {
 		l.end(ErrMemory)
 	}

@@ -17,8 +17,9 @@ var (
 	ErrTime   = errors.New("it ran for too long")
 	ErrMemory = errors.New("not enough memory")
 
-	errTooLarge = errors.New("resulting string too large")
-	errResult   = errors.New("the script returned too much, or a table within itself")
+	errLongString = errors.New("not enough memory") // no more memory would help
+	errTooLarge   = errors.New("resulting string too large")
+	errResult     = errors.New("the script returned too much, or a table within itself")
 )
 
 const (
@@ -43,12 +44,13 @@ type meter struct {
 	bytes int           // made since the heap was measured
 
 	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
-	heavy     bool
-	allowance uint64        // maxMemory, or less
-	heapMost  uint64        // the size at which a collection was due, plus the allowance
-	room      uint64        // the heap may reach the larger of heapMost and this
-	deepest   int           // see expectDepth
-	heapDue   time.Duration // the time into the run after which the heap is measured again
+	heavy   bool
+	longest uint64 // string; 0 if only MaxString bounds it
+
+	heapMost uint64        // the size at which a collection was due, plus maxMemory or less
+	room     uint64        // the heap may reach the larger of heapMost and this
+	deepest  int           // see expectDepth
+	heapDue  time.Duration // the time into the run after which the heap is measured again
 }
 
 func (m *meter) start(most time.Duration) { m.begun, m.most, m.heapDue = time.Now(), most, lightTime }
@@ -124,9 +126,10 @@ func (l *state) made(n int) {
 		l.failTooLarge(l.caller(1))
 	}
 	l.account(n)
-	if m := &l.meter; m.allowance < maxMemory && m.allowance > 0 && uint64(n) > m.allowance {
-		l.end(ErrMemory)
+	if longest := l.meter.longest; longest > 0 && uint64(n) > longest {
+		l.end(errLongString)
 	}
+	l.expect(n)
 }
 
 func (l *state) failTooLarge(at *site) {

@@ -217,16 +217,31 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 // ended: a small result may contain one table very often.
 var writeResult = native(func(l *state) int {
 	r := l.run
-	r.write(l.arg(1), 0, len(r.out.B)+min(MaxString, cmp.Or(r.out.Limit, MaxString)))
+	r.write(l.arg(1), 0, len(r.out.B))
 	return 0
 })
 
-// write ends the run if a value is too deep, or begins after the position end of the output.
-func (r *Run) write(v value, depth, end int) {
-	w := r.out
-	if depth > maxDepth || len(w.B) > end {
+// checkResult ends the run if its result has too many bytes, or would have with a further string.
+func (r *Run) checkResult(bytes int, next string) {
+	if bytes > MaxString {
 		r.state.end(errResult)
 	}
+	err := cmp.Or(r.out.Allows(bytes), r.out.AllowsValue(bytes+len(next)))
+	if short, ok := err.(wire.Shortage); ok {
+		r.state.end(wire.Short(short.Bytes, "%v", errResult))
+	}
+	if err != nil {
+		r.state.end(errResult)
+	}
+}
+
+// write ends the run if a value is too deep, or the result too long. That begins at the position from of the output.
+func (r *Run) write(v value, depth, from int) {
+	w := r.out
+	if depth > maxDepth {
+		r.state.end(errResult)
+	}
+	r.checkResult(len(w.B)-from, v.s)
 	switch kind := v.kind(); {
 	case kind == numberKind:
 		w.Int(integer(v.n))
@@ -239,7 +254,7 @@ func (r *Run) write(v value, depth, end int) {
 	case kind == tableKind:
 		scalar := writeScalar(w, v.table())
 		if !scalar {
-			r.writeAggregate(v.table(), depth+1, end)
+			r.writeAggregate(v.table(), depth+1, from)
 		}
 	default:
 		w.Null()

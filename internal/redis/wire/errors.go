@@ -27,3 +27,17 @@ type Room interface {
 
 // ErrNoRoom says that a Room has refused a buffer.
 const ErrNoRoom = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")
+
+// A Shortage refuses a command that needs more memory than it has at present. The command has had no effect, and may
+// run again when so many bytes are reserved for it.
+type Shortage struct {
+	Bytes   int
+	Refusal LimitError // if it does not
+}
+
+func (s Shortage) Error() string { return string(s.Refusal) }
+
+// Short returns a Shortage whose refusal has the code ERR.
+func Short(bytes int, format string, args ...any) Shortage {
+	return Shortage{bytes, LimitError("ERR " + fmt.Sprintf(format, args...))}
+}

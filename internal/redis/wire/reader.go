@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"lateral/internal/base/borrow"
@@ -25,10 +26,12 @@ const (
 	UnauthenticatedBulk    = 16 << 10 // as Redis
 	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
 
-	firstRoom       = 16 << 10          // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
-	keptRoom        = 256 << 10         // of the buffer between requests; a larger one is released
-	argsKept        = 4 << 10           // arguments for whose offsets memory is kept between requests
-	argumentCost    = 48                // bytes for the offsets and the slice of an argument
+	firstRoom       = 16 << 10  // of the buffer of a connection (Redis: PROTO_IOBUF_LEN)
+	keptRoom        = 256 << 10 // of the buffer between requests; a larger one is released
+	argsKept        = 4 << 10   // arguments for which memory is kept between requests
+	argumentCost    = 24        // bytes for the slice of an argument
+	leastArgument   = len("$0\r\n\r\n")
+	limitedGrowth   = 8                 // of the buffer of a large request under a Limit, where garbage counts
 	unauthenticated = "unauthenticated" // in error messages, as Redis has it
 )
 
@@ -43,10 +46,10 @@ type Reader struct {
 	Unauthenticated bool
 	// Arrived counts the bytes read so far.
 	Arrived int64
-	// Limit bounds the memory of a request below MaxRequest, unless it is 0. Next skips a larger one.
+	// Limit bounds the bytes of a request, and those of its slices, below MaxRequest, unless it is 0. Next skips a larger one.
 	Limit int
-	// Loan, if it is not nil, returns by how much a request may exceed Limit at present.
-	Loan func() int
+	// Extra, if it is not nil, returns by how much a request may exceed Limit at present.
+	Extra func() int
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
 
@@ -54,11 +57,11 @@ type Reader struct {
 	r, w int // received and not consumed: buf[r:w]
 
 	// Of the request that is being read; offsets are relative to r.
-	left int   // arguments still missing; < 0 before the header is read
-	pos  int   // of the next byte to read
-	bulk int   // length of the next argument; < 0: not known yet
-	loan int   // the result of Loan, once it has been needed
-	ends []int // pairs: start and end of the arguments read
+	left  int // arguments still missing; < 0 before the header is read
+	pos   int // of the next byte to read
+	bulk  int // length of the next argument; < 0: not known yet
+	extra int // the result of Extra, once it has been needed
+	count int // of all arguments
 
 	skipping bool // the request exceeds Limit; pos is 0, and left does not count the current argument
 	toSkip   int  // bytes of that argument that have not arrived
@@ -109,12 +112,14 @@ func (p *Reader) Skipping() bool { return p.skipping }
 // Large reports whether the buffer is released by the next Fill if it is empty by then.
 func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
 
-// Size returns the memory that the reader holds.
-func (p *Reader) Size() int {
-	if len(p.ends) <= 2*argsKept {
-		return cap(p.buf)
+// Size returns the memory that the reader holds, and will need for the arguments that fit its buffer.
+func (p *Reader) Size() int { return p.sizeWith(cap(p.buf)) }
+
+func (p *Reader) sizeWith(buffer int) int {
+	if p.pos == 0 || p.count <= argsKept || (p.Limit > 0 && p.bulk < 0 && p.left == p.count) { // the last may yet be skipped
+		return buffer
 	}
-	return cap(p.buf) + len(p.ends)/2*argumentCost
+	return buffer + min(p.count, buffer/leastArgument)*argumentCost
 }
 
 // Shrink frees the buffer if most of it is unused. The arguments of earlier requests stay valid.
@@ -129,7 +134,7 @@ func (p *Reader) Shrink() {
 	}
 }
 
-// makeRoom makes room at the end of the buffer. The buffer is at most twice as large as what
+// makeRoom makes room at the end of the buffer. The buffer is at most twice, or limitedGrowth times, as large as what
 // has arrived, and twice as large as the limit of a request.
 func (p *Reader) makeRoom() error {
 	have := p.w - p.r
@@ -147,7 +152,7 @@ func (p *Reader) makeRoom() error {
 	}
 	size := p.nextSize()
 	if p.Room != nil {
-		granted := p.Room.Reserve(size)
+		granted := p.Room.Reserve(p.sizeWith(size))
 		if !granted {
 			return ErrNoRoom
 		}
@@ -158,21 +163,40 @@ func (p *Reader) makeRoom() error {
 	return nil
 }
 
-// nextSize doubles the buffer, but not beyond the end of a large argument, or Limit.
+// nextSize doubles the buffer, or takes a step towards the expected end of a large request. It stays within Limit.
 func (p *Reader) nextSize() int {
 	have := p.Buffered()
 	size := max(firstRoom, 2*have)
-	if p.pos > 0 && p.bulk > max(have/2, keptRoom) {
-		// Halving from the end leaves less garbage than doubling towards it: the last step is a whole one.
-		size = max(have, p.pos+p.bulk) + firstRoom
-		for size > 2*(have+firstRoom) {
-			size = (size + 1) / 2
+	if expected := p.expectedSize(); expected > keptRoom {
+		// Dividing from the end leaves less garbage than multiplying towards it: the last step is a whole one.
+		growth := 2
+		if p.Limit > 0 {
+			growth = limitedGrowth
+		}
+		size = expected + firstRoom
+		for size > growth*(have+firstRoom) {
+			size = (size + growth - 1) / growth
 		}
 	}
 	if p.Limit > 0 {
-		size = min(size, max(have, p.Limit+p.loan)+firstRoom)
+		size = min(size, max(have, p.Limit+p.extra)+firstRoom)
 	}
 	return size
+}
+
+// expectedSize estimates that of the request that is being read, or returns 0. A few further arguments are options,
+// and many are like those so far.
+func (p *Reader) expectedSize() int {
+	const options = 8
+	if p.pos == 0 || p.skipping {
+		return 0
+	}
+	known, begun := p.pos+max(p.bulk, 0), p.count-p.left+1
+	if p.left <= options {
+		return max(known, p.Buffered())
+	}
+	expected := min(int64(known)*int64(p.count)/int64(begun), MaxRequest)
+	return max(int(expected+expected/64), p.Buffered()+p.Buffered()/4)
 }
 
 // Next returns the next request if all of it has arrived. Its arguments are parts of the
@@ -187,7 +211,7 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 		return nil, false, p.skip()
 	}
 	if p.pos == 0 {
-		p.left, p.bulk, p.ends = -1, -1, p.ends[:0]
+		p.left, p.bulk, p.count = -1, -1, 0
 		if p.buf[p.r] != '*' {
 			return p.inline()
 		}
@@ -205,15 +229,23 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 			return nil, false, err
 		}
 	}
+	return p.takeArguments(), true, nil
+}
+
+// takeArguments reads a request again that has arrived whole. Keeping the places of a million arguments meanwhile would
+// take more memory than their bytes.
+func (p *Reader) takeArguments() [][]byte {
 	first := len(p.args)
-	for i := 0; i < len(p.ends); i += 2 {
-		p.args = append(p.args, p.buf[p.r+p.ends[i]:p.r+p.ends[i+1]:p.r+p.ends[i+1]])
+	p.args = slices.Grow(p.args, p.count)
+	_, at, _ := p.number(1, "")
+	for range p.count {
+		size, from, _ := p.number(at+1, "")
+		end := p.r + from + int(size)
+		p.args = append(p.args, p.buf[p.r+from:end:end])
+		at = from + int(size) + 2
 	}
 	p.take(p.pos)
-	if cap(p.ends) > 2*argsKept {
-		p.ends = nil
-	}
-	return p.args[first:len(p.args):len(p.args)], true, nil
+	return p.args[first:len(p.args):len(p.args)]
 }
 
 // complete reads a small, well-formed request that has arrived whole, as nearly all do, without
@@ -271,7 +303,8 @@ func (p *Reader) head() (ok bool, err error) {
 		}
 		return false, fmt.Errorf("%w: invalid multibulk length", ErrProtocol)
 	}
-	p.left, p.pos, p.loan = int(max(n, 0)), used, 0
+	p.left, p.pos, p.extra = int(max(n, 0)), used, 0
+	p.count = p.left
 	return true, nil
 }
 
@@ -282,9 +315,9 @@ func (p *Reader) argument() (ok bool, err error) {
 		if used == 0 || err != nil {
 			return false, err
 		}
-		fits := p.admit(used + n + len(p.ends)/2*argumentCost)
+		fits := p.admit(max(used+n, p.count*argumentCost))
 		if !fits {
-			p.skipping, p.ends = true, nil
+			p.skipping = true
 			p.toSkip = used + n + 2
 			p.left--
 			return false, p.skip()
@@ -295,7 +328,6 @@ func (p *Reader) argument() (ok bool, err error) {
 		return false, nil
 	}
 	// Like Redis, skip CR LF without checking it.
-	p.ends = append(p.ends, p.pos, p.pos+p.bulk)
 	p.pos += p.bulk + 2
 	p.bulk = -1
 	p.left--
@@ -307,10 +339,10 @@ func (p *Reader) admit(size int) bool {
 	if p.Limit == 0 {
 		return true
 	}
-	if size > p.Limit+p.loan && p.Loan != nil {
-		p.loan = p.Loan()
+	if size > p.Limit+p.extra && p.Extra != nil {
+		p.extra = p.Extra()
 	}
-	return size <= p.Limit+p.loan
+	return size <= p.Limit+p.extra
 }
 
 // bulkHead reads "$n\r\n". used is the offset after it, 0 if it has not arrived completely.
@@ -346,7 +378,7 @@ func (p *Reader) skip() error {
 		}
 		if p.left == 0 {
 			p.skipping = false
-			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", (p.Limit+p.loan)>>10)
+			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", (p.Limit+p.extra)>>10)
 		}
 		size, used, err := p.bulkHead()
 		if used == 0 || err != nil {

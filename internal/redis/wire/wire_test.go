@@ -120,7 +120,7 @@ func TestDeclaredLengthCostsNothing(t *testing.T) {
 		if got := read(p, strings.NewReader(in)); got != "cut off" && got != "" {
 			t.Fatal(got)
 		}
-		if n := cap(p.buf) + 8*cap(p.ends) + 24*cap(p.args); n > 64<<10 {
+		if n := cap(p.buf) + 24*cap(p.args); n > 64<<10 {
 			t.Errorf("%.20q: %d bytes are held for %d that came", in, n, len(in))
 		}
 	}

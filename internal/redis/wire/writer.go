@@ -21,8 +21,9 @@ type Writer struct {
 	Failed func(text string)
 	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
 	Limit int
-	// Loan, if it is not nil, returns by how much a reply may exceed Limit at present. It takes no lock.
-	Loan func() int
+	// Most, if it is not nil, returns the present bound of a reply that exceeds Limit. It takes no lock. Beyond it
+	// the error is a Shortage.
+	Most func() int
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
 
@@ -33,6 +34,11 @@ type Writer struct {
 	Refusals int
 	// Wanted is the capacity that would have held the last reply which ended with ErrNoRoom.
 	Wanted int
+
+	// Streams lets a command end its reply with a Rest.
+	Streams bool
+	Rest    Rest
+	sink    func(part []byte) bool // see Rest.Send
 }
 
 // FlushSize is how many bytes of replies are collected before they are sent, even if more
@@ -43,7 +49,12 @@ const FlushSize = 64 << 10
 const MaxKeptBuffer = keptRoom
 
 // Truncate drops what was written from a byte on.
-func (w *Writer) Truncate(from int) { w.B = w.B[:from] }
+func (w *Writer) Truncate(from int) {
+	w.B = w.B[:from]
+	if w.Rest.At > from {
+		w.Rest = Rest{}
+	}
+}
 
 // BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
 // that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
@@ -74,32 +85,40 @@ func (w *Writer) Allows(size int) error {
 	if w.Limit == 0 || size <= w.LimitFor(size) {
 		return nil
 	}
-	return w.tooLong()
+	return w.TooLong(size, "the answer")
 }
 
-// AllowsValue is Allows for one value, which may take the room of two replies. A write asks before its change.
+// AllowsValue is Allows for one value, which may exceed Limit if that is the only bound. A write asks before its change.
 func (w *Writer) AllowsValue(size int) error {
-	if w.Loan == nil || w.Allows(size-w.Limit) == nil {
+	if w.Most == nil || size <= w.LimitFor(size) {
 		return nil
 	}
-	return NoRoomForValue(size)
+	return NoRoomForValue(ReplyCopies*size, size)
 }
 
-// NoRoomForValue refuses a reply that cannot be asked for in smaller pieces.
-func NoRoomForValue(size int) error {
-	return OverLimit("the answer would have %d MiB, for which there is no room: free memory, or raise maxmemory", size>>20)
+// NoRoomForValue refuses a reply of a size that cannot be asked for in smaller pieces.
+func NoRoomForValue(needed, size int) Shortage {
+	return Short(needed, "the answer would have %d MiB, for which there is no room: ask for less, free memory, or raise maxmemory", size>>20)
 }
 
-// LimitFor returns Limit, with the loan if a size needs it.
+// LimitFor returns the bound that applies to a reply of a size.
 func (w *Writer) LimitFor(size int) int {
-	if size <= w.Limit || w.Loan == nil {
+	if size <= w.Limit || w.Most == nil {
 		return w.Limit
 	}
-	return w.Limit + w.Loan()
+	return max(w.Limit, w.Most())
 }
 
-func (w *Writer) tooLong() error {
-	return OverLimit("the answer would have more than %d MiB: ask for less at once", w.LimitFor(math.MaxInt)>>20)
+// ReplyCopies is how often a reply may exist: its buffer is replaced as it grows, or is copied into a message.
+const ReplyCopies = 2
+
+// TooLong returns the error for a reply that has reached a size. what names the reply.
+func (w *Writer) TooLong(size int, what string) error {
+	short := Short(ReplyCopies*size, "%s would have more than %d MiB: ask for less at once", what, w.LimitFor(math.MaxInt)>>20)
+	if w.Most == nil {
+		return short.Refusal
+	}
+	return short
 }
 
 // bulkFraming is at least what a string takes besides its bytes.
@@ -114,20 +133,25 @@ func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
 // grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
 // append grows it would leave four times its size as garbage.
 func (w *Writer) grow(n int) (ok bool) {
+	if w.sink != nil {
+		return w.drain()
+	}
 	before := len(w.B) + w.dropped
 	need := before + n + bulkFraming
 	if need <= firstRoom && w.refusal == nil {
 		return true
 	}
-	// Less than FlushSize of earlier replies precedes this one. Its first value may exceed Limit.
+	// Less than FlushSize of earlier replies precedes this one. Its first value may exceed a fixed Limit.
 	size, most := max(need, 2*cap(w.B)), w.LimitFor(need-FlushSize)+FlushSize
 	switch {
 	case w.Limit == 0:
 	case need <= most:
 		size = min(size, most)
-	case before <= FlushSize+bulkFraming && (w.Room != nil || n <= maxWithoutRoom):
+	case before <= FlushSize+bulkFraming && w.Most == nil && (w.Room != nil || n <= maxWithoutRoom):
 	case w.refusable && (w.refusal == nil || w.refusal == ErrNoRoom):
-		w.refusal = w.tooLong()
+		w.refusal = w.TooLong(need, "the answer")
+	default: // it cannot be refused, and takes no more than it must
+		size = max(need, cap(w.B)+cap(w.B)/4)
 	}
 	if w.Room != nil && w.refusal == nil {
 		granted := w.Room.Reserve(size)
@@ -188,6 +212,10 @@ func (w *Writer) IntOf(yes bool) {
 // Bulk writes a string of bytes.
 func (w *Writer) Bulk(s string) {
 	if w.full(len(s)) {
+		if w.sink != nil && len(s) > FlushSize {
+			w.bulkInParts(s)
+			return
+		}
 		grown := w.grow(len(s))
 		if !grown {
 			return

@@ -32,7 +32,7 @@
 //	bytes    the key, then the value up to the end of the record
 //
 // A put may be an effect, or a part of a long value: see effect.go. A record that names its writer is portable: another
-// log or a file copies it, and changes only the number of the region (AppendOrCopy).
+// log or a file copies its head, which is all but the value, and changes only the number of the region (CopyHead).
 //
 // An example, a put of k=v into region 3 by the owner of the log:
 //

@@ -104,3 +104,9 @@ func HeatOf(hash uint64) int64 {
 
 // MaxString is the length of the longest string that effects may make, which is that of Redis.
 const MaxString = 512 << 20
+
+// SharesValue reports whether a log or a queue keeps the value of a change with a portable head, in place of a copy.
+// The bytes of a part never change, so a long value exists once however many of these wait for their readers.
+func SharesValue(c *cache.Change, head string) bool {
+	return len(c.Element.Value.Bytes) == PartSize && head != "" && c.Op == cache.Put && c.Hash != 0
+}

@@ -16,7 +16,7 @@ func (l *Log) checkChunks() {
 		if k.first != next {
 			invariant.Fail("a chunk begins with change %d in place of %d", k.first, next)
 		}
-		next, bytes, room = next+k.count, bytes+len(k.buf), room+cap(k.buf)
+		next, bytes, room = next+k.count, bytes+k.size(), room+k.memory()
 	}
 	if next != l.next {
 		invariant.Fail("the next change gets number %d in place of %d", l.next, next)

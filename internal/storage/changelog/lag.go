@@ -29,28 +29,28 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	for _, k := range held {
 		for seq, rest := k.first, k.buf; len(rest) > 0; seq++ {
 			n, w := binary.Uvarint(rest)
-			rec := rest[w : w+int(n)]
-			rest = rest[w+int(n):]
+			rec := rest[w:min(w+int(n), len(rest))] // a shared value is not in the buffer
+			rest = rest[w+len(rec):]
 			if seq > acked {
-				addLag(&lag, rec, names, nowMs)
+				addLag(&lag, rec, n, names, nowMs)
 			}
 		}
 	}
 	return lag
 }
 
-func addLag(lag *cache.Lag, rec []byte, names []string, nowMs int64) {
+func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
 	if isNotice(rec) || written == 0 { // the second is a mark
 		age = 0
 	}
-	lag.Bytes += uint64(len(rec))
+	lag.Bytes += size
 	lag.Millis = max(lag.Millis, age)
 	if region < uint64(len(names)) {
 		r := lag.Regions[names[region]]
 		r.Changes++
-		r.Bytes += uint64(len(rec))
+		r.Bytes += size
 		r.Millis = max(r.Millis, age)
 		lag.Regions[names[region]] = r
 	}

@@ -71,8 +71,12 @@ type chunk struct {
 	first uint64 // number of its first change
 	count uint64
 	buf   []byte
-	lent  int // readers that may still use buf
+	lent  int    // readers that may still use buf
+	value string // if it is not empty, buf is only the head of one record; see SharesValue
 }
+
+func (k *chunk) size() int   { return len(k.buf) + len(k.value) }
+func (k *chunk) memory() int { return cap(k.buf) + len(k.value) }
 
 // New returns a log of the owner's changes that takes limit bytes of memory (0: DefaultLimit),
 // or as much as the last change needs if that is more.
@@ -112,7 +116,7 @@ func (l *Log) BytesFrom(from uint64) (bytes int) {
 		if k.first+k.count <= from {
 			break
 		}
-		bytes += len(k.buf)
+		bytes += k.size()
 	}
 	return bytes
 }
@@ -155,17 +159,15 @@ func (l *Log) Owner() cache.NodeID { return l.owner }
 // it.
 func (l *Log) Append(c *cache.Change) uint64 { return l.AppendEncoded(c, "") }
 
-// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "".
-func (l *Log) AppendEncoded(c *cache.Change, record string) uint64 {
-	need := len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + fixed
+// AppendEncoded is Append for a change whose head has been encoded in portable form, unless that is "".
+func (l *Log) AppendEncoded(c *cache.Change, head string) uint64 {
 	l.mu.Lock()
-	region := l.number(c.Region)
-	k := l.chunk(need)
-	before := len(k.buf)
-	k.buf = AppendOrCopy(k.buf, c, record, region, l.owner)
-	k.count++
+	if SharesValue(c, head) {
+		l.appendShared(c, head)
+	} else {
+		l.appendCopy(c, head)
+	}
 	l.newest = max(l.newest, c.Element.Stamp.Time, c.Element.LifeTime())
-	l.bytes += len(k.buf) - before
 	seq := l.next
 	l.next++
 	if l.quiet = l.quiet || c.More; c.More {
@@ -174,6 +176,20 @@ func (l *Log) AppendEncoded(c *cache.Change, record string) uint64 {
 	}
 	l.tell()
 	return seq
+}
+
+func (l *Log) appendCopy(c *cache.Change, head string) {
+	k := l.chunk(len(c.Element.Key) + len(c.Element.Value.Bytes) + len(tagsOf(c)) + fixed)
+	before := len(k.buf)
+	k.buf = AppendOrCopy(k.buf, c, head, l.number(c.Region), l.owner)
+	k.count++
+	l.bytes += len(k.buf) - before
+}
+
+func (l *Log) appendShared(c *cache.Change, head string) {
+	k := &chunk{first: l.next, count: 1, buf: slices.Clip(CopyHead(nil, head, l.number(c.Region))), value: c.Element.Value.Bytes}
+	l.push(k, l.dropFor(k.memory()))
+	l.bytes += k.size()
 }
 
 // Newest returns the time of the newest version or lifetime that has been appended, or 0.
@@ -258,6 +274,24 @@ func (l *Log) chunk(n int) *chunk {
 		reserved, l.reserved = l.reserved, nil
 		size = cap(reserved)
 	}
+	dropped := l.dropFor(size)
+	k := &chunk{first: l.next}
+	if reserved != nil {
+		k.buf = reserved
+	} else if last := len(l.spare) - 1; last >= 0 && size == l.piece {
+		k.buf, l.spare[last], l.spare = l.spare[last], nil, l.spare[:last]
+	} else {
+		k.buf = make([]byte, 0, size)
+	}
+	l.push(k, dropped)
+	if invariant.Enabled {
+		l.checkChunks()
+	}
+	return k
+}
+
+// dropFor releases the oldest chunks to make room for a new one, and returns how many. push must follow.
+func (l *Log) dropFor(size int) int {
 	l.allowFor(size)
 	drop := 0
 	for drop < len(l.chunks) && l.mustDrop(l.chunks[drop], size) {
@@ -270,20 +304,15 @@ func (l *Log) chunk(n int) *chunk {
 		default:
 		}
 	}
-	k := &chunk{first: l.next}
-	if reserved != nil {
-		k.buf = reserved
-	} else if last := len(l.spare) - 1; last >= 0 && size == l.piece {
-		k.buf, l.spare[last], l.spare = l.spare[last], nil, l.spare[:last]
-	} else {
-		k.buf = make([]byte, 0, size)
+	return drop
+}
+
+func (l *Log) push(k *chunk, dropped int) {
+	l.room += k.memory()
+	if dropped > 0 {
+		l.chunks = slices.Clone(l.chunks[dropped:])
 	}
-	l.room += cap(k.buf)
-	l.chunks = append(append(make([]*chunk, 0, len(l.chunks)-drop+1), l.chunks[drop:]...), k)
-	if invariant.Enabled {
-		l.checkChunks()
-	}
-	return k
+	l.chunks = append(l.chunks, k)
 }
 
 // Group is called before and after changes that readers need all of. They come faster than a link
@@ -319,8 +348,8 @@ func (l *Log) allowFor(size int) {
 
 // release accounts for a chunk that is dropped.
 func (l *Log) release(k *chunk) {
-	l.bytes, l.room = l.bytes-len(k.buf), l.room-cap(k.buf)
-	if k.lent == 0 && cap(k.buf) == l.piece && len(l.spare)*l.piece < l.keep() {
+	l.bytes, l.room = l.bytes-k.size(), l.room-k.memory()
+	if k.lent == 0 && k.value == "" && cap(k.buf) == l.piece && len(l.spare)*l.piece < l.keep() {
 		l.spare = append(l.spare, k.buf[:0])
 	}
 }
@@ -415,6 +444,7 @@ type Cursor struct {
 	off      int    // of seq in at.buf
 	nth      uint64 // of seq in at
 	borrowed *chunk // of the last result of Read
+	joined   []byte // that result, if the chunk shares its value
 }
 
 // Cursor returns a cursor whose next change has the given number. ErrGap: the change is no
@@ -447,12 +477,17 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 		c.borrowed = nil
 	}
 	if c.seq == c.log.next {
+		c.joined = nil
 		return nil, c.seq, 0, nil
 	}
 	if err := c.seekLocked(); err != nil {
 		return nil, 0, 0, err
 	}
 	records, first, count = c.at.buf[c.off:], c.seq, c.at.count-c.nth
+	if c.at.value != "" && limit > 0 {
+		c.joined = append(append(c.joined[:0], c.at.buf...), c.at.value...)
+		records = c.joined
+	}
 	if count > limit {
 		records, count = records[:lengthOf(records, limit)], limit
 	}

@@ -22,8 +22,8 @@ func TestAppendOrCopy(t *testing.T) {
 				c := &cache.Change{Op: cache.Put, Replaced: replaced,
 					Element: cache.Element{Key: "k", Value: cache.Value{Bytes: strings.Repeat("v", size)}, Attr: attr, Stamp: own}}
 				for i, from := range regions {
-					record, to := string(Append(nil, c, from, NoOwner)), regions[(i+size)%len(regions)]
-					got, want := AppendOrCopy([]byte("before"), nil, record, to, writer), Append([]byte("before"), c, to, NoOwner)
+					record, to := string(AppendHead(nil, c, from, NoOwner)), regions[(i+size)%len(regions)]
+					got, want := AppendOrCopy([]byte("before"), c, record, to, writer), Append([]byte("before"), c, to, NoOwner)
 					if string(got) != string(want) || !IsPortable(record) {
 						t.Fatalf("%+v from region %d to %d:\n%x, want\n%x", c, from, to, got, want)
 					}

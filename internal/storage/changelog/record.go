@@ -56,6 +56,11 @@ const fixed = binary.MaxVarintLen32 + 2 + 8 + 8 + 8 + 8 + 8 + 8 + 8 + binary.Max
 // Append appends a change to b as a record. The region is given by its number; owner is the
 // writer whose id is omitted from stamps.
 func Append(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte {
+	return append(AppendHead(b, c, region, owner), c.Element.Value.Bytes...)
+}
+
+// AppendHead appends a record without its value, which is its end.
+func AppendHead(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte {
 	e := &c.Element
 	flags, tags := flagsOf(c, owner), tagsOf(c)
 	// The length comes first and is not known yet: leave the room that it likely needs, and move
@@ -114,8 +119,7 @@ func Append(b []byte, c *cache.Change, region uint64, owner cache.NodeID) []byte
 	}
 	b = binary.AppendUvarint(b, uint64(len(e.Key)))
 	b = append(b, e.Key...)
-	b = append(b, e.Value.Bytes...)
-	body := uint64(len(b) - start - hole)
+	body := uint64(len(b) - start - hole + len(e.Value.Bytes))
 	if n := uvarintLen(body); n != hole {
 		b = slices.Replace(b, start, start+hole, make([]byte, n)...)
 	}
@@ -202,17 +206,35 @@ func Decode(s string, owner cache.NodeID, attr *cache.Attributes) (c cache.Chang
 	case n > uint64(len(d.Rest)):
 		return c, 0, "", fmt.Errorf("%w: declares %d bytes, %d are there", ErrRecord, n, len(d.Rest))
 	}
-	rest = d.Rest[n:]
-	d.Rest = d.Rest[:n]
+	c, region, err = decodeBody(d.Rest[:n], owner, attr)
+	if err != nil {
+		return c, 0, "", err
+	}
+	return c, region, d.Rest[n:], nil
+}
+
+// DecodeHead is Decode for a result of AppendHead. It returns the length of the value that the change lacks.
+func DecodeHead(head string, owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64, length int, err error) {
+	r := valuecodec.Reader{Rest: head}
+	n := r.Uvarint64()
+	c, region, err = decodeBody(r.Rest, owner, attr)
+	if err == nil && (n > MaxRecord || n < uint64(len(r.Rest)) || c.Element.Value.Bytes != "") {
+		return cache.Change{}, 0, 0, fmt.Errorf("%w: a head that does not end before its value", ErrRecord)
+	}
+	return c, region, int(n) - len(r.Rest), err
+}
+
+func decodeBody(body string, owner cache.NodeID, attr *cache.Attributes) (c cache.Change, region uint64, err error) {
+	d := decoder{valuecodec.Reader{Rest: body}}
 	c, region = d.change(owner, attr)
 	if d.Bad != "" {
-		return cache.Change{}, 0, "", fmt.Errorf("%w: %d bytes that end in the middle of a field or hold a number out of range", ErrRecord, n)
+		return cache.Change{}, 0, fmt.Errorf("%w: %d bytes that end in the middle of a field or hold a number out of range", ErrRecord, len(body))
 	}
 	switch c.Op {
 	case cache.Put, cache.Remove, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag:
-		return c, region, rest, nil
+		return c, region, nil
 	}
-	return cache.Change{}, 0, "", fmt.Errorf("%w: operation %d is none of put, remove, remove-all, remove-group, remove-tag", ErrRecord, c.Op)
+	return cache.Change{}, 0, fmt.Errorf("%w: operation %d is none of put, remove, remove-all, remove-group, remove-tag", ErrRecord, c.Op)
 }
 
 // Convert returns records as convert changes them, for readers of earlier versions. If none has
@@ -368,17 +390,21 @@ func IsPortable(record string) bool {
 	return record[width+1]&flagForeign != 0
 }
 
-// AppendOrCopy is Append for a change that may have been encoded as a portable record. Of that only the number of
-// the region changes.
-func AppendOrCopy(b []byte, c *cache.Change, record string, region uint64, owner cache.NodeID) []byte {
-	if record == "" {
+// AppendOrCopy is Append for a change whose head may have been encoded, in portable form.
+func AppendOrCopy(b []byte, c *cache.Change, head string, region uint64, owner cache.NodeID) []byte {
+	if head == "" {
 		return Append(b, c, region, owner)
 	}
-	bytes := borrow.Bytes(record)
+	return append(CopyHead(b, head, region), c.Element.Value.Bytes...)
+}
+
+// CopyHead appends a portable head, of which only the number of the region changes.
+func CopyHead(b []byte, head string, region uint64) []byte {
+	bytes := borrow.Bytes(head)
 	length, width := binary.Uvarint(bytes)
 	_, at := scanStamps(bytes[width:])
 	_, old := binary.Uvarint(bytes[width+at:])
 	b = binary.AppendUvarint(b, length-uint64(old)+uint64(uvarintLen(region)))
-	b = binary.AppendUvarint(append(b, record[width:width+at]...), region)
-	return append(b, record[width+at+old:]...)
+	b = binary.AppendUvarint(append(b, head[width:width+at]...), region)
+	return append(b, head[width+at+old:]...)
 }

@@ -25,6 +25,7 @@ type Edit struct {
 	plain    bool             // see SetPlain
 	spans    []span           // the highest ranks first; they precede the changes
 	result   *Collection      // see PlanPlain
+	folded   *Collection      // see Fold; its members precede the changes
 	replaces bool             // then the base is empty
 	hurried  bool             // see Hurry
 	deferred bool             // see Defer
@@ -60,11 +61,21 @@ func (e *Edit) Begin(c *Collection) {
 	e.arena.reset()
 	e.base, e.plain = c, c.plain
 	e.len, e.bytes = c.Len(), c.bytes
-	e.changes = e.first[:0]
+	if e.changes == nil {
+		e.changes = e.first[:]
+	}
+	e.changes = e.changes[:0]
 }
 
-// End releases what a reused edit refers to.
-func (e *Edit) End() { *e = Edit{arena: e.arena} }
+// End releases what a reused edit refers to. It keeps the room for a few changes.
+func (e *Edit) End() {
+	var kept []change
+	if cap(e.changes) <= 2*fewChanges {
+		clear(e.changes)
+		kept = e.changes[:0]
+	}
+	*e = Edit{arena: e.arena, changes: kept}
+}
 
 // SetPlain says that the result will be a plain collection, which spares the edit what only a merge needs.
 func (e *Edit) SetPlain() { e.plain = true }
@@ -106,7 +117,7 @@ func (e *Edit) Kind() Kind { return e.base.kind }
 func (e *Edit) Replaces() bool { return e.replaces }
 
 // Changed reports whether the edit has any changes.
-func (e *Edit) Changed() bool { return len(e.changes) > 0 || len(e.spans) > 0 }
+func (e *Edit) Changed() bool { return len(e.changes) > 0 || len(e.spans) > 0 || e.folded != nil }
 
 // Len counts the members, with the changes so far.
 func (e *Edit) Len() int { return e.len }
@@ -122,6 +133,9 @@ func (e *Edit) TooLarge() bool { return e.bytes > max(MaxBytes, e.base.bytes) }
 
 // Size returns the size of the changes.
 func (e *Edit) Size() (size int) {
+	if e.folded != nil {
+		return e.bytes
+	}
 	for _, ch := range e.changes {
 		size += e.Kind().size(&ch.Member)
 	}

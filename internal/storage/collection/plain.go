@@ -81,6 +81,11 @@ func (e *Edit) AppendOperations(b []byte) []byte {
 	if len(b) == 0 {
 		b = append(b, byte(e.Kind()))
 	}
+	if e.folded != nil {
+		for m := range e.folded.members.all {
+			b = appendSet(b, &m)
+		}
+	}
 	for _, s := range e.spans {
 		b = s.append(b)
 	}
@@ -142,10 +147,10 @@ func (c *Collection) replay(operations string, whole bool) error {
 	}
 	c.stateWritten = false
 	c.expect(len(operations))
-	if c.Cold() {
-		c.warmWrites(r)
-	}
-	for r.Rest != "" {
+	for done := 0; r.Rest != ""; done++ {
+		if done%WarmAtOnce == 0 && c.Cold() {
+			c.warmWrites(r)
+		}
 		switch op := r.Byte(); op {
 		case opSet, opSetUntil, opRetime:
 			c.replayWrite(op, &r)
@@ -225,6 +230,10 @@ func (e *Edit) PlanPlain() { e.result = e.Result(e.baseCollection()) }
 
 // Result returns the plain collection that the edit makes of another, which stays as it is.
 func (e *Edit) Result(onto *Collection) *Collection {
+	if e.folded != nil {
+		e.folded.Perform(e)
+		return e.folded
+	}
 	result := e.result
 	e.result = nil
 	if result == nil || !onto.SameMembers(e.base) {

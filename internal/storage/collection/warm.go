@@ -32,12 +32,14 @@ func (c *Collection) Warm(names []string) {
 	}
 }
 
-// warmWrites is Warm for the members that the first operations set.
+// warmWrites is Warm for the members that the next operations set or remove.
 func (c *Collection) warmWrites(operations valuecodec.Reader) {
 	names := make([]string, 0, WarmAtOnce)
-	for op := operations.Byte(); op == opSet && len(names) < WarmAtOnce; op = operations.Byte() {
+	for op := operations.Byte(); (op == opSet || op == opRemove) && len(names) < WarmAtOnce; op = operations.Byte() {
 		names = append(names, operations.Text())
-		operations.Text()
+		if op == opSet {
+			operations.Text()
+		}
 	}
 	if len(names) > 1 {
 		c.Warm(names)

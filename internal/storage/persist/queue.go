@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/changelog"
@@ -67,12 +68,9 @@ type queue struct {
 	barrier uint64        // events that must be synced before the next log begins
 }
 
-func (q *queue) append(j *Journal, kind byte, c *cache.Change, record string) {
+func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	q.noteRecord(c)
-	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
-	if a := c.Element.Attr; a != nil {
-		need += len(a.Tags)
-	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if j.changes != nil && q.end.stream != 0 {
@@ -88,27 +86,55 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, record string) {
 	if !q.accepting {
 		return
 	}
-	last := len(q.chunks) - 1
-	if last < 0 || cap(q.chunks[last])-len(q.chunks[last]) < need {
-		grown := q.grow(need)
-		if !grown {
-			return
-		}
-		last++
+	var size int
+	if changelog.SharesValue(c, head) {
+		size = q.appendShared(changelog.CopyHead([]byte{kind}, head, j.region), c.Element.Value.Bytes)
+	} else {
+		size = q.appendCopy(j, kind, c, head)
 	}
-	before := len(q.chunks[last])
-	q.chunks[last] = changelog.AppendOrCopy(append(q.chunks[last], kind), c, record, j.region, q.owner)
-	size := len(q.chunks[last]) - before
+	if size == 0 {
+		return
+	}
 	q.bytes += size
 	q.end.offset += int64(size)
 	q.end.events++
 }
 
+// appendCopy returns the size of the record, or 0 if the queue has been dropped.
+func (q *queue) appendCopy(j *Journal, kind byte, c *cache.Change, head string) (size int) {
+	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
+	if a := c.Element.Attr; a != nil {
+		need += len(a.Tags)
+	}
+	last := len(q.chunks) - 1
+	if last < 0 || cap(q.chunks[last])-len(q.chunks[last]) < need {
+		admitted := q.admit(need)
+		if !admitted {
+			return 0
+		}
+		q.chunks = append(q.chunks, q.newChunk(need))
+		last++
+	}
+	before := len(q.chunks[last])
+	q.chunks[last] = changelog.AppendOrCopy(append(q.chunks[last], kind), c, head, j.region, q.owner)
+	return len(q.chunks[last]) - before
+}
+
+// appendShared is appendCopy for a value that becomes a chunk itself. It is full and long, so nothing writes to it.
+func (q *queue) appendShared(head []byte, value string) (size int) {
+	admitted := q.admit(len(value))
+	if !admitted {
+		return 0
+	}
+	q.chunks = append(q.chunks, head, borrow.Bytes(value))
+	return len(head) + len(value)
+}
+
 // blockSize is earlyWrite under a small limit. A busy queue holds two such blocks.
 func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }
 
-// grow adds a chunk, or drops the queue if the disk is too far behind.
-func (q *queue) grow(need int) bool {
+// admit precedes a new chunk. It drops the queue if the disk is too far behind.
+func (q *queue) admit(need int) bool {
 	if q.bytes >= q.blockSize() {
 		sleep.Wake(q.wake)
 	}
@@ -123,7 +149,10 @@ func (q *queue) grow(need int) bool {
 	if need > chunkSize || q.openBytes() > chunkSize || behindLarge {
 		q.large += max(need, chunkSize)
 	}
-	var chunk []byte
+	return true
+}
+
+func (q *queue) newChunk(need int) (chunk []byte) {
 	switch spare := len(q.spare) - 1; {
 	case need > chunkSize:
 		chunk = make([]byte, 0, need)
@@ -133,8 +162,7 @@ func (q *queue) grow(need int) bool {
 	default:
 		chunk = make([]byte, 0, chunkSize)
 	}
-	q.chunks = append(q.chunks, chunk)
-	return true
+	return chunk
 }
 
 // openBytes returns those of the transaction that is under way.

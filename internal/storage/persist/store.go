@@ -111,8 +111,8 @@ func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Jou
 func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c, "") }
 
 // AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "".
-func (j *Journal) AppendEncoded(kind byte, c *cache.Change, record string) {
-	j.queue.append(j, kind, c, record)
+func (j *Journal) AppendEncoded(kind byte, c *cache.Change, head string) {
+	j.queue.append(j, kind, c, head)
 }
 
 // Atomic marks the beginning or the end of a transaction: its records reach the disk together. Only one is open at a time.

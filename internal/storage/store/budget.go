@@ -8,7 +8,7 @@ import (
 )
 
 // A Budget bounds the heap that the tables of a node take together. Whichever goroutine finds it
-// exceeded evicts, so no writer outruns the eviction. Its methods may be called concurrently, but
+// exceeded evicts a step, and all that is beyond the slack, so no writer outruns the eviction. Its methods may be called concurrently, but
 // except for Add not under the lock of a shard.
 //
 // Four marks apply, in this order:
@@ -32,6 +32,7 @@ type Budget struct {
 	paced      atomic.Bool           // like sendsReads, but also while the files are read
 	pacer      func(pinned bool)     // see SetPacer; may be nil
 	prepare    func(size int)        // likewise
+	compact    func(size int64)      // likewise
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64
@@ -47,6 +48,7 @@ type Budget struct {
 	evictions, sessionEvictions atomic.Uint64
 
 	freeze freeze
+	work   reservations
 
 	readsWanted int64 // when SendReads was last called with true (ms)
 
@@ -59,8 +61,8 @@ type Budget struct {
 // unlimitedGrain is the grain without a limit, where nothing depends on the sum.
 const unlimitedGrain = 1 << 20
 
-// noBudget is that of a table that is given none. It never has a limit.
-var noBudget = NewBudget(func() int64 { return 0 })
+// NoBudget is that of a table that is given none. It never has a limit.
+var NoBudget = NewBudget(func() int64 { return 0 })
 
 // NewBudget returns a Budget without a limit. now is the clock of the tables, in ms.
 func NewBudget(now func() int64) *Budget {
@@ -77,7 +79,7 @@ func (b *Budget) register(t *Table) {
 	b.tables.Store(&all)
 }
 
-// limitStep is how much SetLimit evicts before it lets writers in.
+// limitStep is how much is evicted before other writers are let in.
 const limitStep = 256 << 10
 
 // SetLimit changes the limit, and evicts what exceeds it. One caller at a time.
@@ -93,7 +95,7 @@ func (b *Budget) SetLimit(limit int64) {
 	b.reweigh()
 	for step := b.used.Load() - limitStep; step > limit; step -= limitStep {
 		b.limit.Store(step)
-		fits := b.evict()
+		fits := b.evictAll()
 		if !fits {
 			break
 		}
@@ -109,7 +111,7 @@ func (b *Budget) Add(bytes int64) {
 	if limit == 0 {
 		return
 	}
-	if used > limit+b.tolerance.Load() && !b.over.Load() {
+	if used > limit+b.tolerance.Load()-b.work.cleared.Load() && !b.over.Load() {
 		b.over.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
@@ -183,7 +185,8 @@ func (b *Budget) Review() {
 		t.Admit() // its rule may have changed
 	}
 	b.reviewTolerance()
-	fits := b.evict()
+	b.expireReservations()
+	fits := b.evictAll()
 	if fits {
 		b.lowered.Store(0)
 	}
@@ -204,8 +207,17 @@ func (b *Budget) exceeded(margin int64) bool {
 // maxMargin bounds how far below the limit caches are evicted, so that not every write has to.
 const maxMargin = 64 << 10
 
-// evict reports whether the tables are within the limit afterwards. During a freeze it reports
-// whether they can be expected to be.
+// evictAll is evict up to the limit.
+func (b *Budget) evictAll() (fits bool) {
+	fits = b.evict()
+	for steps := slack(max(b.limit.Load(), b.copyRoom.Load())) / limitStep; steps > 0 && fits && b.over.Load(); steps-- {
+		fits = b.evict()
+	}
+	return fits
+}
+
+// evict evicts one step, and all that is beyond the slack. It reports whether the tables are within the limit
+// afterwards, or can be expected to be after further steps or the end of a freeze.
 func (b *Budget) evict() (fits bool) {
 	allowed := b.freeze.beginEviction()
 	if !allowed {
@@ -223,7 +235,8 @@ func (b *Budget) evict() (fits bool) {
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForCopy()
-	if b.exceeded(0) || b.ExceedsCopyRoom() {
+	b.evictForWork()
+	if b.exceeded(0) || b.ExceedsCopyRoom() || b.lacksClearance() {
 		b.over.Store(true)
 	}
 	if b.stuck.Load() == fits {
@@ -236,7 +249,11 @@ func (b *Budget) evict() (fits bool) {
 func (b *Budget) evictLocked(now int64) (fits bool) {
 	first, second := caches, sessions
 	margin := min(b.limit.Load()/1024, maxMargin)
+	end := b.used.Load() - limitStep
 	for more := true; more && b.exceeded(margin); {
+		if b.used.Load() < end && !b.exceeded(-slack(b.limit.Load())) {
+			return true
+		}
 		more = b.evictOne(now, first)
 		if !more && b.exceeded(0) {
 			more = b.evictOne(now, second)

@@ -87,12 +87,18 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }
 
+// Moves reports whether PatchBytes has to copy a long value for a length.
+func (c *Cursor) Moves(length int) bool {
+	whole := len(c.Entry.Key()) + length
+	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchRoom(c.Entry.dataLen()))
+}
+
 // PatchBytes pads the value with zeros to a length, and has write change it. It reports whether either has.
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
-	if whole := len(e.Key()) + length; whole > MaxPrivate && (!e.Private() || whole > patchRoom(before)) {
-		c.table.budget.Prepare(patchRoom(whole))
+	if c.Moves(length) {
+		c.table.budget.Prepare(patchRoom(len(e.Key()) + length))
 	}
 	changed = write(e.mutableBytes(length))
 	c.resized(e.dataLen()-before, e.payloadWeight()-weight)

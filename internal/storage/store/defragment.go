@@ -22,16 +22,16 @@ type span uint64
 
 func (s span) class() uint16 { return uint16(s) }
 
-// spanOf returns the span of an object and its place in that. Only the first object begins at a page.
-func spanOf(object unsafe.Pointer, class int64) (_ span, place int32) {
+// spanOf returns the span of an object. Only the first object begins at a page.
+func spanOf(object unsafe.Pointer, class int64) span {
 	const longest = 10 * pageSize
 	address, size := uintptr(object), uintptr(class)
 	for offset := address % pageSize; offset < longest; offset += pageSize {
 		if offset%size == 0 {
-			return span((address-offset)/pageSize)<<16 | span(class), int32(offset / size)
+			return span((address-offset)/pageSize)<<16 | span(class)
 		}
 	}
-	return 0, 0
+	return 0
 }
 
 // tinySize is the size up to which the runtime combines objects.
@@ -48,35 +48,51 @@ func (e *Entry) movable() []byte {
 	return nil
 }
 
+// A census is what a defragmentation knows of a span.
+type census struct {
+	span
+	values int32
+	sparse bool // it is to be emptied
+}
+
 type defragmentation struct {
-	values   map[span]int32
+	byPage   map[uintptr]*census // so that only the first value of a page has to be loaded
+	spans    map[span]*census
 	capacity [len(sizeClasses)]int32 // of a span, by class / 8
-	sparse   map[span]bool           // those to be emptied
 	plugs    []*byte                 // keep the allocator from offering their gaps again
 	growth   int64                   // bytes that may still go to new spans; no span is freed before the end
 }
 
 // Defragment moves values so that the next collection frees spans, and returns the bytes of these. It makes
-// two passes over all keys, and lets writers in often.
-func (b *Budget) Defragment() (freed int64) {
+// two passes over all keys, and lets writers in often. Unless thorough, it leaves the gaps that writes will fill.
+func (b *Budget) Defragment(thorough bool) (freed int64) {
 	if b.Limited() {
 		b.reweigh() // it compacts the shards, also before housekeeping has begun
 	}
-	d := defragmentation{values: map[span]int32{}, sparse: map[span]bool{}}
-	b.eachMovable(d.count)
+	d := defragmentation{byPage: map[uintptr]*census{}, spans: map[span]*census{}}
+	b.eachMovable(mover{d.countKnown, d.count})
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
 	d.growth = size / growthPart
-	freed = d.choose(size / bytesPerPlug)
+	density := 17.0 / 16 // a class that is in use needs some gaps for the garbage between two collections
+	if thorough {
+		density = 257.0 / 256
+	}
+	freed = d.choose(size/bytesPerPlug, density)
 	if freed > 0 {
-		b.eachMovable(d.move)
+		b.eachMovable(mover{d.stays, d.move})
 	}
 	runtime.KeepAlive(d.plugs)
 	return freed
 }
 
-// A mover returns a copy that is to replace some memory, or nil.
-type mover func(memory []byte) (to []byte)
+// A mover is one pass over the values.
+type mover struct {
+	// settles reports whether it is done with a packed value by its address. Loading each would take most of the time.
+	settles func(address uintptr) bool
+	// replace returns a copy that is to replace some memory, or nil.
+	replace func(memory []byte) (to []byte)
+}
 
 func (b *Budget) eachMovable(visit mover) {
 	for _, t := range *b.tables.Load() {
@@ -92,9 +108,8 @@ func (b *Budget) eachMovableIn(s *shard, visit mover) {
 	var slot uint32
 	var leaf int
 	for steps := 1; slot < s.used && s.byTime == nil; steps++ { // that index would keep the old memory
-		s.prefetchAhead(slot)
 		switch e := s.at(slot); {
-		case e.free():
+		case e.free(), e.extra == nil && visit.settles(uintptr(unsafe.Pointer(e.head))):
 			leaf = 0
 		case e.members() == nil || b.pins.Load() > 0: // a pinned leaf would exist twice
 			e.visitBytes(visit)
@@ -116,7 +131,7 @@ func (e *Entry) visitBytes(visit mover) {
 	if memory == nil {
 		return
 	}
-	to := visit(memory)
+	to := visit.replace(memory)
 	switch {
 	case to == nil:
 	case e.extra == nil:
@@ -132,7 +147,7 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
 	if len(memory) <= tinySize || len(memory) > largestClass {
 		return next
 	}
-	to := visit(memory)
+	to := visit.replace(memory)
 	if to == nil {
 		return next
 	}
@@ -144,38 +159,50 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
 	return next
 }
 
-func (d *defragmentation) count(memory []byte) []byte {
-	if s, place := spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory))); s != 0 {
-		d.values[s]++
-		d.capacity[s.class()/8] = max(d.capacity[s.class()/8], place+1)
+func (d *defragmentation) countKnown(address uintptr) (known bool) {
+	c := d.byPage[address/pageSize]
+	if c == nil {
+		return false
 	}
+	place := (address - uintptr(c.span>>16)*pageSize) / uintptr(c.class())
+	c.values++
+	d.capacity[c.class()/8] = max(d.capacity[c.class()/8], int32(place)+1)
+	return true
+}
+
+func (d *defragmentation) count(memory []byte) []byte {
+	s, address := spanOfBytes(memory), uintptr(unsafe.Pointer(&memory[0]))
+	if s == 0 {
+		return nil
+	}
+	if d.spans[s] == nil {
+		d.spans[s] = &census{span: s}
+	}
+	d.byPage[address/pageSize] = d.spans[s]
+	d.countKnown(address)
 	return nil
 }
 
-// choose takes the sparsest spans whose values fit into the others of their class, up to a number of gaps.
-func (d *defragmentation) choose(mostGaps int64) (bytes int64) {
+// choose takes the sparsest spans whose values fit into the others of their class, up to a number of gaps. It leaves
+// density places for each value.
+func (d *defragmentation) choose(mostGaps int64, density float64) (bytes int64) {
 	capacity := func(s span) int32 { return d.capacity[s.class()/8] }
 	surplus := map[uint16]float64{} // objects
-	for s, n := range d.values {
-		// A class that is in use needs some gaps for the garbage between two collections.
-		surplus[s.class()] += float64(capacity(s)) - float64(n)*17/16
+	for s, c := range d.spans {
+		surplus[s.class()] += float64(capacity(s)) - float64(c.values)*density
 	}
-	type candidate struct {
-		span
-		values int32
-	}
-	var candidates []candidate
-	for s, n := range d.values {
-		if n < capacity(s) && surplus[s.class()] > 0 {
-			candidates = append(candidates, candidate{s, n})
+	var candidates []*census
+	for s, c := range d.spans {
+		if c.values < capacity(s) && surplus[s.class()] > 0 {
+			candidates = append(candidates, c)
 		}
 	}
-	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.values*capacity(b.span), b.values*capacity(a.span)) })
+	slices.SortFunc(candidates, func(a, b *census) int { return cmp.Compare(a.values*capacity(b.span), b.values*capacity(a.span)) })
 	var gaps int64
 	for _, c := range candidates {
 		if objects := capacity(c.span); gaps < mostGaps && surplus[c.class()] >= float64(objects) {
 			surplus[c.class()] -= float64(objects)
-			d.sparse[c.span] = true
+			c.sparse = true
 			gaps += int64(objects - c.values)
 			bytes += int64(objects) * int64(c.class())
 		}
@@ -184,23 +211,29 @@ func (d *defragmentation) choose(mostGaps int64) (bytes int64) {
 }
 
 func spanOfBytes(memory []byte) span {
-	s, _ := spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
-	return s
+	return spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
 }
 
+func (d *defragmentation) stays(address uintptr) bool {
+	c := d.byPage[address/pageSize]
+	return c == nil || !c.sparse
+}
+
+func (d *defragmentation) isSparse(s span) bool { return d.spans[s] != nil && d.spans[s].sparse }
+
 func (d *defragmentation) move(memory []byte) []byte {
-	if d.growth <= 0 || !d.sparse[spanOfBytes(memory)] {
+	if d.growth <= 0 || !d.isSparse(spanOfBytes(memory)) {
 		return nil
 	}
 	const mostTries = 4096 // bounds the time under the lock
 	for range mostTries {
 		to := make([]byte, len(memory), allocated(len(memory)))
 		target := spanOfBytes(to)
-		if d.sparse[target] {
+		if d.isSparse(target) {
 			d.plugs = append(d.plugs, &to[0])
 			continue
 		}
-		if d.values[target] == 0 {
+		if d.spans[target] == nil {
 			d.growth -= int64(cap(to))
 		}
 		copy(to, memory)

@@ -31,7 +31,7 @@ func TestDefragmentFreesSpans(t *testing.T) {
 			}
 		}
 		before := spansInUse()
-		b.Defragment()
+		b.Defragment(false)
 		if freed := before - spansInUse(); freed < bytes/3 {
 			t.Errorf("values of %d bytes: %d bytes of spans were freed", size, freed)
 		}
@@ -63,11 +63,11 @@ func TestDefragmentMovesLeavesUnlessPinned(t *testing.T) {
 	}
 	before := spansInUse()
 	b.Pin()
-	if freed := b.Defragment(); freed > bytes/100 {
+	if freed := b.Defragment(false); freed > bytes/100 {
 		t.Errorf("%d bytes were moved during a pin", freed)
 	}
 	b.Unpin()
-	b.Defragment()
+	b.Defragment(false)
 	if freed := before - spansInUse(); freed < bytes/16 {
 		t.Errorf("%d bytes of spans were freed", freed)
 	}

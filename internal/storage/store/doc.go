@@ -20,7 +20,7 @@
 //
 // Each shard keeps the weight of its entries (weight.go), and adds it to the Budget (budget.go). That
 // chooses victims among all tables (victims.go). At a table's own bounds volatile.go puts the elements
-// with a lifetime first.
+// with a lifetime first. The Budget also has the reservations of large commands (work.go).
 //
 // The victim is the least recently used of a sample, and a key that was read counts as a minute younger
 // than one that was only written. Keys read in the last 30 s go only if their kind holds more than a

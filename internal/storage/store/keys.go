@@ -10,7 +10,7 @@ import "slices"
 // Keys that were written together are neighbours on the heap, and have about the same slots in different shards.
 // So the shards take turns, and each page of memory is loaded once and not for each shard.
 func (t *Table) Keys(now int64, match func(key string) bool) []string {
-	var found [MaxShards][]string
+	var found [MaxShards][][]string // in pieces, since appending to one list would leave four times its size as garbage
 	var removals [MaxShards]uint32
 	for i := range t.shards {
 		t.shards[i].passes.Add(1)
@@ -22,17 +22,21 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 		for i := range t.shards {
 			keys, last := t.shards[i].appendLive(live, now, from)
 			more = more || !last
-			found[i] = append(found[i], slices.DeleteFunc(keys, func(key string) bool { return !match(key) })...)
+			keys = slices.DeleteFunc(keys, func(key string) bool { return !match(key) })
+			if len(keys) > 0 {
+				found[i] = append(found[i], slices.Clone(keys))
+			}
 		}
 	}
+	seen := map[string]bool{}
 	for i := range t.shards {
 		t.shards[i].passes.Add(-1)
 		// A key that was removed and written again may have moved from a slot behind the walk to one ahead of it.
 		if t.shards[i].removalsSoFar() != removals[i] {
-			found[i] = withoutRepeats(found[i])
+			dropRepeats(found[i], seen)
 		}
 	}
-	return slices.Concat(found[:]...)
+	return slices.Concat(slices.Concat(found[:]...)...)
 }
 
 // appendLive appends the live keys of walkSlots slots. Their bytes never change, so they outlast the lock.
@@ -54,11 +58,14 @@ func (s *shard) removalsSoFar() uint32 {
 	return s.removals
 }
 
-func withoutRepeats(keys []string) []string {
-	seen := make(map[string]bool, len(keys))
-	return slices.DeleteFunc(keys, func(key string) bool {
-		repeats := seen[key]
-		seen[key] = true
-		return repeats
-	})
+// dropRepeats uses a map of the caller's, so that all shards share its memory.
+func dropRepeats(pieces [][]string, seen map[string]bool) {
+	clear(seen)
+	for i := range pieces {
+		pieces[i] = slices.DeleteFunc(pieces[i], func(key string) bool {
+			repeats := seen[key]
+			seen[key] = true
+			return repeats
+		})
+	}
 }

@@ -16,6 +16,17 @@ func (b *Budget) SetPacer(wait func(pinned bool), prepare func(size int)) {
 	b.pacer, b.prepare = wait, prepare
 }
 
+// SetCompactor sets the function of Compact. It precedes all other use of the Budget.
+func (b *Budget) SetCompactor(compact func(size int64)) { b.compact = compact }
+
+// Compact returns when the heap has so many bytes in free pages, or cannot have. Evicted keys leave only gaps, which
+// serve values of their own size. It may take seconds, so its caller holds no lock.
+func (b *Budget) Compact(size int64) {
+	if b.compact != nil {
+		b.compact(size)
+	}
+}
+
 // Prepare precedes the allocation of a long string, which the collector cannot pace.
 func (b *Budget) Prepare(size int) {
 	const long = 1 << 20

@@ -90,7 +90,7 @@ func (b *Budget) exceedsCopyRoom(margin int64) bool {
 
 func (b *Budget) addOrdered(bytes int64) {
 	b.ordered.Add(bytes)
-	if b.ExceedsCopyRoom() && !b.over.Load() {
+	if b.exceedsCopyRoom(b.work.cleared.Load()) && !b.over.Load() {
 		b.over.Store(true)
 	}
 }
@@ -132,10 +132,10 @@ func (b *Budget) expireFollowers(now int64) {
 	}
 }
 
-// evictForCopy evicts down to the bound of SetCopyRoom. The caller holds mu.
+// evictForCopy evicts a step towards the bound of SetCopyRoom, and all that is beyond its slack. The caller holds mu.
 func (b *Budget) evictForCopy() {
-	more := true
-	for more && b.ExceedsCopyRoom() {
+	more, end := true, b.used.Load()-limitStep
+	for more && b.ExceedsCopyRoom() && (b.used.Load() >= end || b.exceedsCopyRoom(-slack(b.copyRoom.Load()))) {
 		more = b.evictOne(b.now(), copiedCaches) || b.evictOne(b.now(), copiedSessions)
 	}
 	b.copyStuck.Store(!more)

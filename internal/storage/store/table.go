@@ -80,7 +80,7 @@ type Table struct {
 func New(c Config) *Table {
 	t := &Table{
 		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, maxDead: cmp.Or(c.MaxTombstones, maxTombstones),
-		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, noBudget), hasCopies: c.HasCopies, marker: c.Marker,
+		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, NoBudget), hasCopies: c.HasCopies, marker: c.Marker,
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
 	t.traits.attrs = t.attrs

@@ -21,4 +21,6 @@
 //	4 keys     text region; records of a snapshot, each after a byte for its kind
 //	5 filled
 //	6 awaited  uint64 each: the processes of the other followers that writes wait for
+//	7 echoes   as 3, with a text of records; then any number of: text head of a put, id of the follower's request that
+//	           has its value, offset there, text of further records. Only for a subscription that asks for it
 package replica

@@ -24,6 +24,7 @@ const (
 	keysFrame
 	filledFrame
 	awaitedFrame
+	echoesFrame
 )
 
 // A start is the first frame of a feed.
@@ -47,6 +48,7 @@ type Feed struct {
 	names     int
 	awaited   []cache.NodeID // as the follower knows them
 	head      []byte
+	echoes    echoes
 }
 
 // Resume returns a feed of the records after a position. It fails if the log no longer has them.
@@ -85,8 +87,13 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 		emit(valuecodec.AppendText(f.begin(namesFrame), name), nil)
 		f.names++
 	}
-	f.sent.Add(count)
-	f.emitChanges(committed, records, emit)
+	first := f.Sent() + 1
+	due := f.echoes.take(first, f.sent.Add(count))
+	if len(due) > 0 {
+		f.emitEchoes(committed, first, records, due, emit)
+	} else {
+		f.emitChanges(committed, records, emit)
+	}
 	return f.Sent() < upTo, nil
 }
 

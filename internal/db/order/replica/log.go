@@ -110,11 +110,11 @@ func (l *Log) Position() (p view.Position, partial bool) {
 // Index returns that of the last record.
 func (l *Log) Index() uint64 { return l.last.Load() & indexMask }
 
-// Append adds a change or a mark, before a reader can see its effect. record is its portable encoding, or "".
-func (l *Log) Append(c *cache.Change, record string) {
+// Append adds a change or a mark, before a reader can see its effect. head is the portable one of its record, or "".
+func (l *Log) Append(c *cache.Change, head string) (index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.records.AppendEncoded(c, record)
+	l.records.AppendEncoded(c, head)
 	l.end.Index++
 	ticket := l.last.Add(1)
 	e := &c.Element
@@ -133,6 +133,7 @@ func (l *Log) Append(c *cache.Change, record string) {
 	if !l.open {
 		l.whole = l.end
 	}
+	return l.end.Index
 }
 
 func (l *Log) noteMark(mark string) {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -21,9 +22,10 @@ var epoch = view.EpochID{First: 1, Process: 7}
 
 // A store appends each value to that of its key, so a change that is lost or repeated shows.
 type store struct {
-	log    *Log
-	values map[string]string
-	groups []int
+	log      *Log
+	values   map[string]string
+	groups   []int
+	requests map[uint64]string
 }
 
 func newStore(owner cache.NodeID, limit int) *store {
@@ -48,15 +50,21 @@ func (s *store) position() view.Position {
 	return p
 }
 
-func (s *store) Apply(changes []Change, endMark string) error {
-	for _, c := range changes {
-		s.values[c.Element.Key] += c.Element.Value.Bytes
+func (s *store) Apply(changes []Change, more func() []Change, endMark string) error {
+	count := 0
+	for ; changes != nil; changes = more() {
+		for _, c := range changes {
+			s.values[c.Element.Key] += c.Element.Value.Bytes
+		}
+		count += len(changes)
 	}
 	if endMark != "" {
-		s.groups = append(s.groups, len(changes))
+		s.groups = append(s.groups, count)
 	}
 	return nil
 }
+
+func (s *store) Request(id uint64) string { return s.requests[id] }
 
 func (s *store) Restore(_ byte, c *cache.Change) error {
 	s.values[c.Element.Key] = c.Element.Value.Bytes
@@ -182,6 +190,97 @@ func FuzzSubscription(f *testing.F) {
 		}
 		if _, partial := s.log.Position(); partial && subscription.Whole() {
 			t.Error("a partial copy counts as whole")
+		}
+	})
+}
+
+func TestLongGroupIsAppliedWholeAndInOrder(t *testing.T) {
+	const writes = 20 * maxStaged
+	a, b, c := newStore(7, 0), newStore(8, 0), newStore(9, 0)
+	a.mark(BeginMark)
+	for i := range writes {
+		a.write(fmt.Sprint(i%100), fmt.Sprint(i, " "))
+	}
+	a.mark(EndMark)
+	a.write("k", "after")
+	b.follow(t, a, writes+1)
+	if len(b.values) > 0 || b.position().Index > 0 {
+		t.Fatalf("%d keys of an open group are applied", len(b.values))
+	}
+	b.follow(t, a, writes+3)
+	c.follow(t, b, writes+3)
+	for _, s := range []*store{b, c} {
+		if !maps.Equal(a.values, s.values) || !slices.Equal(s.groups, []int{writes}) || s.position().Index != writes+3 {
+			t.Errorf("the groups %v at %+v", s.groups, s.position())
+		}
+	}
+}
+
+// echoed returns a primary with two values of a request among others, and the frames for the origin of that.
+func echoed(t testing.TB, request string) (primary *store, frames []string) {
+	primary = newStore(7, 0)
+	feed, err := primary.log.Resume(1, view.Position{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	half := len(request) / 2
+	primary.write("a", "sent")
+	primary.write("b", request[3:half])
+	feed.Echo(Echo{Index: 2, Request: 5, Offset: 3, Length: half - 3})
+	primary.write("c", request[half:])
+	feed.Echo(Echo{Index: 3, Request: 5, Offset: half, Length: len(request) - half})
+	primary.write("b", "sent too")
+	feed.Next(4, 0, func(head, body []byte) { frames = append(frames, string(head)+string(body)) })
+	return primary, frames
+}
+
+func TestValueOfTheOriginIsNotSentBack(t *testing.T) {
+	request := strings.Repeat("0123456", 1000)
+	a, frames := echoed(t, request)
+	if size := len(strings.Join(frames, "")); size > len(request)/10 {
+		t.Errorf("%d bytes are sent", size)
+	}
+	b, c := newStore(8, 0), newStore(9, 0)
+	b.requests = map[uint64]string{5: request}
+	emit := b.subscribe(t)
+	for _, frame := range frames {
+		emit([]byte(frame), nil)
+	}
+	c.follow(t, b, 4)
+	if !maps.Equal(a.values, b.values) || !maps.Equal(a.values, c.values) {
+		t.Errorf("the copies differ: %.40q", b.values)
+	}
+}
+
+func TestEchoOfAnEndedRequestLeavesTheCopyIntact(t *testing.T) {
+	a, frames := echoed(t, strings.Repeat("v", 1000))
+	b := newStore(8, 0)
+	subscription := b.log.Subscribe(1, epoch, b)
+	var err error
+	for _, frame := range frames {
+		err = cmp.Or(err, subscription.Receive(frame))
+	}
+	b.follow(t, a, 4)
+	if err != ErrEcho || !maps.Equal(a.values, b.values) {
+		t.Errorf("%v, and then %.40q", err, b.values)
+	}
+}
+
+func FuzzEchoes(f *testing.F) {
+	request := strings.Repeat("v", 100)
+	_, frames := echoed(f, request)
+	last := len(frames) - 1
+	f.Add(frames[last])
+	f.Fuzz(func(t *testing.T, frame string) {
+		b := newStore(8, 0)
+		b.requests = map[uint64]string{5: request}
+		subscription := b.log.Subscribe(1, epoch, b)
+		for _, first := range frames[:last] {
+			subscription.Receive(first)
+		}
+		err := subscription.Receive(frame)
+		if err != nil && err != ErrEcho && !errors.Is(err, ErrFrame) {
+			t.Errorf("the copy is given up: %v", err)
 		}
 	})
 }

@@ -3,7 +3,6 @@
 package replica
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,13 +18,16 @@ import (
 type Change struct {
 	cache.Change
 	Caller uint64
-	Record string // as it has arrived, if that is portable; an older primary leaves its own name out
+	Head   string // of its record, if that is portable; an older primary leaves its own name out
 }
 
 // A Target is the copy that a subscription changes. Its methods keep no slice.
 type Target interface {
-	// Apply applies changes: all at once if they have an end mark, and otherwise one by one.
-	Apply(changes []Change, endMark string) error
+	// Apply applies changes: all at once if they have an end mark, and otherwise one by one. more returns the next
+	// changes of a long group, and nil after the last.
+	Apply(changes []Change, more func() []Change, endMark string) error
+	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
+	Request(id uint64) string
 	// Restore stores a record of a refill in place of what its key holds.
 	Restore(kind byte, c *cache.Change) error
 	// Compare is given a CompareMark when all changes before it have been applied.
@@ -41,20 +43,24 @@ type Subscription struct {
 	id     uint64
 	epoch  view.EpochID
 
-	started bool
-	filling bool
-	owner   cache.NodeID
-	names   []string
-	awaited []cache.NodeID
-	attr    *cache.Attributes // of the last put, which most records repeat
-	open    bool              // a group has begun
-	staged  []Change          // with the marks
-	callers map[string]uint64 // from notes, by the key of a change that has not arrived yet
+	started   bool
+	filling   bool
+	owner     cache.NodeID
+	names     []string
+	awaited   []cache.NodeID
+	attr      *cache.Attributes // of the last put, which most records repeat
+	open      bool              // a group has begun
+	staged    []Change          // with the marks
+	undecoded undecoded         // what follows them in a long group
+	more      func() []Change   // stageUndecoded, bound once
+	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
 }
 
 // Subscribe returns a subscription to the log of an epoch.
 func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
-	return &Subscription{log: l, target: t, id: id, epoch: epoch}
+	s := &Subscription{log: l, target: t, id: id, epoch: epoch}
+	s.more = s.stageUndecoded
+	return s
 }
 
 // Whole reports whether the copy is the epoch's log up to its index.
@@ -63,7 +69,8 @@ func (s *Subscription) Whole() bool { return s.started && !s.filling }
 // Awaited returns the other followers that the records so far have to reach, or nil. The slice never changes.
 func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 
-// ErrFrame is wrapped by the errors of Receive that the sender has caused. After any other the copy is unusable.
+// ErrFrame is wrapped by the errors of Receive that the sender has caused. After any other but
+// ErrEcho the copy is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
 // Receive applies a frame. It ignores those of other subscriptions.
@@ -81,6 +88,9 @@ func (s *Subscription) Receive(frame string) (err error) {
 	case kind == changesFrame:
 		s.log.Commit(in.Uvarint64())
 		err = s.receiveChanges(in.Rest)
+	case kind == echoesFrame:
+		s.log.Commit(in.Uvarint64())
+		err = s.receiveEchoes(&in)
 	case kind == keysFrame && s.filling:
 		region := in.TextUpTo(cache.MaxRegion)
 		err = s.receiveKeys(strings.Clone(region), in.Rest)
@@ -102,10 +112,10 @@ func (s *Subscription) Receive(frame string) (err error) {
 }
 
 const (
-	maxNames     = 4096 + 1 // the regions of a node, and the empty name of marks
-	maxCallers   = 256      // notes of writes that have changed nothing
-	batchSize    = 16       // single changes that are applied under one hold of the gate
-	maxKeptGroup = 4096     // changes for which room is kept between groups
+	maxNames   = 4096 + 1 // the regions of a node, and the empty name of marks
+	maxCallers = 256      // notes of writes that have changed nothing
+	batchSize  = 16       // single changes that are applied under one hold of the gate
+	maxStaged  = 1024     // changes of a group that are decoded at a time
 )
 
 func (s *Subscription) start(text string) error {
@@ -154,15 +164,12 @@ func (s *Subscription) receiveKeys(region, records string) error {
 func (s *Subscription) receiveChanges(records string) error {
 	for records != "" {
 		c, region, rest, err := s.decode(records)
-		if err != nil || region >= uint64(len(s.names)) {
-			return cmp.Or(err, ErrFrame)
+		if err != nil {
+			return err
 		}
-		record := records[:len(records)-len(rest)]
-		if !changelog.IsPortable(record) {
-			record = ""
-		}
-		c.Region, records = s.names[region], rest
-		if err := s.stage(&c, record); err != nil {
+		head := records[:len(records)-len(rest)-len(c.Element.Value.Bytes)]
+		records = rest
+		if err := s.take(&c, region, head); err != nil {
 			return err
 		}
 	}
@@ -172,11 +179,19 @@ func (s *Subscription) receiveChanges(records string) error {
 	return s.applyStaged("")
 }
 
-func (s *Subscription) stage(c *cache.Change, record string) (err error) {
-	mark := ""
+func markOf(c *cache.Change) string {
 	if changelog.IsMark(c) {
-		mark = c.Element.Value.Bytes
+		return c.Element.Value.Bytes
 	}
+	return ""
+}
+
+// take applies a change, or keeps it until its batch or group is complete.
+func (s *Subscription) take(c *cache.Change, region uint64, head string) (err error) {
+	if region >= uint64(len(s.names)) {
+		return ErrFrame
+	}
+	mark := markOf(c)
 	if isMark(mark, BeginMark) && !s.open {
 		err = s.applyStaged("")
 		s.open = true
@@ -187,7 +202,11 @@ func (s *Subscription) stage(c *cache.Change, record string) (err error) {
 			s.target.Compare(mark)
 		}
 	}
-	s.staged = append(s.staged, Change{*c, s.callerOf(c, mark), record})
+	if len(s.staged) < maxStaged {
+		s.stage(c, region, head)
+	} else {
+		s.undecoded.add(head, c.Element.Value.Bytes)
+	}
 	switch {
 	case err != nil:
 	case isMark(mark, EndMark):
@@ -197,6 +216,14 @@ func (s *Subscription) stage(c *cache.Change, record string) (err error) {
 		return s.applyStaged("")
 	}
 	return err
+}
+
+func (s *Subscription) stage(c *cache.Change, region uint64, head string) {
+	if !changelog.IsPortable(head) {
+		head = ""
+	}
+	c.Region = s.names[region]
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head})
 }
 
 // callerOf keeps a note, or returns what the last has said of a change.
@@ -224,19 +251,24 @@ func (s *Subscription) applyStaged(endMark string) error {
 	if len(s.staged) == 0 {
 		return nil
 	}
+	defer s.dropStaged()
+	return s.target.Apply(s.logStaged(), s.more, endMark)
+}
+
+// logStaged appends the staged records to the log, and returns those that are no marks.
+func (s *Subscription) logStaged() []Change {
 	changes := s.staged[:0]
 	for i := range s.staged {
 		c := &s.staged[i]
-		s.log.Append(&c.Change, c.Record)
+		s.log.Append(&c.Change, c.Head)
 		if !changelog.IsMark(&c.Change) {
 			changes = append(changes, *c)
 		}
 	}
-	err := s.target.Apply(changes, endMark)
+	return changes
+}
+
+func (s *Subscription) dropStaged() {
 	clear(s.staged)
 	s.staged = s.staged[:0]
-	if cap(s.staged) > maxKeptGroup {
-		s.staged = nil
-	}
-	return err
 }

@@ -35,14 +35,16 @@ const (
 // A longMessage is a head and a body.
 type longMessage [2][]byte
 
-// split yields the frames of a message.
+// split yields the frames of a message. Each is valid until two more have followed it.
 func (m longMessage) split(number uint64, partSize int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		head := binary.AppendUvarint(binary.AppendUvarint(nil, number), uint64(len(m[0])+len(m[1])))
+		var frame, last, beforeLast []byte
 		for _, half := range m {
 			for piece := range slices.Chunk(half, partSize) {
-				frame := mesh.AppendHeader(nil, framePart, len(head)+len(piece))
-				if !yield(slices.Concat(frame, head, piece)) {
+				frame, last, beforeLast = beforeLast, frame, last
+				frame = append(append(mesh.AppendHeader(frame[:0], framePart, len(head)+len(piece)), head...), piece...)
+				if !yield(frame) {
 					return
 				}
 			}

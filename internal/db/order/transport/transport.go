@@ -58,7 +58,7 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	m.Handle(
 		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog},
 		mesh.Frame{Type: frameOrder, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage},
-		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart},
+		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
 		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
 		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
 	)

@@ -27,19 +27,24 @@ type Config struct {
 	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
 	// Barrier waits until the peers have what this member has written to replicated regions.
 	Barrier func(context.Context) error
-	// ReplyLoan is the wire.Writer.Loan of replies.
-	ReplyLoan func() int
+	// MostReply is the wire.Writer.Most of a session. It may be nil.
+	MostReply func(*keyspace.Session) int
 }
 
 // sessionID is that of forwarded commands. Those of clients count up from 1.
 const sessionID = math.MaxUint32
+
+// maxReply fits a message of the order.
+const maxReply = 3 << 29
 
 // NewHandler returns the handler of order.RESP. It runs the commands of other members in a session of
 // this member's Keyspace.
 func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
-	s.Out.Loan = c.ReplyLoan
+	if c.MostReply != nil {
+		s.Out.Most = func() int { return min(c.MostReply(s.session), maxReply) }
+	}
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
 		s.request, s.relayed = r, r.Relayed()
@@ -199,7 +204,7 @@ func (s *scope) park(w *keyspace.Waiter) {
 // runUnit has written nothing if it fails.
 func (s *scope) runUnit(u *forward.Unit) error {
 	ks := s.session
-	requests := make([]command.Request, 0, 1)
+	requests := slices.Grow(make([]command.Request, 0, 1), len(u.Commands))
 	for _, args := range u.Commands {
 		cmd := s.lookup(args)
 		if cmd == nil || cmd.Has(command.Connection) {
@@ -223,22 +228,22 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	return s.runChecked(u, requests, changed)
 }
 
-// relayedPart is the part of the limit that the reply to a relayed read may have. A reply is copied several times on
+// maxRelayed bounds the reply to a relayed read, if the limit of replies is higher. A reply is copied several times on
 // its way to the link, outside the clients' budget, so a host that returns could else exhaust the primary's memory.
-const relayedPart = 8
+const maxRelayed = 8 << 20
 
 // errLongReply returns a unit to its origin, which fetches such replies one at a time.
 var errLongReply = errors.New("the reply is too long to be fetched beside others")
 
 // runRelayed runs a unit that only reads, for an origin without a current copy.
 func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
-	limit, tooLong := s.Out.Limit, false
-	s.Out.Limit, s.Out.Loan = limit/relayedPart, func() int {
-		tooLong = true // only a reply beyond the limit asks for a loan
+	limit, most, tooLong := s.Out.Limit, s.Out.Most, false
+	s.Out.Limit, s.Out.Most = min(limit, maxRelayed), func() int {
+		tooLong = true // only a reply beyond the limit asks for more
 		return 0
 	}
 	err := s.runChecked(u, requests, changed)
-	s.Out.Limit, s.Out.Loan = limit, s.config.ReplyLoan
+	s.Out.Limit, s.Out.Most = limit, most
 	if err == nil && tooLong {
 		return errLongReply
 	}
@@ -249,6 +254,8 @@ func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed 
 func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
+	ks.Reserves = s.request.MayReserve() && s.bound == nil
+	ks.TakeShortage()
 	s.readClock(requests)
 	refusal := CheckReplicasOfAll(ks, requests)
 	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
@@ -271,6 +278,9 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		return forward.ErrBadUnit
 	}
 	ks.EndRequest()
+	if ks.Short() {
+		s.NoteShortage(ks.Keyspace().Budget().NextClaim(int64(ks.TakeShortage().Bytes)))
+	}
 	return s.cancellation()
 }
 

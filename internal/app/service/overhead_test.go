@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestOverheadIsWhatNoAccountHas(t *testing.T) {
+	base := account{limit: 12800, soft: 12400, dataPart: 11200, known: 11200}
+	with := func(change func(*account)) account {
+		a := base
+		change(&a)
+		return a
+	}
+	for name, c := range map[string]struct {
+		heap    heapState
+		account account
+		want    int64
+	}{
+		"a full cache":            {heapState{live: 11300, tables: 200}, base, 0},
+		"idle clients":            {heapState{live: 12200, tables: 200}, base, 766},
+		"once data has given way": {heapState{live: 11434, tables: 200, gaps: 766}, with(func(a *account) { a.known -= 766 }), 766},
+		"a reservation":           {heapState{live: 12200, tables: 200}, with(func(a *account) { a.known += 1000 }), 0},
+		"gaps that are garbage":   {heapState{live: 11200, tables: 200, gaps: 3000}, base, 0},
+		"gaps that stay":          {heapState{live: 11200, tables: 200, gaps: 1700}, with(func(a *account) { a.stranded = 1700 }), 736},
+		"busy, and no cache":      {heapState{live: 11200, tables: 200, cycle: 500, cores: 0.2}, base, 0},
+		"a busy cache":            {heapState{live: 11200, tables: 200, cycle: 500, cores: 0.2}, with(func(a *account) { a.isCache = true }), 366},
+		"a flooded cache":         {heapState{live: 11200, tables: 200, cycle: 500, cores: 1}, with(func(a *account) { a.isCache = true }), 1194},
+		"no limit":                {heapState{live: 12200}, account{}, 0},
+	} {
+		if got := overheadOf(c.heap, c.account); got != c.want {
+			t.Errorf("%s: %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestOverheadIgnoresABurst(t *testing.T) {
+	var o overhead
+	var got []int64
+	for _, measured := range []int64{900, 900, 900, 0, 250, 250, 250, 250, 250, 250, 250, 30} {
+		got = append(got, o.add(measured, 6400))
+	}
+	if want := []int64{0, 0, 0, 0, 0, 0, 0, 100, 200, 250, 250, 30}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"strings"
+	"sync"
+
+	"lateral/internal/db/order/replica"
+)
+
+// minEcho is the length from which a value is not sent back to the host that it came from; see replica.Echo.
+const minEcho = 1 << 10
+
+// An echoSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
+// right whoever has made the change.
+type echoSource struct {
+	mu      sync.Mutex    // guards what follows; a writer that merges holds no gate
+	feed    *replica.Feed // of the origin; nil while no such request runs
+	request uint64
+	payload string
+	from    int // the end of the last value
+}
+
+// beginEchoes precedes a request, and reports whether endEchoes has to follow.
+func (e *executor) beginEchoes(r *Request) (begun bool) {
+	if len(r.Payload) < minEcho || r.Local() || r.Relayed() { // a relaying origin does not wait for the log
+		return false
+	}
+	feed := e.lead.feedForEchoes(r)
+	if feed == nil {
+		return false
+	}
+	s := &e.echoes
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.feed, s.request, s.payload, s.from = feed, r.id, stringOf(r.Payload), 0
+	return true
+}
+
+func (e *executor) endEchoes() {
+	e.echoes.mu.Lock()
+	defer e.echoes.mu.Unlock()
+	e.echoes.feed, e.echoes.payload = nil, ""
+}
+
+func (l *lead) feedForEchoes(r *Request) *replica.Feed {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.followers[r.node]
+	if f == nil || !f.takesEchoes || f.member == nil || f.member.link != r.link {
+		return nil
+	}
+	return f.feed
+}
+
+// note follows a put with an index in the log. A value is looked for just behind the last, so the cost stays linear.
+func (s *echoSource) note(index uint64, value string) {
+	const window, probe = 1 << 10, 64
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.feed == nil {
+		return
+	}
+	rest := s.payload[s.from:]
+	at := strings.Index(rest[:min(len(rest), window)], value[:probe])
+	if at < 0 || !strings.HasPrefix(rest[at:], value) {
+		return
+	}
+	s.feed.Echo(replica.Echo{Index: index, Request: s.request, Offset: s.from + at, Length: len(value)})
+	s.from += at + len(value)
+}
+
+// Request is that of replica.Target.
+func (t target) Request(id uint64) string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.calls.sent[id]; c != nil {
+		return stringOf(c.payload)
+	}
+	return ""
+}

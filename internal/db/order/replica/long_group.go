@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replica
+
+import "lateral/internal/base/borrow"
+
+// undecoded has the records of a long group until its end mark. Decoded, short ones would take four times the memory.
+type undecoded struct {
+	chunks [][]byte
+}
+
+const undecodedChunk = 64 << 10
+
+func (b *undecoded) add(head, value string) {
+	size, last := len(head)+len(value), len(b.chunks)-1
+	if last < 0 || cap(b.chunks[last])-len(b.chunks[last]) < size {
+		b.chunks = append(b.chunks, make([]byte, 0, max(size, undecodedChunk)))
+		last++
+	}
+	b.chunks[last] = append(append(b.chunks[last], head...), value...)
+}
+
+// next removes the oldest records, and returns "" after the last.
+func (b *undecoded) next() (records string) {
+	if len(b.chunks) == 0 {
+		b.chunks = nil
+		return ""
+	}
+	records = borrow.String(b.chunks[0])
+	b.chunks[0], b.chunks = nil, b.chunks[1:]
+	return records
+}
+
+// stageUndecoded replaces the staged changes, which have been applied, by the next ones.
+func (s *Subscription) stageUndecoded() []Change {
+	records := s.undecoded.next()
+	if records == "" {
+		return nil
+	}
+	s.dropStaged()
+	for records != "" {
+		c, region, rest, _ := s.decode(records) // each was decoded when it arrived
+		s.stage(&c, region, records[:len(records)-len(rest)-len(c.Element.Value.Bytes)])
+		records = rest
+	}
+	return s.logStaged()
+}

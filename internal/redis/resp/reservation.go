@@ -1,0 +1,186 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/store"
+)
+
+// A command that takes more than a little memory reserves it first (store.Work), on all hosts if it writes:
+//
+//  1. The primary evicts keys for it, in steps between which others write.
+//  2. When its copies have those evictions, each host turns the gaps that they have left into free pages.
+//  3. The command runs, and the reservation ends with its reply.
+//
+// No lock is held up to the third step, so other clients wait only for the command itself. The large commands of one
+// host take turns. What a request needs is estimated from its words, and a command that claims more runs again.
+
+// A reservation is that of one client.
+type reservation struct {
+	*client
+	owner uint64 // 0 unless the client has the server's turn
+	work  store.Work
+}
+
+const (
+	// turnTime bounds the wait for the large commands of others, each of which may wait for a primary.
+	turnTime = time.Minute
+	// reservePoll is how often the primary is asked while other hosts have reserved its memory.
+	reservePoll = 20 * time.Millisecond
+)
+
+// A reach is the hosts on which a command takes memory.
+type reach bool
+
+const (
+	thisHost reach = false
+	allHosts reach = true
+)
+
+func reachOf(cmd *command.Command) reach { return reach(cmd.Has(command.Write | command.Executes)) }
+
+// workOf estimates what a request takes beside the client's buffer.
+func workOf(cmd *command.Command, args [][]byte) store.Work {
+	const recordFraming, entryBytes, memberBytes = 24, 64, 16
+	size, words, keys := int64(wire.Size(args)), int64(len(args)), int64(cmd.KeyCount(args))
+	w := store.Work{Buffers: size + sliceHeader*words} // the message to the primary, or else the reply
+	sharesValues := cmd.Has(command.Stores) && size/keys > changelog.PartSize
+	if cmd.Has(command.Write) && !sharesValues {
+		w.Buffers += size + 2*recordFraming*keys // the log and the queue for the disk, less the message
+	}
+	if cmd.Has(command.DenyOOM) {
+		w.Growth = size + entryBytes*keys + memberBytes*words
+	}
+	return w
+}
+
+// prepare reserves what a large request or transaction needs, and returns why that is refused.
+func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
+	var w store.Work
+	executes := cmd.Has(command.Executes) && r.tx.runnable()
+	switch {
+	case executes:
+		w = r.tx.work
+	case r.tx.open || cmd.Has(command.Blocking):
+		return nil
+	default:
+		w = workOf(cmd, args)
+	}
+	w.Buffers += r.server.budget.used.Load()
+	if r.server.space.Budget().NeedsReservation(w) {
+		r.sender.Flush()
+		if err := r.raise(w, reachOf(cmd)); err != nil {
+			return err
+		}
+	}
+	if !executes {
+		return nil
+	}
+	r.tx.unpack()
+	return r.check(cmd, args)
+}
+
+// repeat runs a request again that was Short, or refuses it.
+func (r *reservation) repeat(cmd *command.Command, args [][]byte) {
+	short := r.session.TakeShortage()
+	r.shrinkReplyBuffer()
+	raised := r.raiseResults(r.server.space.Budget().NextClaim(int64(short.Bytes)), reachOf(cmd))
+	if raised {
+		r.route(cmd, args, nil)
+	} else {
+		r.refuse(cmd, args, short)
+	}
+}
+
+// Reserve is that of forward.Client.
+func (f forwardClient) Reserve(bytes int64, repeat func()) (repeated bool) {
+	r := &f.c.reservation
+	if !r.held() {
+		defer r.end()
+	}
+	repeated = r.raiseResults(bytes, allHosts)
+	if repeated {
+		repeat()
+	}
+	return repeated
+}
+
+func (r *reservation) held() bool { return r.owner != 0 }
+
+func (r *reservation) raiseResults(bytes int64, hosts reach) (raised bool) {
+	if bytes <= r.work.Results+r.work.Growth {
+		return false
+	}
+	w := store.Work{Buffers: max(r.work.Buffers, r.server.budget.used.Load()), Results: bytes}
+	return r.raise(w, hosts) == nil
+}
+
+func noRoomFor(w store.Work) wire.Shortage {
+	return wire.Short(0, "the command needs %d MiB to work in, for which maxmemory leaves no room: ask for less at once", w.Total()>>20)
+}
+
+// raise replaces the reservation by a larger one. end must follow in any case.
+func (r *reservation) raise(w store.Work, hosts reach) error {
+	s, budget := r.server, r.server.space.Budget()
+	if budget.Bound() > 0 && w.Total() > budget.MostWork() {
+		return noRoomFor(w)
+	}
+	r.session.MayWait()
+	r.flushBeforeWait()
+	r.session.Turn.Leave()
+	r.waiting.Store(true)
+	defer r.endWait()
+	ctx, cancel := s.untilStop(r.session.Context())
+	defer cancel(nil)
+	ctx, stop := context.WithTimeout(ctx, turnTime)
+	defer stop()
+	if err := r.takeTurn(ctx); err != nil {
+		return err
+	}
+	r.work = w
+	request := workRequest{Owner: r.owner, Work: w}
+	if err := s.clearOnPrimary(ctx, request); err != nil {
+		return err
+	}
+	s.compact(ctx, request, hosts)
+	return nil
+}
+
+func (r *reservation) takeTurn(ctx context.Context) error {
+	if r.held() {
+		return nil
+	}
+	select {
+	case r.server.turn <- struct{}{}:
+		r.owner = rand.Uint64() | 1
+		return nil
+	case <-ctx.Done():
+		return wire.ErrNoRoom
+	}
+}
+
+// finish answers the request for which there is a reservation, and ends that.
+func (r *reservation) finish() {
+	r.sender.Flush()
+	r.flushBeforeWait()
+	r.awaitOutputRoom()
+	r.end()
+}
+
+func (r *reservation) end() {
+	if !r.held() {
+		return
+	}
+	s := r.server
+	s.space.Budget().Reserve(r.owner, store.Work{})
+	s.config.Bus.Request(verbReserve, workRequest{Owner: r.owner}.encode())
+	r.owner, r.work = 0, store.Work{}
+	<-s.turn
+}

@@ -1,0 +1,204 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/cluster"
+)
+
+// fullLimit is the maxmemory of these tests, of which the data takes 57 %.
+const fullLimit = 64 << 20
+
+// inFullCluster runs a test on two hosts that are full of pages, with a TTL if they are evictable.
+func inFullCluster(t *testing.T, evictable bool, test func(c *cluster.Cluster)) {
+	t.Parallel()
+	options := withMemory(map[int]int64{1: fullLimit >> 10, 2: fullLimit >> 10})
+	options.ConfigureServer = func(_ int, config *resp.Config) {
+		l := &testLimit{}
+		l.Set(fullLimit)
+		config.Limit = l
+	}
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		c.Client(1).Do(append([]string{"SADD", "set"}, manyNames(2500)...)...)
+		fillWithPages(c, "page", evictable)
+		test(c)
+	})
+}
+
+const pageBytes = 100_000
+
+// fillWithPages writes until a page is evicted or refused.
+func fillWithPages(c *cluster.Cluster, prefix string, evictable bool) {
+	client, before := c.Client(1), c.Nodes[1].Memory().Evictions
+	request := []string{"SET", "", strings.Repeat("p", pageBytes)}
+	if evictable {
+		request = append(request, "EX", "9000")
+	}
+	for i := 0; i < fullLimit/pageBytes && c.Nodes[1].Memory().Evictions == before; i++ {
+		request[1] = fmt.Sprint(prefix, i)
+		if client.Do(request...) != "OK" {
+			return
+		}
+	}
+}
+
+// manyNames returns names of 1000 bytes.
+func manyNames(count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprintf("%01000d", i))
+	}
+	return names
+}
+
+// evictedBy returns the MiB of pages that a function has had evicted.
+func evictedBy(c *cluster.Cluster, f func()) int {
+	before := c.Nodes[1].Memory().Evictions
+	f()
+	return int((c.Nodes[1].Memory().Evictions - before) * pageBytes >> 20)
+}
+
+// Each of these needs more than a full cache has left, and so runs with a reservation, or a second time with one.
+func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		long := strings.Repeat("v", fullLimit/20)
+		const script = "redis.call('incr', 'runs') for i = 1, 25 do redis.call('append', 'made', ARGV[1]) end return redis.call('get', 'runs')"
+		for host := 1; host <= 2; host++ {
+			client := c.Client(host)
+			for _, q := range []struct {
+				want    string
+				most    int // MiB evicted
+				request []string
+			}{
+				{"OK", 8, []string{"SET", "made", long}},
+				{"#2500", 10, []string{"SUNIONSTORE", "made", "set", "set"}},
+				{"#3000001", 7, []string{"SETRANGE", "made", "3000000", "v"}},
+				{"1", 19, []string{"EVAL", script, "0", long[:100_000]}},
+			} {
+				var got string
+				evicted := evictedBy(c, func() { got = client.Do(q.request...) })
+				if got != q.want || evicted > q.most {
+					t.Errorf("h%d, %s: %.100s, with %d MiB evicted", host, q.request[0], got, evicted)
+				}
+				client.Run("DEL made runs")
+				fillWithPages(c, fmt.Sprint(host, q.want), true)
+			}
+		}
+		expectEqualCopies(c, 1, 1000)
+	})
+}
+
+func TestTooLargeACommandEvictsNothing(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		for host := 1; host <= 2; host++ {
+			client := c.Client(host)
+			client.Run("PERSIST page300")
+			evicted := evictedBy(c, func() {
+				expectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/10))
+				expectError(client, "maxmemory leaves no room", "SETRANGE", "k", fmt.Sprint(fullLimit/2), "v")
+				expectError(client, "no room", strings.Fields("MGET"+strings.Repeat(" page300", 500))...)
+			})
+			if evicted > 0 {
+				t.Errorf("h%d: %d MiB are evicted", host, evicted)
+			}
+		}
+	})
+}
+
+func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
+	inFullCluster(t, false, func(c *cluster.Cluster) {
+		names := manyNames(2500)
+		for host := 1; host <= 2; host++ {
+			client := c.Client(host)
+			expectPrefix(t, client.Do("SET", "k", "v"), "-OOM")
+			for _, request := range []string{"SMEMBERS set", "SUNION set set", "SORT_RO set ALPHA", "MGET" + strings.Repeat(" page1", 30)} {
+				if got := client.Words(request); len(got) < 2_500_000 {
+					t.Errorf("h%d, %.20s: %.100s", host, request, got)
+				}
+			}
+			client.Run("MULTI", "SMEMBERS set")
+			if got := client.Do("EXEC"); len(got) < 2_500_000 {
+				t.Errorf("h%d, a transaction: %.100s", host, got)
+			}
+		}
+		c.Client(2).Expect("#1200", append([]string{"SREM", "set"}, names[:1200]...)...)
+		const clear = "local all = redis.call('keys', 'page*') for _, k in ipairs(all) do redis.call('del', k) end return redis.call('dbsize')"
+		c.Client(2).Expect("#1", "EVAL", clear, "0")
+		expectEqualCopies(c, 1, 1)
+	})
+}
+
+// A reply that goes out in parts is that of one instant, and holds no buffer of its size.
+func TestLongRepliesGoOutInParts(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		writer, names := c.Client(2), manyNames(2000)
+		for _, command := range []string{"RPUSH list", "SADD set"} {
+			writer.Do(append(strings.Fields(command), names...)...)
+		}
+		const script = "for _, n in ipairs(ARGV) do redis.call('hset', 'hash', n, 1) redis.call('zadd', 'zset', 1, n) " +
+			"redis.call('xadd', 'stream', '*', 'f', n) end"
+		writer.Do(append([]string{"EVAL", script, "0"}, names...)...)
+		for _, request := range []string{"LRANGE list 0 -1", "HGETALL hash", "SMEMBERS set", "ZRANGE zset 0 -1 WITHSCORES", "XREVRANGE stream + -"} {
+			reader, words := c.Client(2), strings.Fields(request)
+			reader.Send(words...)
+			expectHeld(writer, 0, 1<<20)
+			writer.Run("DEL " + words[1])
+			go reader.Send("PING")
+			if got := reader.Receive(); strings.Count(got, strings.Repeat("0", 996)) != 2000 || reader.Receive() != "PONG" {
+				t.Errorf("%s: %d bytes, %.80s", request, len(got), got)
+			}
+		}
+	})
+}
+
+func TestLongTransactionOfRemovalsIsUndoneWhole(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		const each = "for i = 1, 600 do "
+		client := c.Client(2)
+		client.Do("EVAL", each+"redis.call('set', i, i, 'ex', 900) redis.call('sadd', 'set'..i, i) end", "0")
+		before := contentsOf(client)
+		const removals = each + "redis.call('del', i, 'set'..i, i, 'absent') if i % 100 == 0 then redis.call('set', i, 'again') end end "
+		expectPrefix(t, client.Do("EVAL", removals+"redis.call('set', string.rep('k', 70000), 1)", "0"), "-ERR")
+		expectContents(c.Client(1), before)
+		client.Do("EVAL", removals, "0")
+		for host := 1; host <= 2; host++ {
+			expectContents(c.Client(host), "100=again; 200=again; 300=again; 400=again; 500=again; 600=again")
+		}
+	})
+}
+
+// A request of many items is edited in steps, and has the effect of its items one by one.
+func TestLongEditsEqualTheirItems(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		for _, q := range []struct{ command, item, remove, read string }{
+			{"SADD", "m%d", "SREM", "SORT_RO %s ALPHA"},
+			{"HSET", "m%d v", "HDEL", "HGETALL %s"},
+			{"ZADD", "%d m%[1]d", "ZREM", "ZRANGE %s 0 -1 WITHSCORES"},
+			{"LPUSH", "m%d", "", "LRANGE %s 0 -1"},
+		} {
+			var items, names, singles []string
+			for i := range 1100 {
+				item := fmt.Sprintf(q.item, i%1000)
+				items, names, singles = append(items, item), append(names, fmt.Sprint("m", i)), append(singles, q.command+" single "+item)
+			}
+			client.Try(singles...)
+			added := client.Words(q.command + " long " + strings.Join(items, " "))
+			want := client.Words(fmt.Sprintf(q.read, "single"))
+			for host := 1; host <= 2; host++ {
+				if got := c.Client(host).Words(fmt.Sprintf(q.read, "long")); got != want || (added != "#1000" && q.remove != "") {
+					t.Errorf("h%d, %s: %s, %.80s", host, q.command, added, got)
+				}
+			}
+			if q.remove != "" {
+				client.Expect("#1000", append([]string{q.remove, "long"}, names...)...)
+				client.Expect("#0", "EXISTS", "long")
+			}
+			client.Run("FLUSHDB")
+		}
+	})
+}

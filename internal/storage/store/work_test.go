@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"fmt"
+	"testing"
+
+	"lateral/cache"
+)
+
+const workLimit = 4 << 20
+
+// fullBudget has keys up to its limit, of which so many percent have a TTL.
+func fullBudget(t *testing.T, now *int64, percent int) (*Budget, *fixture) {
+	b := NewBudget(func() int64 { return *now })
+	g := open(t, Config{MaxObjects: -1, Budget: b})
+	b.SetLimit(workLimit)
+	for i := 0; b.Used() < workLimit-20_000; i++ {
+		var attr *cache.Attributes
+		if i%100 < percent {
+			attr = forAnHour
+		}
+		g.putMany(fmt.Sprint(i, ":"), 1, 1000, attr)
+	}
+	return b, g
+}
+
+func TestReservationEvictsWhatItNeedsInSteps(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	const growth, buffers = 1 << 20, 1 << 20
+	if !b.Reserve(1, Work{Buffers: buffers, Growth: growth}) {
+		t.Fatal("refused")
+	}
+	before := b.Used()
+	if !b.Admit() || before-b.Used() > 2*maxMargin {
+		t.Errorf("a small write has evicted %d bytes for it", before-b.Used())
+	}
+	for b.Clear(t.Context()) {
+	}
+	want := int64(growth + buffers - workLimit/standingPart)
+	if free := b.Unused(); free < want || free > want+maxMargin {
+		t.Errorf("%d bytes are free, want %d", free, want)
+	}
+}
+
+func TestReservationSparesTheFewKeysWithATTL(t *testing.T) {
+	now := int64(base)
+	b, g := fullBudget(t, &now, 3)
+	keys := g.Len()
+	if b.Reserve(1, Work{Buffers: workLimit / 4}) {
+		t.Error("more is granted than there is")
+	}
+	if !b.Reserve(1, Work{Buffers: workLimit / utmostPart}) {
+		t.Error("the memory that holds no data is refused")
+	}
+	if b.Clear(t.Context()) || g.Len() != keys {
+		t.Errorf("%d keys are evicted", keys-g.Len())
+	}
+}
+
+func TestReservationsAddUpAndExpire(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	half := Work{Results: b.MostWork()/2 + 1}
+	if !b.Reserve(1, half) || b.Reserve(2, half) {
+		t.Fatal("the first must be granted, and the second not")
+	}
+	now += reservationLife + 1
+	b.Review()
+	if b.Reserved() != 0 || !b.Reserve(2, half) {
+		t.Errorf("%d bytes stay reserved for a host that has died", b.Reserved())
+	}
+}
+
+func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
+	const limit = 64 * 4 * limitStep
+	b := NewBudget(func() int64 { return base })
+	g := open(t, Config{MaxObjects: -1, Budget: b})
+	g.putMany("page", limit/8000, 8000, forAnHour)
+	b.SetLimit(limit)
+	b.Add(3 * limitStep)
+	before := b.Used()
+	if !b.Admit() || before-b.Used() > 2*limitStep {
+		t.Errorf("one write has evicted %d bytes", before-b.Used())
+	}
+	b.Review()
+	if b.Used() > limit {
+		t.Errorf("%d bytes are left above the limit", b.Used()-limit)
+	}
+}
