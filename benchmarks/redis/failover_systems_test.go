@@ -118,7 +118,7 @@ func startSentinel(t *testing.T, downAfter time.Duration) *site {
 }
 
 func awaitReplica(s *site) {
-	lab.Eventually(s.T, lab.Patience, func() error {
+	lab.Eventually(s.T, loadPatience, func() error {
 		roles := ask(s.primary, redisPort, "ROLE") + ask(s.follower, redisPort, "ROLE")
 		if !strings.Contains(roles, "master") || !strings.Contains(roles, "connected") {
 			return fmt.Errorf("the servers have the roles %s", roles)

@@ -30,6 +30,7 @@ func scenarios() []harness.Scenario {
 		{Name: "passes", About: "CPU time of KEYS and of a whole SCAN among a million keys", Dir: disk, Job: new(passesJob)},
 		{Name: "growth", About: "how the time of each command grows with its data", Dir: disk, Job: new(growthJob)},
 		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},
+		{Name: "large", About: "each command with a twentieth of maxmemory, in a full cache", Dir: disk, Job: new(largeJob)},
 		{Name: "hitrate", About: "the hits of the eviction policies", Dir: disk, Job: new(hitRateJob)},
 		{Name: "bytes", About: "what each write costs on the link and on disk", Job: &testJob{tests: "TestBytesOf.*"}},
 		{Name: "failover", About: "seconds without service and lost writes, beside Sentinel; needs root", Job: &testJob{tests: "TestFailover.*"}},

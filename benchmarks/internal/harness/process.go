@@ -167,6 +167,13 @@ func (g Group) Most(read func(pid int) int64) (most int64) {
 	return most
 }
 
+// ResetPeaks has Peak begin anew. A system without that file has no Peak either.
+func (g Group) ResetPeaks() {
+	for _, p := range g {
+		os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID), []byte("5"), 0)
+	}
+}
+
 // Settle waits, up to a limit, until the processes use less than a tenth of a core. Deferred work, such as a
 // garbage collection, then counts for this system and does not slow down the next.
 func (g Group) Settle(limit time.Duration) {
