@@ -3,6 +3,8 @@
 package db
 
 import (
+	"sync"
+
 	"lateral/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
@@ -112,23 +114,27 @@ func (w *Write) evict(kind cache.EventKind, heat int64) {
 	w.lose(kind, 0)
 }
 
+// notices spares a full cache, in which nearly every write evicts, the garbage of one change for each key.
+var notices = sync.Pool{New: func() any { return new(cache.Change) }}
+
 func (d *DB) recordNotice(key string, version cache.Stamp, heat int64, toLog bool) {
-	notice := journal.Removal(d.keys.Name, cache.Remove, key, store.Successor(version))
+	notice := notices.Get().(*cache.Change)
+	defer notices.Put(notice)
+	*notice = journal.Removal(d.keys.Name, cache.Remove, key, store.Successor(version))
 	notice.Hash = changelog.NoticeHash(heat)
-	d.recordPart(&notice, journal.Dropped, toLog)
+	d.recordPart(notice, journal.Dropped, toLog)
+	*notice = cache.Change{} // the key would keep the value in memory
 }
 
-// Evicted is store.Hooks.Evicted for a table that has a role in the log. No older version can follow there, so it
-// leaves no marker.
-func (d *DB) Evicted(rec store.Record) (leavesMarker bool) {
-	d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+// Evicted is store.Hooks.Lost.
+func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
+	d.keys.History.Replaced(rec.Key, version, cache.Stamp{})
 	if rec.State != cache.Live {
-		return false
+		return
 	}
 	logs := d.table.Role() == store.Primary && !rec.SharedStamp().IsZero()
 	d.recordNotice(rec.Key, rec.OrderStamp(), max(rec.Accessed, rec.LifeBegan()), logs)
 	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
-	return false
 }
 
 // Outdate evicts a version on all copies, since a tier has its successor. The caller is the primary.

@@ -124,7 +124,7 @@ func (d *database) completeTable(c *store.Config) {
 	}
 	if !h.tiered {
 		c.Order = h
-		c.Hooks.Evicted = func(rec store.Record) bool { return d.Evicted(rec) }
+		c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { d.Evicted(rec, version) }
 	}
 }
 

@@ -44,12 +44,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 			m.db.Expire(now, key, hash, fields)
 		}
 	}
-	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		if m.Table().Role() == store.Independent {
-			return ofMirror.Evicted(rec)
-		}
-		return m.db.Evicted(rec)
-	}
+	c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { m.db.Evicted(rec, version) }
 }
 
 // openDatabase follows region.New. files may be nil.

@@ -33,6 +33,10 @@ type Hooks struct {
 	// room. It reports whether to leave a marker for EvictedNewer.
 	Evicted func(rec Record) (leavesMarker bool)
 
+	// Lost, if set, takes the place of Evicted while the table has a role in a log. No older version can follow there,
+	// so no marker is left. The record may lack its value; version is the SharedVersion that it has with it.
+	Lost func(rec Record, version cache.Stamp)
+
 	// Chosen precedes Evicted for a shared element that the Budget has chosen, by that heat.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
 

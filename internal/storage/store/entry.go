@@ -109,6 +109,12 @@ func (e *Entry) Record() (rec Record) {
 	return rec
 }
 
+// header is Record without the value, which a packed collection would have to be unpacked for.
+func (e *Entry) header() Record {
+	el := cache.Element{Key: e.Key(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
+	return Record{Element: el, Shared: e.shared, Hidden: e.Hidden()}
+}
+
 func (e *Entry) loadRecord(rec *Record) {
 	e.load(&rec.Element)
 	rec.Shared = e.shared

@@ -85,12 +85,19 @@ func (t *Table) evictForBounds(s *shard, slot uint32) {
 	t.evictSlot(s, slot)
 }
 
+func (t *Table) evictsInLog() bool { return t.hooks.Lost != nil && t.Role() != Independent }
+
 func (t *Table) evictSlot(s *shard, slot uint32) {
 	e := s.at(slot)
 	if isLive(e.state) {
 		t.evictions.Add(1)
 	}
 	if e.state == evictedMarker {
+		t.remove(s, e, slot)
+		return
+	}
+	if t.evictsInLog() {
+		t.hooks.Lost(e.header(), e.SharedVersion())
 		t.remove(s, e, slot)
 		return
 	}

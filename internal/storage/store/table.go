@@ -263,7 +263,11 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	if isLive(rec.State) && t.neverFits(int64(len(rec.Key)+rec.Value.Size()), rec.Attr) {
 		t.Drop(rec.Key, hash) // rather than everything else first
-		t.hooks.Evicted(rec)
+		if t.evictsInLog() {
+			t.hooks.Lost(rec, rec.SharedVersion())
+		} else {
+			t.hooks.Evicted(rec)
+		}
 		return
 	}
 	s := t.shard(hash)
