@@ -117,18 +117,32 @@ func (w *Write) setLifetime(c *cache.Command) cache.Reply {
 			return cache.Reply{}
 		}
 	}
+	w.renew(c.Attr, fetched)
+	return cache.Reply{Found: true, Stamp: w.at.Entry.Stamp()}
+}
+
+// Renew gives the key the lifetime of some attributes, if it holds a string or a collection. After false nothing has
+// changed, and the caller uses Apply.
+func (w *Write) Renew(attr *cache.Attributes) (done bool) {
+	if !w.copied() || (w.at.Entry.Form() != cache.FormBytes && w.at.Entry.Form() != cache.FormCollection) {
+		return false
+	}
+	w.renew(attr, false)
+	return true
+}
+
+func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	w.saveLifetime()
 	life := cache.Element{Stamp: w.begin(saved)}
-	life.Attr = w.attributes(c.Attr, life.Stamp)
+	life.Attr = w.attributes(attr, life.Stamp)
 	e := w.at.Entry
-	w.restamp(e.Stamp(), e.Attr().WithLife(&life))
+	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
 	how := cache.Value{Form: changelog.FormLifetime}
 	if fetched || !w.copied() { // other copies may lack the value
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
 		w.change.local = !w.copied()
 	}
 	w.wrote(how)
-	return cache.Reply{Found: true, Stamp: e.Stamp()}
 }
 
 // storeFetched stores the element that a command has found in a tier, unless it has ended since.

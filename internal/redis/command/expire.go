@@ -75,6 +75,13 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
+	if !e.absolute && n > 0 && condition == (expireCondition{}) {
+		done := keyspace.TryExpire(ks, args[1], n*e.unit)
+		if done {
+			w.Int(1)
+			return nil
+		}
+	}
 	applied := false
 	err = ks.Update(args[1], func(old keyspace.Value) (keyspace.Change, error) {
 		applied = old.Found() && condition.allows(ownDeadline(&old), deadline)

@@ -162,6 +162,22 @@ func TrySwap(s *Session, key, expected, value []byte, ms int64) (done bool) {
 	return done
 }
 
+// TryExpire gives a key of a database a lifetime of so many ms, which are more than 0. After false nothing has changed,
+// and the caller uses Update.
+func TryExpire(s *Session, key []byte, ms int64) (done bool) {
+	k := s.Key(key)
+	w := s.begin(k, Event{classGeneric, "expire"})
+	if w == nil {
+		return false
+	}
+	done = w.Renew(s.lastLifetime.of(k.Region, ms))
+	if done {
+		s.Hits++
+	}
+	s.end(k.Region, w, done)
+	return done
+}
+
 // MaxTries limits how often a command or script is repeated because a key was written between
 // its read and its write.
 const MaxTries = 1000
