@@ -128,6 +128,21 @@ func (c *client) skipTo(prefix string) {
 
 func (c *client) expectValue(v string) { c.expect("$100\r", v) }
 
+// expectLong reads a string that may exceed the buffer, and allocates nothing for it.
+func (c *client) expectLong(v string) {
+	c.expect("$" + strconv.Itoa(len(v)) + "\r")
+	for v != "" && c.err == nil {
+		var part []byte
+		part, c.err = c.replies.Peek(min(len(v), c.replies.Size()))
+		if string(part) != v[:len(part)] {
+			c.fail("the value differs")
+		}
+		c.replies.Discard(len(part))
+		v = v[len(part):]
+	}
+	c.expect("\r")
+}
+
 func (c *client) reply() (r respclient.Reply) {
 	c.flush()
 	if c.err == nil {

@@ -27,10 +27,11 @@ import (
 // Each row of rates has new processes. Within a round the clients use each host and each server in turn.
 type clusterJob struct {
 	bench
-	rows, profiles    string
-	rounds, keys      int
-	duration          time.Duration
-	contention, write bool
+	rows, profiles string
+	rounds, keys   int
+	duration       time.Duration
+	profileKind    string
+	write          bool
 
 	chosen  func(row string) bool
 	results []result
@@ -43,7 +44,7 @@ func (j *clusterJob) Flags(flags *flag.FlagSet) {
 	flags.DurationVar(&j.duration, "time", 400*time.Millisecond, "length of each measurement of a rate")
 	harness.Count(flags, &j.keys, "keys", 10_000_000, "size of the large data set; the default needs 10 GB of memory and 15 GB of disk")
 	flags.StringVar(&j.profiles, "profile", "", "a directory for CPU profiles of the rates, with the clients on a follower")
-	flags.BoolVar(&j.contention, "contention", false, "with -profile: profiles of the waits for locks, in place of CPU time")
+	flags.StringVar(&j.profileKind, "kind", "profile", "with -profile: \"block\" for the waits for locks, or \"allocs\" for garbage, in place of CPU time")
 	flags.BoolVar(&j.write, "write", false, "replace the table of "+pagePath+" and its plot")
 }
 

@@ -35,7 +35,7 @@ func byCPU(a, b *series) int  { return cmp.Compare(harness.Median(a.cpu), harnes
 func (j *clusterJob) compareRates(w workload) error {
 	var all []*series
 	for _, p := range j.products() {
-		s, err := j.start(p, layout{hosts: w.hosts})
+		s, err := j.start(p, layout{hosts: w.hosts, settings: w.settings})
 		if err != nil {
 			return err
 		}
@@ -50,6 +50,12 @@ func (j *clusterJob) compareRates(w workload) error {
 				}
 			}
 			all = append(all, &series{system: s, clients: clients})
+		}
+		if w.enter == nil {
+			continue
+		}
+		if err := w.enter(&subject{system: s, writers: all[len(all)-1].clients}); err != nil {
+			return s.explain(err)
 		}
 	}
 	defer confineClients()()
@@ -82,13 +88,10 @@ func compareSeries(w workload, hosts, servers []*series) result {
 const profileSeconds = 5
 
 func (j *clusterJob) profile(s *series, w workload) error {
-	kind := "profile"
-	if j.contention {
-		kind = "block"
-	}
+
 	var group errgroup.Group
 	for _, h := range s.system.hosts {
-		group.Go(func() error { return h.profile(kind, filepath.Join(j.profiles, w.name+"-"+h.name+".pprof")) })
+		group.Go(func() error { return h.profile(j.profileKind, filepath.Join(j.profiles, w.name+"-"+h.name+".pprof")) })
 	}
 	_, err := s.system.drive(s.clients, profileSeconds*time.Second, w.step)
 	return errors.Join(err, group.Wait())

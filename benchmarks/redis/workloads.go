@@ -17,9 +17,11 @@ type workload struct {
 	goal        goal
 	hosts       int
 	clients     int
-	waits       bool                // a server gets WAIT 1 0 with each write
-	prepare     func(c *client)     // once for each client; may be nil
-	step        func(c *client) int // returns the operations that it has done
+	waits       bool                 // a server gets WAIT 1 0 with each write
+	settings    []string             // of each process
+	enter       func(*subject) error // precedes the first step; may be nil
+	prepare     func(c *client)      // once for each client; may be nil
+	step        func(c *client) int  // returns the operations that it has done
 }
 
 const (
@@ -43,6 +45,8 @@ var writes = []request{
 	{"ZADD", ":", func(c *client, n int) { c.send("ZADD", "ranks", strconv.Itoa(rand.N(spread)), key(n)) }},
 }
 
+var renewal = request{"EXPIRE", ":1", func(c *client, n int) { c.send("EXPIRE", key(n), "86400") }}
+
 const limiterScript = `local n = redis.call('INCR', KEYS[1])
 if n == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
 return n`
@@ -55,6 +59,8 @@ func workloads(tools string) []workload {
 	for _, r := range writes {
 		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", goal: atLeast(1), step: r.times(pipeline)})
 	}
+	all = append(all, workload{name: "expire-16", title: "EXPIRE, pipelined", goal: atLeast(1), enter: seedSpread, step: renewal.times(pipeline)})
+	all = append(all, statesOfProduction()...)
 	for _, r := range writes {
 		all = append(all, workload{name: strings.ToLower(r.name) + "-1", title: r.name + ", beside WAIT 1 0", goal: atLeast(1), waits: true, step: r.times(1)})
 	}
