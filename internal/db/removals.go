@@ -29,7 +29,7 @@ type removing struct {
 	before store.Entry
 }
 
-// prepareRemoval precedes the removal of a key, and says who provides for its undo.
+// prepareRemoval precedes the removal of a key, and says what provides for its undo.
 func (tx *Tx) prepareRemoval(w *Write) saving {
 	if tx.changes.len < longTx {
 		return saveWhole

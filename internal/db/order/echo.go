@@ -13,7 +13,7 @@ import (
 const minEcho = 1 << 10
 
 // An echoSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
-// right whoever has made the change.
+// right for a change from any source.
 type echoSource struct {
 	mu      sync.Mutex    // guards what follows; a writer that merges holds no gate
 	feed    *replica.Feed // of the origin; nil while no such request runs

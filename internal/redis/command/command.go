@@ -99,6 +99,7 @@ const (
 	Negotiates       // chooses the protocol that its first argument names
 	Probe            // shows clients whether data is served, so it waits for the database
 	Container        // has subcommands; their names begin Usage
+	Configures       // has subcommands that change settings or users
 	Connection       // needs the client's connection, so it cannot be forwarded
 	Fast             // takes constant or logarithmic time; set by NewTable
 )

@@ -5,13 +5,24 @@ package keyspace
 import (
 	"math"
 
+	"lateral/internal/db"
 	"lateral/internal/redis/wire"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/store"
 )
 
 // A command claims the memory for a large result before it allocates that, and before its first change. If the claim
 // fails, the owner of the session reserves the memory outside the gate, and runs the command again. The writes of a
 // transaction are undone for that.
+
+// Work is the memory that a command reserves.
+type Work = store.Work
+
+// SharesValue reports whether the log and the queue for the disk refer to a value of a size, and do not copy it.
+func SharesValue(size int64) bool { return size > changelog.PartSize }
+
+// TxBytes is that of package db.
+func TxBytes(keys, size int, stores bool) int { return db.TxBytes(keys, size, stores) }
 
 // Budget returns that of the node, or one without a limit if no region is in its memory. It takes no lock.
 func (k *Keyspace) Budget() *store.Budget {

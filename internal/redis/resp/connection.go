@@ -28,7 +28,7 @@ func connectionCommands() []command.Command {
 			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
 		{Name: "COMMAND", Arity: -1, Flags: ofServer | command.Container, Control: command.Describe,
 			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
-		{Name: "CONFIG", Arity: -2, Flags: container, Control: onClient(runConfig),
+		{Name: "CONFIG", Arity: -2, Flags: container | command.Configures, Control: onClient(runConfig),
 			Usage: "GET|SET|REWRITE|RESETSTAT …", Summary: "reads settings, and changes them for all hosts"},
 		{Name: "INFO", Arity: -1, Flags: ofServer, Control: onServer(runInfo),
 			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},

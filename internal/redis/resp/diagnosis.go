@@ -33,7 +33,7 @@ func diagnosisCommands() []command.Command {
 			Summary: "has no effect: every node answers reads"},
 		{Name: "READWRITE", Arity: 1, Flags: ofServer, Control: onServer(replyOK),
 			Summary: "has no effect: every node takes writes"},
-		{Name: "ACL", Arity: -2, Flags: container, Control: onClient(runACL),
+		{Name: "ACL", Arity: -2, Flags: container | command.Configures, Control: onClient(runACL),
 			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
 			Usage: "LIST", Summary: "an empty list"},

@@ -172,7 +172,7 @@ func (r *requestRoom) Reserve(size int) bool {
 func (r *replyRoom) Reserve(size int) bool {
 	c := (*client)(r)
 	switch {
-	case c.reading == notReading || (c.reading == repeatedRead && c.reservation.held()): // it must not wait for those who wait for its turn
+	case c.reading == notReading || (c.reading == repeatedRead && c.reservation.held()): // it must not wait for clients that wait for its turn
 		c.mayOverdraw = c.mayOverdraw || size > promptSize
 		c.memory.charge(replyBuffer, size)
 		c.server.beforeBuffer(size)

@@ -9,7 +9,6 @@ import (
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/store"
 )
 
 func transactionCommands() []command.Command {
@@ -30,7 +29,7 @@ type transaction struct {
 	queued    []command.Request // with copies of their arguments; only while open
 	packed    packedQueue       // the commands that follow those
 	bytes     int               // of both
-	work      store.Work        // what they need to run
+	work      keyspace.Work     // what they need to run
 	compacted bool              // the heap has pages for the longest queue
 	watched   keyspace.Watchlist
 }

@@ -8,8 +8,8 @@ import (
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -59,7 +59,7 @@ func (tx *transaction) addWork(cmd *command.Command, args [][]byte) {
 	size := wire.Size(args)
 	tx.work.Buffers += int64(size + requestBytes + sliceHeader*(1+len(args))) // the message to the primary, and the words
 	if cmd.Has(command.Write) {
-		tx.work.Results += int64(db.TxBytes(cmd.KeyCount(args), size, cmd.Has(command.DenyOOM)))
+		tx.work.Results += int64(keyspace.TxBytes(cmd.KeyCount(args), size, cmd.Has(command.DenyOOM)))
 	}
 }
 

@@ -8,12 +8,11 @@ import (
 	"time"
 
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/changelog"
-	"lateral/internal/storage/store"
 )
 
-// A command that takes more than a little memory reserves it first (store.Work), on all hosts if it writes:
+// A command that takes more than a little memory reserves it first (keyspace.Work), on all hosts if it writes:
 //
 //  1. The primary evicts keys for it, in steps between which others write.
 //  2. When its copies have those evictions, each host turns the gaps that they have left into free pages.
@@ -26,7 +25,7 @@ import (
 type reservation struct {
 	*client
 	owner uint64 // 0 unless the client has the server's turn
-	work  store.Work
+	work  keyspace.Work
 }
 
 const (
@@ -47,11 +46,11 @@ const (
 func reachOf(cmd *command.Command) reach { return reach(cmd.Has(command.Write | command.Executes)) }
 
 // workOf estimates what a request takes beside the client's buffer.
-func workOf(cmd *command.Command, args [][]byte) store.Work {
+func workOf(cmd *command.Command, args [][]byte) keyspace.Work {
 	const recordFraming, entryBytes, memberBytes = 24, 64, 16
 	size, words, keys := int64(wire.Size(args)), int64(len(args)), int64(cmd.KeyCount(args))
-	w := store.Work{Buffers: size + sliceHeader*words} // the message to the primary, or else the reply
-	sharesValues := cmd.Has(command.Stores) && size/keys > changelog.PartSize
+	w := keyspace.Work{Buffers: size + sliceHeader*words} // the message to the primary, or else the reply
+	sharesValues := cmd.Has(command.Stores) && keyspace.SharesValue(size/keys)
 	if cmd.Has(command.Write) && !sharesValues {
 		w.Buffers += size + 2*recordFraming*keys // the log and the queue for the disk, less the message
 	}
@@ -63,7 +62,7 @@ func workOf(cmd *command.Command, args [][]byte) store.Work {
 
 // prepare reserves what a large request or transaction needs, and returns why that is refused.
 func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
-	var w store.Work
+	var w keyspace.Work
 	executes := cmd.Has(command.Executes) && r.tx.runnable()
 	switch {
 	case executes:
@@ -118,16 +117,16 @@ func (r *reservation) raiseResults(bytes int64, hosts reach) (raised bool) {
 	if bytes <= r.work.Results+r.work.Growth {
 		return false
 	}
-	w := store.Work{Buffers: max(r.work.Buffers, r.server.budget.used.Load()), Results: bytes}
+	w := keyspace.Work{Buffers: max(r.work.Buffers, r.server.budget.used.Load()), Results: bytes}
 	return r.raise(w, hosts) == nil
 }
 
-func noRoomFor(w store.Work) wire.Shortage {
+func noRoomFor(w keyspace.Work) wire.Shortage {
 	return wire.Short(0, "the command needs %d MiB to work in, for which maxmemory leaves no room: ask for less at once", w.Total()>>20)
 }
 
 // raise replaces the reservation by a larger one. end must follow in any case.
-func (r *reservation) raise(w store.Work, hosts reach) error {
+func (r *reservation) raise(w keyspace.Work, hosts reach) error {
 	s, budget := r.server, r.server.space.Budget()
 	if budget.Bound() > 0 && w.Total() > budget.MostWork() {
 		return noRoomFor(w)
@@ -179,8 +178,8 @@ func (r *reservation) end() {
 		return
 	}
 	s := r.server
-	s.space.Budget().Reserve(r.owner, store.Work{})
+	s.space.Budget().Reserve(r.owner, keyspace.Work{})
 	s.config.Bus.Request(verbReserve, workRequest{Owner: r.owner}.encode())
-	r.owner, r.work = 0, store.Work{}
+	r.owner, r.work = 0, keyspace.Work{}
 	<-s.turn
 }

@@ -10,14 +10,14 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/store"
 )
 
 // A workRequest has a host hold a reservation, or without work end it. It travels as JSON.
 type workRequest struct {
 	Owner uint64
-	store.Work
+	keyspace.Work
 	Pages int64 // bytes that are to be in free pages before the reply
 }
 
@@ -68,7 +68,7 @@ func (s *Server) prepareWork(ctx context.Context, r workRequest) (reply string) 
 }
 
 // peerPatience bounds the wait for another host's part of a reservation. A silent one is soon no copy any more.
-func peerPatience(w store.Work) time.Duration {
+func peerPatience(w keyspace.Work) time.Duration {
 	const bytesPerSecond = 8 << 20
 	return 2*time.Second + time.Duration(w.Total()/bytesPerSecond)*time.Second
 }

@@ -64,7 +64,7 @@ func (c *clientAccess) put(l *shared.Lock, change edit) error {
 // editsSettings reports whether EXEC would carry out a command that calls editUsers.
 func (tx *transaction) editsSettings() bool {
 	return tx.runnable() && slices.ContainsFunc(tx.queued, func(q command.Request) bool {
-		return (q.Command.Name == "CONFIG" || q.Command.Name == "ACL") && isOneOf(q.Args[1], "set setuser deluser")
+		return q.Command.Has(command.Configures) && isOneOf(q.Args[1], "set setuser deluser")
 	})
 }
 
