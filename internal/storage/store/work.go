@@ -173,8 +173,9 @@ func (b *Budget) lacksClearance() bool {
 
 // evictForWork evicts one step of that. The caller holds mu.
 func (b *Budget) evictForWork() {
-	end, now := b.used.Load()-maxMargin, b.now()
+	end := b.used.Load() - maxMargin
 	for more := true; more && b.lacksClearance() && b.used.Load() > end; {
+		now := b.now()
 		more = b.evictOne(now, caches) || b.evictOne(now, sessions)
 		if !more {
 			b.work.cleared.Store(0)
