@@ -65,11 +65,11 @@ func (u User) private(path string, st fs.FileInfo) error {
 }
 
 // readsByGroup reports whether root has given a file to a group of the user, for reading only.
-// Kubernetes mounts a Secret so (fsGroup), and has no way to give it to the user. Root's own group
+// Kubernetes mounts a Secret so (fsGroup), and Debian keeps TLS keys so (ssl-cert). Root's own group
 // does not count: many containers run in it.
 func (u User) readsByGroup(path string, st fs.FileInfo) bool {
 	s, ok := st.Sys().(*syscall.Stat_t)
-	if !ok || s.Uid != 0 || s.Gid == 0 || st.Mode().Perm() != 0o440 {
+	if !ok || s.Uid != 0 || s.Gid == 0 || st.Mode().Perm()&^0o200 != 0o440 {
 		return false
 	}
 	return !hasACL(path) && u.inGroup(int(s.Gid))

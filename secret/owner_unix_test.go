@@ -108,6 +108,7 @@ func TestSecretOfKubernetes(t *testing.T) {
 		taken        bool
 	}{
 		"its group":           {0, nogroup, 0o440, true},
+		"a TLS key of Debian": {0, nogroup, 0o640, true},
 		"another group":       {0, nogroup - 1, 0o440, false},
 		"another user's file": {nobody - 1, nogroup, 0o440, false},
 		"the group may write": {0, nogroup, 0o460, false},
