@@ -61,8 +61,9 @@ func countOn(c *cluster.Cluster, hosts ...int) (stop func()) {
 	for i, host := range hosts {
 		client := c.Client(host)
 		clients.Go(func() {
-			for !done.Load() {
-				replies[i] = append(replies[i], client.Try("INCR orders"))
+			for connected := true; connected && !done.Load(); {
+				reply := client.Try("INCR orders")
+				replies[i], connected = append(replies[i], reply), reply != ""
 				time.Sleep(20 * time.Millisecond)
 			}
 		})
