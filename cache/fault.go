@@ -42,3 +42,10 @@ type HostDifference struct {
 	Here  Setting `json:"here"`
 	There Setting `json:"there"`
 }
+
+// An Override is a flag or a line of one host that has no effect, because the cluster has another value.
+type Override struct {
+	Name    string  `json:"name"` // of a setting of Redis's, or "users"
+	Own     Setting `json:"own"`
+	InForce Setting `json:"in_force"`
+}

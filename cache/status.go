@@ -28,6 +28,7 @@ type Status struct {
 
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 	Differences []HostDifference   `json:"differences,omitempty"`
+	Overridden  []Override         `json:"overridden,omitempty"`
 	Backup      *BackupStatus      `json:"backup,omitempty"` // nil without Redis databases, and on a witness
 	Access      ClientAccess       `json:"access,omitzero"`
 }

@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Too many clients"
-          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a leak with CLIENT LIST, or on NAME: lateral config set maxclients N."
+          description: "lateral status has the details. Why it matters: new clients cannot connect. What to do: look for a leak with CLIENT LIST, or on NAME: lateral config set maxclients -."
 
       - alert: LateralClockRefused
         expr: increase(lateral_links_refused_clock_total[10m]) > 0
@@ -69,7 +69,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Hosts differ"
-          description: "lateral status has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: give all hosts the same flags and redis.conf, or choose one value for all: lateral config set NAME VALUE."
+          description: "lateral status has the details. Why it matters: answers or access depend on the host that a client reaches, or on which is the primary. What to do: give all hosts the same flags and redis.conf, and restart those that changed one at a time."
+
+      - alert: LateralConfigOverridden
+        expr: lateral_health_problems{code="config-overridden"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Flag without effect"
+          description: "lateral status has the details. Why it matters: the cluster's value counts, so the host does not do what its configuration says. What to do: remove it from the flags or redis.conf of that host, and restart it. Or let the hosts' own values count again: lateral config unset NAME."
 
       - alert: LateralDataMissing
         expr: lateral_persist_missing_nodes > 0

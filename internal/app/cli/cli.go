@@ -89,6 +89,7 @@ func newParser(cli *commands) *kong.Kong {
 	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(printHelp),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}))
 	declareVariables(parser)
+	declareSettings(commandNamed(parser, "run"))
 	return parser
 }
 

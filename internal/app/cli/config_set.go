@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -58,7 +59,7 @@ func (r *runningService) change(ctx context.Context, s *console.Streams, verb, n
 
 type setCmd struct {
 	Name  string `arg:"" help:"As for CONFIG SET."`
-	Value string `arg:"" help:"The value; - reads it from standard input, where other users cannot see it."`
+	Value string `arg:"" help:"The value; - asks for it, or reads it from standard input, where other users cannot see it."`
 	runningService
 }
 
@@ -86,12 +87,15 @@ func (c *setCmd) Run(ctx context.Context, s *console.Streams) error {
 	return err
 }
 
-// value asks twice on a terminal, because a typing error that nobody sees would lock the applications out.
+// value prompts twice for a password on a terminal, because a hidden typing error would lock the applications out.
 func (c *setCmd) value(ctx context.Context, s *console.Streams) (string, error) {
 	if c.Value != "-" {
 		return c.Value, nil
 	}
-	value, err := s.ReadSecret(ctx, "New "+console.Escape(c.Name))
+	if s.Interactive() && setting.Lookup(strings.ToLower(c.Name)) != setting.RequirePass {
+		return s.ReadLine(ctx, "New "+console.Escape(c.Name))
+	}
+	value, err := s.ReadSecret(ctx, "New password")
 	if err != nil || !s.Interactive() {
 		return value, err
 	}

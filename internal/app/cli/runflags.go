@@ -17,6 +17,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/app/service"
+	"lateral/internal/redis/setting"
 )
 
 // RunOptions returns the options that lateral run gets from arguments and an environment. It reads no file.
@@ -106,7 +107,7 @@ func redisFlags(run *kong.Node, args []string) (out, directives []string) {
 			values, args = args[:n], args[n:]
 		}
 		switch {
-		case flagNamed(run, name) == nil:
+		case isLine(run, name):
 			line := name
 			for _, v := range values {
 				line += " " + redisconf.Quote(v)
@@ -175,6 +176,36 @@ func declareVariables(parser *kong.Kong) {
 	}
 }
 
+// declareSettings gives the flags of settings their help, and lists those that redisFlags turns into a --redis-line. It
+// follows declareVariables.
+func declareSettings(run *kong.Node) {
+	line := flagNamed(run, "redis-line")
+	for _, row := range setting.All() {
+		f := flagNamed(run, row.Name)
+		if f == nil {
+			f = &kong.Flag{Value: new(*line.Value), Group: line.Group}
+			f.Name, f.Flag = row.Name, f
+			run.Flags = append(run.Flags, f)
+		}
+		if f.Group.Key != line.Group.Key { // it has a syntax of its own
+			continue
+		}
+		f.PlaceHolder, f.Help = row.Type.Placeholder, row.Help
+		if row.Default != "" {
+			f.Help += " Default: " + row.Default + "."
+		}
+		if hasVariable(row.Name) && !row.PerDatabase() {
+			f.Help += " [$" + variableOf(row.Name) + "]"
+		}
+	}
+}
+
+// isLine reports whether the flag of a directive stands for a --redis-line, and has no field of its own.
+func isLine(run *kong.Node, directive string) bool {
+	f := flagNamed(run, directive)
+	return f == nil || len(f.Envs) == 0
+}
+
 // rivals are flags that set one thing, so that any of them overrides the variables of the others.
 var rivals = [][]string{
 	{"requirepass", "resp-password-file"}, {"dir", "state-dir"}, {"loglevel", "log-level"}, {"log-format", "log"},
@@ -219,11 +250,15 @@ func applyVariables(flags []*kong.Flag, origins map[string]string, getenv func(s
 	return nil
 }
 
+// hasVariable is false of directives whose variables programs may have for their own ends.
+func hasVariable(directive string) bool {
+	return !slices.Contains([]string{"user", "include", "timeout"}, directive)
+}
+
 // directiveVariables returns the lines of variables such as LATERAL_APPENDONLY.
 func directiveVariables(run *kong.Node, origins map[string]string, getenv func(string) string) (lines []string) {
 	for _, name := range redisconf.Names() {
-		ambiguous := name == "user" || name == "include" || name == "timeout" // programs may have these for their own ends
-		if ambiguous || flagNamed(run, name) != nil {
+		if !hasVariable(name) || !isLine(run, name) {
 			continue
 		}
 		value := variable(name, origins, getenv)

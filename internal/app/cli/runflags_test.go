@@ -66,7 +66,9 @@ func TestRunOptions(t *testing.T) {
 func TestHelpNamesTheVariableOfEachFlag(t *testing.T) {
 	t.Parallel()
 	for _, f := range commandNamed(newParser(&commands{}), "run").Flags {
-		if !strings.Contains(f.Help, "$"+variableOf(f.Name)) {
+		o, err := RunOptions(nil, environment(f.Name+"=1"))
+		isRead := err != nil || o.Origins[f.Name] != ""
+		if strings.Contains(f.Help, "$"+variableOf(f.Name)) != isRead {
 			t.Errorf("--%s: %s", f.Name, f.Help)
 		}
 	}

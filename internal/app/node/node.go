@@ -52,30 +52,31 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	version       string
-	loaderFailed  func(value any, stack []byte) error
-	service, host string
-	pid           int
-	files         []string
-	started       time.Time
-	ccf           *ccf.Config
-	network       Network
-	log           *slog.Logger
-	wall          func() time.Time // of time
-	time          sharedClock
-	timekeeping   timekeeping
-	clock         cache.Clock
-	regions       regions
-	channels      Channels
-	holds         *bulk.Holds
-	shared        *shared.Store
-	endpoints     []*endpoint
-	disks         disks
-	remotes       remotes
-	recording     recording
-	limiter       limiter
-	copies        journal.Copies
-	tx            db.Tx // of the ordered regions
+	version          string
+	loaderFailed     func(value any, stack []byte) error
+	service, host    string
+	pid              int
+	files            []string
+	started          time.Time
+	ccf              *ccf.Config
+	network          Network
+	log              *slog.Logger
+	wall             func() time.Time // of time
+	time             sharedClock
+	timekeeping      timekeeping
+	clock            cache.Clock
+	regions          regions
+	channels         Channels
+	holds            *bulk.Holds
+	shared           *shared.Store
+	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
+	endpoints        []*endpoint
+	disks            disks
+	remotes          remotes
+	recording        recording
+	limiter          limiter
+	copies           journal.Copies
+	tx               db.Tx // of the ordered regions
 
 	coverage    orderedCoverage
 	eviction    evictionState

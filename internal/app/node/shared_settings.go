@@ -13,6 +13,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/db/order"
 	"lateral/internal/db/shared"
+	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
 )
 
@@ -124,9 +125,24 @@ func (n *Node) sharedChanges() (_ <-chan struct{}, stop func()) {
 // Directives returns those of the node's ccf.Config.
 func (n *Node) Directives() map[string]cache.Setting { return n.ccf.Directives }
 
-// ReportSettings has the other hosts compare their settings with these.
-func (n *Node) ReportSettings(settings map[string]cache.Setting) {
+// ReportSettings has the other hosts compare their settings with these. logins are the host's passwords and users that
+// have no effect.
+func (n *Node) ReportSettings(settings map[string]cache.Setting, logins []cache.Override) {
+	n.overriddenLogins.Store(&logins)
 	if e := n.orderedEndpoint(); e != nil {
 		e.gossip.Report(settings)
 	}
+}
+
+// overridden returns the flags and lines of this host that have no effect.
+func (n *Node) overridden() []cache.Override {
+	chosen := n.Eviction()
+	for name, value := range n.shared.All(shared.ConfigPrefix) {
+		chosen[name] = cache.Setting{Value: value, Where: shared.Source}
+	}
+	list := setting.Overridden(n.ccf.Directives, chosen)
+	if logins := n.overriddenLogins.Load(); logins != nil {
+		list = append(list, *logins...)
+	}
+	return list
 }

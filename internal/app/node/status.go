@@ -32,7 +32,7 @@ func (n *Node) Status() cache.Status {
 	st.Databases = n.databaseRegions()
 	st.Memory, st.Order = n.Memory(), n.orderStatus()
 	st.Persistence = n.persistenceStatus()
-	st.Backup = n.archive.Load().Status()
+	st.Backup, st.Overridden = n.archive.Load().Status(), n.overridden()
 	if access := n.access.Load(); access != nil {
 		st.Access = (*access)()
 	}

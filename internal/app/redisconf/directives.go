@@ -3,34 +3,20 @@
 package redisconf
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
-	"math"
 	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"lateral/internal/storage/eviction"
-	"lateral/internal/transfer/archive/retention"
-
-	"lateral/internal/redis/resp/outputlimit"
+	"lateral/cache"
+	"lateral/internal/redis/setting"
 )
 
-// The directives are those of Redis 6 to 8 and of Valkey 9, those of package retention, backup-dir and last-copy-max-delay.
+// The directives are the rows of package setting, and the others of Redis 6 to 8 and of Valkey 9.
 var (
-	// Applied are the directives with an equivalent and one value.
-	Applied = strings.Fields(`acl-pubsub-default aclfile acllog-max-len appendfsync appendonly busy-reply-threshold dir latency-monitor-threshold log-format loglevel maxclients
-		databases hide-user-data-from-log lfu-decay-time lfu-log-factor maxmemory maxmemory-policy min-replicas-max-lag min-replicas-to-write
-		notify-keyspace-events port protected-mode requirepass slowlog-log-slower-than slowlog-max-len timeout
-		tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-key-file tls-port tls-protocols tracking-table-max-keys
-		unixsocket unixsocketgroup unixsocketperm backup-dir backup-every keep-flushed last-copy-max-delay`)
-
 	// examined have one value, which decides whether they are refused or reported.
 	examined = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
@@ -39,8 +25,8 @@ var (
 		tls-session-cache-size tls-session-cache-timeout tls-session-caching`)
 
 	// several may have more than one value.
-	several = strings.Fields(`bind client-output-buffer-limit latency-tracking-info-percentiles loadmodule oom-score-adj-values
-		rdma-bind rename-command replicaof save sentinel shutdown-on-sigint shutdown-on-sigterm user`)
+	several = strings.Fields(`latency-tracking-info-percentiles loadmodule oom-score-adj-values
+		rdma-bind rename-command replicaof save sentinel shutdown-on-sigint shutdown-on-sigterm slaveof user`)
 
 	// ofProcess say how the process runs and logs.
 	ofProcess = strings.Fields(`daemonize logfile pidfile supervised syslog-enabled`)
@@ -60,22 +46,29 @@ var (
 	families = strings.Fields(`active-defrag- aof- array- auto-aof- cluster- commandlog- crash- hash-max- lazyfree- list-
 		oom-score- rdb- rdma- repl- replica- set-max- slave- slowlog-entry- stream- syslog- zset-max-`)
 
-	aliases = map[string]string{"slaveof": "replicaof", "lua-time-limit": "busy-reply-threshold",
-		"min-slaves-to-write": "min-replicas-to-write", "min-slaves-max-lag": "min-replicas-max-lag"}
-
-	names = slices.Concat(Applied, examined, several, ofProcess, tuning, slices.Sorted(maps.Keys(aliases)))
+	others = slices.Concat(examined, several, ofProcess, tuning)
 )
 
-// Names returns the known directives, but for the families of those without effect.
-func Names() []string { return slices.Clone(names) }
+// Names returns the known directives, but for those of single databases and the families of those without effect.
+func Names() (names []string) {
+	for _, row := range setting.All() {
+		if !row.PerDatabase() {
+			names = append(names, strings.Fields(row.Name+" "+row.Alias)...)
+		}
+	}
+	return append(names, others...)
+}
 
-// Known reports whether Redis or Valkey has a directive.
+// Known reports whether Redis, Valkey or Lateral has a directive.
 func Known(name string) bool {
-	return slices.Contains(names, name) || familyOf(name) != "" || eviction.IsSetting(name)
+	return setting.Lookup(name) != nil || slices.Contains(others, name) || familyOf(name) != ""
 }
 
 // TakesSeveral reports whether a directive may have more than one value.
-func TakesSeveral(name string) bool { return slices.Contains(several, name) || name == "slaveof" }
+func TakesSeveral(name string) bool {
+	row := setting.Lookup(name)
+	return slices.Contains(several, name) || (row != nil && row.Type.Several)
+}
 
 func familyOf(name string) string {
 	for _, prefix := range families {
@@ -86,68 +79,60 @@ func familyOf(name string) string {
 	return ""
 }
 
-const maxInt = math.MaxInt32
-
-// choices are the values of the directives that take one of a few words.
+// choices are the values of the examined directives that take one of a few words.
 var choices = map[string]string{
-	"acl-pubsub-default": "allchannels resetchannels", "sanitize-dump-payload": "yes no clients",
-	"appendfsync": "always everysec no", "appendonly": "yes no", "cluster-enabled": "yes no", "daemonize": "yes no",
+	"sanitize-dump-payload": "yes no clients", "cluster-enabled": "yes no", "daemonize": "yes no",
 	"enable-debug-command": "yes no local", "enable-module-command": "yes no local", "enable-protected-configs": "yes no local",
-	"hide-user-data-from-log": "yes no", "protected-mode": "yes no",
-	"log-format": "legacy logfmt json", "loglevel": "debug verbose notice warning nothing info warn error",
-	"maxmemory-policy": "noeviction allkeys-lru allkeys-lfu allkeys-lrm allkeys-random " +
-		"volatile-lru volatile-lfu volatile-lrm volatile-random volatile-ttl",
-	"tls-auth-clients": "yes no optional", "tls-cluster": "yes no", "tls-replication": "yes no", "tls-session-caching": "yes no",
+	"tls-cluster": "yes no", "tls-replication": "yes no", "tls-session-caching": "yes no",
 }
 
-var (
-	logLevels  = map[string]string{"verbose": "info", "notice": "info", "warning": "warn", "nothing": "error"}
-	logFormats = map[string]string{"legacy": "text", "logfmt": "text", "json": "json"}
-)
+// set checks the value of a setting and stores it.
+func (r *reader) set(row *setting.Setting, l Line) error {
+	text := strings.Join(l.Args, " ")
+	if row == setting.TrackedKeys && isUnlimited(text) { // the table always has a limit
+		return errUnused
+	}
+	value, err := row.Parse(text, r.Get(row))
+	asInRedis := !row.Type.Integer || value.Text == text // it takes neither a plus nor leading zeros
+	switch {
+	case row.Type.Wanted != "" && (err != nil || !asInRedis):
+		return fmt.Errorf("%.40q is not %s", text, row.Type.Wanted)
+	case err != nil:
+		return err
+	case row == setting.Bind:
+		r.Bind, err = addresses(l.Args)
+	case row == setting.Dir:
+		r.Dir = r.path(l, text)
+		if !l.isFlag() {
+			r.base = r.Dir
+		}
+	case row == setting.RequirePass && text != "":
+		value.Text = Redacted
+	}
+	r.Set(row, value)
+	r.directives[l.Name] = cache.Setting{Value: value.Text, Where: l.Pos.String()}
+	return err
+}
 
-// set checks the values of a line and stores them. What finish reads from the last line is only checked.
-func (r *reader) set(l Line) (err error) {
+func isUnlimited(trackedKeys string) bool {
+	n, err := strconv.ParseUint(trackedKeys, 10, 31)
+	return err == nil && (n == 0 || n > setting.MaxTrackedKeys)
+}
+
+// carryOut applies a directive that is no setting. What finish reads from the last line is only checked.
+func (r *reader) carryOut(l Line) (err error) {
 	value := l.Args[0]
 	if allowed := strings.Fields(choices[l.Name]); len(allowed) > 0 {
 		value = strings.ToLower(value)
 		if !slices.Contains(allowed, value) {
-			return advise(fmt.Sprintf("%.40q is no valid value", l.Args[0]), "write one of "+strings.Join(allowed, ", "))
+			return fmt.Errorf("%.40q is not one of %s", l.Args[0], strings.Join(allowed, ", "))
 		}
-	}
-	if eviction.IsSetting(l.Name) {
-		r.Options[l.Name], err = eviction.Canonical(l.Name, value)
-		return err
 	}
 	switch l.Name {
 	case "include":
 		return r.include(l)
-	case "dir":
-		r.Dir = r.path(l, value)
-		if !l.isFlag() {
-			r.base = r.Dir
-		}
-	case "port":
-		r.Port, err = number(value, 0, math.MaxUint16)
-	case "tls-port":
-		r.TLS.Port, err = number(value, 0, math.MaxUint16)
-	case "bind":
-		r.Bind, err = addresses(l.Args)
-	case "unixsocketperm":
-		r.SocketMode, err = permissions(value)
-	case "unixsocketgroup":
-		r.SocketGroup = value
 	case "save":
 		r.snapshots, err = savePoints(l.Args)
-	case "maxmemory":
-		r.MaxMemory, err = size(value)
-	case "loglevel":
-		r.LogLevel = cmp.Or(logLevels[value], value)
-	case "log-format":
-		r.LogFormat = logFormats[value]
-	case "acl-pubsub-default", "appendfsync":
-		r.Options[l.Name] = value
-	case retention.BackupsName, retention.FlushedName:
-		r.Options[l.Name], err = value, retention.Check(l.Name, value)
 	case "user":
 		return r.user(l)
 	case "rename-command":
@@ -160,42 +145,6 @@ func (r *reader) set(l Line) (err error) {
 		return advise("modules are not supported", "remove it; the error of each such command says what takes its place")
 	case "sentinel":
 		return advise("there is no Sentinel, since every host takes writes", "run lateral on each host, and add hosts with lateral invite")
-	default:
-		return r.setClientOption(l, value)
-	}
-	return err
-}
-
-// setClientOption is set for the directives about connections and commands, and for those that store nothing.
-func (r *reader) setClientOption(l Line, value string) (err error) {
-	var n int
-	switch l.Name {
-	case "maxclients":
-		r.MaxClients, err = number(value, 1, maxInt)
-	case "timeout":
-		n, err = number(value, 0, maxInt)
-		r.IdleTimeout = time.Duration(n) * time.Second
-	case "notify-keyspace-events":
-		r.Notify = value
-	case "slowlog-log-slower-than":
-		return r.setOption(l, -1, maxInt)
-	case "acllog-max-len", "slowlog-max-len", "latency-monitor-threshold", "busy-reply-threshold":
-		return r.setOption(l, 0, maxInt)
-	case "client-output-buffer-limit": // each line names some classes
-		r.Options[l.Name] = strings.TrimSpace(r.Options[l.Name] + " " + strings.Join(l.Args, " "))
-		_, err = outputlimit.Classes{}.With(r.Options[l.Name])
-	case "tracking-table-max-keys":
-		n, err = number(value, 0, maxInt)
-		if err == nil && (n == 0 || n > 1_000_000) { // the table always has a limit
-			return errUnused
-		}
-		r.Options[l.Name] = value
-	case "databases":
-		r.Databases, err = number(value, 1, maxInt)
-	case "min-replicas-to-write", "min-replicas-max-lag":
-		return r.setOption(l, 0, maxInt)
-	case "last-copy-max-delay":
-		return r.setOption(l, 0, 1000)
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":
 		if value != "no" {
 			return errUnused
@@ -205,45 +154,11 @@ func (r *reader) setClientOption(l Line, value string) (err error) {
 			return errUnused
 		}
 	default:
-		if !slices.Contains(Applied, l.Name) && !slices.Contains(examined, l.Name) {
+		if !slices.Contains(examined, l.Name) {
 			return errUnused
 		}
 	}
 	return err
-}
-
-func (r *reader) setOption(l Line, least, most int) error {
-	_, err := number(l.Args[0], least, most)
-	if err == nil {
-		r.Options[l.Name] = l.Args[0]
-	}
-	return err
-}
-
-// number is as strict as Redis, which takes neither a plus nor leading zeros.
-func number(text string, least, most int) (int, error) {
-	n, err := strconv.Atoi(text)
-	inRange := least <= n && n <= most
-	if err != nil || !inRange || strconv.Itoa(n) != text {
-		return 0, fmt.Errorf("%.40q is not a number from %d to %d", text, least, most)
-	}
-	return n, nil
-}
-
-func size(text string) (int64, error) {
-	bytes, err := eviction.ParseSize(text)
-	if err != nil {
-		return 0, advise(fmt.Sprintf("%.40q is not a size", text), "write a whole number of bytes, or one with kb, mb or gb")
-	}
-	return bytes, nil
-}
-
-func permissions(text string) (fs.FileMode, error) {
-	mode, err := strconv.ParseUint(text, 8, 9)
-	if err != nil {
-		return 0, advise(fmt.Sprintf("%.40q is not an octal mode up to 777", text), "write 700 for the owner, or 770 for the group too")
-	}
-	return fs.FileMode(mode), nil
 }
 
 // savePoints reports whether the arguments of save turn snapshots on.

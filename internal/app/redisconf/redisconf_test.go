@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,10 +13,10 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
-	"time"
 	"unicode/utf16"
 
 	"lateral/ccf"
+	"lateral/internal/redis/setting"
 )
 
 // load reads text as redis.conf. others are pairs of a path and a text.
@@ -46,6 +45,16 @@ func sum(word string) *Password {
 
 func TestValues(t *testing.T) {
 	password := func(s *Settings) any { return s.Password }
+	number := func(row *setting.Setting) func(*Settings) any {
+		return func(s *Settings) any { return s.Get(row).Number }
+	}
+	directives := func(s *Settings) any {
+		values := map[string]string{}
+		for name, d := range s.Directives() {
+			values[name] = d.Value
+		}
+		return values
+	}
 	memory := func(s *Settings) any { return s.MaxMemory }
 	disk := func(s *Settings) any { return [2]bool{s.Persist, s.Volatile} }
 	for _, c := range []struct {
@@ -53,19 +62,20 @@ func TestValues(t *testing.T) {
 		get  func(*Settings) any
 		want any
 	}{
-		{"port 1\nPORT\t'2'", func(s *Settings) any { return s.Port }, 2},
+		{"port 1\nPORT\t'2'", number(setting.Port), int64(2)},
 		{"bind 127.0.0.1 -::1", func(s *Settings) any { return s.Bind }, []Address{{"127.0.0.1", false}, {"::1", true}}},
 		{`bind "* -::*"`, func(s *Settings) any { return s.Bind }, []Address{{"0.0.0.0", false}, {"::", true}}},
-		{"unixsocketperm 770", func(s *Settings) any { return s.SocketMode }, fs.FileMode(0o770)},
+		{"unixsocketperm 770", number(setting.SocketMode), int64(0o770)},
 		{"unixsocket s\ndir a\ndir b", func(s *Settings) any { return s.UnixSocket }, filepath.Join("a", "b", "s")},
-		{"timeout 30", func(s *Settings) any { return s.IdleTimeout }, 30 * time.Second},
-		{"lua-time-limit 200", func(s *Settings) any { return s.Options["busy-reply-threshold"] }, "200"},
-		{"loglevel WARNING", func(s *Settings) any { return s.LogLevel }, "warn"},
-		{"appendfsync ALWAYS", func(s *Settings) any { return s.Options }, map[string]string{"appendfsync": "always"}},
-		{"min-slaves-to-write 1", func(s *Settings) any { return s.Options }, map[string]string{"min-replicas-to-write": "1"}},
-		{"client-output-buffer-limit normal 0 0 0\nclient-output-buffer-limit pubsub 1gb 0 0", func(s *Settings) any { return s.Options },
-			map[string]string{"client-output-buffer-limit": "normal 0 0 0 pubsub 1gb 0 0"}},
-		{"slowlog-max-len 7", func(s *Settings) any { return s.Options }, map[string]string{"slowlog-max-len": "7"}},
+		{"timeout 30", number(setting.Timeout), int64(30)},
+		{"lua-time-limit 200", directives, map[string]string{"busy-reply-threshold": "200"}},
+		{"loglevel WARNING", directives, map[string]string{"loglevel": "warning"}},
+		{"appendfsync ALWAYS", directives, map[string]string{"appendfsync": "always"}},
+		{"min-slaves-to-write 1", directives, map[string]string{"min-replicas-to-write": "1"}},
+		{"client-output-buffer-limit normal 1 0 0\nclient-output-buffer-limit pubsub 1gb 0 0", directives,
+			map[string]string{"client-output-buffer-limit": "normal 1 0 0 slave 268435456 67108864 60 pubsub 1073741824 0 0"}},
+		{"slowlog-max-len 7", directives, map[string]string{"slowlog-max-len": "7"}},
+		{"requirepass hunter2\ntracking-table-max-keys 0", directives, map[string]string{"requirepass": Redacted}},
 		{"maxmemory 1g", memory, int64(1e9)},
 		{"maxmemory 1GB", memory, int64(1 << 30)},
 		{"maxmemory 1mb", memory, int64(ccf.MinMemory)},
@@ -142,7 +152,7 @@ func TestOtherFiles(t *testing.T) {
 	s := mustLoad(t, "port 1\ntimeout 1\ndir etc\ninclude conf.d/*.conf\ninclude none/*\ntimeout 4\naclfile users",
 		"etc/conf.d/a.conf", "port 2\ntimeout 2", "etc/conf.d/b.conf", "port 3", "etc/conf.d/.#b.conf", "nonsense",
 		"etc/users", "user default on >a ~* &* +@all\n")
-	if s.Port != 3 || s.IdleTimeout != 4*time.Second || !reflect.DeepEqual(s.Password, sum("a")) {
+	if s.Get(setting.Port).Number != 3 || s.Get(setting.Timeout).Number != 4 || !reflect.DeepEqual(s.Password, sum("a")) {
 		t.Errorf("%+v", s)
 	}
 	if s := mustLoad(t, "aclfile users", "users", "user app on nopass"); s.Users["app"] == nil {
@@ -159,7 +169,7 @@ func TestSavedByEditors(t *testing.T) {
 	for _, saved := range []string{"\ufeff" + text, string(wide), text + "\x1a", strings.TrimSpace(text),
 		strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r"), strings.ReplaceAll(text, "\n", "\u2028")} {
 		known, _ := recognize("x", []byte(saved))
-		if s := mustLoad(t, saved); !known || s.Port != 7 || !reflect.DeepEqual(s.Password, sum("a")) {
+		if s := mustLoad(t, saved); !known || s.Get(setting.Port).Number != 7 || !reflect.DeepEqual(s.Password, sum("a")) {
 			t.Errorf("%q: recognized %v, %+v", saved, known, s)
 		}
 	}

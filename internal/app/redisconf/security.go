@@ -11,6 +11,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/app/console"
+	"lateral/internal/redis/setting"
 )
 
 // A Password is the SHA-256 of one, which is all that a file may have of it.
@@ -30,11 +31,12 @@ var errCertificateUsers = &console.Problem{Saw: "this rule cannot be applied", W
 	Do: "remove it, and have the clients send AUTH"}
 
 var clientAuth = map[string]tls.ClientAuthType{
-	"": tls.RequireAndVerifyClientCert, "yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
+	"yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
 }
 
 // finishTLS reads the lines about TLS. Without tls-port Redis applies none of them to clients either.
 func (r *reader) finishTLS() {
+	r.TLS.Port = int(r.Get(setting.TLSPort).Number)
 	if r.TLS.Port == 0 {
 		for _, name := range slices.Sorted(maps.Keys(r.last)) {
 			if strings.HasPrefix(name, "tls-") && !slices.Contains([]string{"tls-port", "tls-replication", "tls-cluster"}, name) {
@@ -45,9 +47,9 @@ func (r *reader) finishTLS() {
 		return
 	}
 	t := &r.TLS
-	t.CertFile, t.KeyFile = r.pathOf("tls-cert-file"), r.pathOf("tls-key-file")
-	t.CAFile, t.CADir = r.pathOf("tls-ca-cert-file"), r.pathOf("tls-ca-cert-dir")
-	t.ClientAuth = clientAuth[strings.ToLower(r.word("tls-auth-clients"))]
+	t.CertFile, t.KeyFile = r.Get(setting.TLSCertFile).Text, r.Get(setting.TLSKeyFile).Text
+	t.CAFile, t.CADir = r.Get(setting.TLSCAFile).Text, r.Get(setting.TLSCADir).Text
+	t.ClientAuth = clientAuth[r.Get(setting.TLSAuthClients).Text]
 	t.NoResumption = r.is("tls-session-caching", "no") || r.Has("tls-session-cache-timeout")
 	if t.ClientAuth != tls.NoClientCert && t.CAFile+t.CADir == "" {
 		r.fail(r.last["tls-port"], advise("clients must show a certificate, as in Redis, and no authority is named",
@@ -69,7 +71,7 @@ func (r *reader) finishTLS() {
 
 // chooseVersion applies tls-protocols. Versions before 1.2 are never offered.
 func (r *reader) chooseVersion() {
-	versions := strings.Fields(strings.ToLower(r.word("tls-protocols")))
+	versions := strings.Fields(strings.ToLower(r.Get(setting.TLSProtocols).Text))
 	for _, version := range versions {
 		if !slices.Contains([]string{"tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"}, version) {
 			r.fail(r.last["tls-protocols"], advise("unknown version of TLS", `write "TLSv1.2 TLSv1.3" or "TLSv1.3"`))

@@ -6,33 +6,30 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/redis/acl"
+	"lateral/internal/redis/setting"
 	"lateral/internal/storage/eviction"
 )
 
-// Settings are what the lines mean for a service. A field without a line is zero, unless it names a default.
+// Settings are what the lines mean for a service. A field without a line is zero.
 type Settings struct {
-	Port        int // 6379; 0 is none
-	Bind        []Address
-	UnixSocket  string
-	SocketMode  fs.FileMode
-	SocketGroup string
-	TLS         TLS
-	Password    *Password
+	setting.Values // with paths that do not depend on dir, and without the password
+
+	Bind       []Address
+	UnixSocket string
+	TLS        TLS
+	Password   *Password
 
 	Users     acl.Users
 	UsersFile string
-	BackupDir string
 	Renames   acl.Renames
 
 	Dir        string
@@ -43,21 +40,13 @@ type Settings struct {
 	Volatile   bool // the lines turn both off
 	MaxMemory  int64
 
-	MaxClients  int
-	IdleTimeout time.Duration
-	Notify      string
-	LogLevel    string            // a level of lateral run
-	LogFormat   string            // text or json
-	Options     map[string]string // as for CONFIG SET
-
-	Unprotected   bool // protected-mode no
-	HidesUserData bool
-	Databases     int
+	Unprotected bool // protected-mode no
 
 	Files    []string      // that were read
 	Findings []ccf.Finding // warnings and notes
 
-	last map[string]Line // by directive
+	last       map[string]Line // by directive
+	directives map[string]cache.Setting
 }
 
 // An Address is an argument of bind.
@@ -67,7 +56,7 @@ type Address struct {
 }
 
 func defaults() Settings {
-	return Settings{Port: 6379, Options: map[string]string{}, last: map[string]Line{}}
+	return Settings{Values: setting.NewValues(), last: map[string]Line{}, directives: map[string]cache.Setting{}}
 }
 
 // Has reports whether a file or a flag has a directive.
@@ -83,25 +72,7 @@ func (s *Settings) Where(name string) ccf.Pos { return s.last[name].Pos }
 const Redacted = "(redacted)"
 
 // Directives returns the values that apply, with their places.
-func (s *Settings) Directives() map[string]cache.Setting {
-	all := map[string]cache.Setting{}
-	for name, l := range s.last {
-		value, isOption := s.Options[name]
-		switch {
-		case isOption:
-		case name == "requirepass" && l.Args[0] != "":
-			value = Redacted
-		case !slices.Contains(Applied, name) && name != "bind":
-			continue
-		case choices[name] != "":
-			value = strings.ToLower(l.Args[0])
-		default:
-			value = strings.Join(l.Args, " ")
-		}
-		all[name] = cache.Setting{Value: value, Where: l.Pos.String()}
-	}
-	return all
-}
+func (s *Settings) Directives() map[string]cache.Setting { return maps.Clone(s.directives) }
 
 // Differences returns the directives that have other values in old, or that only one of the two has.
 func (s *Settings) Differences(old *Settings) (changed []string) {
@@ -142,7 +113,10 @@ var errUnused = errors.New("no equivalent")
 
 // apply carries out a line.
 func (r *reader) apply(l Line) {
-	l.Name = cmp.Or(aliases[l.Name], l.Name)
+	l.Name = setting.CurrentName(l.Name)
+	if l.Name == "slaveof" {
+		l.Name = "replicaof"
+	}
 	if !Known(l.Name) {
 		r.fail(l, unknown(l.Name))
 		return
@@ -151,8 +125,12 @@ func (r *reader) apply(l Line) {
 		l.Args = splitOnce(l.Args[0])
 	}
 	err := checkArity(l)
-	if err == nil {
-		err = r.set(l)
+	switch row := setting.Lookup(l.Name); {
+	case err != nil:
+	case row != nil:
+		err = r.set(row, l)
+	default:
+		err = r.carryOut(l)
 	}
 	switch {
 	case errors.Is(err, errUnused):
@@ -199,16 +177,19 @@ func (r *reader) word(name string) string {
 
 func (r *reader) is(name, value string) bool { return strings.EqualFold(r.word(name), value) }
 
-// pathOf returns the last value of a directive as a path.
-func (r *reader) pathOf(name string) string { return r.path(r.last[name], r.word(name)) }
-
 // finish decides what depends on several lines.
 func (r *reader) finish() {
-	r.UnixSocket, r.BackupDir = r.pathOf("unixsocket"), r.pathOf("backup-dir")
+	for _, row := range setting.All() {
+		if row.Type.Path {
+			r.Set(row, setting.Value{Text: r.path(r.last[row.Name], r.Get(row).Text)})
+		}
+	}
+	r.UnixSocket = r.Get(setting.Socket).Text
 	r.Snapshot = filepath.Join(r.Dir, cmp.Or(r.word("dbfilename"), "dump.rdb"))
 	name := cmp.Or(r.word("appendfilename"), "appendonly.aof")
 	r.AOF = []string{filepath.Join(r.Dir, cmp.Or(r.word("appenddirname"), "appendonlydir"), name+".manifest"), filepath.Join(r.Dir, name)}
-	r.AppendOnly, r.Unprotected, r.HidesUserData = r.is("appendonly", "yes"), r.is("protected-mode", "no"), r.is("hide-user-data-from-log", "yes")
+	r.AppendOnly, r.Unprotected = r.Get(setting.AppendOnly).Text == "yes", r.Get(setting.ProtectedMode).Text == "no"
+	r.MaxMemory = r.Get(setting.MaxMemory).Number
 	r.Persist = r.snapshots || r.AppendOnly
 	r.Volatile = !r.Persist && r.Has("save")
 	r.finishUsers()
@@ -240,12 +221,14 @@ const maxDatabases = 4000
 // reportDifferences names the lines that promise something about data which does not hold here.
 func (r *reader) reportDifferences() {
 	warn := func(name, saw, do string) { r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, saw, "", do)) }
-	if r.Databases > maxDatabases {
-		r.Databases = maxDatabases
+	databases := int(r.Get(setting.Databases).Number)
+	if databases > maxDatabases {
+		databases = maxDatabases
+		r.directives["databases"] = cache.Setting{Value: fmt.Sprint(databases), Where: r.Where("databases").String()}
 		warn("databases", fmt.Sprint("there are ", maxDatabases, " databases"), "map higher numbers to regions, with --resp-map or RespMap in a cache.ccf")
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.Options)) {
-		if number, _ := eviction.DatabaseOf(name); number >= max(r.Databases, 16) {
+	for _, name := range slices.Sorted(maps.Keys(r.directives)) {
+		if number, _ := eviction.DatabaseOf(name); number >= max(databases, 16) {
 			warn(name, "there is no such database, unless it is mapped", "raise databases")
 		}
 	}

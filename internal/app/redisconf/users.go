@@ -6,10 +6,10 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"slices"
-	"strings"
 
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 )
 
 // user keeps a line for finishUsers, since acl-pubsub-default may follow it.
@@ -20,8 +20,8 @@ func (r *reader) user(l Line) error {
 
 // finishUsers reads the users, and chooses the password.
 func (r *reader) finishUsers() {
-	r.Users, r.UsersFile = acl.Users{}, r.pathOf("aclfile")
-	parser := acl.Parser{Catalog: resp.Catalog(), AllChannels: strings.EqualFold(r.word("acl-pubsub-default"), "allchannels")}
+	r.Users, r.UsersFile = acl.Users{}, r.Get(setting.UsersFile).Text
+	parser := acl.Parser{Catalog: resp.Catalog(), AllChannels: r.Get(setting.ChannelDefault).Text == "allchannels"}
 	if err := r.readUsersFile(parser); err != nil {
 		r.fail(r.last["aclfile"], err)
 	}

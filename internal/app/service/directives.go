@@ -19,9 +19,6 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 		name, flag string
 		value      any
 	}{
-		{"maxclients", "resp-max-clients", o.RespMaxClients},
-		{"timeout", "resp-idle", int(o.RespIdle.Seconds())},
-		{"notify-keyspace-events", "resp-notify", o.RespNotify},
 		{"requirepass", "resp-password-file", redisconf.Redacted},
 		{"loglevel", "log-level", o.LogLevel},
 		{"appendonly", "persist", "yes"},
@@ -39,9 +36,6 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 		fallback("maxmemory", fmt.Sprint(p.MaxMemory), p.MemorySource)
 	}
 	fallback("maxmemory", fmt.Sprint(p.MaxMemory), byDefault)
-	if o.redis.Has("databases") {
-		all["databases"] = cache.Setting{Value: fmt.Sprint(o.redis.Databases), Where: all["databases"].Where}
-	}
 	fallback("protected-mode", "yes", byDefault)
 	if node.Persists(p.Config) {
 		fallback("appendonly", "yes", byDefault)

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -21,22 +22,23 @@ import (
 	"lateral/internal/app/redisconf"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
 )
 
-// habitOptions are the flags of redis-server, and those of backups and flushes. They are read as the lines of a redis.conf are.
+// habitOptions are read as the lines of a redis.conf are. The flag of a setting is a RedisLine, and needs no field. Those
+// that have one differ in that an empty value counts as not given. Their help is in package setting.
 type habitOptions struct {
-	Port            string   `placeholder:"N" help:"Port for Redis clients; default 6379, and 0 is no TCP."`
-	Bind            []string `placeholder:"ADDR" sep:"none" help:"Addresses of that port; default 127.0.0.1, or all with --requirepass or --protected-mode no. * is all of IPv4, ::* all of IPv6, and -ADDR is left out if the host lacks it. Other hosts need a password."`
-	RequirePass     string   `name:"requirepass" placeholder:"PASSWORD" help:"Password of Redis clients. Other users can see arguments, so prefer --resp-password-file or the variable."`
-	DataDir         string   `name:"dir" placeholder:"DIR" help:"The same as --state-dir."`
-	UnixSocket      string   `name:"unixsocket" placeholder:"FILE" help:"Serve Redis clients at a unix socket; with --port at both."`
-	UnixSocketPerm  string   `name:"unixsocketperm" placeholder:"MODE" help:"Octal mode of that socket and those of --resp; default 600."`
-	UnixSocketGroup string   `name:"unixsocketgroup" placeholder:"GROUP" help:"Their group, one that this user is in."`
-	BackupEvery     string   `placeholder:"TIME" help:"Make regular backups, and keep the last 7: 6h, or 1d,keep=30; default off."`
-	BackupDir       string   `placeholder:"DIR" help:"An existing directory for them, which hosts may share; default the state directory."`
-	KeepFlushed     string   `placeholder:"TIME" help:"For how long lateral restore can undo a flush: 24h, 24h,max=2gb or off; default 6h."`
-	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --appendonly yes."`
+	Port            string
+	Bind            []string `sep:"none"`
+	RequirePass     string   `name:"requirepass"`
+	DataDir         string   `name:"dir"`
+	UnixSocket      string   `name:"unixsocket"`
+	UnixSocketPerm  string   `name:"unixsocketperm"`
+	UnixSocketGroup string   `name:"unixsocketgroup"`
+	BackupEvery     string
+	KeepFlushed     string
+	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --save 60 1."`
 }
 
 // habits are what Resolve has made of those flags, of a redis.conf and of the addresses.
@@ -130,14 +132,35 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	add("bind", strings.ReplaceAll(strings.Join(o.Bind, " "), ",", " "))
 	add("requirepass", o.RequirePass)
 	add("dir", o.DataDir)
-	add("backup-dir", o.BackupDir)
 	add("backup-every", o.BackupEvery)
 	add("keep-flushed", o.KeepFlushed)
 	add("unixsocket", o.UnixSocket)
 	add("unixsocketperm", o.UnixSocketPerm)
 	add("unixsocketgroup", o.UnixSocketGroup)
-	return lines, nil
+	return append(lines, o.synonymLines()...), nil
 }
+
+// synonymLines returns the lines of Lateral's own flags for a setting. They come last, and so take precedence.
+func (o *Options) synonymLines() (lines []redisconf.Line) {
+	add := func(flag string, row *setting.Setting, value any) {
+		lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(flag)}, Name: row.Name, Args: []string{fmt.Sprint(value)}})
+	}
+	if o.RespMaxClients != 0 {
+		add("resp-max-clients", setting.MaxClients, o.RespMaxClients)
+	}
+	if o.RespIdle != 0 || o.Origins["resp-idle"] != "" {
+		add("resp-idle", setting.Timeout, max(int64(o.RespIdle.Seconds()), 0))
+	}
+	if o.RespNotify != "" {
+		add("resp-notify", setting.Notify, o.RespNotify)
+	}
+	return lines
+}
+
+var (
+	logLevels  = map[string]string{"verbose": "info", "notice": "info", "warning": "warn", "nothing": "error"}
+	logFormats = map[string]string{"legacy": "text", "logfmt": "text", "json": "json"}
+)
 
 // yields reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
 func (o *Options) yields(flag, directive string) bool {
@@ -149,19 +172,13 @@ func (o *Options) applyLimits() {
 	if s.Has("maxmemory") && o.MaxMemory == "" {
 		o.MaxMemory = strconv.FormatInt(s.MaxMemory, 10)
 	}
-	if o.yields("resp-max-clients", "maxclients") {
-		o.RespMaxClients = s.MaxClients
-	}
-	if o.yields("resp-idle", "timeout") {
-		o.RespIdle = s.IdleTimeout
-	}
 	if o.yields("log-level", "loglevel") {
-		o.LogLevel = s.LogLevel
+		word := s.Get(setting.LogLevel).Text
+		o.LogLevel = cmp.Or(logLevels[word], word)
 	}
 	if o.yields("log", "log-format") {
-		o.Log = s.LogFormat
+		o.Log = logFormats[s.Get(setting.LogFormat).Text]
 	}
-	o.RespNotify = cmp.Or(o.RespNotify, s.Notify)
 }
 
 const persistKey = "jcs.default.cacheattributes.Persist"
@@ -236,7 +253,7 @@ func (v *service) logHabits() error {
 	}
 	o := v.options
 	v.log = newLog(o.Log, v.logQueue, &v.level, NounsOf(v.config))
-	if o.redis.HidesUserData {
+	if o.redis.Get(setting.HideUserData).Text == "yes" {
 		v.log = slog.New(redactor{v.log.Handler()})
 	}
 	v.logStart()

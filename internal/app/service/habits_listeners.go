@@ -12,6 +12,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
+	"lateral/internal/redis/setting"
 )
 
 // applyListeners leaves every listener in Resp or HTTP, as HOST:PORT or as a path.
@@ -93,10 +94,11 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	if s.UnixSocket != "" {
 		list = append(list, socketAddress(o.place("unixsocket"), s.UnixSocket))
 	}
+	port := int(s.Get(setting.Port).Number)
 	hasTCP := slices.ContainsFunc(named, func(a address) bool { return !a.isSocket() && !o.isActivated(a.target) })
 	portFlag := s.HasFlag("port") || s.HasFlag("tls-port")
 	switch {
-	case hasTCP && s.HasFlag("port") && s.Port+s.TLS.Port == 0:
+	case hasTCP && s.HasFlag("port") && port+s.TLS.Port == 0:
 		return nil, o.refuse("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
 	case hasTCP && s.HasFlag("bind") && !portFlag:
 		return nil, o.refuse("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
@@ -105,7 +107,7 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind") && !(o.bindsAll() && o.hasDefaultPort(named)):
 		return list, nil
 	}
-	if s.TLS.Port != 0 && s.TLS.Port == s.Port {
+	if s.TLS.Port != 0 && s.TLS.Port == port {
 		return nil, o.refuse("tls-port", "port is the same", "", "set port to 0 for TLS alone")
 	}
 	hosts := s.Bind
@@ -119,8 +121,8 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	if s.TLS.Port != 0 {
 		plain = tlsNever
 	}
-	tcp := append(o.bound(hosts, s.Port, plain), o.bound(hosts, s.TLS.Port, tlsAlways)...)
-	if len(tcp) == 0 && len(hosts) > 0 && s.Port+s.TLS.Port != 0 {
+	tcp := append(o.bound(hosts, port, plain), o.bound(hosts, s.TLS.Port, tlsAlways)...)
+	if len(tcp) == 0 && len(hosts) > 0 && port+s.TLS.Port != 0 {
 		return nil, o.refuse("bind", "this host has none of these addresses", "", "choose one that ip address shows")
 	}
 	return append(tcp, list...), nil

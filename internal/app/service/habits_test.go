@@ -150,7 +150,7 @@ func TestWrongHabitsFailInResolve(t *testing.T) {
 		"unixsocket=s unixsocketgroup=no-such":     "no group",
 		"dir=a state-dir=b":                        "different directories",
 		"daemonize=yes":                            "foreground",
-		"notify-keyspace-events=?":                 "keyspace notifications",
+		"notify-keyspace-events=?":                 "--notify-keyspace-events: Invalid event class",
 		"config=mixed.ccf":                         "among the keys",
 		"config=linked.ccf tls-replication=yes":    "not encrypted",
 	} {
@@ -168,12 +168,18 @@ func TestWrongHabitsFailInResolve(t *testing.T) {
 func TestFlagsOverrideRedisConf(t *testing.T) {
 	inScratch(t, "r", "requirepass a\nloglevel debug\nmaxmemory 64mb\ntimeout 9\ndir data\n")
 	o, p := resolved(t, "config=r")
-	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.RespIdle, o.StateDir); got != fmt.Sprint("debug", 64<<20, 9*time.Second, "data") {
+	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, p.Config.Directives["timeout"].Value, o.StateDir); got != fmt.Sprint("debug", 64<<20, "9", "data") {
 		t.Errorf("of the file: %s", got)
 	}
 	o, p = resolved(t, "config=r log-level=info maxmemory=0 state-dir=mine requirepass=b")
 	if got := fmt.Sprint(o.LogLevel, p.MaxMemory, o.StateDir); got != fmt.Sprint("info", 0, "mine") || *o.password != sha256.Sum256([]byte("b")) {
 		t.Errorf("of the flags: %s", got)
+	}
+	o = optionsOf("config=r maxclients=5")
+	o.RespIdle, o.RespMaxClients = time.Minute, 7
+	p, err := o.Resolve()
+	if err != nil || p.Config.Directives["timeout"].Value != "60" || p.Config.Directives["maxclients"].Value != "7" {
+		t.Errorf("of Lateral's own flags: %v, %v", p, err)
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 	"lateral/secret"
 )
 
@@ -71,9 +72,6 @@ func (o *Options) checkListeners() error {
 				return err
 			}
 		}
-	}
-	if err := resp.CheckNotifications(o.RespNotify); err != nil {
-		return err
 	}
 	_, err := o.socketAccess()
 	return err
@@ -152,14 +150,14 @@ func (o *Options) madeAtStart(dir string) bool {
 
 // socketAccess returns the mode and the group of the sockets for Redis clients.
 func (o *Options) socketAccess() (resp.Access, error) {
-	access := resp.Access{Mode: cmp.Or(o.redis.SocketMode, resp.Private.Mode), Group: resp.Private.Group}
+	access := resp.Access{Mode: cmp.Or(fs.FileMode(o.redis.Get(setting.SocketMode).Number), resp.Private.Mode), Group: resp.Private.Group}
 	hasSocket := slices.ContainsFunc(o.respAddresses, address.isSocket)
 	for _, name := range []string{"unixsocketperm", "unixsocketgroup"} {
 		if o.redis.HasFlag(name) && !hasSocket {
 			return access, o.refuse(name, "there is no socket", "", "name one with --unixsocket")
 		}
 	}
-	name := o.redis.SocketGroup
+	name := o.redis.Get(setting.SocketGroup).Text
 	if name == "" || !hasSocket {
 		return access, nil
 	}

@@ -21,6 +21,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 )
 
 // stopGrace lets a client that connects for each request finish the one that it has begun.
@@ -148,7 +149,7 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	}
 	o, c := v.options, v.databases.ServerConfig(v.node)
 	c.Open, c.Memory = v.openRegion, directMemory
-	c.Service, c.Logger, c.SaveDir, c.Options = o.Service, v.log, v.saveDir(), o.redis.Options
+	c.Service, c.Logger, c.SaveDir = o.Service, v.log, v.saveDir()
 	c.BackupDir, err = v.backupDir()
 	if err != nil {
 		return nil, err
@@ -158,8 +159,7 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	if !c.Shared.IsKept() {
 		c.Notified = v.saveNotifications
 	}
-	c.Limit, c.MaxClients, c.ClientCeiling = memoryLimit{v}, o.RespMaxClients, clientCeiling()
-	c.IdleTimeout, c.StopGrace = o.RespIdle, stopGrace
+	c.Limit, c.ClientCeiling, c.StopGrace = memoryLimit{v}, clientCeiling(), stopGrace
 	c.Listeners, c.Resumed = listeners, v.resumedClients()
 	return resp.New(c)
 }
@@ -174,7 +174,7 @@ func (v *service) notificationsFile() string {
 // notifications are the classes with which the service starts: those of the
 // flag, else of the ccf, else those that CONFIG SET chose before the restart.
 func (v *service) notifications() (string, error) {
-	classes := v.options.RespNotify
+	classes := v.options.redis.Get(setting.Notify).Text
 	if classes == "" {
 		for _, r := range v.config.Regions {
 			classes += r.RespNotify
@@ -190,10 +190,16 @@ func (v *service) notifications() (string, error) {
 	case classes == "":
 		classes = before
 		v.log.Info("keyspace notifications are on as CONFIG SET has chosen before", "classes", classes)
-	case !resp.SameNotifications(classes, before):
+	case !sameNotifications(classes, before):
 		v.log.Warn("keyspace notifications are not those that CONFIG SET has chosen before: the configuration counts", "classes", classes, "before", before)
 	}
 	return classes, nil
+}
+
+func sameNotifications(a, b string) bool {
+	first, _ := setting.Classes(a)
+	second, _ := setting.Classes(b)
+	return first == second
 }
 
 // saveNotifications writes the classes that CONFIG SET has chosen to their

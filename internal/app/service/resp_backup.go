@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 )
 
 // listenForCommands opens the socket by which lateral backup and lateral import reach the databases. Like the
@@ -40,8 +41,9 @@ func (v *service) saveDir() string {
 
 // backupDir is absolute, because lateral restore opens the files from another working directory.
 func (v *service) backupDir() (string, error) {
-	if v.options.redis.BackupDir == "" {
+	dir := v.options.redis.Get(setting.BackupDir).Text
+	if dir == "" {
 		return "", nil
 	}
-	return filepath.Abs(v.options.redis.BackupDir)
+	return filepath.Abs(dir)
 }

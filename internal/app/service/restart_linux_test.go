@@ -21,6 +21,7 @@ import (
 	"lateral/internal/app/service/fdstore"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/resp/handover"
+	"lateral/internal/redis/setting"
 )
 
 // A fakeStore is systemd's store of descriptors.
@@ -193,7 +194,7 @@ func TestStoredListeners(t *testing.T) {
 	store := newFakeStore(t)
 	a := address{network: "unix", target: filepath.Join(t.TempDir(), "s")}
 	o := &Options{}
-	o.redis = new(redisconf.Settings)
+	o.redis = &redisconf.Settings{Values: setting.NewValues()}
 	start := func() (*storedSockets, net.Listener) {
 		sockets := store.start(t)
 		sockets.closeUnused(o, []address{a})
@@ -227,7 +228,7 @@ func TestStoredListeners(t *testing.T) {
 	}
 
 	restart(sockets, ln)
-	o.redis.SocketMode = 0o660
+	o.redis.Set(setting.SocketMode, setting.Value{Number: 0o660})
 	sockets, ln = start()
 	if st, err := os.Stat(a.target); err != nil || st.Mode().Perm() != 0o660 {
 		t.Errorf("after a change of the mode: %v, %v", st, err)

@@ -88,7 +88,7 @@ type respOptions struct {
 	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
 	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
 	RespKey              string        `placeholder:"FILE" help:"Its key, a private file."`
-	RespMaxClients       int           `default:"10000" placeholder:"N" help:"Maximum number of RESP clients; lowered to what the limits of open files and memory allow."`
+	RespMaxClients       int           `placeholder:"N" help:"The same as --maxclients."`
 	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
 }
 

@@ -18,7 +18,8 @@ import (
 const (
 	// maxLength is the maximum number of bytes in the line; a longer one means that it is another kind of file.
 	maxLength = 4 << 10
-	maxInput  = 64 << 10
+	// maxInput holds such a line in UTF-16, and enough of the next ones to recognize a comment.
+	maxInput = 64 << 10
 )
 
 // Read returns the first line, whatever its encoding and line end, without the blanks around it. It does not wait for

@@ -18,7 +18,7 @@ var clientConditions = []*Condition{
 		Code: ClientsFull, Level: Failure, Topic: TopicSpeed, Headline: "Too many clients", Sampled: true, Linger: refusalLinger, Delay: time.Minute,
 		Sentence: "{subject} refuses connections; maxclients is {value}",
 		Why:      "new clients cannot connect",
-		Remedy:   "look for a leak with CLIENT LIST, or on {subject}:\n    lateral config set maxclients N",
+		Remedy:   "look for a leak with CLIENT LIST, or on {subject}:\n    lateral config set maxclients -",
 	},
 	{
 		Code: Refusals, Level: Warning, Topic: TopicLoss, Headline: "Clients get errors", Sampled: true, Linger: refusalLinger, Delay: 5 * time.Minute,

@@ -23,9 +23,12 @@ type Condition struct {
 	// is the Subject of the problem, with a host's short name. As a word for a shell it is {arg}, or {hostarg}
 	// if it is a host, or {number} if it is a region. Sentence may also have {value}, {service},
 	// {region} ("database 3", "region Users"), and {node}, which names the host that has the problem.
+	// An indented line of Remedy is a command that can be pasted. lateral config set NAME - asks for the value.
 	Sentence, Why, Remedy string
 	// RedisRemedy replaces a Remedy that needs a JCS file, if the Subject is a database.
 	RedisRemedy string
+	// RemedyFor replaces Remedy for the subjects for which it does not return "". It may be nil.
+	RemedyFor func(subject string) string
 
 	// Find reports the occurrences in the status of nodes. It is nil if the status does not show them.
 	Find Finder

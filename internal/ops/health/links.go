@@ -60,7 +60,7 @@ var linkConditions = []*Condition{
 		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
 		Sentence: "{subject} has not confirmed changes for {value}",
 		Why:      "that host may serve stale values, and tombstones are kept until it has caught up",
-		Remedy:   "restore its links. If it is gone for good: lateral forget {subject}",
+		Remedy:   "restore its links. If it is gone for good:\n    lateral forget {hostarg}",
 		Delay:    10 * time.Minute, Alert: Alert{"LateralFrontierStuck", "lateral_frontier_age_seconds > 300 or lateral_frontier_known == 0",
 			"{{ $labels.endpoint }} of {{ $labels.instance }} waits for a member",
 			"Tombstones are kept until it is back or removed (lateral forget). lateral stats names it."},

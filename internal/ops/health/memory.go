@@ -19,7 +19,7 @@ const (
 	MemoryRefusing = "memory-refusing"
 )
 
-const memoryRemedy = "remove keys, give them a shorter TTL, or raise maxmemory on all hosts, in their flags and with:\n    lateral config set maxmemory SIZE"
+const memoryRemedy = "remove keys, give them a shorter TTL, or raise maxmemory on all hosts, in their flags and with:\n    lateral config set maxmemory -"
 
 var memoryConditions = []*Condition{
 	{

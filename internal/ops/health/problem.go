@@ -62,6 +62,9 @@ func (c *Condition) Describe(p Problem) Problem {
 	if textfmt.IsDatabase(p.Subject) {
 		p.Remedy = cmp.Or(p.Remedy, p.expand(c.RedisRemedy, node))
 	}
+	if c.RemedyFor != nil {
+		p.Remedy = cmp.Or(p.Remedy, p.expand(c.RemedyFor(p.Subject), node))
+	}
 	p.Remedy = cmp.Or(p.Remedy, p.expand(c.Remedy, node))
 	return p
 }

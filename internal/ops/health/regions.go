@@ -39,7 +39,7 @@ var regionConditions = []*Condition{
 		Sentence:    "{region} is full: {value}",
 		Why:         "writes that need room in it are refused",
 		Remedy:      "remove keys, or raise that limit on all hosts",
-		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} SIZE",
+		RedisRemedy: "remove keys, or raise that limit:\n    lateral config set maxmemory-db{number} -",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			if r.Full != "" {
 				report(Problem{Value: r.Full})

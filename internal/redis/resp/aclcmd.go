@@ -339,19 +339,3 @@ func (t *userTable) checkNamedIn(filters [][]byte) error {
 	}
 	return nil
 }
-
-// maxDenials bounds acllog-max-len, as an entry may take 3 KiB.
-const maxDenials = 4096
-
-var denialsSetter = numberSetter(0, math.MaxInt64, func(s *Server, n int64) { s.users.denials.Limit.Store(min(n, maxDenials)) })
-
-var channelDefaults = map[bool]string{true: "allchannels", false: "resetchannels"}
-
-func channelDefaultSetter(s *Server, value string) (func(), error) {
-	for all, word := range channelDefaults {
-		if strings.EqualFold(value, word) {
-			return func() { s.users.allChannels.Store(all) }, nil
-		}
-	}
-	return nil, errors.New("argument(s) must be one of the following: allchannels, resetchannels")
-}

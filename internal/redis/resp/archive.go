@@ -15,7 +15,6 @@ import (
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/retention"
 	"lateral/internal/transfer/backup"
 )
 
@@ -23,27 +22,9 @@ import (
 // hosts. Their replies begin with + before an answer, or with - before an error.
 
 func (s *Server) openArchive() {
-	s.options.backupEvery.Store(new(retention.Off))
-	s.options.keepFlushed.Store(new(retention.DefaultFlushed))
 	if s.config.Archive != nil {
 		s.archive = archive.New(archive.Config{Host: *s.config.Archive, Dir: s.config.SaveDir, BackupDir: s.config.BackupDir, Log: s.log, Write: s.writeBackup})
 	}
-}
-
-func backupEverySetter(s *Server, value string) (func(), error) {
-	setting, err := retention.ParseBackups(value)
-	return func() {
-		s.options.backupEvery.Store(&value)
-		if s.archive != nil {
-			s.archive.SetBackups(setting)
-		}
-	}, err
-}
-
-// keepFlushedSetter only stores the value for CONFIG GET. The node applies it.
-func keepFlushedSetter(s *Server, value string) (func(), error) {
-	_, err := retention.ParseFlushed(value)
-	return func() { s.options.keepFlushed.Store(&value) }, err
 }
 
 func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err error) {

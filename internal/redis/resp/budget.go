@@ -47,7 +47,7 @@ const (
 
 const (
 	// unchargedSize is the size up to which a buffer is not charged, so that ordinary requests take no
-	// lock. MaxClients bounds the sum of those.
+	// lock. maxclients bounds the sum of those.
 	unchargedSize = 16 << 10
 	// promptSize is the size up to which a buffer grows without a wait.
 	promptSize = wire.MaxKeptBuffer

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -29,7 +28,7 @@ func answered(c *respconn.Conn) string {
 // CLIENT PAUSE blocks other clients until its time is over or it is ended: with WRITE only
 // commands that write. A blocked client is not idle.
 func TestPause(t *testing.T) {
-	inTime(t, func(c *resp.Config) { c.IdleTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
+	inTime(t, withSetting("timeout", "20"), func(t *testing.T, h *hall) {
 		admin, reads, writes := h.connect(), h.connect(), h.connect()
 		admin.Expect("OK", "SET", "k", "v")
 		writes.Expect("OK", "MULTI")
@@ -75,7 +74,7 @@ func TestPause(t *testing.T) {
 // CLIENT UNBLOCK ends a WAIT, with the number of acknowledgements or with an error; for a
 // client that is not blocked it answers 0.
 func TestUnblock(t *testing.T) {
-	inTime(t, func(c *resp.Config) { c.IdleTimeout = 40 * time.Second }, func(t *testing.T, h *hall) {
+	inTime(t, withSetting("timeout", "40"), func(t *testing.T, h *hall) {
 		waits, other := h.connect(), h.connect()
 		id := waits.Do("CLIENT", "ID")[1:]
 		other.Expect("#0", "CLIENT", "UNBLOCK", id)

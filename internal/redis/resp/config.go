@@ -87,44 +87,34 @@ type Config struct {
 	Status       func() cache.Status
 	MeanLifetime func(region string) time.Duration
 
-	// Notify has the classes of keyspace notifications at the start (Redis:
-	// notify-keyspace-events). Notified is called with the classes that CONFIG SET chooses, to
+	// Notify has the classes of keyspace notifications at the start, in place of
+	// those of Directives. Notified is called with the classes that CONFIG SET chooses, to
 	// store them; it may be nil.
 	Notify   string
 	Notified func(classes string)
 
 	// Shared has the settings of the cluster; nil keeps them to this server.
 	Shared *shared.Store
-	// Directives are the flags of this host with their places, and Report has the hosts compare settings. Both may be nil.
+	// Directives are this host's values of the settings of package setting, with their places. It may be nil.
 	Directives map[string]cache.Setting
-	Report     func(map[string]cache.Setting)
+	// Report gets what the hosts are to compare, and this host's passwords and users that have no effect. It may be nil.
+	Report func(compared map[string]cache.Setting, overridden []cache.Override)
 	// Eviction returns the settings of package eviction that the node applies. It may be nil.
 	Eviction func() map[string]cache.Setting
-	// Options are set at the start, by the names of CONFIG SET.
-	Options map[string]string
 
 	// Limit is Redis's maxmemory; nil is none. The limits below are lowered to fit into it (budget.go).
 	Limit MemoryLimit
 	// ClientCeiling is for how many clients the process has descriptors; 0 is not known.
 	ClientCeiling int
-	// MaxClients is Redis's maxclients; 10,000.
-	MaxClients int
-	// IdleTimeout is Redis's timeout; 0 is none.
-	IdleTimeout time.Duration
 	// SendTimeout is how long a client may leave pending output unread; 60 s.
 	SendTimeout time.Duration
 	// OutputLimit bounds the replies pending for a client, which may send all its requests before it
 	// reads (Redis: client-output-buffer-limit normal); 256 MiB.
 	OutputLimit int
-	// PushLimit bounds the messages pending for a subscriber (Redis: client-output-buffer-limit
-	// pubsub); 32 MiB.
-	PushLimit int
 	// AnswerLimit bounds a reply that is made of many values; 256 MiB.
 	AnswerLimit int
 	// ExactScriptTime is the time after which a script of an exact region is undone; 2 s, which is also the most.
 	ExactScriptTime time.Duration
-	// TrackedKeys bounds the keys in client caches (Redis: tracking-table-max-keys); 1,000,000.
-	TrackedKeys int
 
 	// StopGrace is how long connected clients are still served when no new ones are accepted; 0: not at all.
 	StopGrace time.Duration
@@ -136,18 +126,15 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// withDefaults fills in the defaults. Except for times and the size of replies they are those of Redis.
+// withDefaults fills in the defaults.
 func (c Config) withDefaults() Config {
-	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
 	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
 	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
-	c.PushLimit = cmp.Or(c.PushLimit, 32<<20)
 	if c.Bus == nil {
 		c.Bus = bus.New(bus.Config{})
 	}
 	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
 	c.ExactScriptTime = cmp.Or(c.ExactScriptTime, 2*time.Second)
-	c.TrackedKeys = cmp.Or(c.TrackedKeys, 1_000_000)
 	if c.Shared == nil {
 		c.Shared = shared.New(shared.Config{})
 	}

@@ -96,7 +96,7 @@ func TestNotifyFromTheStart(t *testing.T) {
 	if got := <-chosen; got != "AKE" || len(chosen) > 0 {
 		t.Errorf("reported %q, and %d more", got, len(chosen))
 	}
-	if _, err := resp.New(resp.Config{Notify: "?"}); err == nil || !strings.Contains(err.Error(), "notifications") {
+	if _, err := resp.New(resp.Config{Notify: "?"}); err == nil || !strings.Contains(err.Error(), "notify-keyspace-events") {
 		t.Error(err)
 	}
 }

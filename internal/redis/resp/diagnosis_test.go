@@ -98,7 +98,7 @@ func TestReaderMayNotMonitor(t *testing.T) {
 }
 
 func TestMonitorThatDoesNotReadIsClosed(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 256 << 10 })
+	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 256kb 8mb 60"))
 	monitor, c := s.client(0, "0"), s.client(0, "0")
 	monitor.Expect("OK", "MONITOR")
 	for range 100 {

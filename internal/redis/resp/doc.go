@@ -114,9 +114,9 @@
 //
 // # Limits
 //
-// Package wire limits single requests. Here are limited: clients (MaxClients), pending bytes
-// per client (PushLimit for messages, OutputLimit for replies; see output.go), tracked keys
-// (TrackedKeys), commands and bytes of a transaction, channels and prefixes. These limits shrink with the
+// Package wire limits single requests. Here are limited: clients (maxclients), pending bytes
+// per client (client-output-buffer-limit for messages, OutputLimit for replies; see output.go), tracked keys
+// (tracking-table-max-keys), commands and bytes of a transaction, channels and prefixes. These limits shrink with the
 // memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go). A command that
 // needs more reserves it (reservation.go).
 //

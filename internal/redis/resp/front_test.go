@@ -300,7 +300,7 @@ func TestPassword(t *testing.T) {
 }
 
 func TestMaxClients(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.MaxClients = 2 })
+	s := newSite(t, 1, withSetting("maxclients", "2"))
 	a, b := respconn.Dial(t, s.socks[0]), respconn.Dial(t, s.socks[0])
 	a.Expect("PONG", "PING")
 	b.Expect("PONG", "PING")
@@ -311,9 +311,9 @@ func TestMaxClients(t *testing.T) {
 	respconn.Dial(t, s.socks[0]).Expect("PONG", "PING")
 }
 
-// A subscriber that does not read costs PushLimit bytes at most, and is then disconnected.
+// A subscriber that does not read costs its output limit at most, and is then disconnected.
 func TestSlowSubscriber(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 64 << 10 })
+	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 64kb 8mb 60"))
 	slow, fast := s.client(0, "0"), s.client(0, "0")
 	slow.Expect("[subscribe c #1]", "SUBSCRIBE", "c")
 	message := strings.Repeat("x", 10_000)

@@ -127,7 +127,10 @@ func TestHostile(t *testing.T) {
 		t.Run(at.name, func(t *testing.T) {
 			inTime(t, func(c *resp.Config) {
 				c.Limit = new(testLimit)
-				c.MaxClients, c.PushLimit, c.AnswerLimit, c.OutputLimit, c.TrackedKeys, c.SendTimeout = ofAttack, pushes, answers, unread, 20_000*scale, 20*time.Second
+				withSetting("maxclients", fmt.Sprint(ofAttack))(c)
+				withSetting("client-output-buffer-limit", fmt.Sprintf("pubsub %d 8mb 60", pushes))(c)
+				withSetting("tracking-table-max-keys", fmt.Sprint(20_000*scale))(c)
+				c.AnswerLimit, c.OutputLimit, c.SendTimeout = answers, unread, 20*time.Second
 			}, func(t *testing.T, h *hall) {
 				a := &attacker{hall: h, scale: scale}
 				other := h.connect()

@@ -7,6 +7,7 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/setting"
 )
 
 // maxUnauthenticatedTime is for how many seconds a client may stay connected without a password.
@@ -65,7 +66,7 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 }
 
 func (s *Server) isIdle(c *client, now int64) bool {
-	timeout := s.options.idleSeconds.Load()
+	timeout := s.settings.Get(setting.Timeout).Number
 	if c.trusted {
 		return false
 	}

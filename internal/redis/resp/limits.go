@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 )
 
@@ -117,11 +118,11 @@ func (s *Server) extraBuffers() int64 {
 
 // maxClients is the option of that name, as far as descriptors and memory allow.
 func (s *Server) maxClients() int {
-	return min(int(s.options.maxClients.Load()), s.limits.Load().clients)
+	return min(int(s.settings.Get(setting.MaxClients).Number), s.limits.Load().clients)
 }
 
 func (s *Server) logFewerClients() {
-	wanted, fitted := s.options.maxClients.Load(), s.maxClients()
+	wanted, fitted := s.settings.Get(setting.MaxClients).Number, s.maxClients()
 	switch {
 	case int64(fitted) == wanted:
 	case fitted == s.config.ClientCeiling:

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -103,7 +102,7 @@ func TestLoopAndPause(t *testing.T) {
 // A subscriber with pending messages is served by its own goroutine when it sends a request:
 // the loop does not wait until they are written.
 func TestLoopAndDeafSubscriber(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.PushLimit = 64 << 20 })
+	s := newSite(t, 1, withSetting("client-output-buffer-limit", "pubsub 64mb 8mb 60"))
 	deaf := s.client(0, "0")
 	deaf.Expect("[subscribe c #1]", "SUBSCRIBE", "c")
 	rest := others(s)

@@ -15,7 +15,7 @@ import (
 )
 
 // monitors are the clients that are sent each command of this node's clients. The lines wait among
-// their messages, so one that does not read is disconnected at Config.PushLimit.
+// their messages, so one that does not read is disconnected at client-output-buffer-limit.
 type monitors struct {
 	active atomic.Bool // clients is not empty
 

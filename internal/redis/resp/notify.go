@@ -12,58 +12,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Classes of notifications (Redis: notify-keyspace-events). Those of unsupported types are
-// accepted, as there are no such events. Misses (m) are not reported, so they are refused.
-const (
-	knownClasses = "KE" + classesOfA + "n"
-	classesOfA   = "g$lshzxetd"
-
-	errClass  = wire.Error("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
-	errMisses = wire.Error("lateral tells of no misses (m). Use 'Ag$lshzxeKEtdn'.")
-)
-
-// parseClasses reads a set of classes, and returns them in the order of knownClasses.
-func parseClasses(s string) (string, error) {
-	if strings.Trim(s, knownClasses+"Am") != "" {
-		return "", errClass
-	}
-	if strings.Contains(s, "m") {
-		return "", errMisses
-	}
-	s = strings.ReplaceAll(s, "A", classesOfA)
-	return onlyClasses(knownClasses, s), nil
-}
-
-// onlyClasses returns those of some classes that are chosen.
-func onlyClasses(classes, chosen string) string {
-	return strings.Map(func(class rune) rune {
-		if strings.ContainsRune(chosen, class) {
-			return class
-		}
-		return -1
-	}, classes)
-}
-
-// formatClasses writes classes as Redis does.
-func formatClasses(classes string) string {
-	types := onlyClasses(classesOfA, classes)
-	if types == classesOfA {
-		types = "A"
-	}
-	return types + onlyClasses("KEn", classes)
-}
-
-// SameNotifications reports whether two texts choose the same classes.
-func SameNotifications(a, b string) bool {
-	first, errA := parseClasses(a)
-	second, errB := parseClasses(b)
-	return errA == nil && errB == nil && first == second
-}
-
 // notify reports changes of a region, by this node or a peer, to subscribers of this node.
 // Every node notifies its own subscribers, so nothing is sent between nodes.
 func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
-	classes := s.options.notifyClasses()
+	classes := *s.classes.Load()
 	if !strings.ContainsAny(classes, "KE") {
 		return
 	}
@@ -124,7 +76,7 @@ func (s *Server) openNotified(channel string) {
 func (s *Server) reviewEvents() error {
 	s.reviewing.Lock()
 	defer s.reviewing.Unlock()
-	classes := s.options.notifyClasses()
+	classes := *s.classes.Load()
 	var i keyspace.Interest
 	i.Losses = strings.ContainsAny(classes, "KE")
 	i.Names = i.Losses && strings.Trim(classes, "KExe") != ""

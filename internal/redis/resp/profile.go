@@ -5,9 +5,8 @@ package resp
 import (
 	"context"
 	"errors"
-	"slices"
 
-	"lateral/internal/storage/eviction"
+	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/profile"
 )
@@ -25,9 +24,9 @@ func (s *Server) backupSnapshot(ctx context.Context) (*backup.Snapshot, error) {
 // profile has the values in force, also those of flags and defaults, because new machines may have neither.
 func (s *Server) profile() profile.Profile {
 	p := profile.New()
-	for name, setting := range s.describeSettings() {
+	for name, inForce := range s.describeSettings() {
 		if isInProfile(name) {
-			p.Settings[name] = setting.Value
+			p.Settings[name] = inForce.Value
 		}
 	}
 	for name, u := range s.users.all() {
@@ -38,7 +37,8 @@ func (s *Server) profile() profile.Profile {
 
 // isInProfile leaves out what belongs to one host, and requirepass, which is a part of the user default.
 func isInProfile(name string) bool {
-	return eviction.IsSetting(name) || (setters[name] != nil && !slices.Contains(hostSettings, name))
+	row := setting.Lookup(name)
+	return row != nil && row.Scope == setting.Cluster && row != setting.RequirePass
 }
 
 // checkProfileSetting lets an import find out that a setting would be refused, before it loads the keys.
@@ -46,6 +46,6 @@ func (s *Server) checkProfileSetting(name, value string) error {
 	if !isInProfile(name) {
 		return errors.New("it is no setting of the cluster")
 	}
-	_, err := s.checkSetting(name, value)
+	_, err := s.parseAssignment(name, value)
 	return err
 }

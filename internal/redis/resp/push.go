@@ -182,17 +182,3 @@ func exceedsOutputLimit(c *client, now int64) bool {
 	}
 	return (limit.Hard > 0 && unread >= limit.Hard) || (p.overSince != 0 && now-p.overSince > limit.Seconds)
 }
-
-func outputLimitSetter(s *Server, value string) (func(), error) {
-	next, err := s.outputLimits.Load().With(value)
-	return func() { s.outputLimits.Store(next) }, err
-}
-
-// completeOutputLimits adds the classes that a value leaves out, since it replaces the stored one.
-func (s *Server) completeOutputLimits(value string) (string, error) {
-	all, err := s.outputLimits.Load().With(value)
-	if err != nil {
-		return "", err
-	}
-	return all.String(), nil
-}

@@ -227,7 +227,7 @@ func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client)
 		missed, known = s.config.Bus.CollectMissed(ctx, cache.NodeID(state.Node), peers)
 		cancel()
 	}
-	notifies := strings.ContainsAny(s.options.notifyClasses(), "KE") // no process has watched the keys meanwhile
+	notifies := strings.ContainsAny(*s.classes.Load(), "KE") // no process has watched the keys meanwhile
 	closed := 0
 	for _, c := range subscribers {
 		own := &c.subscriptions

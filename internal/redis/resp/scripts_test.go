@@ -220,7 +220,7 @@ func TestScriptAndPeer(t *testing.T) {
 // clients are served then.
 func TestScriptEnds(t *testing.T) {
 	const forever = `while true do pcall(function() end) end`
-	s := newSite(t, 1, func(c *resp.Config) { c.Options = map[string]string{"busy-reply-threshold": "0"} })
+	s := newSite(t, 1, withSetting("busy-reply-threshold", "0"))
 	runs, waits, kills := s.client(0, "0"), s.client(0, "0"), s.client(0, "0")
 	kills.Expect("-NOTBUSY No scripts in execution right now.", "SCRIPT", "KILL")
 	runs.Send("EVAL", forever, "0")

@@ -4,7 +4,6 @@ package resp
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -67,7 +66,8 @@ type Server struct {
 	users       userTable
 	tracking    tracking
 	reviewing   sync.Mutex // held by reviewEvents; taken under the gate
-	options     options
+	settings    settings
+	classes     atomic.Pointer[string] // of notifications, as setting.Classes returns them; set by New
 	counts      counts
 	rates       rates
 	slowLog     slowLog
@@ -91,9 +91,9 @@ type Server struct {
 // New makes a Server; it starts nothing. An error says which mapping is wrong.
 func New(c Config) (*Server, error) {
 	c = c.withDefaults()
-	classes, err := parseClasses(c.Notify)
+	values, err := ownValues(&c)
 	if err != nil {
-		return nil, fmt.Errorf("keyspace notifications %.40q: %w", c.Notify, err)
+		return nil, err
 	}
 	s := &Server{
 		config:  c,
@@ -105,6 +105,7 @@ func New(c Config) (*Server, error) {
 
 		changedSettings: make(chan struct{}, 1),
 	}
+	s.settings.Values = values
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
 	s.budget.extra, s.turn = s.extraBuffers, make(chan struct{}, 1)
@@ -137,18 +138,10 @@ func New(c Config) (*Server, error) {
 	s.countError = s.counts.noteError
 	s.subscribers.init()
 	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
-	s.outputLimits.Store(outputlimit.Defaults(c.PushLimit))
 	s.users.init(s)
 	s.tracking.init(s)
-	s.options.init(&c)
 	s.openArchive()
-	s.space.SetBusyThreshold(defaultBusyThreshold)
-	s.slowLog.micros.Store(defaultSlowMicros)
-	s.slowLog.length.Store(defaultSlowLength)
-	s.setClasses(classes)
-	if err := s.openSettings(); err != nil {
-		return nil, err
-	}
+	s.openSettings()
 	s.logFewerClients()
 	if c.Bulk != nil {
 		c.Bulk.Holds().SetDrain(s.awaitAdmitted)
@@ -187,7 +180,7 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 // Run serves clients of some listeners until ctx ends. It then closes the listeners, delivers the
 // replies under way, and returns when all connections have ended or are parked. It may be called once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
-	defer s.options.unwatch()
+	defer s.settings.unwatch()
 	if mesh := s.config.Mesh; mesh != nil {
 
 		mesh.Answer(s.subscribers.answer)

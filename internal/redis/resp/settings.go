@@ -3,41 +3,68 @@
 package resp
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"lateral/cache"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/eviction"
 )
 
 // A setting has the value that the cluster has stored, else that of this host's flags, else its default.
 
-// aliases are the earlier names of settings.
-var aliases = map[string]string{"lua-time-limit": "busy-reply-threshold",
-	"min-slaves-to-write": "min-replicas-to-write", "min-slaves-max-lag": "min-replicas-max-lag"}
+// settings are the values in force. Code reads them from here, unless takeEffect passes them on.
+type settings struct {
+	setting.Values
+	changing sync.Mutex        // held while a setting is applied, so that its effect gets the last value last
+	own      map[string]string // the result of reportedOptions at the start, without the cluster's values
+	unwatch  func()
+}
 
-// hostSettings depend on the machine, so CONFIG SET changes them here alone, until the next start.
-var hostSettings = []string{"maxmemory", "maxclients"}
+// ownValues returns the values of this host's flags, and else the defaults.
+func ownValues(c *Config) (setting.Values, error) {
+	values := setting.NewValues()
+	for _, row := range setting.All() {
+		own, given := c.Directives[row.Name]
+		if row == setting.Notify && c.Notify != "" {
+			own.Value, given = c.Notify, true
+		}
+		if !given || !isApplied(row) {
+			continue
+		}
+		value, err := row.Parse(own.Value, values.Get(row))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", row.Name, err)
+		}
+		values.Set(row, value)
+	}
+	return values, nil
+}
 
-// openSettings applies this host's values, and from then on those of the cluster.
-func (s *Server) openSettings() error {
-	for name, value := range s.config.Options {
-		if err := s.applySetting(name, value); err != nil {
-			return settingError(name, err)
+// openSettings lets this host's values take effect, and from then on those of the cluster.
+func (s *Server) openSettings() {
+	for _, row := range setting.All() {
+		if isApplied(row) {
+			s.takeEffect(row, s.settings.Get(row))
 		}
 	}
-	s.options.own = s.reportedOptions()
-	s.options.unwatch = s.config.Shared.Watch(s.followSettings)
-	return nil
+	s.settings.own = s.reportedOptions()
+	s.settings.unwatch = s.config.Shared.Watch(s.followSettings)
+}
+
+// isApplied reports whether the server keeps the value of a row. The users have the password, and the node the memory.
+func isApplied(row *setting.Setting) bool {
+	return row != nil && row.Scope != setting.Start && !row.Published && row != setting.RequirePass && row != setting.MaxMemory
 }
 
 func (s *Server) followSettings(change shared.Change) {
+	defer s.settingsChanged()
 	for _, e := range change.Entries {
 		name, ok := strings.CutPrefix(e.Name, shared.ConfigPrefix)
 		if !ok {
@@ -47,67 +74,100 @@ func (s *Server) followSettings(change shared.Change) {
 			s.log.Warn("the cluster's value takes the place of this host's, until lateral config unset", "setting", name, "value", e.Value, "own", own.Where)
 		}
 		if e.Unset {
-			e.Value = s.options.own[name]
+			e.Value = s.settings.own[name]
 		}
-		if err := s.applySetting(name, e.Value); err != nil {
+		if err := s.followSetting(setting.Lookup(name), e.Value); err != nil {
 			s.log.Warn("a setting of the cluster cannot be applied on this host", "setting", name, "error", err)
 		}
 	}
 }
 
-func (s *Server) applySetting(name, value string) error {
-	defer s.settingsChanged()
-	if eviction.IsSetting(name) { // the node applies it
+func (s *Server) followSetting(row *setting.Setting, text string) error {
+	switch {
+	case row != nil && row.Published:
 		return nil
-	}
-	set := setters[name]
-	if set == nil {
+	case !isApplied(row):
 		return errUnchangeable
 	}
-	apply, err := set(s, value)
+	value, err := row.Parse(text, s.settings.Get(row))
 	if err != nil {
 		return err
 	}
-	s.options.changing.Lock()
-	defer s.options.changing.Unlock()
-	apply()
-	if s.config.Order != nil {
-		s.config.Order.SetMinReplicas(s.options.replicasToWrite())
+	s.applySetting(row, value)
+	if row == setting.Notify && s.config.Notified != nil {
+		s.config.Notified(value.Text)
 	}
 	return nil
+}
+
+func (s *Server) applySetting(row *setting.Setting, value setting.Value) {
+	s.settings.changing.Lock()
+	defer s.settings.changing.Unlock()
+	s.settings.Set(row, value)
+	s.takeEffect(row, value)
+	s.settingsChanged()
 }
 
 func settingError(name string, err error) error {
 	return wire.Error(fmt.Sprintf("ERR CONFIG SET failed (possibly related to argument '%s') - %v", name, err))
 }
 
-func settingName(word []byte) string {
-	name := strings.ToLower(string(word))
-	return cmp.Or(aliases[name], name)
+func settingName(word []byte) string { return setting.CurrentName(strings.ToLower(string(word))) }
+
+// An assignment is a pair of the arguments of CONFIG SET.
+type assignment struct {
+	name  string
+	row   *setting.Setting
+	value setting.Value
 }
 
-// checkSetting returns a value as it is stored.
-func (s *Server) checkSetting(name, value string) (_ string, err error) {
+func (s *Server) parseAssignment(name, text string) (a assignment, err error) {
+	a = assignment{name: name, row: setting.Lookup(name)}
+	_, reported := s.settings.own[name]
+	changeable := a.row != nil && a.row.Scope != setting.Start
 	number, ofDatabase := eviction.DatabaseOf(name)
-	switch _, known := s.options.own[name]; {
+	switch {
+	case !changeable && !reported:
+		return a, wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, equivalentOf(name)))
+	case !changeable, a.row == setting.MaxMemory && s.config.Limit == nil:
+		err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
 	case ofDatabase && number >= s.countDatabases():
 		err = errors.New("DB index is out of range")
-	case name == "requirepass":
-	case eviction.IsSetting(name):
-		value, err = eviction.Canonical(name, value)
-	case name == "client-output-buffer-limit":
-		value, err = s.completeOutputLimits(value)
-	case setters[name] != nil:
-		_, err = setters[name](s, value)
-	case known:
-		err = fmt.Errorf("%w%s", errUnchangeable, equivalentOf(name))
+	case a.row == setting.MaxMemory: // it also takes a share of the machine
+		a.value.Number, err = s.config.Limit.Parse(text)
 	default:
-		return "", wire.Error(fmt.Sprintf("ERR Unknown option or number of arguments for CONFIG SET - '%.64s'%s", name, equivalentOf(name)))
+		a.value, err = a.row.Parse(text, s.settings.Get(a.row))
+	}
+	if err == nil && a.row == setting.MaxClients {
+		err = s.checkMaxClients(a.value.Number)
 	}
 	if err != nil {
-		return "", settingError(name, err)
+		return a, settingError(name, err)
 	}
-	return value, nil
+	return a, nil
+}
+
+// parseAssignments returns the entries for the cluster, and what concerns this host alone.
+func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHost []assignment, _ error) {
+	seen := map[string]bool{}
+	for pair := range slices.Chunk(pairs, 2) {
+		name := settingName(pair[0])
+		if seen[name] {
+			return nil, nil, settingError(name, errors.New("duplicate parameter"))
+		}
+		seen[name] = true
+		switch a, err := s.parseAssignment(name, string(pair[1])); {
+		case err != nil:
+			return nil, nil, err
+		case a.row == setting.RequirePass:
+			entries = append(entries, s.passwordEntries(a.value.Text)...)
+		case a.row.Scope == setting.Cluster:
+			entries = append(entries, shared.Entry{Name: shared.ConfigPrefix + name, Value: a.value.Text})
+		default:
+			ofHost = append(ofHost, a)
+		}
+	}
+	return entries, ofHost, nil
 }
 
 // setOptions changes all options or none.
@@ -115,45 +175,24 @@ func (c *client) setOptions(pairs [][]byte) error {
 	if len(pairs)%2 != 0 {
 		return command.ErrSyntax
 	}
-	values := map[string]string{}
-	var entries []shared.Entry
-	for pair := range slices.Chunk(pairs, 2) {
-		name := settingName(pair[0])
-		if _, repeated := values[name]; repeated {
-			return settingError(name, errors.New("duplicate parameter"))
-		}
-		value, err := c.server.checkSetting(name, string(pair[1]))
-		if err != nil {
-			return err
-		}
-		values[name] = value
-		if name == "requirepass" {
-			entries = append(entries, c.server.passwordEntries(value)...)
-		} else if !slices.Contains(hostSettings, name) {
-			entries = append(entries, shared.Entry{Name: shared.ConfigPrefix + name, Value: value})
-		}
+	s := c.server
+	entries, ofHost, err := s.parseAssignments(pairs)
+	if err != nil {
+		return err
 	}
-	if err := c.storeSettings(entries...); err != nil {
+	if len(entries) > 0 {
+		err = c.editUsers(func(*userTable) ([]shared.Entry, error) {
+			entries, _, err := s.parseAssignments(pairs) // a value may amend one that has changed meanwhile
+			return entries, err
+		})
+	}
+	if err != nil {
 		return settingError(settingName(pairs[0]), err)
 	}
-	for _, name := range slices.Backward(hostSettings) { // maxclients was checked against the former maxmemory
-		value, given := values[name]
-		if !given {
-			continue
-		}
-		if err := c.server.applySetting(name, value); err != nil {
-			return settingError(name, err)
-		}
+	for _, a := range ofHost {
+		s.applySetting(a.row, a.value)
 	}
 	return nil
-}
-
-// storeSettings takes the precautions of a change of users, because this host may not know the cluster's password yet.
-func (c *client) storeSettings(entries ...shared.Entry) error {
-	if len(entries) == 0 {
-		return nil
-	}
-	return c.editUsers(func(*userTable) ([]shared.Entry, error) { return entries, nil })
 }
 
 // evictionSettings returns those that have no default.

@@ -13,8 +13,8 @@ import (
 	"lateral/cache"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
-	"lateral/internal/storage/eviction"
 )
 
 // StoredSettings returns the values that the cluster has chosen, as CONFIG GET shows them.
@@ -34,14 +34,15 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 	all, stored := map[string]cache.Setting{}, StoredSettings(s.config.Shared)
 	for name, value := range s.reportedOptions() {
 		where := cmp.Or(s.config.Directives[name].Where, "default")
+		row := setting.Lookup(name)
 		switch _, ofCluster := stored[name]; {
-		case aliases[name] != "":
+		case setting.CurrentName(name) != name:
 			continue
 		case ofCluster:
 			where = shared.Source
-		case slices.Contains(hostSettings, name) && value != s.options.own[name]:
+		case row != nil && row.Scope == setting.Host && value != s.settings.own[name]:
 			where = untilRestart
-		case name == "notify-keyspace-events" && value != "" && where == "default":
+		case row == setting.Notify && value != "" && where == "default":
 			where = "RespNotify, or an earlier CONFIG SET"
 		}
 		all[name] = cache.Setting{Value: value, Where: where}
@@ -58,14 +59,16 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 	if digest := s.accessDigest(); digest != "" {
 		access = "restricted by rules with the checksum " + digest
 	}
-	compared := map[string]cache.Setting{"access (requirepass, users, rename-command)": {Value: access}}
-	for name, setting := range s.describeSettings() {
+	compared := map[string]cache.Setting{setting.Access: {Value: access}}
+	for name, inForce := range s.describeSettings() {
+		row := setting.Lookup(name)
 		switch own, hasFlag := s.config.Directives[name]; {
-		case eviction.IsSetting(name) && hasFlag && setting.Where != shared.Source:
+		case row == nil:
+		case row.Published && hasFlag && inForce.Where != shared.Source:
 			compared[name] = own // it counts once this host is the primary
-		case setters[name] != nil, name == "databases", name == "protected-mode":
-			setting.Value = cmp.Or(setting.Value, `""`)
-			compared[name] = setting
+		case isApplied(row), row == setting.MaxMemory, row == setting.Databases, row == setting.ProtectedMode:
+			inForce.Value = cmp.Or(inForce.Value, `""`)
+			compared[name] = inForce
 		}
 	}
 	return compared
@@ -81,7 +84,7 @@ func (s *Server) settingsChanged() {
 // reportSettings runs until ctx ends.
 func (s *Server) reportSettings(ctx context.Context) {
 	for s.config.Report != nil && !s.isWitness() && ctx.Err() == nil {
-		s.config.Report(s.comparedSettings())
+		s.config.Report(s.comparedSettings(), s.users.overridden())
 		select {
 		case <-ctx.Done():
 		case <-s.changedSettings:
@@ -95,7 +98,7 @@ func (s *Server) checkKept() error {
 		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
 	}
 	settings := s.describeSettings()
-	for _, name := range hostSettings {
+	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if settings[name].Where == untilRestart {
 			return wire.Error("ERR The cluster's settings are kept, but " + name + " belongs to this host: put it into its flags or redis.conf")
 		}
@@ -145,17 +148,18 @@ func (c *client) unsetOptions(words [][]byte) error {
 
 // storedAs returns the names of the shared settings that hold a setting, or the users.
 func (s *Server) storedAs(name string) (names []string, err error) {
-	switch {
-	case name == "requirepass":
+	switch row := setting.Lookup(name); {
+	case row == setting.RequirePass:
 		return []string{passwordSetting}, nil
 	case name == "users":
 		for user := range s.config.Shared.All(userPrefix) {
 			names = append(names, userPrefix+user)
 		}
 		return names, nil
-	case eviction.IsSetting(name): // the host of a flag may be gone
+	case row == nil:
+	case row.Published: // the host of a flag may be gone
 		return []string{shared.ConfigPrefix + name, shared.FlagPrefix + name}, nil
-	case setters[name] != nil && !slices.Contains(hostSettings, name):
+	case row.Scope == setting.Cluster:
 		return []string{shared.ConfigPrefix + name}, nil
 	}
 	return nil, wire.Error(fmt.Sprintf("ERR %.64q is no setting of the cluster", name))

@@ -5,15 +5,30 @@ package resp_test
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
+	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db/order"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp"
+	"lateral/internal/redis/setting"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 )
+
+func withSetting(name, value string) func(*resp.Config) {
+	return func(c *resp.Config) {
+		own := map[string]cache.Setting{}
+		maps.Copy(own, c.Directives)
+		own[name] = cache.Setting{Value: value, Where: "--" + name}
+		c.Directives = own
+	}
+}
 
 func differingSettings(c *cluster.Cluster, host int) (names string) {
 	time.Sleep(time.Second)
@@ -26,7 +41,7 @@ func differingSettings(c *cluster.Cluster, host int) (names string) {
 func TestClusterValueReplacesFlags(t *testing.T) {
 	flags := func(host int, c *resp.Config) {
 		if host == 1 {
-			c.Options, c.Directives = map[string]string{"timeout": "700"}, map[string]cache.Setting{"timeout": {Value: "700", Where: "--timeout"}}
+			withSetting("timeout", "700")(c)
 			c.Logins.Default = new(sha256.Sum256([]byte("own")))
 		}
 	}
@@ -55,5 +70,55 @@ func TestClusterValueReplacesFlags(t *testing.T) {
 		conn.Run("AUTH own")
 		conn.Expect("[timeout 700]", "CONFIG", "GET", "timeout")
 		c.Client(2).Expect("[timeout 0]", "CONFIG", "GET", "timeout")
+	})
+}
+
+func TestFlagsWithoutEffectAreInTheStatus(t *testing.T) {
+	users, err := acl.Parser{Catalog: resp.Catalog()}.ReadFile(strings.NewReader("user app on >a +get"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	options := withLogins(resp.Logins{Users: users, Passwords: resp.Passwords{Default: new(sha256.Sum256([]byte("own")))}})
+	options.ConfigureNode = withFlag(1, "timeout", "700")
+	cluster.Run(t, options, func(c *cluster.Cluster) {
+		admin := loggedIn(c, 2, "own")
+		for _, step := range [][2]string{
+			{"ACL SETUSER default >new", ""},
+			{"CONFIG SET timeout 900", "timeout "},
+			{"ACL SETUSER default <own", "timeout requirepass "},
+			{"ACL SETUSER app +set", "timeout requirepass users "},
+			{"CONFIG SET timeout 700 requirepass own", "users "},
+		} {
+			admin.Run(step[0])
+			synctest.Wait()
+			got := ""
+			for _, o := range c.Nodes[1].Status().Overridden {
+				got += o.Name + " "
+			}
+			if got != step[1] {
+				t.Errorf("after %s: %q, want %q", step[0], got, step[1])
+			}
+		}
+	})
+}
+
+func TestConfigKnowsEachRow(t *testing.T) {
+	if setting.LastCopyDelay.Default != fmt.Sprint(order.MaxLastCopyDelay.Milliseconds()) {
+		t.Error("the default of last-copy-max-delay is not that of the order")
+	}
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		for _, row := range setting.All() {
+			name := strings.Replace(row.Name, "N", "1", 1)
+			reply := c.Client(2).Do("CONFIG", "SET", name, row.Default)
+			switch {
+			case row.Scope == setting.Start && !strings.Contains(reply, "(lateral: "):
+				t.Errorf("%s: %s", name, reply)
+			case row.Scope == setting.Cluster:
+				_, stored := resp.StoredSettings(sharedStoreOf(c, 1))[name]
+				if listed := c.Client(1).Do("CONFIG", "GET", name); !stored || !strings.Contains(listed, name) {
+					t.Errorf("%s: %s; the other host has %s", name, reply, listed)
+				}
+			}
+		}
 	})
 }

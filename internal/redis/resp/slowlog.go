@@ -22,12 +22,10 @@ type SlowCommand struct {
 	Addr, Name string   // of the client
 }
 
-// The defaults and the limits of an entry are those of Redis.
+// The limits of an entry are those of Redis.
 const (
-	defaultSlowMicros = 10_000
-	defaultSlowLength = 128
-	maxSlowWords      = 32
-	maxSlowWordBytes  = 128
+	maxSlowWords     = 32
+	maxSlowWordBytes = 128
 	// maxSlowLogBytes bounds the log whatever its length is.
 	maxSlowLogBytes = 4 << 20
 )

@@ -28,7 +28,7 @@ func status(s *site, want func(st *cache.RespStatus) bool) *cache.RespStatus {
 
 // All requests are counted, under known names.
 func TestStatus(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.MaxClients = 3 })
+	s := newSite(t, 1, withSetting("maxclients", "3"))
 	a := s.client(0, "0")
 	sent := len("SELECT 0") + len("*2\r\n$6\r\n\r\n$1\r\n\r\n") - 1
 	for _, line := range []string{"SET k v", "set k v", "GET k", "GET none", "NOSUCH", "nosuch2 a", "GET", "INCR k", "HGET k f", "MULTI", "GET k", "NOSUCH", "EXEC", "SUBSCRIBE c d", "PSUBSCRIBE p*", "PING"} {

@@ -111,10 +111,10 @@ func TestStrangersGo(t *testing.T) {
 	})
 }
 
-// TestIdleTimeout: a client without requests is closed after IdleTimeout and not before; one
+// TestIdleTimeout: a client without requests is closed after timeout and not before; one
 // that sends requests, or subscribes, stays.
 func TestIdleTimeout(t *testing.T) {
-	inTime(t, func(c *resp.Config) { c.IdleTimeout = time.Minute }, func(t *testing.T, h *hall) {
+	inTime(t, withSetting("timeout", "60"), func(t *testing.T, h *hall) {
 		idle, busy, listens, tells := h.connect(), h.connect(), h.connect(), h.connect()
 		idle.Expect("PONG", "PING")
 		listens.Expect("[subscribe news #1]", "SUBSCRIBE", "news")
@@ -159,7 +159,7 @@ func TestConfigTimeout(t *testing.T) {
 }
 
 // TestSendTimeout: a client that does not read its answers is closed after SendTimeout,
-// whether or not IdleTimeout would do so; one that reads slowly stays.
+// whether or not timeout would do so; one that reads slowly stays.
 func TestSendTimeout(t *testing.T) {
 	inTime(t, func(c *resp.Config) { c.SendTimeout = 20 * time.Second }, func(t *testing.T, h *hall) {
 		deaf, slow, other := h.connect(), h.connect(), h.connect()

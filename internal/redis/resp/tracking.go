@@ -10,10 +10,11 @@ import (
 	"lateral/cache"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 )
 
-// The limits for all clients together, per key that may be tracked (Config.TrackedKeys).
+// The limits for all clients together, per key that may be tracked (tracking-table-max-keys).
 const (
 	trackedBytes = 256 // of names
 	trackedPairs = 4   // of a key and a client that has read it
@@ -129,7 +130,7 @@ func (t *tracking) addReader(key keyspace.Key, id uint64) {
 
 // hasRoomLocked reports whether one more reader of a key may be recorded.
 func (t *tracking) hasRoomLocked(key keyspace.Key) bool {
-	limit := int(t.server.options.trackedKeys.Load())
+	limit := int(t.server.settings.Get(setting.TrackedKeys).Number)
 	if t.pairs >= trackedPairs*limit || t.sizeLocked()+len(key.Name) > t.server.limits.Load().tracking {
 		return false
 	}
@@ -148,7 +149,7 @@ func (t *tracking) shrink() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key := range t.readers {
-		if int64(len(t.readers)) <= t.server.options.trackedKeys.Load() && t.sizeLocked() <= t.server.limits.Load().tracking {
+		if int64(len(t.readers)) <= t.server.settings.Get(setting.TrackedKeys).Number && t.sizeLocked() <= t.server.limits.Load().tracking {
 			break
 		}
 		t.invalidateKeyLocked(key, 0)

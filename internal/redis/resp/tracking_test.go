@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -165,7 +164,7 @@ func TestTrackingModes(t *testing.T) {
 // If there are more tracked keys than the limit, a client gets an invalidation for one of
 // them.
 func TestTrackedKeysAreBounded(t *testing.T) {
-	s := newSite(t, 1, func(c *resp.Config) { c.TrackedKeys = 3 })
+	s := newSite(t, 1, withSetting("tracking-table-max-keys", "3"))
 	c := s.client(0, "2")
 	c.Do("HELLO", "3")
 	c.Do("CLIENT", "TRACKING", "ON")

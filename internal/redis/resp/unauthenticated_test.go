@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/respconn"
@@ -31,7 +32,7 @@ func ended(t *testing.T, c *respconn.Conn) {
 // TestStrangersMakeRoom: connections without a password do not block others, however many
 // there are; authenticated ones stay.
 func TestStrangersMakeRoom(t *testing.T) {
-	s := newSite(t, 1, locked(t), func(c *resp.Config) { c.MaxClients = 4 })
+	s := newSite(t, 1, locked(t), withSetting("maxclients", "4"))
 	var in []*respconn.Conn
 	enter := func() {
 		c := respconn.Dial(t, s.socks[0])
@@ -83,7 +84,7 @@ func TestFullOfTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := newSite(t, 1).nodes[0]
-	f, err := resp.New(resp.Config{Map: m, MaxClients: 1, Open: func(name string) (keyspace.Store, error) { return n.Store(name) }})
+	f, err := resp.New(resp.Config{Map: m, Directives: map[string]cache.Setting{"maxclients": {Value: "1"}}, Open: func(name string) (keyspace.Store, error) { return n.Store(name) }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,9 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"lateral/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/acl"
+	"lateral/internal/redis/setting"
 )
 
 // Logins are what the flags and files of one host say about users. A user that the cluster has takes the place of the
@@ -102,14 +104,13 @@ func newPrincipal(u *acl.User) *principal {
 
 // userTable has the users that are in force.
 type userTable struct {
-	server      *Server
-	byName      atomic.Pointer[map[string]*principal] // a map never changes
-	owner       *principal                            // of trusted clients, to which no rule applies
-	digest      atomic.Pointer[string]
-	allChannels atomic.Bool // acl-pubsub-default
-	unswept     atomic.Bool // see sweepAgain
-	denials     acl.Log
-	lockoutLog  logLimiter
+	server     *Server
+	byName     atomic.Pointer[map[string]*principal] // a map never changes
+	owner      *principal                            // of trusted clients, to which no rule applies
+	digest     atomic.Pointer[string]
+	unswept    atomic.Bool // see sweepAgain
+	denials    acl.Log
+	lockoutLog logLimiter
 
 	saving sync.Mutex // held while the aclfile is written
 
@@ -118,17 +119,14 @@ type userTable struct {
 	decoded map[[2]string]*acl.User // by name and shared value
 }
 
-const defaultDenials = 128
-
 func (t *userTable) init(s *Server) {
 	t.server, t.own, t.owner = s, s.config.Logins, newPrincipal(builtIn().unrestricted)
 	t.byName.Store(&map[string]*principal{})
-	t.denials.Limit.Store(defaultDenials)
 	t.rebuild()
 }
 
 func (t *userTable) parser() acl.Parser {
-	return acl.Parser{Catalog: Catalog(), AllChannels: t.allChannels.Load()}
+	return acl.Parser{Catalog: Catalog(), AllChannels: t.server.settings.Get(setting.ChannelDefault).Text == "allchannels"}
 }
 
 func (t *userTable) principal(name string) *principal { return (*t.byName.Load())[name] }
@@ -224,9 +222,9 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 		}
 		return t.decoded[key]
 	}
-	for setting, value := range settings {
-		switch name, isUser := strings.CutPrefix(setting, userPrefix); {
-		case setting == passwordSetting:
+	for key, value := range settings {
+		switch name, isUser := strings.CutPrefix(key, userPrefix); {
+		case key == passwordSetting:
 			credentials = decode(acl.Default, value)
 		case !isUser:
 		case value == "" && name != acl.Default:
@@ -272,6 +270,33 @@ func (t *userTable) logOverridden() {
 			t.server.log.Warn("a user differs from this host's flags and files, because it was changed for the cluster; ACL LIST shows what counts", "user", own.Name)
 		}
 	}
+}
+
+// overridden returns the host's passwords that the cluster refuses, and its lines of users that the cluster has changed. An
+// aclfile is left out, because ACL LOAD and SAVE are meant to part from it.
+func (t *userTable) overridden() (list []cache.Override) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	add := func(name, where string) {
+		list = append(list, cache.Override{Name: name, Own: cache.Setting{Where: where}, InForce: cache.Setting{Where: shared.Source}})
+	}
+	refuses := func(name string, password *acl.Password) bool {
+		u := t.named(name)
+		return password != nil && (u == nil || !slices.Contains(u.Passwords, *password))
+	}
+	flag, hasFlag := t.server.config.Directives[setting.RequirePass.Name]
+	if refuses(acl.Default, t.own.Default) && (hasFlag || t.own.File == "") {
+		add(setting.RequirePass.Name, flag.Where)
+	}
+	changed := func(own *acl.User) bool {
+		u := t.named(own.Name)
+		return u == nil || u.On != own.On || u.Permissions() != own.Permissions() ||
+			(own.Name != acl.Default && slices.ContainsFunc(own.Passwords, func(p acl.Password) bool { return refuses(own.Name, &p) }))
+	}
+	if refuses(acl.Reader, t.own.Reader) || (t.own.File == "" && slices.ContainsFunc(t.own.Users.Sorted(), changed)) {
+		add("users", "")
+	}
+	return list
 }
 
 func (t *userTable) ownPasswords() Passwords {

@@ -68,15 +68,15 @@ const (
 	PolicyName     = "maxmemory-policy"
 	DatabasePolicy = "maxmemory-policy-db"
 	DatabaseLimit  = "maxmemory-db"
-	logFactorName  = "lfu-log-factor"
-	decayName      = "lfu-decay-time"
+	LogFactorName  = "lfu-log-factor"
+	DecayName      = "lfu-decay-time"
 )
 
 // Settings are results of Canonical, by name.
 type Settings map[string]string
 
 // Defaults are those of the settings that concern all databases.
-var Defaults = Settings{PolicyName: Policy{}.String(), logFactorName: "10", decayName: "1"}
+var Defaults = Settings{PolicyName: Policy{}.String(), LogFactorName: "10", DecayName: "1"}
 
 // DatabaseOf returns the database that a setting is for.
 func DatabaseOf(name string) (number int, ok bool) {
@@ -149,7 +149,7 @@ func (s Settings) Rule(databases ...int) Rule {
 	r := Rule{Database: len(databases) > 0, Chosen: policy != ""}
 	r.Policy, _ = parsePolicy(cmp.Or(policy, s[PolicyName]))
 	r.Limit, _ = ParseSize(limit)
-	r.LogFactor, _ = ParseSize(cmp.Or(s[logFactorName], Defaults[logFactorName]))
-	r.DecayMinutes, _ = ParseSize(cmp.Or(s[decayName], Defaults[decayName]))
+	r.LogFactor, _ = ParseSize(cmp.Or(s[LogFactorName], Defaults[LogFactorName]))
+	r.DecayMinutes, _ = ParseSize(cmp.Or(s[DecayName], Defaults[DecayName]))
 	return r
 }

@@ -59,11 +59,11 @@ func (c *cluster) serveRESP(l *life) error {
 		b := node.OfStore(r.(*lateral.Store))
 		return &keyspace.Memory{Region: b.DirectMemory(), Database: b.Database, Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
 	}
-	options := map[string]string{}
+	options := map[string]cache.Setting{}
 	if c.p.Set.Always {
-		options["appendfsync"] = "always"
+		options["appendfsync"] = cache.Setting{Value: "always"}
 	}
-	server, err := resp.New(resp.Config{Map: databases, Options: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
+	server, err := resp.New(resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
 		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
 	if err != nil {
 		return err

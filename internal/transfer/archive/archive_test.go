@@ -112,7 +112,9 @@ func TestSettings(t *testing.T) {
 		t.Error(got)
 	}
 	for _, text := range []string{"", "6", "-1h", "1ms", "367d", "999999d", "1h,keep=0", "1h,keep=x", "1h,max=", "1h,7"} {
-		if retention.Check(retention.BackupsName, text) == nil || retention.Check(retention.FlushedName, text) == nil {
+		_, asBackups := retention.ParseBackups(text)
+		_, asFlushed := retention.ParseFlushed(text)
+		if asBackups == nil || asFlushed == nil {
 			t.Errorf("%q is accepted", text)
 		}
 	}

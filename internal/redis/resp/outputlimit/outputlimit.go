@@ -18,11 +18,6 @@ type Limit struct{ Hard, Soft, Seconds int64 }
 // Classes has a limit for each class of clients.
 type Classes struct{ Normal, Replica, PubSub Limit }
 
-// Defaults returns those of Redis, with a hard limit for subscribers.
-func Defaults(hard int) *Classes {
-	return &Classes{Replica: Limit{256 << 20, 64 << 20, 60}, PubSub: Limit{int64(hard), 8 << 20, 60}}
-}
-
 func (l Limit) String() string { return fmt.Sprint(l.Hard, l.Soft, l.Seconds) }
 
 func (c Classes) String() string {

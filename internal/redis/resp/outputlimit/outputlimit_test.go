@@ -7,12 +7,12 @@ import "testing"
 func FuzzWith(f *testing.F) {
 	for text, valid := range map[string]bool{"pubsub 1GB 2k 3 normal 0 0 0": true, "pubsub 1 2": false, "master 1 2 3": false, "normal -1 0 0": false, "normal 9999999999gb 0 0": false} {
 		f.Add(text)
-		if _, err := Defaults(1).With(text); (err == nil) != valid {
+		if _, err := new(Classes).With(text); (err == nil) != valid {
 			f.Errorf("%q: %v", text, err)
 		}
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		c, err := Defaults(1).With(text)
+		c, err := new(Classes).With(text)
 		if err != nil {
 			return
 		}

@@ -79,16 +79,6 @@ func ParseFlushed(text string) (Flushed, error) {
 	return f, nil
 }
 
-// Check returns an error unless a text is a value of one of the two settings.
-func Check(name, text string) (err error) {
-	if name == BackupsName {
-		_, err = ParseBackups(text)
-	} else {
-		_, err = ParseFlushed(text)
-	}
-	return err
-}
-
 // isOff does not take the empty text, which a script's unset variable gives: off deletes data.
 func isOff(text string) bool { return slices.Contains([]string{Off, "no", "0"}, strings.ToLower(text)) }
 

@@ -3,12 +3,16 @@
 package console
 
 import (
+	"bufio"
 	"context"
+	"errors"
+	"io"
 	"os"
 
 	"golang.org/x/term"
 
 	"lateral/internal/base/password"
+	"lateral/internal/base/textfmt"
 )
 
 // Interactive reports whether standard input is a terminal.
@@ -37,22 +41,34 @@ func (s *Streams) readUnechoed(ctx context.Context, prompt string) (string, erro
 		return "", err
 	}
 	defer term.Restore(fd, state) // after Ctrl-C the read below goes on, and would leave the echo off
-	s.Err.Printf("%s: ", prompt)
 	defer s.Err.Printf("\n")
+	return s.ask(ctx, prompt, func() ([]byte, error) { return term.ReadPassword(fd) })
+}
+
+// ReadLine asks for a line on a terminal.
+func (s *Streams) ReadLine(ctx context.Context, prompt string) (string, error) {
+	return s.ask(ctx, prompt, func() ([]byte, error) { return bufio.NewReader(s.In).ReadBytes('\n') })
+}
+
+func (s *Streams) ask(ctx context.Context, prompt string, read func() ([]byte, error)) (string, error) {
+	s.Err.Printf("%s: ", prompt)
 	var line []byte
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		line, err = term.ReadPassword(fd)
+		line, err = read()
 		done <- err
 	}()
 	select {
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
-	case err = <-done:
-	}
-	if err != nil {
-		return "", err
+	case err := <-done:
+		if errors.Is(err, io.EOF) || (err == nil && textfmt.Trim(string(line)) == "") {
+			return "", errors.New("nothing was entered")
+		}
+		if err != nil {
+			return "", err
+		}
 	}
 	return password.Parse(line)
 }

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"fmt"
+	"time"
+
+	"lateral/internal/db/order"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp/outputlimit"
+	"lateral/internal/redis/setting"
+	"lateral/internal/transfer/archive/retention"
+)
+
+// maxDenials bounds acllog-max-len, as an entry may take 3 KiB.
+const maxDenials = 4096
+
+// takeEffect passes a new value to a part that cannot read Server.settings, or that has to act on the change. The
+// value has been checked, so parsing it again cannot fail.
+func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
+	switch row {
+	case setting.MaxMemory:
+		s.config.Limit.Set(v.Number)
+		s.fitLimits()
+		s.tracking.shrink()
+	case setting.TrackedKeys:
+		s.tracking.shrink()
+	case setting.OutputLimits:
+		limits, _ := outputlimit.Classes{}.With(v.Text)
+		s.outputLimits.Store(limits)
+	case setting.Notify:
+		s.setClasses(v.Text)
+	case setting.BusyThreshold:
+		s.space.SetBusyThreshold(time.Duration(min(v.Number, keyspace.MaxLifetime)) * time.Millisecond)
+	case setting.DenialsLength:
+		s.users.denials.Limit.Store(min(v.Number, maxDenials))
+	case setting.SlowMicros:
+		s.slowLog.micros.Store(v.Number)
+	case setting.SlowLength:
+		s.slowLog.setLength(v.Number)
+	case setting.SpikeMillis:
+		s.spikes.millis.Store(v.Number)
+	case setting.BackupEvery:
+		if backups, _ := retention.ParseBackups(v.Text); s.archive != nil {
+			s.archive.SetBackups(backups)
+		}
+	case setting.AppendFsync:
+		if v.Text == "always" && !s.space.Regions().AllSyncable() {
+			s.log.Warn("appendfsync always has no effect on databases that are not on disk, or whose Mode is not ordered")
+		}
+	}
+	if s.config.Order != nil {
+		s.configureOrder(s.config.Order, row, v)
+	}
+}
+
+func (s *Server) configureOrder(o *order.Order, row *setting.Setting, v setting.Value) {
+	switch row {
+	case setting.AppendFsync: // "no" is taken for "everysec", which costs a client nothing
+		o.SyncAlways(v.Text == "always")
+	case setting.LastCopyDelay:
+		o.SetLastCopyDelay(time.Duration(v.Number) * time.Millisecond)
+	case setting.MinReplicas, setting.MaxLag:
+		o.SetMinReplicas(s.replicasToWrite())
+	}
+}
+
+// replicasToWrite is 0 if either option is, as in Redis. Beyond that the lag does not matter, because a current copy
+// has every answered write.
+func (s *Server) replicasToWrite() int {
+	if s.settings.Get(setting.MaxLag).Number == 0 {
+		return 0
+	}
+	return int(s.settings.Get(setting.MinReplicas).Number)
+}
+
+func (s *Server) setClasses(text string) {
+	classes, _ := setting.Classes(text)
+	s.classes.Store(&classes)
+	if err := s.reviewEvents(); err != nil {
+		s.log.Error("keyspace notifications cannot be sent", "error", err)
+	}
+}
+
+func (s *Server) checkMaxClients(wanted int64) error {
+	switch most := s.limits.Load().clients; {
+	case wanted <= int64(most):
+		return nil
+	case most == s.config.ClientCeiling:
+		return fmt.Errorf("the limit of open files allows at most %d clients", most)
+	default:
+		return fmt.Errorf("maxmemory allows at most %d clients", most)
+	}
+}

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package setting
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/internal/redis/resp/outputlimit"
+	"lateral/internal/storage/eviction"
+)
+
+// A Value has passed the check of its Type.
+type Value struct {
+	Text   string // as CONFIG GET shows it
+	Number int64  // of an integer, a size or a mode
+}
+
+// A Type is a syntax of values.
+type Type struct {
+	// Parse fails with the words of Redis's CONFIG SET.
+	Parse       func(text string) (Value, error)
+	Placeholder string // for help
+	// Wanted completes "this is not …" for a line or a flag. If it is "", the error of Parse is shown.
+	Wanted string
+	// Several says that a line may have several words, and Integer that it must write a number as Redis does.
+	Several, Integer bool
+	// Path says that a value in a redis.conf is relative to its dir.
+	Path bool
+
+	cumulative bool // a text names only the parts that it changes
+}
+
+func integer(least, most int64) Type {
+	parse := func(text string) (Value, error) {
+		n, err := strconv.ParseInt(text, 10, 64)
+		if err != nil {
+			return Value{}, errors.New("argument couldn't be parsed into an integer")
+		}
+		if n < least || n > most {
+			return Value{}, fmt.Errorf("argument must be between %d and %d inclusive", least, most)
+		}
+		return Value{strconv.FormatInt(n, 10), n}, nil
+	}
+	return Type{Parse: parse, Placeholder: "N", Wanted: fmt.Sprintf("a number from %d to %d", least, most), Integer: true}
+}
+
+// oneOf takes some words in any case.
+func oneOf(list string) Type {
+	words := strings.Fields(list)
+	parse := func(text string) (Value, error) {
+		text = strings.ToLower(text)
+		if !slices.Contains(words, text) {
+			return Value{}, errors.New("argument(s) must be one of the following: " + strings.Join(words, ", "))
+		}
+		return Value{Text: text}, nil
+	}
+	t := Type{Parse: parse, Placeholder: strings.Join(words, "|"), Wanted: "one of " + strings.Join(words, ", ")}
+	if len(words) > 3 {
+		t.Placeholder = "WORD"
+	}
+	return t
+}
+
+func text(placeholder string) Type {
+	return Type{Placeholder: placeholder, Parse: func(text string) (Value, error) { return Value{Text: text}, nil }}
+}
+
+func path(placeholder string) Type {
+	t := text(placeholder)
+	t.Path = true
+	return t
+}
+
+// checked keeps a text that the parser of another package accepts.
+func checked[T any](placeholder string, parse func(string) (T, error)) Type {
+	return Type{Placeholder: placeholder, Parse: func(text string) (Value, error) {
+		_, err := parse(text)
+		return Value{Text: text}, err
+	}}
+}
+
+func ofEviction(name, placeholder string) Type {
+	return Type{Placeholder: placeholder, Parse: func(text string) (Value, error) {
+		text, err := eviction.Canonical(name, text)
+		return Value{Text: text}, err
+	}}
+}
+
+var (
+	yesOrNo   = oneOf("yes no")
+	port      = integer(0, math.MaxUint16)
+	file      = path("FILE")
+	directory = path("DIR")
+	addresses = Type{Placeholder: "ADDR", Several: true, Parse: file.Parse} // package redisconf reads them
+
+	size = Type{Placeholder: "SIZE", Wanted: "a size: a whole number of bytes, or one with kb, mb or gb", Parse: func(text string) (Value, error) {
+		n, err := eviction.ParseSize(text)
+		return Value{text, n}, err
+	}}
+	mode = Type{Placeholder: "MODE", Wanted: "an octal mode up to 777, such as 770 for the owner and the group", Parse: func(text string) (Value, error) {
+		n, err := strconv.ParseUint(text, 8, 9)
+		return Value{text, int64(n)}, err
+	}}
+	classes = Type{Placeholder: "CLASSES", Parse: func(text string) (Value, error) {
+		chosen, err := Classes(text)
+		return Value{Text: formatClasses(chosen)}, err
+	}}
+	outputLimits = Type{Placeholder: "LIMITS", Several: true, cumulative: true, Parse: func(text string) (Value, error) {
+		limits, err := outputlimit.Classes{}.With(text)
+		if err != nil {
+			return Value{}, err
+		}
+		return Value{Text: limits.String()}, nil
+	}}
+)
