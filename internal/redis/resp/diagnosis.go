@@ -95,20 +95,19 @@ func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
 }
 
 func writeMemoryStats(w *wire.Writer, s *Server) {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
+	used, mapped, largest := readHeap()
 	st := s.memoryStatus()
 	s.space.OpenUsed()
 	var keys int64
 	for _, r := range s.space.Regions() {
 		keys += int64(r.Len())
 	}
-	allocated, resident := int64(m.HeapAlloc), int64(m.Sys-m.HeapReleased)
+	allocated, resident := int64(used), int64(mapped)
 	counts := []struct {
 		name  string
 		value int64
 	}{
-		{"peak.allocated", int64(m.HeapSys)},
+		{"peak.allocated", int64(largest)},
 		{"total.allocated", allocated},
 		{"replication.backlog", st.Log},
 		{"clients.normal", s.budget.used.Load()},
@@ -126,7 +125,7 @@ func writeMemoryStats(w *wire.Writer, s *Server) {
 	w.Bulk("dataset.percentage")
 	w.Double(min(100*float64(st.Used())/float64(allocated), 100))
 	w.Bulk("peak.percentage")
-	w.Double(100 * float64(allocated) / float64(m.HeapSys))
+	w.Double(100 * float64(allocated) / float64(largest))
 	w.Bulk("fragmentation")
 	w.Double(float64(resident) / float64(allocated))
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"runtime"
+	"runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
@@ -229,16 +230,27 @@ func writeLatencyStats(s *Server, line func(string, any)) {
 	}
 }
 
+// readHeap does not stop the world as runtime.ReadMemStats does: WordPress sends INFO with every page. largest is the
+// runtime's estimate of the largest heap so far.
+func readHeap() (used, resident, largest uint64) {
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/total:bytes"},
+	}
+	metrics.Read(samples)
+	n := func(i int) uint64 { return samples[i].Value.Uint64() }
+	return n(0), n(4) - n(3), n(0) + n(1) + n(2) + n(3)
+}
+
 func writeMemory(s *Server, line func(string, any)) {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
+	used, resident, largest := readHeap()
 	st := s.memoryStatus()
-	line("used_memory", m.HeapAlloc)
-	line("used_memory_human", megabytes(m.HeapAlloc))
-	line("used_memory_rss", m.Sys-m.HeapReleased)
-	line("used_memory_rss_human", megabytes(m.Sys-m.HeapReleased))
-	line("used_memory_peak", m.HeapSys) // the runtime's estimate of the largest heap so far
-	line("used_memory_peak_human", megabytes(m.HeapSys))
+	line("used_memory", used)
+	line("used_memory_human", megabytes(used))
+	line("used_memory_rss", resident)
+	line("used_memory_rss_human", megabytes(resident))
+	line("used_memory_peak", largest)
+	line("used_memory_peak_human", megabytes(largest))
 	line("used_memory_dataset", st.Used())
 	line("number_of_cached_scripts", s.scripts.Len())
 	line("maxmemory", st.Limit)
@@ -248,7 +260,7 @@ func writeMemory(s *Server, line func(string, any)) {
 		line("maxmemory_human", megabytes(uint64(st.Limit)))
 	}
 	line("maxmemory_policy", s.evictionPolicy(&st))
-	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(m.Sys-m.HeapReleased)/float64(m.HeapAlloc)))
+	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(used)))
 	line("mem_clients_normal", s.budget.used.Load())
 	line("mem_replication_backlog", st.Log)
 	line("lateral_dataset_limit", st.DataLimit)
