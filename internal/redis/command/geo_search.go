@@ -269,7 +269,7 @@ func (s *geoSearch) check(name []byte) error {
 }
 
 // placeBytes is what a foundPlace takes in a slice that grows.
-const placeBytes = 2 * listedBytes
+const placeBytes = 3 * listedBytes
 
 type foundPlace struct {
 	member   collection.Member
@@ -308,6 +308,9 @@ func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range
 		if len(places) == s.most {
 			s.lacking++
 			continue
+		}
+		if len(places) == cap(places) { // the quarters by which append grows it would leave four times its size as garbage
+			places = slices.Grow(places, min(len(places), s.most-len(places)))
 		}
 		places = append(places, foundPlace{m, distance})
 		if s.count > 0 && len(places)/4 > s.count { // so time and memory of the sort depend on count alone

@@ -208,11 +208,24 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 		h.runner.Fail(&h.reply, err)
 	} else {
 		h.runner.Run(cmd, &h.reply, args)
+		h.claimReply(cmd)
 	}
 	if doomed := h.runner.Session.Transaction().Doomed(); doomed != nil {
 		h.run.Cancel(doomed)
 	}
 	return h.reply.B
+}
+
+// claimReply refuses the reply of a read unless there is room for it as a value of Lua, and as the script's result.
+func (h *scriptHost) claimReply(cmd *Command) {
+	const copies = 3
+	if !cmd.Has(ReadOnly) {
+		return
+	}
+	if err := h.runner.Session.Claim(copies * len(h.reply.B)); err != nil {
+		h.reply.Truncate(0)
+		h.runner.Fail(&h.reply, err)
+	}
 }
 
 func (h *scriptHost) admit(cmd *Command, args [][]byte) error {

@@ -125,3 +125,26 @@ func TestBufferFollowsWhatHasArrived(t *testing.T) {
 		}
 	}
 }
+
+type noRoom struct{}
+
+func (noRoom) Reserve(int) bool { return false }
+
+func TestRefusedReplyIsOnlyMeasured(t *testing.T) {
+	write := func(w *Writer) {
+		for i := range 100_000 {
+			w.Array(2)
+			w.Int(int64(i))
+			w.Bulk("entry")
+		}
+	}
+	var whole Writer
+	write(&whole)
+	w := Writer{Room: noRoom{}}
+	w.BeginReply(true)
+	write(&w)
+	err := w.EndReply()
+	if err != ErrNoRoom || cap(w.B) > FlushSize || w.Wanted < len(whole.B) || w.Wanted > 2*len(whole.B) {
+		t.Errorf("%v, with a buffer of %d; %d bytes are wanted for %d", err, cap(w.B), w.Wanted, len(whole.B))
+	}
+}

@@ -128,7 +128,8 @@ const bulkFraming = 32
 const maxWithoutRoom = 64 << 20
 
 // full reports whether a string of n bytes needs a larger buffer.
-func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) }
+// After a refusal every string counts as too long, and is only measured.
+func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
 
 // grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
 // append grows it would leave four times its size as garbage.
@@ -168,6 +169,10 @@ func (w *Writer) grow(n int) (ok bool) {
 }
 
 func (w *Writer) head(c byte, n int64) {
+	if w.refusal != nil { // append would go on to grow the buffer, without asking
+		w.dropped += len("*-0\r\n") + bits.Len64(uint64(n))/3
+		return
+	}
 	if 0 <= n && n < 10 { // most lengths and answers
 		w.B = append(w.B, c, byte('0'+n), '\r', '\n')
 		return
