@@ -48,7 +48,7 @@ func (r *runningService) change(ctx context.Context, s *console.Streams, verb, n
 	}
 	if now, listed := settings[strings.ToLower(name)]; listed {
 		s.Out.Printf("%s=%s  # %s\n", name, console.Escape(now.Value), console.Escape(now.Where))
-		if strings.EqualFold(name, "requirepass") && now.Value == "" {
+		if verb == "set" && strings.EqualFold(name, setting.RequirePass.Name) && now.Value == "" {
 			s.Err.Printf("The user default has no password now.\n")
 		}
 		return nil
@@ -121,5 +121,9 @@ Examples:
 }
 
 func (c *unsetCmd) Run(ctx context.Context, s *console.Streams) error {
-	return c.change(ctx, s, "unset", c.Name)
+	err := c.change(ctx, s, "unset", c.Name)
+	if err == nil && strings.EqualFold(c.Name, setting.RequirePass.Name) {
+		s.Err.Printf("The cluster's password is removed. A host without one in its own flags or files needs no login.\n")
+	}
+	return err
 }
