@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"math"
 
 	"lateral/internal/db"
@@ -40,12 +41,20 @@ const smallClaim = 1 << 20
 // mayRepeat reports whether the current command would run again after a wire.Shortage.
 func (s *Session) mayRepeat() bool { return s.Reserves && (!s.atomic || s.repeatable) }
 
+// owner is that of the reservation which the current command may use.
+func (s *Session) owner() uint64 { return cmp.Or(s.Origin, s.caller) }
+
+// NextClaim returns what to reserve for a command that was Short.
+func NextClaim(s *Session, short wire.Shortage) int64 {
+	return s.space.Budget().NextClaim(s.owner(), int64(short.Bytes))
+}
+
 // Room returns what the current command may claim in all. It takes no lock.
 func (s *Session) Room() int {
 	budget := s.space.Budget()
 	switch room := s.space.config.UnboundedRoom; {
 	case budget.Bound() > 0:
-		return int(min(budget.WorkRoom(s.mayRepeat()), math.MaxInt))
+		return int(min(budget.WorkRoom(s.owner(), s.mayRepeat()), math.MaxInt))
 	case room != nil:
 		return room()
 	}
@@ -71,10 +80,11 @@ func (s *Session) Claim(bytes int) error {
 func (s *Session) Outgrown(refusal wire.LimitError) error {
 	const mostPart = 4 // of the data's limit
 	budget := s.space.Budget()
-	if budget.Reserved() >= budget.Bound()/mostPart {
+	reserved := budget.Claimable(s.owner())
+	if reserved >= budget.Bound()/mostPart {
 		return nil
 	}
-	return wire.Shortage{Bytes: int(min(budget.Reserved(), math.MaxInt-1)) + 1, Refusal: refusal}
+	return wire.Shortage{Bytes: int(min(reserved, math.MaxInt-1)) + 1, Refusal: refusal}
 }
 
 // noteShortage records the refusal of a command that can be repeated with more memory.

@@ -4,7 +4,6 @@ package resp
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
 	"lateral/internal/redis/command"
@@ -24,7 +23,7 @@ import (
 // A reservation is that of one client.
 type reservation struct {
 	*client
-	owner uint64 // 0 unless the client has the server's turn
+	owner uint64 // the Caller of the session while the client has the server's turn, and else 0
 	work  keyspace.Work
 }
 
@@ -90,7 +89,7 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 func (r *reservation) repeat(cmd *command.Command, args [][]byte) {
 	short := r.session.TakeShortage()
 	r.shrinkReplyBuffer()
-	raised := r.raiseResults(r.server.space.Budget().NextClaim(int64(short.Bytes)), reachOf(cmd))
+	raised := r.raiseResults(keyspace.NextClaim(r.session, short), reachOf(cmd))
 	if raised {
 		r.route(cmd, args, nil)
 	} else {
@@ -158,7 +157,7 @@ func (r *reservation) takeTurn(ctx context.Context) error {
 	}
 	select {
 	case r.server.turn <- struct{}{}:
-		r.owner = rand.Uint64() | 1
+		r.owner = r.session.Caller()
 		return nil
 	case <-ctx.Done():
 		return wire.ErrNoRoom

@@ -50,8 +50,8 @@ type reservation struct {
 
 type reservations struct {
 	total     atomic.Int64
-	claimable atomic.Int64 // their Results and Growth
-	cleared   atomic.Int64 // by how much the data is to stay below its limit
+	claimable atomic.Pointer[map[uint64]int64] // their Results and Growth, by owner; the map never changes
+	cleared   atomic.Int64                     // by how much the data is to stay below its limit
 
 	mu      sync.Mutex // guards byOwner, and the changes of the sums; taken before a shard's lock
 	byOwner map[uint64]reservation
@@ -75,22 +75,33 @@ func (b *Budget) Unused() int64 {
 	return max(unused, 0)
 }
 
+// unpromised returns what is Unused, and has not been cleared for a reservation.
+func (b *Budget) unpromised() int64 { return max(b.Unused()-b.work.cleared.Load(), 0) }
+
+// Claimable returns what an owner has reserved for the claims of its command. It takes no lock.
+func (b *Budget) Claimable(owner uint64) int64 {
+	if byOwner := b.work.claimable.Load(); byOwner != nil {
+		return (*byOwner)[owner]
+	}
+	return 0
+}
+
 // NeedsReservation reports whether a command has to reserve some work before it begins. It takes no lock.
 func (b *Budget) NeedsReservation(w Work) bool {
-	bound, unused := b.Bound(), b.Unused()
+	bound, unused := b.Bound(), b.unpromised()
 	ample := unused > bound/2 && w.Total() < unused/2
 	return bound > 0 && w.Total() > max(bound/unreservedPart, minUnreserved) && !ample
 }
 
-// WorkRoom returns what the running command may claim, if there is a Bound. One that cannot be repeated with a
+// WorkRoom returns what the command of an owner may claim, if there is a Bound. One that cannot be repeated with a
 // reservation gets all the memory that holds no data. It takes no lock.
-func (b *Budget) WorkRoom(repeatable bool) int64 {
+func (b *Budget) WorkRoom(owner uint64, repeatable bool) int64 {
 	bound := b.Bound()
 	room := bound / utmostPart
 	if repeatable {
 		room = bound / unreservedPart
 	}
-	return max(max(room, minUnreserved)+b.Unused()/2, b.work.claimable.Load())
+	return max(max(room, minUnreserved)+b.unpromised()/2, b.Claimable(owner))
 }
 
 // Reserved returns the sum of all reservations. It takes no lock.
@@ -104,9 +115,9 @@ func (b *Budget) MostWork() int64 {
 
 // NextClaim returns the Results to reserve for a command that has lacked some bytes. What it needs in all shows only
 // when it runs, so the steps double.
-func (b *Budget) NextClaim(needed int64) int64 {
+func (b *Budget) NextClaim(owner uint64, needed int64) int64 {
 	const guessedPart = 2 // bounds what is evicted for a script that writes without end
-	claimable := b.work.claimable.Load()
+	claimable := b.Claimable(owner)
 	buffers := b.Reserved() - claimable
 	doubled := max(2*claimable, b.Bound()/standingPart-buffers)
 	return max(needed, min(doubled, b.MostWork()-buffers, b.Unused()+b.Bound()/guessedPart))
@@ -143,11 +154,12 @@ func (b *Budget) sumReservations() {
 	r, now := &b.work, b.now()
 	maps.DeleteFunc(r.byOwner, func(_ uint64, v reservation) bool { return v.Total() == 0 || v.until < now })
 	var sum Work
-	for _, v := range r.byOwner {
-		sum = sum.plus(v.Work)
+	claimable := map[uint64]int64{}
+	for owner, v := range r.byOwner {
+		sum, claimable[owner] = sum.plus(v.Work), v.Results+v.Growth
 	}
 	r.total.Store(sum.Total())
-	r.claimable.Store(sum.Results + sum.Growth)
+	r.claimable.Store(&claimable)
 	cleared := sum.Growth + max(sum.Buffers+sum.Results-b.Bound()/standingPart, 0)
 	if cleared > 0 && cleared > b.Unused()+b.evictableHere()/3*2 { // the few keys with a TTL may be all sessions
 		cleared = 0

@@ -90,3 +90,16 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 		t.Errorf("%d bytes are left above the limit", b.Used()-limit)
 	}
 }
+func TestOnlyItsOwnerClaimsAReservation(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	before, results := b.WorkRoom(2, true), b.MostWork()
+	if !b.Reserve(1, Work{Results: results}) {
+		t.Fatal("refused")
+	}
+	for b.Clear(t.Context()) {
+	}
+	if own, other := b.WorkRoom(1, true), b.WorkRoom(2, true); own < results || other > before+maxMargin {
+		t.Errorf("of %d bytes its owner may claim %d, and another %d in place of %d", results, own, other, before)
+	}
+}

@@ -279,7 +279,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	}
 	ks.EndRequest()
 	if ks.Short() {
-		s.NoteShortage(ks.Keyspace().Budget().NextClaim(int64(ks.TakeShortage().Bytes)))
+		s.NoteShortage(keyspace.NextClaim(ks, ks.TakeShortage()))
 	}
 	return s.cancellation()
 }
