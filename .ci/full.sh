@@ -26,7 +26,7 @@ step_jcs() { real_processes; with_race ./test/interop; }
 
 # These tests of benchmarks/redis have steps of their own, without the race detector.
 bytes_tests='TestBytesOf.*'
-capacity_tests='TestCapacity|TestFullCache|TestPeaks|TestHitRates'
+capacity_tests='TestCapacity|TestFullCache|TestPeaks|TestHitRates|TestLargeCommands'
 
 # Both benchmark programs with tiny counts, beside Redis, Sentinel, Hazelcast, Infinispan and otter.
 step_peers() { real_processes; with_race -p 1 -tags otter ./benchmarks/... -skip "^($bytes_tests|$capacity_tests)\$"; }
@@ -54,7 +54,7 @@ step_large() {
 # What each write costs on the link and on disk, beside Valkey.
 step_bytes() { real_processes; gotest ./benchmarks/redis -run "^($bytes_tests)\$"; }
 
-# Keys per resident byte beside Valkey, the peaks of a full host, and its hit rates.
+# Keys per resident byte beside Valkey, the peaks of a full host, its large commands, and its hit rates.
 step_capacity() { real_processes; gotest ./benchmarks/redis -run "^($capacity_tests)\$"; }
 
 step_valkey() { real_processes; gotest ./test/valkey; }

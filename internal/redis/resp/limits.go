@@ -242,15 +242,21 @@ func (c *client) namesSize() int {
 }
 
 // awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
-// roomTime.
+// roomTime, or for turnTime while the large command of another one runs.
 func (c *client) awaitMemory() bool {
 	c.waiting.Store(true)
 	defer c.endWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
-	ctx, stop := context.WithTimeout(ctx, roomTime)
-	defer stop()
-	return c.memory.await(ctx)
+	for waited := roomTime; ; waited += roomTime {
+		step, stop := context.WithTimeout(ctx, roomTime)
+		available := c.memory.await(step)
+		stop()
+		otherRuns := len(c.server.turn) > 0 && !c.reservation.held()
+		if available || !otherRuns || waited >= turnTime {
+			return available
+		}
+	}
 }
 
 // awaitReserved is reserve, after a wait if need be.
