@@ -42,6 +42,8 @@ type client struct {
 	out     []byte
 	err     error
 	job     string // the one that it holds as a worker
+
+	toleratesOOM bool // Redis 8 refuses a few writes into a full cache, which count for it all the same
 }
 
 func dial(addr string) *client {
@@ -109,6 +111,9 @@ func (c *client) expect(prefixes ...string) {
 		}
 		var line []byte
 		line, c.err = c.replies.ReadSlice('\n')
+		if c.toleratesOOM && bytes.HasPrefix(line, []byte("-OOM")) {
+			continue
+		}
 		if len(line) < len(prefix) || string(line[:len(prefix)]) != prefix {
 			c.fail("the reply is %q, and should begin with %q", line, prefix)
 		}

@@ -44,7 +44,7 @@ func (j *clusterJob) compareRates(w workload) error {
 			clients := dialMany(addr, w.clients)
 			defer closeAll(clients)
 			for _, c := range clients {
-				c.waits = w.waits && p.server
+				c.waits, c.toleratesOOM = w.waits && p.server, p.server
 				if w.prepare != nil {
 					w.prepare(c)
 				}

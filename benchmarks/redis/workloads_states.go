@@ -20,7 +20,7 @@ func statesOfProduction() []workload {
 	all := []workload{
 		{name: "full-16", title: "these five, into a full cache", goal: atLeast(0.8), settings: full, enter: fillCache, step: allWrites(manyKeys)},
 		{name: "notify-16", title: "these five, with notifications", goal: atLeast(0.8), enter: (*subject).subscribe, step: allWrites(spread)},
-		{name: "track-16", title: "these five, with tracking", goal: atLeast(0.8), enter: (*subject).track, step: allWrites(spread)},
+		{name: "track-16", title: "these five, with tracking", goal: atLeast(0.8), enter: seedAndTrack, step: allWrites(spread)},
 	}
 	for _, kB := range []int{4, 100} {
 		text := longValue(kB * 1000)
@@ -62,6 +62,13 @@ func seedSpread(s *subject) error {
 		c.pipe(from, func(n int) []string { return []string{"SET", key(n), value(n), "EX", "86400"} })
 	}
 	return c.err
+}
+
+func seedAndTrack(s *subject) error {
+	if err := seedSpread(s); err != nil {
+		return err
+	}
+	return s.track()
 }
 
 // fillCache writes keys like those of allWrites, until one is evicted.
