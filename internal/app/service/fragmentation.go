@@ -3,6 +3,7 @@
 package service
 
 import (
+	"math"
 	"runtime/metrics"
 	"time"
 )
@@ -19,6 +20,7 @@ type fragmentation struct {
 	allocated, small uint64 // bytes so far, and those in objects up to smallObject
 	time             time.Time
 	collecting       float64 // seconds of CPU so far
+	rate             float64
 }
 
 // Parts of the memory limit.
@@ -47,7 +49,8 @@ type heapState struct {
 	tables int64 // and stacks: all of the runtime that is not heap
 	free   int64 // pages that are not, also those that were given back
 
-	cores float64 // that the collector has taken since the last collection
+	rate float64 // bytes of small objects per second, lately
+	cost float64 // seconds of CPU for the collection
 
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
 	grown            bool  // the heap was extended in the last cycle
@@ -101,10 +104,19 @@ func (f *fragmentation) readHeap() heapState {
 	h.cycle = int64(allocated - f.allocated)
 	h.grown = h.mapped >= f.mapped+growthStep
 	now, collecting := time.Now(), samples[9].Value.Float64()
-	h.cores = (collecting - f.collecting) / max(now.Sub(f.time), time.Millisecond).Seconds()
+	f.rate = meanRate(f.rate, small-f.small, now.Sub(f.time))
+	h.rate, h.cost = f.rate, collecting-f.collecting
 	f.mapped, f.time, f.collecting = h.mapped, now, collecting
 	f.allocated, f.small = allocated, small
 	return h
+}
+
+// meanRate adds the bytes of some time to a moving average, which is long enough to span the pauses between bursts.
+func meanRate(before float64, bytes uint64, took time.Duration) float64 {
+	const window = 10 // seconds
+	seconds := max(took, time.Millisecond).Seconds()
+	kept := math.Exp(-seconds / window)
+	return kept*before + (1-kept)*float64(bytes)/seconds
 }
 
 // smallBytes sums the allocations up to smallObject. A bucket ends one byte above its size class.

@@ -26,19 +26,18 @@ func overheadOf(h heapState, a account) int64 {
 	gaps := max(a.stranded-a.dataPart/16, 0) // a defragmentation leaves that much for garbage
 	usable := (a.soft - h.tables - gaps) / 100 * (100 - headroomPercent)
 	others := max(h.live-a.known, 0)
-	return max(a.dataPart+others+garbageRoom(h, a)-usable, 0)
+	return max(a.dataPart+others+a.limit/tightPart-usable, 0) + garbageRoom(h, a)
 }
 
 // garbageRoom returns what the collector needs to take a tenth of a core. A collection costs the same however little it
 // frees, so this is the rate of allocation times the cost of ten collections. Only a cache gives up keys for it.
 func garbageRoom(h heapState, a account) int64 {
-	const toleratedCores, mostPart = 0.1, 7
-	least := a.limit / tightPart
+	const toleratedCores, mostPart = 0.1, 10
 	if !a.isCache {
-		return least
+		return 0
 	}
-	wanted := int64(float64(h.cycle) * h.cores / toleratedCores)
-	return min(max(wanted, least), a.limit/mostPart)
+	wanted := int64(h.rate * h.cost / toleratedCores)
+	return min(wanted, a.limit/mostPart)
 }
 
 // An overhead follows the measurements. It falls at once. It rises only to what the last few agree on, because a
@@ -49,7 +48,7 @@ type overhead struct {
 }
 
 func (o *overhead) add(measured, limit int64) int64 {
-	const stepPart = 64
+	const stepPart = 32
 	copy(o.latest[1:], o.latest[:])
 	o.latest[0] = measured
 	o.bytes = min(slices.Min(o.latest[:]), o.bytes+limit/stepPart)
