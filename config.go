@@ -39,6 +39,7 @@ type Config struct {
 	Listen  string   // the address for peers; "" is ":7462", or the port of the invitation
 
 	Witness   bool // the node only votes, and has no copy of the ordered and exact regions
+	Light     bool // it keeps of the ordered regions only what Redis clients read, and passes all else to the primary
 	Ephemeral bool // it leaves the cluster by Close, as one that keeps nothing on disk does
 	// TakeoverAfter is how long one of two hosts waits for a silent primary; 0 is 30 s, and negative is never.
 	// A host that starts waits for the other without a limit, unless this is positive.

@@ -31,7 +31,7 @@ func (c *Config) hostSettings() []invitation.Setting {
 	case c.TakeoverAfter > 0:
 		after = c.TakeoverAfter.String()
 	}
-	return invitation.HostSettings(c.Witness, c.Ephemeral, after)
+	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral, TakeoverAfter: after}.Settings()
 }
 
 // settings returns nil if the node is to read Files by itself.
@@ -40,7 +40,7 @@ func (c *Config) settings() (*ccf.Config, error) {
 		return c.CCF, nil
 	}
 	if c.CCF != nil {
-		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers, Listen, Witness, Ephemeral or TakeoverAfter")
+		return nil, errors.New("lateral: Config.CCF cannot be combined with Regions, Join, Cluster, Secret, Peers, Listen, Witness, Light, Ephemeral or TakeoverAfter")
 	}
 	keys, err := c.clusterKeys()
 	if err != nil {

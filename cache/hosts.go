@@ -15,6 +15,7 @@ type HostStatus struct {
 	Primary   bool `json:"primary,omitempty"`
 	Witness   bool `json:"witness,omitempty"`   // it has no data
 	Ephemeral bool `json:"ephemeral,omitempty"` // it leaves by stopping
+	Light     bool `json:"light,omitempty"`     // it keeps only the keys that its clients read
 	Votes     bool `json:"votes,omitempty"`
 	// CannotVote says that its vote does not count at present, because its disk does not take it.
 	CannotVote bool `json:"cannot_vote,omitempty"`
@@ -53,15 +54,19 @@ var (
 	ErrHostsUnchanged = errors.New("the hosts stay as they are")
 	// ErrWitness is the error of a command for an ordered region on a witness.
 	ErrWitness = errors.New("this host is a witness and holds no data; connect to another host of the cluster")
+	// ErrLight is the error of a request for all data of an ordered region on a light host.
+	ErrLight = errors.New("this host is light and has only the keys that it has read; run this on a host with all keys")
 )
 
-// Role returns primary, witness or copy.
+// Role returns primary, witness, light or copy.
 func (h *HostStatus) Role() string {
 	switch {
 	case h.Primary:
 		return "primary"
 	case h.Witness:
 		return "witness"
+	case h.Light:
+		return "light"
 	}
 	return "copy"
 }

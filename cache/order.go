@@ -20,9 +20,14 @@ type OrderStatus struct {
 	Relays bool `json:"relays,omitempty"`
 
 	// View numbers the agreements on the hosts. It is 0 before the first.
-	View        uint64       `json:"view,omitempty"`
-	Hosts       []HostStatus `json:"hosts,omitempty"`        // by name
-	MinReplicas int          `json:"min_replicas,omitempty"` // min-replicas-to-write
+	View  uint64       `json:"view,omitempty"`
+	Hosts []HostStatus `json:"hosts,omitempty"` // by name
+	// LightHosts are the light hosts that are linked with this node, and itself if it is one, by name. Hosts has none of them.
+	LightHosts []HostStatus `json:"light_hosts,omitempty"`
+	Light      *LightStatus `json:"light,omitempty"` // nil unless this node is a light host
+	// GrantedKeys counts, on the primary, the keys that light hosts hold.
+	GrantedKeys int `json:"granted_keys,omitempty"`
+	MinReplicas int `json:"min_replicas,omitempty"` // min-replicas-to-write
 	// UnmetMinReplicas is min-replicas-to-write while writes are refused because of it, and else 0.
 	UnmetMinReplicas int `json:"unmet_min_replicas,omitempty"`
 	// TakeoverAfter is how long one of two hosts waits before it goes on without a vote. It is 0 if no host ever does.
@@ -33,6 +38,16 @@ type OrderStatus struct {
 	Resetting bool   `json:"resetting,omitempty"` // its next start is that of a new host
 
 	Partitions []Partition `json:"partitions,omitempty"` // the latest, in order
+}
+
+// A LightStatus describes a host that keeps only the keys which its clients read.
+type LightStatus struct {
+	Leased bool `json:"leased"` // it may answer reads itself
+	Keys   int  `json:"keys"`   // that it holds, or knows to be absent
+
+	// The reads of its Redis clients since the start: those that it has answered, and those that went to the primary.
+	LocalReads   uint64 `json:"local_reads"`
+	RelayedReads uint64 `json:"relayed_reads"`
 }
 
 // A Partition is a time in which another node had another primary. Locks and counters were per side

@@ -239,6 +239,7 @@ type Lateral struct {
 	// This node among the hosts of the ordered regions.
 	TakeoverAfter time.Duration `json:"takeover_after_ns"`        // of two hosts, how long the other waits for a silent primary; negative is never
 	Witness       bool          `json:"witness,omitempty"`        // it votes, and holds no data
+	Light         bool          `json:"light,omitempty"`          // it keeps only the keys of ordered regions that its clients read
 	Ephemeral     bool          `json:"ephemeral,omitempty"`      // it leaves the cluster by stopping
 	FoundingHosts int           `json:"founding_hosts,omitempty"` // so many hosts must be linked before a new cluster begins
 

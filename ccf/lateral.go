@@ -49,6 +49,7 @@ func (r *reader) lateral(b *block) *Lateral {
 		DrainTimeout:           b.time(s, "DrainTimeout"),
 		TakeoverAfter:          b.time(s, "TakeoverAfter"),
 		Witness:                b.bool(s, "Witness"),
+		Light:                  b.bool(s, "Light"),
 		Ephemeral:              b.bool(s, "Ephemeral"),
 		Where:                  map[string]Pos{},
 	}
@@ -153,6 +154,9 @@ func (l *Lateral) listsPeers() bool { return len(l.TcpServers)+len(l.DnsPeers)+l
 
 // checkStandalone turns discovery off, and refuses lines that ask for peers.
 func (r *reader) checkStandalone(b *block, l *Lateral) {
+	if l.Light && l.Witness {
+		r.tell(b, Error, "Light", "Light=true beside Witness=true", "a witness has a vote and no clients, and a light host the reverse", "remove one of the lines")
+	}
 	if !l.Standalone {
 		return
 	}
@@ -162,6 +166,9 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 	}
 	if l.Witness {
 		r.tell(b, Error, "Witness", "Witness=true on a standalone host", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
+	}
+	if l.Light {
+		r.tell(b, Error, "Light", "Light=true on a standalone host", "a light host gets its keys from other hosts", "give it the cluster's invitation: lateral join --light")
 	}
 	if l.FoundingHosts > 1 {
 		r.tell(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")

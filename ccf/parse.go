@@ -52,6 +52,7 @@ func (o Options) parse(fs *findings, files []Source) (*Config, error) {
 	r.readAuxiliaries()
 	r.checkExactEndpoints()
 	r.inheritWitness()
+	r.c.keepLightInMemory()
 	r.noteFounding()
 	r.checkOrderedEndpoints()
 	r.checkSharing()

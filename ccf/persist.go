@@ -33,3 +33,17 @@ func (c *Config) PersistDatabases() {
 		}
 	}
 }
+
+// keepLightInMemory turns Persist off on a light host, whatever the file that it shares with other hosts says. Its exact
+// regions have votes of their own, which need their files.
+func (c *Config) keepLightInMemory() {
+	if !slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil && a.Lateral.Light }) {
+		return
+	}
+	c.Default.Persist, c.Default.statesPersist = false, true
+	for i := range c.Regions {
+		if r := &c.Regions[i]; r.Mode != ModeExact {
+			r.Persist, r.statesPersist = false, true
+		}
+	}
+}

@@ -66,6 +66,7 @@ var failures = []struct {
 		Do: "lateral status shows the state of each host"}},
 	{errNotRotated, Failure{Status: http.StatusConflict, Code: "not_rotated", Why: "every host must be able to take the new secret",
 		Do: "lateral status shows the state of each host"}},
+	{cache.ErrLight, Failure{Status: http.StatusMisdirectedRequest, Code: "light", Why: "a light host has only the keys that it has read", Do: "lateral status lists the hosts with a copy"}},
 	{cache.ErrWitness, Failure{Status: http.StatusMisdirectedRequest, Code: "witness", Why: "a witness only votes", Do: "lateral status lists the hosts with a copy"}},
 	{cache.ErrKey, Failure{Status: http.StatusBadRequest, Code: "bad_key", Why: `a key is not empty, and one that ends in ":" names a prefix, which can only be removed`,
 		Do: "use another key"}},

@@ -189,7 +189,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host refused"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: give it the maxmemory of the other hosts, and restart it. Or let it keep only the keys that it reads: run lateral leave, and join with --light."
 
       - alert: LateralHostReinstalled
         expr: lateral_health_problems{code="host-reinstalled"} > 0
@@ -261,6 +261,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has changes that cannot be sent to Java nodes"
           description: "They keep their old values of these keys. lateral stats says why, and names region, class and the last key."
+
+      - alert: LateralLightUnleased
+        expr: lateral_health_problems{code="light-unleased"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: No local reads"
+          description: "lateral status has the details. Why it matters: a light host keeps no key beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: upgrade all hosts, witnesses too, or remove those that are gone."
 
       - alert: LateralMemoryFull
         expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}

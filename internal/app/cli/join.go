@@ -21,6 +21,7 @@ import (
 type joinCmd struct {
 	Invitation string `arg:"" optional:"" help:"What lateral invite has printed; @FILE; or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
 	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With it, two hosts never have two primaries."`
+	Light      bool   `xor:"role" help:"Keep only the keys that this host's clients read, with no disk and no vote."`
 	Ephemeral  bool   `xor:"role" help:"Leave the cluster by stopping, as under autoscaling."`
 	Force      bool   `help:"Set this host's keys aside even if the cluster has none. On a host of the cluster: take a changed secret."`
 	Again      bool   `help:"Without an invitation: bring a removed host, or one with unrelated data, back into its cluster as a new one."`
@@ -48,6 +49,7 @@ Examples:
   lateral join @invitation.txt
   lateral join - < invitation.txt
   lateral join --witness @invitation.txt
+  lateral join --light @invitation.txt
   lateral join --again`
 }
 
@@ -133,7 +135,7 @@ func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v inv
 	if err := c.checkDirection(ctx, m, v, answering); err != nil {
 		return false, err
 	}
-	settings := append(v.Peers(), invitation.HostSettings(c.Witness, c.Ephemeral, "")...)
+	settings := append(v.Peers(), invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}.Settings()...)
 	if len(answering) == 0 {
 		// The first invitation of a cluster names only its first host. Given to that host after
 		// a reinstallation, it must not begin the cluster again while the others are off.
@@ -163,8 +165,8 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.In
 // update is join for a host whose files name the cluster already.
 func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (restart, answered bool, err error) {
 	l, resets := m.endpoint.Lateral, needsReset(&m.status)
-	settings := invitation.HostSettings(c.Witness && !l.Witness, c.Ephemeral && !l.Ephemeral, "")
-	dropsKeys := c.Witness && !l.Witness && m.storedKeys(ctx) > 0
+	settings := invitation.Role{Witness: c.Witness && !l.Witness, Light: c.Light && !l.Light, Ephemeral: c.Ephemeral && !l.Ephemeral}.Settings()
+	dropsKeys := ((c.Witness && !l.Witness) || (c.Light && !l.Light)) && m.storedKeys(ctx) > 0
 	if len(settings) > 0 && (m.node != nil || dropsKeys) && !resets {
 		return false, false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
 			Do: "run lateral leave, and then this command again"}
@@ -230,7 +232,7 @@ func reset(ctx context.Context, s *console.Streams, m *member) error {
 
 // rejoin needs no file, so it also serves a container.
 func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
-	if c.Witness || c.Ephemeral {
+	if c.Witness || c.Light || c.Ephemeral {
 		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}
 	}
 	running, err := c.Services("")

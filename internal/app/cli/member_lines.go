@@ -17,7 +17,7 @@ const leftComment = invitation.LeftComment + "\n"
 
 // clusterKeys are those that have no meaning outside a cluster.
 var clusterKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers", "TcpServers",
-	"Witness", "Ephemeral", "FoundingHosts"}
+	"Witness", "Light", "Ephemeral", "FoundingHosts"}
 
 func (m *member) line(key, value string) string {
 	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"

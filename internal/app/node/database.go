@@ -32,6 +32,10 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
 		c.Seed = xxh3.HashString("lateral keys " + e.cluster() + " " + name)
 	}
+	if m.isLight() {
+		m.completeLightTable(name, c)
+		return
+	}
 	if !c.HasCopies {
 		c.Order = evictionOrder{m.order, &m.n.persistence}
 	}

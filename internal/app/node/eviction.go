@@ -117,6 +117,9 @@ func (n *Node) publishFlags(ctx context.Context) {
 	for o != nil && ctx.Err() == nil {
 		reviewed := o.Changed()
 		var retry <-chan time.Time
+		if o.IsLight() {
+			n.noteFlagsReviewed(true)
+		}
 		if o.Current() {
 			if err := n.reviewFlags(ctx, o); err != nil {
 				n.log.Debug("the flags about eviction are not published yet", "error", err)
@@ -144,12 +147,15 @@ func (n *Node) reviewFlags(ctx context.Context, o *order.Order) error {
 			return err
 		}
 	}
-	passive := o.View().Host(o.Self()).Ephemeral && !o.Acts()
+	n.noteFlagsReviewed(o.View().Host(o.Self()).Ephemeral && !o.Acts())
+	return nil
+}
+
+func (n *Node) noteFlagsReviewed(passive bool) {
 	wasPassive, wasReviewed := n.eviction.passive.Swap(passive), n.eviction.reviewed.Swap(true)
 	if passive != wasPassive || !wasReviewed {
 		n.applyEviction(n.regions.memories()...)
 	}
-	return nil
 }
 
 // flagChanges returns what this host has to publish or to withdraw.

@@ -110,7 +110,7 @@ func (e *endpoint) foundingObstacle() (obstacle, problem string) {
 	lacksRight := e.needsRight() && !m.Founder && m.Views
 	linked := len(e.mesh.Roster().Linked()) + 1
 	switch {
-	case e.c.Witness, m.Rejoins, e.lostView:
+	case e.c.Witness, e.c.Light, m.Rejoins, e.lostView:
 		return cache.ObstacleUnadmitted, unreached
 	case m.predatesViews():
 		return "", ""

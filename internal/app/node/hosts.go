@@ -70,6 +70,9 @@ func (e *endpoint) forgetDeparted(ctx context.Context) {
 		for _, id := range e.order.Succeeded() {
 			e.forgetUnlisted(id.String())
 		}
+		for _, id := range e.order.VanishedLights(lightPatience) {
+			e.forgetUnlisted(id.String())
+		}
 		sleep.For(ctx, membershipInterval)
 	}
 	for _, name := range e.departed(lastListed) {
@@ -132,6 +135,9 @@ func (e *endpoint) findHost(name string) (none order.HostState, err error) {
 	if !e.order.HasViews() {
 		return none, errNoList
 	}
+	if e.c.Light {
+		return none, errLightDecides
+	}
 	e.n.awaitFiles() // a request about a host is a part of the rules
 	found := slices.DeleteFunc(e.hosts(), func(h order.HostState) bool { return !h.Listed || !e.isCalled(h, name) })
 	switch {
@@ -148,6 +154,9 @@ func (n *Node) Failover(ctx context.Context, name string) (none cache.HostStatus
 	e := n.orderedEndpoint()
 	if e == nil {
 		return none, errNoOrder
+	}
+	if e.c.Light {
+		return none, errLightDecides
 	}
 	n.awaitFiles() // the request is a part of the rules
 	var named order.HostState
@@ -185,6 +194,8 @@ func (n *Node) RemoveHost(ctx context.Context, name string) (cache.HostStatus, e
 	}
 	return h.Status(), nil
 }
+
+var errLightDecides = unchanged("a light host has no say in the list of hosts; run this on a host with all keys")
 
 var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
 
@@ -241,6 +252,8 @@ func (e *endpoint) takeoverRisk() (string, error) {
 	switch {
 	case e.c.Witness:
 		return "", unchanged("a witness has no data; run this on a host with a copy")
+	case e.c.Light:
+		return "", unchanged("%w", cache.ErrLight)
 	case st.Obstacle == cache.ObstacleRemoved:
 		return "", unchanged("this host was removed; lateral join --again brings it back")
 	case st.Primary != "" && st.Obstacle != cache.ObstacleNoMajority:

@@ -86,7 +86,7 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 		report.Used.Memory += size.Memory
 		report.Used.Evictable += size.Evictable
 		settings, _ := n.ccf.Region(r.Name())
-		getsNoValues := settings.Witness || (remote && r.Mode().Invalidated())
+		getsNoValues := settings.Witness || (r.ordering() != nil && r.ordering().IsLight()) || (remote && r.Mode().Invalidated())
 		if slices.Contains(imported, r) && !getsNoValues {
 			report.Regions[r.Name()] = usageOf(r, size)
 		}

@@ -102,7 +102,7 @@ func stores(op cache.Op) bool {
 }
 
 func (m *memoryEngine) CheckMemory() error {
-	if m.isRestoring() { // the write goes to the primary, which checks it
+	if m.isRestoring() || m.isLight() { // the write goes to the primary, which checks it
 		return nil
 	}
 	fits := m.Table().Admit()

@@ -35,6 +35,9 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine) error {
 	if n.isWitnessed(e) {
 		return cache.ErrWitness
 	}
+	if o := e.ordering(); o != nil && o.IsLight() && !order.MayRelay(ctx) {
+		return cache.ErrLight
+	}
 	timeout := time.NewTimer(loadTimeout(e))
 	defer timeout.Stop()
 	tick := time.NewTicker(loadPoll)

@@ -311,7 +311,7 @@ func (e *endpoint) memberAddresses() map[string][]string {
 
 // keys is mesh.Config.Keys.
 func (e *endpoint) keys() (sum int64) {
-	if e.c.Witness {
+	if e.c.Witness || e.c.Light {
 		return -1
 	}
 	for _, r := range e.n.regions.all() {

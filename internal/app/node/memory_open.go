@@ -175,6 +175,8 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 		to := region.Binding{Name: name}
 		a, _ := n.ccf.Auxiliary(name)
 		switch e, server := n.endpoint(name), n.remotes.servers[name]; {
+		case e == nil && m.isLight(): // the tiers are the primary's
+			continue
 		case a.Disk != nil:
 			d := n.openDisk(&a, s, mode, !c.DiskUpdate)
 			m.disks = append(m.disks, d)

@@ -55,6 +55,10 @@ func (n *Node) openOrder() error {
 		HasIP: n.hasIP, MayFound: e.foundsViews, Awaits: e.awaitedByFounder, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
+	h.MayGrant = e.mayGrant
+	if e.c.Light {
+		h.Light = lightCopy{e}
+	}
 	if simulated, ok := n.network.(interface{ Stall() time.Duration }); ok {
 		h.Stall = simulated.Stall
 	}
@@ -138,7 +142,7 @@ func (n *Node) leaveOrder() error {
 	e.order.Stop(n.life)
 	keys := orderedCopy{e}.Keys()
 	switch {
-	case e.orderedFiles() != nil || keys == 0 || n.life.Err() != nil:
+	case e.orderedFiles() != nil || e.c.Light || keys == 0 || n.life.Err() != nil:
 	case lacking != "":
 		return fmt.Errorf("%w: %s has not got its copy of the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
 	case e.order.Acts():

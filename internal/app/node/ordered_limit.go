@@ -67,7 +67,7 @@ const shortfallPatience = 10 * time.Second
 // setDataLimit needs limiter.setting.
 func (n *Node) setDataLimit(limit int64) {
 	l := &n.limiter
-	if e := n.orderedEndpoint(); e != nil && e.order.Follows() {
+	if e := n.orderedEndpoint(); e != nil && e.order.Follows() && !e.c.Light {
 		l.shortfall.CompareAndSwap(nil, &shortfall{formerRoom: l.budget.Room()})
 		defer orderedCopy{e}.reviewShortfall()
 	}
@@ -109,7 +109,7 @@ func (c orderedCopy) Fits(size int64) error {
 	}
 	limit, heap := c.n.MaxMemory(), c.n.limiter.heap
 	const mib = 1 << 20
-	return fmt.Errorf("%w: the data needs a maxmemory of at least %d MiB, and this host has %d MiB", cache.ErrMemory,
+	return fmt.Errorf("%w: the data needs a maxmemory of at least %d MiB, and this host has %d MiB; as a light host it needs less: lateral join --light", cache.ErrMemory,
 		heap.mibFor(heap.DataPart(limit)+size+size/32-room), limit/mib)
 }
 

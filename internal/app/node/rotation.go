@@ -81,7 +81,7 @@ func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
 		return nil, false
 	}
 	leads, self := e.order.Acts() && e.order.Current(), e.order.Self()
-	for _, h := range e.order.View().Hosts {
+	for _, h := range slices.Concat(e.order.View().Hosts, e.order.LinkedLights()) {
 		if h.ID != self {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})
 		}

@@ -21,7 +21,7 @@ import (
 // settings returns what the peers of the endpoint compare with their own settings.
 func (e *endpoint) settings() *mesh.Settings {
 	c := e.n.ccf
-	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}}
+	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.c.Light}
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
 		if mode != "" && !isFurtherDatabase(r.Name) {

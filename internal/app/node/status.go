@@ -137,7 +137,7 @@ func (e *endpoint) discovery() string {
 
 func (m *memoryEngine) Status() cache.RegionStatus {
 	st := m.Counters()
-	if m.Table().Refuses() {
+	if m.Table().Refuses() && !m.isLight() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
 	}
 	if m.outage != nil {

@@ -64,6 +64,9 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
 		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Why: why}
 	}
+	if m.isLight() {
+		return cache.RegionVerdict{Region: m.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.wall().UTC(), Why: []string{cache.ErrLight.Error()}}
+	}
 	v := e.inspector.Verify(ctx, m.Name())
 	if repair && v.Verdict == cache.Different {
 		err := e.repairer.Repair(ctx, m.Name())

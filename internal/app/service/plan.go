@@ -127,7 +127,7 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 // withHostKeys reads a configuration, and again with the flags, once the names of its endpoints are known.
 func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
 	c, err := read(ccf.Options{Overrides: overrides})
-	settings := invitation.HostSettings(o.Witness, o.Ephemeral, o.TakeoverAfter)
+	settings := invitation.Role{Witness: o.Witness, Light: o.Light, Ephemeral: o.Ephemeral, TakeoverAfter: o.TakeoverAfter}.Settings()
 	if o.FoundingHosts > 0 {
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: fmt.Sprint(o.FoundingHosts)})
 	}

@@ -58,6 +58,7 @@ type Options struct {
 // hostOptions stand for keys of the endpoints.
 type hostOptions struct {
 	Witness       bool   `help:"Only vote, and hold no data."`
+	Light         bool   `help:"Keep only the keys that this host's clients read, with no disk and no vote."`
 	Ephemeral     bool   `help:"Leave the cluster by stopping, as under autoscaling."`
 	TakeoverAfter string `placeholder:"DUR" help:"Of two hosts, how long the other waits for a silent primary; or never. Default 30s. If set, it also limits the wait of a host that starts alone."`
 	FoundingHosts uint16 `placeholder:"N" help:"Begin a new cluster only when N hosts are linked, witnesses included. For an invitation with a DNS name that lists only running hosts."`

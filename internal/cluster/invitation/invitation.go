@@ -197,16 +197,25 @@ func (v Invitation) Peers() (list []Setting) {
 	return list
 }
 
-// HostSettings returns those of a host's role, where they are not the default.
-func HostSettings(witness, ephemeral bool, takeoverAfter string) (list []Setting) {
-	if witness {
+// A Role is how a host differs from an ordinary one.
+type Role struct {
+	Witness, Light, Ephemeral bool
+	TakeoverAfter             string
+}
+
+// Settings returns those of the role, where they are not the default.
+func (r Role) Settings() (list []Setting) {
+	if r.Witness {
 		list = append(list, Setting{"Witness", "true"})
 	}
-	if ephemeral {
+	if r.Light {
+		list = append(list, Setting{"Light", "true"})
+	}
+	if r.Ephemeral {
 		list = append(list, Setting{"Ephemeral", "true"})
 	}
-	if takeoverAfter != "" {
-		list = append(list, Setting{"TakeoverAfter", takeoverAfter})
+	if r.TakeoverAfter != "" {
+		list = append(list, Setting{"TakeoverAfter", r.TakeoverAfter})
 	}
 	return list
 }

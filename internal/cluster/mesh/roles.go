@@ -84,3 +84,11 @@ func (l *Link) withholdOrdered(records []byte) []byte {
 	}
 	return out
 }
+
+// IsLight reports whether the peer is a light host.
+func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHello.Settings.Light }
+
+// Copies reports whether the peer may have a copy of a region, which may be nil. A light host has none of an ordered one.
+func (l *Link) Copies(r Region) bool {
+	return (l.Role() == role.Full && !l.IsLight()) || !isOrderedRegion(r)
+}

@@ -25,6 +25,8 @@ type Settings struct {
 	Databases map[string]cache.Setting `json:"databases,omitempty"`
 	// Kind is equal on nodes that declare the same regions.
 	Kind string `json:"kind,omitempty"`
+	// Light says that the node keeps of the ordered regions only the keys that it reads.
+	Light bool `json:"light,omitempty"`
 }
 
 // RegionSettings are the settings of one region. A zero Setting has its default.
@@ -50,7 +52,7 @@ const (
 // Bounded returns the settings if they fit into a hello. Otherwise the settings of regions are
 // left out, of which peers then compare the modes only, as they do with earlier versions.
 func (s *Settings) Bounded() *Settings {
-	for _, part := range []*Settings{s, {Databases: s.Databases, Kind: s.Kind}} {
+	for _, part := range []*Settings{s, {Databases: s.Databases, Kind: s.Kind, Light: s.Light}} {
 		text, _ := json.Marshal(part) // strings and maps of them cannot fail
 		if len(text) <= maxSettings {
 			return part
@@ -176,6 +178,8 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}
 	case !wholeHere || !wholeThere || mode == coherence.Local || a.Witness || b.Witness:
+		return nil
+	case here.Light || there.Light: // its limits, tiers and files are meant to differ
 		return nil
 	}
 	holders := here.receives && there.receives

@@ -389,7 +389,7 @@ const maxOvertaken = 64 << 10
 
 // abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
 func (cs *calls) abandonBarriers(then *callbacks) {
-	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && !cs.Loading()) {
+	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && cs.runsRules()) {
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {

@@ -203,6 +203,7 @@ func (l *lead) quorum() quorum {
 			q.add(f.member, f.acked)
 		}
 	}
+	q.add(nil, l.grants.directory.Barrier())
 	return q
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/role"
+	"lateral/internal/db/order/partial"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/changelog"
@@ -79,6 +80,7 @@ type Host struct {
 	AckTimeout         time.Duration // a copy may take that long for every write, and half a lease for some
 
 	Copy    Copy
+	Light   partial.Store  // nil unless the host is light; Copy then stays unused
 	Records *changelog.Log // empty, and for the order alone
 	Files   Files          // nil unless the copy is kept in files
 	Merged  bool           // without a view: the files are from a time with another mode, in which the peers got their changes
@@ -91,6 +93,7 @@ type Host struct {
 	Resolved     func() []string // the IP addresses that the platform gives for all hosts, this one among them; may be nil
 	FilesLag     func() bool     // may be nil
 	MayFound     func() bool
+	MayGrant     func() bool   // every change of the copy passes the log; may be nil
 	Awaits       func() string // why no view may be founded yet, or ""; may be nil
 	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
 	Room         func() Room

@@ -23,6 +23,7 @@ import (
 // lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
 type lead struct {
 	*core
+	grants   *grants
 	calls    *calls
 	executor *executor
 	reads    *reads
@@ -32,7 +33,7 @@ type lead struct {
 	probes   *probes
 
 	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
-	alone         atomic.Bool                // it leads, and has neither followers nor files
+	alone         atomic.Bool                // it leads, and has no followers, light hosts or files
 	refills       atomic.Int32               // that are being sent
 	allPresent    time.Time                  // when no host was absent last
 	flushed       uint64                     // the end of the log that is in the files; no feed goes beyond it
@@ -85,6 +86,7 @@ func (l *lead) begin() {
 	l.state.Claim, l.state.Refused = v.Epoch().First, ""
 	l.followers, l.flushed = map[cache.NodeID]*follower{}, 0
 	l.syncs.reset()
+	l.grants.begin()
 	l.leading.Store(true)
 }
 
@@ -97,6 +99,7 @@ func (l *lead) end() {
 	l.roster.forgetPaces()
 	l.syncs.reset()
 	l.leading.Store(false)
+	l.grants.directory.End()
 	l.alone.Store(false)
 	l.host.Copy.Limit(0, "")
 }
@@ -136,7 +139,7 @@ func (l *lead) awaitCopies(listed []cache.NodeID) {
 		}
 	}
 	l.host.Copy.Limit(limit, smallest)
-	l.alone.Store(len(l.followers) == 0 && l.host.Files == nil)
+	l.alone.Store(len(l.followers) == 0 && l.host.Files == nil && len(l.View().Lights) == 0)
 }
 
 // maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
@@ -219,7 +222,7 @@ func (l *lead) receiveSubscribe(m *member, text string) error {
 	}
 	l.endFeed(m)
 	v := l.View()
-	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full {
+	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full || m.state.Light {
 		return nil
 	}
 	f := l.followerOf(m.process)

@@ -17,11 +17,12 @@
 // its origin as a reference to the request (replica/echo.go).
 //
 // The parts of an Order are roster, views, lead, following, calls, executor, reads, syncs, comparisons, ticks, scripts,
-// notes, stalls, failovers and probes. They share a core, and each has a field for every other part that it uses. These packages are below it:
+// notes, stalls, failovers, probes, grants and light. They share a core, and each has a field for every other part that it uses. These packages are below it:
 //
 //	view       the primary, the current copies, and their leases
 //	ballot     the agreement on one view
 //	replica    the log, and its way to another copy
+//	partial    the keys that light hosts hold, and their leases
 //	fork       what is kept of a history that has given way
 //	transport  the mesh: frames, members and links
 //	redis      the commands of Redis clients
@@ -35,6 +36,12 @@
 //
 // Writes wait for a follower from when it keeps up, and it is proposed as current once it has all earlier
 // ones (copies.go). One that is not current, or still reads its files (loading.go), has its commands run by the primary.
+//
+// # Light hosts
+//
+// A light host is in no list and follows no log (light.go). It relays every command, and the primary grants it the keys that
+// it has read (grants.go). For a commit the directory of those keys counts as one more copy, which has the log up to the
+// first change of a key that is still held.
 //
 // # Slow hosts and lost packets
 //
@@ -103,6 +110,7 @@
 //	12 sum      id of a comparison, keys, uint64 hash, byte 1 if they are known
 //	13 probe    a time of the sender's
 //	14 echo     that of a probe
+//	15 partial  a message of package partial; only between members whose State has Light and Grants
 //
 // A barrier's payload has id, claim and an index for each request whose outcome it asks for: that has not run
 // up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.

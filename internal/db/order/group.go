@@ -142,7 +142,7 @@ func (e *executor) recordAnswers() string {
 	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
 	mark[0] = endMark
 	for _, a := range g.answers {
-		included := a.request.recordsReply() && a.fitsAfter(len(mark))
+		included := a.request.recordsReply() && a.fitsAfter(len(mark)) && (a.hasEffect || !a.request.light)
 		if !included && !a.hasEffect {
 			continue
 		}
@@ -237,6 +237,7 @@ func (e *executor) Append(c *cache.Change, head string) {
 		}
 		defer e.Leave()
 	}
+	e.grants.changing(c)
 	index := e.log.Append(c, head)
 	if value := c.Element.Value.Bytes; len(value) >= minEcho && c.Op == cache.Put {
 		e.echoes.note(index, value)

@@ -42,7 +42,7 @@ func (v *views) Hosts() (list []HostState) {
 		return nil
 	}
 	for _, h := range inForce.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: !v.Loading() && v.machine.Misses(h.ID)})
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.runsRules() && v.machine.Misses(h.ID)})
 	}
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
@@ -60,12 +60,15 @@ func (v *views) Hosts() (list []HostState) {
 	for _, id := range slices.Sorted(maps.Keys(v.roster.members)) {
 		m := v.roster.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
-		case m.link == nil, m.received.ID == 0, v.roster.isOutsider(m):
-		case !m.isLoading():
+		case m.link == nil, m.received.ID == 0, m.state.Light, v.roster.isOutsider(m):
+		case !m.isLoading() || v.IsLight(): // no heartbeat for a light host has a time
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		case i >= 0:
 			list[i].Loading = true
 		}
+	}
+	if v.IsLight() {
+		return list
 	}
 	position, _ := v.log.Position()
 	own := linked(v.identity(v.self), nil, v.state.Refused, position)
@@ -103,7 +106,7 @@ func (v *views) Takeover(ctx context.Context) error {
 	switch {
 	case (v.reads.Current() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
 		return ErrHasPrimary
-	case v.host.Witness || (partial && !v.host.Ephemeral):
+	case v.host.Witness || v.IsLight() || (partial && !v.host.Ephemeral):
 		return ErrNoCopy
 	}
 	v.update(func() { v.takeover = true })
@@ -140,7 +143,7 @@ func (v *views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lac
 // maxSuccessorRounds ends the wait for a refill that starts over again and again.
 const maxSuccessorRounds = 60
 
-func (m *member) stays() bool { return m.votes() && !m.received.Stopping }
+func (m *member) stays() bool { return m.votes() && !m.received.Stopping && !m.state.Light }
 
 // Stop has the others go on without this member, and waits briefly until they do.
 func (v *views) Stop(ctx context.Context) {
@@ -187,6 +190,7 @@ func (h *HostState) Status() cache.HostStatus {
 // Status returns this member's view of the order, without partitions.
 func (o *Order) Status() cache.OrderStatus {
 	st := o.primaryStatus()
+	st.Light, st.GrantedKeys = o.light.lightStatus(), o.grants.directory.Entries()
 	hosts := o.views.Hosts()
 	if hosts == nil {
 		return st
@@ -200,14 +204,18 @@ func (o *Order) Status() cache.OrderStatus {
 	if v.IsPair() && v.TakeoverAfter != view.Never {
 		st.TakeoverAfter = v.TakeoverAfter
 	}
-	self := hosts[slices.IndexFunc(hosts, func(h HostState) bool { return h.Self })]
+	st.LightHosts = o.grants.lightHosts()
+	var self HostState
+	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
+		self = hosts[i]
+	}
 	out := o.views.output()
 	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
 	switch {
 	case v.HasRemoved(self.ID):
 		st.Obstacle, st.Problem = cache.ObstacleRemoved, o.Unready()
 		return st
-	case o.Loading():
+	case !o.runsRules():
 	case out.Apart:
 		st.Obstacle = cache.ObstacleUnrelated
 	case self.Refused != "":
@@ -251,7 +259,7 @@ func isDeadlocked(hosts []HostState) bool {
 func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.reads.Relays()}
+	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.reads.Relays() && !o.IsLight()}
 	if st.Primary == "" && o.views.loaded.Load() && !o.Loading() && !o.roster.vacant.IsZero() && time.Since(o.roster.vacant) > o.config.Silence {
 		st.Problem = "no host has been the primary for " + time.Since(o.roster.vacant).Round(time.Second).String() + ", so writes wait"
 	}
@@ -262,9 +270,9 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 	return st
 }
 
-// Unready says why this member has no lease, or returns "". A witness only has to be listed.
+// Unready says why this member has no lease, or returns "". A witness only has to be listed, and a light host to reach the primary.
 func (o *Order) Unready() string {
-	if o.reads.Current() {
+	if o.reads.Current() || (o.IsLight() && o.reads.Relays()) {
 		return ""
 	}
 	o.mu.Lock()
@@ -274,6 +282,10 @@ func (o *Order) Unready() string {
 	switch {
 	case v == nil:
 		return cmp.Or(o.views.awaited(), "this host has not reached its cluster yet")
+	case o.IsLight() && o.roster.primaryActs() && !o.roster.primary.state.Grants:
+		return "the primary runs an earlier release, which serves no light host; upgrade it"
+	case o.IsLight():
+		return "this light host reaches no primary"
 	case v.HasRemoved(o.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.Loading():

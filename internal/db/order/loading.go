@@ -4,11 +4,10 @@ package order
 
 import (
 	"cmp"
-	"lateral/internal/db/order/view"
 	"maps"
 	"slices"
 
-	"lateral/cache"
+	"lateral/internal/db/order/view"
 )
 
 // A member links while it reads its files, so that the primary can run the commands of its clients meanwhile. The rules
@@ -28,8 +27,15 @@ type Restored struct {
 // Loading reports whether Start is still to come.
 func (c *core) Loading() bool { return c.loading.Load() }
 
+// runsRules reports whether this member takes part in the rules of package view.
+func (c *core) runsRules() bool { return !c.Loading() && !c.IsLight() }
+
 // Start starts the rules, when the files have been read. It follows Open, and Run may be running.
 func (o *Order) Start(r Restored) {
+	if o.IsLight() {
+		o.loading.Store(false)
+		return
+	}
 	position := decodeMark(r.Mark)
 	position.Lacking = r.Lacking || r.Damaged
 	position.Inexact = position.Inexact || r.Inexact || position.Lacking
@@ -47,7 +53,7 @@ func (o *Order) Start(r Restored) {
 	}
 	o.loading.Store(false)
 	for _, id := range slices.Sorted(maps.Keys(o.roster.members)) {
-		if m := o.roster.members[id]; m.link != nil && m.received.ID != 0 {
+		if m := o.roster.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
 			v.machine.Receive(v.now(), m.received, m.addrs)
 			m.unanswered = true
 		}
@@ -60,7 +66,7 @@ func (o *Order) Start(r Restored) {
 func (o *Order) reviewRelay() {
 	for _, m := range o.roster.members {
 		next := m.received.View
-		if m.link != nil && o.views.machine.YieldsTo(next) && next.Number > o.View().Number {
+		if m.link != nil && !m.state.Light && o.views.machine.YieldsTo(next) && next.Number > o.View().Number {
 			o.view.Store(next)
 		}
 	}
@@ -68,14 +74,32 @@ func (o *Order) reviewRelay() {
 	o.reads.renew(view.Output{}, o.roster.mayRelay())
 }
 
-// heartbeat returns the next for a process.
-func (v *views) heartbeat(to cache.NodeID) (h view.Heartbeat) {
-	if !v.Loading() {
-		return v.machine.Heartbeat(to)
+// heartbeat returns the next for a member.
+func (v *views) heartbeat(to *member) (h view.Heartbeat) {
+	if v.runsRules() && !to.state.Light {
+		return v.machine.Heartbeat(to.process)
 	}
+	if v.runsRules() {
+		h.Position, _ = v.log.Position()
+	}
+	h.Stopping = v.stopping
 	h.Identity, h.View = v.identity(v.self), v.View() // a primary runs only the requests of its own epoch
+	if to.state.Light {
+		h.View = v.withoutLights()
+	}
 	return h
 }
 
+// withoutLights returns the view in force as light hosts get it. With their names, each change would cost the square of their number.
+func (v *views) withoutLights() *view.View {
+	if whole := v.View(); whole != v.brief.of {
+		v.brief.of, v.brief.view = whole, new(*whole)
+		v.brief.view.Lights = nil
+	}
+	return v.brief.view
+}
+
 // isLoading reports whether a member is linked, and still reads its files.
-func (m *member) isLoading() bool { return m.link != nil && m.received.ID != 0 && m.received.Sent == 0 }
+func (m *member) isLoading() bool {
+	return m.link != nil && m.received.ID != 0 && m.received.Sent == 0 && !m.state.Light
+}

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/order/partial"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
 )
@@ -37,6 +38,8 @@ type Order struct {
 	stalls      // how long this process waits for a processor
 	failovers   // the handover on request, and that of a slow primary
 	probes      // the messages that make the kernel repeat a lost packet early
+	grants      // the primary's side of the light hosts
+	light       // a light host's side: its view, its lease and its keys
 }
 
 // New returns an Order that is not running yet. Open must follow.
@@ -46,11 +49,11 @@ func New(c Config) *Order {
 	}
 	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
 	o.roster = roster{core: &o.core, views: &o.views, calls: &o.calls, ticks: &o.ticks, stalls: &o.stalls, members: map[cache.NodeID]*member{}, vacant: time.Now()}
-	o.views = views{core: &o.core, roster: &o.roster, reads: &o.reads}
-	o.lead = lead{core: &o.core, roster: &o.roster, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, stalls: &o.stalls, probes: &o.probes, lastCopyDelay: MaxLastCopyDelay}
+	o.views = views{core: &o.core, roster: &o.roster, reads: &o.reads, light: &o.light}
+	o.lead = lead{core: &o.core, grants: &o.grants, roster: &o.roster, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, stalls: &o.stalls, probes: &o.probes, lastCopyDelay: MaxLastCopyDelay}
 	o.following = following{core: &o.core, roster: &o.roster, views: &o.views, lead: &o.lead, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, ticks: &o.ticks, notes: &o.notes}
 	o.calls = calls{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, executor: &o.executor, syncs: &o.syncs, probes: &o.probes}
-	o.executor = executor{core: &o.core, lead: &o.lead, calls: &o.calls, comparisons: &o.comparisons, ticks: &o.ticks}
+	o.executor = executor{core: &o.core, grants: &o.grants, lead: &o.lead, calls: &o.calls, comparisons: &o.comparisons, ticks: &o.ticks}
 	o.reads = reads{core: &o.core, views: &o.views, lead: &o.lead, roster: &o.roster, probes: &o.probes}
 	o.syncs = syncs{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, reads: &o.reads}
 	o.comparisons = comparisons{core: &o.core, lead: &o.lead, following: &o.following, calls: &o.calls, executor: &o.executor, reads: &o.reads, ticks: &o.ticks, turn: make(chan struct{}, 1)}
@@ -60,9 +63,11 @@ func New(c Config) *Order {
 	o.stalls = stalls{core: &o.core, roster: &o.roster}
 	o.failovers = failovers{core: &o.core, roster: &o.roster, views: &o.views, stalls: &o.stalls}
 	o.probes = probes{core: &o.core, roster: &o.roster, lead: &o.lead, calls: &o.calls, reads: &o.reads, began: time.Now()}
+	o.grants = grants{core: &o.core, roster: &o.roster, views: &o.views}
+	o.light = light{core: &o.core, roster: &o.roster, views: &o.views, reads: &o.reads}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Outcomes: true, Reserves: true, Compares: true, ParksReads: true, Paces: true}
+	o.state = State{compatState: ownCompatState, Outcomes: true, Reserves: true, Compares: true, ParksReads: true, Paces: true, Grants: true}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
 }
@@ -84,6 +89,9 @@ func (o *Order) Open(h Host) {
 	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
 	o.log.Reset(view.Position{}, true)
 	o.loading.Store(true)
+	if h.Light != nil {
+		o.light.holder, o.state.Light = partial.NewHolder(h.Light), true
+	}
 	v.clock.began = time.Now()
 	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
 	v.stored = stored.Record
@@ -135,6 +143,7 @@ func (o *Order) close() {
 	o.closed = true
 	o.endLife()
 	o.lead.endTerm()
+	o.light.endSession()
 	if o.HasViews() {
 		o.marker.mark(o.log, o.following.isIdle())
 		o.lead.end()
@@ -164,6 +173,7 @@ const (
 	sumMessage
 	probeMessage
 	echoMessage
+	partialMessage
 )
 
 var errMessage = errors.New("a malformed message")
@@ -201,6 +211,8 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.probes.receiveProbe(m, &r)
 	case echoMessage:
 		o.probes.receiveEcho(m, &r)
+	case partialMessage:
+		return o.receivePartial(m, r.Rest, &then)
 	case requestMessage:
 		o.executor.takeRequest(m, &r)
 	case replyMessage:
@@ -214,6 +226,18 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		return errMessage
 	}
 	return nil
+}
+
+func (o *Order) receivePartial(from *member, message string, then *callbacks) error {
+	if o.IsLight() {
+		o.light.receive(from, message, then)
+		return nil
+	}
+	advanced, err := o.grants.receive(from, message)
+	if advanced {
+		o.lead.advanceLocked(then)
+	}
+	return err
 }
 
 // Linked is called before anything is read from a new link. hello is nil if the peer takes no part.
@@ -261,6 +285,9 @@ func (o *Order) unlink(m *member, now time.Time) {
 	if o.following.link == m.link {
 		o.following.unsubscribe()
 	}
+	if o.light.session == m.link {
+		o.light.endSession()
+	}
 	m.heardAt = now.Add(-m.link.Silence())
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }
@@ -275,6 +302,9 @@ func (o *Order) takeState(m *member, s State) {
 	}
 	o.wake()
 }
+
+// isSettled reports whether a heartbeat without news can wait for the next periodic review.
+func (o *Order) isSettled() bool { return o.reads.Current() || o.light.session != nil }
 
 func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error {
 	var h heartbeat
@@ -294,10 +324,13 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 		return errMessage
 	}
 	rules.View = cmp.Or(rules.View, m.received.View)
-	answer := !o.Loading() && v.machine.Receive(v.now(), *rules, m.addrs)
+	answer := o.runsRules() && !m.state.Light && v.machine.Receive(v.now(), *rules, m.addrs)
 	m.unanswered = m.unanswered || answer
-	if answer || isNews(rules, &m.received) || !o.reads.Current() {
+	if answer || isNews(rules, &m.received) || !o.isSettled() {
 		o.wake()
+	}
+	if m.state.Light { // the rules must not take it for a host
+		rules.Sent = 0
 	}
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)

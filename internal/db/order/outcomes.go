@@ -287,7 +287,7 @@ func (cs *calls) reviewOutcomes(now time.Time) {
 func (cs *calls) sendConfirmations() {
 	var message []byte
 	for _, m := range cs.roster.members {
-		if !m.votes() || !m.state.Outcomes || m.confirmed == cs.ended {
+		if !m.votes() || !m.state.Outcomes || m.state.Light || m.confirmed == cs.ended {
 			continue
 		}
 		if message == nil {

@@ -27,9 +27,9 @@ type peerAck struct {
 type loggedCall struct{ id, index uint64 }
 
 // appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
-// primary's disk, of which only its replies tell.
+// primary's disk or for light hosts, of which only the primary knows.
 func (l *lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
-	if l.state.Syncs {
+	if l.state.Syncs || len(l.View().Lights) > 0 {
 		return list
 	}
 	for process, f := range l.followers {

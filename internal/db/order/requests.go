@@ -17,12 +17,14 @@ import (
 	"lateral/internal/base/invariant"
 	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/order/partial"
 )
 
 // executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
 // core.mu guards none of its fields.
 type executor struct {
 	*core
+	grants      *grants
 	lead        *lead
 	calls       *calls
 	comparisons *comparisons
@@ -54,7 +56,7 @@ const (
 // callers of other services have an error for the doubt; see Term.CommitPatiently.
 func (s Service) isPatient() bool { return s == RESP }
 
-// A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Defer and Decline.
+// A Handler runs a request within a group, and calls one of Answer, AnswerAfter, Park, Postpone, Defer and Decline.
 type Handler func(r *Request)
 
 // Handle sets the handler of a service. A primary without one declines its requests.
@@ -75,10 +77,14 @@ type Request struct {
 	service   Service
 	began     uint64 // the index of the log before it ran
 	reserves  bool   // see MayReserve
+	light     bool   // its origin is a light host
 	published bool
 	forbidden bool          // to the role of its origin
 	withdraw  func()        // of a request that is parked
 	after     func() []byte // see AnswerAfter
+
+	recalls            partial.Wait
+	postponed, resumed bool
 }
 
 type requestKey struct {
@@ -193,6 +199,7 @@ func (e *executor) reply(r *Request, s status, position uint64, reply []byte) {
 // A job is the next thing for the goroutine that runs requests. One field is set.
 type job struct {
 	request   *Request
+	resume    *Request // see Postpone
 	withdraw  requestKey
 	abandon   Link // it has ended, and its parked requests with it
 	endOfTerm bool // all parked requests go to the next primary
@@ -256,7 +263,7 @@ func (q *queue) takeRequests() (taken []*Request) {
 }
 
 func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
-	r := &Request{executor: e, from: from, node: from.process, reserves: from.state.Reserves}
+	r := &Request{executor: e, from: from, node: from.process, reserves: from.state.Reserves, light: from.state.Light}
 	r.link, r.id = from.link, in.Uvarint64()
 	r.claim = in.Uvarint64()
 	r.service = Service(in.Byte())
@@ -329,6 +336,8 @@ func (e *executor) runJob(j *job) {
 	switch {
 	case j.request != nil:
 		e.runRequest(j.request)
+	case j.resume != nil:
+		e.resume(j.resume)
 	case j.tick:
 		e.ticks.runJob()
 	case j.withdraw.id != 0:

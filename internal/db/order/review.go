@@ -21,7 +21,7 @@ func (o *Order) review() (next time.Duration) {
 	unsettled := o.roster.review(now, &then)
 	o.notes.review()
 	o.scripts.review(&then)
-	o.reviewRole()
+	o.reviewRole(&then)
 	now = time.Now() // the disk may have taken its time
 	o.ticks.review()
 	o.syncs.review(&then)
@@ -44,7 +44,11 @@ func (o *Order) review() (next time.Duration) {
 	return o.nextReview(unsettled)
 }
 
-func (o *Order) reviewRole() {
+func (o *Order) reviewRole(then *callbacks) {
+	if o.IsLight() {
+		o.light.review(then)
+		return
+	}
 	if o.Loading() {
 		o.reviewRelay()
 		return
@@ -127,6 +131,7 @@ func (o *Order) input() view.Input {
 		in.InSync, in.Late = o.lead.reviewCopies(time.Now())
 		in.Drained = len(o.lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
+	o.grants.describeLights(&in)
 	if !o.HasViews() {
 		v.describeFounder(&in)
 	}
@@ -152,6 +157,7 @@ func (o *Order) enforce(out view.Output) {
 	}
 	if out.Leads {
 		o.lead.awaitCopies(out.Awaited)
+		o.grants.enforce(out)
 	}
 	if out.Leads && o.host.Leads != nil {
 		o.host.Leads(len(next.Hosts) > 1)

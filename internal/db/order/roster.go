@@ -106,7 +106,7 @@ func (r *roster) review(now time.Time, then *callbacks) (unsettled bool) {
 			m.gone = r.givesUp(m, now)
 			unsettled = unsettled || !m.gone
 		case m == r.primary, now.Sub(m.lostAt) < keepEnded:
-		case m.peer.Ended(), now.Sub(m.lostAt) > keepGone:
+		case m.state.Light, m.peer.Ended(), now.Sub(m.lostAt) > keepGone:
 			delete(r.members, id)
 		}
 		company = company || !m.gone
@@ -230,6 +230,9 @@ type State struct {
 	Paces bool `json:"paces,omitempty"` // it measures its pace, echoes probes and follows a view.Failover, which 7ef80dee does not
 	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)
 
+	Light  bool `json:"light,omitempty"`  // see light.go
+	Grants bool `json:"grants,omitempty"` // as the primary it grants keys to light hosts, which 7ef80dee does not
+
 	Compares   bool      `json:"compares,omitempty"`    // it answers the mark of a comparison, which 7ef80dee does not
 	ParksReads bool      `json:"parks_reads,omitempty"` // as the primary it lets a relayed read wait for entries, which 7ef80dee does not
 	Syncs      bool      `json:"syncs,omitempty"`       // it counts only what its disk has synced
@@ -266,7 +269,7 @@ func (r *roster) announce(now time.Time, stepped bool) {
 	r.announced = r.state
 	ticked := false
 	for _, m := range r.members {
-		if !m.votes() {
+		if !m.votes() || r.ignores(m) {
 			continue
 		}
 		due := changed || m.beaten.IsZero() || (now.Sub(m.beaten) >= r.config.Silence/beatsPerSilence && r.beatsFor(m) && m.link.Idle())
@@ -288,12 +291,17 @@ func (r *roster) announce(now time.Time, stepped bool) {
 	}
 }
 
+// ignores reports whether a member needs no further heartbeat, as two light hosts need only know each other's names.
+func (r *roster) ignores(m *member) bool { return r.IsLight() && m.state.Light && m.sent.ID != 0 }
+
 // beatsFor reports whether a member gets heartbeats without news. Followers without a vote need none of each other.
 func (r *roster) beatsFor(m *member) bool {
 	v := r.View()
 	switch {
 	case !m.watched.IsZero():
 		return true
+	case r.IsLight(), m.state.Light:
+		return false
 	case !r.vacant.IsZero(), m.received.View.ID() != v.ID():
 		return true
 	}
@@ -302,7 +310,7 @@ func (r *roster) beatsFor(m *member) bool {
 
 // rulesFor returns the machine's heartbeat for a member, or nil if none is due.
 func (r *roster) rulesFor(m *member, due bool) *view.Heartbeat {
-	h, last := r.views.heartbeat(m.process), m.sent
+	h, last := r.views.heartbeat(m), m.sent
 	if !due && !m.unanswered && !isNews(&h, &last) {
 		return nil
 	}

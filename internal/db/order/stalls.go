@@ -18,9 +18,9 @@ type stalls struct {
 	own gauge
 }
 
-// run samples until ctx ends. A witness, and a host without peers, delay no writes, and count as prompt.
+// run samples until ctx ends. A witness, a light host and a host without peers delay no writes, and count as prompt.
 func (s *stalls) run(ctx context.Context) {
-	for turn := 0; !s.host.Witness && ctx.Err() == nil; turn++ {
+	for turn := 0; !s.host.Witness && !s.IsLight() && ctx.Err() == nil; turn++ {
 		alone := !s.roster.company.Load()
 		pause := stallPause(turn)
 		if alone {

@@ -21,6 +21,7 @@ type views struct {
 	*core
 	roster *roster
 	reads  *reads
+	light  *light
 
 	machine  *view.Machine  // nil before Open
 	ballot   *ballot.Ballot // nil until it is needed
@@ -28,7 +29,8 @@ type views struct {
 	recorder recorder
 	clock    monotonic
 	places   places
-	out      view.Output // of the step that is in force
+	brief    struct{ of, view *view.View } // see withoutLights
+	out      view.Output                   // of the step that is in force
 
 	loaded   atomic.Bool // see SetLoaded
 	restored bool        // the copy has begun with keys from files
@@ -67,6 +69,7 @@ func (v *views) now() view.Time {
 	v.clock.last = max(now, v.clock.last+1)
 	if step > maxDrift {
 		v.reads.lease.Store(0)
+		v.light.endSession()
 		v.machine.Suspended(v.clock.last)
 	}
 	v.clock.drift.Add(int64(step))
@@ -86,7 +89,7 @@ func (v *views) newMachine() {
 }
 
 func (v *views) identity(id view.HostID) view.Identity {
-	return view.Identity{ID: id, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral}
+	return view.Identity{ID: id, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral, KnowsLights: true}
 }
 
 func (v *views) openBallot(stored *ballot.State) {
@@ -121,7 +124,7 @@ func (v *views) receiveVote(from *member, text string) error {
 	if err != nil {
 		return errMessage
 	}
-	allowed := !v.Loading() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
+	allowed := v.runsRules() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
 	if !allowed {
 		return nil
 	}
@@ -139,7 +142,7 @@ func (v *views) receiveVote(from *member, text string) error {
 }
 
 func (v *views) sendVotes() {
-	if v.Loading() || !v.hasBallot() || v.machine.Abstains() {
+	if !v.runsRules() || !v.hasBallot() || v.machine.Abstains() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {
@@ -250,7 +253,7 @@ func (v *views) awaited() string {
 // between two links: when both hosts dial at once, the first link ends before the second begins.
 func (v *views) mayBringView(m *member) bool {
 	if m.link != nil {
-		return (m.ordered && m.received.Sent == 0) || m.electsWithoutView()
+		return (m.ordered && m.received.Sent == 0 && !m.state.Light) || m.electsWithoutView()
 	}
 	return m.state.InView && time.Since(m.lostAt) < max(v.host.Patience, v.config.LinkTimeout)
 }

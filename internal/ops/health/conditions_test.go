@@ -82,6 +82,7 @@ var examples = map[string]struct {
 		"the old secret is still valid, because the rotation waits for b/s (x)"},
 	"backup-failed":    {cache.Status{Backup: &cache.BackupStatus{Error: "x"}}, "the regular backup of a/s has failed: x"},
 	"backup-overdue":   {cache.Status{Backup: &cache.BackupStatus{Overdue: true}}, "the regular backup of a/s is overdue"},
+	"light-unleased":   {ofOrder(cache.OrderStatus{Primary: "b/s", Light: new(cache.LightStatus)}), "a/s sends all its reads to the primary"},
 	"volatile":         {warned(Volatile), "a/s: x"},
 	"data-missing":     {warned(DataMissing), "a/s: x"},
 	"founders-missing": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleFounding}), "a/s waits for the other hosts of its invitation"},

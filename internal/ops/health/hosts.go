@@ -42,6 +42,17 @@ var hostConditions = []*Condition{
 		Find:     hostsThat(func(h cache.HostStatus) bool { return h.Slow }),
 	},
 	{
+		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
+		Sentence: "{node} sends all its reads to the primary",
+		Why:      "a light host keeps no key beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts",
+		Remedy:   "upgrade all hosts, witnesses too, or remove those that are gone",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			if o := n.Order; o != nil && o.Light != nil && !o.Light.Leased && o.Primary != "" {
+				report(Problem{})
+			}
+		}),
+	},
+	{
 		Code: "host-unadmitted", Level: Failure, Topic: TopicMesh, Headline: "Not admitted", Fault: true, Delay: 2 * time.Minute,
 		Sentence: "{node} has not reached the cluster that invited it",
 		Why:      obstacleWhy,
@@ -52,7 +63,7 @@ var hostConditions = []*Condition{
 		Code: "host-refused", Level: Failure, Topic: TopicMesh, Headline: "Host refused", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is refused: {value}",
 		Why:      obstacleWhy,
-		Remedy:   "give it the maxmemory of the other hosts, and restart it",
+		Remedy:   "give it the maxmemory of the other hosts, and restart it. Or let it keep only the keys that it reads: run lateral leave, and join with --light",
 		Find:     obstacleIs(cache.ObstacleRefused), obstacle: true,
 	},
 	{

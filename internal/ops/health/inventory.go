@@ -59,7 +59,7 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 	if n.Order == nil {
 		return nil
 	}
-	for _, listed := range n.Order.Hosts {
+	for _, listed := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
 		h := Host{Name: listed.Name, Self: listed.Self, Role: listed.Role(), State: listed.State}
 		if h.State == cache.HostCurrent {
 			h.State = StateLinked
@@ -83,7 +83,8 @@ func (h Host) with(own Host) Host {
 
 func databasesOf(n *cache.Status) []Database {
 	list := []Database{}
-	if n.Order != nil && slices.ContainsFunc(n.Order.Hosts, func(h cache.HostStatus) bool { return h.Self && h.Witness }) {
+	isWitness := func(h cache.HostStatus) bool { return h.Self && h.Witness }
+	if n.Order != nil && (n.Order.Light != nil || slices.ContainsFunc(n.Order.Hosts, isWitness)) {
 		return list
 	}
 	memory, numbers, disk := map[string]int64{}, map[string]string{}, n.OnDisk()

@@ -24,6 +24,9 @@ type Report struct {
 func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	r := Report{Host: Host{Name: nodeName(n), State: StateReady, Reported: true, Version: n.Version,
 		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
+	if n.Order != nil {
+		r.Host.Light = n.Order.Light
+	}
 	for i := range n.Regions {
 		r.Host.Keys += n.Regions[i].Elements
 	}

@@ -2,7 +2,11 @@
 
 package health
 
-import "time"
+import (
+	"time"
+
+	"lateral/cache"
+)
 
 // A Status is the verdict on a cluster, as one host sees it. It is the JSON of lateral status and of
 // GET /v1/cluster, which is a stable interface.
@@ -25,7 +29,7 @@ type Host struct {
 	Name    string `json:"name"` // with /SERVICE, unless it is the default one and has only Redis databases
 	Address string `json:"address,omitempty"`
 	Self    bool   `json:"self,omitempty"`
-	Role    string `json:"role"`  // primary, copy or witness; peer without ordered databases
+	Role    string `json:"role"`  // primary, copy, witness or light; peer without ordered databases
 	State   string `json:"state"` // ready, unready, behind, missing, refused, or linked if it sends no report
 
 	// The other fields are known only if the host has reported.
@@ -37,6 +41,8 @@ type Host struct {
 	Clients     int    `json:"clients"`
 	Lag         int64  `json:"lag_ms"`  // how long it takes to confirm a write
 	OnDisk      bool   `json:"on_disk"` // its data outlasts a restart of the machine
+
+	Light *cache.LightStatus `json:"light,omitempty"` // nil unless it is a light host
 }
 
 // The states of a Host, beside cache.HostBehind, HostMissing and HostRefused.

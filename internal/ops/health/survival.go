@@ -45,7 +45,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	}
 	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool {
 		outsider := listed && h.Role == "peer" // such as a removed host, whose files are outdated
-		return h.OnDisk && !outsider && h.Role != "witness" && h.State != cache.HostBehind && h.State != cache.HostRefused
+		return h.OnDisk && !outsider && h.Role != "witness" && h.Role != "light" && h.State != cache.HostBehind && h.State != cache.HostRefused
 	})
 	switch {
 	case listed && primaryOf(n.Order) == "": // its own files may be outdated, and it knows nothing of the others'

@@ -19,7 +19,10 @@ const maxRows = 8
 
 // PrintStatus prints a verdict for people.
 func PrintStatus(s *console.Screen, st *health.Status) {
-	printRows(s, hostTable(st.Hosts))
+	printRows(s, hostTable(withoutQuietLights(st.Hosts)))
+	if text := lightText(st.Hosts); text != "" {
+		s.Printf("%s\n\n", text)
+	}
 	printRows(s, databaseTable(st.Databases))
 	if slices.ContainsFunc(st.Databases, isNumbered) || st.Backup != nil {
 		s.Printf("%s\n", console.Escape(backupText(st)))
@@ -73,6 +76,40 @@ func hostTable(hosts []health.Host) *console.Table {
 		t.Add(name, h.Address, h.Role, console.Cell{Text: h.State, Color: cmp.Or(stateColors[h.State], console.Red)}, h.Version, memory, clients, lag)
 	}
 	return t
+}
+
+// withoutQuietLights leaves the light hosts that work to lightText, if the table has no room for them.
+func withoutQuietLights(hosts []health.Host) []health.Host {
+	if len(hosts) <= maxRows {
+		return hosts
+	}
+	return slices.DeleteFunc(slices.Clone(hosts), func(h health.Host) bool { return h.Role == "light" && hostRank(h) > 1 })
+}
+
+// lightText sums the light hosts up, or returns "" if there are none.
+func lightText(hosts []health.Host) string {
+	var count, ready int
+	var local, all uint64
+	for _, h := range hosts {
+		if h.Role != "light" {
+			continue
+		}
+		count++
+		if h.State == health.StateReady {
+			ready++
+		}
+		if h.Light != nil {
+			local, all = local+h.Light.LocalReads, all+h.Light.LocalReads+h.Light.RelayedReads
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("Light hosts: %d of %d ready", ready, count)
+	if all == 0 {
+		return text + "."
+	}
+	return fmt.Sprintf("%s; %d %% of their reads were local.", text, 100*local/all)
 }
 
 func hostRank(h health.Host) int {

@@ -31,6 +31,9 @@ func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err e
 	if s.isWitness() {
 		return 0, errors.New("this host is a witness, and has no data")
 	}
+	if s.isLight() {
+		return 0, cache.ErrLight
+	}
 	select {
 	case s.sending <- struct{}{}:
 		defer func() { <-s.sending }()
@@ -55,6 +58,8 @@ func runArchive(c *client, args [][]byte) error {
 	switch {
 	case c.server.archive == nil:
 		return errNoBackups
+	case c.server.isLight():
+		return cache.ErrLight
 	case malformed != nil:
 		return command.ErrSyntax
 	}
@@ -79,6 +84,9 @@ func (s *Server) routeArchive(ctx context.Context, r archive.Request) ([]byte, e
 	}
 	return nil, s.whyUnanswered()
 }
+
+// lightArchive is the reply of a light host, which has no backups and is not missed.
+const lightArchive = "-this host is light"
 
 var errNoAnswer = errors.New("the host has not answered")
 
@@ -111,6 +119,9 @@ func archiveAnswer(reply string) ([]byte, error) {
 func (s *Server) gatherListings(ctx context.Context, r archive.Request) (listings []archive.Listing) {
 	own := bus.Reply{Host: s.config.Archive.Name, Text: s.replyOfArchive(ctx, r)}
 	for _, reply := range append([]bus.Reply{own}, s.askArchives(ctx, r)...) {
+		if reply.Text == lightArchive {
+			continue
+		}
 		l := archive.Listing{Host: hostOf(reply.Host)}
 		answer, err := archiveAnswer(reply.Text)
 		if err == nil {

@@ -39,6 +39,7 @@ type client struct {
 	renames acl.Renames        // nil for a trusted client
 	bound   boundPath
 	relay   relayPath
+	partial partialPath
 	commit  commitWait
 
 	// Other goroutines read these while the client works.
@@ -134,6 +135,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.renames = s.config.Logins.Renames
 	c.access.markAuthenticated(c.access.logInAsDefault())
 	c.watch.c = c
+	c.partial.client = c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)
 	c.output.init(c)

@@ -192,13 +192,21 @@ func writeReplication(s *Server, line func(string, any)) {
 			}
 		}
 	}
+	replicas := len(peers)
+	if st.Order != nil && len(st.Order.LightHosts) > 0 { // they are linked, and no copies
+		replicas = s.config.Order.Replicas()
+	}
 	line("role", "master")
-	line("connected_slaves", len(peers))
+	line("connected_slaves", replicas)
 	if o := s.config.Order; o != nil && o.MinReplicas() > 0 {
 		line("min_slaves_good_slaves", o.Replicas())
 	}
 	if st.Order != nil {
 		line("lateral_primary", st.Order.Primary)
+	}
+	if st.Order != nil && st.Order.Light != nil {
+		line("lateral_local_reads", st.Order.Light.LocalReads)
+		line("lateral_relayed_reads", st.Order.Light.RelayedReads)
 	}
 }
 

@@ -140,7 +140,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions, n need) bool {
 	if postponed {
 		return false
 	}
-	if errors.Is(err, cache.ErrWitness) {
+	if errors.Is(err, cache.ErrWitness) || errors.Is(err, cache.ErrLight) {
 		c.out.Error("ERR " + err.Error())
 		return false
 	}
@@ -242,4 +242,5 @@ func (s *Server) followLoading() {
 		}
 	}
 	s.space.RetryPostponed()
+	s.reviewNotifier()
 }

@@ -8,36 +8,42 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
 // notify reports changes of a region, by this node or a peer, to subscribers of this node.
-// Every node notifies its own subscribers, so nothing is sent between nodes.
+// Every node notifies its own subscribers, and the primary those of the light hosts.
 func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	classes := *s.classes.Load()
 	if !strings.ContainsAny(classes, "KE") {
 		return
 	}
+	lights := r.Ordered && s.config.Order.Acts() && s.config.Bus.HasLights()
 	for i := range changes {
 		change := &changes[i]
 		if change.Kind == cache.Missed && r.Ordered {
 			s.disconnectIf(textfmt.Region(r.Name()), isNotification)
 		}
+		if change.Kind == cache.Missed && lights {
+			s.config.Bus.NotifyLoss()
+		}
 		key := keyspace.Key{Region: r, Name: change.Element.Key}
 		if change.Kind == cache.Written && !change.Found {
-			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes)
+			s.notifyOf(key, keyspace.Event{Class: 'n', Name: "new"}, classes, lights)
 		}
 		for _, event := range s.space.Events(change) {
 			if event.Name != "" {
-				s.notifyOf(key, event, classes)
+				s.notifyOf(key, event, classes, lights)
 			}
 		}
 	}
 }
 
 // notifyOf reports one event in every database that the key belongs to.
-func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string) {
+func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, lights bool) {
 	if strings.IndexByte(classes, event.Class) < 0 {
 		return
 	}
@@ -51,11 +57,31 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string) 
 		}
 		db := strconv.Itoa(d.Index)
 		if strings.Contains(classes, "K") {
-			s.subscribers.deliver(byChannel, "__keyspace@"+db+"__:"+key, event.Name)
+			s.deliverNotification("__keyspace@"+db+"__:"+key, event.Name, lights)
 		}
 		if strings.Contains(classes, "E") {
-			s.subscribers.deliver(byChannel, "__keyevent@"+db+"__:"+event.Name, key)
+			s.deliverNotification("__keyevent@"+db+"__:"+event.Name, key, lights)
 		}
+	}
+}
+
+func (s *Server) deliverNotification(channel, text string, lights bool) {
+	s.subscribers.deliver(byChannel, channel, text)
+	if lights {
+		s.config.Bus.Notify(bus.Topic{Kind: bus.Channel, Name: channel}, strings.Clone(text), command.MatchGlob)
+	}
+}
+
+// reviewNotifier disconnects the subscribers of notifications on a light host that has lost its primary, since
+// they may have missed some.
+func (s *Server) reviewNotifier() {
+	if !s.isLight() {
+		return
+	}
+	changes := s.config.Order.PrimaryChanges()
+	known := s.primaryChanges.Swap(changes)
+	if known != changes {
+		s.disconnectIf("the primary", isNotification)
 	}
 }
 

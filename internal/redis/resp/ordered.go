@@ -47,8 +47,11 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 // tryOrdered takes a request that has passed the checks, if it needs the primary.
 func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
-	if place == redis.Anywhere && c.session.MayFetch() && c.relay.missesMemory(cmd, args) {
+	if place == redis.Anywhere && c.session.MayFetch() && c.partial.lacksKeys(cmd, args) {
 		place = redis.OnPrimary
+	}
+	if place == redis.Anywhere && c.server.isLight() {
+		return c.partial.readHeld(cmd, args) || c.relay.try(cmd, args)
 	}
 	if place == redis.Anywhere {
 		return !c.session.KnownLoaded() && c.relay.try(cmd, args)
@@ -66,7 +69,8 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	if !admitted {
 		return true
 	}
-	isPrimary := !c.sender.Pending() && c.session.Turn.Take() // pending commands come first
+	queues := c.sender.Pending() || (place == redis.OnPrimary && c.partial.writesGranted(cmd, args)) // pending commands come first
+	isPrimary := !queues && c.session.Turn.Take()
 	if !isPrimary && cmd.Has(command.Script|command.Executes) {
 		awaitOwnMessages(c)
 	}
@@ -109,6 +113,9 @@ func (c *client) sendBound(cmd *command.Command, args [][]byte) {
 }
 
 func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
+	if c.server.isLight() {
+		c.partial.beforeSending(cmd, args)
+	}
 	if c.relay.cachesRelayed() {
 		defer c.relay.invalidate(cmd, args)
 	}

@@ -3,8 +3,6 @@
 package resp
 
 import (
-	"slices"
-
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
@@ -122,28 +120,6 @@ func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
 		return
 	}
 	trackedClient{c.client, c.track.trackMode}.invalidate(keys, 0)
-}
-
-// missesMemory reports whether a read may need a key that this member's tiers lack, or have in an older version. All of
-// it goes to the primary then, so that it sees one instant.
-func (c relayPath) missesMemory(cmd *command.Command, args [][]byte) bool {
-	mayLack := func(r *keyspace.Region) bool {
-		ask := c.server.config.TiersMayLack
-		return r.Ordered && r.Asks() && ask != nil && ask(r.Name())
-	}
-	_, blocks := c.sender.WaitOf(cmd, args)
-	switch {
-	case !c.needsData(cmd), blocks, c.track.on: // these depend on the changes of this member's copy
-		return false
-	case cmd.Has(command.Executes | command.Script | command.Indirect):
-		return slices.ContainsFunc(c.regionsOf(cmd, args), mayLack) && c.suits(cmd, args)
-	}
-	for arg := range cmd.Keys.In(args) {
-		if k := c.session.Key(arg); k.Evicted() && mayLack(k.Region) {
-			return c.suits(cmd, args)
-		}
-	}
-	return false
 }
 
 // endPipeline is called when the requests that have been read are answered. As in Redis, later ones have a new chance.

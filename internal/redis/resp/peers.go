@@ -32,6 +32,7 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 	if t.Kind != bus.Channel && t.Kind != bus.ShardChannel {
 		return
 	}
+	s.reviewNotifier() // the next primary may repeat an expiry
 	s.broker.mu.Lock()
 	defer s.broker.mu.Unlock()
 	s.subscribers.deliver(subscriptionKind(t.Kind), t.Name, text)
@@ -64,6 +65,8 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 			s.broker.awaitHeld(context.Background())
 			reply("")
 		}()
+	case verb == verbArchive && s.isLight():
+		reply(lightArchive)
 	case verb == verbArchive:
 		request := strings.Clone(text)
 		go func() { reply(s.answerArchive(request)) }()

@@ -27,15 +27,16 @@ import (
 
 // A Server serves RESP clients while Run is running. ARCHITECTURE.md has the order of its locks.
 type Server struct {
-	config    Config
-	log       *slog.Logger
-	space     *keyspace.Keyspace
-	table     *command.Table
-	scripts   command.Scripts
-	router    *forward.Router
-	primary   forward.Target // nil if no region is ordered
-	longReply chan struct{}  // has an item while a relayed read fetches a long reply
-	loops     *eventloop.Group
+	config         Config
+	log            *slog.Logger
+	space          *keyspace.Keyspace
+	table          *command.Table
+	scripts        command.Scripts
+	router         *forward.Router
+	primary        forward.Target // nil if no region is ordered
+	primaryChanges atomic.Uint64  // see reviewNotifier
+	longReply      chan struct{}  // has an item while a relayed read fetches a long reply
+	loops          *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that no loop has served
 	stopped context.Context // ends when no more requests are to be read
@@ -197,7 +198,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
 	s.resume(serving)
-	if s.archive != nil && !s.isWitness() {
+	if s.archive != nil && !s.isWitness() && !s.isLight() {
 		background.Go(func() { s.archive.Run(ctx) })
 	}
 	for _, ln := range listeners {

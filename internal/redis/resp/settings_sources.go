@@ -83,7 +83,7 @@ func (s *Server) settingsChanged() {
 
 // reportSettings runs until ctx ends.
 func (s *Server) reportSettings(ctx context.Context) {
-	for s.config.Report != nil && !s.isWitness() && ctx.Err() == nil {
+	for s.config.Report != nil && !s.isWitness() && !s.isLight() && ctx.Err() == nil {
 		s.config.Report(s.comparedSettings(), s.users.overridden())
 		select {
 		case <-ctx.Done():

@@ -91,7 +91,7 @@ func (f *Fetcher) publishTouches(ctx context.Context) error {
 func (f *Fetcher) sendTouches(region string, list []touched) {
 	var to []*mesh.Link
 	for _, l := range f.roster.Links() {
-		if l.Receives() && l.Member().Mode(region).Replicated() && !l.Forbids(f.mesh.Held(region)) {
+		if l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
 			to = append(to, l)
 		}
 	}

@@ -27,7 +27,7 @@ func (f *Fetcher) SendUses(region string, uses []byte) {
 	name := valuecodec.AppendText(nil, region)
 	frame := slices.Concat(mesh.AppendHeader(nil, frameUses, len(name)+len(uses)), name, uses)
 	for _, l := range f.roster.Links() {
-		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() {
+		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
 			l.Out.Offer(frame, maxTouchWait)
 		}
 	}

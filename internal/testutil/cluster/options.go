@@ -25,6 +25,9 @@ type Options struct {
 	// Named gives all hosts one invitation, which names the hosts up to this number, in a network without multicast.
 	Named int
 
+	// Light makes the hosts from this number on light ones; 0 is none.
+	Light int
+
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map
 
@@ -73,7 +76,11 @@ func (o *Options) clusterKeys(host int) map[string]string {
 	for _, named := range UpTo(o.Named) {
 		v.Addresses = append(v.Addresses, netip.AddrPortFrom(Addr(named), invitation.DefaultPort).String())
 	}
-	return v.Overrides()
+	keys := v.Overrides()
+	if o.Light > 0 && host >= o.Light {
+		keys[invitation.Endpoint+"Light"] = "true"
+	}
+	return keys
 }
 
 func hostName(host int) string { return fmt.Sprint("h", host) }

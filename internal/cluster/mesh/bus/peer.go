@@ -25,6 +25,7 @@ const (
 type peer struct {
 	node  cache.NodeID
 	host  string
+	light bool
 	bit   uint64  // in a Receipt; sharing it only makes a wait longer
 	links []*link // this node sends on the first
 
@@ -109,7 +110,7 @@ func (b *Bus) linkUp(l *link) {
 		b.forgetAbsent()
 		b.last++
 		b.met++
-		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host}
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.IsLight()}
 		b.peers = append(b.peers, p)
 	}
 	l.peer, p.links, p.absence = p, append(p.links, l), nil

@@ -117,7 +117,7 @@ func (v *verifying) gather() {
 	in := v.in
 	var missing []cache.VerifyMember
 	v.links, _ = in.roster.ReplicaLinks(v.Region)
-	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) || l.Forbids(v.r) })
+	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) || !l.Copies(v.r) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
 		known[l.Member().ID()] = true

@@ -13,7 +13,7 @@ func (m *Machine) lead(out *Output) {
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.agrees(&p) })
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
-	due := sealed || m.proposal != nil || !sameHosts(next, m.View)
+	due := sealed || m.proposal != nil || !sameMembers(next, m.View)
 	unfit := due && m.isUnfit(next)
 	if !unfit {
 		m.fitAt = m.now
@@ -47,14 +47,16 @@ func (m *Machine) decideAlone(next *View) {
 		for i := range next.Hosts {
 			next.Hosts[i].Votes = next.Hosts[i].ID == m.Host
 		}
-		if sameHosts(next, m.View) {
+		if sameMembers(next, m.View) {
 			return
 		}
 	}
 	m.install(next)
 }
 
-func sameHosts(a, b *View) bool { return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) }
+func sameMembers(a, b *View) bool {
+	return slices.EqualFunc(a.Hosts, b.Hosts, sameHost) && slices.Equal(a.Lights, b.Lights)
+}
 
 func sameHost(a, b Host) bool {
 	return a.Identity == b.Identity && a.Current == b.Current && a.Votes == b.Votes && slices.Equal(a.Addrs, b.Addrs)
@@ -172,7 +174,7 @@ const maxRemoved = 1024
 // nextView returns the view that the primary would have now.
 func (m *Machine) nextView() *View {
 	next := m.View.next()
-	next.Hosts = next.Hosts[:0]
+	next.Hosts, next.Lights = next.Hosts[:0], m.nextLights()
 	for _, h := range m.View.Hosts {
 		switch {
 		case h.ID == m.Host:
@@ -233,7 +235,7 @@ func (m *Machine) hasLeft(h Host) bool {
 // follower returns the entry of a host that has no lease.
 func (m *Machine) follower(h Host) Host {
 	p := m.occupant(h.ID)
-	if p == nil || p.View.Epoch() != m.View.Epoch() {
+	if p == nil || p.View.Epoch() != m.View.Epoch() || m.awaitsLights(p) {
 		h.Current = false
 		return h
 	}
@@ -246,7 +248,7 @@ func (m *Machine) follower(h Host) Host {
 func (m *Machine) admit(next *View) {
 	for i := range m.peers {
 		p := &m.peers[i]
-		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p {
+		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p || m.awaitsLights(p) {
 			continue
 		}
 		h := m.follower(Host{Identity: p.Identity})

@@ -61,6 +61,10 @@ type Input struct {
 	Late    []Process // they hold writes up
 	Drained bool      // no write is under way
 
+	LinkedLights []Process // the light hosts that want a lease
+	LeasedLights []Process // those that may have one
+	KnowsLeases  bool      // else it has just been elected, and all that the view names may have one
+
 	// Before the first view.
 	Founder  bool // it may found one
 	Loaded   bool // it has looked for the others, and has what they hold
@@ -79,6 +83,7 @@ type Output struct {
 	Follows bool      // it takes the log of the view's primary
 	Lease   Time      // until when it may answer reads
 	Awaited []Process // the other copies that a write must reach
+	Lights  []Process // the light hosts that may be given a lease
 
 	Spared      bool // the others no longer need this host, which stops
 	CannotVote  bool // its disk does not take its vote
@@ -199,7 +204,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if out.Leads {
 		m.lease = m.primaryLease()
 		out.Writes = !rival && !out.Apart && !m.handsOver() && !in.Takeover
-		out.Awaited = m.awaited()
+		out.Awaited, out.Lights = m.awaited(), m.listedLights()
 	}
 	if out.Apart {
 		m.lease = 0

@@ -23,6 +23,8 @@ type Identity struct {
 	Name      string  `json:"name"`
 	Witness   bool    `json:"witness,omitempty"`   // it holds no data
 	Ephemeral bool    `json:"ephemeral,omitempty"` // it leaves the list by stopping
+	// KnowsLights is false for 7ef80dee, which takes it out of the views that it proposes.
+	KnowsLights bool `json:"knows_lights,omitempty"`
 }
 
 // A Host is an entry in the list of hosts.
@@ -35,11 +37,12 @@ type Host struct {
 
 // A View never changes once it is proposed. Its methods take nil for a view without hosts.
 type View struct {
-	Number  uint64   `json:"number"`
-	Primary HostID   `json:"primary"` // current, and a voter
-	Hosts   []Host   `json:"hosts"`
-	Removed []HostID `json:"removed,omitempty"`
-	Epochs  []Epoch  `json:"epochs"` // the latest, in order; the last is that of Primary
+	Number  uint64    `json:"number"`
+	Primary HostID    `json:"primary"` // current, and a voter
+	Hosts   []Host    `json:"hosts"`
+	Removed []HostID  `json:"removed,omitempty"`
+	Lights  []Process `json:"lights,omitempty"` // see lights.go
+	Epochs  []Epoch   `json:"epochs"`           // the latest, in order; the last is that of Primary
 	// TakeoverAfter is the primary's setting. No host takes over sooner.
 	TakeoverAfter time.Duration `json:"takeover_after"`
 }

@@ -36,10 +36,13 @@ func (s *scope) single(u *forward.Unit) *command.Command {
 	return s.lookup(u.Commands[0])
 }
 
-// Prepare prefetches the first key of each command.
+// Prepare recalls the keys that light hosts hold, and prefetches the first key of each command.
 func (s *scope) Prepare(units []forward.Unit) {
 	s.session.BeginBatch()
 	s.clocked = nil
+	if s.bound == nil {
+		s.recall(units)
+	}
 	if len(units) == 1 || s.bound != nil {
 		return
 	}
@@ -69,7 +72,7 @@ func (s *scope) readClock(requests []command.Request) {
 // RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
 func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
-	if n < 2 || s.bound != nil {
+	if n < 2 || s.bound != nil || s.recalling {
 		return 0
 	}
 	ks, first := s.session, units[0].Commands[0]

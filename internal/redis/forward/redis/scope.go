@@ -69,6 +69,11 @@ type scope struct {
 	origin   keyspace.OriginHost
 	bound    *boundRun    // nil unless it is a BoundRequest
 	await    func() error // what its last unit waits for after the commit, or nil
+
+	// For light hosts (light.go).
+	prepared  bool // it has had its first units
+	recalling bool // the next units wait for their keys
+	offers    []offer
 }
 
 func (s *scope) release() {
@@ -76,6 +81,8 @@ func (s *scope) release() {
 		s.bound.guest.EndRequest()
 	}
 	s.request, s.bound, s.await = nil, nil, nil
+	clear(s.offers)
+	s.prepared, s.recalling, s.offers = false, false, s.offers[:0]
 }
 
 // Why a unit has not been carried out.
@@ -90,13 +97,16 @@ var (
 // finish ends a request with the results of the executor.
 func (s *scope) finish(reply []byte, err error) {
 	s.request.NeedsReplicas = s.session.Turn.TakeQuorate()
-	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted
+	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errRecalling
+	s.grantOffers()
 	switch {
 	case err == errParked: // an origin sends a command that may block alone
 	case needsOrigin:
 		s.answer(forward.AppendReturned(reply))
 	case len(reply) > 0: // after an error the origin sends the rest again
 		s.answer(reply)
+	case err == errRecalling:
+		s.request.Postpone()
 	default:
 		s.request.Defer()
 	}
@@ -157,6 +167,9 @@ func (s *scope) Configure(settings string) error {
 }
 
 func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
+	if s.recalling {
+		return errRecalling
+	}
 	if s.bound != nil {
 		return s.runBound(u, wellFormed)
 	}
@@ -278,6 +291,9 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		return forward.ErrBadUnit
 	}
 	ks.EndRequest()
+	if s.request.FromLight() && s.bound == nil {
+		s.noteOffers(requests)
+	}
 	if ks.Short() {
 		s.NoteShortage(keyspace.NextClaim(ks, ks.TakeShortage()))
 	}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/storage/store"
+)
+
+// On a light host the table of an ordered region has only the keys that the primary has granted, and is never loaded.
+// Each key that leaves it is given back, and none of that is an event.
+
+func (m *memoryEngine) isLight() bool { return m.order != nil && m.endpoints[0].c.Light }
+
+// completeLightTable is completeTable on a light host.
+func (m *memoryEngine) completeLightTable(name string, c *store.Config) {
+	c.HasCopies, c.Marker = true, ""
+	c.Hooks.Chosen = nil
+	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
+		m.order.Losing(name, key)
+		m.db.ExpireGranted(key, hash)
+	}
+	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
+		m.order.Losing(name, rec.Key)
+		m.Dataset().History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
+		return false
+	}
+}
+
+// A lightCopy is the partial.Store of an endpoint.
+type lightCopy struct{ *endpoint }
+
+var errNotOrdered = errors.New("the region is not ordered on this host")
+
+func (c lightCopy) Put(region, key, value string) error {
+	m := c.orderedRegion(region)
+	if m == nil {
+		return errNotOrdered
+	}
+	return m.db.TakeGranted(c.n.now(), key, value)
+}
+
+func (c lightCopy) Drop(region, key string) {
+	if m := c.orderedRegion(region); m != nil {
+		m.db.DropGranted(key)
+	}
+}
+
+func (c lightCopy) Clear() {
+	for _, m := range c.orderedRegions() {
+		m.db.ClearGranted()
+	}
+}
+
+// MaxAbsent leaves such keys about a thirty-second of the memory.
+func (c lightCopy) MaxAbsent() int {
+	const bytesPerKey, share, withoutLimit = 128, 32, 1 << 20
+	if c.n.MaxMemory() == 0 {
+		return withoutLimit
+	}
+	return int(c.n.MaxMemory()/share/bytesPerKey) + 1
+}
+
+// mayGrant is order.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
+func (e *endpoint) mayGrant() bool {
+	for _, m := range e.orderedRegions() {
+		if m.merges() {
+			return false
+		}
+	}
+	return true
+}
+
+// lightPatience is after how long without a link the mesh stops missing a light host. It outlasts a new dial.
+const lightPatience = 3 * time.Second

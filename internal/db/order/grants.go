@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order/partial"
+	"lateral/internal/db/order/view"
+)
+
+// grants is the primary's side of the light hosts: their leases, and the directory of the keys that they hold.
+type grants struct {
+	*core
+	roster *roster
+	views  *views
+
+	directory partial.Directory
+	terms     partial.Terms
+	linked    []cache.NodeID // the light hosts that the last step was told of
+}
+
+func (g *grants) begin() {
+	g.terms, g.linked = partial.Terms{}, nil
+	g.directory.Begin(g.views.clock.last, g.config.Silence, g.View().Lights)
+}
+
+// describeLights completes the input of a step. A primary that has just been elected has no directory yet.
+func (g *grants) describeLights(in *view.Input) {
+	if !g.leading.Load() {
+		return
+	}
+	for _, m := range g.roster.members {
+		if m.link != nil && m.state.Light && !m.received.Stopping {
+			in.LinkedLights = append(in.LinkedLights, m.process)
+		}
+	}
+	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
+	in.KnowsLeases, in.LeasedLights = true, g.reviewDirectory(in.LinkedLights)
+	g.linked = in.LinkedLights
+}
+
+// enforce follows a step on the primary.
+func (g *grants) enforce(out view.Output) {
+	g.terms = partial.Terms{Lease: g.config.Silence, Entries: directoryEntries(g.host.Room().Bytes)}
+	if out.Writes && (g.host.MayGrant == nil || g.host.MayGrant()) {
+		g.terms.Until = out.Lease
+		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.linked, p) })
+	}
+	g.reviewDirectory(g.linked)
+}
+
+func (g *grants) reviewDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
+	now, _ := g.views.clock.read()
+	isLinked := func(p cache.NodeID) bool { return slices.Contains(linked, p) }
+	return g.directory.Review(now, g.terms, isLinked, g.views.machine.HasEnded)
+}
+
+// directoryEntries bounds the directory to about a thirty-second of the room for data.
+func directoryEntries(room int64) int {
+	const bytesPerEntry, share, withoutLimit = 32, 32, 16 << 20
+	if room == 0 {
+		return withoutLimit
+	}
+	return int(room / share / bytesPerEntry)
+}
+
+// receive reports whether commits may have become possible.
+func (g *grants) receive(from *member, message string) (advanced bool, err error) {
+	now, _ := g.views.clock.read()
+	before := g.directory.Barrier()
+	err = g.directory.Receive(now, g.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
+	return g.directory.Barrier() != before, err
+}
+
+// changing precedes the record of a change.
+func (g *grants) changing(c *cache.Change) {
+	switch key := c.Element.Key; {
+	case !g.directory.Active():
+	case c.Op == cache.Put || (c.Op == cache.Remove && !cache.IsPrefix(key)):
+		g.directory.Changing(c.Region, key, g.log.Index())
+	default:
+		g.directory.ChangingMany(g.log.Index())
+	}
+}
+
+// HasGrants reports whether this member is the primary, and a light host may hold a key.
+func (g *grants) HasGrants() bool { return g.directory.Active() }
+
+// IsGranted reports whether a light host may hold a key.
+func (g *grants) IsGranted(region, key string) bool { return g.directory.IsHeld(region, key) }
+
+// WantsKey reports whether the origin is a light host that would be granted a key.
+func (r *Request) WantsKey(region, key string) bool {
+	return r.light && r.executor.grants.directory.Wants(r.node, region, key)
+}
+
+// FromLight reports whether the origin is a light host.
+func (r *Request) FromLight() bool { return r.light }
+
+// MaxGranted is the size up to which a light host is granted a value.
+const MaxGranted = partial.MaxValue
+
+// Grant gives the origin a key, unless a change of that is not committed. The caller has locked the key. expires is in ms, or 0.
+func (r *Request) Grant(region, key string, expires int64, value []byte) {
+	e := r.executor
+	endsSoon := expires != 0 && expires < e.config.Now().UnixMilli()+2*partial.ExpiryMargin
+	if !endsSoon && e.log.Uncommitted(key) == 0 {
+		e.grants.directory.Grant(r.node, region, key, expires, value)
+	}
+}
+
+// Recall takes a key that the request will write back from the light hosts.
+func (r *Request) Recall(region, key string) {
+	if r.recalls.Done == nil {
+		r.recalls.Done = func() { r.executor.queue.push(job{resume: r}) }
+	}
+	r.executor.grants.directory.Recall(region, key, &r.recalls)
+}
+
+// AwaitsRecalls reports whether a key of Recall is still held.
+func (r *Request) AwaitsRecalls() bool { return r.recalls.Pending() }
+
+// Postpone has the handler called again when the recalls have ended. The request has had no effect.
+func (r *Request) Postpone() {
+	r.postponed, r.withdraw = true, func() {}
+	r.executor.queue.parked[r.requestKey] = r
+}
+
+// Resumed reports whether the request has been postponed before.
+func (r *Request) Resumed() bool { return r.resumed }
+
+func (e *executor) resume(r *Request) {
+	if !r.postponed || r.AwaitsRecalls() || e.queue.parked[r.requestKey] != r {
+		return
+	}
+	delete(e.queue.parked, r.requestKey)
+	r.postponed, r.resumed, r.withdraw = false, true, nil
+	e.runRequest(r)
+}
+
+// VanishedLights returns the light members that have had no link for some time.
+func (g *grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for id, m := range g.roster.members {
+		if m.state.Light && m.link == nil && time.Since(m.lostAt) >= after {
+			list = append(list, id)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// LinkedLights returns the light members that have a link.
+func (g *grants) LinkedLights() (list []view.Host) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, m := range g.roster.members {
+		if m.link != nil && m.state.Light && m.received.ID != 0 {
+			list = append(list, view.Host{Identity: m.received.Identity, Addrs: m.addrs})
+		}
+	}
+	return list
+}
+
+// lightHosts returns the linked ones, and this one if it is light.
+func (g *grants) lightHosts() (list []cache.HostStatus) {
+	hosts := g.LinkedLights()
+	if g.IsLight() {
+		hosts = append(hosts, view.Host{Identity: g.views.identity(g.Self())})
+	}
+	for _, h := range hosts {
+		h.Ephemeral, h.Current = true, true
+		st := (&HostState{Host: h, Linked: true, Self: h.Process == g.config.Node}).Status()
+		st.Light = true
+		list = append(list, st)
+	}
+	slices.SortFunc(list, func(a, b cache.HostStatus) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return list
+}

@@ -1,0 +1,231 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package partial
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// A Directory is what the primary knows of the keys that light hosts hold. Its methods may be called concurrently.
+// The zero value is ready for Begin.
+type Directory struct {
+	active  atomic.Bool   // there is a session that may have a lease
+	blocked atomic.Uint64 // one more than Barrier; 0 without one
+
+	mu       sync.Mutex // guards what follows; Send and Wait.Done are called under it
+	terms    Terms
+	sessions map[cache.NodeID]*session
+	seated   map[seat]*session
+	table    table
+	recalls  map[fingerprint]*recall
+	barriers []*barrier // by their index
+	buffer   []byte
+}
+
+// A recall is under way until no session has its key.
+type recall struct {
+	barrier *barrier // nil until the key is changed
+	waits   []*Wait
+}
+
+// A barrier keeps the records after an index from being committed.
+type barrier struct {
+	index  uint64
+	lifted bool
+}
+
+// A Wait is that of a writer for the recalls of its keys.
+type Wait struct {
+	// Done is called whenever the last recall has ended. It must not block, or use the Directory.
+	Done    func()
+	pending atomic.Int32
+}
+
+// Pending reports whether a recall is still under way.
+func (w *Wait) Pending() bool { return w.pending.Load() > 0 }
+
+// Active reports whether a light host may hold a key.
+func (d *Directory) Active() bool { return d.active.Load() }
+
+// Barrier returns the index up to which the log may be committed.
+func (d *Directory) Barrier() uint64 { return d.blocked.Load() - 1 }
+
+// Entries returns the size of the directory.
+func (d *Directory) Entries() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.table.entries
+}
+
+// Wants reports whether Grant would take a key now, which spares the caller the encoding of its value.
+func (d *Directory) Wants(to cache.NodeID, region, key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(key) <= MaxKey && d.wants(d.sessions[to], fingerprintOf(region, key))
+}
+
+// maxQueued bounds the grants that wait for the link of one session, and with that the delay of a recall behind them.
+const maxQueued = 2 * MaxValue
+
+func (d *Directory) wants(s *session, f fingerprint) bool {
+	if s == nil || s.seat == noSeat || s.revoked || d.recalls[f] != nil || d.table.has(f, s.seat) {
+		return false
+	}
+	if s.link.Idle() {
+		s.queued = 0
+	}
+	return s.queued < maxQueued
+}
+
+// Grant sends a light host a key, unless it has that or there is no room. The value must be committed, and no change of
+// the key may come between its read and this call. expires is in ms, or 0.
+func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, value []byte) (granted bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s, f := d.sessions[to], fingerprintOf(region, key)
+	if len(key) > MaxKey || len(region) > MaxKey || len(value) > MaxValue || !d.wants(s, f) {
+		return false
+	}
+	d.makeRoom()
+	if d.table.entries >= d.terms.Entries || d.recalls[f] != nil {
+		return false
+	}
+	d.table.add(f, s.seat)
+	s.queued += len(key) + len(value)
+
+	message := appendHead(d.buffer[:0], grantMessage, s.id)
+	head := len(message)
+	message = valuecodec.AppendText(valuecodec.AppendText(message, region), key)
+	message = binary.AppendUvarint(message, uint64(expires))
+	for len(message)+len(value) > partSize {
+		fits := partSize - len(message)
+		message = append(message, value[:fits]...)
+		message[0] = partMessage
+		s.link.Send(message)
+		message, value = message[:head], value[fits:]
+	}
+	message[0] = grantMessage
+	d.buffer = append(message, value...)
+	s.link.Send(d.buffer)
+	return true
+}
+
+// makeRoom recalls a key shortly before the directory is full, so that its release arrives in time.
+func (d *Directory) makeRoom() {
+	limit := d.terms.Entries
+	if d.table.entries-len(d.recalls) < limit-limit/16 {
+		return
+	}
+	f, found := d.table.victim(func(f fingerprint) bool { return d.recalls[f] == nil })
+	if found {
+		d.recall(f)
+	}
+}
+
+// recall returns nil if no session has the key.
+func (d *Directory) recall(f fingerprint) *recall {
+	if !d.table.isHeld(f) {
+		return nil
+	}
+	if r := d.recalls[f]; r != nil {
+		return r
+	}
+	for at := range d.table.seatsOf(f) {
+		s := d.seated[at]
+		d.buffer = appendKeyMessage(d.buffer[:0], recallMessage, s.id, f)
+		s.link.Send(d.buffer)
+	}
+	d.recalls[f] = new(recall)
+	return d.recalls[f]
+}
+
+// IsHeld reports whether a light host may hold a key.
+func (d *Directory) IsHeld(region, key string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.table.isHeld(fingerprintOf(region, key))
+}
+
+// Recall takes a key back before it is written, and adds that to a wait.
+func (d *Directory) Recall(region, key string, w *Wait) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if r := d.recall(fingerprintOf(region, key)); r != nil {
+		w.pending.Add(1)
+		r.waits = append(r.waits, w)
+	}
+}
+
+// Changing precedes the record of a key's change. end is that of the log before it.
+func (d *Directory) Changing(region, key string, end uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if r := d.recall(fingerprintOf(region, key)); r != nil && r.barrier == nil {
+		r.barrier = d.raise(end)
+	}
+}
+
+// ChangingMany precedes the record of a change whose keys are not known.
+func (d *Directory) ChangingMany(end uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.seated {
+		if s.barrier == nil {
+			s.barrier = d.raise(end)
+			d.revoke(s)
+		}
+	}
+}
+
+func (d *Directory) raise(index uint64) *barrier {
+	b := &barrier{index: index}
+	at := len(d.barriers)
+	for at > 0 && d.barriers[at-1].index > index { // writers of different keys run side by side
+		at--
+	}
+	d.barriers = slices.Insert(d.barriers, at, b)
+	d.publishBarrier()
+	return b
+}
+
+// lift takes nil too.
+func (d *Directory) lift(b *barrier) {
+	if b != nil {
+		b.lifted = true
+		d.publishBarrier()
+	}
+}
+
+func (d *Directory) publishBarrier() {
+	for len(d.barriers) > 0 && d.barriers[0].lifted {
+		d.barriers = d.barriers[1:]
+	}
+	index := uint64(math.MaxUint64)
+	if len(d.barriers) > 0 {
+		index = d.barriers[0].index
+	}
+	d.blocked.Store(index + 1)
+}
+
+// settle ends the recall of a key that no session has any more.
+func (d *Directory) settle(f fingerprint) {
+	r := d.recalls[f]
+	if r == nil || d.table.isHeld(f) {
+		return
+	}
+	delete(d.recalls, f)
+	d.lift(r.barrier)
+	for _, w := range r.waits {
+		left := w.pending.Add(-1)
+		if left == 0 {
+			w.Done()
+		}
+	}
+}

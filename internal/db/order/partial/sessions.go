@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package partial
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/valuecodec"
+)
+
+// Terms say what a primary may promise at present.
+type Terms struct {
+	Lease   time.Duration
+	Until   Time           // the end of its own lease
+	Listed  []cache.NodeID // the processes of which every later primary will know; only these get a lease
+	Entries int            // the most that the directory may have
+}
+
+// A Link leads to a light host. Its methods must not block.
+type Link interface {
+	Send(message []byte)
+	// Idle reports whether all messages have been written.
+	Idle() bool
+}
+
+// A session is the last one of a light host, as the primary knows it.
+type session struct {
+	id      uint64 // 0 for one with an earlier primary
+	link    Link
+	seat    seat
+	until   Time // the end of its lease; 0 without one
+	asked   Time // the holder's time in the request for that
+	revoked bool // it gets neither a lease nor a key any more
+	barrier *barrier
+	queued  int // bytes of grants since the link was last idle
+}
+
+// Begin starts the time of a primary. inherited has the processes that may have a lease of an earlier one.
+func (d *Directory) Begin(now Time, lease time.Duration, inherited []cache.NodeID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.sessions, d.seated, d.recalls = map[cache.NodeID]*session{}, map[seat]*session{}, map[fingerprint]*recall{}
+	for _, process := range inherited {
+		d.sessions[process] = &session{seat: noSeat, until: now + padded(lease), revoked: true, barrier: d.raise(0)}
+	}
+}
+
+// End ends that time. The leases are left to the next primary.
+func (d *Directory) End() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.terms, d.table, d.barriers = Terms{}, table{}, nil
+	d.sessions, d.seated, d.recalls = nil, nil, nil
+	d.active.Store(false)
+	d.publishBarrier()
+}
+
+// Review ends the sessions whose lease has run out or whose process has ended, and forgets those of hosts without a link.
+// It returns the processes that may still have a lease, in order.
+func (d *Directory) Review(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.terms = t
+	for _, process := range slices.Sorted(maps.Keys(d.sessions)) {
+		s := d.sessions[process]
+		if s.until != 0 && (now >= s.until || ended(process)) {
+			d.close(s)
+		}
+		if s.until != 0 {
+			leased = append(leased, process)
+		} else if !linked(process) {
+			delete(d.sessions, process)
+		}
+	}
+	d.table.sweep()
+	return leased
+}
+
+// close follows the proof that the holder answers no further read in a session.
+func (d *Directory) close(s *session) {
+	s.until, s.revoked = 0, true
+	d.lift(s.barrier)
+	if s.seat == noSeat {
+		return
+	}
+	delete(d.seated, s.seat)
+	d.active.Store(len(d.seated) > 0)
+	d.table.vacate(s.seat)
+	s.seat = noSeat
+	for f := range d.recalls {
+		d.settle(f)
+	}
+}
+
+func (d *Directory) revoke(s *session) {
+	s.revoked = true
+	d.buffer = appendHead(d.buffer[:0], revokeMessage, s.id)
+	s.link.Send(d.buffer)
+}
+
+// Receive handles a message of a Holder. clock is the time by which keys expire, in ms.
+func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link, message string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	in := valuecodec.Reader{Rest: message}
+	kind, id := in.Byte(), in.Uvarint64()
+	switch kind {
+	case renewMessage:
+		asked, echo := Time(in.Uvarint()), Time(in.Uvarint())
+		if in.Bad == "" && d.sessions != nil {
+			d.renew(now, clock, from, d.sessionOf(from, id, link), asked, echo)
+		}
+	case releaseMessage:
+		f := fingerprint(in.Uint64())
+		if s := d.sessions[from]; in.Bad == "" && s != nil && s.id == id && s.seat != noSeat {
+			d.table.remove(f, s.seat)
+			d.settle(f)
+		}
+	default:
+		return ErrMessage
+	}
+	if in.Bad != "" {
+		return ErrMessage
+	}
+	return nil
+}
+
+// sessionOf returns the session that a request names, or nil if that is over. A later one ends the earlier.
+func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link) *session {
+	s := d.sessions[process]
+	if s != nil && (id == 0 || id > s.id) {
+		d.close(s)
+	}
+	switch {
+	case id == 0:
+		return nil
+	case s == nil || id > s.id:
+		d.sessions[process] = &session{id: id, link: link, seat: noSeat}
+	case id < s.id:
+		return nil
+	}
+	return d.sessions[process]
+}
+
+func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *session, asked, echo Time) {
+	lease := min(d.terms.Lease, d.terms.Until-now)
+	switch {
+	case s == nil:
+		return
+	case s.revoked:
+		d.revoke(s)
+		return
+	case echo != s.asked, lease <= 0, !slices.Contains(d.terms.Listed, process):
+		return
+	}
+	if s.seat == noSeat {
+		s.seat = d.table.takeSeat()
+		d.seated[s.seat] = s
+		d.active.Store(true)
+	}
+	s.asked, s.until = asked, max(s.until, now+padded(lease))
+	message := binary.AppendUvarint(appendHead(d.buffer[:0], leaseMessage, s.id), uint64(asked))
+	d.buffer = binary.AppendUvarint(binary.AppendUvarint(message, uint64(lease)), uint64(clock))
+	s.link.Send(d.buffer)
+}

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package partial
+
+import (
+	"iter"
+	"math/bits"
+)
+
+// A seat is the number of a session in the table.
+type seat int
+
+const (
+	noSeat     seat = -1
+	groupSeats      = 64
+	shards          = 256
+)
+
+func (s seat) bit() uint64 { return 1 << (s % groupSeats) }
+
+// A table says which seats hold a fingerprint. An entry takes 16 bytes for up to 64 seats, and has no pointer.
+//
+// A seat is vacated at once, and its bits are swept out in steps. It is given out again only after that.
+type table struct {
+	groups  []*group
+	entries int
+	turn    int // of the shards, for victims
+}
+
+type group struct {
+	holders [shards]map[fingerprint]uint64
+
+	taken    uint64
+	vacated  uint64 // these wait for the next sweep
+	sweeping uint64
+	swept    int // the shards that the sweep has passed
+}
+
+func (t *table) takeSeat() seat {
+	for i, g := range t.groups {
+		free := ^(g.taken | g.vacated | g.sweeping)
+		if free != 0 {
+			s := seat(i*groupSeats + bits.TrailingZeros64(free))
+			g.taken |= s.bit()
+			return s
+		}
+	}
+	t.groups = append(t.groups, new(group))
+	return t.takeSeat()
+}
+
+func (t *table) vacate(s seat) {
+	g := t.groups[s/groupSeats]
+	g.taken &^= s.bit()
+	g.vacated |= s.bit()
+}
+
+func (t *table) has(f fingerprint, s seat) bool {
+	return t.groups[s/groupSeats].holders[f%shards][f]&s.bit() != 0
+}
+
+func (t *table) add(f fingerprint, s seat) {
+	shard := &t.groups[s/groupSeats].holders[f%shards]
+	if *shard == nil {
+		*shard = map[fingerprint]uint64{}
+	}
+	t.entries -= len(*shard)
+	(*shard)[f] |= s.bit()
+	t.entries += len(*shard)
+}
+
+func (t *table) remove(f fingerprint, s seat) {
+	t.clear(t.groups[s/groupSeats].holders[f%shards], f, s.bit())
+}
+
+func (t *table) clear(shard map[fingerprint]uint64, f fingerprint, seats uint64) {
+	switch was := shard[f]; {
+	case was&seats == 0:
+	case was&^seats == 0:
+		delete(shard, f)
+		t.entries--
+	default:
+		shard[f] = was &^ seats
+	}
+}
+
+func (t *table) isHeld(f fingerprint) bool {
+	for _, g := range t.groups {
+		if g.holders[f%shards][f]&g.taken != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *table) seatsOf(f fingerprint) iter.Seq[seat] {
+	return func(yield func(seat) bool) {
+		for i, g := range t.groups {
+			for rest := g.holders[f%shards][f] & g.taken; rest != 0; rest &= rest - 1 {
+				more := yield(seat(i*groupSeats + bits.TrailingZeros64(rest)))
+				if !more {
+					return
+				}
+			}
+		}
+	}
+}
+
+// sweepStep is about how many entries one step of a sweep visits. Writes wait meanwhile.
+const sweepStep = 16 << 10
+
+// sweep clears the bits of vacated seats from the next shards.
+func (t *table) sweep() {
+	visited := 0
+	for _, g := range t.groups {
+		if g.sweeping == 0 {
+			g.sweeping, g.vacated, g.swept = g.vacated, 0, 0
+		}
+		for g.sweeping != 0 && visited < sweepStep {
+			shard := g.holders[g.swept]
+			visited += len(shard)
+			for f := range shard {
+				t.clear(shard, f, g.sweeping)
+			}
+			if len(shard) == 0 { // a map does not shrink
+				g.holders[g.swept] = nil
+			}
+			g.swept++
+			if g.swept == shards {
+				g.sweeping = 0
+			}
+		}
+	}
+}
+
+// victim returns some fingerprint that is held and passes a test.
+func (t *table) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
+	const triesPerShard = 4
+	for range shards * len(t.groups) {
+		t.turn++
+		g, tries := t.groups[t.turn/shards%len(t.groups)], 0
+		for f, seats := range g.holders[t.turn%shards] {
+			if seats&g.taken != 0 && suits(f) {
+				return f, true
+			}
+			tries++
+			if tries == triesPerShard {
+				break
+			}
+		}
+	}
+	return 0, false
+}

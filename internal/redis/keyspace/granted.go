@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import "lateral/internal/db/order"
+
+// HasGrants reports whether this member is the primary, and a light host may hold a key.
+func (t *Turn) HasGrants() bool { return t.order.HasGrants() }
+
+// Grant gives the light host from which a request has come a key of up to so many bytes, if it may have that.
+func (s *Session) Grant(r *order.Request, k Key, most int) {
+	d, region := k.Region.database(), k.Region.Name()
+	if d == nil || !k.Region.Ordered || !r.WantsKey(region, k.Name) {
+		return
+	}
+	d.Grant(s.now, k.Name, most, func(expires int64, records []byte) { r.Grant(region, k.Name, expires, records) })
+}

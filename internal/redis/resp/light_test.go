@@ -1,0 +1,335 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+const (
+	roundTrip = 2 * cluster.Hop
+	// lightLease is the longest wait for a silent light host: its lease, a renewal that was under way, and a review.
+	lightLease = 2400 * time.Millisecond
+)
+
+// withLights runs a test on two default hosts, and on light hosts from number 3 on.
+func withLights(t *testing.T, lights int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
+	o := cluster.Options{Hosts: 2 + lights, Light: 3}
+	for _, e := range edit {
+		e(&o)
+	}
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		awaitLeases(c)
+		test(c)
+	})
+}
+
+func lightOf(c *cluster.Cluster, host int) *cache.LightStatus {
+	return c.Nodes[host].Status().Order.Light
+}
+
+func awaitLeases(c *cluster.Cluster) {
+	c.T.Helper()
+	c.AwaitPrimary()
+	for _, host := range c.Running() {
+		for i := 0; lightOf(c, host) != nil && !lightOf(c, host).Leased; i++ {
+			if i == 500 {
+				c.T.Fatalf("h%d gets no lease", host)
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+	}
+}
+
+// timed returns the last reply to some requests, and the virtual time that they took.
+func timed(conn *respconn.Conn, requests ...string) (string, time.Duration) {
+	began := time.Now()
+	reply := conn.Try(requests...)
+	return reply, time.Since(began)
+}
+
+// expectLocal reads twice. The second read must not leave the host.
+func expectLocal(c *cluster.Cluster, conn *respconn.Conn, want string, requests ...string) {
+	c.T.Helper()
+	first, fetch := timed(conn, requests...)
+	second, took := timed(conn, requests...)
+	if first != want || second != want || fetch > roundTrip || took > 0 {
+		c.T.Errorf("%.80q: %.80q in %v, and then %.80q in %v; want %.80q", requests, first, fetch, second, took, want)
+	}
+}
+
+func TestLightHostKeepsWhatItReads(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		one, light := c.Client(1), c.Client(3)
+		long := strings.Repeat("x", 1<<20)
+		one.Run("SET s v", "SET t w EX 100", "HSET h a 1 b 2", "SADD set m", "ZADD z 1 a 2 b", "RPUSH l a b", "XADD x 1 f v", "SET m1 1", "SET long "+long)
+		for request, want := range map[string]string{
+			"GET s": "v", "GET absent": "nil", "TTL t": "#100", "HGET h a": "1", "SISMEMBER set m": "#1", "ZRANGE z 0 -1": "[a b]",
+			"LRANGE l 0 -1": "[a b]", "XLEN x": "#1", "MGET m1 m2": "[1 nil]", "MULTI|GET m3|EXISTS m4|EXEC": "[nil #0]",
+		} {
+			expectLocal(c, light, want, strings.Split(request, "|")...)
+		}
+		light.Expect(long, "GET", "long") // it takes several windows of the network
+		if reply, took := timed(light, "GET long"); reply != long || took > 0 {
+			t.Errorf("a long value: %d bytes in %v", len(reply), took)
+		}
+		if reply, took := timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
+			t.Errorf("another read of a held key: %s in %v", reply, took)
+		}
+		light.Run("SELECT 1")
+		expectLocal(c, light, "nil", "GET s")
+		if st := lightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 12 {
+			t.Errorf("%+v", st)
+		}
+	})
+}
+
+func TestLightHostFetchesNoLargeCollectionForOneMember(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		one, light := c.Client(1), c.Client(3)
+		for i := range 100 {
+			one.Expect("#1", "HSET", "h", fmt.Sprint(i), strings.Repeat("x", 1000))
+		}
+		dialogue(light, "HSTRLEN h 1 -> #1000", "HLEN h -> #100")
+		if keys := lightOf(c, 3).Keys; keys != 0 {
+			t.Errorf("it holds %d keys", keys)
+		}
+		light.Do("HGETALL", "h")
+		if reply, took := timed(light, "HLEN h"); reply != "#100" || took > 0 {
+			t.Errorf("after a read of all of it: %s in %v", reply, took)
+		}
+	})
+}
+
+// The link with the light host is slow, so a write that did not wait for it would be seen late.
+func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
+	for _, hosts := range []int{2, 3} {
+		cluster.Run(t, cluster.Options{Hosts: hosts + 2, Light: hosts + 1}, func(c *cluster.Cluster) {
+			awaitLeases(c)
+			reader := c.Client(hosts + 2)
+			c.Delay(1, hosts+2, slowHop)
+			for writer := 1; writer <= hosts+2; writer++ {
+				conn := c.Client(writer)
+				for requests, want := range map[string]string{
+					"SET k new": "new", "DEL k": "nil", "APPEND k er": "older", "PEXPIRE k 0": "nil", "RENAME k other": "nil", "FLUSHDB": "nil",
+					"FLUSHALL": "nil", "MULTI|SET k 1|INCR k|EXEC": "2", `EVAL "redis.call('SET', 'k', 'hidden')" 0`: "hidden", "MOVE k 1": "nil",
+				} {
+					conn.Run("SET k old", "SELECT 1", "DEL k", "SELECT 0")
+					time.Sleep(4 * slowHop)
+					reader.Expect("old", "GET", "k")
+					if _, took := timed(reader, "GET k"); took > 0 {
+						t.Fatalf("before %s on h%d the key is not held", requests, writer)
+					}
+					conn.Try(strings.Split(requests, "|")...)
+					if got := reader.Do("GET", "k"); got != want {
+						t.Errorf("after %s on h%d of %d: %s, not %s", requests, writer, hosts, got, want)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestNoHostShowsAWriteThatALightHostLacks(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		one, light := c.Client(1), c.Client(3)
+		c.Delay(1, 3, slowHop)
+		for host := 1; host <= 2; host++ {
+			before := light.Do("GET", "k")
+			one.Send("EVAL", "return redis.call('INCR', 'k')", "0")
+			settle()
+			seen := c.Client(host).Do("GET", "k")
+			if got := light.Do("GET", "k"); got != seen || got == before {
+				t.Errorf("h%d has shown %s, and then the light host %s", host, seen, got)
+			}
+			one.Receive()
+		}
+	})
+}
+
+func TestWriteWaitsOnlyForTheHoldersOfItsKey(t *testing.T) {
+	for writer := 1; writer <= 3; writer++ {
+		withLights(t, 2, func(c *cluster.Cluster) {
+			silent, waiting, other := c.Client(4), c.Client(writer), c.Client(writer)
+			other.Run("SET k old")
+			settle()
+			expectLocal(c, silent, "old", "GET k")
+			c.Block(1, 4)
+			began := time.Now()
+			waiting.Send("SET", "k", "new")
+			settle()
+			if reply, took := timed(other, "SET other v"); reply != "OK" || took > 2*roundTrip {
+				t.Errorf("h%d: the write of another key: %s in %v", writer, reply, took)
+			}
+			if reply := waiting.Receive(); reply != "OK" || time.Since(began) > lightLease {
+				t.Errorf("h%d: %s after %v", writer, reply, time.Since(began))
+			}
+			silent.Send("GET", "k")
+			settle()
+			c.Heal()
+			if got := silent.Receive(); got != "new" {
+				t.Errorf("the silent host has read %s", got)
+			}
+		})
+	}
+}
+
+func TestLightHostWritesItsOwnKeyWithoutARecall(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		light := c.Client(3)
+		expectLocal(c, light, "nil", "GET session")
+		if _, took := timed(light, "SET session v"); took > 2*roundTrip {
+			t.Errorf("the write took %v", took)
+		}
+		expectLocal(c, light, "v", "GET session")
+	})
+}
+
+// The light host hears nothing of the change, and has a lease of the old primary.
+func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
+	for name, change := range map[string]func(c *cluster.Cluster){
+		"kill":     func(c *cluster.Cluster) { c.Kill(1) },
+		"stop":     func(c *cluster.Cluster) { c.Stop(1) },
+		"failover": func(c *cluster.Cluster) { c.Client(2).Run("FAILOVER") },
+	} {
+		withLights(t, 1, func(c *cluster.Cluster) {
+			two, light := c.Client(2), c.Client(3)
+			two.Run("SET k old")
+			settle()
+			expectLocal(c, light, "old", "GET k")
+			c.Isolate(3)
+			change(c)
+			two.Run("SET k new")
+			light.Send("GET", "k")
+			settle()
+			c.Heal()
+			if got := light.Receive(); got != "new" {
+				t.Errorf("%s: %s", name, got)
+			}
+		})
+	}
+}
+
+func TestLightHostsDelayNoFailover(t *testing.T) {
+	withLights(t, 3, func(c *cluster.Cluster) {
+		light := c.Client(3)
+		expectLocal(c, light, "nil", "GET n")
+		c.Kill(1)
+		if reply, took := timed(light, "INCR n"); reply != "#1" || took > 500*time.Millisecond {
+			t.Errorf("%s in %v", reply, took)
+		}
+		awaitLeases(c)
+		expectLocal(c, light, "1", "GET n")
+	})
+}
+
+func TestLightHostsRunEachWriteOnce(t *testing.T) {
+	withLights(t, 2, func(c *cluster.Cluster) {
+		r := newRace(c, 3, 4)
+		for _, fault := range []func(){func() { c.Kill(1) }, func() { c.Boot(1) }, func() { c.Restart(2) }} {
+			r.awaitProgress()
+			fault()
+		}
+		r.awaitProgress()
+		r.end(lightLease)
+	})
+}
+
+func TestHeldKeysExpire(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		light := c.Client(3)
+		c.Client(1).Run("SET k v PX 1000", "HSET h a 1 b 2", "HPEXPIRE h 1000 FIELDS 1 a")
+		expectLocal(c, light, "v", "GET k")
+		expectLocal(c, light, "#2", "HLEN h")
+		time.Sleep(1001 * time.Millisecond)
+		expectLocal(c, light, "nil", "GET k")
+		light.Expect("#1", "HLEN", "h")
+	})
+}
+
+func TestLightHostStaysWithinItsMemory(t *testing.T) {
+	const keys, limit = 3000, 16 << 20
+	withLights(t, 1, func(c *cluster.Cluster) {
+		one, light := c.Client(1), c.Client(3)
+		one.Run("CONFIG SET maxmemory-policy noeviction")
+		value := func(i int) string { return fmt.Sprintf("%010000d", i) }
+		for i := range keys {
+			one.Expect("OK", "SET", fmt.Sprint(i), value(i))
+		}
+		for i := range 2 * keys {
+			light.Expect(value(i%keys), "GET", fmt.Sprint(i%keys))
+		}
+		settle()
+		st, granted := c.Nodes[3].Status(), c.Nodes[1].Status().Order.GrantedKeys
+		if held := st.Order.Light.Keys; held < keys/10 || held > keys*2/3 || held != granted || st.Memory.Used() > limit {
+			t.Errorf("it holds %d keys in %d bytes, and the primary knows of %d", held, st.Memory.Used(), granted)
+		}
+		dialogue(light, "SET more v -> OK", "DBSIZE -> #3001")
+	}, func(o *cluster.Options) {
+		o.ConfigureNode = func(host int, config *lateral.Config) {
+			if host == 3 {
+				config.MaxMemory = limit
+			}
+		}
+	})
+}
+
+func TestLightHostServesOtherCommands(t *testing.T) {
+	withLights(t, 2, func(c *cluster.Cluster) {
+		light, other, subscriber := c.Client(3), c.Client(4), c.Client(3)
+		dialogue(light, "PING -> PONG", "SET a 1 -> OK", "KEYS * -> [a]", "DBSIZE -> #1", "WAIT 5 10 -> #1", "RANDOMKEY -> a", "WATCH a -> OK")
+		other.Run("INCR a")
+		expectLast(light, "nil", "MULTI", "INCR a", "EXEC")
+		light.Send("BLPOP", "q", "0")
+		settle()
+		other.Run("RPUSH q job", "CONFIG SET notify-keyspace-events Ex")
+		subscriber.Run("SUBSCRIBE news", "SUBSCRIBE __keyevent@0__:expired")
+		dialogue(other, "PUBLISH news hello -> #1", "SET brief v PX 10 -> OK")
+		got := []string{light.Receive(), subscriber.Receive(), subscriber.Receive()}
+		if want := "[[q job] [message news hello] [message __keyevent@0__:expired brief]]"; fmt.Sprint(got) != want {
+			t.Errorf("%s, not %s", got, want)
+		}
+		if reply := light.Do("SAVE"); !strings.Contains(reply, "this host is light") {
+			t.Errorf("SAVE: %s", reply)
+		}
+		c.Kill(1)
+		if _, err := subscriber.TryReceive(); err == nil {
+			t.Error("a subscriber that may have missed notifications stays connected")
+		}
+	})
+}
+
+func TestLightHostsMayAllVanish(t *testing.T) {
+	withLights(t, 4, func(c *cluster.Cluster) {
+		one := c.Client(1)
+		for host := 3; host <= 6; host++ {
+			expectLocal(c, c.Client(host), "nil", "GET k")
+		}
+		if st := c.Nodes[1].Status().Order; len(st.Hosts) != 2 || len(st.LightHosts) != 4 {
+			t.Errorf("%+v", st)
+		}
+		c.Stop(3)
+		c.Kill(4)
+		c.PowerFail(5, 6)
+		if reply, took := timed(one, "SET k v"); reply != "OK" || took > lightLease {
+			t.Errorf("%s in %v", reply, took)
+		}
+		time.Sleep(15 * time.Second)
+		for host := 1; host <= 2; host++ {
+			if st, mesh := c.Nodes[host].Status(), c.Nodes[host].Mesh(); len(st.Order.LightHosts) > 0 || !mesh.Complete {
+				t.Errorf("h%d: %+v, %+v", host, st.Order, mesh)
+			}
+		}
+		if lights := orderOf(c.Nodes[2]).View().Lights; len(lights) > 0 {
+			t.Errorf("the view still names %v", lights)
+		}
+	})
+}

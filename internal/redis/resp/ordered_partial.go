@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"slices"
+
+	"lateral/internal/db/order"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward/redis"
+	"lateral/internal/redis/keyspace"
+)
+
+// A partialPath serves a client of a host whose memory lacks keys: a light host, or a follower with tiers. Such a host
+// answers a read if it holds all its keys. Otherwise all of the read goes to the primary, so that it sees one instant.
+type partialPath struct {
+	*client
+	grants []*order.Grant // of the current read
+}
+
+func (s *Server) isLight() bool { return s.config.Order != nil && s.config.Order.IsLight() }
+
+// lacksKeys reports whether a read may need a key that a follower's tiers lack, or have in an older version.
+func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
+	mayLack := func(r *keyspace.Region) bool {
+		ask := c.server.config.TiersMayLack
+		return r.Ordered && r.Asks() && ask != nil && ask(r.Name())
+	}
+	_, blocks := c.sender.WaitOf(cmd, args)
+	switch {
+	case !c.needsData(cmd), blocks, c.track.on: // these depend on the changes of this member's copy
+		return false
+	case cmd.Has(command.Executes | command.Script | command.Indirect):
+		return slices.ContainsFunc(c.regionsOf(cmd, args), mayLack) && c.relay.suits(cmd, args)
+	}
+	for arg := range cmd.Keys.In(args) {
+		if k := c.session.Key(arg); k.Evicted() && mayLack(k.Region) {
+			return c.relay.suits(cmd, args)
+		}
+	}
+	return false
+}
+
+// readHeld answers a read on a light host. After false it has written nothing.
+func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bool) {
+	o := c.server.config.Order
+	defer c.forgetGrants()
+	inTurn := !c.sender.Pending() && !c.sender.Refuses(c.server.primary) && !c.peers.forwarded && c.server.paused.Load() == nil
+	if !inTurn || !c.findAll(cmd, args) {
+		return false
+	}
+	caches := c.relay.cachesRelayed()
+	from, tx := len(c.out.B), c.tx
+	hits, misses := c.session.Hits, c.session.Misses
+	if cmd.Has(command.Executes) || cmd.IsSlow(args) {
+		c.session.Release()
+	}
+	if cmd.IsSlow(args) {
+		c.session.MayWait()
+	}
+	if !cmd.Has(command.Executes) {
+		c.session.Share()
+	}
+	c.runner.Run(cmd, &c.out, args)
+	c.session.Finish() // it has written nothing that could fail
+	if !o.Granted(c.grants) {
+		c.out.Truncate(from)
+		c.tx, c.session.Hits, c.session.Misses = tx, hits, misses
+		return false
+	}
+	o.CountRead(true)
+	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
+	if !cmd.Has(command.Executes) {
+		c.track.afterCommand()
+	}
+	if caches {
+		c.relay.invalidate(cmd, args)
+	}
+	return true
+}
+
+func (c *partialPath) forgetGrants() {
+	clear(c.grants)
+	c.grants = c.grants[:0]
+}
+
+// findAll collects the grants of a command, or of a transaction that only reads.
+func (c *partialPath) findAll(cmd *command.Command, args [][]byte) (held bool) {
+	if !cmd.Has(command.Executes) {
+		return !c.tx.open && c.find(cmd, args)
+	}
+	if !c.tx.runnable() || len(c.tx.queued) == 0 || c.tx.watched.Size() > 0 || c.tx.isLarge() {
+		return false
+	}
+	return !slices.ContainsFunc(c.tx.queued, func(q command.Request) bool { return !c.find(q.Command, q.Args) })
+}
+
+func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
+	if !redis.ReadsHeld(cmd, args) {
+		return false
+	}
+	for arg := range cmd.Keys.In(args) {
+		k := c.session.Key(arg)
+		g := c.server.config.Order.FindGrant(k.Region.Name(), k.Name)
+		if g == nil {
+			return false
+		}
+		c.grants, held = append(c.grants, g), true
+	}
+	return held
+}
+
+// beforeSending precedes a request that a light host sends to the primary.
+func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
+	o := c.server.config.Order
+	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.tx.queued, isWrite)) {
+		o.CountRead(false)
+		return
+	}
+	c.eachWritten(cmd, args, o.Surrender)
+}
+
+func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
+
+// writesGranted reports whether a request of the primary's own client names a key that a light host may hold. It then takes
+// the way of forwarded requests, on which it waits for the recall without holding up other writes.
+func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
+	o := c.server.config.Order
+	if o.HasGrants() {
+		c.eachWritten(cmd, args, func(region, key string) { granted = granted || o.IsGranted(region, key) })
+	}
+	return granted
+}
+
+func (c *partialPath) eachWritten(cmd *command.Command, args [][]byte, visit func(region, key string)) {
+	if cmd.Has(command.Executes) {
+		for _, q := range c.tx.queued {
+			c.eachWritten(q.Command, q.Args, visit)
+		}
+	}
+	if !cmd.Has(command.Write) {
+		return
+	}
+	for arg := range cmd.Keys.In(args) {
+		k := c.session.Key(arg)
+		visit(k.Region.Name(), k.Name)
+	}
+}
