@@ -73,6 +73,10 @@ func (c *cluster) config(n int) (*ccf.Config, error) {
 		keys[invitation.Endpoint+"Witness"] = "true"
 	}
 	switch {
+	case c.p.isLight(n):
+		keys[invitation.Endpoint+"Light"] = "true"
+		keys["jcs.default.cacheattributes.MaxObjects"] = fmt.Sprint(c.p.Set.Bound)
+		return invitedConfig(defaultInviters(true), keys)
 	case c.p.isDefault():
 		return invitedConfig(defaultInviters(n > 1), keys)
 	case c.p.isSurvival():

@@ -25,7 +25,7 @@ const (
 	maxSkew = 30 * time.Millisecond
 )
 
-func (p *Plan) isDefault() bool { return p.Flavour == defaultFlavour }
+func (p *Plan) isDefault() bool { return p.Flavour == defaultFlavour || p.Flavour == lightFlavour }
 
 // isInvited reports whether the hosts are what lateral invite and lateral join make.
 func (p *Plan) isInvited() bool { return p.isDefault() || p.isSurvival() }
@@ -108,8 +108,8 @@ func (m *maker) loadTime() time.Duration {
 	return []time.Duration{0, 0, 200 * time.Millisecond, 900 * time.Millisecond}[m.IntN(4)]
 }
 
-func (m *maker) defaultCluster() {
-	m.startHosts(Settings{
+func (m *maker) defaultSettings() Settings {
+	return Settings{
 		Regions:   []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},
 		Sync:      []time.Duration{0, 2 * time.Millisecond, 20 * time.Millisecond}[m.IntN(3)],
 		Tick:      []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
@@ -118,7 +118,11 @@ func (m *maker) defaultCluster() {
 		Always:    m.chance(25),
 		Compares:  m.chance(30),
 		Load:      m.loadTime(),
-	}, 76, 12, 11, 1)
+	}
+}
+
+func (m *maker) defaultCluster() {
+	m.startHosts(m.defaultSettings(), 76, 12, 11, 1)
 	if m.chance(25) {
 		m.add(0, "skew", m.node(), m.roughly(0, maxSkew))
 	}

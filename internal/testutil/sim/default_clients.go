@@ -40,6 +40,10 @@ const (
 var bankReads = []string{"GET cash", "ZSCORE scores n", "HGET left n", "HGET right n"}
 
 func (a *application) work() {
+	if a.c.p.Set.Lights > 0 && a.IntN(30) == 0 {
+		a.flush()
+		return
+	}
 	id, amount := a.unique(), 1+a.IntN(1000)
 	switch a.IntN(7) {
 	case 0:

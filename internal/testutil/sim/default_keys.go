@@ -51,7 +51,12 @@ func (a *application) establish(f fact) {
 	c.mu.Lock()
 	c.ordered.facts = append(c.ordered.facts, f)
 	c.mu.Unlock()
-	for _, l := range c.copies() {
+	a.verifyEverywhere(f)
+}
+
+func (a *application) verifyEverywhere(f fact) {
+	c := a.c
+	for _, l := range c.servers() {
 		if l == a.life {
 			a.verify(f)
 		} else if l.node.Ready() == nil && !l.leaving.Load() {
@@ -108,6 +113,9 @@ func (a *application) renew(key string) {
 	created := a.atomically(ownWrite(), add, c.expireAt(key, end))
 	if !created.answered() || created.ended+c.p.clockError() >= end { // too late to aim at its end
 		return
+	}
+	if c.p.isLight(a.life.host) { // so that it holds the key at its end
+		a.send(&call{object: "own", kind: read}, "EXISTS "+key)
 	}
 	if a.IntN(6) == 0 {
 		time.Sleep(over + time.Millisecond - c.now())

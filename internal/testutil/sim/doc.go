@@ -96,6 +96,9 @@
 //   - A key ends when its TTL does. One that is renewed in its last moments, or renamed, has its value and its
 //     TTL on every host as soon as that is answered, and at the end.
 //
+// Flavour light adds one or two light hosts to such a cluster (light.go), with the same clients and judges. They are cut off,
+// paused, delayed and ended, also while the primary changes. Half of them evict all the time, and clients remove keys by prefix.
+//
 // Of invited clusters whose circumstances are drawn independently of each other (flavour survival, survival.go): the
 // order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss, hosts that join, leave
 // or are removed, full memory and a password.

@@ -68,12 +68,12 @@ func TestGateRunsDefaultCluster(t *testing.T) {
 	for seed := range uint64(rounds) {
 		p := Make(seed + 1)
 		counts[p.Flavour]++
-		if p.isDefault() && p.Nodes == 2 {
+		if p.Flavour == defaultFlavour && p.Nodes == 2 {
 			pairs++
 		}
 	}
 	defaults := counts[defaultFlavour]
-	if 2*(defaults+counts[survivalFlavour]) < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
+	if 2*(defaults+counts[survivalFlavour]+counts[lightFlavour]) < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
 		t.Error("want every flavour, an invited cluster in half of the schedules, and two hosts in two thirds of flavour default")
 	}
 	t.Logf("%d schedules, %d with two default hosts: %v", rounds, pairs, counts)

@@ -21,7 +21,7 @@ func (c *cluster) judgeOrdered() {
 	for _, e := range c.contents(c.copies()[0], c.p.Set.Regions[0]) {
 		final[e.Key] = e
 	}
-	for _, l := range c.copies() {
+	for _, l := range c.servers() {
 		c.readAll(l)
 	}
 	if c.p.isDefault() {
@@ -126,7 +126,7 @@ func (c *cluster) poorService(o *call) string {
 		return "an error that clients do not retry"
 	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed: // there it has run, and is known to be undone
 		return "refused without a wait"
-	case o.object == "idle" && !sick && pause == 0 && took > 0:
+	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0: // there, clients remove many keys at once
 		return "a read was not local"
 	case took > limit:
 		return fmt.Sprint("it has waited for longer than ", limit)

@@ -27,6 +27,7 @@ var flavours = []struct {
 	make  func(*maker)
 }{
 	{defaultFlavour, 170, (*maker).defaultCluster},
+	{lightFlavour, 30, (*maker).lightCluster},
 	{survivalFlavour, 45, (*maker).survival},
 	{orderedFlavour, 4, (*maker).ordered},
 	{cutsFlavour, 4, (*maker).orderedCuts},

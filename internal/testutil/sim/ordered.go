@@ -35,7 +35,7 @@ func (m *maker) orderedCluster() {
 func (m *maker) startHosts(s Settings, shares ...int) {
 	shape := m.pick(shares...)
 	s.Witness = shape == 1
-	m.p.Set, m.p.Steps, m.p.Nodes = s, nil, []int{2, 3, 3, 5}[shape]
+	m.p.Set, m.p.Steps, m.p.Nodes = s, nil, []int{2, 3, 3, 5}[shape]+s.Lights
 	m.warm, m.span = loadTime, m.between(200*time.Millisecond, 1200*time.Millisecond)
 	m.eachWay(func(a, b int) {
 		m.add(0, "delay", a, b, m.between(100*time.Microsecond, maxDelay).Round(10*time.Microsecond))
@@ -50,7 +50,7 @@ func (m *maker) startHosts(s Settings, shares ...int) {
 	}
 }
 
-func (p *Plan) isWitness(host int) bool { return p.Set.Witness && host == p.Nodes }
+func (p *Plan) isWitness(host int) bool { return p.Set.Witness && host == p.fullHosts() }
 
 func (m *maker) role() string { return []string{"primary", "follower"}[m.pick(60, 40)] }
 
@@ -161,7 +161,7 @@ func (m *maker) cutTrouble() (lasts time.Duration) {
 	switch {
 	case m.chance(25):
 		m.add(m.span, "pause", m.role(), lasts)
-	case m.p.Nodes == 5 && m.chance(40):
+	case m.p.fullHosts() == 5 && m.chance(40):
 		m.add(m.span, "cut", m.role(), "most", m.ways(), m.cutKind(), lasts)
 	default:
 		m.add(m.span, "cut", m.role(), m.extent(), m.ways(), m.cutKind(), lasts)

@@ -110,6 +110,9 @@ func (c *cluster) race(l *life) {
 	if c.p.isDefault() {
 		jobs = []func(*application){(*application).write, (*application).work, (*application).useTTL, (*application).inspect, (*application).takeJob}
 	}
+	if c.p.isLight(l.host) {
+		jobs = append(jobs, (*application).read, (*application).inspect)
+	}
 	for i, job := range jobs {
 		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
 		a := &application{Rand: draw, c: c, life: l, name: fmt.Sprint(l, "-", i)}

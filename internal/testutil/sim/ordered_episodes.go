@@ -33,6 +33,8 @@ type trouble struct {
 	sick  []*life       // whose commands may wait, be refused or end in doubt
 	until time.Duration // from when on these have to serve although the fault lasts; 0 if they need not
 	ends  bool          // a process
+
+	lightsSick bool // the light hosts may have no primary
 }
 
 // An episode lasts from a fault until all hosts serve again, and has all troubles that begin meanwhile.
@@ -65,7 +67,9 @@ type orderedRun struct {
 
 // begin enters a trouble. The caller reports the end of its fault by the returned function.
 func (c *cluster) begin(t trouble) (end func()) {
-	hosts := len(c.alive())
+	hosts := len(c.fullNodes())
+	full := slices.DeleteFunc(slices.Clone(t.sick), func(l *life) bool { return c.p.isLight(l.host) })
+	t.lightsSick = len(full) > 0 && 2*len(full) >= hosts
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.ordered.open
@@ -101,7 +105,7 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	for _, t := range e.troubles {
 		pause += t.pause
 		if t.until == 0 || o.began < t.until {
-			sick = sick || slices.Contains(t.sick, o.life)
+			sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.order().IsLight())
 		}
 	}
 	return pause, sick || !o.ready
@@ -161,6 +165,14 @@ func (c *cluster) degraded() string {
 		if !l.order().Current() {
 			return fmt.Sprint(l, " is not current")
 		}
+		if len(l.order().View().Lights) != len(c.lightNodes()) {
+			return fmt.Sprint(l, " waits for the lease of a light host")
+		}
+	}
+	for _, l := range c.lightNodes() {
+		if !l.order().Status().Light.Leased {
+			return fmt.Sprint(l, " has no lease")
+		}
 	}
 	for _, l := range lives {
 		if why := l.order().Unready(); why != "" { // a witness that is not listed yet
@@ -191,9 +203,9 @@ func (c *cluster) rush() {
 	time.Sleep(100 * time.Millisecond)
 }
 
-// copies returns the nodes that run, without a witness.
+// copies returns the nodes that run, without a witness and the light hosts.
 func (c *cluster) copies() []*life {
-	return slices.DeleteFunc(c.alive(), func(l *life) bool { return c.p.isWitness(l.host) })
+	return slices.DeleteFunc(c.fullNodes(), func(l *life) bool { return c.p.isWitness(l.host) })
 }
 
 // isPrimary reports whether a node has that role and a lease.

@@ -49,7 +49,7 @@ func (c *cluster) endOrdered() {
 func (c *cluster) playing(s Step) (chosen *life, others []*life) {
 	plays := func(l *life) bool { return !l.leaving.Load() && l.order().Acts() == (s.Args[0] == "primary") }
 	for range 500 {
-		all := c.alive()
+		all := c.fullNodes()
 		first := int(s.At) % max(1, len(all))
 		all = slices.Concat(all[first:], all[:first])
 		if i := slices.IndexFunc(all, plays); i >= 0 {
@@ -63,6 +63,10 @@ func (c *cluster) playing(s Step) (chosen *life, others []*life) {
 
 // strike carries out a step that names a role.
 func (c *cluster) strike(s Step) {
+	if s.Args[0] == "light" {
+		c.strikeLight(s)
+		return
+	}
 	l, others := c.playing(s)
 	if l == nil || !c.canBear(s.Verb) {
 		return
@@ -158,6 +162,10 @@ func (c *cluster) lag(l *life, others []*life, s Step) {
 		sick = append(sick, others...)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	c.delayWays(l, others, s)
+}
+
+func (c *cluster) delayWays(l *life, others []*life, s Step) {
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, s.time(2)) })
 	time.Sleep(s.time(3))
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, time.Millisecond) })
@@ -165,7 +173,7 @@ func (c *cluster) lag(l *life, others []*life, s Step) {
 }
 
 func (c *cluster) cut(l *life, others []*life, s Step) {
-	side, ways, kind := []*life{l}, s.Args[2], s.Args[3]
+	side, kind := []*life{l}, s.Args[3]
 	sick := losers(side, others)
 	switch {
 	case len(others) == 1:
@@ -180,6 +188,11 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 		sick = slices.Concat(side, others)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
+	c.cutWays(side, others, s)
+}
+
+func (c *cluster) cutWays(side, others []*life, s Step) {
+	ways, kind := s.Args[2], s.Args[3]
 	each := func(do func(from, to netip.Addr)) {
 		for _, l := range side {
 			c.along(l, others, ways, func(from, to *host) { do(from.addr, to.addr) })
@@ -211,7 +224,7 @@ func (c *cluster) cutFromPrimary(a, b *life) []*life {
 	if !a.order().Acts() {
 		return nil
 	}
-	for _, third := range c.alive() {
+	for _, third := range c.fullNodes() {
 		harmed := time.Duration(c.hosts[a.host].harmed[third.host].Load())
 		if third != b && harmed > 0 && c.now() < harmed+linkMemory {
 			return []*life{a, b}

@@ -112,9 +112,9 @@ func (c *cluster) swapDisk(l *life, others []*life, s Step) {
 	c.startAgain(l.host)
 }
 
-// shuffled returns the nodes that run in a random order.
+// shuffled returns the full nodes in a random order.
 func (c *cluster) shuffled() []*life {
-	lives := c.alive()
+	lives := c.fullNodes()
 	rand.New(rand.NewPCG(c.p.Seed, uint64(c.now()))).Shuffle(len(lives), func(i, j int) { lives[i], lives[j] = lives[j], lives[i] })
 	return lives
 }
@@ -149,10 +149,10 @@ func (c *cluster) outage(how string, apart, gap time.Duration) {
 // fewestServing returns how many hosts can be left to serve by ending the others in turn. Of three or more, a
 // host that fails keeps its vote, unless it is ephemeral and has provably ended.
 func (p *Plan) fewestServing(how string) int {
-	if p.Nodes == 2 || how == "stop" || (how == "exit" && p.Set.Stateless) {
+	if p.fullHosts() == 2 || how == "stop" || (how == "exit" && p.Set.Stateless) {
 		return 1
 	}
-	return p.Nodes/2 + 1
+	return p.fullHosts()/2 + 1
 }
 
 // dwindle ends one host after the other, and the rest has to serve. Then all return.

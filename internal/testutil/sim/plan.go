@@ -60,6 +60,9 @@ type Settings struct {
 	Tick      time.Duration // by which each reading advances a wall clock
 	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
 
+	// Lights is the number of light hosts, which hold up to Bound keys of a database.
+	Lights int `json:",omitempty"`
+
 	// Of flavour survival, beside Witness, Takeover, Sync and Multicast.
 	Named    bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
 	Compares bool `json:",omitempty"` // the content of the copies is compared all the time
@@ -93,7 +96,7 @@ func DefaultSettings() Settings {
 //	                        WAIT is the time until the next, or "ready"
 //	client R K TIME         increments K at some node with such pauses, to the end of the plan
 //	end ROLE HOW GAP        the primary or a follower of the ordered regions ends by stop, exit, crash or silence,
-//	                        and is started GAP later
+//	                        and is started GAP later. Here and in break, lag, cut and pause, the role may be light
 //	swap ROLE HOW DISK GAP  the same, with an old, empty or cloned disk
 //	break ROLE              its connection with one other node breaks
 //	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral"
+	"lateral/cache"
+)
+
+// Plans for a default cluster with light hosts, which are the last ones. They have the same clients and judges.
+
+const lightFlavour = "light"
+
+func (p *Plan) isLight(host int) bool { return host > p.Nodes-p.Set.Lights }
+
+// fullHosts counts those that are not light.
+func (p *Plan) fullHosts() int { return p.Nodes - p.Set.Lights }
+
+func (m *maker) lightCluster() {
+	s := m.defaultSettings()
+	s.Lights, s.Bound = 1+m.IntN(2), []int{3, 1000}[m.IntN(2)]
+	m.startHosts(s, 65, 15, 20)
+	for range 1 + m.IntN(3) {
+		draw := []func() time.Duration{m.lightTrouble, m.hostTrouble, m.cutTrouble}[m.pick(50, 35, 15)]
+		m.advance(draw())
+	}
+	if m.chance(25) {
+		m.finale()
+	}
+}
+
+func (m *maker) lightTrouble() (lasts time.Duration) {
+	lasts = m.roughly(100*time.Millisecond, 4*time.Second)
+	switch m.pick(25, 35, 20, 15, 5) {
+	case 0:
+		m.add(m.span, "end", "light", m.oneOf("stop", "exit", "silence"), lasts)
+	case 1:
+		m.add(m.span, "cut", "light", m.extent(), m.ways(), m.cutKind(), lasts)
+	case 2:
+		m.add(m.span, "pause", "light", lasts)
+	case 3:
+		m.add(m.span, "lag", "light", m.ways(), m.roughly(20*time.Millisecond, 700*time.Millisecond), lasts/2)
+	default:
+		m.add(m.span, "break", "light")
+	}
+	if m.chance(30) { // the next primary then has to wait for a lease that it has not given
+		m.add(m.span+m.between(0, time.Second), "end", "primary", m.oneOf("stop", "exit"), lasts/4)
+	}
+	return lasts
+}
+
+// fullNodes returns the nodes that run, without the light hosts.
+func (c *cluster) fullNodes() []*life {
+	return slices.DeleteFunc(c.alive(), func(l *life) bool { return c.p.isLight(l.host) })
+}
+
+func (c *cluster) lightNodes() []*life {
+	return slices.DeleteFunc(c.alive(), func(l *life) bool { return !c.p.isLight(l.host) })
+}
+
+// servers returns the nodes that have clients.
+func (c *cluster) servers() []*life { return append(c.copies(), c.lightNodes()...) }
+
+// strikeLight carries out a step for a light host. No other host may fail for it, and their writes wait for a lease at most.
+func (c *cluster) strikeLight(s Step) {
+	lights := slices.DeleteFunc(c.lightNodes(), func(l *life) bool { return l.leaving.Load() })
+	others := c.fullNodes()
+	if len(lights) == 0 || len(others) == 0 {
+		return
+	}
+	l := lights[int(s.At)%len(lights)]
+	primary := others[max(slices.IndexFunc(others, (*life).isPrimary), 0)]
+	c.note(fmt.Sprint(s, ": ", l))
+	c.excite()
+	t := trouble{pause: pauseForSilence, sick: []*life{l}}
+	switch s.Verb {
+	case "end":
+		c.restart(l, nil, s.Args[1], s.time(2))
+	case "break":
+		defer c.begin(trouble{pause: pauseForExit})()
+		c.net.Cut(c.hosts[l.host].addr, c.hosts[primary.host].addr)
+	case "pause":
+		c.pause(l, nil, s.time(1))
+	case "lag":
+		defer c.begin(t)()
+		c.delayWays(l, others, s)
+	case "cut":
+		if s.Args[1] == "one" {
+			others = []*life{primary}
+		}
+		defer c.begin(t)()
+		c.cutWays([]*life{l}, others, s)
+	}
+}
+
+// flush removes many keys at once, one of which the light hosts hold.
+func (a *application) flush() {
+	prefix := "flushed" + a.unique() + ":"
+	o := a.send(ownWrite(), "SET "+prefix+"k 1")
+	if !o.answered() {
+		return
+	}
+	a.verifyEverywhere(fact{o, []string{"GET " + prefix + "k"}, "1"})
+	o = ownWrite()
+	o.request = "Remove " + prefix
+	a.embedded(o, func(*lateral.Region[string]) (string, error) {
+		_, err := a.life.node.Do(a.c.ctx(), cache.Command{Op: cache.Remove, Region: a.c.p.Set.Regions[0], Key: prefix})
+		return "OK", err
+	})
+	if o.answered() {
+		a.establish(absent(o, prefix+"k"))
+	}
+}
