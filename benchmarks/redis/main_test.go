@@ -43,6 +43,10 @@ func TestFeaturesRun(t *testing.T) {
 	execute(t, new(featuresJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
 }
 
+func TestLightRuns(t *testing.T) {
+	execute(t, new(lightJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-keys", "1000", "-lights", "2")
+}
+
 func TestPassesRun(t *testing.T) {
 	execute(t, new(passesJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-keys", "1000")
 }

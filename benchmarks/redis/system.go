@@ -42,6 +42,7 @@ type system struct {
 	run        *harness.Run
 	dir        string
 	hosts      []*host // the primary is the first
+	lights     []*host
 	invitation string
 }
 
@@ -85,11 +86,20 @@ func (b *bench) start(p product, l layout) (*system, error) {
 
 // addHost starts one more process, and does not wait for it.
 func (s *system) addHost() error {
+	h, err := s.newHost()
+	if err == nil {
+		s.hosts = append(s.hosts, h)
+	}
+	return err
+}
+
+// newHost starts a process with further flags.
+func (s *system) newHost(flags ...string) (*host, error) {
 	ports, err := harness.FreePorts(2)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	name := fmt.Sprint("h", len(s.hosts)+1)
+	name := fmt.Sprint("h", len(s.hosts)+len(s.lights)+1)
 	h := &host{name: name, dir: filepath.Join(s.dir, name), addr: address(near, ports[0])}
 	if s.server {
 		err = s.configureServer(h, ports[0])
@@ -97,18 +107,14 @@ func (s *system) addHost() error {
 		err = s.configureHost(h, ports[1])
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	h.args = slices.Concat(h.args, []string{"--port", strconv.Itoa(ports[0])}, s.layout.settings)
+	h.args = slices.Concat(h.args, []string{"--port", strconv.Itoa(ports[0])}, s.layout.settings, flags)
 	if s.layout.socket {
 		h.entry = filepath.Join(h.dir, "socket")
 		h.args = append(h.args, "--unixsocket", h.entry)
 	}
-	if err := s.launch(h); err != nil {
-		return err
-	}
-	s.hosts = append(s.hosts, h)
-	return nil
+	return h, s.launch(h)
 }
 
 func (s *system) configureServer(h *host, port int) error {
@@ -181,7 +187,7 @@ func (s *system) launch(h *host) error {
 }
 
 func (s *system) processes() (g harness.Group) {
-	for _, h := range s.hosts {
+	for _, h := range slices.Concat(s.hosts, s.lights) {
 		g = append(g, h.process)
 	}
 	return g
