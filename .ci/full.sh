@@ -77,7 +77,7 @@ step_chart() {
   (unoptimized k8s.io/... sigs.k8s.io/...
     go -C packaging/schema test -count=1 ./...) # the test cache does not see files above a module
   real_processes
-  runner=with_race named packaging TestChart TestChartAfterTheLossOfAllPods TestRelease
+  runner=with_race named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
 }
 
 step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }

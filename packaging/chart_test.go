@@ -6,10 +6,12 @@ package main
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -281,6 +283,45 @@ func TestChartAfterTheLossOfAllPods(t *testing.T) {
 	in.increment(pending)
 	in.start(pending)
 	in.increment(nil)
+}
+
+// TestChartWithLightSidecars runs the pods of light-sidecar.yaml beside the chart, and loses one of them and the primary.
+func TestChartWithLightSidecars(t *testing.T) {
+	t.Parallel()
+	needHelm(t)
+	in := install(t, "three")
+	spec := manifests(t, "light-sidecar.yaml")["Deployment"].Spec.Template.Spec.InitContainers[0]
+	for i := range spec.Env {
+		if from := &spec.Env[i].From.Secret; from.Name != "" {
+			from.Name = chartName
+		}
+	}
+	in.start(in.pods...)
+	sidecars := []*statefulPod{in.newPod("web-a", spec), in.newPod("web-b", spec)}
+	in.run(sidecars...)
+	expect := func(p *statefulPod, want string, command ...string) {
+		t.Helper()
+		awaitReply(t, p.host, want, append([]string{"-a", in.secret(chartName, "password")}, command...)...)
+	}
+	for _, p := range sidecars {
+		in.dns.remove(p.host.Addr) // the chart's Service does not select it
+		p.retry(spec.ReadinessProbe.Exec.Command[1:]...)
+	}
+	expect(sidecars[0], "OK", "set", "session", "anna")
+	lab.Eventually(t, lab.Patience, func() error {
+		expect(sidecars[1], "anna", "get", "session")
+		if status := in.pods[0].retry("status"); !regexp.MustCompile(`Light hosts: 2 of 2 ready; [1-9]`).MatchString(status) {
+			return errors.New(status)
+		}
+		return nil
+	})
+
+	in.lose(sidecars[1])
+	lost := in.primary()
+	in.lose(lost)
+	expect(sidecars[0], "OK", "set", "session", "berta")
+	expect(sidecars[0], "berta", "get", "session")
+	in.start(lost)
 }
 
 // checkOptions wants the effects of testdata/values/witness.yaml.

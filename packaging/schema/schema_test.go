@@ -10,6 +10,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -25,11 +26,13 @@ import (
 // TestKubernetes wants each document to be of the kind it says, with no field
 // twice and none that this kind has not.
 func TestKubernetes(t *testing.T) {
-	text, err := os.ReadFile("../../contrib/container/kubernetes.yaml")
-	if err != nil {
-		t.Fatal(err)
+	for file, kinds := range map[string]int{"kubernetes.yaml": 4, "light-sidecar.yaml": 2} {
+		text, err := os.ReadFile("../../contrib/container/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkKinds(t, text, kinds)
 	}
-	checkKinds(t, text, 4)
 }
 
 func render(values string, flags ...string) ([]byte, error) {
@@ -116,7 +119,8 @@ func orderly(t *testing.T, pod corev1.PodSpec) {
 	if pod.InitContainers[0].StartupProbe == nil {
 		t.Error("without a startupProbe the application may start before Lateral answers")
 	}
-	if pod.Affinity == nil || pod.Affinity.PodAntiAffinity == nil {
+	light := slices.ContainsFunc(pod.InitContainers[0].Env, func(v corev1.EnvVar) bool { return v.Name == "LATERAL_LIGHT" })
+	if !light && (pod.Affinity == nil || pod.Affinity.PodAntiAffinity == nil) {
 		t.Error("without anti-affinity all holders of a session may share a machine")
 	}
 }

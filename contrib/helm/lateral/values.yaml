@@ -61,7 +61,8 @@ metrics:
   enabled: false
   port: 8080
 
-# Closes the port for peers to all other pods.
+# Closes the port for peers to all other pods, but those of this namespace with the label
+# "lateral-light: NAME", where NAME is that of the Service.
 networkPolicy:
   enabled: false
   # The "from" of the rule for the Redis and metrics ports. Empty admits everyone.

@@ -15,6 +15,8 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "lateral.selector" . | nindent 14 }}
+        - podSelector:
+            matchLabels: {lateral-light: {{ include "lateral.name" . | quote }}}
     - ports:
         - {port: 6379}
         {{- if .Values.metrics.enabled }}
