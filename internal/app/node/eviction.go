@@ -80,7 +80,10 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 		settings[name] = s.Value
 	}
 	for _, m := range regions {
-		if databases, used := n.databasesOf(m.Name()); used {
+		switch databases, used := n.databasesOf(m.Name()); {
+		case m.isLight():
+			m.Table().SetRule(lightRule(settings.Rule(databases...)))
+		case used:
 			m.Table().SetRule(settings.Rule(databases...))
 		}
 	}
@@ -188,9 +191,16 @@ func (n *Node) flagChanges(o *order.Order) (entries []shared.Entry) {
 // usesInterval is how long reads are collected for the peers.
 const usesInterval = 2 * time.Millisecond
 
+// lightUsesInterval takes its place on a light host, of which there may be hundreds.
+const lightUsesInterval = 250 * time.Millisecond
+
 // sendUses runs until ctx ends.
 func (n *Node) sendUses(ctx context.Context) {
 	var uses []byte
+	interval := usesInterval
+	if n.isLight() {
+		interval = lightUsesInterval
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -206,6 +216,6 @@ func (n *Node) sendUses(ctx context.Context) {
 				e.fetcher.SendUses(m.Name(), uses)
 			}
 		}
-		sleep.For(ctx, usesInterval)
+		sleep.For(ctx, interval)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
 )
 
@@ -14,6 +15,22 @@ import (
 // Each key that leaves it is given back, and none of that is an event.
 
 func (m *memoryEngine) isLight() bool { return m.order != nil && m.endpoints[0].c.Light }
+
+func (n *Node) isLight() bool {
+	e := n.orderedEndpoint()
+	return e != nil && e.c.Light
+}
+
+// lightRule returns what a light host evicts by, since that loses no key. It counts uses if the cluster does, which
+// needs those counters for its own choice.
+func lightRule(cluster eviction.Rule) eviction.Rule {
+	r := cluster
+	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true}, 0, true
+	if cluster.Order == eviction.LFU {
+		r.Order = eviction.LFU
+	}
+	return r
+}
 
 // completeLightTable is completeTable on a light host.
 func (m *memoryEngine) completeLightTable(name string, c *store.Config) {
@@ -54,6 +71,8 @@ func (c lightCopy) Clear() {
 		m.db.ClearGranted()
 	}
 }
+
+func (c lightCopy) Charge(bytes int64) { c.n.limiter.budget.Add(bytes) }
 
 // MaxAbsent leaves such keys about a thirty-second of the memory.
 func (c lightCopy) MaxAbsent() int {

@@ -294,6 +294,9 @@ func (n *Node) Memory() cache.MemoryStatus {
 
 // policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
 func (n *Node) policy() string {
+	if n.isLight() {
+		return lightRule(eviction.Rule{}).Policy.String()
+	}
 	if chosen := n.Eviction()[eviction.PolicyName].Value; chosen != "" {
 		return chosen
 	}

@@ -49,16 +49,16 @@ var (
 		"EVAL " + publishingScript + " 0", fmt.Sprintf("EVALSHA %x 0", sha1.Sum([]byte(publishingScript)))}
 )
 
-// TestAnyHostAnswersAsRedisDoes sends each request to a random host.
+// TestAnyHostAnswersAsRedisDoes sends each request to a random host, of which one is light.
 func TestAnyHostAnswersAsRedisDoes(t *testing.T) {
-	real, s := redis(t), mappedOrderedSite(t, "0=O")
+	real, s := redis(t), siteWithLight(t)
 	var clients, subscribers []twin
-	for host := range 2 {
+	for host := range 3 {
 		clients = append(clients, twin{respconn.Dial(t, real), s.client(host, "0")})
 		subscribers = append(subscribers, twin{respconn.Dial(t, real), s.client(host, "0")})
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		host := func() int { return rapid.IntRange(0, 1).Draw(t, "host") }
+		host := func() int { return rapid.IntRange(0, 2).Draw(t, "host") }
 		for _, c := range slices.Concat(clients, subscribers) {
 			c.theirs.SetDeadline(time.Now().Add(time.Minute))
 			c.ours.SetDeadline(time.Now().Add(time.Minute))

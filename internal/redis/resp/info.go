@@ -290,6 +290,9 @@ func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
 	if m.Limit == 0 {
 		return "noeviction"
 	}
+	if s.isLight() { // what it evicts stays in the cluster
+		return eviction.Policy{}.String()
+	}
 	return m.Policy
 }
 

@@ -10,7 +10,9 @@ import (
 
 	"lateral"
 	"lateral/cache"
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -272,6 +274,9 @@ func TestLightHostStaysWithinItsMemory(t *testing.T) {
 		if held := st.Order.Light.Keys; held < keys/10 || held > keys*2/3 || held != granted || st.Memory.Used() > limit {
 			t.Errorf("it holds %d keys in %d bytes, and the primary knows of %d", held, st.Memory.Used(), granted)
 		}
+		if problems := health.ReportOf(&st, nil); len(problems.Problems)+len(problems.Warnings) > 0 {
+			t.Errorf("a full light host is reported: %+v", problems)
+		}
 		dialogue(light, "SET more v -> OK", "DBSIZE -> #3001")
 	}, func(o *cluster.Options) {
 		o.ConfigureNode = func(host int, config *lateral.Config) {
@@ -330,6 +335,38 @@ func TestLightHostsMayAllVanish(t *testing.T) {
 		}
 		if lights := orderOf(c.Nodes[2]).View().Lights; len(lights) > 0 {
 			t.Errorf("the view still names %v", lights)
+		}
+	})
+}
+
+// TestManyLightHosts has each hold a key of its own, and one that all share, through the loss of half of them and the primary.
+func TestManyLightHosts(t *testing.T) {
+	lights := lab.Count(10, 200)
+	cluster.Run(t, cluster.Options{Light: 3}, func(c *cluster.Cluster) {
+		hosts := cluster.UpTo(2 + lights)[2:]
+		c.Boot(hosts...)
+		awaitLeases(c)
+		two, clients := c.Client(2), map[int]*respconn.Conn{}
+		for _, host := range hosts {
+			clients[host] = c.Client(host)
+		}
+		for round, fault := range []func(){
+			func() {},
+			func() { c.PowerFail(hosts[lights/2:]...); hosts = hosts[:lights/2] },
+			func() { c.Kill(1) },
+		} {
+			for _, host := range hosts {
+				expectLocal(c, clients[host], "[nil nil]", fmt.Sprint("MGET shared own", host))
+			}
+			fault()
+			if reply, took := timed(two, fmt.Sprint("SET shared ", round)); reply != "OK" || took > lightLease {
+				t.Fatalf("round %d: %s in %v", round, reply, took)
+			}
+			for _, host := range hosts {
+				clients[host].Expect(fmt.Sprint(round), "GET", "shared")
+			}
+			two.Run("FLUSHALL")
+			time.Sleep(time.Second)
 		}
 	})
 }

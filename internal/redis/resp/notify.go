@@ -92,6 +92,7 @@ func (s *Server) openNotified(channel string) {
 	if !strings.HasPrefix(kind, "__key") {
 		return
 	}
+	s.reviewNotifier() // an earlier loss does not concern this subscriber
 	number, _, _ := strings.Cut(rest, "__")
 	if n, ok := wire.ParseInt([]byte(number)); ok {
 		s.space.Database(n)

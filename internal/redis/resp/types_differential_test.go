@@ -13,6 +13,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -94,6 +96,37 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 	if !orderOf(s.nodes[0]).Relays() {
 		t.Error("the node has got its copy back")
 	}
+}
+
+// The first node is light.
+func TestLightTypesAsRedis(t *testing.T) {
+	theirs, s := respconn.Dial(t, redis(t)), siteWithLight(t)
+	s.nodes[0], s.nodes[2], s.socks[0], s.socks[2] = s.nodes[2], s.nodes[0], s.socks[2], s.socks[0]
+	typesAsRedis(t, theirs, s, "0")
+	if st := s.nodes[0].Status().Order.Light; st.LocalReads == 0 {
+		t.Errorf("%+v", st)
+	}
+}
+
+// siteWithLight has two hosts with all keys, and then a light one.
+func siteWithLight(t *testing.T) *site {
+	s := emptySite(t, "jcs.region.O.cacheattributes.Mode=ordered\n")
+	mapped := func(c *resp.Config) { c.Map, _ = keyspace.ParseMap("0=O") }
+	for i := range 3 {
+		if i == 2 {
+			s.more += "jcs.auxiliary.LTCP.attributes.Light=true\n"
+		}
+		s.add(i+1, mapped)
+		s.started = true
+		s.client(i, "0").Until("#0", "DEL", "ready")
+	}
+	lab.Eventually(t, time.Minute, func() error {
+		if !s.nodes[2].Status().Order.Light.Leased || orderOf(s.nodes[0]).Replicas() != 1 {
+			return errors.New("a node has no lease")
+		}
+		return nil
+	})
+	return s
 }
 
 func siteBesidePrimary(t *testing.T) *site {

@@ -18,6 +18,8 @@ type Store interface {
 	Put(region, key, value string) error
 	Drop(region, key string)
 	Clear()
+	// Charge counts the memory of grants, or with a negative number frees it. It must not evict.
+	Charge(bytes int64)
 	// MaxAbsent returns of how many keys the host may remember that they are absent.
 	MaxAbsent() int
 }
@@ -45,7 +47,8 @@ type tenancy struct {
 	id      uint64
 	send    Send
 	over    atomic.Bool
-	asked   Time // of the last request that has been answered
+	asked   Time  // of the last request that has been answered
+	weight  int64 // of its grants
 	present map[fingerprint]*Grant
 	absent  map[fingerprint]*Grant
 }
@@ -56,6 +59,14 @@ type Grant struct {
 	region, key string
 	expires     int64
 	valid       atomic.Bool
+}
+
+// weight estimates its memory, with its place in a map.
+func (g *Grant) weight() int64 { return 104 + int64(len(g.region)+len(g.key)) }
+
+func (h *Holder) charge(s *tenancy, bytes int64) {
+	s.weight += bytes
+	h.store.Charge(bytes)
 }
 
 // NewHolder returns one without a session.
@@ -89,6 +100,7 @@ func (h *Holder) End() {
 func (h *Holder) end() {
 	if h.session != nil {
 		h.session.over.Store(true)
+		h.charge(h.session, -h.session.weight)
 	}
 	h.lease.Store(0)
 	h.session = nil
@@ -180,6 +192,7 @@ func (h *Holder) release(f fingerprint) *Grant {
 		return nil
 	}
 	g.valid.Store(false)
+	h.charge(s, -g.weight())
 	delete(s.present, f)
 	delete(s.absent, f)
 	h.buffer = appendKeyMessage(h.buffer[:0], releaseMessage, s.id, f)
@@ -320,6 +333,7 @@ func (h *Holder) enter(f fingerprint, g *Grant, absent bool) {
 	if h.session != s {
 		return
 	}
+	h.charge(s, g.weight())
 	if !absent {
 		s.present[f] = g
 		return

@@ -25,6 +25,7 @@ type mapStore map[string]string
 func (s mapStore) Put(_, key, value string) error { s[key] = value; return nil }
 func (s mapStore) Drop(_, key string)             { delete(s, key) }
 func (s mapStore) Clear()                         { clear(s) }
+func (s mapStore) Charge(int64)                   {}
 func (s mapStore) MaxAbsent() int                 { return 2 }
 
 // A pipe is one direction of a link.
