@@ -93,5 +93,9 @@ func (e *endpoint) mayGrant() bool {
 	return true
 }
 
+// lightGarbagePart of the room for data is left to the collector. Each miss replaces a key, and the small allocations of
+// grants leave gaps that no defragmentation closes.
+const lightGarbagePart = 5
+
 // lightPatience is after how long without a link the mesh stops missing a light host. It outlasts a new dial.
 const lightPatience = 3 * time.Second

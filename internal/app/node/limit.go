@@ -157,7 +157,11 @@ func (n *Node) SetMaxMemory(limit int64) {
 // SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	l := &n.limiter
-	bytes = min(max(bytes, 0), l.heap.DataPart(l.limit.Load())/2)
+	part := l.heap.DataPart(l.limit.Load())
+	if n.isLight() {
+		bytes += part / lightGarbagePart
+	}
+	bytes = min(max(bytes, 0), part/2)
 	l.budget.Add(bytes - l.overhead.Swap(bytes))
 }
 

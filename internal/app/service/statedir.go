@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
 	"lateral/internal/app/console"
 	"lateral/internal/app/node"
 	"lateral/internal/base/coherence"
@@ -29,6 +30,9 @@ func (v *service) stateDir() (string, error) {
 		}
 		return dir, nil
 	}
+	if slices.ContainsFunc(ccffiles.Endpoints(v.config), func(a ccf.Auxiliary) bool { return a.Lateral.Light }) {
+		return v.options.dirIfWritable(), nil
+	}
 	recordsMembers := func(r ccf.Region) bool { // a pair needs the record to go on after a crash
 		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
 	}
@@ -36,6 +40,18 @@ func (v *service) stateDir() (string, error) {
 		return v.options.dirWithData(), nil
 	}
 	return v.dirForMembers(), nil
+}
+
+// dirIfWritable is for a light host, which needs no disk. If it has one, a rotated secret outlasts its restart.
+func (o *Options) dirIfWritable() string {
+	dir, err := o.dirForData()
+	if err == nil {
+		err = prepare(dir)
+	}
+	if err != nil {
+		return ""
+	}
+	return dir
 }
 
 // dirWithData returns the directory in which a run with Persist has left files, which the node sets aside; or "".

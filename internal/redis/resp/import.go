@@ -90,6 +90,8 @@ func runImport(c *client, args [][]byte) error {
 	switch {
 	case c.server.config.Bulk == nil:
 		return wire.Error("ERR this listener takes no imports")
+	case c.server.isLight():
+		return cache.ErrLight
 	case is("abandon", 2):
 		return abandonImport(c)
 	case is("part", 3):

@@ -305,6 +305,9 @@ func TestLightHostServesOtherCommands(t *testing.T) {
 		if reply := light.Do("SAVE"); !strings.Contains(reply, "this host is light") {
 			t.Errorf("SAVE: %s", reply)
 		}
+		if reply := light.Do("LATERAL.IMPORT", "ABANDON"); !strings.Contains(reply, "this host is light") {
+			t.Errorf("an import: %s", reply)
+		}
 		c.Kill(1)
 		if _, err := subscriber.TryReceive(); err == nil {
 			t.Error("a subscriber that may have missed notifications stays connected")
