@@ -17,6 +17,7 @@ import (
 	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/restore"
+	"lateral/cache"
 )
 
 // LATERAL.IMPORT, by which lateral import hands a file to package restore:
