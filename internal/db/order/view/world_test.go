@@ -31,6 +31,9 @@ type world struct {
 	written rune
 	config  Config
 
+	lights int // that have started
+	leases [maxLights]lightLease
+
 	quiet    bool // no client writes
 	answered string
 	forked   bool // a takeover that the rules allow may have made two histories
@@ -57,6 +60,9 @@ type host struct {
 	heard                                                 Time // from any other host
 	founder, refused, late                                bool
 	vacated                                               []HostID
+
+	earlier    bool            // its build does not know of light hosts
+	waitsUntil [maxLights]Time // as the primary, for the lease of each
 
 	hung *disk  // what a disk that hangs has stored
 	full *files // likewise
@@ -168,7 +174,7 @@ func (w *world) start(i int) {
 		w.fail("%d runs already", i)
 	}
 	w.started++
-	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral}
+	self := Identity{ID: HostID(w.started), Process: w.started, Name: fmt.Sprint("h", i), Witness: h.witness, Ephemeral: h.ephemeral, KnowsLights: !h.earlier}
 	h.machine = New(w.time(), w.config, self, h.record)
 	w.step(i, true)
 }
@@ -294,7 +300,11 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		in := h.input()
 		in.Late = append(in.Late, w.lateCopies(i)...)
 		in.InSync = slices.DeleteFunc(in.InSync, func(p Process) bool { return slices.Contains(in.Late, p) })
+		w.describeLights(h, &in)
 		h.out = m.Step(w.time(), in)
+		if h.out.Leads && (!was.Leads || h.record.View.Epoch() != m.View.Epoch()) {
+			w.inheritLights(h)
+		}
 		again = h.record != m.Record || was.Follows != h.out.Follows || was.Writes != h.out.Writes
 		if h.record.View.Epoch() != m.View.Epoch() {
 			w.beginEpoch(h)
@@ -304,6 +314,9 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		}
 		h.record = m.Record
 		again = again || in.Unsaved != h.isUnsaved()
+	}
+	if h.out.Leads && w.lights > 0 {
+		w.leaseLights(h)
 	}
 	if periodic && !w.quiet && h.out.Writes && w.reads(h) && h.committed() == len(h.log) {
 		w.written++
@@ -575,6 +588,8 @@ func (w *world) apply(e event) {
 	case "fill":
 		h.full = &files{h.log, h.epoch}
 		w.step(e.host, false) // the write that fails is noticed
+	case "light":
+		w.lights++
 	case "lag":
 		h.late = true
 	case "refuse":

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package view
+
+import (
+	"slices"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+)
+
+// One light host runs at a time, and reaches every primary. The event "light" replaces it by the next, and leaves it its lease.
+const (
+	maxLights  = 3
+	firstLight = Process(1000)
+)
+
+// A lightLease is the last that a light host has got.
+type lightLease struct {
+	until Time
+	epoch EpochID
+}
+
+func (w *world) describeLights(h *host, in *Input) {
+	in.KnowsLeases = h.out.Leads
+	for i, until := range h.waitsUntil {
+		if w.now < until {
+			in.LeasedLights = append(in.LeasedLights, firstLight+Process(i))
+		}
+	}
+	if w.lights > 0 {
+		in.LinkedLights = []Process{firstLight + Process(w.lights-1)}
+	}
+}
+
+// inheritLights begins the time of a primary.
+func (w *world) inheritLights(h *host) {
+	h.waitsUntil = [maxLights]Time{}
+	for _, process := range h.machine.View.Lights {
+		h.waitsUntil[process-firstLight] = w.now + lease
+	}
+}
+
+// leaseLights verifies that a primary knows of every lease of an earlier one, and then renews its own.
+func (w *world) leaseLights(h *host) {
+	epoch := h.machine.View.Epoch()
+	for i, l := range w.leases {
+		if !w.forked && w.now < l.until && l.epoch.First <= epoch.First && h.waitsUntil[i] < l.until {
+			w.fail("the primary does not wait for the lease of light host %d", i)
+		}
+	}
+	i, until := w.lights-1, min(w.now+lease, h.out.Lease)
+	if h.out.Writes && w.now < until && slices.Contains(h.out.Lights, firstLight+Process(i)) {
+		w.leases[i], h.waitsUntil[i] = lightLease{until, epoch}, max(h.waitsUntil[i], until)
+	}
+}
+
+// Each fault comes at each moment of the ballots that name a light host, and drop its predecessor.
+func TestSearchWithLightHosts(t *testing.T) {
+	lab.Sequential(t)
+	for _, kinds := range []string{"d", "dd", "ddw", "ddd"}[:lab.Count(3, 4)] {
+		w := newWorld(kinds)
+		for _, step := range []string{"light 0", "1s", "light 0"} {
+			w.play(step)
+		}
+		if w.leases[0].until == 0 {
+			t.Fatal("the light host has got no lease:", w)
+		}
+		search(t, w, lab.Count(1, 2))
+	}
+}
+
+func TestEarlierBuildEndsTheLeasesOfLightHosts(t *testing.T) {
+	w := newWorld("dd")
+	for _, step := range []string{"light 0", "1s", "add 0"} {
+		w.play(step)
+	}
+	w.hosts[2].earlier = true
+	w.start(2)
+	for range 4 * lease / beat {
+		w.run(beat)
+		if len(w.hosts[0].record.View.Hosts) == 3 && w.now < w.leases[0].until {
+			w.fail("it is listed while a light host has a lease")
+		}
+	}
+	if v := w.hosts[0].record.View; w.failure != "" || len(v.Hosts) != 3 || len(v.Lights) > 0 {
+		t.Error(w.failure, w)
+	}
+}
