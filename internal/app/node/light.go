@@ -21,14 +21,11 @@ func (n *Node) isLight() bool {
 	return e != nil && e.c.Light
 }
 
-// lightRule returns what a light host evicts by, since that loses no key. It counts uses if the cluster does, which
-// needs those counters for its own choice.
+// lightRule returns what a light host evicts by, since that loses no key. It has room for few keys, so it goes by how
+// often they are read.
 func lightRule(cluster eviction.Rule) eviction.Rule {
 	r := cluster
-	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true}, 0, true
-	if cluster.Order == eviction.LFU {
-		r.Order = eviction.LFU
-	}
+	r.Policy, r.Limit, r.Chosen = eviction.Policy{AllKeys: true, Order: eviction.LFU}, 0, true
 	return r
 }
 

@@ -272,7 +272,7 @@ func (r *roster) announce(now time.Time, stepped bool) {
 		if !m.votes() || r.ignores(m) {
 			continue
 		}
-		due := changed || m.beaten.IsZero() || (now.Sub(m.beaten) >= r.config.Silence/beatsPerSilence && r.beatsFor(m) && m.link.Idle())
+		due := changed || m.beaten.IsZero() || (now.Sub(m.beaten) >= r.beatInterval(m) && r.beatsFor(m) && m.link.Idle())
 		var rules *view.Heartbeat
 		if stepped {
 			rules = r.rulesFor(m, due)
@@ -293,6 +293,14 @@ func (r *roster) announce(now time.Time, stepped bool) {
 
 // ignores reports whether a member needs no further heartbeat, as two light hosts need only know each other's names.
 func (r *roster) ignores(m *member) bool { return r.IsLight() && m.state.Light && m.sent.ID != 0 }
+
+// beatInterval is longer on the link of a light host, whose lease does not depend on heartbeats.
+func (r *roster) beatInterval(m *member) time.Duration {
+	if r.IsLight() || m.state.Light {
+		return r.config.Silence / 3
+	}
+	return r.config.Silence / beatsPerSilence
+}
 
 // beatsFor reports whether a member gets heartbeats without news. Followers without a vote need none of each other.
 func (r *roster) beatsFor(m *member) bool {

@@ -15,3 +15,6 @@ func (s *Session) Grant(r *order.Request, k Key, most int) {
 	}
 	d.Grant(s.now, k.Name, most, func(expires int64, records []byte) { r.Grant(region, k.Name, expires, records) })
 }
+
+// Use counts as a read of the key for the choice of victims, if memory has it.
+func (k Key) Use() { k.Region.Get(k.Region.Now(), k.Name) }

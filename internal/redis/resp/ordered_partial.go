@@ -115,9 +115,9 @@ func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
 	o := c.server.config.Order
 	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.tx.queued, isWrite)) {
 		o.CountRead(false)
-		return
 	}
-	c.eachWritten(cmd, args, o.Surrender)
+	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use) // else a key that is read behind misses would count as cold
+	c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { o.Surrender(k.Region.Name(), k.Name) })
 }
 
 func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
@@ -127,22 +127,22 @@ func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
 	o := c.server.config.Order
 	if o.HasGrants() {
-		c.eachWritten(cmd, args, func(region, key string) { granted = granted || o.IsGranted(region, key) })
+		c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { granted = granted || o.IsGranted(k.Region.Name(), k.Name) })
 	}
 	return granted
 }
 
-func (c *partialPath) eachWritten(cmd *command.Command, args [][]byte, visit func(region, key string)) {
+// eachKey visits the keys of those commands of a request that have a flag.
+func (c *partialPath) eachKey(cmd *command.Command, args [][]byte, flag command.Flag, visit func(keyspace.Key)) {
 	if cmd.Has(command.Executes) {
 		for _, q := range c.tx.queued {
-			c.eachWritten(q.Command, q.Args, visit)
+			c.eachKey(q.Command, q.Args, flag, visit)
 		}
 	}
-	if !cmd.Has(command.Write) {
+	if !cmd.Has(flag) {
 		return
 	}
 	for arg := range cmd.Keys.In(args) {
-		k := c.session.Key(arg)
-		visit(k.Region.Name(), k.Name)
+		visit(c.session.Key(arg))
 	}
 }
