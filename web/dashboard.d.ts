@@ -29,11 +29,14 @@ interface Load {
   process: number, limit: number, data: number, data_limit: number, full?: boolean, refusing?: boolean, operations: number, clients?: number
   ordered?: boolean, primary?: boolean, persists?: boolean, disk_bytes?: number, disk_problems?: string[], disk_warnings?: string[]
 }
-interface RedisClients { served: boolean, total: number, clients: ClientView[] | null, slow: SlowCommand[] | null }
-interface ClientView {
-  id: number, addr: string, name: string, user: string, library: string, flags: string, command: string, database: number, age_s: number, idle_s: number
+interface ClusterClients {
+  hosts: number, total: number, clients: ClientView[] | null, slow: SlowCommand[] | null, causes: SlowCause[] | null, notes: string[] | null
 }
-interface SlowCommand { id: number, at: string, took_ns: number, words: string[], addr: string, name: string }
+interface ClientView {
+  host: string, id: number, addr: string, name: string, user: string, library: string, flags: string, command: string, database: number, age_s: number, idle_s: number
+}
+interface SlowCommand { host: string, id: number, at: string, took_ns: number, words: string[], addr: string, name: string }
+interface SlowCause { command: string, client: string, hosts: string[], count: number, total_ns: number, longest_ns: number }
 interface RegionView {
   region: string, service: string, here?: boolean, mode: string, elements: number, max_objects: number, bytes: number, hits: number, gets: number
   evictions: number, expired: number, disks?: number, on_disk?: number, disk_bytes?: number, lag_ms: number, changes: number
@@ -48,7 +51,7 @@ interface ExactStatus {
 interface Name { key: string, group?: string, binary?: boolean, cut?: boolean }
 interface Facts { type: string, members?: number, columns?: string[], rows?: string[][], bytes: number, left_ms?: number }
 interface Listed { id: string, name: Name, facts?: Facts }
-interface Folder extends Listed { keys: number }
+interface Folder extends Listed { keys: number, bytes?: number }
 interface TreeLevel { folders: Folder[], keys: Listed[], omitted: number, scanned: number, next?: string }
 interface Shown {
   name: Name, kind: 'text' | 'tree' | 'hex' | 'json' | 'table', facts?: Facts, text: string, cut?: boolean, bytes: number, form: string, written: string, accessed: string
@@ -85,18 +88,30 @@ interface Problem { code: string, host?: string, subject?: string, key?: string,
 interface Line { label: string, values: number[] }
 interface Chart { id: string, title: string, unit: Unit, floor: number, lines: Line[] }
 interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[] }
-interface Share extends Listed { region: string, value: number, elements: number }
+interface RankedKey extends Listed { region: string }
+interface Amount { keys: number, bytes: number, lasting_keys: number, lasting_bytes: number }
+interface Category extends Amount { name: string }
+interface PrefixLine extends Amount { region: string, name: Name, start: string, depth: number }
+interface LargeKey extends RankedKey { type: string, bytes: number }
+interface Usage {
+  host: string, notes: string[] | null, total: Amount, scanned: number
+  regions: Category[] | null, types: Category[] | null, prefixes: PrefixLine[] | null, largest: LargeKey[] | null
+}
+interface BusyKey extends RankedKey { rate: number, hosts: { host: string, rate: number }[] }
+interface Traffic { rate: number, keys: BusyKey[] }
+interface Activity { reads: Traffic, writes: Traffic, hosts: number, notes: string[] | null }
 
 /** The answers to GET requests, by path. */
 interface Answers {
   keys: { keys: Listed[], total: number }
   tree: TreeLevel
-  clients: RedisClients
+  clients: ClusterClients
   element: Shown
   why: { held: Holding[], why: string[], do: string }
   health: Health
   timeline: Timeline
-  usage: { regions: Share[], prefixes: Share[], largest: Share[], hottest: Share[], scanned: number, elements: number }
+  usage: Usage
+  activity: Activity
 }
 
 /** The results of actions, by name. */

@@ -31,7 +31,7 @@ type Dashboard struct {
 	Tree func(v cache.Value) (text string, ok bool)
 	// Writes reports whether a request may change something. nil: none may.
 	Writes func(r *http.Request) bool
-	// History is lateral.Node.History. nil: the page has no overview, plots or memory analysis.
+	// History is lateral.Node.History. nil: the page has no overview, plots, busiest keys or memory analysis.
 	History *history.Monitor
 	// Browser lets the page show keys as a tree, with their types and lifetimes. It may be nil.
 	Browser *Browser
@@ -89,7 +89,7 @@ func (f *Front) dashboardRoutes() []route {
 		{"GET /dashboard/keys", reads, jsonRoute(b.keys)},
 		{"GET /dashboard/element", reads, jsonRoute(b.element)},
 		{"GET /dashboard/why", reads, jsonRoute(b.why)},
-		{"GET /dashboard/clients", reads, http.HandlerFunc(b.clients)},
+		{"GET /dashboard/clients", reads, jsonRoute(b.clients)},
 		{"POST /dashboard/act", writes, http.HandlerFunc(b.act)},
 	}
 	for name, served := range pageNames {
@@ -101,6 +101,7 @@ func (f *Front) dashboardRoutes() []route {
 	return appendIf(b.History != nil, list,
 		route{"GET /dashboard/health", reads, http.HandlerFunc(b.health)},
 		route{"GET /dashboard/timeline", reads, jsonRoute(b.timeline)},
+		route{"GET /dashboard/activity", reads, jsonRoute(b.activity)},
 		route{"GET /dashboard/usage", reads, jsonRoute(b.usage)})
 }
 

@@ -45,12 +45,13 @@
 //	                                               of the regions named with feed=REGION, of all with feed alone
 //	GET    /dashboard/keys                         Listing; region, pattern, limit
 //	GET    /dashboard/tree                         TreeLevel; region, prefix (id of a Folder), cursor
-//	GET    /dashboard/clients                      RedisClients
+//	GET    /dashboard/clients                      the RedisClients of all hosts, and the slow commands by client
 //	GET    /dashboard/element                      Shown; region, id (of Listing); does not count as an access
 //	GET    /dashboard/why                          cache.Explanation and a remedy; region, id or key
 //	GET    /dashboard/health                       the four answers of the overview, with findings
 //	GET    /dashboard/timeline                     charts and events; span (seconds), end (Unix time), member, region, overview
-//	GET    /dashboard/usage                        largest regions, prefixes and keys, hottest keys; region
+//	GET    /dashboard/usage                        memory by region, prefix, type and TTL, and the largest keys; region
+//	GET    /dashboard/activity                     the keys that all hosts read and write most, over a second; region
 //	POST   /dashboard/act                          Action, with the header Lateral-Action: Done or cache.Verification
 //
 // And only on the socket:

@@ -59,35 +59,6 @@ func number(q url.Values, name string, preset, least, most int64) (int64, error)
 	return n, nil
 }
 
-// A share is a history.Share with its key in readable form.
-type share struct {
-	Listed
-	Region   string  `json:"region"`
-	Value    float64 `json:"value"`
-	Elements int     `json:"elements"`
-}
-
-func shares(list []history.Share) []share {
-	out := make([]share, len(list))
-	for i, s := range list {
-		out[i] = share{Listed{ID: idOf(s.Key), Name: nameOf(s.Key, maxName)}, s.Region, s.Value, s.Elements}
-	}
-	return out
-}
-
-// usage names keys of this node only: access to one service gives none to the keys of others.
-func (b *board) usage(r *http.Request) (any, error) {
-	region := r.URL.Query().Get("region")
-	if region != "" {
-		if err := b.front.known(region); err != nil {
-			return nil, err
-		}
-	}
-	u, err := b.History.Usage(r.Context(), region)
-	return map[string]any{"regions": shares(u.Regions), "prefixes": shares(u.Prefixes), "largest": shares(u.Largest), "hottest": shares(u.Hottest),
-		"scanned": u.Scanned, "elements": u.Elements}, err
-}
-
 // Dashboard decodes the answer to a GET of a path below /dashboard/, such as "health". These
 // paths are not a stable interface.
 func (c *Client) Dashboard(ctx context.Context, path string, into any) error {

@@ -28,12 +28,13 @@ func TestHistoryRequests(t *testing.T) {
 	for path, want := range map[string]string{
 		"timeline?span=60": `"step":1,"points":60`, "timeline?end=9223372036854775807": `"step":10,"points":360`,
 		"timeline?span=1h": "not a number from 10 to 86400", "timeline?end=-1": "not a number", "usage?region=Unknown": "no_region",
+		"activity?region=Unknown": "no_region",
 	} {
 		if w := ask(h, "GET", "/dashboard/"+path, ""); !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: %.200s, want %s", path, w.Body, want)
 		}
 	}
-	for _, path := range []string{"health", "timeline", "usage"} {
+	for _, path := range []string{"health", "timeline", "usage", "activity", "clients"} {
 		if w := ask(f.routes().behind(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
 			t.Errorf("%s without a token: %d", path, w.Code)
 		}

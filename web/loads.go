@@ -3,9 +3,7 @@
 package web
 
 import (
-	"net/http"
 	"strings"
-	"time"
 
 	"lateral/internal/ops/history"
 )
@@ -45,48 +43,4 @@ func (v *View) addLoads(loads []history.Load) {
 func (m *GridMember) process() string {
 	name, _, _ := strings.Cut(m.Name, " ")
 	return name
-}
-
-// RedisClients are the Redis clients of the service that answers, and their slow commands.
-type RedisClients struct {
-	Served  bool          `json:"served"` // it serves the Redis protocol
-	Total   int           `json:"total"`
-	Clients []ClientView  `json:"clients"` // the most recently active ones
-	Slow    []SlowCommand `json:"slow"`    // the newest first
-}
-
-// A ClientView is a line of CLIENT LIST.
-type ClientView struct {
-	ID       uint64 `json:"id"`
-	Addr     string `json:"addr"`
-	Name     string `json:"name"`
-	User     string `json:"user"`
-	Library  string `json:"library"`
-	Flags    string `json:"flags"`
-	Command  string `json:"command"`
-	Database int    `json:"database"`
-	Age      int64  `json:"age_s"`
-	Idle     int64  `json:"idle_s"`
-}
-
-// A SlowCommand is an entry of SLOWLOG. Its words are shortened, and have no passwords.
-type SlowCommand struct {
-	ID    int64         `json:"id"`
-	At    time.Time     `json:"at"`
-	Took  time.Duration `json:"took_ns"`
-	Words []string      `json:"words"`
-	Addr  string        `json:"addr"`
-	Name  string        `json:"name"`
-}
-
-// maxClientRows bounds each list of RedisClients.
-const maxClientRows = 200
-
-// clients are those of this node only: their commands have keys and values.
-func (b *board) clients(w http.ResponseWriter, _ *http.Request) {
-	var all RedisClients
-	if b.Clients != nil {
-		all = b.Clients(maxClientRows)
-	}
-	answer(w, http.StatusOK, all)
 }

@@ -27,6 +27,8 @@ type Browser struct {
 	Now func() int64
 	// Contents describes a value, with at most so many rows.
 	Contents func(v cache.Value, rows int) Contents
+	// Bytes returns the memory that each of some keys takes. nil: folders have no sizes.
+	Bytes func(region string, keys []string) []int64
 }
 
 // Contents are the type of a value and, if it has members, some of them.
@@ -46,7 +48,7 @@ type Facts struct {
 
 // Limits of the tree and of a table.
 const (
-	maxScanned  = 200_000 // keys for one request, which takes some 30 ms
+	maxScanned  = 200_000 // keys for one request, so that it ends soon
 	scanStep    = 4096
 	maxBranches = 5000 // that one request counts apart
 	maxFolders  = 200
@@ -103,12 +105,14 @@ type TreeLevel struct {
 // A Folder is a prefix that several keys have.
 type Folder struct {
 	Listed
-	Keys int `json:"keys"`
+	Keys  int   `json:"keys"`
+	Bytes int64 `json:"bytes,omitempty"` // of those keys, with their overhead
 }
 
 // A branch is the keys that continue a prefix alike, up to the next colon.
 type branch struct {
 	keys  int
+	bytes int64
 	first string
 }
 
@@ -120,12 +124,21 @@ type sorter struct {
 	matched  int
 }
 
-func (s *sorter) add(key string) {
-	text := cache.KeyText(key)
-	rest, below := strings.CutPrefix(text, s.prefix)
-	if !below {
-		return
+// addAll adds the keys that have the prefix. sizes may be nil.
+func (s *sorter) addAll(keys []string, sizes func(keys []string) []int64) {
+	keys = slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(cache.KeyText(key), s.prefix) })
+	bytes := make([]int64, len(keys))
+	if sizes != nil {
+		copy(bytes, sizes(keys))
 	}
+	for i, key := range keys {
+		s.add(key, bytes[i])
+	}
+}
+
+func (s *sorter) add(key string, bytes int64) {
+	text := cache.KeyText(key)
+	rest := text[len(s.prefix):]
 	s.matched++
 	// A colon at the very start does not count: Django's keys begin with ":1:".
 	skipped := min(len(rest), 1)
@@ -139,8 +152,9 @@ func (s *sorter) add(key string) {
 	prefix := text[:len(s.prefix)+skipped+colon+1]
 	if b := s.branches[prefix]; b != nil {
 		b.keys++
+		b.bytes += bytes
 	} else if len(s.branches) < maxBranches {
-		s.branches[prefix] = &branch{1, key}
+		s.branches[prefix] = &branch{1, bytes, key}
 	}
 }
 
@@ -153,7 +167,7 @@ func (s *sorter) finish() (folders []Folder, keys []string) {
 		case b.keys == 1 || len(prefix) > maxName:
 			keys = append(keys, b.first)
 		case len(folders) < maxFolders:
-			folders = append(folders, Folder{Listed{ID: idOf(prefix), Name: nameOf(cache.PlainKey(prefix), maxName)}, b.keys})
+			folders = append(folders, Folder{Listed{ID: idOf(prefix), Name: nameOf(cache.PlainKey(prefix), maxName)}, b.keys, b.bytes})
 		}
 	}
 	slices.Sort(keys)
@@ -173,14 +187,16 @@ func (b *board) tree(r *http.Request) (any, error) {
 		return nil, err
 	}
 	s := sorter{prefix: string(prefix), branches: map[string]*branch{}}
+	var sizes func(keys []string) []int64
+	if b.Browser.Bytes != nil {
+		sizes = func(keys []string) []int64 { return b.Browser.Bytes(region, keys) }
+	}
 	level := TreeLevel{Keys: []Listed{}}
 	for range maxScanned / scanStep {
 		var keys []string
 		keys, cursor = b.Browser.Scan(region, cursor, scanStep)
 		level.Scanned += len(keys)
-		for _, key := range keys {
-			s.add(key)
-		}
+		s.addAll(keys, sizes)
 		if cursor == 0 {
 			break
 		}

@@ -28,6 +28,12 @@ func browsing(n int, key func(i int) string) http.Handler {
 			life := &cache.Attributes{MaxLife: time.Minute}
 			return cache.Element{Key: key, Value: cache.Value{Bytes: key}, Stamp: cache.StampAt(1000, 1), Attr: life}, key != "gone"
 		},
+		Bytes: func(_ string, keys []string) (sizes []int64) {
+			for _, key := range keys {
+				sizes = append(sizes, int64(len(key)))
+			}
+			return sizes
+		},
 		Now: func() int64 { return 11_000 },
 		Contents: func(v cache.Value, rows int) Contents {
 			if v.Bytes == "set" && rows > 0 {
@@ -43,8 +49,8 @@ func TestTree(t *testing.T) {
 	keys := []string{"user:1:name", "user:1:mail", "user:2:name", "user:", "plain", "only:one", ":1:a", ":1:b", "\xff:a", "\xff:b"}
 	h := browsing(len(keys), func(i int) string { return keys[i] })
 	for prefix, want := range map[string]string{
-		"":        "user:=4 :1:=2 �:=2 only:one plain",
-		"user:":   "user:1:=2 user: user:2:name",
+		"":        "user:=4/38 :1:=2/8 �:=2/6 only:one plain",
+		"user:":   "user:1:=2/22 user: user:2:name",
 		"user:1:": "user:1:mail user:1:name",
 		"\xff:":   "�:a �:b",
 		"none:":   "",
@@ -52,7 +58,7 @@ func TestTree(t *testing.T) {
 		level := decodeInto[TreeLevel](t, ask(h, "GET", "/dashboard/tree?region=User&prefix="+idOf(prefix), ""))
 		var got []string
 		for _, f := range level.Folders {
-			got = append(got, fmt.Sprint(f.Name.Text, "=", f.Keys))
+			got = append(got, fmt.Sprint(f.Name.Text, "=", f.Keys, "/", f.Bytes))
 		}
 		for _, k := range level.Keys {
 			got = append(got, k.Name.Text)

@@ -21,7 +21,7 @@ func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 		return rep, err
 	}
 	if removesMany(c.Op, c.Key) {
-		d.table.CountRemoval()
+		d.table.CountRangeRemoval()
 		return d.removeMany(by, cache.Application, &change{Change: journal.Removal("", c.Op, c.Key, d.keys.Clock.Next(by.Now))}), nil
 	}
 	w := d.Begin(by, c.Key)

@@ -72,7 +72,7 @@ func (w *Write) Gather(bytes int) {
 // perform makes the changes of the Write's edit, and adds them to its change.
 func (w *Write) perform(members *collection.Collection) {
 	if w.editing {
-		w.at.CountPuts(1) // endEdits counts the first
+		w.at.CountPut() // endEdits counts the first
 	} else {
 		w.change.Element.Stamp = w.begin(saved)
 		w.editing, w.operations = true, w.operations[:0]

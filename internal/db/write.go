@@ -233,7 +233,7 @@ func (w *Write) restamp(stamp cache.Stamp, attr *cache.Attributes) {
 func (w *Write) wrote(how cache.Value) {
 	c, e := &w.change, w.at.Entry
 	c.Op, c.Element = cache.Put, cache.Element{Key: e.Key(), Value: how, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
-	w.at.CountPuts(1)
+	w.at.CountPut()
 	w.done(cache.Written)
 }
 
@@ -245,7 +245,7 @@ func (w *Write) remove() (stamp cache.Stamp) {
 		undo = w.db.config.Tx.prepareRemoval(w)
 	}
 	stamp = w.begin(undo)
-	w.db.table.CountRemoval()
+	w.db.table.CountRemoval(w.key)
 	w.change.Change = journal.Removal("", cache.Remove, w.key, stamp)
 	w.removed()
 	return stamp

@@ -118,7 +118,7 @@ func (a axe) say(t *testing.T, p *tab, what, expression string) {
 
 // loaded is true when a view is shown with its content.
 func loaded(view string) string {
-	content := map[string]string{"overview": "#status:not([hidden]) ~ #load .plot", "history": ".plot", "memory": ".ranking li", "nodes": "tbody tr"}[view]
+	content := map[string]string{"overview": "#status:not([hidden]) ~ #load .plot", "history": ".plot", "activity": ".ranking li", "memory": ".ranking li", "nodes": "tbody tr"}[view]
 	return `document.querySelector("#` + view + `:not([hidden]) ` + content + `")`
 }
 
@@ -152,7 +152,7 @@ func (l *live) accessible(t *testing.T, p *tab, d *door) {
 				p.open(d.url(), width, 900, dark, width < 500)
 				p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
 				a.bring(p)
-				a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "nodes", "history", "memory")
+				a.views(t, p, fmt.Sprintf("dark %v, %d px", dark, width), "overview", "nodes", "history", "activity", "memory")
 			})
 		}
 	}

@@ -245,7 +245,7 @@ func fits(t *testing.T, p *tab, d *door) {
 	for _, width := range []int{390, 320} {
 		p.open(fmt.Sprintf("%sdashboard/?%d", d.url(), width), width, 844, false, true)
 		p.wait(judged + `.includes(" links")`) // complete again once the killed member has timed out
-		for _, view := range []string{"overview", "nodes", "history", "memory", "mesh", "regions", "keys", "changes"} {
+		for _, view := range []string{"overview", "nodes", "history", "activity", "memory", "mesh", "regions", "keys", "changes"} {
 			p.run(`location.hash = "#` + view + `"`)
 			switch view {
 			case "keys":

@@ -129,7 +129,8 @@ func TestPictures(t *testing.T) {
 	}
 	take("live.png", "overview", 1280, 720, loaded("overview")+"&&"+healthy)
 	take("overview-phone.png", "overview", 390, 844, loaded("overview"))
-	take("hosts.png", "nodes", 1280, 720, shows("#slow", "KEYS")+"&&"+shows("#loads", "primary"))
+	take("hosts.png", "nodes", 1280, 720, shows("#clients", "reports")+"&&"+shows("#loads", "primary"))
+	take("activity.png", "activity", 1280, 900, shows("#slow", "KEYS")+"&&"+shows("#top-read", "product:"))
 	take("memory.png", "memory", 1280, 1020, loaded("memory"))
 	take("mesh.png", "mesh", 1280, 760, shows("#order", "primary"))
 	take("keys.png", "keys", 1280, 720, shows("#keys-list", "customer:"))

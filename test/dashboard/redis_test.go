@@ -109,11 +109,12 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 	p.wait(shows("#loads", `ready copy \S+ KiB of \S+ MiB, \d % \S+ MiB of 256.0 MiB \S+ 2 no, in memory only`))
 	p.wait(shows("#loads", `ready primary \S+ KiB of .* 1 no, in memory only`))
 	p.wait(shows("#clients", `shop redis-py 8.2.1 default 1 CONFIG connected .* worker – default 0 SUBSCRIBE subscribed`))
+	p.run(`location.hash = "#activity"`)
 	p.wait(shows("#slow", `AUTH \(redacted\) \(redacted\) shop .* KEYS <svg/onload=alert\(1\)>\* shop`))
 
 	p.run(`location.hash = "#keys"`)
 	p.wait(`document.querySelector("#keys-form option:checked").textContent === "database 1 (RespDB1)"`)
-	p.wait(shows("#keys-list", `^queue: 2 keys session: 1,500 keys user: 2 keys config string 47 B no expiry orders stream .* ranking zset `))
+	p.wait(shows("#keys-list", `^queue: 2 keys, \d+ B session: 1,500 keys, [56]\d\d.\d KiB user: 2 keys, \d+ B config string 47 B no expiry orders stream .* ranking zset `))
 	click(p, "session:")
 	p.wait(shows("#keys-list ul:has(.more)", `^session:1 string 300 B (59 min|1 h) .* 1,300 more keys are not listed`))
 	click(p, "session:")
@@ -131,12 +132,12 @@ func TestDashboardOfRedisHosts(t *testing.T) {
 		click(p, value[0])
 		p.wait(shows("#element", value[1]))
 	}
-	p.wait(`!document.querySelector("main img, main b:not(.plot b), main svg")`)
+	p.wait(`!document.querySelector("main img, main b:not(.plot b, .ranking li > b), main svg")`)
 	a := readAxe(t)
 	a.bring(p)
 	for _, width := range []int{1280, 390} {
 		p.do("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 500})
-		for _, view := range []string{"keys", "nodes"} {
+		for _, view := range []string{"keys", "nodes", "activity"} {
 			p.run(`location.hash = "#` + view + `"`)
 			p.wait(loaded(view))
 			within(t, p, width, view)
@@ -185,7 +186,7 @@ func TestDashboardOfAnExactRegion(t *testing.T) {
 	})
 	d, p := showSocket(t, hosts[0].socket), b.tab()
 	p.open(d.url()+"dashboard/#memory", 1280, 900, false, false)
-	p.wait(shows("#top-largest", `^jobs:long Locks`))
+	p.wait(shows("#top-largest", `^jobs:long Locks, list`))
 	p.run(`location.hash = "#mesh"`)
 	p.wait(shows("#exact p.up", `^Survives the loss of 1 voter or 1 host`))
 	p.wait(`!document.querySelector("#banners").textContent.includes("exact region")`)

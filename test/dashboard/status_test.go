@@ -64,7 +64,7 @@ var wordOfJCS = regexp.MustCompile(`(?i).*(\b(region|element|endpoint|node|membe
 // speaksRedis wants no word of JCS in any view, with all details opened.
 func speaksRedis(t *testing.T, p *tab) {
 	t.Helper()
-	for _, view := range []string{"nodes", "history", "memory", "mesh", "regions", "keys", "changes", "overview"} {
+	for _, view := range []string{"nodes", "history", "activity", "memory", "mesh", "regions", "keys", "changes", "overview"} {
 		p.run(`location.hash = "#` + view + `"`)
 		p.wait(loaded(view))
 		if view == "keys" {

@@ -11,14 +11,15 @@ import * as feed from './feed.js'
 import * as overview from './overview.js'
 import * as history from './history.js'
 import * as memory from './memory.js'
+import * as activity from './activity.js'
 import * as hosts from './hosts.js'
 import { choose, redis, named, nouns } from './words.js'
 
 /** The views that need the node's history. Each makes requests only while it is visible. */
 const recorded = new Map(Object.entries({ overview, history, memory }))
-const allViews = [...recorded.keys(), 'nodes', 'mesh', 'regions', 'keys', 'changes']
+const allViews = [...recorded.keys(), 'nodes', 'activity', 'mesh', 'regions', 'keys', 'changes']
 /** @param {string} name */
-const polling = name => name === 'nodes' ? hosts : recorded.get(name)
+const polling = name => name === 'nodes' ? hosts : name === 'activity' ? activity : recorded.get(name)
 let views = allViews
 let current = ''
 let connected = false
@@ -38,6 +39,7 @@ function received({ event, data }) {
       views = allViews.filter(name => data.history || !recorded.has(name))
       keys.allow(data)
       overview.allow(data)
+      activity.allow(data)
       feed.begin(data)
       break
     case 'feed':
@@ -101,6 +103,7 @@ function draw(v) {
   regions.learn(v.regions)
   keys.learn(v.regions)
   feed.learn(v)
+  activity.learn(v)
   for (const view of recorded.values()) view.learn(v)
   if (current === 'nodes') hosts.show(v, status)
   if (current === 'keys') keys.enter()
@@ -209,6 +212,7 @@ document.addEventListener('visibilitychange', () => {
 for (const view of recorded.values()) view.init()
 regions.init(keys.choose)
 keys.init()
+activity.init()
 feed.init(query => stream.start(query))
 route(false)
 stream.start()

@@ -1,16 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, millis, clock, line } from './dom.js'
-import { get } from './ask.js'
-import { Poll } from './poll.js'
-import { table } from './table.js'
+import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
+import { pollClients, showClients } from './clients.js'
 import { format } from './units.js'
 import { state } from './mesh.js'
 import { stateOf, roleOf, share } from './status.js'
-import { named, nouns } from './words.js'
+import { named } from './words.js'
 
-const clientsPause = 2000 // ms
-const poll = new Poll(() => get('clients', {}), showClients, error => put($('#clients-error'), error))
+const poll = pollClients(showClients, error => put($('#clients-error'), error))
 
 export const start = () => { poll.start() }
 export const stop = () => poll.stop()
@@ -66,26 +63,4 @@ function disk(l) {
   if (!l.persists) return ['no, in memory only', '']
   const kept = 'yes' + (l.disk_bytes ? ', ' + bytes(l.disk_bytes) : '')
   return l.disk_warnings?.length ? [`${kept}; ${l.disk_warnings.join('; ')}`, 'warn'] : [kept, 'up']
-}
-
-/** @type {Record<string, string>} */
-const states = { b: 'blocked', P: 'subscribed', O: 'monitors' }
-
-/** The clients of a unix socket all have its path. @param {string} addr */
-const address = addr => addr.includes('/') ? 'unix socket' : addr
-
-/** @param {number} s */
-const seconds = s => s < 60 ? s + ' s' : millis(s * 1000)
-
-/** @param {RedisClients} all */
-function showClients({ served, total, clients, slow }) {
-  const listed = (clients ?? []).sort((a, b) => a.id - b.id)
-  table($('#clients'), 'Clients of this ' + nouns.node, ['Address', 'Name', 'Library', 'User', 'Database', 'Last command', 'State', 'Idle', 'Age'], listed, c => c.id,
-    c => [address(c.addr), c.name || '–', c.library || '–', c.user, String(c.database), c.command.toUpperCase() || '–', states[c.flags] ?? 'connected', seconds(c.idle_s), seconds(c.age_s)])
-  put($('#clients-said'), !served ? `This ${nouns.node} does not serve the Redis protocol.` : total === 0 ? `No Redis client is connected to this ${nouns.node}.`
-    : listed.length < total ? `The ${listed.length} most recently active of ${number(total)} clients.` : '')
-  table($('#slow'), 'Slow commands on this ' + nouns.node, ['Time', 'Took', 'Command', 'Client'], slow ?? [], e => e.id + e.at,
-    e => [clock(e.at), format(e.took_ns / 1e9, 'seconds'), [e.words.join(' '), 'words'], e.name || address(e.addr)])
-  put($('#slow-said'), served && !slow ? `The slow log of this ${nouns.node} is empty.` : '')
-  return clientsPause
 }

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, field, offer, setGauge, nameOf, number, clock } from './dom.js'
+import { $, put, field, offer, setGauge, bytes, number, clock, line } from './dom.js'
 import { get, message } from './ask.js'
-import { format } from './units.js'
-import * as keys from './keys.js'
+import { showNotes } from './findings.js'
+import { describe, showPrefixes } from './prefixes.js'
+import { keyCount, keyLabel, link, showRanking } from './ranking.js'
 import { share } from './status.js'
 import { named, nouns } from './words.js'
 
@@ -30,29 +31,34 @@ export function stop() { request++ }
 
 export async function start() {
   const mine = ++request
-  put($('#memory-said'), 'Sampling reads for a second …')
+  put($('#memory-said'), 'Scanning …')
   try {
     const u = await get('usage', { region: region().value })
-    if (mine !== request) return
-    rank($('#top-regions'), u.regions, 'bytes', s => { region().value = s.region; start() })
-    rank($('#top-prefixes'), u.prefixes, 'bytes', s => keys.choose(s.region, s.name.key.endsWith(')') ? '' : s.name.key)) // "(other)" is no prefix
-    rank($('#top-largest'), u.largest, 'bytes', s => keys.open(s.region, s))
-    rank($('#top-hottest'), u.hottest, 'rate', s => keys.open(s.region, s))
-    put($('#memory-said'), `This ${nouns.node} at ${clock(Date.now())}: ${number(u.elements)} ${nouns.element}s` +
-      (u.scanned < u.elements ? `, of which ${number(u.scanned)} were scanned; prefixes are extrapolated, and larger keys may exist.` : '.') + ' Sizes are those of keys and values.')
+    if (mine === request) show(u)
   } catch (err) {
     if (mine === request) put($('#memory-said'), message(err))
   }
 }
 
-/** @param {HTMLElement} list @param {Share[]} shares @param {Unit} unit @param {(s: Share) => void} open */
-function rank(list, shares, unit, open) {
-  list.replaceChildren(...shares.map(s => {
-    const bar = el('i')
-    bar.style.width = 100 * s.value / shares[0].value + '%'
-    const about = [s.id && named(s.region), s.elements && `${number(s.elements)} ${nouns.element}${s.elements === 1 ? '' : 's'}`].filter(Boolean).join(', ')
-    return el('li', {}, el('span', {}, el('button', { type: 'button', class: 'link', onclick: () => open(s) }, s.id ? nameOf(s.name) : named(s.region)), ' ', el('small', {}, about)),
-      el('b', {}, format(Math.round(s.value), unit)), bar)
-  }))
-  if (!shares.length) list.append(el('li', {}, unit === 'rate' ? 'No key stood out in the sample.' : `No ${nouns.element}s.`))
+/** @param {Usage} u */
+function show(u) {
+  const none = `No ${nouns.element}s.`
+  /** @param {Node | string} label @param {Amount} a */
+  const rank = (label, a) => ({ label, about: describe(a), value: a.bytes, text: bytes(a.bytes) })
+  showPrefixes($('#top-prefixes'), u.prefixes ?? [], u.total.bytes)
+  showRanking($('#top-regions'), (u.regions ?? []).map(r => rank(link(named(r.name), () => { region().value = r.name; start() }), r)), none)
+  showRanking($('#top-types'), (u.types ?? []).map(t => rank(line(t.name), t)), none)
+  showRanking($('#top-ttl'), byTTL(u.total), none)
+  showRanking($('#top-largest'), (u.largest ?? []).map(k => ({ label: keyLabel(k), about: `${named(k.region)}, ${line(k.type)}`, value: k.bytes, text: bytes(k.bytes) })), none)
+  put($('#memory-said'), `On ${line(u.host)} at ${clock(Date.now())}: ${keyCount(u.total.keys)}` +
+    (u.scanned < u.total.keys ? `, of which ${number(u.scanned)} were scanned; sums are extrapolated, and larger keys may exist.` : '.') + ' Sizes include the overhead.')
+  showNotes($('#memory-notes'), u.notes ?? [])
+}
+
+/** @param {Amount} all */
+function byTTL(all) {
+  /** @param {string} label @param {number} keys @param {number} value */
+  const rank = (label, keys, value) => ({ label, about: `${keyCount(keys)}, ${Math.round(100 * value / all.bytes)} %`, value, text: bytes(value) })
+  if (!all.keys) return []
+  return [rank('with a TTL', all.keys - all.lasting_keys, all.bytes - all.lasting_bytes), rank('without a TTL', all.lasting_keys, all.lasting_bytes)]
 }

@@ -54,13 +54,17 @@ export class Branch {
 
   /** @param {TreeLevel} level */
   add(level) {
-    for (const f of level.folders) this.folders.set(f.id, { ...f, keys: f.keys + (this.folders.get(f.id)?.keys ?? 0) })
+    for (const f of level.folders) {
+      const before = this.folders.get(f.id)
+      this.folders.set(f.id, { ...f, keys: f.keys + (before?.keys ?? 0), bytes: (f.bytes ?? 0) + (before?.bytes ?? 0) })
+    }
     for (const k of level.keys) this.keys.set(k.id, k)
     // A key that was alone with its prefix in one part belongs to the folder of another.
     for (const k of this.keys.values()) {
       const folder = [...this.folders.values()].find(f => textOf(k.name).startsWith(f.name.key))
       if (!folder) continue
       folder.keys++
+      if (folder.bytes) folder.bytes += k.facts?.bytes ?? 0
       this.keys.delete(k.id)
     }
     this.scanned += level.scanned
@@ -76,13 +80,14 @@ export class Branch {
     const rows = [...sorted(this.folders), ...sorted(this.keys), ...note ? [null] : []]
     fill(this.list, rows, r => !r ? '' : ('keys' in r ? 'folder ' : 'key ') + r.id,
       r => !r ? this.note : 'keys' in r ? this.folderRow(r) : keyRow(r, this.of.open),
-      (li, r) => { if (r && 'keys' in r) put($('summary small', li), this.count(r.keys)) })
+      (li, r) => { if (r && 'keys' in r) put($('summary small', li), this.measure(r)) })
   }
 
-  /** Extrapolates from the part that was scanned. @param {number} keys */
-  count(keys) {
-    const all = keys * Math.max(this.of.elements() / this.scanned, 1)
-    return (this.cursor ? 'about ' + number(Number(all.toPrecision(2))) : number(keys)) + ' keys'
+  /** Extrapolates from the part that was scanned. @param {Folder} f */
+  measure(f) {
+    /** @param {number} n */
+    const all = n => this.cursor ? Number((n * Math.max(this.of.elements() / this.scanned, 1)).toPrecision(2)) : n
+    return (this.cursor ? 'about ' : '') + number(all(f.keys)) + ' keys' + (f.bytes ? ', ' + bytes(all(f.bytes)) : '')
   }
 
   /** @param {Folder} f */

@@ -165,9 +165,12 @@ type inspector interface {
 	FieldStats() (hashes int, expired uint64)
 	// Gone returns how many values have expired and how many were evicted since the start.
 	Gone() (expired, evicted uint64)
-	// Sizes and SampleReads are those of history.Region.
-	Sizes(yield func(key string, bytes int) bool)
+	// Footprints and BytesOf are those of store.Table.
+	Footprints(yield func(store.Footprint) bool)
+	BytesOf(key string) int64
+	// SampleReads and SampleWrites are store.Sampler.Start.
 	SampleReads() (stop func() (keys []string, weight int))
+	SampleWrites() (stop func() (keys []string, weight int))
 	// NewImage prepares an Image. A caveat says what it may lack.
 	NewImage(ctx context.Context) (_ Image, caveat string, err error)
 	// Watch opens a queue of at most room events.

@@ -47,7 +47,7 @@ func TestEnginesReportChangesAndReads(t *testing.T) {
 	inEachMode(t, func(t *testing.T, _ *node.Node, r *node.Region) {
 		watcher := r.Watch(8)
 		defer watcher.Close()
-		stopSample := r.SampleReads()
+		stopSample, stopWrites := r.SampleReads(), r.SampleWrites()
 		brief := &cache.Attributes{MaxLife: time.Second, MaxIdle: -1}
 		mustDo(t, r, cache.Command{Op: cache.Put, Key: "k", Value: cache.Value{Bytes: "v"}, Attr: brief})
 		if got := mustDo(t, r, cache.Command{Op: cache.Get, Key: "k"}).Element.Value.Bytes; got != "v" {
@@ -55,6 +55,12 @@ func TestEnginesReportChangesAndReads(t *testing.T) {
 		}
 		if sample, _ := stopSample(); !slices.Equal(sample, []string{"k"}) {
 			t.Errorf("sampled reads: %q", sample)
+		}
+		if sample, _ := stopWrites(); !slices.Equal(sample, []string{"k"}) {
+			t.Errorf("sampled writes: %q", sample)
+		}
+		if all := slices.Collect(r.Footprints); len(all) != 1 || all[0].Type != "string" || !all[0].Expires || all[0].Bytes != r.BytesOf("k") {
+			t.Errorf("footprints: %+v", all)
 		}
 		if keys, _ := r.ScanAll(0, 0, 10); !slices.Equal(keys, []string{"k"}) || r.Len() != 1 {
 			t.Errorf("keys %q, of %d", keys, r.Len())

@@ -43,6 +43,7 @@ type exactEngine struct {
 
 	watchers store.Watchers
 	sampler  store.Sampler
+	writes   store.Sampler
 	change   modeChange
 
 	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
@@ -78,6 +79,7 @@ func (n *Node) openExact(c *ccf.Region) (*exactEngine, error) {
 		LocalReads: c.LocalReads,
 		Check:      func(c cache.Command) error { return region.Check(x.name, c) },
 		Notify:     x.watchers.Notify,
+		Wrote:      x.writes.Note,
 		Weigh:      func(e *cache.Element) int64 { return store.Weight(e.Key, &e.Value) },
 		Grown:      n.limiter.budget.Add,
 		Room:       n.limiter.roomForCopy,
@@ -336,6 +338,10 @@ func (x *exactEngine) Watch(room int) *store.Watcher   { return x.watchers.Watch
 
 func (x *exactEngine) SampleReads() (stop func() (keys []string, weight int)) {
 	return x.sampler.Start()
+}
+
+func (x *exactEngine) SampleWrites() (stop func() (keys []string, weight int)) {
+	return x.writes.Start()
 }
 
 // The copies are equal by construction, nothing is evicted, and Java nodes do not share the

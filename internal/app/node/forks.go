@@ -16,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
+	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
@@ -216,9 +217,9 @@ func (e *endpoint) linkedPeers() map[string]fork.Peer {
 }
 
 // answerPeer answers a peer's request for history, or takes its record of a partition.
-func (n *Node) answerPeer(request []byte) ([]byte, error) {
+func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if fork.IsMessage(request) {
 		return nil, n.forks.records.Receive(request)
 	}
-	return n.recording.answer(request)
+	return n.recording.answer(ctx, asker, request)
 }

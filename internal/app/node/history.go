@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/ops/history"
 )
@@ -42,9 +43,9 @@ func (r *recording) wait() {
 }
 
 // answer answers a peer. An empty answer means that nothing is recorded.
-func (r *recording) answer(request []byte) ([]byte, error) {
+func (r *recording) answer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if m := r.monitor.Load(); m != nil {
-		return m.Answer(request)
+		return m.AnswerPeer(ctx, asker, request)
 	}
 	return nil, nil
 }
@@ -96,9 +97,20 @@ func (n monitored) Describe(l *history.Load) {
 
 func (n monitored) Regions() (out []history.Region) {
 	for _, r := range n.regions.all() {
-		out = append(out, r)
+		out = append(out, monitoredRegion{r})
 	}
 	return out
+}
+
+// monitoredRegion is a region as a history.Region.
+type monitoredRegion struct{ *Region }
+
+func (r monitoredRegion) Footprints(yield func(history.Footprint) bool) {
+	for f := range r.Region.Footprints {
+		if !yield(history.Footprint(f)) {
+			return
+		}
+	}
 }
 
 func (m *memoryEngine) Counters() cache.RegionStatus {

@@ -13,7 +13,8 @@ type tableView interface {
 	Size() int
 	Warm(keys []string)
 	Scan(now int64, from uint64, n int) (keys []string, next uint64)
-	Sizes(yield func(key string, bytes int) bool)
+	Footprints(yield func(store.Footprint) bool)
+	BytesOf(key string) int64
 	Memory() (data, tombstones int64)
 	Expiring() int
 	Evictable() int64
@@ -40,4 +41,8 @@ func (m *memoryEngine) Gone() (expired, evicted uint64) { return m.Watchers().Go
 
 func (m *memoryEngine) SampleReads() (stop func() (keys []string, weight int)) {
 	return m.Table().Sampler().Start()
+}
+
+func (m *memoryEngine) SampleWrites() (stop func() (keys []string, weight int)) {
+	return m.Table().WriteSampler().Start()
 }

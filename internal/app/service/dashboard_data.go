@@ -31,7 +31,7 @@ func (v *service) dashboard() *web.Dashboard {
 		}
 		return view
 	}
-	d.Browser = &web.Browser{Scan: v.scanRegion, Peek: v.peekElement, Now: node.OfNode(v.node).Now, Contents: contentsOf}
+	d.Browser = &web.Browser{Scan: v.scanRegion, Peek: v.peekElement, Now: node.OfNode(v.node).Now, Contents: contentsOf, Bytes: v.bytesOfKeys}
 	d.Clients = v.clientsView
 	return d
 }
@@ -50,6 +50,18 @@ func (v *service) peekElement(region, key string) (cache.Element, bool) {
 		return cache.Element{}, false
 	}
 	return node.OfStore(s).Peek(s.Now(), key)
+}
+
+func (v *service) bytesOfKeys(region string, keys []string) []int64 {
+	s, err := v.node.Store(region)
+	if err != nil {
+		return nil
+	}
+	r, bytes := node.OfStore(s), make([]int64, len(keys))
+	for i, key := range keys {
+		bytes[i] = r.BytesOf(key)
+	}
+	return bytes
 }
 
 func (v *service) clientsView(most int) (all web.RedisClients) {

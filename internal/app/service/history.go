@@ -14,6 +14,7 @@ import (
 func (v *service) recordHistory() {
 	v.node.History().UseReasons(v.reasons)
 	v.node.History().WatchRedis(v.respStatus)
+	v.node.History().ShareClients(func(most int) any { return v.clientsView(most) })
 	v.node.History().CountRequests("RESP", func() (total uint64) {
 		if st := v.respStatus(); st != nil {
 			for _, n := range st.Commands {

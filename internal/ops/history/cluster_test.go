@@ -180,22 +180,27 @@ func TestCleanShutdown(t *testing.T) {
 	})
 }
 
-func TestUsage(t *testing.T) {
-	run(t, 1, func(t *testing.T, c cluster) {
-		for key, n := range map[string]int{"cart:1": 94, "cart:2": 194, "user:1": 244} {
-			c.do(0, cache.Put, key, strings.Repeat("x", n))
-		}
-		time.AfterFunc(time.Millisecond, func() {
-			for i := range 10000 {
-				c.do(0, cache.Get, []string{"cart:1", "cart:2", "cart:1", "user:1"}[i%4], "")
+// A cache region counts each write on the node that makes it.
+func TestActivityOfACacheRegion(t *testing.T) {
+	run(t, 3, func(t *testing.T, c cluster) {
+		time.AfterFunc(500*time.Millisecond, func() {
+			for i := range 40_000 {
+				c.do(1, cache.Get, []string{"cart:1", "cart:2", "cart:1", "user:1"}[i%4], "")
 			}
+			for node := range 3 {
+				c.do(node, cache.Put, "cart:1", "v")
+			}
+			c.do(2, cache.Remove, "cart:1", "")
 		})
-		u, err := c.Node(0).History().Usage(t.Context(), "")
-		if got := fmt.Sprint(u.Regions, u.Prefixes, u.Largest[0], err); got != "[{Sessions  550 3}] [{Sessions cart: 300 2} {Sessions user: 250 1}] {Sessions user:1 250 0} <nil>" {
-			t.Error(got)
+		a, err := c.Node(0).History().Activity(t.Context(), "")
+		if err != nil {
+			t.Fatal(err)
 		}
-		if hot := u.Hottest[0]; hot.Key != "cart:1" || math.Abs(hot.Value-5000) > 2000 { // seven standard deviations
-			t.Errorf("%+v", u.Hottest)
+		if hot := a.Reads.Keys[0]; string(hot.Bytes) != "cart:1" || math.Abs(hot.Rate-20_000) > 4000 { // seven standard deviations
+			t.Errorf("%+v", a.Reads)
+		}
+		if got := busyText(a.Writes); got != "4: Sessions cart:1 4 [{host2/node2 2} {host0/node0 1} {host1/node1 1}]" {
+			t.Error(got)
 		}
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/ops/health"
 )
 
@@ -30,11 +31,12 @@ const (
 
 // A request is what members ask each other, as JSON. Unknown fields are ignored.
 type request struct {
-	Pulse     bool   `json:"pulse,omitempty"`
-	Load      bool   `json:"load,omitempty"`   // with the pulse
-	Report    bool   `json:"report,omitempty"` // likewise
-	Checksums bool   `json:"checksums,omitempty"`
-	Query     *query `json:"query,omitempty"`
+	Pulse     bool     `json:"pulse,omitempty"`
+	Load      bool     `json:"load,omitempty"`   // with the pulse
+	Report    bool     `json:"report,omitempty"` // likewise
+	Checksums bool     `json:"checksums,omitempty"`
+	Query     *query   `json:"query,omitempty"`
+	Inquiry   *inquiry `json:"inquiry,omitempty"` // takes the place of all others
 }
 
 type response struct {
@@ -43,6 +45,7 @@ type response struct {
 	Report    *health.Report    `json:"report,omitempty"`
 	Checksums map[string]string `json:"checksums,omitempty"` // by region
 	Reports   []report          `json:"reports,omitempty"`
+	Insight   *insight          `json:"insight,omitempty"`
 }
 
 // A query selects series over Points intervals of Step seconds.
@@ -113,14 +116,29 @@ func clip(text string) string {
 	return strings.ToValidUTF8(text[:maxText], "") + "…"
 }
 
-// Answer answers the request of another member.
+// Answer answers the request of a member that gets no keys.
 func (m *Monitor) Answer(data []byte) ([]byte, error) {
+	return m.AnswerPeer(context.Background(), role.Witness, data)
+}
+
+// AnswerPeer answers the request of a member that has a role.
+func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) ([]byte, error) {
 	var r request
 	if err := json.Unmarshal(data, &r); err != nil {
 		return nil, fmt.Errorf("history request: %w", err)
 	}
 	var a response
 	switch q := r.Query; {
+	case r.Inquiry != nil && asker <= role.Witness:
+		return nil, errWitness
+	case r.Inquiry != nil:
+		ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
+		defer cancel()
+		in, err := m.answerInquiry(ctx, r.Inquiry)
+		if err != nil {
+			return nil, err
+		}
+		a.Insight = &in
 	case r.Pulse:
 		a.Pulse = m.pulse(m.source.Endpoints())
 		if r.Load {
@@ -193,6 +211,7 @@ var (
 	errOld      = errors.New("older version without history")
 	errDisabled = errors.New("history is not enabled in that program")
 	errNoAnswer = errors.New("no answer")
+	errNoLink   = errors.New("no link")
 )
 
 func keepsNoHistory(err error) bool { return errors.Is(err, errOld) || errors.Is(err, errDisabled) }
@@ -207,7 +226,11 @@ func (p peer) ask(ctx context.Context, r request) (a answer) {
 	if p.stalled {
 		return answer{err: errNoAnswer}
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	timeout := askTimeout
+	if r.Inquiry != nil && r.Inquiry.Topic != aboutClients {
+		timeout = inquiryTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	data, _ := json.Marshal(r) // it has only plain fields
 	switch data, err := p.Ask(ctx, data); {

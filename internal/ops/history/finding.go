@@ -32,8 +32,9 @@ type Finding struct {
 
 // Kinds of events. The Kind of any other finding is the code of a condition.
 const (
-	kindMark = "mark"
-	kindLeft = "left"
+	kindMark    = "mark"
+	kindLeft    = "left"
+	kindPrimary = "primary" // its subject is the new one
 )
 
 // sampled returns the finding of a sampled condition.

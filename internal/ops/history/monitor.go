@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
@@ -28,12 +29,16 @@ type Source interface {
 // A Region is a region of the node.
 type Region interface {
 	Name() string
+	Mode() coherence.Mode
 	// Counters returns sizes, counters and the state of disk and remote tiers.
 	Counters() cache.RegionStatus
 	// Checksum is equal on equal replicas, and "" if the region is not replicated.
 	Checksum() string
-	Sizes(yield func(key string, bytes int) bool)
+	// Footprints yields those of the keys in memory, and holds no lock meanwhile.
+	Footprints(yield func(Footprint) bool)
+	// SampleReads and SampleWrites are store.Sampler.Start.
 	SampleReads() (stop func() (keys []string, weight int))
+	SampleWrites() (stop func() (keys []string, weight int))
 }
 
 // An Endpoint is the state of one mesh endpoint.
@@ -86,12 +91,14 @@ type Monitor struct {
 	name   string // host/service
 	source Source
 
-	latency  [buckets]atomic.Uint64
-	querying chan struct{} // held during a query of all members: a link serves few requests at once
-	scanning chan struct{} // held during Usage
-	judging  chan struct{} // held during Status
-	refresh  chan chan struct{}
-	ended    chan struct{}
+	latency   [buckets]atomic.Uint64
+	querying  chan struct{} // held during a query of all members: a link serves few requests at once
+	inquiring chan struct{} // likewise, during an inquiry
+	scanning  chan struct{} // held while this node's keys are scanned
+	sampling  chan struct{} // held while they are sampled
+	judging   chan struct{} // held during Status
+	refresh   chan chan struct{}
+	ended     chan struct{}
 
 	mu       sync.Mutex // guards the fields below
 	store    *store
@@ -107,12 +114,15 @@ type Monitor struct {
 	clients  func() (n int, served bool) // may be nil
 	own      *Load                       // as of ownAt
 	ownAt    time.Time
+
+	listClients func(most int) any // may be nil
 }
 
 // New returns the monitor of a node. It records while Run runs.
 func New(name, version string, source Source) *Monitor {
 	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
 		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
+		inquiring: make(chan struct{}, 1), sampling: make(chan struct{}, 1),
 		copies: map[string]*backup{}, pulses: map[cache.NodeID]*peerPulse{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
 	m.Mark("started, version " + version)
 	return m

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"lateral/cache"
@@ -142,6 +143,9 @@ func FuzzExchange(f *testing.F) {
 	f.Add([]byte(`{"query":{"from":-1,"step":0,"points":1000000000}}`))
 	seed, _ := json.Marshal(response{Reports: []report{newReport("b", table{{metric: up}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: health.Down, Level: 9}})}})
 	f.Add(seed)
+	f.Add([]byte(`{"inquiry":{"topic":"clients","most":-1}}`))
+	f.Add([]byte(`{"inquiry":{"topic":"usage","regions":["none"]}}`))
+	f.Add([]byte(`{"insight":{"activity":{"reads":{"rate":1e308,"keys":[{"key":"YQ==","rate":1e308},{"key":"YQ==","rate":1e308}]}}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
 		m.store.add(epoch-5, 1, map[key]float32{{metric: up}: 1})
@@ -153,6 +157,7 @@ func FuzzExchange(f *testing.F) {
 		if _, bad := json.Marshal(tl); err != nil || bad != nil {
 			t.Error(err, bad)
 		}
+		synctest.Test(t, func(t *testing.T) { fuzzInquiries(t, data) })
 	})
 }
 

@@ -28,6 +28,7 @@ type recorder struct {
 	peers       map[string]bool // whether it was linked
 	redisBefore cache.RespStatus
 	partition   cache.Partition // the last whose writes this node has given up
+	primary     string          // the last that this node has known
 
 	seconds  float32 // length of the interval
 	values   map[key]float32
@@ -80,6 +81,10 @@ func (m *Monitor) record() {
 	r.mesh(endpoints)
 	r.givenUp(m.name, status.Order)
 	r.refusals(m.name)
+	event, changed := r.newPrimary(status.Order)
+	if changed {
+		m.journal.mark(now, event)
+	}
 	for api, total := range r.apis {
 		r.counter(key{requests, api}, total())
 	}

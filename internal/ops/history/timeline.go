@@ -103,7 +103,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	reports, missing := m.reports(q), map[string]error{}
 	for _, l := range links(m.source.Endpoints()) {
 		if l.Down != "" {
-			missing[l.Peer] = errors.New("no link")
+			missing[l.Peer] = errNoLink
 		}
 	}
 	for i, a := range askAll(ctx, peers, request{Query: q}) {
@@ -143,7 +143,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	}
 	slices.Sort(out.Members)
 	nouns := health.NounsOf(m.nodeStatus())
-	out.Members, out.Events, out.Notes = slices.Compact(out.Members), mergeFindings(out.Events, nouns), absent.notes()
+	out.Members, out.Events, out.Notes = slices.Compact(out.Members), withoutLateNews(mergeFindings(out.Events, nouns)), absent.notes()
 	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview, nouns)
 	return out, nil
 }

@@ -3,133 +3,205 @@
 package history
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
-	"strings"
-	"time"
 
 	"lateral/cache"
-	"lateral/internal/base/sleep"
+	"lateral/internal/ops/health"
 )
 
-// Usage says where the memory and the reads of one node go. Each list has the top entries.
+// Usage says what fills the memory of one node. Each list has the largest entries first.
 type Usage struct {
-	Regions, Prefixes, Largest []Share // by bytes of keys and values
-	Hottest                    []Share // by reads per second
-	Scanned, Elements          int     // if fewer were scanned, prefixes are extrapolated
+	Host  string   `json:"-"` // the node, as its users know it
+	Notes []string `json:"-"` // why that is not one with all keys
+
+	Total    Amount     `json:"total"`
+	Scanned  int64      `json:"scanned"` // keys; if there are more, all but Largest are extrapolated
+	Regions  []Category `json:"regions"`
+	Types    []Category `json:"types"`
+	Prefixes []Prefix   `json:"prefixes"`
+	Largest  []LargeKey `json:"largest"`
 }
 
-// A Share is the part of a region, a prefix or a key.
-type Share struct {
-	Region, Key string
-	Value       float64
-	Elements    int
+// An Amount is the memory of some keys, with their overhead.
+type Amount struct {
+	Keys  int64 `json:"keys"`
+	Bytes int64 `json:"bytes"`
+
+	LastingKeys  int64 `json:"lasting_keys"` // those without a TTL
+	LastingBytes int64 `json:"lasting_bytes"`
+}
+
+// A Category is a region or a type.
+type Category struct {
+	Amount
+	Name string `json:"name"`
+}
+
+// A LargeKey is one of the largest keys.
+type LargeKey struct {
+	Key
+	Type string `json:"type"`
+	Size int64  `json:"size"`
+}
+
+// A Footprint is a store.Footprint.
+type Footprint struct {
+	Key     string
+	Type    string
+	Bytes   int64
+	Expires bool
+}
+
+func (f *Footprint) amount() Amount {
+	if f.Expires {
+		return Amount{Keys: 1, Bytes: f.Bytes}
+	}
+	return Amount{1, f.Bytes, 1, f.Bytes}
+}
+
+func (a *Amount) add(b Amount) {
+	a.Keys, a.Bytes = a.Keys+b.Keys, a.Bytes+b.Bytes
+	a.LastingKeys, a.LastingBytes = a.LastingKeys+b.LastingKeys, a.LastingBytes+b.LastingBytes
+}
+
+func (a Amount) times(factor float64) Amount {
+	scaled := func(n int64) int64 { return int64(float64(n)*factor + 0.5) }
+	return Amount{scaled(a.Keys), scaled(a.Bytes), scaled(a.LastingKeys), scaled(a.LastingBytes)}
 }
 
 const (
-	maxShares   = 15
-	maxScanned  = 1 << 20 // elements, over all regions
-	minScanned  = 1000    // of each region
-	maxPrefixes = 10000   // of a region; further ones are counted as other
-	sampleTime  = time.Second
+	maxRanked  = 15      // entries of a list
+	maxScanned = 1 << 20 // keys, over all regions
+	minScanned = 1000    // of each region
+	maxSources = 3       // peers that are asked in turn for their Usage
 )
 
-// Usage samples the reads of a region, or with "" of all, for a second and scans its memory.
-func (m *Monitor) Usage(ctx context.Context, region string) (u Usage, err error) {
-	release, err := acquire(ctx, m.scanning)
+// lacksKeys reports whether a node holds only a part of its databases.
+func lacksKeys(st *cache.Status) bool { return st.Order != nil && st.Order.Relays }
+
+// Usage scans a region, or with "" all, on this node. If this node lacks keys, it has a peer with all keys do that.
+func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
+	st := m.nodeStatus()
+	q, nouns := m.newInquiry(aboutUsage, &st, region), health.NounsOf(st)
+	var notes []string
+	if lacksKeys(&st) {
+		u, peer, absent := m.usageOfPeer(ctx, &st, q)
+		if u != nil {
+			u.Host = nouns.Name(peer)
+			return u, nil
+		}
+		notes = append(absent.notes(), "No host with all keys has answered, so these are only the keys that this host holds.")
+	}
+	u, err := m.scan(ctx, m.regionsFor(q))
 	if err != nil {
-		return u, err
+		return nil, err
+	}
+	u.Host, u.Notes = nouns.Name(m.name), notes
+	return u, nil
+}
+
+// usageOfPeer returns the first answer of a current copy. The primary is asked last, because it has the most work.
+func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry) (u *Usage, source string, absent absences) {
+	release, err := acquire(ctx, m.inquiring)
+	if err != nil {
+		return nil, "", nil
 	}
 	defer release()
-	regions := slices.DeleteFunc(slices.Clone(m.source.Regions()), func(r Region) bool { return region != "" && r.Name() != region })
-	u.Hottest = hottest(ctx, regions)
-	elements := make([]int, len(regions))
-	for i, r := range regions {
-		st := r.Counters()
-		elements[i] = st.Elements
-		u.Elements += st.Elements
-		u.Regions = rank(u.Regions, Share{Region: st.Region, Value: float64(st.Bytes), Elements: st.Elements})
-	}
-	for i, r := range regions {
-		if elements[i] > 0 && ctx.Err() == nil {
-			u.scan(r, elements[i], max(int(maxScanned*float64(elements[i])/float64(u.Elements)), minScanned))
+	var copies, primary []peer
+	for _, p := range m.peers() {
+		switch h := listed(st, p.Peer); {
+		case h.Primary:
+			primary = append(primary, p)
+		case h.State == cache.HostCurrent && !h.Witness:
+			copies = append(copies, p)
 		}
 	}
-	return u, ctx.Err()
+	absent = absences{}
+	for _, p := range slices.Concat(first(copies, maxSources-1), primary) {
+		a := inquire(ctx, []peer{p}, q)[0]
+		if a.err == nil && a.Insight.Usage != nil {
+			return a.Insight.Usage.bounded(), p.Peer, nil
+		}
+		absent.add(p.Peer, a.err)
+	}
+	return nil, "", absent
 }
 
-func hottest(ctx context.Context, regions []Region) (top []Share) {
-	stops := make([]func() ([]string, int), len(regions))
+func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
+	release, err := acquire(ctx, m.scanning)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	counts, all := make([]int64, len(regions)), int64(0)
 	for i, r := range regions {
-		stops[i] = r.SampleReads()
+		counts[i] = int64(r.Counters().Elements)
+		all += counts[i]
 	}
-	began := time.Now()
-	sleep.For(ctx, sampleTime)
-	for i, stop := range stops {
-		keys, weight := stop()
-		seconds, counts := time.Since(began).Seconds(), map[string]int{}
-		for _, k := range keys {
-			counts[k]++
-		}
-		for k, n := range counts {
-			if weight == 1 || n >= 4 { // fewer in a thinned sample are chance
-				top = rank(top, Share{Region: regions[i].Name(), Key: k, Value: float64(n*weight) / seconds})
-			}
+	u := new(Usage)
+	var tops []branch
+	for i, r := range regions {
+		if counts[i] > 0 {
+			tops = largestBranches(append(tops, u.addRegion(ctx, r, counts[i], max(maxScanned*counts[i]/all, minScanned))...))
 		}
 	}
-	return top
+	u.Prefixes = outline(tops)
+	for _, list := range [][]Category{u.Regions, u.Types} {
+		slices.SortFunc(list, func(a, b Category) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name)) })
+	}
+	return u.bounded(), ctx.Err()
 }
 
-func (u *Usage) scan(r Region, elements, limit int) {
-	name, prefixes, scanned, scale := r.Name(), map[string]*Share{}, 0, 1.0
-	for key, bytes := range r.Sizes {
-		if scanned == limit {
-			scale = float64(elements) / float64(scanned)
+// addRegion scans up to limit keys of a region, and returns its prefixes of the first level. The keys come shard by
+// shard, and a key's shard follows from its hash, so the first ones stand for all.
+func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []branch {
+	name, tree, types, factor := r.Name(), newPrefixTree(), []Category(nil), 1.0
+	for f := range r.Footprints {
+		if tree.root.Keys == limit || ctx.Err() != nil {
+			factor = max(float64(keys)/float64(limit), 1)
 			break
 		}
-		scanned++
-		u.Largest = rank(u.Largest, Share{Region: name, Key: key, Value: float64(bytes)})
-		prefix := prefixOf(key)
-		if len(prefixes) >= maxPrefixes && prefixes[prefix] == nil {
-			prefix = other
-		}
-		s := prefixes[prefix]
-		if s == nil {
-			s = &Share{Region: name, Key: prefix}
-			prefixes[prefix] = s
-		}
-		s.Value, s.Elements = s.Value+float64(bytes), s.Elements+1
+		tree.add(cache.KeyText(f.Key), f.amount())
+		types = addTo(types, f.Type, f.amount())
+		u.rank(name, &f)
 	}
-	u.Scanned += min(elements, limit)
-	for _, s := range prefixes {
-		s.Value, s.Elements = s.Value*scale, int(float64(s.Elements)*scale)
-		u.Prefixes = rank(u.Prefixes, *s)
+	u.Scanned += tree.root.Keys
+	u.Total.add(tree.root.times(factor))
+	u.Regions = append(u.Regions, Category{tree.root.times(factor), name})
+	for _, t := range types {
+		u.Types = addTo(u.Types, t.Name, t.times(factor))
 	}
+	return branch{node: tree.root, region: name, factor: factor}.below()
 }
 
-// prefixOf returns the group of a key, or its start up to the first separator. A separator
-// at the very start does not count: Django's keys begin with ":1:".
-func prefixOf(key string) string {
-	if group, _, ok := cache.SplitGroup(key); ok {
-		return group + "/"
-	}
-	if key = cache.KeyText(key); key != "" {
-		for _, separators := range []string{":", "/|._"} {
-			if i := strings.IndexAny(key[1:], separators); i >= 0 {
-				return key[:i+2]
-			}
+func addTo(list []Category, name string, a Amount) []Category {
+	for i := range list {
+		if list[i].Name == name {
+			list[i].add(a)
+			return list
 		}
 	}
-	return "(no prefix)"
+	return append(list, Category{a, name})
 }
 
-// rank inserts a share into a list of the largest.
-func rank(top []Share, s Share) []Share {
-	if s.Value == 0 || len(top) == maxShares && s.Value <= top[maxShares-1].Value {
-		return top
+// rank inserts a key into the list of the largest, if it belongs there.
+func (u *Usage) rank(region string, f *Footprint) {
+	if len(u.Largest) == maxRanked && f.Bytes <= u.Largest[maxRanked-1].Size {
+		return
 	}
-	i, _ := slices.BinarySearchFunc(top, s, func(a, b Share) int { return cmp.Or(cmp.Compare(b.Value, a.Value), cmp.Compare(a.Key, b.Key)) })
-	top = slices.Insert(top, i, s)
-	return top[:min(len(top), maxShares)]
+	key := LargeKey{keyIn(region, f.Key), f.Type, f.Bytes}
+	at, _ := slices.BinarySearchFunc(u.Largest, key, func(a, b LargeKey) int {
+		return cmp.Or(cmp.Compare(b.Size, a.Size), bytes.Compare(a.Bytes, b.Bytes))
+	})
+	u.Largest = first(slices.Insert(u.Largest, at, key), maxRanked)
+}
+
+// bounded cuts the lists to what is shown.
+func (u *Usage) bounded() *Usage {
+	u.Regions, u.Types, u.Largest = first(u.Regions, maxRanked), first(u.Types, maxRanked), first(u.Largest, maxRanked)
+	u.Prefixes = first(u.Prefixes, maxPrefixes)
+	return u
 }

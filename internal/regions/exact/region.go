@@ -29,6 +29,8 @@ type Config struct {
 
 	Check  func(cache.Command) error // the limits of keys and values
 	Notify func(cache.Event)         // of committed changes; must not block or call back
+	// Wrote gets the key of each put and removal that this member commits as the leader, under the same rule. It may be nil.
+	Wrote func(key string)
 
 	// Weigh estimates the heap of a key and its value. Grown is called with each change of the sum,
 	// and must not block or call back. Both may be nil.
@@ -209,8 +211,10 @@ func (r *Region) notifyLocked(e cache.Event) {
 		r.stats.Received++
 	case e.Kind == cache.Written:
 		r.stats.Puts++
+		r.wrote(e.Element.Key)
 	case e.Kind == cache.Removed:
 		r.stats.Removes++
+		r.wrote(e.Element.Key)
 	}
 	r.c.Notify(e)
 	wake(r.waiters[e.Element.Key])
@@ -218,6 +222,12 @@ func (r *Region) notifyLocked(e cache.Event) {
 		for _, waiters := range r.waiters {
 			wake(waiters)
 		}
+	}
+}
+
+func (r *Region) wrote(key string) {
+	if r.c.Wrote != nil && key != "" {
+		r.c.Wrote(key)
 	}
 }
 

@@ -123,7 +123,7 @@ func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool
 func (u *update) end(stored bool) {
 	if stored {
 		u.region.invalid.add(u.hash, u.now)
-		u.CountPuts(1)
+		u.CountPut()
 		u.region.watchers.NotifyKey(u.Entry.Key())
 	}
 	u.region.mem.Unlock(u.hash)

@@ -30,7 +30,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	if stored {
 		r.invalid.add(hash, now)
-		r.countPut(c.Origin, hash)
+		r.countPut(c.Origin, c.Key, hash)
 	}
 	r.mem.Unlock(hash)
 
@@ -131,11 +131,11 @@ func (r *Region) storePut(c *cache.Command, w *store.Write, rec *store.Record) c
 }
 
 // countPut needs the lock of the key.
-func (r *Region) countPut(o cache.Origin, hash uint64) {
+func (r *Region) countPut(o cache.Origin, key string, hash uint64) {
 	switch {
 	case merge.FromPeer(o):
 		r.mem.CountReceived()
 	case o == cache.Application || o == cache.LocalOnly:
-		r.mem.CountPut(hash)
+		r.mem.CountPut(key, hash)
 	}
 }

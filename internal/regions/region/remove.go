@@ -48,7 +48,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 		return r.removeForeign(c, &w)
 	}
 	stamp := r.clock.Next(now)
-	r.mem.CountRemoval()
+	r.mem.CountRemoval(c.Key)
 	return r.storeRemoval(c, &w, stamp, store.OwnAttr(c.Attr))
 }
 

@@ -24,7 +24,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		turn := r.clock.Begin()
 		defer r.clock.End(turn)
 		stamp = r.clock.Next(now)
-		r.mem.CountRemoval()
+		r.mem.CountRangeRemoval()
 	}
 	r.invalidateAll(now)
 

@@ -51,8 +51,13 @@ func (c *Cursor) Touch(now int64) { c.table.touch(c.shard, c.Entry, now) }
 // CountEdits counts writes that have read the value. They are accesses, but no hits.
 func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
 
-// CountPuts counts writes.
-func (c *Cursor) CountPuts(n uint64) { c.shard.puts += n }
+// CountPut counts a write of the entry.
+func (c *Cursor) CountPut() {
+	c.shard.puts++
+	if c.table.writeSampler.active() {
+		c.table.writeSampler.Note(c.Entry.Key())
+	}
+}
 
 // Live reports whether the key has a value, which may have expired.
 func (c *Cursor) Live() bool { return c.Entry != nil && c.Entry.HasValue() }

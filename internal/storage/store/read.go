@@ -3,8 +3,6 @@
 package store
 
 import (
-	"io"
-
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/storage/collection"
@@ -191,23 +189,4 @@ func (t *Table) View(now int64, key string, kind collection.Kind, f func(*collec
 	t.touch(s, e, now)
 	c.View(f)
 	return true
-}
-
-// Sizes yields the key of each element in memory with the bytes of key and value. It notes
-// no access. yield must not call back. A key that is removed and put again meanwhile may come twice.
-func (t *Table) Sizes(yield func(key string, bytes int) bool) {
-	var ended error
-	visit := func(e *Entry) {
-		if ended != nil || !isLive(e.state) {
-			return
-		}
-		more := yield(e.Key(), int(e.Size()))
-		if !more {
-			ended = io.EOF
-		}
-	}
-	t.Walk(visit, func() error {
-		t.PaceWalk()
-		return ended
-	})
 }

@@ -10,23 +10,23 @@ import (
 	"sync/atomic"
 )
 
-// Limits of the keys that a readSampler holds.
+// Limits of the keys that a keySample holds.
 const (
-	maxSampled      = 1024
+	maxSampled      = 4096
 	maxSampledBytes = 256 << 10
 )
 
-// A readSampler keeps a uniform sample of the keys that are read. Whenever it is full it
+// A keySample keeps a uniform sample of the keys that are noted. Whenever it is full it
 // drops half of them and halves its rate, so its cost hardly grows with the load.
-type readSampler struct {
-	mask atomic.Uint32 // one read in mask+1 is kept
+type keySample struct {
+	mask atomic.Uint32 // one key in mask+1 is kept
 
 	mu    sync.Mutex // guards the fields below
 	keys  []string
 	bytes int
 }
 
-func (s *readSampler) note(key string) {
+func (s *keySample) note(key string) {
 	if rand.Uint32()&s.mask.Load() != 0 {
 		return
 	}
@@ -47,15 +47,15 @@ func (s *readSampler) note(key string) {
 	})
 }
 
-// A Sampler samples the keys that are read. The zero value is idle.
+// A Sampler samples the keys of reads or of writes. The zero value is idle, and then costs each of them one load.
 type Sampler struct {
-	current atomic.Pointer[readSampler] // nil unless a sample is being taken
+	current atomic.Pointer[keySample] // nil unless a sample is being taken
 }
 
-// Start samples the keys of reads until stop is called, which returns the sample and the number of
-// reads that each of its keys stands for. A second call ends the first sample.
+// Start samples keys until stop is called, which returns the sample and the number of
+// accesses that each of its keys stands for. A second call ends the first sample.
 func (s *Sampler) Start() (stop func() (keys []string, weight int)) {
-	sample := new(readSampler)
+	sample := new(keySample)
 	s.current.Store(sample)
 	return func() ([]string, int) {
 		s.current.CompareAndSwap(sample, nil)
@@ -70,7 +70,10 @@ func (s *Sampler) active() bool { return s.current.Load() != nil }
 // Sampler returns that of the table's reads.
 func (t *Table) Sampler() *Sampler { return &t.sampler }
 
-// Note counts a read of a key, which it does not keep.
+// WriteSampler returns that of the puts and removals which this node carries out.
+func (t *Table) WriteSampler() *Sampler { return &t.writeSampler }
+
+// Note counts an access of a key, which it does not keep.
 func (s *Sampler) Note(key string) {
 	if current := s.current.Load(); current != nil {
 		current.note(key)

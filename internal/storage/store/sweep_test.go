@@ -20,11 +20,6 @@ func TestPassesLetWritersIn(t *testing.T) {
 			}
 			g.Reap(math.MaxUint64, func(*Record) { visit() })
 		},
-		"Sizes": func(g *fixture, visit func()) {
-			for range g.Sizes {
-				visit()
-			}
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := open(t, Config{Policy: ByStamp, Shards: 1, MaxObjects: 10 * keys, MaxTombstones: 10 * keys})

@@ -27,24 +27,25 @@ const (
 // lock of its key from Peek to Store or Drop, and calls Evict after unlocking: until then the table
 // may be over its bounds. Methods that are given a shard need its lock.
 type Table struct {
-	policy      Policy
-	maxObjects  int   // < 0: unbounded
-	maxBytes    int64 // ≤ 0: unbounded
-	maxDead     int64 // tombstones
-	seed        uint64
-	hooks       Hooks
-	order       Order // may be nil
-	attrs       *Attributes
-	class       class
-	marker      string
-	sampler     Sampler              // beside the fields that Get reads anyway
-	budget      *Budget              // never nil
-	hasCopies   bool                 // what is evicted is still on a disk, in a remote tier, or at its source
-	rule        atomic.Pointer[rule] // never nil
-	hadVolatile atomic.Bool          // an element has had a lifetime
-	marked      atomic.Bool          // see Marked
-	shards      []shard              // a power of two of them
-	traits      traitCache           // also keeps what every read needs out of the cache line of the counters
+	policy       Policy
+	maxObjects   int   // < 0: unbounded
+	maxBytes     int64 // ≤ 0: unbounded
+	maxDead      int64 // tombstones
+	seed         uint64
+	hooks        Hooks
+	order        Order // may be nil
+	attrs        *Attributes
+	class        class
+	marker       string
+	sampler      Sampler // beside the fields that Get reads anyway
+	writeSampler Sampler
+	budget       *Budget              // never nil
+	hasCopies    bool                 // what is evicted is still on a disk, in a remote tier, or at its source
+	rule         atomic.Pointer[rule] // never nil
+	hadVolatile  atomic.Bool          // an element has had a lifetime
+	marked       atomic.Bool          // see Marked
+	shards       []shard              // a power of two of them
+	traits       traitCache           // also keeps what every read needs out of the cache line of the counters
 
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
@@ -417,10 +418,19 @@ func (t *Table) Counts() (live, dead int, bytes int64) {
 }
 
 // CountPut counts a put. The caller has locked the key.
-func (t *Table) CountPut(hash uint64) { t.shard(hash).puts++ }
+func (t *Table) CountPut(key string, hash uint64) {
+	t.shard(hash).puts++
+	t.writeSampler.Note(key)
+}
 
-// CountRemoval counts a removal by this node.
-func (t *Table) CountRemoval() { t.removals.Add(1) }
+// CountRemoval counts the removal of a key by this node.
+func (t *Table) CountRemoval(key string) {
+	t.removals.Add(1)
+	t.writeSampler.Note(key)
+}
+
+// CountRangeRemoval counts a removal of many keys by this node.
+func (t *Table) CountRangeRemoval() { t.removals.Add(1) }
 
 // CountReceived counts a change by another node.
 func (t *Table) CountReceived() { t.received.Add(1) }

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
@@ -18,14 +19,14 @@ import (
 )
 
 // answer handles an inspection request.
-func (in *Inspector) answer(ctx context.Context, q *request) (*response, error) {
+func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*response, error) {
 	if q.Kind == kindSettle {
 		ctx, cancel := context.WithTimeout(ctx, settlePatience)
 		defer cancel()
 		return &response{}, in.delivered(ctx)
 	}
 	if q.Kind == kindHistory && in.own.History != nil {
-		a, err := in.own.History(q.History)
+		a, err := in.own.History(ctx, asker, q.History)
 		return &response{History: a}, err
 	}
 	if q.Kind == kindSurvey {
@@ -144,7 +145,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 	}
 	in.mesh.Go(func(ctx context.Context) {
 		defer pending.Add(-1)
-		a, err := in.answer(ctx, &q)
+		a, err := in.answer(ctx, l.Role(), &q)
 		if err != nil {
 			a = &response{Error: err.Error()}
 		}

@@ -31,8 +31,8 @@ type Config struct {
 	// Probe sends, listens and dials for a while, and returns which members this endpoint
 	// receives from and reaches; see Inspector.Survey.
 	Probe func(ctx context.Context) cache.Surveyed
-	// History answers Inspector.History of a peer; both are JSON.
-	History func(request []byte) ([]byte, error)
+	// History answers Inspector.History of a peer that has a role; request and answer are JSON.
+	History func(ctx context.Context, asker role.Role, request []byte) ([]byte, error)
 	// Hosts returns the agreed list of hosts of a region, or nil if it has none. It may be nil.
 	Hosts func(region string) []Host
 	// Committed waits until the changes that do not travel by the mesh's log are on all copies. It may be nil.

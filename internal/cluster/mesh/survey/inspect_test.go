@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"
 )
@@ -27,8 +28,10 @@ type station struct {
 
 func register(s *meshtest.Station) *station {
 	return &station{s, New(s.Mesh, Config{
-		Probe:   func(context.Context) cache.Surveyed { return cache.Surveyed{} },
-		History: func(query []byte) ([]byte, error) { return fmt.Appendf(nil, "[%s,%d]", query, uint64(s.ID())), nil },
+		Probe: func(context.Context) cache.Surveyed { return cache.Surveyed{} },
+		History: func(_ context.Context, _ role.Role, query []byte) ([]byte, error) {
+			return fmt.Appendf(nil, "[%s,%d]", query, uint64(s.ID())), nil
+		},
 	})}
 }
 

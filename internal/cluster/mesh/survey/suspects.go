@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/role"
 )
 
 func (v *verifying) lacking(member *cache.VerifyMember, err error) {
@@ -87,7 +88,7 @@ func (v *verifying) settled(ctx context.Context) (why []string) {
 	defer cancel()
 	errs := make([]error, 1+len(v.links))
 	var all sync.WaitGroup
-	all.Go(func() { _, errs[0] = v.in.answer(ctx, &request{Kind: kindSettle}) })
+	all.Go(func() { _, errs[0] = v.in.answer(ctx, role.Full, &request{Kind: kindSettle}) })
 	for i, l := range v.links {
 		all.Go(func() { _, errs[1+i] = v.in.inspect(ctx, l, request{Kind: kindSettle}) })
 	}

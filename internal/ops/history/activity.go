@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"lateral/internal/base/sleep"
+)
+
+// Activity says which keys the clients of all hosts use most.
+type Activity struct {
+	Reads, Writes Traffic
+	Hosts         int      // that have contributed
+	Notes         []string // hosts that have not, and why
+}
+
+// Traffic is the reads or the writes of a second. A write counts where it is carried out, and not on the copies.
+type Traffic struct {
+	Rate float64   `json:"rate"`           // per second, of all keys
+	Keys []BusyKey `json:"keys,omitempty"` // the busiest first
+}
+
+// A BusyKey is a key with its part of some Traffic.
+type BusyKey struct {
+	Key
+	Rate  float64    `json:"rate"`
+	Hosts []HostRate `json:"-"` // the busiest first
+}
+
+// A HostRate is the part of one host in the rate of a key.
+type HostRate struct {
+	Host string  `json:"host"`
+	Rate float64 `json:"rate"`
+}
+
+// A sample is the traffic of one node.
+type sample struct {
+	Reads  Traffic `json:"reads"`
+	Writes Traffic `json:"writes"`
+}
+
+const (
+	sampleTime = time.Second
+	// maxBusy is more than is shown, since a key may lead the sum and be far from the top on each host.
+	maxBusy = 4 * maxRanked
+	// minSightings is how often a key must be in a thinned sample to be more than chance.
+	minSightings = 4
+	maxRate      = 1e12 // that is believed of a peer, and keeps sums finite
+)
+
+// Activity has all hosts sample the keys of a region, or with "" of all, for a second. Outside a sample nothing is counted.
+func (m *Monitor) Activity(ctx context.Context, region string) (Activity, error) {
+	st := m.nodeStatus()
+	parts, notes, err := m.gather(ctx, &st, m.newInquiry(aboutActivity, &st, region))
+	if err != nil {
+		return Activity{}, err
+	}
+	a := Activity{Notes: notes}
+	var reads, writes trafficSum
+	for _, p := range parts {
+		if p.Activity != nil {
+			a.Hosts++
+			reads.add(p.host, p.Activity.Reads)
+			writes.add(p.host, p.Activity.Writes)
+		}
+	}
+	a.Reads, a.Writes = reads.result(), writes.result()
+	return a, nil
+}
+
+func (m *Monitor) sample(ctx context.Context, regions []Region) (*sample, error) {
+	release, err := acquire(ctx, m.sampling)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	var reads, writes []func() ([]string, int)
+	for _, r := range regions {
+		reads, writes = append(reads, r.SampleReads()), append(writes, r.SampleWrites())
+	}
+	began := time.Now()
+	sleep.For(ctx, sampleTime)
+	var s sample
+	for i, r := range regions {
+		s.Reads.count(r.Name(), reads[i], began)
+		s.Writes.count(r.Name(), writes[i], began)
+	}
+	return &s, ctx.Err()
+}
+
+// count ends the sample of a region, and adds it.
+func (t *Traffic) count(region string, stop func() (keys []string, weight int), began time.Time) {
+	keys, weight := stop()
+	each := float64(weight) / time.Since(began).Seconds()
+	sightings := map[string]int{}
+	for _, key := range keys {
+		sightings[key]++
+		t.Rate += each
+	}
+	for key, n := range sightings {
+		if weight == 1 || n >= minSightings {
+			t.Keys = append(t.Keys, BusyKey{Key: keyIn(region, key), Rate: float64(n) * each})
+		}
+	}
+	t.keepBusiest(maxBusy)
+}
+
+func (t *Traffic) keepBusiest(n int) {
+	slices.SortFunc(t.Keys, func(a, b BusyKey) int {
+		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Region, b.Region), bytes.Compare(a.Bytes, b.Bytes))
+	})
+	t.Keys = first(t.Keys, n)
+}
+
+// A trafficSum adds up the Traffic of hosts.
+type trafficSum struct {
+	Traffic
+	index map[[2]string]int // of Keys, by region and key
+}
+
+func (s *trafficSum) add(host string, t Traffic) {
+	if s.index == nil {
+		s.index = map[[2]string]int{}
+	}
+	believed := func(rate float64) float64 { return min(max(rate, 0), maxRate) }
+	s.Rate += believed(t.Rate)
+	for _, k := range first(t.Keys, maxBusy) {
+		id := [2]string{k.Region, string(k.Bytes)}
+		at, known := s.index[id]
+		if !known {
+			at = len(s.Keys)
+			s.index[id], s.Keys = at, append(s.Keys, BusyKey{Key: k.Key})
+		}
+		sum := &s.Keys[at]
+		sum.Rate += believed(k.Rate)
+		sum.Hosts = append(sum.Hosts, HostRate{host, believed(k.Rate)})
+	}
+}
+
+func (s *trafficSum) result() Traffic {
+	s.keepBusiest(maxRanked)
+	for _, k := range s.Keys {
+		slices.SortStableFunc(k.Hosts, func(a, b HostRate) int { return cmp.Compare(b.Rate, a.Rate) })
+	}
+	return s.Traffic
+}

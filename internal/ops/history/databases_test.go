@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/ops/history"
+	testcluster "lateral/internal/testutil/cluster"
+)
+
+func busyText(t history.Traffic) string {
+	text := fmt.Sprint(t.Rate, ":")
+	for _, k := range t.Keys {
+		text += fmt.Sprintf(" %s %s %v %v", k.Region, k.Bytes, k.Rate, k.Hosts)
+	}
+	return text
+}
+
+// A read counts on its host, and a write once, although every host applies it.
+func TestActivityOfAllHosts(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		primary, other := s.Client(1), s.Client(2)
+		primary.Expect("OK", "MSET", "page", "p", "price", "7")
+		sent := make(chan struct{})
+		time.AfterFunc(100*time.Millisecond, func() {
+			defer close(sent)
+			for i := range 5 {
+				other.Do("GET", "page")
+				other.Do("RPUSH", "jobs", fmt.Sprint(i))
+			}
+			for _, key := range []string{"page", "price", "price"} {
+				primary.Do("GET", key)
+			}
+			primary.Do("INCR", "n")
+			other.Do("DEL", "n")
+		})
+		a, err := s.Nodes[1].History().Activity(s.T.Context(), "")
+		<-sent
+		if got := busyText(a.Reads); err != nil || got != "8: RespDB0 page 6 [{h2 5} {h1 1}] RespDB0 price 2 [{h1 2}]" {
+			s.T.Errorf("reads: %s, %v", got, err)
+		}
+		if got := busyText(a.Writes); got != "7: RespDB0 jobs 5 [{h1 5}] RespDB0 n 2 [{h1 2}]" {
+			s.T.Errorf("writes: %s", got)
+		}
+	})
+}
+
+func TestUsageByTypeAndTTL(t *testing.T) {
+	runSite(t, testcluster.Options{}, func(s site) {
+		c := s.Client(2)
+		c.Expect("OK", "SET", "cart:1", strings.Repeat("x", 9000), "EX", "60")
+		c.Expect("OK", "SET", "cart:2", strings.Repeat("x", 2000))
+		c.Expect("#1", "HSET", "user:1", "name", "n")
+		u, err := s.Nodes[2].History().Usage(s.T.Context(), "")
+		if err != nil {
+			s.T.Fatal(err)
+		}
+		var got []string
+		for _, c := range slices.Concat(u.Regions, u.Types) {
+			got = append(got, fmt.Sprintf("%s %d/%d", c.Name, c.LastingKeys, c.Keys))
+		}
+		for _, p := range u.Prefixes {
+			got = append(got, fmt.Sprintf("%s %d", p.Text, p.Depth))
+		}
+		if got := strings.Join(got, ", "); got != "RespDB0 2/3, string 1/2, hash 1/1, cart: 0, cart:1 1, cart:2 1, user:1 0" {
+			s.T.Error(got)
+		}
+		if largest := u.Largest[0]; string(largest.Bytes) != "cart:1" || largest.Size < 9000 || largest.Size != u.Total.Bytes-u.Total.LastingBytes {
+			s.T.Errorf("%+v of %+v", largest, u.Total)
+		}
+	})
+}
+
+// The old primary learns of the change only after the cut, which makes no second event.
+func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
+	runSite(t, testcluster.Options{Hosts: 3}, func(s site) {
+		time.Sleep(5 * time.Second)
+		old := s.AwaitPrimary()
+		s.Isolate(old)
+		time.Sleep(time.Minute)
+		s.Heal()
+		s.awaitHealthy()
+		time.Sleep(5 * time.Second)
+		tl, err := s.Nodes[old].History().Timeline(s.T.Context(), history.Selection{Span: 300})
+		events := slices.DeleteFunc(tl.Events, func(f history.Finding) bool { return f.Kind != "primary" })
+		want := fmt.Sprintf("h%d became the primary in place of h%d", s.AwaitPrimary(), old)
+		if err != nil || len(events) != 1 || events[0].Saw != want || len(events[0].Members) != 2 {
+			s.T.Errorf("%+v, %v; want %s", events, err, want)
+		}
+	})
+}

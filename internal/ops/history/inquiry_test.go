@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/coherence"
+	"lateral/internal/base/role"
+)
+
+// A holder is a node with one region, each of whose keys takes 100 bytes, and is read once in a sample.
+type holder struct {
+	fake
+	region string
+	keys   int
+	order  *cache.OrderStatus
+}
+
+func (h *holder) Regions() []Region            { return []Region{h} }
+func (h *holder) Name() string                 { return h.region }
+func (h *holder) Mode() coherence.Mode         { return coherence.Ordered }
+func (h *holder) Status() cache.Status         { return cache.Status{Order: h.order} }
+func (h *holder) Counters() cache.RegionStatus { return cache.RegionStatus{Elements: h.keys} }
+
+func (h *holder) Footprints(yield func(Footprint) bool) {
+	for i := 0; i < h.keys && yield(Footprint{"k", "string", 100, i%4 > 0}); i++ {
+	}
+}
+
+func (h *holder) SampleReads() func() ([]string, int) {
+	return func() ([]string, int) { return slices.Repeat([]string{"k"}, h.keys), 1 }
+}
+
+func (h *holder) SampleWrites() func() ([]string, int) {
+	return func() ([]string, int) { return nil, 1 }
+}
+
+func (h *holder) link(name string, ask func(context.Context, []byte) ([]byte, error)) {
+	h.links = append(h.links, Link{Peer: name, Node: cache.NodeID(len(h.links) + 2), Ask: ask})
+}
+
+// linkWith adds a peer that takes this node for one with a role, and has one client.
+func (h *holder) linkWith(name string, peer *holder, as role.Role) {
+	m := New(name, "1", peer)
+	m.ShareClients(func(int) any { return name })
+	h.link(name, func(ctx context.Context, request []byte) ([]byte, error) { return m.AnswerPeer(ctx, as, request) })
+}
+
+func TestMissingSharesAreNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: []cache.HostStatus{{Name: "a/s"}, {Name: "off/s"}, {Name: "witness/s", Witness: true}}}}
+		h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
+		h.linkWith("strict/s", &holder{region: "R", keys: 4}, role.Witness)
+		h.link("old/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // as 7ef80dee answers
+		a, err := New("a/s", "1", h).Activity(t.Context(), "")
+		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from old/s: " + errEarlier.Error(), "No data from off/s: no link"}
+		if err != nil || a.Hosts != 2 || a.Reads.Keys[0].Rate != 3 || !slices.Equal(a.Notes, want) {
+			t.Errorf("%+v, %v", a, err)
+		}
+	})
+}
+
+func TestOtherServicesKeepTheirKeysAndClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &holder{region: "R"}
+		h.linkWith("b/s", &holder{region: "R", keys: 1}, role.Full)
+		h.linkWith("b/other", &holder{region: "Secrets", keys: 1, order: new(cache.OrderStatus)}, role.Full)
+		m := New("a/s", "1", h)
+		check := func(keys, clients int) {
+			t.Helper()
+			a, _ := m.Activity(t.Context(), "")
+			hosts, _, _ := m.Clients(t.Context())
+			if len(a.Reads.Keys) != keys || len(hosts) != 1+clients {
+				t.Errorf("%+v, %q", a.Reads, hosts)
+			}
+		}
+		check(1, 1)
+		h.order = new(cache.OrderStatus) // it is a host of the same databases now
+		check(2, 2)
+	})
+}
+
+func TestUsageComesFromAHostWithAllKeys(t *testing.T) {
+	hosts := []cache.HostStatus{{Name: "b/s", State: cache.HostCurrent, Primary: true}, {Name: "c/s", State: cache.HostCurrent}, {Name: "d/s", State: cache.HostBehind}}
+	h, copied := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: hosts}}, &holder{region: "R", keys: 3}
+	h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
+	h.linkWith("c/s", copied, role.Full)
+	h.linkWith("d/s", &holder{region: "R", keys: 4}, role.Full)
+	m := New("a/s", "1", h)
+	check := func(want string) {
+		t.Helper()
+		u, err := m.Usage(t.Context(), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprintf("%s %d keys, %d notes", u.Host, u.Total.Keys, len(u.Notes)); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+	check("a/s 1 keys, 0 notes")
+	h.order.Relays = true
+	check("c/s 3 keys, 0 notes")
+	copied.order = &cache.OrderStatus{Relays: true}
+	check("b/s 2 keys, 0 notes")
+	h.links = nil
+	check("a/s 1 keys, 1 notes")
+}
+
+func TestUsageIsExtrapolated(t *testing.T) {
+	const keys = 4 * maxScanned
+	u, err := New("a/s", "1", &holder{region: "R", keys: keys}).Usage(t.Context(), "")
+	want := Amount{keys, 100 * keys, keys / 4, 100 * keys / 4}
+	if err != nil || u.Scanned != maxScanned || u.Total != want || u.Types[0].Amount != want || u.Prefixes[0].Amount != want {
+		t.Errorf("%+v, %v", u, err)
+	}
+}
+
+func TestClientsFitAFrame(t *testing.T) {
+	m := New("a/s", "1", &holder{})
+	m.ShareClients(func(most int) any { return make([]byte, most*maxClientBytes/100) })
+	if size := len(m.clientsFor(&inquiry{Service: "s", Most: 1 << 30})); size == 0 || size > maxClientBytes {
+		t.Errorf("%d bytes", size)
+	}
+}
+
+// fuzzInquiries takes data as an inquiry of a peer, and as its insight.
+func fuzzInquiries(t *testing.T, data []byte) {
+	h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Relays: true, Hosts: []cache.HostStatus{{Name: "b/s", Primary: true}}}}
+	h.link("b/s", func(context.Context, []byte) ([]byte, error) { return data, nil })
+	m := New("a/s", "1", h)
+	began := time.Now()
+	m.AnswerPeer(t.Context(), role.Full, data) // it may be refused
+	if took := time.Since(began); took > sampleTime {
+		t.Errorf("the answer takes %v", took)
+	}
+	a, activityErr := m.Activity(t.Context(), "")
+	u, usageErr := m.Usage(t.Context(), "")
+	if _, err := json.Marshal([]any{a, u}); err != nil || activityErr != nil || usageErr != nil {
+		t.Error(err, activityErr, usageErr)
+	}
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+)
+
+// newPrimary returns an event if the primary is another host than the last one that this node has known.
+func (r *recorder) newPrimary(order *cache.OrderStatus) (event Finding, changed bool) {
+	if order == nil {
+		return event, false
+	}
+	at := slices.IndexFunc(order.Hosts, func(h cache.HostStatus) bool { return h.Primary })
+	if at < 0 {
+		return event, false
+	}
+	is, was := order.Hosts[at].Name, r.primary
+	r.primary = is
+	if was == "" || was == is {
+		return event, false
+	}
+	return Finding{Kind: kindPrimary, Subject: is, Saw: textfmt.Host(is) + " became the primary in place of " + textfmt.Host(was)}, true
+}
+
+// withoutLateNews drops the events of hosts that were cut off, and have learned of a new primary after the others.
+// The events are in the order of time.
+func withoutLateNews(events []Finding) []Finding {
+	kept, primary := events[:0], ""
+	for _, e := range events {
+		if e.Kind == kindPrimary {
+			if e.Subject == primary {
+				continue
+			}
+			primary = e.Subject
+		}
+		kept = append(kept, e)
+	}
+	return kept
+}
