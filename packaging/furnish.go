@@ -12,8 +12,8 @@ import (
 
 // shown are the files of the module that are in a package as documentation, at
 // the same place below /usr/share/doc/lateral.
-var shown = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*.png", "docs/*/*.svg", "benchmarks/results/*.txt", "contrib/*/*.*",
-	"contrib/container/Containerfile", "contrib/helm/lateral/*.*", "contrib/helm/lateral/templates/*"}
+var shown = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*.png", "docs/*/*.svg", "benchmarks/results/*.txt", "benchmarks/results/*.md",
+	"contrib/*/*.*", "contrib/container/Containerfile", "contrib/helm/lateral/*.*", "contrib/helm/lateral/templates/*"}
 
 // installed are the files of this directory that nfpm.yaml names.
 var installed = []string{"lateral.service", "lateral.socket", "lateral@.service", "lateral@.socket", "system-lateral.slice", "flags",

@@ -36,24 +36,24 @@ func (j *clusterJob) compareLarge() error {
 	small, smallErr := j.runPhases(j.lateral, j.keys/10, func(string) bool { return false })
 	ours, ourErr := j.runPhases(j.lateral, j.keys, j.chosen)
 	theirs, theirErr := j.runPhases(rival, j.keys, j.chosen)
-	row := func(title, unit, rival string, ours, theirs float64, g goal) {
-		j.report(result{title: title, unit: unit, rival: rival, ours: ours, theirs: theirs, ratio: ours / theirs, goal: g, failed: ours == 0 || theirs == 0})
+	row := func(title, unit, rival string, ours, theirs float64) {
+		j.report(result{title: title, unit: unit, rival: rival, ours: ours, theirs: theirs, ratio: ours / theirs, failed: ours == 0 || theirs == 0})
 	}
 	for _, p := range phases {
 		if j.chosen(p.name) {
-			row("longest wait: "+p.title, "ms", rival.name, harness.Micros(ours[p.name].longestWait)/1000, harness.Micros(theirs[p.name].longestWait)/1000, shortWait)
+			row("longest wait: "+p.title, "ms", rival.name, harness.Micros(ours[p.name].longestWait)/1000, harness.Micros(theirs[p.name].longestWait)/1000)
 		}
 	}
 	if j.chosen(fill) {
-		row("filling an empty host", "s", rival.name, ours[fill].took.Seconds(), theirs[fill].took.Seconds(), atMost(1.5))
+		row("filling an empty host", "s", rival.name, ours[fill].took.Seconds(), theirs[fill].took.Seconds())
 	}
 	if j.chosen(growth) {
 		n, many, few := float64(j.keys), figure(float64(j.keys)), "at "+figure(float64(j.keys/10))
 		perKey, bytesPerKey := harness.Micros(ours[growth].took)/n, float64(ours[growth].grown)/n
-		row("writing "+many+" keys", "s", rival.name, ours[growth].took.Seconds(), theirs[growth].took.Seconds(), goal{})
-		row("resident memory per key", "B", rival.name, bytesPerKey, float64(theirs[growth].grown)/n, goal{})
-		row("time per key at "+many, "µs", few, perKey, harness.Micros(small[growth].took)/(n/10), atMost(1.25))
-		row("memory per key at "+many, "B", few, bytesPerKey, float64(small[growth].grown)/(n/10), atMost(1.25))
+		row("writing "+many+" keys", "s", rival.name, ours[growth].took.Seconds(), theirs[growth].took.Seconds())
+		row("resident memory per key", "B", rival.name, bytesPerKey, float64(theirs[growth].grown)/n)
+		row("time per key at "+many, "µs", few, perKey, harness.Micros(small[growth].took)/(n/10))
+		row("memory per key at "+many, "B", few, bytesPerKey, float64(small[growth].grown)/(n/10))
 	}
 	return errors.Join(smallErr, ourErr, theirErr)
 }

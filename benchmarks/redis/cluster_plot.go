@@ -15,7 +15,7 @@ const (
 	plotWidth, barsLeft, barsWidth = 760, 250, 420
 	lineHeight                     = 22
 
-	metColor, missedColor, rivalColor = "#1f6fb5", "#d9730d", "#a6adb5"
+	aheadColor, behindColor, rivalColor = "#1f6fb5", "#d9730d", "#a6adb5"
 )
 
 // A canvas is an SVG image that grows downwards.
@@ -43,7 +43,7 @@ func svgImage(width, height int, elements string) string {
 }
 
 func (c *canvas) rates(rows []result) {
-	c.heading("Rate on the slowest host; the line is the server's. Orange misses its goal.")
+	c.heading("Rate on the slowest host; the line is the server's. Orange is behind it.")
 	most := 1.0
 	for _, r := range rows {
 		most = max(most, r.ratio)
@@ -74,10 +74,10 @@ func (c *canvas) waits(rows []result) {
 }
 
 func (r result) color() string {
-	if r.fallsShort() {
-		return missedColor
+	if r.isBehind() {
+		return behindColor
 	}
-	return metColor
+	return aheadColor
 }
 
 func (c *canvas) heading(text string) {

@@ -79,7 +79,7 @@ func (j *clusterJob) compareRates(w workload) error {
 func compareSeries(w workload, hosts, servers []*series) result {
 	slowest, fastest := slices.MinFunc(hosts, byRate), slices.MaxFunc(servers, byRate)
 	dearest, cheapest := slices.MaxFunc(hosts, byCPU), slices.MinFunc(servers, byCPU)
-	return result{title: w.title, unit: perSecond, goal: w.goal, rival: fastest.system.name,
+	return result{title: w.title, unit: perSecond, rival: fastest.system.name,
 		ours: harness.Median(slowest.rates), theirs: harness.Median(fastest.rates),
 		ratio: harness.Ratio(slowest.rates, fastest.rates), onPrimary: harness.Ratio(hosts[0].rates, fastest.rates),
 		cpu: harness.Median(dearest.cpu), cpuRatio: harness.Ratio(dearest.cpu, cheapest.cpu)}

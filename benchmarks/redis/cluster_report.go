@@ -21,7 +21,7 @@ const (
 
 var clusterSection = harness.Section{Name: "cluster", Command: "go run ./benchmarks/redis cluster -write"}
 
-var resultHead = []string{"on the slowest host", "Lateral", "beside", "ratio", "on the primary", "CPU ratio", "goal"}
+var resultHead = []string{"on the slowest host", "Lateral", "beside", "ratio", "on the primary", "CPU ratio"}
 
 // A result is a row of the table. A figure that it lacks is 0.
 type result struct {
@@ -29,44 +29,26 @@ type result struct {
 	ours, theirs       float64
 	ratio, onPrimary   float64
 	cpu, cpuRatio      float64 // µs per operation, and its ratio
-	goal               goal
 	failed             bool
 }
 
-// A goal is what a row is to reach. The zero goal is none.
-type goal struct {
-	text string
-	met  func(result) bool
+// isBehind reports whether the server has the better figure.
+func (r result) isBehind() bool {
+	if r.unit == perSecond {
+		return r.ratio < 1
+	}
+	return r.ours > r.theirs
 }
-
-func atLeast(ratio float64) goal {
-	return goal{fmt.Sprint("≥ ", ratio), func(r result) bool { return r.ratio >= ratio }}
-}
-
-func atMost(ratio float64) goal {
-	return goal{fmt.Sprint("≤ ", ratio), func(r result) bool { return r.ratio <= ratio }}
-}
-
-func cpuAtMost(ratio float64) goal {
-	return goal{fmt.Sprint("CPU ≤ ", ratio), func(r result) bool { return r.cpuRatio <= ratio }}
-}
-
-var shortWait = goal{"100 ms or ≤ 1", func(r result) bool { return r.ours <= max(100, r.theirs) }}
-
-func (r result) fallsShort() bool { return r.goal.met != nil && !r.goal.met(r) }
 
 func (r result) cells() []string {
 	if r.failed {
-		return []string{r.title, "**failed**", "", "", "", "", r.goal.text}
+		return []string{r.title, "**failed**", "", "", "", ""}
 	}
-	onPrimary, cpu, verdict := "", "", r.goal.text
+	onPrimary, cpu := "", ""
 	if r.unit == perSecond {
 		onPrimary, cpu = harness.Fixed(r.onPrimary, 2), fmt.Sprintf("%.2f (%s µs)", r.cpuRatio, figure(r.cpu))
 	}
-	if r.fallsShort() {
-		verdict += ", **missed**"
-	}
-	return []string{r.title, r.amount(r.ours), r.amount(r.theirs) + ", " + r.rival, harness.Fixed(r.ratio, 2), onPrimary, cpu, verdict}
+	return []string{r.title, r.amount(r.ours), r.amount(r.theirs) + ", " + r.rival, harness.Fixed(r.ratio, 2), onPrimary, cpu}
 }
 
 func (r result) amount(v float64) string {

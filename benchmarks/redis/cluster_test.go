@@ -23,9 +23,9 @@ func TestWorstHostStandsBesideBestServer(t *testing.T) {
 	of := func(name string, rate, cpu float64) *series {
 		return &series{system: &system{product: product{name: name}}, rates: []float64{rate}, cpu: []float64{cpu}}
 	}
-	r := compareSeries(workload{title: "SET", goal: atLeast(1)},
+	r := compareSeries(workload{title: "SET"},
 		[]*series{of("", 300, 12), of("", 100, 9)}, []*series{of("Redis", 150, 4), of("Valkey", 200, 6)})
-	if got, want := strings.Join(r.cells(), "|"), "SET|100/s|200/s, Valkey|0.50|1.50|3.00 (12 µs)|≥ 1, **missed**"; got != want {
+	if got, want := strings.Join(r.cells(), "|"), "SET|100/s|200/s, Valkey|0.50|1.50|3.00 (12 µs)"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -46,16 +46,16 @@ func TestPublishReplacesOnlyTheTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	results := []result{{title: "a <rate>", unit: perSecond, ratio: 2}, {title: "a wait", unit: "ms", ours: 150, theirs: 120, goal: shortWait}}
+	results := []result{{title: "a <rate>", unit: perSecond, ratio: 2}, {title: "a wait", unit: "ms", ours: 150, theirs: 120}}
 	if err := publish(root, results, "Conditions."); err != nil {
 		t.Fatal(err)
 	}
 	text, _ := os.ReadFile(filepath.Join(root, pagePath))
-	if !regexp.MustCompile(`(?s)^head\n.*a <rate>.*a wait.*missed.*Conditions.*tail\n$`).Match(text) || bytes.Contains(text, []byte("OLD")) {
+	if !regexp.MustCompile(`(?s)^head\n.*a <rate>.*a wait.*Conditions.*tail\n$`).Match(text) || bytes.Contains(text, []byte("OLD")) {
 		t.Errorf("the page:\n%s", text)
 	}
 	svg, _ := os.ReadFile(filepath.Join(root, "docs", plotLink))
-	if err := xml.Unmarshal(svg, new(struct{})); err != nil || !bytes.Contains(svg, []byte(missedColor)) {
+	if err := xml.Unmarshal(svg, new(struct{})); err != nil || !bytes.Contains(svg, []byte(behindColor)) {
 		t.Errorf("the plot: %v\n%s", err, svg)
 	}
 }

@@ -49,9 +49,9 @@ type setup struct {
 
 // The colors of setups.
 const (
-	twoHostsColor, threeHostsColor = metColor, "#7db4e0"
+	twoHostsColor, threeHostsColor = aheadColor, "#7db4e0"
 	remoteColor, localColor        = "#b3261e", "#59616a"
-	replicaColor, waitingColor     = missedColor, "#8a5a00"
+	replicaColor, waitingColor     = behindColor, "#8a5a00"
 	uncachedColor                  = "#7b4fa3"
 )
 

@@ -14,7 +14,6 @@ import (
 // A workload is a row of rates.
 type workload struct {
 	name, title string
-	goal        goal
 	hosts       int
 	clients     int
 	waits       bool                 // a server gets WAIT 1 0 with each write
@@ -57,12 +56,12 @@ func workloads(tools string) []workload {
 		{name: "mixed-16", title: "the same while 10 clients write", prepare: seed, step: mixed},
 	}
 	for _, r := range writes {
-		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", goal: atLeast(1), step: r.times(pipeline)})
+		all = append(all, workload{name: strings.ToLower(r.name) + "-16", title: r.name + ", pipelined", step: r.times(pipeline)})
 	}
-	all = append(all, workload{name: "expire-16", title: "EXPIRE, pipelined", goal: atLeast(1), enter: seedSpread, step: renewal.times(pipeline)})
+	all = append(all, workload{name: "expire-16", title: "EXPIRE, pipelined", enter: seedSpread, step: renewal.times(pipeline)})
 	all = append(all, statesOfProduction()...)
 	for _, r := range writes {
-		all = append(all, workload{name: strings.ToLower(r.name) + "-1", title: r.name + ", beside WAIT 1 0", goal: atLeast(1), waits: true, step: r.times(1)})
+		all = append(all, workload{name: strings.ToLower(r.name) + "-1", title: r.name + ", beside WAIT 1 0", waits: true, step: r.times(1)})
 	}
 	var limiter script
 	load := func(c *client) { limiter = c.load(limiterScript) }
@@ -70,11 +69,11 @@ func workloads(tools string) []workload {
 	jobs := &queue{tools: tools}
 	all = append(all,
 		workload{name: "set-nowait", title: "SET, beside no WAIT", step: writes[0].times(1)},
-		workload{name: "limiter-16", title: "limiter script, pipelined", goal: atLeast(0.8), prepare: load, step: limit.times(pipeline)},
-		workload{name: "limiter-1", title: "limiter script", goal: atLeast(0.8), prepare: load, step: limit.times(1)},
-		workload{name: "bullmq", title: "BullMQ jobs", goal: atLeast(0.8), prepare: jobs.prepare, step: jobs.step},
-		workload{name: "connect-read", title: "connections of five commands", goal: cpuAtMost(1.3), clients: 8, prepare: seed, step: visit(get)},
-		workload{name: "connect-write", title: "connections of five, with a write", goal: cpuAtMost(1.3), clients: 8, prepare: seed, step: visit(set)},
+		workload{name: "limiter-16", title: "limiter script, pipelined", prepare: load, step: limit.times(pipeline)},
+		workload{name: "limiter-1", title: "limiter script", prepare: load, step: limit.times(1)},
+		workload{name: "bullmq", title: "BullMQ jobs", prepare: jobs.prepare, step: jobs.step},
+		workload{name: "connect-read", title: "connections of five commands", clients: 8, prepare: seed, step: visit(get)},
+		workload{name: "connect-write", title: "connections of five, with a write", clients: 8, prepare: seed, step: visit(set)},
 	)
 	for i := range all {
 		w := &all[i]

@@ -18,9 +18,9 @@ func statesOfProduction() []workload {
 	const fullMiB = 256
 	full := []string{"--maxmemory", fmt.Sprint(fullMiB, "mb"), "--maxmemory-policy", "allkeys-lru"}
 	all := []workload{
-		{name: "full-16", title: "these five, into a full cache", goal: atLeast(0.8), settings: full, enter: fillCache, step: allWrites(manyKeys)},
-		{name: "notify-16", title: "these five, with notifications", goal: atLeast(0.8), enter: (*subject).subscribe, step: allWrites(spread)},
-		{name: "track-16", title: "these five, with tracking", goal: atLeast(0.8), enter: seedAndTrack, step: allWrites(spread)},
+		{name: "full-16", title: "these five, into a full cache", settings: full, enter: fillCache, step: allWrites(manyKeys)},
+		{name: "notify-16", title: "these five, with notifications", enter: (*subject).subscribe, step: allWrites(spread)},
+		{name: "track-16", title: "these five, with tracking", enter: seedAndTrack, step: allWrites(spread)},
 	}
 	for _, kB := range []int{4, 100} {
 		text := longValue(kB * 1000)
@@ -31,8 +31,8 @@ func statesOfProduction() []workload {
 			return 1
 		}
 		all = append(all,
-			workload{name: fmt.Sprint("get-", kB, "k"), title: fmt.Sprint("GET of ", kB, " kB"), goal: atLeast(1), prepare: store, step: read},
-			workload{name: fmt.Sprint("set-", kB, "k"), title: fmt.Sprint("SET of ", kB, " kB, beside WAIT 1 0"), goal: atLeast(1), waits: true, step: write.times(1)})
+			workload{name: fmt.Sprint("get-", kB, "k"), title: fmt.Sprint("GET of ", kB, " kB"), prepare: store, step: read},
+			workload{name: fmt.Sprint("set-", kB, "k"), title: fmt.Sprint("SET of ", kB, " kB, beside WAIT 1 0"), waits: true, step: write.times(1)})
 	}
 	return all
 }

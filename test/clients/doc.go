@@ -11,7 +11,7 @@
 // The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
 // LATERAL_EXHAUSTIVE=1 adds what takes long: clients' own test suites, more browsers and
-// flaps, and the delays of invalidations that docs/jcs/benchmarks.md gives.
+// flaps, and the delays of invalidations that benchmarks/results/jcs.md gives.
 //
 // The expected failures in the suites of go-redis, valkey-go and phpredis are listed in suites_test.go
 // and php_test.go.

@@ -49,7 +49,7 @@ var tracked = []string{
 }
 
 // A client on one host is notified of each change on the other. The delays in
-// docs/jcs/benchmarks.md are what this logs with LATERAL_EXHAUSTIVE=1.
+// benchmarks/results/jcs.md are what this logs with LATERAL_EXHAUSTIVE=1.
 func TestInvalidations(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
