@@ -15,6 +15,8 @@ import (
 //
 // A region with Acks whose values are replicated is one of sessions: what is put there
 // must be found wherever the next request goes (docs/jcs/modes.md, "Sessions").
+// A large value may take up to 30 s in place of AckTimeout, as long as its parts flow. A local or invalidated
+// region cannot give acknowledgements, so a write that asks for them there is applied, and fails.
 func (e *endpoint) auxiliary(session bool) cache.Auxiliary {
 	switch {
 	case e.c.ListenOnly:

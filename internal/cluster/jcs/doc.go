@@ -18,7 +18,7 @@
 //	int32 n, n bytes, …   JCS 3, 4: frames, each a whole stream, wrapped by the serializer
 //
 // and the package of the first class shows the rest. An answer is a stream of its own, or a
-// frame.
+// frame. JCS has no request ids, so queries use up to 64 further connections, one query at a time on each.
 //
 // # Messages
 //
@@ -80,6 +80,9 @@
 //   - JCS 3.2.1 abandons a link if a write blocks for 1 s, so Lateral reads up to 64 MiB ahead.
 //   - The listener of JCS 3.2.1 and 4 dies on bytes of another protocol, so unknown addresses are probed
 //     with a harmless message of JCS 3.
+//
+// Java nodes that are found through DnsPeers are ignored. A getMatching whose pattern is unsupported, such as
+// [a-z&&[^x]], or that exceeds SocketTimeOut, returns nothing and is logged.
 //
 // # Versions
 //

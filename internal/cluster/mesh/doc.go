@@ -24,6 +24,13 @@
 // separate connection. The listener answers with Magic, unencrypted and before any
 // authentication, and closes the connection.
 //
+// The port is shared, and the first bytes of a connection choose its protocol. Anything else is closed, counted and logged.
+//
+//	LTR1         the mesh, unencrypted
+//	16 03        the mesh inside TLS 1.3; there LTR# of lateral join is answered with the number of keys, in 8 bytes
+//	LTR?         the probe of lateral doctor --cluster; up to 256 KiB follow and are discarded
+//	ac ed 00 05  JCS; for JCS 3 and 4 after a length
+//
 // The first frame on both sides is resume, which says how far the sender has read the other's
 // log. All other frames follow in any order.
 //
@@ -157,6 +164,19 @@
 // log of each member as a Stream. A removal without a version is a mark, not a change. Changes of ordered
 // regions never travel in priority frames. All that ends with a node's first view, when these regions get a log
 // of their own (release.go). ended.go has the proofs that the process of such a node has ended.
+//
+// # The end of a process
+//
+// Of two hosts, one takes over at once only if the primary's process has provably ended. A reset or a refused
+// connection is no proof, since a firewall sends the same. These are:
+//
+//   - The process has said goodbye at its shutdown.
+//   - Another process links from the same address and listening socket.
+//   - Its kernel has closed the lifeline, the link has ended too, and a new connection is refused or reaches another process.
+//
+// The lifeline is a second, idle connection to the same port, between nodes with ordered regions. A live process writes
+// a byte before it closes it. There is none through a proxy, or a NAT that changes source ports. A crash then counts as
+// silence until the process is restarted, and so does that of a container whose address disappears with it.
 //
 // # Heartbeat, skew, rows
 //

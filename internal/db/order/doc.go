@@ -51,7 +51,11 @@
 // out (slow_copies.go), and a slow primary hands over (failover.go). Both are ordinary changes of the view, so a wrong
 // measurement costs time, and never a write.
 //
-// A late answer is followed by probes, which make the kernel repeat a lost packet early (probes.go).
+// A probation lasts 2 s, and the successor of a slow primary keeps its role for 30 s. Each repetition makes either four
+// times as long. The last copy is reported as slow only if it lacks CPU: its waits do not show which end is at fault.
+//
+// An answer that is 3 ms late is followed by probes, which make the kernel repeat a lost packet at once instead of
+// after 200 ms (probes.go). At 1 % loss, about one lost packet in fifty still takes that long.
 //
 // # Requests that lose their primary
 //

@@ -77,15 +77,16 @@ func TestAlertsFile(t *testing.T) {
 }
 
 func TestCodesInManual(t *testing.T) {
-	var rows []string
-	fails := map[bool]string{true: "yes", false: "no"}
+	codes := map[bool][]string{} // by whether they fail the status
 	for _, c := range Conditions {
 		if c.Find != nil || c.Sampled {
-			rows = append(rows, fmt.Sprintf("| `%s` | %d | %s | %s |\n", c.Code, c.Level, fails[c.Level > OK && !c.Advisory], c.Headline))
+			fails := c.Level > OK && !c.Advisory
+			codes[fails] = append(codes[fails], c.Code)
 		}
 	}
-	slices.Sort(rows)
-	generated(t, "../../../docs/reference/metrics.md", `\| code \|.*\n(\|.*\n)*`, "| code | level | fails `lateral status` | headline |\n|---|---|---|---|\n"+strings.Join(rows, ""))
+	const head = "| `lateral status` | codes |\n|---|---|\n"
+	cell := func(fails bool) string { return strings.Join(slices.Sorted(slices.Values(codes[fails])), ", ") }
+	generated(t, "../../../docs/reference/metrics.md", regexp.QuoteMeta(head)+`(\|.*\n)*`, head+fmt.Sprintf("| fails | %s |\n| passes | %s |\n", cell(true), cell(false)))
 }
 
 // TestNewConditionHasAlert: Prometheus fires the derived rule once the delay is over, and ends it with the problem.

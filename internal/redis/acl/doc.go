@@ -7,4 +7,8 @@
 //
 // A Catalog gives the names in rules their meaning. It also knows the commands that only Redis has, so that a rule
 // such as -debug is valid, while a misspelled restriction is an error.
+//
+// Unlike in Redis, a transaction is refused as a whole if a queued command has been forbidden by the time of EXEC. A blocked
+// read fails as soon as it is forbidden, and a monitor is disconnected. A file that gives the user default no password does
+// not take away that of requirepass, and ACL LOAD leaves that user as it is if the file does not name it.
 package acl

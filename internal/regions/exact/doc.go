@@ -20,4 +20,10 @@
 //
 // Region.mu guards the committed state. Config.Notify is called under it, and a Tx takes it for
 // each lookup in that state.
+//
+// # Room
+//
+// Commands that shrink or move data, and scripts that begin with one, may exceed the region's limit by an eighth plus
+// 16 MiB, so that a full queue can be drained. A stream with consumer groups stops growing at 60 MiB, which leaves room
+// for pending entries.
 package exact

@@ -52,6 +52,9 @@
 // other side is making progress, as that would send the same elements twice. If two rounds
 // cross, the larger id abandons its own and starts it again after the other.
 //
+// A starting node waits 30 s for a peer that is silent. If it loses its only source during the copy, it goes on with
+// what it has after at most 30 s, and reports the region as incomplete.
+//
 // # Restored regions
 //
 // Frames of version 8. A node that has read a region from its files may hold what others have removed and

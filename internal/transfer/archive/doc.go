@@ -16,4 +16,12 @@
 // A service only lists, reads and deletes these files, for its own command line and for the other hosts
 // (requests.go). Package recall makes an RDB file of them in the process of lateral restore, which takes none of the
 // service's memory, and that file is loaded as an import is.
+//
+// # Retention
+//
+// A host keeps at most 32 flushes, and 8 states from before a restore or an import: the oldest and the seven latest. Each lasts
+// for the time of keep-flushed, but the state before an unfinished load does not expire.
+//
+// Twice the size of the data plus 128 MiB stays free on the disk. States are deleted early for that, and a regular backup fails.
+// The state before the latest restore is spared for an hour, unless less than the size of the data plus 32 MiB is free.
 package archive

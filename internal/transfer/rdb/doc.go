@@ -23,4 +23,7 @@
 //
 // No count is trusted: memory grows as members arrive, up to the size of a part (parts.go). A Reader
 // learns of a wrong checksum only at the end, so a caller that must change nothing reads twice.
+//
+// The best-kept library, github.com/hdt3213/rdb, does not serve: at commit 760026e it reads Redis's versions up to 12,
+// where Redis 8.8 writes 14, and it does not verify a file's checksum.
 package rdb

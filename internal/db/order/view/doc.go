@@ -55,4 +55,13 @@
 //
 // Not recognised are an old disk, and a clone with the name and address of its original, for as long as they
 // reach no host that knows better.
+//
+// # Rare cases
+//
+//   - A primary that was paused for over 2 s asks the others whether it still is the primary. If not, it drops the
+//     writes that it had not answered.
+//   - If most hosts are ephemeral and die together, the rest go on after TakeoverAfter, once replacements have come or
+//     the DNS name of the invitation has dropped the dead addresses.
+//   - The vote of a possible clone counts if all voters are there, or if its old address has left that DNS name.
+//   - A host that cannot read its view.json waits for the others.
 package view

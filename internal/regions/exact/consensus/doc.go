@@ -45,6 +45,13 @@
 // without versions sends and gets its copy in one piece. When one of a release without a Disk joins
 // members that have resumed from their files, the leader forms the group again and sends each a new copy.
 //
+// # Founding
+//
+// Without Founders, processes found a group when they are on two hosts or number three, are linked with every
+// peer that they know except for addresses that refuse connections, and include all members of their previous group.
+// A standalone process founds one alone. When two groups meet, one that was never written to gives way; otherwise both
+// refuse commands until one is recovered.
+//
 // # The group's clock
 //
 // Each entry has a time. A leader continues from the last entry of its predecessor by its own
