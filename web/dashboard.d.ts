@@ -11,7 +11,8 @@ interface View {
   settings_differ?: boolean, standalone?: boolean, redis?: boolean
 }
 interface ListedHost { id: string, name: string, addrs?: string[], state: string, primary?: boolean, witness?: boolean, ephemeral?: boolean, votes?: boolean }
-interface OrderStatus { hosts?: ListedHost[], primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
+interface LightStatus { leased: boolean, local_reads: number, relayed_reads: number }
+interface OrderStatus { hosts?: ListedHost[], light?: LightStatus, primary?: string, is_primary?: boolean, problem?: string, partitions?: Partition[] }
 interface Partition { with: string, began: string, ended: string, collisions: number, keys?: string[], loser?: string, changed?: number, files?: string[] }
 interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string, id?: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
@@ -81,7 +82,7 @@ interface Status {
 }
 interface StatusHost {
   name: string, address?: string, self?: boolean, role: string, state: string, reported: boolean, version?: string
-  memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean
+  memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean, light?: LightStatus
 }
 interface StatusDatabase { name: string, region: string, service: string, policy: string, keys: number, memory: number }
 interface Problem { code: string, host?: string, subject?: string, key?: string, text: string, why?: string, remedy?: string, details?: string[] }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"lateral/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/history"
 )
 
@@ -24,11 +25,11 @@ func rankedKeyOf(k history.Key) rankedKey {
 	return ranked
 }
 
-// regionOf reads the optional parameter that limits a request to one region.
+// regionOf reads the optional parameter that limits a request to one region. A light host may not have opened a database yet.
 func (b *board) regionOf(r *http.Request) (string, error) {
 	region := r.URL.Query().Get("region")
-	if region == "" {
-		return "", nil
+	if region == "" || textfmt.IsDatabase(region) {
+		return region, nil
 	}
 	return region, b.front.known(region)
 }

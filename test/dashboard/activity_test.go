@@ -56,7 +56,7 @@ func TestOneDashboardShowsAllHosts(t *testing.T) {
 	repeat(t, d.connect(d.ports[1], "pages"), slices.Repeat([][]string{{"GET", markup + ":2"}, {"GET", markup + ":2"}, {"INCR", "limit:api"}}, 20)...)
 
 	p.open(d.url+"dashboard/#activity", 1280, 900, false, false)
-	sampleUntil(p, shows("#top-read li", `^<img/src=x/onerror=alert\(1\)>:2 database 0, (web\d \S+/s,? )+\S+/s$`) + "&&" + shows("#top-written li", `^limit:api database 0 \S+/s$`))
+	sampleUntil(p, shows("#top-read li", `^<img/src=x/onerror=alert\(1\)>:2 database 0, (web\d \S+/s,? )+\S+/s$`)+"&&"+shows("#top-written li", `^limit:api database 0 \S+/s$`))
 	p.wait(shows("#activity-said", `^2 hosts at \S+: [1-9]\S* reads and [1-9]\S* writes a second`) + `&& !document.querySelector("#activity .absent li")`)
 	p.wait(shows("#slow-causes", `KEYS <b>reports web2 1 `) + "&&" + shows("#slow", `KEYS <img/src=x/onerror=alert\(1\)> <b>reports web2`))
 	a := readAxe(t)

@@ -1,13 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { $, el, put, mark, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
+import { $, el, put, mark, field, fill, cells, gauge, setGauge, bytes, number, line } from './dom.js'
 import { pollClients, showClients } from './clients.js'
 import { format } from './units.js'
 import { state } from './mesh.js'
-import { stateOf, roleOf, share } from './status.js'
+import { isQuiet, stateOf, roleOf, share } from './status.js'
 import { named } from './words.js'
 
+const filterFrom = 12 // hosts
+
 const poll = pollClients(showClients, error => put($('#clients-error'), error))
+
+/** @param {() => void} draw */
+export function init(draw) {
+  $('#hosts-filter').oninput = draw
+  $('#hosts-filter').onsubmit = e => e.preventDefault()
+}
 
 export const start = () => { poll.start() }
 export const stop = () => poll.stop()
@@ -19,7 +27,10 @@ export function show(v, status) {
   const list = v.hosts.flatMap(h => h.services.map(s => ({ ...s, name: `${h.name}/${s.name}` })))
   const absent = [...listed].filter(([name, h]) => h.role !== 'peer' && !list.some(s => s.name === name))
   list.push(...absent.map(([name]) => ({ name, endpoints: [], up: 0, want: 0 })))
-  fill($('#loads tbody'), list, s => `${s.name}|${s.pid}`, row, (tr, s) => {
+  $('#hosts-filter').hidden = list.length < filterFrom
+  const wanted = list.length < filterFrom ? '' : field('#hosts-filter', 'name').value
+  const rows = list.filter(s => named(s.name).includes(wanted)).sort((a, b) => Number(isQuiet(listed.get(a.name))) - Number(isQuiet(listed.get(b.name))))
+  fill($('#loads tbody'), rows, s => `${s.name}|${s.pid}`, row, (tr, s) => {
     const l = s.load
     const host = listed.get(s.name)
     const here = s.name === `${v.host}/${v.service}`

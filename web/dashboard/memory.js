@@ -10,6 +10,9 @@ import { named, nouns } from './words.js'
 
 let request = 0 // only the answer to the latest request is shown
 
+/** Those of this node, and those that a scan on another one has found. @type {Set<string>} */
+const regions = new Set([''])
+
 const region = () => field('#memory-form', 'region')
 
 export function init() {
@@ -19,11 +22,12 @@ export function init() {
 
 /** @param {View} v */
 export function learn(v) {
-  offer(region(), ['', ...v.regions.filter(r => r.here).map(r => r.region)], named)
+  for (const r of v.regions.filter(r => r.here)) regions.add(r.region)
+  offer(region(), [...regions], named)
   const load = v.hosts.find(h => h.name === v.host)?.services.find(s => s.name === v.service && s.load)?.load
   $('#memory-limit').hidden = !load
   if (!load) return
-  put($('#memory-limit span'), `Data with its overhead: ${share(load.data, load.data_limit)}. The whole process: ${share(load.process, load.limit)}.`)
+  put($('#memory-limit span'), `${v.order?.light ? 'Data on this light host' : 'Data with its overhead'}: ${share(load.data, load.data_limit)}. The whole process: ${share(load.process, load.limit)}.`)
   setGauge($('#memory-limit'), load.data, load.data_limit)
 }
 
@@ -42,6 +46,8 @@ export async function start() {
 
 /** @param {Usage} u */
 function show(u) {
+  for (const r of u.regions ?? []) regions.add(r.name)
+  offer(region(), [...regions], named)
   const none = `No ${nouns.element}s.`
   /** @param {Node | string} label @param {Amount} a */
   const rank = (label, a) => ({ label, about: describe(a), value: a.bytes, text: bytes(a.bytes) })

@@ -8,6 +8,7 @@ import { redis, nouns } from './words.js'
 
 const maxProblems = 5
 const maxDatabases = 8
+const maxHosts = 8 // beyond which the light hosts that work share a row
 
 /** @type {Record<string, string>} */
 const stateClasses = { ready: 'up', linked: '', behind: 'warn' }
@@ -16,7 +17,23 @@ const stateClasses = { ready: 'up', linked: '', behind: 'warn' }
 export const stateOf = h => [h.state, stateClasses[h.state] ?? 'bad']
 
 /** @param {StatusHost} h @returns {[string, string]} */
-export const roleOf = h => [h.role, h.role === 'primary' ? 'strong' : '']
+export const roleOf = h => [[h.role, localReads([h])].filter(Boolean).join(', '), h.role === 'primary' ? 'strong' : '']
+
+/** Says which share of the reads of light hosts, since their starts, has needed no primary. @param {StatusHost[]} hosts */
+function localReads(hosts) {
+  const local = sum(hosts.map(h => h.light?.local_reads ?? 0))
+  const all = local + sum(hosts.map(h => h.light?.relayed_reads ?? 0))
+  return all ? `${Math.floor(100 * local / all)} % local reads` : ''
+}
+
+/** @param {StatusHost} h */
+const isLight = h => h.role === 'light'
+
+/** @param {StatusHost} h */
+const works = h => h.state === 'ready' || h.state === 'linked'
+
+/** A light host that answers reads itself needs no attention, and comes after the others. @param {StatusHost | undefined} h */
+export const isQuiet = h => Boolean(h && isLight(h) && works(h) && h.light?.leased !== false)
 
 /** @param {number} used @param {number} limit */
 export const share = (used, limit) => bytes(used) + (limit ? ` of ${bytes(limit)}, ${Math.round(100 * used / limit)} %` : ', no limit')
@@ -28,7 +45,7 @@ export function show(s) {
   showProblems(s)
   showFigures(s)
   showHosts(s.hosts)
-  showDatabases(s.databases)
+  showDatabases(s.databases, s.hosts.some(h => h.self && (isLight(h) || h.role === 'witness')))
   fill($('#survives'), s.survives.text, text => text, text => el('li', {}, line(text)))
   put($('#backup span'), s.backup ? `${millis(Math.max(Date.parse(s.now) - Date.parse(s.backup.at), 0))} ago on ${line(s.backup.host)}` : 'none is known')
 }
@@ -66,30 +83,50 @@ function figure(name, value, detail) {
 
 /** @param {Status} s */
 function showFigures({ hosts, databases }) {
-  const ready = hosts.filter(h => h.state === 'ready' || h.state === 'linked').length
+  const ready = hosts.filter(works).length
+  const lights = hosts.filter(isLight)
   figure('hosts', `${ready} of ${hosts.length}`, 'ready')
+  put($('#lights'), lights.length ? [`${lights.length} light`, localReads(lights)].filter(Boolean).join(', ') : '')
   mark($('#figure-hosts strong'), 'class', ready < hosts.length ? 'bad' : '')
 
-  const fullest = hosts.filter(holdsData).sort((a, b) => fullness(b) - fullness(a) || b.memory - a.memory)[0]
+  const copies = hosts.filter(h => holdsData(h) && !isLight(h))
+  const fullest = copies.sort((a, b) => fullness(b) - fullness(a) || b.memory - a.memory)[0]
   if (fullest) figure('memory', bytes(fullest.memory), fullest.memory_limit ? 'of ' + bytes(fullest.memory_limit) : 'no limit')
   else figure('memory', '–', '')
   setGauge($('#figure-memory'), fullest?.memory, fullest?.memory_limit)
 
   const used = databases.filter(d => d.keys).length
-  figure('keys', number(sum(databases.map(d => d.keys))), used ? `in ${used} ${nouns.region}${used === 1 ? '' : 's'}` : '')
+  const keys = databases.length ? sum(databases.map(d => d.keys)) : Math.max(0, ...copies.map(h => h.keys)) // a host without a copy lists no databases
+  figure('keys', number(keys), used ? `in ${used} ${nouns.region}${used === 1 ? '' : 's'}` : '')
   figure('clients', number(sum(hosts.map(h => h.clients))), 'connected')
 }
 
 /** @param {StatusHost[]} hosts */
 function showHosts(hosts) {
-  fill($('#status-hosts tbody'), hosts, h => h.name + '|' + h.address, hostRow, (tr, h) => {
+  const summed = hosts.length > maxHosts ? hosts.filter(h => isQuiet(h) && !h.self) : []
+  const single = summed.length > 1 ? hosts.filter(h => !summed.includes(h)) : hosts
+  const rows = [...single.filter(h => !isQuiet(h)), ...single.filter(isQuiet), ...summed.length > 1 ? [together(summed)] : []]
+  fill($('#status-hosts tbody'), rows, h => h.name + '|' + h.address, hostRow, (tr, h) => {
     const figures = [share(h.memory, h.memory_limit), number(h.keys), number(h.clients), millis(h.lag_ms), h.on_disk ? 'yes' : 'no']
-    const texts = [h.name + (h.self ? ' (this)' : ''), h.role, h.state, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']
+    const texts = [h.name + (h.self ? ' (this)' : ''), roleOf(h)[0], h.state, ...figures.map(text => holdsData(h) ? text : '–'), h.version || '–']
     texts.forEach((text, i) => put($('span', tr.children[i]), line(text)))
     mark(tr.children[1], 'class', roleOf(h)[1])
     mark(tr.children[2], 'class', stateOf(h)[1])
     setGauge(tr, h.memory, holdsData(h) ? h.memory_limit : 0)
   })
+}
+
+/** Returns one row for light hosts, with their sums and the longest lag. @param {StatusHost[]} hosts @returns {StatusHost} */
+function together(hosts) {
+  /** @param {(h: StatusHost) => number | undefined} of */
+  const total = of => sum(hosts.map(h => of(h) ?? 0))
+  const reported = hosts.filter(h => h.reported)
+  return {
+    name: `${hosts.length} more hosts`, role: 'light', state: hosts.every(h => h.state === 'ready') ? 'ready' : 'linked', reported: reported.length > 0,
+    version: [...new Set(reported.map(h => h.version))].join(', '), on_disk: false, lag_ms: Math.max(...hosts.map(h => h.lag_ms)),
+    memory: total(h => h.memory), memory_limit: reported.every(h => h.memory_limit) ? total(h => h.memory_limit) : 0, keys: total(h => h.keys), clients: total(h => h.clients),
+    light: { leased: true, local_reads: total(h => h.light?.local_reads), relayed_reads: total(h => h.light?.relayed_reads) },
+  }
 }
 
 function hostRow() {
@@ -99,11 +136,12 @@ function hostRow() {
   return tr
 }
 
-/** @param {StatusDatabase[]} all */
-function showDatabases(all) {
+/** @param {StatusDatabase[]} all @param {boolean} lacksCopy */
+function showDatabases(all, lacksCopy) {
   const largest = [...all].sort((a, b) => b.memory - a.memory).slice(0, maxDatabases)
   const head = redis ? 'Database' : 'Region'
   table($('#status-databases'), head + 's', [head, 'Keys', 'Memory', 'When memory is full'], all.filter(d => largest.includes(d)), d => d.service + '|' + d.region,
     d => [d.name, number(d.keys), bytes(d.memory), d.policy || '–'])
-  put($('#databases-more'), all.length > maxDatabases ? `The ${maxDatabases} largest of ${all.length}.` : all.length ? '' : 'No key has been written yet.')
+  put($('#databases-more'), all.length > maxDatabases ? `The ${maxDatabases} largest of ${all.length}.` : all.length ? ''
+    : lacksCopy ? 'This host has no copy of the databases, and so does not list them.' : 'No key has been written yet.')
 }

@@ -94,3 +94,28 @@ func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 		}
 	})
 }
+
+// A light host counts the reads that it answers itself, and the primary those that it passes on.
+func TestLightHostAnswersForTheCluster(t *testing.T) {
+	runSite(t, testcluster.Options{Hosts: 3, Light: 3}, func(s site) {
+		time.Sleep(5 * time.Second)
+		light := s.Client(3)
+		s.Client(1).Expect("OK", "MSET", "page", "p", "price", "7")
+		sent := make(chan struct{})
+		time.AfterFunc(100*time.Millisecond, func() {
+			defer close(sent)
+			for range 5 {
+				light.Do("GET", "page")
+			}
+		})
+		a, err := s.Nodes[3].History().Activity(s.T.Context(), "")
+		<-sent
+		if got := busyText(a.Reads); err != nil || got != "5: RespDB0 page 5 [{h3 4} {h1 1}]" || len(a.Notes) > 0 {
+			s.T.Errorf("reads: %s, %q, %v", got, a.Notes, err)
+		}
+		u, err := s.Nodes[3].History().Usage(s.T.Context(), "")
+		if err != nil || u.Host != "h2" || u.Total.Keys != 2 {
+			s.T.Errorf("%+v, %v", u, err)
+		}
+	})
+}

@@ -80,7 +80,9 @@ const (
 )
 
 // lacksKeys reports whether a node holds only a part of its databases.
-func lacksKeys(st *cache.Status) bool { return st.Order != nil && st.Order.Relays }
+func lacksKeys(st *cache.Status) bool {
+	return st.Order != nil && (st.Order.Relays || st.Order.Light != nil)
+}
 
 // Usage scans a region, or with "" all, on this node. If this node lacks keys, it has a peer with all keys do that.
 func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
