@@ -53,6 +53,7 @@ type queue struct {
 	end       point     // where chunks ends
 	anchored  bool      // the files that count have a block of this stream, so the tail can continue them
 	spare     [][]byte
+	lent      int64     // the offset up to which the tail may read the chunks themselves
 	large     int       // bytes in long records and long transactions, and behind a block of those
 	accepting bool      // false before the files are read, and from an overflow until the next log
 	dropped   time.Time // of the oldest record that an overflow has dropped; zero while accepting
@@ -307,6 +308,9 @@ func (q *queue) recycle(b batch) {
 	q.synced, q.held = b.end, nil
 	if b.bytes < chunkSize {
 		q.spare = nil
+	}
+	if b.end.offset-int64(b.bytes) < q.lent {
+		return
 	}
 	for _, chunk := range b.chunks {
 		if cap(chunk) == chunkSize && len(q.spare)*chunkSize < 2*q.blockSize() {

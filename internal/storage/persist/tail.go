@@ -227,13 +227,17 @@ func (q *queue) excerpt(after point, buf []byte) (x excerpt, due bool) {
 		return x, false
 	}
 	from, offset, run := max(after.offset, q.synced.offset), q.synced.offset, 0
+	lends := x.end.offset-from > tailKept // a copy would double the memory of a large transaction
+	if lends {
+		q.lent = x.end.offset
+	}
 	for _, chunks := range [][][]byte{q.held, q.chunks} {
 		for _, chunk := range chunks {
 			low, high := max(from-offset, 0), min(x.end.offset-offset, int64(len(chunk)))
 			offset += int64(len(chunk))
 			switch {
 			case low >= high:
-			case cap(chunk) > chunkSize: // it is never recycled
+			case lends, cap(chunk) > chunkSize: // it is never recycled
 				x.pieces, run = append(x.pieces, buf[run:], chunk[low:high]), len(buf)
 			default:
 				buf = append(buf, chunk[low:high]...)

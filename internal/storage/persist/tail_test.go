@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package persist
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+)
+
+// The tail may still be writing an excerpt when the log has synced its records, and the queue takes new ones.
+func TestExcerptOutlastsItsRecords(t *testing.T) {
+	for _, size := range []int{tailKept / 4, 2 * tailKept} {
+		q := &queue{limit: 64 * tailKept, wake: make(chan struct{}, 1)}
+		q.accept()
+		q.anchor()
+		add := func(letter string) {
+			c := cache.Change{Op: cache.Put, Element: cache.Element{Key: "k", Value: cache.Value{Bytes: strings.Repeat(letter, 1000)}}}
+			for q.bytes < size {
+				q.append(new(Journal), 1, &c, "")
+			}
+		}
+		add("a")
+		x, _ := q.excerpt(point{}, nil)
+		taken, _ := q.take()
+		want := bytes.Join(taken.chunks, nil)
+		q.recycle(taken)
+		add("b")
+		if !bytes.Equal(bytes.Join(x.pieces, nil), want) {
+			t.Errorf("an excerpt of %d bytes differs from its records", size)
+		}
+		if len(x.buf) > tailKept {
+			t.Errorf("%d bytes are copied", len(x.buf))
+		}
+	}
+}
