@@ -107,7 +107,9 @@ func (w *Write) create(kind collection.Kind, f func(*collection.Edit) bool) (don
 	if !done || !edit.Changed() {
 		return done, false
 	}
-	if edit.Len() == 0 || edit.Size() > maxEdits || !w.Admits(edit.ResultSize(), nil) {
+	const fewMembers = 2 // as of a stream with one entry; making the edit again would copy a long value once more
+	tooLarge := edit.Size() > cache.MaxValue || (edit.Size() > maxEdits && edit.Len() > fewMembers)
+	if edit.Len() == 0 || tooLarge || !w.Admits(edit.ResultSize(), nil) {
 		return false, false
 	}
 	w.saveWhole()

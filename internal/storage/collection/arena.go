@@ -2,7 +2,11 @@
 
 package collection
 
-import "lateral/internal/base/borrow"
+import (
+	"strings"
+
+	"lateral/internal/base/borrow"
+)
 
 // An arena gives many short texts one allocation. The zero value is ready for use.
 type arena struct{ chunk []byte }
@@ -22,8 +26,11 @@ func (a *arena) take(size int) []byte {
 	return a.chunk[from : from : from+size]
 }
 
-// member returns one with copies of a name and a value.
+// member returns one with copies of a name and a value. A long value gets an allocation of its own, so a leaf may keep it.
 func (a *arena) member(name, value string) Member {
+	if len(value) > MaxMutable {
+		return Member{Name: a.member(name, "").Name, Value: strings.Clone(value)}
+	}
 	both := view(append(append(a.take(len(name)+len(value)), name...), value...))
 	return Member{Name: both[:len(name)], Value: both[len(name):]}
 }

@@ -217,8 +217,10 @@ func (e *Edit) Put(name, value string) {
 }
 
 // Add is Set for a name that neither the base nor the edit has. It searches for nothing.
-func (e *Edit) Add(name, value string) {
-	m := e.arena.member(name, value)
+func (e *Edit) Add(name, value string) { e.addKept(e.arena.member(name, value)) }
+
+// addKept is Add for a member whose texts are in the arena.
+func (e *Edit) addKept(m Member) {
 	e.len, e.bytes = e.len+1, e.bytes+e.Kind().size(&m)
 	e.changes = append(e.changes, change{Member: m})
 }

@@ -61,14 +61,20 @@ func (e *Edit) Insert(rank int, value string) {
 	}
 }
 
-// addItem adds a member at a place. A position never ends in a zero byte, before which there would be no room.
+// addItem adds a member at a place.
 func (e *Edit) addItem(place []byte, value string) {
+	e.addKeptItem(place, e.arena.member("", value).Value)
+}
+
+// addKeptItem is addItem for a value in the edit's arena. A position never ends in a zero byte, before which there
+// would be no room.
+func (e *Edit) addKeptItem(place []byte, value string) {
 	if !e.plain && !e.replaces {
 		place = binary.BigEndian.AppendUint64(place, rand.Uint64()|1)
 	} else if e.Kind() == List {
 		place = binary.BigEndian.AppendUint64(place, 1)
 	}
-	e.Add(view(place), value)
+	e.addKept(Member{Name: e.arena.member(view(place), "").Name, Value: value})
 	e.depends = cache.Appends
 }
 

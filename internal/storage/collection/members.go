@@ -45,11 +45,16 @@ func (c *Collection) get(name string) (value string, found bool) {
 
 // put stores a member, and keeps none of its texts.
 func (c *Collection) put(m Member) {
-	if len(m.Name) > maxShortName {
-		m.Name = strings.Clone(m.Name)
-	}
 	if len(m.Value) > MaxMutable {
 		m.Value = strings.Clone(m.Value)
+	}
+	c.putOwned(m)
+}
+
+// putOwned is put for a member whose value, if it is long, never changes and is no part of anything larger.
+func (c *Collection) putOwned(m Member) {
+	if len(m.Name) > maxShortName {
+		m.Name = strings.Clone(m.Name)
 	}
 	if c.kind == SortedSet {
 		c.putScored(&m)

@@ -212,7 +212,7 @@ func (c *Collection) Perform(e *Edit) {
 			c.remove(ch.Name)
 			continue
 		}
-		c.put(Member{Name: ch.Name, Value: ch.Value, life: lifetime{deadline: ch.Deadline()}})
+		c.putOwned(Member{Name: ch.Name, Value: ch.Value, life: lifetime{deadline: ch.Deadline()}})
 		c.stateWritten = c.stateWritten || ch.Name == ""
 	}
 }

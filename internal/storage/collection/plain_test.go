@@ -5,11 +5,13 @@ package collection
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/testutil/lab"
 )
 
@@ -184,4 +186,24 @@ func FuzzReplay(f *testing.F) {
 			checkForms(t, c, c, c)
 		}
 	})
+}
+
+func TestLongMemberIsCopiedOnce(t *testing.T) {
+	long := strings.Repeat("v", 1<<20)
+	for kind, add := range map[Kind]func(*Edit){
+		Hash:   func(e *Edit) { e.Set("field", long) },
+		List:   func(e *Edit) { e.Push(Tail, long) },
+		Stream: func(e *Edit) { e.Append(ID{1, 1}, [][]byte{borrow.Bytes(long[:1<<19]), borrow.Bytes(long[:1<<19])}) },
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		e := Empty(kind).Edit()
+		e.SetPlain()
+		add(e)
+		result := e.Result(e.Base())
+		runtime.ReadMemStats(&after)
+		if allocated := int(after.TotalAlloc - before.TotalAlloc); allocated > len(long)*3/2 || result.Size() < len(long) {
+			t.Errorf("a %s of %d bytes has taken %d", kind, result.Size(), allocated)
+		}
+	}
 }

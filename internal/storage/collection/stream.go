@@ -204,11 +204,15 @@ func (e *Edit) Append(id ID, words [][]byte) {
 	if len(words) == 0 {
 		return
 	}
-	value := make([]byte, 0, 256)
+	size := 0
+	for _, w := range words {
+		size += (bits.Len(uint(len(w))|1)+6)/7 + len(w)
+	}
+	value := e.arena.take(size)
 	for _, w := range words {
 		value = append(binary.AppendUvarint(value, uint64(len(w))), w...)
 	}
-	e.addItem(id.appendBinary(make([]byte, 0, idSize+8)), view(value))
+	e.addKeptItem(id.appendBinary(make([]byte, 0, idSize+8)), view(value))
 }
 
 // view returns bytes as a string, for a function that does not keep it.
