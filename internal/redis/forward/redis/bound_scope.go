@@ -82,7 +82,7 @@ func (s *scope) runInDraft(q command.Request) {
 		s.Out.Truncate(0)
 		s.bound.restart()
 		s.beginCommand(q)
-		s.Runner.Run(q.Command, &s.Out, q.Args)
+		s.runMeasured(q)
 	})
 	if err != nil {
 		s.Out.Truncate(0)

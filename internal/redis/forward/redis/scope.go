@@ -326,7 +326,7 @@ func (s *scope) runCommand(q command.Request) {
 		s.session.Lock()
 		defer s.session.Unlock()
 	}
-	s.Runner.Run(q.Command, &s.Out, q.Args)
+	s.runMeasured(q)
 }
 
 // cancellation returns why a script has to start again.

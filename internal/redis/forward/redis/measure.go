@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package redis
+
+import (
+	"slices"
+
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/wire"
+)
+
+// A shortRoom is the wire.Room of a reply that is being measured. It grants no more than a buffer that is kept.
+type shortRoom struct{}
+
+func (shortRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }
+
+func longestReply() int { return maxReply }
+
+// runMeasured runs a command that is no part of a transaction. The long reply of a read is measured first, and then
+// written into a buffer that fits. Otherwise the buffers on the way would take twice its size, and the origin would
+// reserve in ever larger steps for a reply that can never be given.
+func (s *scope) runMeasured(q command.Request) {
+	out := &s.Out
+	if out.Most == nil || !q.Command.Has(command.ReadOnly) || q.Command.Has(command.Script) {
+		s.Runner.Run(q.Command, out, q.Args)
+		return
+	}
+	lacked := s.tryShort(q)
+	if lacked == 0 {
+		return
+	}
+	if err := out.Allows(lacked); err != nil {
+		s.Runner.Fail(out, err)
+		return
+	}
+	out.B = slices.Grow(out.B, lacked)
+	s.Runner.Run(q.Command, out, q.Args)
+}
+
+// tryShort runs a read, and returns 0 if that has been answered. Otherwise it returns the size of the reply.
+func (s *scope) tryShort(q command.Request) (lacked int) {
+	out, ks := &s.Out, s.session
+	from, most, hits, misses := len(out.B), out.Most, ks.Hits, ks.Misses
+	out.Room, out.Most, out.Wanted = shortRoom{}, longestReply, 0
+	s.Runner.Run(q.Command, out, q.Args)
+	out.Room, out.Most = nil, most
+	if len(out.B) > from || out.Wanted == 0 {
+		return 0
+	}
+	ks.Hits, ks.Misses = hits, misses
+	return out.Wanted
+}
