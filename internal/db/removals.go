@@ -54,7 +54,18 @@ func (tx *Tx) addToRemovals(w *Write) {
 		r.key = r.before.Key()
 	}
 	tx.removalsFor(w).add(r)
-	tx.bytes += removalBytes + publishedBytes(r.key, "")
+	tx.bytes += r.bytes()
+}
+
+// bytes estimates what a removal takes beside the entry that it keeps. At the commit its two records take the place of
+// that entry. Another host holds one record of each removal until it has them all.
+func (r *removal) bytes() int {
+	records := publishedBytes(r.key, "")
+	beyondEntry := records
+	if !r.wasAbsent() {
+		beyondEntry = max(records-int(r.before.Size()), 0)
+	}
+	return max(removalBytes+beyondEntry, records/2)
 }
 
 // removalsFor returns the list of the last change if a removal may join that, and else begins a change.
@@ -81,6 +92,7 @@ func (c *heldChange) publishRemovals() {
 		c.found = !r.wasAbsent() && r.before.HasValue()
 		c.db.publish(&c.change, nil)
 		*r = removal{}
+		c.db.table.Budget().Pace()
 	}
 }
 

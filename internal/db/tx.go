@@ -62,6 +62,7 @@ type heldChange struct {
 const (
 	keyBytes        = 160
 	undoBytes       = int(unsafe.Sizeof(undo{}))
+	replacedBytes   = int(unsafe.Sizeof(absent)) // in the undo of a key that had a value
 	changeBytes     = int(unsafe.Sizeof(heldChange{}))
 	recordFraming   = 24
 	publishedCopies = 3 // see publishedBytes
@@ -85,7 +86,7 @@ func TxBytes(keys, size int, stores bool) int {
 	case size/keys > changelog.PartSize:
 		return 2 * size
 	}
-	return keys*(keyBytes+undoBytes+changeBytes+2*recordFraming) + 4*size
+	return keys*(keyBytes+undoBytes+replacedBytes+changeBytes+2*recordFraming) + 4*size
 }
 
 // Mark precedes a read that does not hold the gate. The Tx may be nil.
@@ -241,7 +242,11 @@ func (tx *Tx) Commit() {
 		return
 	}
 	for i := range tx.changes.len {
-		tx.changes.at(i).publish()
+		c := tx.changes.at(i)
+		c.publish()
+		if i >= longTx {
+			c.db.table.Budget().Pace()
+		}
 	}
 	for at := range tx.keys {
 		if at.db.table.BoundsBytes() {

@@ -4,7 +4,6 @@ package db
 
 import (
 	"iter"
-	"unsafe"
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
@@ -56,7 +55,7 @@ func (w *Write) saveWhole() {
 	u := undo{db: w.db, key: t.key, whole: &absent}
 	if !w.at.Absent() {
 		u.whole = new(w.at.Entry.Record())
-		tx.bytes += int(unsafe.Sizeof(absent))
+		tx.bytes += replacedBytes
 	}
 	tx.undos.add(u)
 	tx.bytes += undoBytes

@@ -38,6 +38,9 @@ func (h *Heap) Defragment(thorough bool) (freed int64) { return h.budget.Defragm
 // Reserved is that of the node's store.Budget.
 func (h *Heap) Reserved() int64 { return h.budget.Reserved() }
 
+// Withheld is that of the node's store.Budget.
+func (h *Heap) Withheld() int64 { return h.budget.Withheld() }
+
 // Used returns what counts against the data's part, without the overhead.
 func (h *Heap) Used() int64 { return h.budget.Used() - h.overhead.Load() }
 

@@ -82,7 +82,7 @@ func (d *defragmenter) compact(size int64) {
 		return
 	}
 	runtime.GC()
-	for passes := 0; passes < mostPasses && !hasPages(size+size/garbagePart); passes++ {
+	for passes := 0; passes < mostPasses && !hasPages(size+size/garbagePart) && hasGaps(); passes++ {
 		worthwhile := d.pass(true)
 		if !worthwhile {
 			return
@@ -100,4 +100,12 @@ func hasPages(size int64) bool {
 	metrics.Read(samples)
 	n := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	return size <= 0 || n(0)-n(1)-n(2) <= n(3)/100*(100-headroomPercent)-size
+}
+
+// hasGaps reports whether the heap has more of them than a thorough pass leaves.
+func hasGaps() bool {
+	const lastingPart = 32 // of the objects
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64() > samples[1].Value.Uint64()/lastingPart+minGaps
 }

@@ -48,7 +48,8 @@ func (k *heapKeeper) afterCollection() {
 	h, limit := k.readHeap(), k.node.MaxMemory()
 	runtimeLimit.fit(h)
 	measured := overheadOf(h, account{limit: limit, soft: runtimeLimit.planned(limit), dataPart: k.heap.DataPart(limit),
-		known: k.heap.Used() + k.heap.Reserved(), stranded: k.moving.immovable.Load(), isCache: k.heap.FullCache(limit)})
+		known: k.heap.Used() + k.heap.Withheld() + k.heap.Reserved(), stranded: k.moving.immovable.Load(),
+		isCache: k.heap.FullCache(limit), hasMargin: !k.heap.Enlarged(limit)})
 	unusable.Store(nextUnusable(unusable.Load(), limit, h))
 	k.lost.Store(max(k.overhead.add(measured, limit), unusable.Load()))
 	k.node.SetMemoryOverhead(k.lost.Load())

@@ -16,6 +16,10 @@ type account struct {
 	known    int64 // the data and the reservations
 	stranded int64 // gaps that a defragmentation has left
 	isCache  bool  // nearly all data may be evicted
+
+	// hasMargin says that the soft limit is far below the bound of the process, as under a resource limit. Garbage may
+	// pass the soft limit then, so no keys are given up for the least room of the collector.
+	hasMargin bool
 }
 
 // overheadOf returns by how much the data has to stay below its part.
@@ -26,7 +30,10 @@ func overheadOf(h heapState, a account) int64 {
 	gaps := max(a.stranded-a.dataPart/16, 0) // a defragmentation leaves that much for garbage
 	usable := (a.soft - h.tables - gaps) / 100 * (100 - headroomPercent)
 	others := max(h.live-a.known, 0)
-	return max(a.dataPart+others+a.limit/tightPart-usable, 0) + garbageRoom(h, a)
+	if !a.hasMargin {
+		usable -= a.limit / tightPart
+	}
+	return max(a.dataPart+others-usable, 0) + garbageRoom(h, a)
 }
 
 // garbageRoom returns what the collector needs to take a tenth of a core. A collection costs the same however little it

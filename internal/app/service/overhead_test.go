@@ -23,6 +23,7 @@ func TestOverheadIsWhatNoAccountHas(t *testing.T) {
 		"a full cache":            {heapState{live: 11300, tables: 200}, base, 0},
 		"idle clients":            {heapState{live: 12200, tables: 200}, base, 766},
 		"once data has given way": {heapState{live: 11434, tables: 200, gaps: 766}, with(func(a *account) { a.known -= 766 }), 766},
+		"beside a margin":         {heapState{live: 12200, tables: 200}, with(func(a *account) { a.hasMargin = true }), 366},
 		"a reservation":           {heapState{live: 12200, tables: 200}, with(func(a *account) { a.known += 1000 }), 0},
 		"gaps that are garbage":   {heapState{live: 11200, tables: 200, gaps: 3000}, base, 0},
 		"gaps that stay":          {heapState{live: 11200, tables: 200, gaps: 1700}, with(func(a *account) { a.stranded = 1700 }), 736},

@@ -15,6 +15,7 @@ import (
 type freeze struct {
 	evictions  sync.RWMutex // held by the freeze; an eviction tries to share it, and never waits
 	at         atomic.Int64 // the time of the command (ms); 0 without one
+	used       atomic.Int64 // the Budget's sum when the command began; 0 without one
 	postponed  atomic.Bool  // an eviction waits for the end
 	overBudget atomic.Bool  // one of the Budget does
 
@@ -39,6 +40,7 @@ type postponedEviction struct {
 func (b *Budget) Freeze() (now int64) {
 	f := &b.freeze
 	f.evictions.Lock()
+	f.used.Store(b.used.Load())
 	f.at.Store(freezing)
 	now = b.now()
 	f.at.Store(now)
@@ -49,6 +51,7 @@ func (b *Budget) Freeze() (now int64) {
 func (b *Budget) Thaw() {
 	f := &b.freeze
 	f.at.Store(0)
+	f.used.Store(0)
 	f.evictions.Unlock()
 	if !f.postponed.Load() {
 		return
@@ -69,6 +72,10 @@ func (b *Budget) Thaw() {
 		t.Evict()
 	}
 }
+
+// Withheld returns by how much the sum has fallen during the present Freeze. That memory is not free yet, because a
+// transaction keeps what it removes for its undo. It takes no lock.
+func (b *Budget) Withheld() int64 { return max(b.freeze.used.Load()-b.used.Load(), 0) }
 
 // Instant returns the time of a Freeze that lasts, or else now.
 func (b *Budget) Instant(now int64) int64 {

@@ -40,6 +40,10 @@ const (
 	utmostPart = 7
 )
 
+// workMargin is for what no estimate has: the frames of a long message, and the records of the command before, which
+// the disk has not taken yet. The room between the runtime's limit and that of the process holds any more.
+const workMargin = 8 << 20
+
 // reservationLife (ms) ends the reservation of a host that has died.
 const reservationLife = 60_000
 
@@ -75,8 +79,8 @@ func (b *Budget) Unused() int64 {
 	return max(unused, 0)
 }
 
-// unpromised returns what is Unused, and has not been cleared for a reservation.
-func (b *Budget) unpromised() int64 { return max(b.Unused()-b.work.cleared.Load(), 0) }
+// unpromised returns what is Unused, and neither Withheld nor cleared for a reservation.
+func (b *Budget) unpromised() int64 { return max(b.Unused()-b.Withheld()-b.work.cleared.Load(), 0) }
 
 // Claimable returns what an owner has reserved for the claims of its command. It takes no lock.
 func (b *Budget) Claimable(owner uint64) int64 {
@@ -114,13 +118,14 @@ func (b *Budget) MostWork() int64 {
 }
 
 // NextClaim returns the Results to reserve for a command that has lacked some bytes. What it needs in all shows only
-// when it runs, so the steps double.
+// when it runs, so the steps double until they are a notable part of the keys.
 func (b *Budget) NextClaim(owner uint64, needed int64) int64 {
 	const guessedPart = 2 // bounds what is evicted for a script that writes without end
+	const stepPart = 8
 	claimable := b.Claimable(owner)
 	buffers := b.Reserved() - claimable
-	doubled := max(2*claimable, b.Bound()/standingPart-buffers)
-	return max(needed, min(doubled, b.MostWork()-buffers, b.Unused()+b.Bound()/guessedPart))
+	next := max(claimable+min(claimable, b.Bound()/stepPart), b.Bound()/standingPart-buffers)
+	return max(needed, min(next, b.MostWork()-buffers, b.Unused()+b.Bound()/guessedPart))
 }
 
 // Reserve replaces the reservation of an owner, or with no work ends it. It evicts nothing: Clear does.
@@ -160,11 +165,23 @@ func (b *Budget) sumReservations() {
 	}
 	r.total.Store(sum.Total())
 	r.claimable.Store(&claimable)
-	cleared := sum.Growth + max(sum.Buffers+sum.Results-b.Bound()/standingPart, 0)
-	if cleared > 0 && cleared > b.Unused()+b.evictableHere()/3*2 { // the few keys with a TTL may be all sessions
-		cleared = 0
+	r.cleared.Store(b.clearanceFor(sum))
+}
+
+// clearanceFor returns by how much the data is to stay below its limit for some work. Work that takes all the standing
+// room leaves the collector none, so it gets a margin too.
+func (b *Budget) clearanceFor(w Work) int64 {
+	standing := b.Bound() / standingPart
+	beyond := max(w.Buffers+w.Results-standing, 0)
+	needed := w.Growth + beyond
+	if needed == 0 {
+		return 0
 	}
-	r.cleared.Store(cleared)
+	most := b.Unused() + b.evictableHere()/3*2
+	if needed > most { // the few keys with a TTL may be all sessions
+		return 0
+	}
+	return min(needed+min(beyond, standing, workMargin), most)
 }
 
 // evictableHere is Evictable without what only a Primary evicts.

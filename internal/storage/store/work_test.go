@@ -39,7 +39,8 @@ func TestReservationEvictsWhatItNeedsInSteps(t *testing.T) {
 	}
 	for b.Clear(t.Context()) {
 	}
-	want := int64(growth + buffers - workLimit/standingPart)
+	const standing, margin = workLimit / standingPart, workLimit / standingPart
+	want := int64(growth + buffers - standing + margin)
 	if free := b.Unused(); free < want || free > want+maxMargin {
 		t.Errorf("%d bytes are free, want %d", free, want)
 	}
@@ -90,6 +91,7 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 		t.Errorf("%d bytes are left above the limit", b.Used()-limit)
 	}
 }
+
 func TestOnlyItsOwnerClaimsAReservation(t *testing.T) {
 	now := int64(base)
 	b, _ := fullBudget(t, &now, 100)
@@ -101,5 +103,32 @@ func TestOnlyItsOwnerClaimsAReservation(t *testing.T) {
 	}
 	if own, other := b.WorkRoom(1, true), b.WorkRoom(2, true); own < results || other > before+maxMargin {
 		t.Errorf("of %d bytes its owner may claim %d, and another %d in place of %d", results, own, other, before)
+	}
+}
+
+func TestTransactionGainsNoRoomByItsRemovals(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	before := b.WorkRoom(1, true)
+	const removed = workLimit / 2
+	b.Freeze()
+	b.Add(-removed)
+	if room := b.WorkRoom(1, true); room != before || b.Withheld() != removed {
+		t.Errorf("it may claim %d bytes in place of %d, and %d are withheld", room, before, b.Withheld())
+	}
+	b.Thaw()
+	if room := b.WorkRoom(1, true); room <= before || b.Withheld() != 0 {
+		t.Errorf("afterwards a command may claim %d bytes, and %d are withheld", room, b.Withheld())
+	}
+}
+
+func TestLargeClaimGrowsByAPartOfTheKeys(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	for claimed, want := range map[int64]int64{workLimit / 16: workLimit / 8, workLimit / 4: workLimit / 8 * 3} {
+		b.Reserve(1, Work{Results: claimed})
+		if next := b.NextClaim(1, claimed+1); next != want {
+			t.Errorf("after %d bytes it claims %d, want %d", claimed, next, want)
+		}
 	}
 }
