@@ -106,3 +106,11 @@ func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	}
 	return max(count, 1)
 }
+
+// StoredCopies returns how often a write keeps its arguments. A sorted set has each name in two trees.
+func (cmd *Command) StoredCopies() int64 {
+	if cmd.Category == "sortedset" || cmd.Category == "geo" {
+		return 2
+	}
+	return 1
+}

@@ -165,9 +165,18 @@ func (r *requestRoom) Reserve(size int) bool {
 	}
 	granted := c.reserve(requestBuffer, size)
 	if granted && large {
-		c.server.space.Budget().Compact(int64(size))
+		c.awaitPages(size)
 	}
 	return granted
+}
+
+// awaitPages has the heap make room for a large buffer. That may take seconds, in which the client is not idle.
+func (c *client) awaitPages(size int) {
+	c.waiting.Store(true)
+	defer c.endWait()
+	c.server.compacting.Add(1)
+	defer c.server.compacting.Add(-1)
+	c.server.space.Budget().Compact(int64(size))
 }
 
 func (r *replyRoom) Reserve(size int) bool {
@@ -188,15 +197,24 @@ func (r *replyRoom) Reserve(size int) bool {
 // reserve is called before a buffer is allocated that may wait.
 func (c *client) reserve(kind buffer, size int) (granted bool) {
 	c.mayOverdraw = c.mayOverdraw || size > promptSize
-	copies := 0
-	if kind == requestBuffer && c.server.isLarge(size) {
-		copies = 2 * size // storing a value copies it into the region and into the change log
-	}
-	granted = c.memory.reserve(kind, size, copies)
+	granted = c.memory.reserve(kind, size, c.spareFor(kind, size))
 	if granted && kind == replyBuffer {
 		c.server.beforeBuffer(size)
 	}
 	return granted
+}
+
+// spareFor returns what the pool must have left beside a buffer that grows. It goes by the final size, so that
+// clients with large requests wait for each other before they hold much.
+func (c *client) spareFor(kind buffer, size int) int {
+	s := c.server
+	switch {
+	case kind == requestBuffer && s.isLarge(max(size, c.in.Expected())):
+		return 2 * max(size, c.in.Expected()) // storing a value copies it into the region and into the change log
+	case kind == queuedCommands && s.isLarge(2*size): // it may become as long as its limit
+		return max(s.limits.Load().transaction-s.extraRequest(), 0)
+	}
+	return 0
 }
 
 // isLarge reports whether a buffer is a notable part of the memory limit.
@@ -252,7 +270,7 @@ func (c *client) awaitMemory() bool {
 		step, stop := context.WithTimeout(ctx, roomTime)
 		available := c.memory.await(step)
 		stop()
-		otherRuns := len(c.server.turn) > 0 && !c.reservation.held()
+		otherRuns := c.server.compacting.Load() > 0 || (len(c.server.turn) > 0 && !c.reservation.held())
 		if available || !otherRuns || waited >= turnTime {
 			return available
 		}

@@ -24,14 +24,13 @@ func transactionCommands() []command.Command {
 
 // A transaction has the commands that a client has queued since MULTI, and the keys that it watches.
 type transaction struct {
-	open      bool
-	failed    bool              // a request was refused since MULTI; only while open
-	queued    []command.Request // with copies of their arguments; only while open
-	packed    packedQueue       // the commands that follow those
-	bytes     int               // of both
-	work      keyspace.Work     // what they need to run
-	compacted bool              // the heap has pages for the longest queue
-	watched   keyspace.Watchlist
+	open    bool
+	failed  bool              // a request was refused since MULTI; only while open
+	queued  []command.Request // with copies of their arguments; only while open
+	packed  packedQueue       // the commands that follow those
+	bytes   int               // of both
+	work    keyspace.Work     // what they need to run
+	watched keyspace.Watchlist
 }
 
 // The limits of a transaction.
@@ -109,11 +108,8 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, wire.ErrNoRoom)
 		return
 	}
-	if !c.tx.compacted && c.server.isLarge(size) {
-		c.tx.compacted = true
-		c.session.MayWait()
-		c.session.Turn.Leave()
-		c.server.space.Budget().Compact(int64(max(size, c.server.limits.Load().transaction)))
+	if size > promptSize {
+		c.server.space.Budget().Pace()
 	}
 	c.tx.bytes = size
 	c.tx.add(cmd, args)

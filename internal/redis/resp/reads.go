@@ -105,8 +105,9 @@ func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
 		return nil, wire.ErrNoRoom
 	}
 	w := c.reservation.work
-	w.Buffers = max(w.Buffers, s.budget.used.Load()-c.memory.sizes[replyBuffer]) + int64(size)
+	w.Buffers += int64(size)
 	if budget.NeedsReservation(w) {
+		w.Buffers = max(w.Buffers, s.budget.used.Load()-c.memory.sizes[replyBuffer]+int64(size))
 		c.shrinkReplyBuffer() // the reservation counts the new one
 		if err := c.reservation.raise(w, thisHost); err != nil {
 			return nil, wire.NoRoomForValue(0, size).Refusal

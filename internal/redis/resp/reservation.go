@@ -44,17 +44,18 @@ const (
 
 func reachOf(cmd *command.Command) reach { return reach(cmd.Has(command.Write | command.Executes)) }
 
-// workOf estimates what a request takes beside the client's buffer.
+// workOf estimates what a request takes beside the client's buffer and the slices of its words. A primary that gets
+// it from another host has slices in place of these two.
 func workOf(cmd *command.Command, args [][]byte) keyspace.Work {
 	const recordFraming, entryBytes, memberBytes = 24, 64, 16
 	size, words, keys := int64(wire.Size(args)), int64(len(args)), int64(cmd.KeyCount(args))
-	w := keyspace.Work{Buffers: size + sliceHeader*words} // the message to the primary, or else the reply
+	w := keyspace.Work{Buffers: size} // the message to the primary, or else the reply
 	sharesValues := cmd.Has(command.Stores) && keyspace.SharesValue(size/keys)
 	if cmd.Has(command.Write) && !sharesValues {
 		w.Buffers += size + 2*recordFraming*keys // the log and the queue for the disk, less the message
 	}
 	if cmd.Has(command.DenyOOM) {
-		w.Growth = size + entryBytes*keys + memberBytes*words
+		w.Growth = size*cmd.StoredCopies() + entryBytes*keys + memberBytes*words
 	}
 	return w
 }
@@ -71,8 +72,10 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	default:
 		w = workOf(cmd, args)
 	}
-	w.Buffers += r.server.budget.used.Load()
+	own := r.memory.sizes[requestBuffer] + r.memory.sizes[queuedCommands]
+	w.Buffers += own
 	if r.server.space.Budget().NeedsReservation(w) {
+		w.Buffers += max(r.server.budget.used.Load()-own, 0) // what other clients hold takes of the same room
 		r.sender.Flush()
 		if err := r.raise(w, reachOf(cmd)); err != nil {
 			return err
@@ -143,6 +146,9 @@ func (r *reservation) raise(w keyspace.Work, hosts reach) error {
 		return err
 	}
 	r.work = w
+	// The measurement of this host's heap would else charge the request's buffer to the data, and the primary would
+	// evict for it twice. The primary alone decides, so a refusal here has no effect.
+	budget.Reserve(r.owner, w)
 	request := workRequest{Owner: r.owner, Work: w}
 	if err := s.clearOnPrimary(ctx, request); err != nil {
 		return err

@@ -109,6 +109,41 @@ func TestTooLargeACommandEvictsNothing(t *testing.T) {
 	})
 }
 
+// A read that is pipelined between writes runs on the primary.
+func TestForwardedReadIsMeasuredFirst(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("PERSIST page300")
+		read := func(pages int) (reply string, evicted int) {
+			evicted = evictedBy(c, func() {
+				fmt.Fprint(client, "DEL k\r\nMGET", strings.Repeat(" page300", pages), "\r\nDEL k\r\n")
+				client.Receive()
+				reply = client.Receive()
+				client.Receive()
+			})
+			return reply, evicted
+		}
+		if reply, evicted := read(500); !strings.Contains(reply, "ask for less") || evicted > 0 {
+			t.Errorf("too long a reply: %.200s, with %d MiB evicted", reply, evicted)
+		}
+		if reply, evicted := read(30); len(reply) < 30*pageBytes || evicted > 5 {
+			t.Errorf("a long reply: %.200s, with %d MiB evicted", reply, evicted)
+		}
+	})
+}
+
+func TestBuffersOfOthersMakeNoRequestLarge(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		holder := c.Client(1)
+		holder.Run("MULTI")
+		holder.Do("ECHO", strings.Repeat("v", fullLimit/20))
+		evicted := evictedBy(c, func() { c.Client(1).Expect("#0", "PUBLISH", "news", strings.Repeat("m", 400<<10)) })
+		if evicted > 0 {
+			t.Errorf("%d MiB are evicted", evicted)
+		}
+	})
+}
+
 func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 	inFullCluster(t, false, func(c *cluster.Cluster) {
 		names := manyNames(2500)

@@ -59,6 +59,8 @@ type Server struct {
 	budget budget
 	turn   chan struct{} // has an item while a client has a reservation
 
+	compacting atomic.Int32 // clients in awaitPages
+
 	broker       broker
 	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
 

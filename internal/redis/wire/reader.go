@@ -167,7 +167,7 @@ func (p *Reader) makeRoom() error {
 func (p *Reader) nextSize() int {
 	have := p.Buffered()
 	size := max(firstRoom, 2*have)
-	if expected := p.expectedSize(); expected > keptRoom {
+	if expected := p.Expected(); expected > keptRoom {
 		// Dividing from the end leaves less garbage than multiplying towards it: the last step is a whole one.
 		growth := 2
 		if p.Limit > 0 {
@@ -184,9 +184,9 @@ func (p *Reader) nextSize() int {
 	return size
 }
 
-// expectedSize estimates that of the request that is being read, or returns 0. A few further arguments are options,
+// Expected estimates the size of the request that is being read, or returns 0. A few further arguments are options,
 // and many are like those so far.
-func (p *Reader) expectedSize() int {
+func (p *Reader) Expected() int {
 	const options = 8
 	if p.pos == 0 || p.skipping {
 		return 0
