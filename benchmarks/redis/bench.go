@@ -37,7 +37,7 @@ func (b *bench) productFlags(flags *flag.FlagSet, servers ...string) {
 	flags.StringVar(&b.tools, "tools", ".ci/.tools", "where .ci/run has installed the servers and BullMQ")
 	b.serverNames = servers
 	flags.Func("servers", "names of installed servers, or paths of programs (default "+strings.Join(servers, ",")+")", func(list string) error {
-		b.serverNames = strings.Split(list, ",")
+		b.serverNames = strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 		return nil
 	})
 }
