@@ -55,6 +55,9 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 		w.at.Touch(w.by.Now)
 	}
 	w.at.CountEdits(1)
+	if w.gathers {
+		w.db.table.Budget().Brake()
+	}
 	if len(w.operations) >= maxEdits && !w.gathers {
 		w.endEdits()
 	}

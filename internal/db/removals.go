@@ -96,6 +96,7 @@ func (c *heldChange) publishRemovals() {
 	}
 }
 
+// restoreRemovals drops each value once the table has a copy of it.
 func (u *undo) restoreRemovals(now int64) {
 	for i := u.removals.len - 1; i >= 0; i-- {
 		r, before := u.removals.at(i), &absent
@@ -103,5 +104,7 @@ func (u *undo) restoreRemovals(now int64) {
 			before = new(r.before.Record())
 		}
 		u.db.putBack(r.key, before, now)
+		*r = removal{}
+		u.db.table.Budget().Pace()
 	}
 }

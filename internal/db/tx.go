@@ -277,7 +277,12 @@ func (tx *Tx) Rollback(now int64) {
 		return
 	}
 	for i := tx.undos.len - 1; i >= 0; i-- {
-		tx.undos.at(i).run(now)
+		u := tx.undos.at(i)
+		u.run(now)
+		if i >= longTx {
+			u.db.table.Budget().Pace()
+		}
+		*u = undo{} // the table has a copy of its value
 	}
 	tx.end()
 }

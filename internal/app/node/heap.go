@@ -15,8 +15,9 @@ import (
 type Heap struct {
 	// DataLimit returns the part of a limit that data may take, if that is more than dataShare.
 	DataLimit func(limit int64) int64
-	// Pace, Prepare and Compact are those of store.Budget.
+	// Pace, Brake, Prepare and Compact are those of store.Budget.
 	Pace    func(pinned bool)
+	Brake   func()
 	Prepare func(size int)
 	Compact func(size int64)
 
@@ -56,6 +57,7 @@ func (l *limiter) adoptHeap(ctx context.Context) {
 	if h, ok := ctx.Value(heapKey{}).(*Heap); ok {
 		l.heap, h.budget, h.overhead = h, l.budget, &l.overhead
 		l.budget.SetPacer(h.Pace, h.Prepare)
+		l.budget.SetBrake(h.Brake)
 		l.budget.SetCompactor(h.Compact)
 	}
 }

@@ -33,14 +33,14 @@ const (
 	longBrake  = 200 * time.Millisecond // beyond the limit
 )
 
-func (b *brake) wait(pinned bool) {
-	for began := time.Now(); time.Since(began) < b.read(pinned); {
+func (b *brake) wait(tiedUp func() bool) {
+	for began := time.Now(); time.Since(began) < b.read(tiedUp()); {
 		time.Sleep(time.Millisecond)
 	}
 }
 
 // read returns the longestWait of the present.
-func (b *brake) read(pinned bool) time.Duration {
+func (b *brake) read(tiedUp bool) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.samples == nil {
@@ -53,7 +53,7 @@ func (b *brake) read(pinned bool) time.Duration {
 	metrics.Read(b.samples)
 	n := func(i int) int64 { return int64(b.samples[i].Value.Uint64()) }
 	now := collectorState{cycles: n(0), allocated: n(1), room: n(2) - n(3), inUse: n(4) - n(5) - n(7), limit: n(6)}
-	return b.longestWait(now, pinned || defragmenting.Load())
+	return b.longestWait(now, tiedUp)
 }
 
 // longestWait is 0 unless memory is tight, and more has been allocated than the cycle has room for. Each

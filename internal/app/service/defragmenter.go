@@ -43,6 +43,9 @@ func (d *defragmenter) closeGaps(h heapState, limit int64) {
 	if d.heap.Reserved() > 0 { // compact follows the evictions
 		return
 	}
+	if d.heap.Withheld() > minGaps { // a pass would take the values of an undo list for gaps, and free nothing
+		return
+	}
 	free := d.mu.TryLock()
 	if !free {
 		return

@@ -27,6 +27,7 @@ type pacer struct {
 func paceHeap(heap *node.Heap, limit int64) *pacer {
 	p := &pacer{limit: limit, moving: &defragmenter{heap: heap}}
 	heap.Pace, heap.Prepare, heap.Compact = p.pace, collectBefore, p.moving.compact
+	heap.Brake = func() { p.brake.wait(func() bool { return false }) } // a defragmentation may be waiting for the caller
 	trimProgramUnder(limit)
 	return p
 }
@@ -35,7 +36,7 @@ func (p *pacer) pace(pinned bool) {
 	if !p.opened.Load() {
 		p.keepHeap()
 	}
-	p.brake.wait(pinned)
+	p.brake.wait(func() bool { return pinned || defragmenting.Load() })
 }
 
 func (p *pacer) keepHeap() {

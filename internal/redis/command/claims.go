@@ -56,7 +56,7 @@ func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collecti
 			m.Value = ""
 		}
 		result.Add(m.Name, m.Value)
-		result.Fold()
+		ks.Fold(result)
 	}
 	w.Int(int64(result.Len()))
 	return ks.Store(key, kind, event, result)

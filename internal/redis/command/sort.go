@@ -153,7 +153,7 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 			return err
 		}
 		list.Push(collection.Tail, value)
-		list.Fold()
+		ks.Fold(list)
 	}
 	w.Int(int64(list.Len()))
 	return ks.Store(s.store, collection.List, "sortstore", list)

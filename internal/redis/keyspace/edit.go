@@ -167,6 +167,15 @@ func (v *Value) edit(kind collection.Kind) (*collection.Edit, error) {
 	return collection.EditOf(v.element.Value, v.element.Stamp)
 }
 
+// Fold follows each member that is added to a result for Store. It lets the collector keep up with a large one.
+func (s *Session) Fold(result *collection.Edit) {
+	const stepMembers = 16
+	result.Fold()
+	if result.Len()%stepMembers == 0 {
+		s.space.Budget().Brake()
+	}
+}
+
 // Store replaces a key by a result of collection.Replace(kind), or removes it if that is empty.
 func (s *Session) Store(key []byte, kind collection.Kind, event string, result *collection.Edit) error {
 	if result.HasLifetimes() {

@@ -135,12 +135,18 @@ func KindOfOperations(operations string) Kind {
 
 // Replay carries out operations in place, on a result of ForkPlain. It keeps no part of them. After an error it
 // has carried out some.
-func (c *Collection) Replay(operations string) error { return c.replay(operations, true) }
+func (c *Collection) Replay(operations string) error { return c.replay(operations, true, nil) }
+
+// ReplayPaced is Replay with a call of pause after every few operations. Leaves that grow leave ten times the size of
+// their members as garbage.
+func (c *Collection) ReplayPaced(operations string, pause func()) error {
+	return c.replay(operations, true, pause)
+}
 
 // Salvage is Replay for a collection that has lost members. It skips removals by rank, which would hit others.
-func (c *Collection) Salvage(operations string) error { return c.replay(operations, false) }
+func (c *Collection) Salvage(operations string) error { return c.replay(operations, false, nil) }
 
-func (c *Collection) replay(operations string, whole bool) error {
+func (c *Collection) replay(operations string, whole bool, pause func()) error {
 	r := valuecodec.Reader{Rest: operations}
 	if kind := Kind(r.Byte()); kind != c.kind {
 		r.Fail("operations of another type")
@@ -150,6 +156,9 @@ func (c *Collection) replay(operations string, whole bool) error {
 	for done := 0; r.Rest != ""; done++ {
 		if done%WarmAtOnce == 0 && c.Cold() {
 			c.warmWrites(r)
+		}
+		if done%WarmAtOnce == WarmAtOnce-1 && pause != nil {
+			pause()
 		}
 		switch op := r.Byte(); op {
 		case opSet, opSetUntil, opRetime:

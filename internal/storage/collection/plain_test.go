@@ -207,3 +207,15 @@ func TestLongMemberIsCopiedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestLongReplayPauses(t *testing.T) {
+	e := Empty(Set).Edit()
+	for i := range 10 * WarmAtOnce {
+		e.Add(strconv.Itoa(i), "")
+	}
+	c, pauses := Empty(Set).ForkPlain(), 0
+	err := c.ReplayPaced(string(e.AppendOperations(nil)), func() { pauses++ })
+	if err != nil || c.Len() != e.Len() || pauses != 10 {
+		t.Errorf("%d members after %d pauses: %v", c.Len(), pauses, err)
+	}
+}

@@ -88,7 +88,7 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 		return ErrNoBase
 	}
 	if at.Live() && at.Entry.IsShared() == d.Shared {
-		done, err := repeatInPlace(at, p)
+		done, err := d.repeatInPlace(at, p)
 		if done {
 			at.Restamp(e.Stamp, max(accessed, at.Entry.LastAccess()), now)
 			at.SetAttr(attr)
@@ -97,7 +97,7 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 	}
 	rec := store.Record{Element: cache.Element{Key: e.Key, Attr: attr, Stamp: e.Stamp, Accessed: accessed}, Whole: p.whole, Shared: d.Shared}
 	if kind := collection.KindOfOperations(e.Value.Bytes); e.Value.Form == changelog.FormOperations && base.IsZero() && kind != collection.None {
-		replay := func(members *collection.Collection) error { return members.Replay(e.Value.Bytes) }
+		replay := func(members *collection.Collection) error { return d.replayPaced(members, e.Value.Bytes) }
 		built := store.Build(kind, replay, func(members *collection.Collection) {
 			members.Restamp(e.Stamp)
 			rec.Value = members.Value()
@@ -120,7 +120,7 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 }
 
 // repeatInPlace changes the value of an entry, if it has the form for that.
-func repeatInPlace(at *store.Cursor, p *Put) (done bool, err error) {
+func (d *Dataset) repeatInPlace(at *store.Cursor, p *Put) (done bool, err error) {
 	v, builds, isString := &p.Element.Value, !p.Replaced.IsZero(), at.Entry.Form() == cache.FormBytes
 	switch {
 	case v.Form == cache.FormBytes && isString:
@@ -138,11 +138,15 @@ func repeatInPlace(at *store.Cursor, p *Put) (done bool, err error) {
 	case v.Form == changelog.FormOperations && builds && at.HoldsPlain():
 		members := at.OwnCollection()
 		defer at.CollectionChanged()
-		return true, replay(members, p, (*collection.Collection).Replay)
+		return true, replay(members, p, d.replayPaced)
 	default:
 		return false, nil
 	}
 	return true, nil
+}
+
+func (d *Dataset) replayPaced(members *collection.Collection, operations string) error {
+	return members.ReplayPaced(operations, d.Table.Budget().Brake)
 }
 
 // result returns the value that the put makes of its base, which is zero if it has none.

@@ -31,6 +31,7 @@ type Budget struct {
 	pins       atomic.Int32          // see Pin
 	paced      atomic.Bool           // like sendsReads, but also while the files are read
 	pacer      func(pinned bool)     // see SetPacer; may be nil
+	brake      func()                // likewise
 	prepare    func(size int)        // likewise
 	compact    func(size int64)      // likewise
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance

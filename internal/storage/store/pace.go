@@ -16,6 +16,9 @@ func (b *Budget) SetPacer(wait func(pinned bool), prepare func(size int)) {
 	b.pacer, b.prepare = wait, prepare
 }
 
+// SetBrake sets the function of Brake, which takes no lock of this package. It precedes all other use of the Budget.
+func (b *Budget) SetBrake(wait func()) { b.brake = wait }
+
 // SetCompactor sets the function of Compact. It precedes all other use of the Budget.
 func (b *Budget) SetCompactor(compact func(size int64)) { b.compact = compact }
 
@@ -45,6 +48,17 @@ func (b *Budget) Unpin() { b.pins.Add(-1) }
 // Pace follows a step of a pass, and calls the pacer now and then. The caller has locked no shard.
 func (b *Budget) Pace() { b.pace(false, writeWeight) }
 
+// Brake is Pace for a step of one long write, whose shard is locked. It only waits for the collector.
+func (b *Budget) Brake() {
+	if b.brake == nil {
+		return
+	}
+	due := b.addStep(writeWeight)
+	if due {
+		b.brake()
+	}
+}
+
 // paceWrite is Pace for a write.
 func (b *Budget) paceWrite() {
 	if b.pins.Load() > 0 {
@@ -55,14 +69,25 @@ func (b *Budget) paceWrite() {
 }
 
 func (b *Budget) pace(pinned bool, weight int64) {
-	if b.pacer == nil || !b.paced.Load() {
+	if b.pacer == nil {
 		return
 	}
-	unpaced := b.unpaced.Add(weight)
-	if unpaced >= paceEvery {
-		b.unpaced.Store(0)
+	due := b.addStep(weight)
+	if due {
 		b.pacer(pinned)
 	}
+}
+
+// addStep counts the garbage of a step, and reports whether the collector is to be waited for.
+func (b *Budget) addStep(weight int64) (due bool) {
+	if !b.paced.Load() {
+		return false
+	}
+	due = b.unpaced.Add(weight) >= paceEvery
+	if due {
+		b.unpaced.Store(0)
+	}
+	return due
 }
 
 // Allocated counts a value for Pace.

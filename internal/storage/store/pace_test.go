@@ -27,4 +27,10 @@ func TestPacerIsCalledFromHalfOfTheLimit(t *testing.T) {
 	expect("the pass itself", b.Pace, 1, 0)
 	b.Unpin()
 	expect("after it", write, 1, 0)
+	braked := 0
+	b.SetBrake(func() { braked++ })
+	expect("under the lock of a shard", b.Brake, 0, 0)
+	if braked != 1 {
+		t.Errorf("the brake is called %d times", braked)
+	}
 }
