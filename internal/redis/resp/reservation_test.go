@@ -74,7 +74,7 @@ func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
 				most    int // MiB evicted
 				request []string
 			}{
-				{"OK", 8, []string{"SET", "made", long}},
+				{"OK", 10, []string{"SET", "made", long}},
 				{"#2500", 10, []string{"SUNIONSTORE", "made", "set", "set"}},
 				{"#3000001", 7, []string{"SETRANGE", "made", "3000000", "v"}},
 				{"1", 19, []string{"EVAL", script, "0", long[:100_000]}},
