@@ -51,7 +51,7 @@ func (f *fleet) add(listed cache.HostStatus, report health.Host, earlier bool) {
 func newFleet() *fleet {
 	own := cache.HostStatus{Name: "app1/lateral", State: cache.HostCurrent, Self: true, Light: true}
 	f := &fleet{status: cache.Status{Host: "app1", Service: "lateral", Now: time.Now(), Endpoints: make([]cache.EndpointStatus, 1),
-		Regions: []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Elements: 40}},
+		Regions: []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Elements: 40, Ready: true}},
 		Order: &cache.OrderStatus{Primary: "db1/lateral", LightHosts: []cache.HostStatus{own},
 			Light: &cache.LightStatus{Leased: true, LocalReads: 500, RelayedReads: 500}}}}
 	f.status.Endpoints[0].Members = []cache.Member{{Host: "app1", Service: "lateral"}}
@@ -86,7 +86,7 @@ func TestDashboardOfLightHosts(t *testing.T) {
 	}
 
 	p.run(`location.hash = "#nodes"`)
-	p.wait(`document.querySelectorAll("#loads tbody tr").length === 100 &&` + shows("#loads tbody", `^app50 ready light, 90 % local reads .* db1 ready primary .* small .* app1 \(this\)`))
+	p.wait(`document.querySelectorAll("#loads tbody tr").length === 100 &&` + shows("#loads tbody", `^db1 ready primary .* small .* app50 ready light, 90 % local reads .* app1 \(this\)`))
 	p.run(`const name = document.querySelector("#hosts-filter input"); name.value = "app64"; name.dispatchEvent(new Event("input", {bubbles: true}))`)
 	p.wait(`document.querySelectorAll("#loads tbody tr").length === 1 &&` + shows("#loads tbody", `^app64 `))
 
