@@ -204,7 +204,7 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 	defer p.run(`location.hash = "#mesh"`)
 	p.wait(judged + `.includes("Mesh complete")`)
 	var seen []string
-	for range 9 {
+	for range 10 {
 		press(p, "Tab", 9)
 		var at string
 		if err := p.eval(`document.activeElement.textContent + "|" + getComputedStyle(document.activeElement).outlineStyle`, &at); err != nil {
@@ -212,7 +212,7 @@ func keyboard(t *testing.T, l *live, p *tab, d *door) {
 		}
 		seen = append(seen, at)
 	}
-	want := []string{"Skip to content|solid", "Overview|solid", "Hosts|solid", "History|solid", "Memory|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
+	want := []string{"Skip to content|solid", "Overview|solid", "Hosts|solid", "History|solid", "Activity|solid", "Memory|solid", "Mesh|solid", "Regions|solid", "Keys|solid", "Changes|solid"}
 	if !slices.Equal(seen, want) {
 		t.Errorf("Tab leads to %q, want %q", seen, want)
 	}
