@@ -136,8 +136,9 @@ func TestBuffersOfOthersMakeNoRequestLarge(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		holder := c.Client(1)
 		holder.Run("MULTI")
-		holder.Do("ECHO", strings.Repeat("v", fullLimit/20))
-		evicted := evictedBy(c, func() { c.Client(1).Expect("#0", "PUBLISH", "news", strings.Repeat("m", 400<<10)) })
+		holder.Expect("QUEUED", "ECHO", strings.Repeat("v", fullLimit/24))
+		evicted := evictedBy(c, func() { c.Client(1).Expect("#0", "PUBLISH", "news", strings.Repeat("m", 300<<10)) })
+		holder.Expect("OK", "DISCARD")
 		if evicted > 0 {
 			t.Errorf("%d MiB are evicted", evicted)
 		}
