@@ -55,7 +55,10 @@ func (s *Server) whyLoading() error {
 
 // awaitRegionsOf waits until the regions of a request are loaded. After false it has been answered.
 func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n need) bool {
-	if !c.needsData(cmd) {
+	switch {
+	case c.access.lacksUser(cmd, args):
+		n = anyCopy
+	case !c.needsData(cmd):
 		return true
 	}
 	databaseLoaded := !c.sender.Refuses(c.server.primary) && !c.server.relays() && c.session.CheckLoaded()

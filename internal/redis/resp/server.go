@@ -199,6 +199,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
+	s.awaitUsers(ctx)
 	s.resume(serving)
 	if s.archive != nil && !s.isWitness() && !s.isLight() {
 		background.Go(func() { s.archive.Run(ctx) })

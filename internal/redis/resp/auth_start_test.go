@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+)
+
+func setLogins(c *cluster.Cluster) {
+	c.Client(1).Run("ACL SETUSER shop on >word ~* +@all", "CONFIG SET requirepass secret")
+}
+
+// TestLoginBeforeTheFirstLink: a host that does not know the users yet calls no login wrong.
+func TestLoginBeforeTheFirstLink(t *testing.T) {
+	for name, o := range map[string]cluster.Options{"light": {Hosts: 3, Light: 3}, "lost disk": {Hosts: 3}} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, o, func(c *cluster.Cluster) {
+				setLogins(c)
+				c.Stop(3)
+				c.Reinstall(3)
+				c.Isolate(3)
+				c.Start(3)
+				logins := []string{"AUTH secret", "AUTH shop word", "HELLO 2 AUTH default secret", "HELLO 2 SETNAME auth AUTH shop word"}
+				for _, login := range logins {
+					if reply := c.Client(3).Words(login); !strings.HasPrefix(reply, "-LOADING") {
+						t.Errorf("%s: %s", login, reply)
+					}
+				}
+				c.Heal()
+				c.AwaitPrimary()
+				c.Client(3).Run(logins...)
+				reply, took := timed(c.Client(3), "AUTH stranger word")
+				if !strings.HasPrefix(reply, "-WRONGPASS") || took > 0 {
+					t.Errorf("an unknown user gets %s after %v", reply, took)
+				}
+			})
+		})
+	}
+}
+
+// TestLightHostRestartsWithUsers: its clients stay logged in, and one that connects meanwhile gets no error.
+func TestLightHostRestartsWithUsers(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		setLogins(c)
+		old := c.Client(3)
+		old.Run("AUTH shop word")
+		c.StopForRestart(3)
+		c.Start(3)
+		reply, took := timed(c.Client(3), "AUTH secret", "INCR n")
+		if reply != "#1" || took > time.Second {
+			t.Errorf("a new client gets %q after %v", reply, took)
+		}
+		old.Expect("shop", "ACL", "WHOAMI")
+		old.Expect("#2", "INCR", "n")
+	})
+}
