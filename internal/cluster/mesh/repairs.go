@@ -59,6 +59,9 @@ func (h *hello) process() Process {
 // Process describes the peer.
 func (l *Link) Process() Process { return l.peerHello.process() }
 
+// PeerIsOlder compares the ages in the two hellos. It is true at one end of the link at least.
+func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.own.Age }
+
 // Forgot returns what the peer had purged when the link came up, by region.
 func (l *Link) Forgot() map[string]Forgotten { return l.peerHello.forgot() }
 

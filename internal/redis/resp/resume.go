@@ -39,7 +39,8 @@ func (s *Server) resume(ctx context.Context) {
 	}
 	var subscribers, others []*client
 	for i := range h.Clients {
-		c := s.restoreClient(ctx, &h.Clients[i], h.Conns[i])
+		var c *client
+		s.config.Bus.Inherit(func() { c = s.restoreClient(ctx, &h.Clients[i], h.Conns[i]) })
 		switch {
 		case c == nil:
 		case c.awaitsMessages():

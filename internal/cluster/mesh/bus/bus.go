@@ -44,6 +44,7 @@ type Bus struct {
 	own       counts
 	holding   bool
 	recorded  bool // the peers record what this node misses, so the end of a link is no loss; see RecordMissed
+	debut     debut
 	peers     []*peer
 	older     []*mesh.Link // see compat.go
 	last      uint64       // numbers records, questions and streams
@@ -126,6 +127,7 @@ func (b *Bus) Publish(t Topic, text string, matches Matcher) (receipt Receipt) {
 	}
 	wanted := make([]candidate, 0, 8)
 	b.mu.Lock()
+	b.noteDebut(t, text)
 	for _, p := range b.peers {
 		p.recordTopic(t)
 		a := p.subscribers.audience(t)

@@ -187,6 +187,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 		if news {
 			b.fenceAll()
 		}
+		news, p.unheard = news || p.unheard, false
 	case subscribersRecord:
 		topic.Name = strings.Clone(topic.Name)
 		p.subscribers.set(topic, int(min(r.number, math.MaxInt32)))

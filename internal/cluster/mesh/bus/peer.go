@@ -43,6 +43,7 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
+	unheard     bool   // subscribers have waited for its messages before the first link; see meeting.go
 	excluded    bool   // see isExcluded
 	left        bool   // its last link has ended with a goodbye
 	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
@@ -111,6 +112,7 @@ func (b *Bus) linkUp(l *link) {
 		b.last++
 		b.met++
 		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.IsLight()}
+		b.meet(p, l)
 		b.peers = append(b.peers, p)
 	}
 	l.peer, p.links, p.absence = p, append(p.links, l), nil

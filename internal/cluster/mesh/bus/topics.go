@@ -101,6 +101,9 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.own.set(t, n)
+	if n > 0 && !b.debut.inherits {
+		b.debut.subscribed = true
+	}
 	return b.broadcast(record{kind: subscribersRecord, number: uint64(n), name: t.encode()})
 }
 

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// startApart runs a test with a new process of host 3, whose links come only after c.Heal.
+func startApart(t *testing.T, test func(c *cluster.Cluster)) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Stop(3)
+		time.Sleep(5 * time.Second)
+		c.Isolate(3)
+		c.Start(3)
+		test(c)
+	})
+}
+
+func expectClosed(t *testing.T, subscriber *respconn.Conn) {
+	t.Helper()
+	if got, err := subscriber.TryReceive(); err != io.EOF {
+		t.Errorf("a subscriber that has missed a message gets %q: %v", got, err)
+	}
+}
+
+func TestSubscriberBeforeTheFirstLink(t *testing.T) {
+	startApart(t, func(c *cluster.Cluster) {
+		subscriber := c.Client(3)
+		subscriber.Run("SUBSCRIBE news")
+		c.Client(1).Run("PUBLISH news missed")
+		c.Heal()
+		c.AwaitPrimary()
+		c.Client(1).Run("PUBLISH news later")
+		expectClosed(t, subscriber)
+	})
+}
+
+func TestPublisherBeforeTheFirstLink(t *testing.T) {
+	for name, apart := range map[string]time.Duration{"briefly": 0, "for long": 5 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			startApart(t, func(c *cluster.Cluster) {
+				subscriber := c.Client(1)
+				subscriber.Run("SUBSCRIBE news")
+				c.Client(3).Run("PUBLISH news early")
+				time.Sleep(apart)
+				c.Heal()
+				c.AwaitPrimary()
+				c.Client(3).Run("PUBLISH news later")
+				if apart > 0 {
+					expectClosed(t, subscriber)
+					return
+				}
+				for _, want := range []string{"[message news early]", "[message news later]"} {
+					if got := subscriber.Receive(); got != want {
+						t.Errorf("got %s, want %s", got, want)
+					}
+				}
+			})
+		})
+	}
+}
