@@ -6,7 +6,6 @@ package acceptance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"lateral/internal/testutil/oneserver"
 )
 
 // An application works on one host of TestRestartsInTurn, and records what it was answered. A
@@ -32,11 +33,6 @@ type application struct {
 	slowest             time.Duration
 }
 
-// A wrongAnswer is never excused by a restart.
-type wrongAnswer struct{ error }
-
-func wrong(format string, args ...any) error { return wrongAnswer{fmt.Errorf(format, args...)} }
-
 // run works until ctx ends or the test has failed, and reconnects at once.
 func (a *application) run(ctx context.Context) {
 	a.rnd = rand.New(rand.NewPCG(1, uint64(a.unit.Addr.As4()[3])))
@@ -47,23 +43,13 @@ func (a *application) run(ctx context.Context) {
 			return
 		}
 		restarted := epoch%2 == 1 || a.unit.epoch.Load() != epoch
-		if !restarted || !excusable(err) {
+		if !restarted || !oneserver.Excusable(err) {
 			a.t.Errorf("%s, the application on %s: %v", time.Now().UTC().Format("15:04:05.000"), a.unit.Name, err)
 			return
 		}
 		a.interrupted++
 		time.Sleep(10 * time.Millisecond)
 	}
-}
-
-// excusable reports whether a client may see an error while its own service restarts: a lost
-// connection, or LOADING.
-func excusable(err error) bool {
-	var reply redis.Error
-	if errors.As(err, &reply) {
-		return redis.IsLoadingError(err)
-	}
-	return !errors.As(err, new(wrongAnswer))
 }
 
 // work uses one set of connections, until ctx ends or a command fails.
@@ -102,7 +88,7 @@ func (a *application) useReplicated(ctx context.Context, c *redis.Client, db int
 			return fmt.Errorf("GET: %w", err)
 		}
 		if got != sessionValue(key) {
-			return wrong("%s is %q", key, got)
+			return oneserver.Wrong("%s is %q", key, got)
 		}
 	}
 	key := fmt.Sprint("login:", a.unit.Name, ":", len(a.sessions[db]))
@@ -116,7 +102,7 @@ func (a *application) useReplicated(ctx context.Context, c *redis.Client, db int
 	}
 	a.counted[db]++
 	if n != a.counted[db] {
-		return wrong("its counter is %d, want %d", n, a.counted[db])
+		return oneserver.Wrong("its counter is %d, want %d", n, a.counted[db])
 	}
 	return lockIsHeld(ctx, c)
 }
@@ -124,7 +110,7 @@ func (a *application) useReplicated(ctx context.Context, c *redis.Client, db int
 func lockIsHeld(ctx context.Context, c *redis.Client) error {
 	granted, err := c.SetNX(ctx, "lock", "stolen", 0).Result()
 	if granted {
-		return wrong("the held lock was granted again")
+		return oneserver.Wrong("the held lock was granted again")
 	}
 	return err
 }
@@ -143,7 +129,7 @@ func (a *application) useExact(ctx context.Context, c *redis.Client) error {
 	a.pushed = append(a.pushed, job)
 	popped, err := c.BLPop(ctx, 10*time.Second, "jobs").Result()
 	if err == redis.Nil {
-		return wrong("the queue is empty")
+		return oneserver.Wrong("the queue is empty")
 	} else if err != nil {
 		return fmt.Errorf("BLPOP: %w", err)
 	}

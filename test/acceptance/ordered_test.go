@@ -60,7 +60,8 @@ func TestOneOrder(t *testing.T) {
 				r.undergoAll(x.options.Setup == nil)
 			}
 			r.stop()
-			r.history.check(t)
+			calls, inDoubt := r.history.Check(t)
+			t.Logf("%d calls, of which %d are in doubt", calls, inDoubt)
 			for _, h := range r.Copies() {
 				h.Lateral("verify", "RespDB0")
 			}

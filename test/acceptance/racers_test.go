@@ -6,10 +6,8 @@ package acceptance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +17,7 @@ import (
 
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/oneserver"
 )
 
 // A race is clients on several hosts that use the same few keys.
@@ -29,7 +28,7 @@ type race struct {
 	running sync.WaitGroup
 	racers  []*racer
 	epochs  map[*process.Host]*atomic.Int64
-	history *callHistory
+	history *oneserver.History
 	values  atomic.Int64 // makes each written value unique
 
 	mu      sync.Mutex
@@ -49,7 +48,7 @@ type racer struct {
 }
 
 func newRace(t *testing.T) *race {
-	r := &race{t: t, history: newCallHistory(), epochs: map[*process.Host]*atomic.Int64{}}
+	r := &race{t: t, history: oneserver.NewHistory(), epochs: map[*process.Host]*atomic.Int64{}}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
 	r.running.Go(r.measureStalls)
 	return r
@@ -131,7 +130,7 @@ func (r *race) measureStalls() {
 func (c *racer) run(rnd *rand.Rand) {
 	defer func() { c.conn.Close() }()
 	for c.ctx.Err() == nil {
-		ok := c.call(callKind(rnd.IntN(int(readCounter)))) && c.call(readCounter+callKind(rnd.IntN(int(callKinds-readCounter))))
+		ok := c.call(oneserver.AnyWrite(rnd)) && c.call(oneserver.AnyRead(rnd))
 		if ok {
 			c.rounds.Add(1)
 		} else {
@@ -156,33 +155,17 @@ func (c *racer) attempt(request func(context.Context) error) bool {
 		c.slowest = max(c.slowest, took)
 		c.mu.Unlock()
 	}
-	if err != nil && (healthy || !excusable(err)) {
+	if err != nil && (healthy || !oneserver.Excusable(err)) {
 		c.t.Errorf("%s, a client on %s: %v", time.Now().UTC().Format("15:04:05.000"), c.host.Name, err)
 		c.cancel()
 	}
 	return err == nil
 }
 
-func (c *racer) call(kind callKind) bool {
+func (c *racer) call(kind oneserver.Kind) bool {
 	return c.attempt(func(ctx context.Context) error {
-		w := callRequest{kind: kind, value: fmt.Sprint(c.values.Add(1)), host: c.host.Name}
-		began := time.Now()
-		reply, err := w.send(ctx, c.conn)
-		if err == nil {
-			c.history.add(w, began, reply)
-		} else if kind < readCounter && mayHaveRun(err) {
-			c.history.addInDoubt(w, began)
-		}
-		return err
+		return c.history.Call(ctx, c.conn, oneserver.Request{Kind: kind, Value: fmt.Sprint(c.values.Add(1)), Host: c.host.Name})
 	})
-}
-
-func mayHaveRun(err error) bool {
-	var failed *net.OpError
-	if errors.As(err, &failed) {
-		return failed.Op == "read"
-	}
-	return !redis.IsLoadingError(err)
 }
 
 // lateRequests are for a paused service, which finds them in its sockets when it continues.
@@ -202,6 +185,6 @@ func (r *race) connectLate(h *process.Host) lateRequests {
 }
 
 func (l lateRequests) send() {
-	l.writer.running.Go(func() { l.writer.call(increment) })
-	l.reader.running.Go(func() { l.reader.call(readCounter) })
+	l.writer.running.Go(func() { l.writer.call(oneserver.Increment) })
+	l.reader.running.Go(func() { l.reader.call(oneserver.ReadCounter) })
 }

@@ -128,7 +128,7 @@ func (r *trial) awaitRecovery(name string, limit time.Duration, excused []*proce
 	r.toggle(excused...)
 	r.After(r.primary).AwaitHealthy()
 	r.awaitProgress()
-	r.history.endDoubts()
+	r.history.EndDoubts()
 	wait, stalled := r.takeSlowest()
 	r.T.Logf("the slowest call took %v; the machine stalled for %v", wait, stalled)
 	if wait > limit+stalled {

@@ -152,6 +152,8 @@ var importRules = map[string]struct {
 	"internal/app/service/databases":      {[]string{"cache", "ccf", "internal/regions/exact", "internal/app/node", "internal/redis/resp", "internal/transfer/backup", "internal/redis/keyspace"}, "it knows no flag, listener or metric"},
 	"internal/testutil/cluster":           {[]string{"internal/redis/resp/handover", "beacon", "ccf", "internal/cluster/invitation", "internal/app/node", "internal/redis/resp", "internal/redis/keyspace", "internal/app/service/databases", "internal/testutil/memfs", "internal/testutil/memnet", "internal/testutil/respconn", "internal/storage/vfs"}, "it assembles hosts as the service does, without linking HTTP and metrics"},
 	"internal/testutil/respconn":          {nil, "the client of the tests shares no code with the server"},
+	"internal/testutil/oneserver":         {nil, "the model of Redis shares no code with the server"},
+	"test/soak":                           {nil, "it has only tests"},
 	"internal/testutil/hostile":           {nil, "an attack is bytes"},
 	"internal/testutil/memnet":            {[]string{"beacon", "internal/ops/host"}, "a twin of the network edges and nothing more"},
 	"internal/ops/history":                {[]string{"internal/base/textfmt", "internal/ops/health", "cache", "internal/base/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
