@@ -40,7 +40,7 @@ func TestEngine(t *testing.T) {
 	dist, _ := versions(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	group := cgroup(t)
+	group := lab.Cgroup(t)
 	c := exec.CommandContext(ctx, "unshare", "--mount", "--net", "--pid", "--uts", "--ipc", "--cgroup", "--fork", "--kill-child", "--mount-proc", "--propagation", "private",
 		"sh", "testdata/engine.sh", t.TempDir(), dist)
 	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}

@@ -8,10 +8,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,47 +20,6 @@ import (
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/release"
 )
-
-// cgroup is a new control group of version 2, in which a systemd may make its
-// own, and which is removed with all that is in it.
-func cgroup(t *testing.T) *os.File {
-	t.Helper()
-	dir := ""
-	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
-		if _, err := os.Stat(root + "/cgroup.procs"); err != nil {
-			continue
-		}
-		var err error
-		if dir, err = os.MkdirTemp(root, "lateral-test-"); err != nil {
-			lab.Missing(t, "needs a control group of its own: "+err.Error())
-		}
-	}
-	if dir == "" {
-		lab.Missing(t, "needs control groups of version 2 below /sys/fs/cgroup")
-	}
-	f, err := os.Open(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		f.Close()
-		_ = os.WriteFile(dir+"/cgroup.kill", []byte("1"), 0)
-		lab.Eventually(t, lab.Patience, func() error { return unplant(dir) })
-	})
-	return f
-}
-
-// unplant removes a tree of control groups, in which directories alone can be
-// removed.
-func unplant(dir string) error {
-	inner, err := os.ReadDir(dir)
-	for _, d := range inner {
-		if d.IsDir() {
-			err = errors.Join(err, unplant(filepath.Join(dir, d.Name())))
-		}
-	}
-	return errors.Join(err, unix.Rmdir(dir))
-}
 
 // TestSystemd boots a systemd as process 1, above this machine's files, and does with the
 // package and its unit what operators do. It is the one test in which the unit's own settings
@@ -78,37 +35,12 @@ func TestSystemd(t *testing.T) {
 // testUpgradeOfRelease installs a package over that of the last release that has no default service.
 func testUpgradeOfRelease(t *testing.T, next string) {
 	t.Parallel()
-	dir, source := t.TempDir(), release.LatestWithout(release.Invitations).Source(t)
-	pack := exec.CommandContext(t.Context(), "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
-		"-arch", "amd64", "-format", "deb", "-version", "0.9.0", "-out", dir)
-	pack.Dir = source
-	if said, err := pack.CombinedOutput(); err != nil {
-		t.Fatalf("the package of the release: %v\n%s", err, said)
-	}
-	out := boot(t, "reboot.sh", "released.sh", filepath.Join(dir, "lateral_0.9.0_amd64.deb"), next)
+	out := boot(t, "reboot.sh", "released.sh", release.LatestWithout(release.Invitations).Package(t), next)
 	expectSaid(t, out,
 		"upgraded: runs 0.9.0, has value, advice 1, default service inactive, disabled",
 		"doctor warns of security, and sees 0 failures",
 		"restarted: runs 1.1.0, region has again",
 		"rebooted: runs 1.1.0, PONG, default service inactive, disabled")
-}
-
-// licenceOverlay returns an overlay with which a release's packager finds Go's licence wherever Go is
-// installed. Without it, GOROOT has to sort before the module cache.
-func licenceOverlay(t *testing.T, source string) string {
-	dir, original := t.TempDir(), filepath.Join(source, "packaging", "licences.go")
-	text, err := os.ReadFile(original)
-	if err != nil {
-		t.Fatal(err)
-	}
-	corrected, overlay := filepath.Join(dir, "licences.go"), filepath.Join(dir, "overlay.json")
-	err = errors.Join(
-		os.WriteFile(corrected, []byte(strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)), 0o600),
-		os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {%q: %q}}`, original, corrected), 0o600))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return overlay
 }
 
 // expectSaid checks the lines that a script has printed with say.
@@ -169,7 +101,7 @@ func testInstances(t *testing.T, packages []string) {
 // boot.sh, or reboot.sh to run the script in two boots.
 func boot(t *testing.T, machine, script string, packages ...string) string {
 	t.Helper()
-	group := cgroup(t)
+	group := lab.Cgroup(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	dir := t.TempDir()

@@ -5,6 +5,7 @@
 # one service, the script, and ends with it.
 # $1 scratch directory, $2 the script, the others packages, which it finds in
 # /run. What the script prints is in $1/out/log; its exit status is that of all.
+# SCRIPT_LIMIT is how long the script may run.
 set -eu
 ip link set lo up
 layer=$1/layer root=$1/layer/root
@@ -39,7 +40,7 @@ mkdir -p "$root/etc/systemd/system" "$root/etc/systemd/network" "$root/out"
 mount --bind "$1/out" "$root/out"
 : >"$root/etc/machine-id"
 : >"$root/etc/fstab"
-cat >"$root/etc/systemd/system/script.service" <<'END'
+cat >"$root/etc/systemd/system/script.service" <<END
 [Unit]
 SuccessAction=exit-force
 FailureAction=exit-force
@@ -53,7 +54,7 @@ Environment=LC_ALL=C
 ExecStart=/bin/sh /run/inside.sh
 StandardOutput=append:/out/log
 StandardError=append:/out/log
-TimeoutStartSec=8min
+TimeoutStartSec=${SCRIPT_LIMIT:-8min}
 END
 cp "$2" "$root/run/inside.sh"
 shift 2

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -44,6 +45,31 @@ func (r Release) Program(t testing.TB) string {
 		// Version control information would be that of the checkout around the source.
 		run(t, source, "go", "build", "-buildvcs=false", "-ldflags", "-X lateral.Version="+r.Name, "-o", program, "./cmd/lateral")
 	})
+}
+
+// PackageVersion is the version that the package of a release and its program report.
+const PackageVersion = "0.9.0"
+
+// Package returns the path of the .deb that the release's own packager makes, with its units and scripts.
+func (r Release) Package(t testing.TB) string {
+	t.Helper()
+	source := r.Source(t)
+	dist := r.keep(t, "dist", func(dir string) {
+		run(t, source, "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
+			"-arch", "amd64", "-format", "deb", "-version", PackageVersion, "-out", dir)
+	})
+	return filepath.Join(dist, "lateral_"+PackageVersion+"_amd64.deb")
+}
+
+// licenceOverlay returns an overlay with which a release's packager finds Go's licence wherever Go is
+// installed. Without it, GOROOT has to sort before the module cache.
+func licenceOverlay(t testing.TB, source string) string {
+	original := filepath.Join(source, "packaging", "licences.go")
+	text, err := os.ReadFile(original)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return lab.Overlay(t, t.TempDir(), map[string]string{original: strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)})
 }
 
 // keep returns the path of a file or directory of the release. If it does not exist yet, create is

@@ -17,24 +17,33 @@ import (
 // Try runs a command of the program, and returns both its outputs and its exit status.
 func (h *Host) Try(args ...string) (output string, status int) {
 	h.T.Helper()
-	return h.try(h.Command(h.Program, args...))
+	return h.try(h.command(h.Program, args...))
 }
 
 // Lateral is Try for a command that must succeed.
 func (h *Host) Lateral(args ...string) string {
 	h.T.Helper()
-	return h.succeed(h.Command(h.Program, args...))
+	return h.succeed(h.command(h.Program, args...))
 }
 
 // Type is Lateral for a line that a user types into a shell.
 func (h *Host) Type(line string) string {
 	h.T.Helper()
-	return h.succeed(h.Command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
+	return h.succeed(h.command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
+}
+
+// command returns one that runs on the host, and within its Machine if that has booted.
+func (h *Host) command(name string, args ...string) *exec.Cmd {
+	if h.systemd != 0 {
+		return enter(h.systemd, name, args...)
+	}
+	cmd := h.Command(name, args...)
+	cmd.Env = h.environment()
+	return cmd
 }
 
 func (h *Host) try(cmd *exec.Cmd) (output string, status int) {
 	h.T.Helper()
-	cmd.Env = h.environment()
 	out, err := cmd.CombinedOutput()
 	return string(out), h.exitStatus(err)
 }

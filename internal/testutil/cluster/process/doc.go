@@ -10,6 +10,8 @@
 //	primary.Kill()
 //	c.After(primary).Client().Expect("#2", "INCR", "n")
 //
+// A Machine is such a host with a systemd of its own, on which the package is installed.
+//
 // The faults of the network are those of package lab, like which it needs Linux, root and
 // LATERAL_FULL. It is apart from package cluster so that its users need not link a node.
 package process

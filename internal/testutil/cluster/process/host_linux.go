@@ -41,6 +41,7 @@ type Host struct {
 
 	service string
 	socket  string // for Redis clients; "" is the default port
+	systemd int    // the pid of process 1 of its Machine, if that has booted
 }
 
 // Path returns that of a file of the host. The runtime directory is run, the data is below state,
