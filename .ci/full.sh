@@ -5,7 +5,7 @@
 full_first=(processes exhaustive upgrades)
 full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
 # These follow one at a time, because they measure memory or rely on timing.
-full_foreground=(queues restarts large bytes capacity valkey tier peers)
+full_foreground=(queues restarts soak large bytes capacity valkey tier peers)
 full_background=(modules workflow gosec advisories cross mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -14,7 +14,7 @@ step_processes() {
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }
@@ -84,6 +84,9 @@ step_systemd() { real_processes; runner=with_race named packaging TestSystemd Te
 
 # Clients stay connected through restarts and upgrades under systemd.
 step_restarts() { real_processes; named packaging TestConnectionsUnderSystemd TestUpgradeUnderApplications; }
+
+# An upgrade, and four minutes of tasks and faults under applications, from a new seed. A failure prints how to repeat it.
+step_soak() { real_processes; named test/soak TestSoak; }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }

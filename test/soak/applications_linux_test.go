@@ -1,0 +1,163 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/oneserver"
+)
+
+// The workers and subscribers have a user of their own, since they cannot be told a new password.
+const (
+	jobsUser     = "jobs"
+	jobsPassword = "password-of-the-jobs"
+)
+
+func needApplications(t *testing.T) {
+	for _, file := range []string{"/usr/bin/php", "/usr/bin/sidekiq", "/usr/bin/node", "/usr/bin/redis-server", lab.Tool(t, "queues/node/node_modules/bullmq")} {
+		if _, err := os.Stat(file); err != nil {
+			lab.Missing(t, "needs "+file+", which .ci/run full install provides")
+		}
+	}
+}
+
+// A program is one of directory testdata. It answers each line of its input with "done RESULT" or "failed ERROR", and
+// may print events between these. It shares only the network with its host's machine, so it outlasts a power failure.
+type program struct {
+	input   io.Writer
+	answers chan string
+}
+
+// startProgram runs a script until the clients of its host are stopped.
+func (c *client) startProgram(interpreter, script string, event func(kind, text string)) *program {
+	group := c.host.clients
+	cmd := c.host.Command(interpreter, filepath.Join(lab.Root(c.t), "test/soak/testdata", script), jobsUser, jobsPassword)
+	cmd.Env = append(os.Environ(), "NODE_PATH="+lab.Tool(c.t, "queues/node/node_modules"))
+	log, errLog := os.OpenFile(filepath.Join(c.t.ArtifactDir(), c.host.Name+"-"+script+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	defer log.Close()
+	cmd.Stderr = log
+	input, errIn := cmd.StdinPipe()
+	output, errOut := cmd.StdoutPipe()
+	if err := errors.Join(errLog, errIn, errOut, cmd.Start()); err != nil {
+		c.t.Fatal(err)
+	}
+	context.AfterFunc(group.ctx, func() { cmd.Process.Kill() })
+	p := &program{input: input, answers: make(chan string, 1)}
+	group.running.Go(func() {
+		p.read(output, event)
+		err := cmd.Wait()
+		if group.ctx.Err() == nil {
+			c.fail(fmt.Errorf("it has ended: %v", err))
+		}
+	})
+	return p
+}
+
+func (p *program) read(output io.Reader, event func(kind, text string)) {
+	defer close(p.answers)
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		kind, text, _ := strings.Cut(lines.Text(), " ")
+		if kind == "done" || kind == "failed" {
+			p.answers <- lines.Text()
+		} else {
+			event(kind, text)
+		}
+	}
+}
+
+func (p *program) ask(words ...any) (result string, err error) {
+	if _, err := fmt.Fprintln(p.input, words...); err != nil {
+		return "", err
+	}
+	answer, running := <-p.answers
+	kind, text, _ := strings.Cut(answer, " ")
+	switch {
+	case !running:
+		return "", io.EOF
+	case kind == "failed":
+		return "", refusal(text)
+	}
+	return text, nil
+}
+
+// outage matches how the libraries report a lost connection or LOADING. The session handler of PHP hides the cause.
+var outage = regexp.MustCompile(`LOADING|Redis::(CannotConnect|Connection)Error|Connection is closed|ECONNRESET|EPIPE|max retries per request|^session: `)
+
+// refusal returns the error for a text of a library or of the server.
+func refusal(text string) error {
+	if outage.MatchString(text) {
+		return errors.New(text)
+	}
+	return oneserver.Wrong("%s", text)
+}
+
+// A sessionPool has the users that are between two requests. A load balancer sends each request to any host.
+type sessionPool struct {
+	requests atomic.Int64
+
+	mu   sync.Mutex
+	idle []session
+}
+
+type session struct {
+	id    string
+	count int
+}
+
+const idleSessions = 10
+
+// take returns the user that has waited longest, or a new one if few are waiting.
+func (p *sessionPool) take(newID int64) session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) < idleSessions {
+		return session{id: fmt.Sprint("user", newID)}
+	}
+	first := p.idle[0]
+	p.idle = p.idle[1:]
+	return first
+}
+
+func (p *sessionPool) put(s session) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, s)
+}
+
+// runSessions has PHP count the requests of each user. A session whose request fails is given up, since its write
+// may still come. New users then try the host until it works again, so that the old ones outlast the fault.
+func (c *client) runSessions(pause time.Duration) {
+	php := c.startProgram("/usr/bin/php", "sessions.php", func(kind, text string) { c.fail(fmt.Errorf("it prints %s %s", kind, text)) })
+	works := false
+	c.repeat(pause, func() error {
+		user := session{id: fmt.Sprint("probe", c.serial.Add(1))}
+		if works {
+			user = c.sessions.take(c.serial.Add(1))
+		}
+		found, err := php.ask(user.id, c.password())
+		if err == nil && found != strconv.Itoa(user.count) {
+			err = oneserver.Wrong("the session %s has counted %s requests, want %d", user.id, found, user.count)
+		}
+		if err == nil && works {
+			c.sessions.requests.Add(1)
+			c.sessions.put(session{user.id, user.count + 1})
+		}
+		works = err == nil
+		return err
+	}, func() {})
+}

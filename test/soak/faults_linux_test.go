@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/ops/health"
+)
+
+// dataDir has the files of the package's service.
+const dataDir = "/var/lib/lateral/lateral/lateral.data"
+
+// faults are what the guide says that a cluster survives.
+func faults() []step {
+	voters := []role{full, witness}
+	return []step{
+		{name: "stop", run: (*soak).stop, ends: itself, early: true},
+		{name: "crash", run: (*soak).crash, ends: itself},
+		{name: "crash under writes", run: (*soak).crashUnderWrites, on: []role{full}, ends: itself},
+		{name: "power failure", run: (*soak).powerFailure, ends: itself},
+		{name: "pause", run: (*soak).pause},
+		{name: "cut", run: (*soak).cut},
+		{name: "cut beyond the wait of clients", run: (*soak).longCut, on: []role{full, light}},
+		{name: "one-way cut", run: (*soak).mute},
+		{name: "rejecting firewall", run: (*soak).reject},
+		{name: "flapping link with the primary", run: (*soak).flap},
+		{name: "lost packets", run: (*soak).losePackets},
+		{name: "full disk", run: (*soak).fullDisk, on: []role{full}},
+		{name: "lost disk", run: (*soak).loseDisk, on: voters, ends: itself},
+		{name: "damaged files", run: (*soak).damageFiles, on: []role{full}, ends: itself},
+		{name: "crash of all", run: (*soak).crashAll, ends: several},
+		{name: "stop of all", run: (*soak).stopAll, ends: several},
+	}
+}
+
+// fail prepares the judges for a fault of a host, after which the others go on within a time.
+func (s *soak) fail(h *host, wait time.Duration) {
+	s.excuse(h)
+	s.allowWait(wait)
+	s.traffic.jobs.expectLostAnswers()
+}
+
+// goOnWithout checks the other hosts while one is away, and does a chore on them.
+func (s *soak) goOnWithout(away *host) {
+	s.awaitBlame(away)
+	s.awaitProgress()
+	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
+		return // new features are for after the last upgrade
+	}
+	all := chores()
+	chore, h := all[s.rnd.IntN(len(all))], s.otherCopy(away)
+	s.logf("  meanwhile: %s, on %s", chore.name, h.Name)
+	chore.run(s, h)
+	s.awaitProgress()
+}
+
+// stopService is no rough fault: a host that is stopped answers every command that it has carried out.
+func (s *soak) stopService(h *host) {
+	s.excuse(h)
+	h.life.ends()
+	h.Type("systemctl stop lateral")
+	if output, exit := h.Try("status"); exit != 2 {
+		s.T.Fatalf("lateral status on %s, which is stopped, has the exit status %d\n%s", h.Name, exit, output)
+	}
+}
+
+func (s *soak) startService(h *host) {
+	s.mend()
+	h.Type("systemctl start --no-block lateral")
+}
+
+func (s *soak) stop(h *host) {
+	s.stopService(h)
+	s.goOnWithout(h)
+	s.startService(h)
+}
+
+// crash leaves the restart to systemd.
+func (s *soak) crash(h *host) {
+	s.fail(h, calmWait)
+	s.kill(h)
+}
+
+func (s *soak) kill(h *host) {
+	h.life.ends()
+	h.Type("systemctl kill --signal KILL lateral")
+	s.mend()
+}
+
+// crashUnderWrites has the other host forward pipelines, or evict for them, at the moment of the crash.
+func (s *soak) crashUnderWrites(h *host) {
+	s.fail(h, calmWait)
+	h.life.ends()
+	h.Type("(sleep 0.2; systemctl kill --signal KILL lateral) >/dev/null 2>&1 &")
+	pid, writer := h.ServicePID(), s.otherCopy(h)
+	for began := time.Now(); h.ServicePID() == pid && time.Since(began) < time.Minute; {
+		s.fillCache(writer, mebibyte)
+	}
+	s.mend()
+}
+
+func (s *soak) powerOff(h *host) {
+	s.fail(h, afterSilence)
+	h.life.ends()
+	h.PowerOff()
+}
+
+func (s *soak) powerFailure(h *host) {
+	s.powerOff(h)
+	s.goOnWithout(h)
+	s.mend()
+	h.PowerOn()
+}
+
+func (s *soak) pause(h *host) {
+	s.fail(h, afterSilence)
+	h.Type("systemctl kill --signal STOP lateral")
+	s.goOnWithout(h)
+	s.mend()
+	h.Type("systemctl kill --signal CONT lateral")
+}
+
+func (s *soak) heal() {
+	s.mend()
+	s.Heal()
+}
+
+func (s *soak) cut(h *host) {
+	s.fail(h, afterSilence)
+	s.Isolate(h.Host)
+	s.goOnWithout(h)
+	s.awaitProblem([]*host{h}, h)
+	s.heal()
+}
+
+// longCut lasts until the clients of the host have got LOADING, and beyond the takeover of a cluster without a witness.
+func (s *soak) longCut(h *host) {
+	s.fail(h, afterSilence)
+	s.Isolate(h.Host)
+	s.awaitBlame(h)
+	time.Sleep(38 * time.Second)
+	s.heal()
+}
+
+func (s *soak) mute(h *host) {
+	s.fail(h, afterSilence)
+	for _, other := range s.others(h) {
+		s.Block(h.Host, other.Host)
+	}
+	s.goOnWithout(h)
+	s.heal()
+}
+
+func (s *soak) reject(h *host) {
+	s.fail(h, afterSilence)
+	s.Reject(h.Host)
+	s.goOnWithout(h)
+	s.heal()
+}
+
+// flap cuts one link again and again. Only its end that is not the primary may stop serving.
+func (s *soak) flap(h *host) {
+	if h == s.primary {
+		h = s.otherCopy(h)
+	}
+	s.fail(h, afterSilence)
+	for range 4 {
+		s.Partition(h.Host, s.primary.Host)
+		time.Sleep(time.Duration(100+s.rnd.IntN(2500)) * time.Millisecond)
+		s.heal()
+		time.Sleep(time.Duration(100+s.rnd.IntN(500)) * time.Millisecond)
+	}
+}
+
+func (s *soak) losePackets(h *host) {
+	s.allowWait(afterSilence)
+	for _, other := range s.others(h) {
+		s.Lose(h.Host.Host, other.Host.Host, 2)
+		s.Lose(other.Host.Host, h.Host.Host, 2)
+	}
+	time.Sleep(8 * time.Second)
+	s.heal()
+}
+
+// fullDisk excuses no host, since one goes on from memory.
+func (s *soak) fullDisk(h *host) {
+	s.eventually(func() error { // the host makes room by deleting earlier states, which is taken away again
+		h.FillDisk()
+		s.fillCache(h, mebibyte)
+		for _, asked := range s.hosts {
+			st, err := s.status(asked)
+			named := slices.ContainsFunc(st.Problems, func(p health.Problem) bool { return p.Code == cache.FaultDisk && p.Host == h.Name })
+			if !named {
+				return fmt.Errorf("the disk of %s is full, and the status on %s has %+v: %v", h.Name, asked.Name, st.Problems, err)
+			}
+		}
+		return nil
+	})
+	s.awaitProgress()
+	h.FreeDisk()
+	s.lingers = time.Minute // a backup that has failed is a problem until the next one
+}
+
+// loseDisk leaves the host its configuration. It needs a new invitation only if the secret has been rotated.
+func (s *soak) loseDisk(h *host) {
+	s.stopService(h)
+	h.Type("rm -r /var/lib/lateral/lateral")
+	s.goOnWithout(h)
+	s.startService(h)
+	if h.staleSecret {
+		s.join(h, s.otherCopy(h), "--force")
+	}
+}
+
+// damageFiles overwrites bytes in the middle of the largest file.
+func (s *soak) damageFiles(h *host) {
+	s.stopService(h)
+	h.Type("cd " + dataDir + ` && file=$(ls -Sp | grep -v / | head -1) &&
+		printf 'not what was written' | dd of="$file" bs=1 seek=$(($(stat -c %s "$file") / 2)) conv=notrunc`)
+	s.startService(h)
+	s.awaitReturn()
+	s.deleteSetAside(h)
+}
+
+func (s *soak) crashAll(*host) {
+	for _, h := range s.hosts {
+		s.fail(h, calmWait)
+		h.life.ends()
+	}
+	for _, h := range s.hosts {
+		h.Type("systemctl kill --signal STOP lateral") // so that none goes on without the others
+	}
+	for _, i := range s.rnd.Perm(len(s.hosts)) {
+		s.kill(s.hosts[i])
+	}
+}
+
+func (s *soak) stopAll(*host) {
+	s.excuse(s.hosts...)
+	for _, i := range s.rnd.Perm(len(s.hosts)) {
+		s.stopService(s.hosts[i])
+	}
+	for _, i := range s.rnd.Perm(len(s.hosts)) {
+		s.startService(s.hosts[i])
+	}
+}

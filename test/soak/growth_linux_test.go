@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// A life has the measures of one process, each taken after a step, when the same clients are connected.
+type life struct {
+	pid         int // 0 if a step may have replaced the process
+	descriptors []int64
+	goroutines  []int64
+	overhead    []int64 // bytes of the live heap that hold no key
+}
+
+// ends is called by a step that ends the process, or may.
+func (l *life) ends() { *l = life{} }
+
+// What a process may gain for good: the connections of the libraries' pools, and buffers that have grown.
+const (
+	descriptorSlack = 3
+	goroutineSlack  = 5
+	overheadSlack   = 2 * mebibyte
+	leastSamples    = 24
+)
+
+// rise returns by how much the least value of the last third of a series exceeds the greatest of its first third.
+// A leak raises that floor, and the ups and downs of a collector do not.
+func rise(series []int64) int64 {
+	if len(series) < leastSamples {
+		return 0
+	}
+	third := len(series) / 3
+	return slices.Min(series[len(series)-third:]) - slices.Max(series[:third])
+}
+
+// judgeGrowth measures all hosts, and returns the figures for the log.
+func (s *soak) judgeGrowth() string {
+	var figures []string
+	for _, h := range s.hosts {
+		process, files := s.judgeProcess(h), s.judgeFiles(h)
+		figures = append(figures, fmt.Sprintf("%s %s, disk %d MiB", h.Name, process, files.bytes()/mebibyte))
+	}
+	return strings.Join(figures, "; ")
+}
+
+func (s *soak) judgeProcess(h *host) (figures string) {
+	pid, l := h.ServicePID(), &h.life
+	if l.pid != 0 && l.pid != pid {
+		s.T.Fatalf("the service on %s has ended by itself", h.Name)
+	}
+	status, errStatus := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	descriptors, errDescriptors := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	_, errCollection := h.get("/debug/pprof/heap?gc=1") // garbage would hide a leak
+	metrics, errMetrics := h.get("/metrics")
+	if err := errors.Join(errStatus, errDescriptors, errCollection, errMetrics); err != nil {
+		s.T.Fatalf("measuring %s: %v", h.Name, err)
+	}
+	resident := s.figure(status, "RssAnon:") << 10
+	goroutines := s.figure(metrics, "go_goroutines")
+	overhead := s.figure(metrics, "go_memstats_heap_alloc_bytes") - s.figure(metrics, "lateral_memory_data_bytes")
+	*l = life{pid, append(l.descriptors, int64(len(descriptors))), append(l.goroutines, goroutines), append(l.overhead, overhead)}
+	switch {
+	case resident > h.memoryLimit() && !h.runsRelease():
+		s.T.Errorf("the service on %s takes %d bytes, and its limit is %d", h.Name, resident, h.memoryLimit())
+	case rise(l.descriptors) > descriptorSlack:
+		s.T.Errorf("the descriptors of the service on %s rise: %v\n%s", h.Name, l.descriptors, h.Type("ls -l /proc/$(systemctl show --value -p MainPID lateral)/fd; ss -tn"))
+	case rise(l.goroutines) > goroutineSlack:
+		s.T.Errorf("the goroutines of the service on %s rise: %v", h.Name, l.goroutines)
+	case rise(l.overhead) > overheadSlack:
+		s.T.Errorf("the memory that the service on %s takes beside its keys rises: %v", h.Name, l.overhead)
+	}
+	return fmt.Sprintf("%d MiB (%.1f beside keys), %d fds, %d goroutines", resident/mebibyte, float64(overhead)/mebibyte, len(descriptors), goroutines)
+}
+
+// get returns a page of the service's socket.
+func (h *host) get(path string) ([]byte, error) {
+	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", h.HTTP.Socket) }
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}, Timeout: time.Minute}
+	response, err := client.Get("http://localhost" + path)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s", path, response.Status)
+	}
+	return io.ReadAll(response.Body)
+}
+
+// figure returns the number that follows a word at the beginning of a line.
+func (s *soak) figure(text []byte, word string) int64 {
+	for line := range strings.Lines(string(text)) {
+		var first string
+		var number float64
+		if _, err := fmt.Sscan(line, &first, &number); err == nil && first == word {
+			return int64(number)
+		}
+	}
+	s.T.Fatalf("there is no %s in\n%s", word, text)
+	return 0
+}
+
+// diskUse has the bytes of a host's files, by the limit that applies to them.
+type diskUse struct {
+	data, backups, earlier int64
+	count                  int
+}
+
+func (u diskUse) bytes() int64 { return u.data + u.backups + u.earlier }
+
+// The limits of the manual, for data that takes all the room for keys. A backup and the state before the latest restore may
+// be written beside those that are kept.
+const (
+	roomForKeys = 36 * mebibyte
+	maxData     = 3*roomForKeys + 64*mebibyte
+	maxBackups  = (backupsKept + 1) * roomForKeys
+	maxEarlier  = maxFlushed + roomForKeys
+	maxFiles    = 200
+)
+
+// judgeFiles measures all that the service may write to.
+func (s *soak) judgeFiles(h *host) (use diskUse) {
+	var list []string
+	seen := map[uint64]bool{} // the files before a flush are hard links
+	for _, root := range []string{"/var/lib/lateral", "/var/cache/lateral", "/run/lateral", "/tmp"} {
+		filepath.WalkDir(h.File(root), func(path string, entry fs.DirEntry, err error) error {
+			if err != nil || !entry.Type().IsRegular() {
+				return nil // the service deletes files meanwhile
+			}
+			info, err := entry.Info()
+			if err != nil || seen[info.Sys().(*syscall.Stat_t).Ino] {
+				return nil
+			}
+			seen[info.Sys().(*syscall.Stat_t).Ino] = true
+			use.add(path, info.Size())
+			list = append(list, fmt.Sprint(strings.TrimPrefix(path, h.File("")), " ", info.Size()))
+			return nil
+		})
+	}
+	if use.data > maxData || use.backups > maxBackups || use.earlier > maxEarlier || use.count > maxFiles {
+		s.T.Errorf("the files of %s exceed their limits: %+v\n%s", h.Name, use, strings.Join(list, "\n"))
+	}
+	return use
+}
+
+func (u *diskUse) add(path string, size int64) {
+	u.count++
+	switch {
+	case strings.HasSuffix(filepath.Dir(path), dataDir):
+		u.data += size
+	case strings.HasPrefix(filepath.Base(path), "backup-"):
+		u.backups += size
+	default:
+		u.earlier += size
+	}
+}

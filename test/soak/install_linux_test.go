@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/mutant"
+	"lateral/internal/testutil/release"
+)
+
+// The limits are small, so that the cache is full within a second and a run needs little of its machine.
+const (
+	mebibyte    = 1 << 20
+	maxMemory   = 64 * mebibyte
+	lightMemory = 32 * mebibyte
+	cacheLimit  = 12 * mebibyte
+	backupsKept = 3
+	maxFlushed  = 100 * mebibyte
+)
+
+// packages are the files that the machines install.
+type packages struct {
+	released, next string
+	version        string // of next
+	mutant         string // a program that replaces that of next; "" is none
+}
+
+func buildPackages(t *testing.T) packages {
+	lab.DependOnSource(t)
+	dir := t.TempDir()
+	p := packages{released: release.Latest().Package(t), next: *deb}
+	if p.next == "" {
+		runInRoot(t, "go", "run", "./packaging", "-arch", "amd64", "-format", "deb", "-version", "1.1.0", "-out", dir)
+		p.next = filepath.Join(dir, "lateral_1.1.0_amd64.deb")
+	}
+	p.version = runInRoot(t, "dpkg-deb", "--field", p.next, "Version")
+	name := os.Getenv(mutant.Env)
+	if name == "" {
+		return p
+	}
+	if !slices.ContainsFunc(mutant.Rules(t), func(r mutant.Rule) bool { return r.Name == name }) {
+		t.Fatalf("there is no rule %s", name)
+	}
+	p.mutant = filepath.Join(dir, "mutant")
+	runInRoot(t, "go", "build", "-overlay", lab.Overlay(t, dir, mutant.Sources(t)), "-ldflags=-s -w -X lateral.Version="+p.version, "-o", p.mutant, "./cmd/lateral")
+	return p
+}
+
+func runInRoot(t *testing.T, name string, args ...string) string {
+	cmd := exec.CommandContext(t.Context(), name, args...)
+	cmd.Dir = lab.Root(t)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func (h *host) runsRelease() bool { return h.version == release.PackageVersion }
+
+// found makes the cluster from the latest release as the guide does, and starts the applications.
+func (s *soak) found() {
+	first := s.hosts[0]
+	for _, h := range s.hosts {
+		h.Install(s.packages.released)
+		h.version = release.PackageVersion
+		h.limitMemory()
+		if h == first {
+			h.Type("systemctl restart lateral && lateral invite")
+		} else {
+			s.join(h, first)
+		}
+	}
+	s.awaitHealth()
+	admin := first.Client()
+	admin.Run("ACL SETUSER " + jobsUser + " on >" + jobsPassword + " ~* &* +@all")
+	admin.Close()
+	first.Type("echo " + s.traffic.password() + " | lateral config set requirepass -")
+	for _, setting := range []string{"maxmemory-policy noeviction", "maxmemory-policy-db1 allkeys-lru", "notify-keyspace-events Kg$xe",
+		fmt.Sprint("maxmemory-db1 ", cacheLimit), fmt.Sprint("backup-every 1m,keep=", backupsKept), fmt.Sprint("keep-flushed 2m,max=", maxFlushed)} {
+		first.Lateral(append([]string{"config", "set"}, strings.Fields(setting)...)...)
+	}
+	s.fillCache(first, cacheLimit+mebibyte)
+	for _, h := range s.withRole(full) {
+		s.startClients(h)
+	}
+	s.judge()
+}
+
+func (h *host) memoryLimit() int64 {
+	if h.role == light {
+		return lightMemory
+	}
+	return maxMemory
+}
+
+func (h *host) limitMemory() {
+	h.Type(fmt.Sprintf("echo LATERAL_FLAGS=--maxmemory=%d >>/etc/lateral/flags", h.memoryLimit()))
+}
+
+var invitationForm = regexp.MustCompile(`lateral://\S+`)
+
+// join gives a host a new invitation from another one.
+func (s *soak) join(h, inviter *host, flags ...string) {
+	if h.role != full {
+		flags = append(flags, "--"+string(h.role))
+	}
+	invitation := invitationForm.FindString(inviter.Lateral("invite"))
+	h.life.ends()
+	h.Type(fmt.Sprintf("echo %s | lateral join %s -", invitation, strings.Join(flags, " ")))
+	h.staleSecret = false
+}
+
+func (s *soak) installNext(h *host) {
+	h.Install(s.packages.next)
+	h.version = s.packages.version
+	if s.packages.mutant != "" {
+		h.Put(s.packages.mutant, "/usr/bin/lateral")
+		h.Type("echo " + mutant.Env + "=" + os.Getenv(mutant.Env) + " >>/etc/lateral/flags")
+	}
+}
+
+// upgrade takes the hosts to the working tree's package in a random order, with a step before each.
+func (s *soak) upgrade() {
+	early := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !st.early })
+	for _, i := range s.rnd.Perm(len(s.hosts)) {
+		s.take(early[s.rnd.IntN(len(early))])
+		s.takeOn(s.hosts[i], step{name: "upgrade", run: (*soak).upgradeHost})
+	}
+}
+
+// addLight follows the upgrade, since the release serves no light host.
+func (s *soak) addLight() {
+	h := &host{Machine: process.NewMachine(s.Hosts[len(s.hosts)]), role: light}
+	s.meter.watch(h)
+	s.installNext(h)
+	h.limitMemory()
+	s.hosts = append(s.hosts, h)
+	for _, other := range s.hosts {
+		other.life = life{pid: other.life.pid} // each gets further links
+	}
+	s.takeOn(h, step{name: "add a light host", run: func(s *soak, h *host) {
+		s.excuse(h)
+		s.add(h, s.otherCopy(h))
+	}})
+}
+
+func (s *soak) upgradeHost(h *host) {
+	s.excuse(h) // the release closes its connections
+	s.installNext(h)
+	s.mend()
+	h.life.ends()
+	h.Type("systemctl restart lateral && lateral ready --wait 60s")
+}

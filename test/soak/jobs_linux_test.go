@@ -1,0 +1,151 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// The libraries, whose names begin those of their jobs.
+const (
+	sidekiq = "Sidekiq"
+	bullMQ  = "BullMQ"
+)
+
+// jobLock is the lockDuration of bullmq.js. A job whose worker has not reached its host for so long is run again.
+const jobLock = 10 * time.Second
+
+// A jobLedger has the jobs of the present step. Each that was accepted runs once, with the two exceptions that the
+// libraries have on Redis too. Sidekiq loses the job that it was fetching when its connection broke. BullMQ repeats
+// the job that it was adding, and the one that it was running, when its host went away.
+type jobLedger struct {
+	mu            sync.Mutex
+	accepted      map[string]bool // all that were offered; false after an error
+	runs          map[string]int
+	outages       int  // of hosts
+	brokenFetches int  // of Sidekiq
+	rough         bool // a fault may have closed a connection without the answer to a command that has run
+
+	pardoned              map[string]bool // jobs of the last step that had not run; a slow worker may still report them
+	total, lost, repeated int             // of the whole run
+}
+
+func (l *jobLedger) change(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.runs == nil {
+		l.accepted, l.runs = map[string]bool{}, map[string]int{}
+	}
+	f()
+}
+
+func (l *jobLedger) expectOutage()      { l.change(func() { l.outages++ }) }
+func (l *jobLedger) expectLostAnswers() { l.change(func() { l.rough = true }) }
+
+func (l *jobLedger) offer(job string, add func() error) error {
+	l.change(func() { l.accepted[job] = false })
+	err := add()
+	l.change(func() { l.accepted[job] = err == nil })
+	return err
+}
+
+// event takes a line of a worker: "ran JOB", or "broken" for a fetch whose connection has ended.
+func (l *jobLedger) event(kind, job string) {
+	l.change(func() {
+		switch {
+		case kind == "broken":
+			l.brokenFetches++
+		case l.pardoned[job]:
+			delete(l.pardoned, job)
+		default:
+			l.runs[job]++
+		}
+	})
+}
+
+// close ends the step if the jobs that have not run or were repeated are explained. The queues have to be empty.
+func (l *jobLedger) close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var lost, repeated []string
+	unseen := map[string]bool{}
+	for job, accepted := range l.accepted {
+		unseen[job] = l.runs[job] == 0
+		if accepted && l.runs[job] == 0 {
+			lost = append(lost, job)
+		}
+	}
+	for job, runs := range l.runs {
+		if _, offered := l.accepted[job]; !offered {
+			return fmt.Errorf("%s has run, but is no job of this step", job)
+		}
+		repeated = append(repeated, slices.Repeat([]string{job}, runs-1)...)
+	}
+	mayLose := 0
+	if l.rough {
+		mayLose = l.brokenFetches
+	}
+	if !explained(lost, sidekiq, mayLose) || !explained(repeated, bullMQ, 2*l.outages) {
+		return fmt.Errorf("%v have not run and %v were repeated, with %d outages and %d fetches in doubt", lost, repeated, l.outages, mayLose)
+	}
+	l.total, l.lost, l.repeated = l.total+len(l.runs), l.lost+len(lost), l.repeated+len(repeated)
+	l.pardoned = unseen
+	l.accepted, l.runs, l.outages, l.brokenFetches, l.rough = nil, nil, 0, 0, false
+	return nil
+}
+
+// explained reports whether there are at most so many jobs, and all of one library.
+func explained(jobs []string, library string, most int) bool {
+	return len(jobs) <= most && !slices.ContainsFunc(jobs, func(job string) bool { return !strings.HasPrefix(job, library) })
+}
+
+func (l *jobLedger) summary() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return fmt.Sprintf("%d jobs, %d lost with a connection of Sidekiq, %d repeated by BullMQ after an outage", l.total, l.lost, l.repeated)
+}
+
+// runJobs starts the producer and the workers of a library.
+func (c *client) runJobs(pause time.Duration, interpreter, script string) {
+	queue := c.startProgram(interpreter, script, c.jobs.event)
+	c.repeat(pause, func() error {
+		job := fmt.Sprint(c.name, "-", c.host.Name, "-", c.serial.Add(1))
+		return c.jobs.offer(job, func() error {
+			_, err := queue.ask(job)
+			return err
+		})
+	}, func() {})
+}
+
+// drainJobs waits until the queues are empty and their jobs accounted for. The producers have to be held.
+func (s *soak) drainJobs() {
+	s.T.Helper()
+	s.awaitEmptyQueues()
+	s.eventually(s.traffic.jobs.close) // a worker may not have reported its job yet
+}
+
+func (s *soak) awaitEmptyQueues() {
+	s.T.Helper()
+	s.use(s.anyOf(s.withRole(full)), mainDB, func(ctx context.Context, conn *redis.Client) error {
+		s.eventually(func() error {
+			tx := conn.TxPipeline()
+			queued, waiting, active := tx.LLen(ctx, "queue:default"), tx.LLen(ctx, "bull:jobs:wait"), tx.LLen(ctx, "bull:jobs:active")
+			_, err := tx.Exec(ctx)
+			if err != nil {
+				s.T.Errorf("%s: the lengths of the queues: %v", stamp(), err)
+			}
+			if queued.Val()+waiting.Val()+active.Val() > 0 {
+				return fmt.Errorf("jobs are left: %v, %v, %v", queued, waiting, active)
+			}
+			return nil
+		})
+		return nil
+	})
+}

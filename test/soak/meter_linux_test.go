@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// A meter tells a starved machine from an outage. It adds up the time for which the test's own timer was late, or one
+// of the hosts had work and no processor, whichever was longer at each tick.
+type meter struct {
+	total atomic.Int64
+	ticks atomic.Int64
+
+	mu       sync.Mutex
+	hosts    map[*host]time.Duration // how long each had starved at the last tick
+	starving time.Time               // the end of the last window in which the machine starved
+}
+
+const meterTick = 50 * time.Millisecond
+
+func startMeter(t *testing.T, hosts []*host) *meter {
+	m := &meter{hosts: map[*host]time.Duration{}}
+	for _, h := range hosts {
+		m.watch(h)
+	}
+	var running sync.WaitGroup
+	running.Go(func() { m.run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return m
+}
+
+func (m *meter) watch(h *host) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.hosts[h] = h.Starved()
+}
+
+func (m *meter) run(ctx context.Context) {
+	window := m.now()
+	for last := time.Now(); ctx.Err() == nil; m.ticks.Add(1) {
+		time.Sleep(meterTick)
+		now := time.Now()
+		m.total.Add(int64(max(now.Sub(last)-meterTick-time.Millisecond, m.longestStarved())))
+		last = now
+		if now.Sub(window.at) >= slowWindow {
+			m.noteWindow(window)
+			window = m.now()
+		}
+	}
+}
+
+// The machine starves if it has withheld its processors for a fifth of a window. Hosts stay known as slow for a while.
+const (
+	slowWindow = 2 * time.Second
+	slowLinger = 15 * time.Second
+)
+
+func (m *meter) noteWindow(began moment) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.starved()-began.starved > time.Since(began.at)/5 {
+		m.starving = time.Now()
+	}
+}
+
+// isStarving reports whether lateral status is right if it calls a host slow.
+func (m *meter) isStarving() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return time.Since(m.starving) < slowLinger
+}
+
+// longestStarved returns the longest time for which a host has starved since the last call.
+func (m *meter) longestStarved() (longest time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for h, before := range m.hosts {
+		m.hosts[h] = h.Starved()
+		longest = max(longest, m.hosts[h]-before)
+	}
+	return longest
+}
+
+func (m *meter) starved() time.Duration { return time.Duration(m.total.Load()) }
+
+// A moment is a reading of the clock and of the meter.
+type moment struct {
+	at      time.Time
+	starved time.Duration
+}
+
+func (m *meter) now() moment { return moment{time.Now(), m.starved()} }
+
+// pausedSince reports whether the machine has starved for as long as the pause after which the others go on without a host.
+func (m *meter) pausedSince(then moment) bool {
+	const lease = 2 * time.Second
+	return time.Since(then.at)-m.since(then) > lease
+}
+
+// since returns the time since a moment, without that in which the machine starved. After a long time it waits for
+// the next tick, because the meter may not have run yet since a stall.
+func (m *meter) since(then moment) time.Duration {
+	passed := time.Since(then.at)
+	if passed > calmWait/2 {
+		tick := m.ticks.Load()
+		for tries := 0; tries < 100 && m.ticks.Load() == tick; tries++ {
+			time.Sleep(meterTick / 2)
+		}
+	}
+	return max(passed-(m.starved()-then.starved), 0).Round(time.Millisecond)
+}

@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// The longest waits that the guide promises on the hosts that go on.
+const (
+	calmWait     = time.Second // also when a process has provably ended
+	afterSilence = 3 * time.Second
+)
+
+// returnLimit is the time from a remedy until its host serves again. The guide gives no figure. This one has room for
+// the pause of systemd before a restart, a boot, and the pauses between the attempts to link.
+const returnLimit = 10 * time.Second
+
+// A duty records whether a host has to serve, and how long its clients have waited while it had to.
+type duty struct {
+	epoch atomic.Int64 // is odd while the host need not serve
+
+	mu      sync.Mutex
+	allowed time.Duration // if more than calmWait
+	longest time.Duration
+	call    string // that has waited longest
+}
+
+func (d *duty) isExcused() bool { return d.epoch.Load()%2 == 1 }
+
+// heldSince reports whether the host has had to serve ever since an epoch was read.
+func (d *duty) heldSince(epoch int64) bool { return epoch%2 == 0 && d.epoch.Load() == epoch }
+
+func (d *duty) record(client string, wait time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if wait > d.longest {
+		d.longest, d.call = wait, fmt.Sprintf("a call of %s that ended at %s", client, stamp())
+	}
+}
+
+// settle returns the longest wait of a step, with an error if that was too long, and begins the next step.
+func (d *duty) settle() (longest time.Duration, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	longest = d.longest
+	if allowed := max(d.allowed, calmWait); longest > allowed {
+		err = fmt.Errorf("%s has waited for %v, want at most %v", d.call, longest, allowed)
+	}
+	d.longest, d.allowed = 0, 0
+	return longest, err
+}
+
+// allowWait raises the limit of all hosts for the present step.
+func (s *soak) allowWait(limit time.Duration) {
+	for _, h := range s.hosts {
+		h.duty.allow(limit)
+	}
+}
+
+func (d *duty) allow(limit time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.allowed = max(d.allowed, limit)
+}
+
+// excuse lets hosts refuse their clients until they have returned.
+func (s *soak) excuse(hosts ...*host) {
+	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
+		s.traffic.feeds.unpromised.Store(true)
+	}
+	for _, h := range hosts {
+		if !h.duty.isExcused() {
+			h.duty.epoch.Add(1)
+			s.traffic.jobs.expectOutage()
+		}
+	}
+}
+
+// mend notes that the remedy of a fault begins.
+func (s *soak) mend() { s.mended = s.meter.now() }
+
+// awaitReturn waits until the hosts that were excused serve again, and returns how long that took after the remedy.
+func (s *soak) awaitReturn() (took time.Duration) {
+	if !s.mended.at.IsZero() {
+		s.within(returnLimit, s.mended, s.progress(s.hosts, func(c *client) bool { return c.timed }))
+		took = s.meter.since(s.mended)
+		s.tally.longestReturn = max(s.tally.longestReturn, took)
+	}
+	// Each client has to notice that its connection has ended, before errors count again.
+	s.eventually(s.progress(s.hosts, func(*client) bool { return true }))
+	for _, h := range s.hosts {
+		if h.duty.isExcused() {
+			h.duty.epoch.Add(1)
+		}
+	}
+	return took
+}
+
+// awaitProgress waits until every client on a host that has to serve has done more work.
+func (s *soak) awaitProgress() {
+	s.T.Helper()
+	s.eventually(s.progress(s.hosts, func(c *client) bool { return !c.host.duty.isExcused() }))
+}
+
+// progress returns a check that passes once the selected clients have begun and completed another request.
+func (s *soak) progress(hosts []*host, selects func(*client) bool) func() error {
+	goals := map[*client]int64{}
+	for _, h := range hosts {
+		for _, c := range h.allClients() {
+			if selects(c) {
+				goals[c] = c.successes.Load() + 2
+			}
+		}
+	}
+	return func() error {
+		for c, goal := range goals {
+			if c.successes.Load() < goal {
+				return fmt.Errorf("%s on %s makes no progress; its last error was: %v", c.name, c.host.Name, c.lastError.Load())
+			}
+		}
+		return nil
+	}
+}
+
+func (s *soak) judgeWaits() (longest time.Duration) {
+	for _, h := range s.hosts {
+		wait, err := h.duty.settle()
+		if err != nil {
+			s.T.Errorf("%s had to serve, but %v", h.Name, err)
+		}
+		longest = max(longest, wait)
+	}
+	s.tally.longestWait = max(s.tally.longestWait, longest)
+	return longest
+}
+
+// within repeats a check until it passes, and ends the run if it still fails at a limit after a moment.
+func (s *soak) within(limit time.Duration, from moment, check func() error) {
+	s.T.Helper()
+	const utmost = 10 * time.Minute // for a machine that starves for good
+	for {
+		passed := s.meter.since(from)
+		err := check()
+		s.stopIfFailed()
+		if err == nil {
+			return
+		}
+		if passed > limit || time.Since(from.at) > utmost {
+			s.T.Fatalf("%s: still so after %v: %v", stamp(), passed, err)
+		}
+		time.Sleep(min(max(time.Since(from.at)/5, meterTick), time.Second))
+	}
+}
+
+// eventually is within for what has no promised time.
+func (s *soak) eventually(check func() error) {
+	s.T.Helper()
+	s.within(time.Minute, s.meter.now(), check)
+}

@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package soak
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+)
+
+var (
+	seed     = flag.Uint64("seed", 0, "chooses the steps; 0 draws a new one")
+	duration = flag.Duration("duration", 4*time.Minute, "for how long steps begin after the upgrade")
+	deb      = flag.String("package", "", "the absolute path of the .deb to upgrade to; by default that of the working tree")
+	only     = flag.String("step", "", "a regular expression for the names of the steps to take after the upgrade")
+)
+
+// A soak is the cluster of a run, with its applications. Its methods belong to the goroutine of the test.
+type soak struct {
+	*process.Cluster
+	packages packages
+	rnd      *rand.Rand
+	meter    *meter
+	traffic  *traffic
+
+	hosts   []*host
+	primary *host // when the present step began
+	elder   *host // is not restarted any more; nil in the first half
+
+	nextPassword string // is valid beside the present one, until the step has ended
+	fullUntil    int    // the last step in which the cache has no limit of its own
+	entries      int    // of the catalogue
+	mended       moment // when the last remedy of the present step began
+	lingers      time.Duration
+	tally        tally
+}
+
+// A host is a machine of the cluster, with what the judges know of it.
+type host struct {
+	*process.Machine
+	role    role
+	version string
+	duty    duty
+	clients *clients // nil while no application runs on it
+	life    life
+
+	staleSecret bool // the secret was rotated after it had joined
+}
+
+// A role is what a host was joined as.
+type role string
+
+const (
+	full    role = "full"
+	witness role = "witness"
+	light   role = "light"
+)
+
+// A tally is the summary of a run.
+type tally struct {
+	steps, calls, inDoubt int
+	longestWait           time.Duration
+	longestReturn         time.Duration
+}
+
+func TestSoak(t *testing.T) {
+	lab.Long(t)
+	logging.Disable() // go-redis would log each failed attempt to reach a host that is down
+	if *seed == 0 {
+		*seed = rand.Uint64N(1e9) + 1
+	}
+	t.Logf("to repeat the steps: LATERAL_FULL=1 go test -v ./test/soak -seed %d -duration %v -timeout 0", *seed, *duration)
+	s := newSoak(t)
+	defer s.end()
+	s.found()
+	s.upgrade()
+	s.addLight()
+
+	began := time.Now()
+	var deck []step
+	for time.Since(began) < *duration {
+		if s.elder == nil && time.Since(began) > *duration/2 {
+			s.elder = s.anyOf(s.withRole(full))
+			s.logf("%s is not restarted from now on", s.elder.Name)
+		}
+		if len(deck) == 0 {
+			deck = s.shuffledSteps()
+		}
+		s.take(deck[0])
+		deck = deck[1:]
+	}
+	t.Logf("%d steps; %d linearizable calls, %d in doubt; %s", s.tally.steps, s.tally.calls, s.tally.inDoubt, s.traffic.summary())
+	t.Logf("the longest wait on a host that had to serve was %v, and the longest return %v; the machine starved for %v",
+		s.tally.longestWait, s.tally.longestReturn, s.meter.starved().Round(time.Second))
+}
+
+func newSoak(t *testing.T) *soak {
+	s := &soak{Cluster: process.New(t, process.Options{Program: "lateral", Hosts: 4}), rnd: rand.New(rand.NewPCG(*seed, 0))}
+	s.traffic = newTraffic(t)
+	s.packages = buildPackages(t)
+	for i, role := range []role{full, full, witness} {
+		s.hosts = append(s.hosts, &host{Machine: process.NewMachine(s.Hosts[i]), role: role})
+	}
+	s.meter = startMeter(t, s.hosts)
+	s.traffic.meter = s.meter
+	return s
+}
+
+// end stops the applications while the hosts still answer, and keeps the journals.
+func (s *soak) end() {
+	for _, h := range s.hosts {
+		journal := h.Journal()
+		if err := os.WriteFile(filepath.Join(s.T.ArtifactDir(), h.Name+".journal"), []byte(journal), 0o644); err != nil {
+			s.T.Error(err)
+		}
+		if s.T.Failed() {
+			lines := strings.Split(journal, "\n")
+			s.T.Logf("the end of the journal of %s:\n%s", h.Name, strings.Join(lines[max(len(lines)-40, 0):], "\n"))
+		}
+	}
+	for _, h := range s.hosts {
+		h.stopClients()
+	}
+}
+
+// A step is a task or a fault. It has ended when run returns, though hosts may still be on their way back.
+type step struct {
+	name  string
+	run   func(*soak, *host)
+	on    []role // of the host that it is run with; nil is any
+	ends  reach  // which processes it ends
+	early bool   // the latest release promises it too
+}
+
+// A reach says which services a step restarts.
+type reach int
+
+const (
+	none reach = iota
+	itself
+	several
+)
+
+// shuffledSteps has each step once, so that a run of twenty minutes omits none.
+func (s *soak) shuffledSteps() []step {
+	wanted := regexp.MustCompile(*only)
+	deck := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !wanted.MatchString(st.name) })
+	if len(deck) == 0 {
+		s.T.Fatalf("no step matches %q", *only)
+	}
+	s.rnd.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+	return deck
+}
+
+// take runs a step with one of the hosts that it fits, if there is any.
+func (s *soak) take(st step) {
+	fitting := slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool {
+		return !st.fits(h) || (st.ends == itself && h == s.elder)
+	})
+	if len(fitting) == 0 || (st.ends == several && s.elder != nil) {
+		return
+	}
+	if slices.Contains(fitting, s.primary) { // its faults have the most consequences
+		fitting = append(fitting, s.primary)
+	}
+	s.takeOn(s.anyOf(fitting), st)
+}
+
+func (st step) fits(h *host) bool { return st.on == nil || slices.Contains(st.on, h.role) }
+
+func (s *soak) takeOn(h *host, st step) {
+	s.tally.steps++
+	s.logf("step %d: %s, on %s (%s)", s.tally.steps, st.name, h.Name, s.roleOf(h))
+	s.mended, s.lingers = moment{}, 0
+	st.run(s, h)
+	s.judge()
+}
+
+// judge waits until the cluster has recovered from a step, and ends the run unless all was right.
+func (s *soak) judge() {
+	back := s.awaitReturn()
+	s.awaitHealth()
+	s.limitCache()
+	s.awaitProgress()
+	wait := s.judgeWaits()
+	s.traffic.hold(func() {
+		s.judgeAnswers()
+		s.changePassword()
+	})
+	s.logf("  wait %v, return %v; %s", wait, back, s.judgeGrowth())
+	s.stopIfFailed()
+	s.awaitProgress()
+}
+
+func (s *soak) stopIfFailed() {
+	if s.T.Failed() {
+		s.T.FailNow()
+	}
+}
+
+func (s *soak) logf(format string, args ...any) {
+	s.T.Helper()
+	s.T.Logf("%s %s", stamp(), fmt.Sprintf(format, args...))
+}
+
+// stamp is the time as the journals show it.
+func stamp() string { return time.Now().UTC().Format("15:04:05.000") }
+
+func (s *soak) anyOf(hosts []*host) *host { return hosts[s.rnd.IntN(len(hosts))] }
+
+func (s *soak) withRole(roles ...role) []*host {
+	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return !slices.Contains(roles, h.role) })
+}
+
+func (s *soak) others(h *host) []*host {
+	return slices.DeleteFunc(slices.Clone(s.hosts), func(other *host) bool { return other == h })
+}
+
+// otherCopy returns a host with all keys, other than the given one.
+func (s *soak) otherCopy(h *host) *host {
+	return s.anyOf(slices.DeleteFunc(s.others(h), func(other *host) bool { return other.role != full }))
+}
+
+// roleOf returns the word of lateral status.
+func (s *soak) roleOf(h *host) string {
+	switch {
+	case h == s.primary:
+		return "primary"
+	case h.role == full:
+		return "copy"
+	}
+	return string(h.role)
+}
