@@ -377,6 +377,7 @@ type RemoteStatus struct {
 	Refuses string        `json:"refuses,omitempty"`    // the server's error for writes, which are queued; "" if it accepts them
 	Cause   string        `json:"cause,omitempty"`      // the same in one word: readonly, noreplicas, misconf, noperm, oom, loading, masterdown, clusterdown or other
 	Through bool          `json:"through,omitempty"`    // writes wait for the server (WriteThrough)
+	Stage   string        `json:"stage,omitempty"`      // of a tier that has all keys: copying, on or returning
 
 	Queued int           `json:"queued"`           // changes waiting to be written
 	Lag    time.Duration `json:"lag_ns,omitempty"` // age of the oldest of them

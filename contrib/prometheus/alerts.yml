@@ -8,6 +8,14 @@
 groups:
   - name: lateral
     rules:
+      - alert: LateralBackingTier
+        expr: lateral_health_problems{code="backing-tier"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier away"
+          description: "lateral status has the details. Why it matters: while it is the primary, writes fail, and so do reads of keys outside its memory. What to do: check NAME; it is tried again every second."
+
       - alert: LateralBackupFailed
         expr: lateral_health_problems{code="backup-failed"} > 0
         for: 5m

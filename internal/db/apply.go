@@ -36,7 +36,7 @@ func (d *DB) Apply(by *Writer, c *cache.Command) (rep cache.Reply, err error) {
 
 func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 	rep.Found = w.at.Live()
-	if c.Op == cache.PutIfAbsent && w.at.Absent() && w.db.config.Tiered {
+	if c.Op == cache.PutIfAbsent && w.at.Absent() && w.db.tiered.Load() {
 		rep.Element, rep.Found = w.db.keys.History.OnDisk(w.key)
 	}
 	exists := c.Op == cache.PutIfAbsent && rep.Found
@@ -78,7 +78,7 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
 		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.Kept
-	} else if c.Depends != cache.Independent && w.db.isRecorded() {
+	} else if c.Depends != cache.Independent && w.db.isRecorded() && !w.logsWhole() {
 		how = w.patchFor(value)
 	}
 	w.storeAny(value, c.Whole, c.Attr, stamp)
@@ -138,7 +138,7 @@ func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	e := w.at.Entry
 	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
 	how := cache.Value{Form: changelog.FormLifetime}
-	if fetched || !w.copied() { // other copies may lack the value
+	if fetched || !w.copied() || w.logsWhole() { // other copies may lack the value
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
 		w.change.local = !w.copied()
 	}

@@ -171,7 +171,7 @@ func (d *DB) kindOf(c *cache.Change) byte {
 		return journal.Stored
 	case removesMany(c.Op, c.Element.Key):
 		return journal.Range
-	case d.config.Tiered && changelog.HeatOf(c.Hash) == 0:
+	case d.tiered.Load() && changelog.HeatOf(c.Hash) == 0:
 		return journal.Stored // a tombstone
 	}
 	return journal.Dropped

@@ -70,23 +70,33 @@ type DB struct {
 	parts   sync.Mutex              // keeps the parts of different puts from mixing; taken under the lock of a shard
 	sweeps  atomic.Int32            // see Sweeping
 	partial partial
+
+	tiered     atomic.Bool  // Config.Tiered, until SetTiered changes it
+	wholeUntil atomic.Int64 // see LogWholeUntil
 }
 
 // New returns the engine of a table.
 func New(c Config) *DB {
 	t := c.Dataset.Table
-	return &DB{config: c, keys: c.Dataset, table: t, attrs: t.Attributes(), watchers: t.Watchers()}
+	d := &DB{config: c, keys: c.Dataset, table: t, attrs: t.Attributes(), watchers: t.Watchers()}
+	d.SetTiered(c.Tiered)
+	return d
 }
 
 // Dataset returns the keys, for an export.
 func (d *DB) Dataset() *journal.Dataset { return d.keys }
 
-// Tx returns that of the Config.
-func (d *DB) Tx() *Tx { return d.config.Tx }
+// Tx returns that of the Config. It is nil beside a tier, which cannot take a write back.
+func (d *DB) Tx() *Tx {
+	if d.tiered.Load() {
+		return nil
+	}
+	return d.config.Tx
+}
 
 // Complete reports whether memory has all keys. Only memory then bounds a collection, and a string has up to
 // changelog.MaxString bytes.
-func (d *DB) Complete() bool { return !d.config.Tiered }
+func (d *DB) Complete() bool { return !d.tiered.Load() }
 
 // Sweeping reports whether many keys are being removed, which the log shows only afterwards.
 func (d *DB) Sweeping() bool { return d.sweeps.Load() > 0 }
@@ -117,7 +127,7 @@ func (d *DB) check(c *cache.Command) error {
 	if size > limit {
 		return store.TooLarge("value", size, limit)
 	}
-	if !d.config.Tiered {
+	if !d.tiered.Load() {
 		return nil
 	}
 	if err := store.Check(c); err != nil {

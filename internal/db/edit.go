@@ -21,7 +21,7 @@ const maxEdits = 16 << 10
 // It returns false, having changed nothing, if f does, or if the caller has to make the edit from a read and use Apply:
 // the key has another type or form, may be in a tier, or the edit is too large for the lock of a shard or for its undo.
 func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done, changed bool) {
-	if w.db.config.Tiered {
+	if w.db.tiered.Load() {
 		return false, false
 	}
 	if !w.at.Live() {
@@ -148,7 +148,7 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 		attr = w.at.Entry.Attr()
 	}
 	stamp = w.begin(saveWhole)
-	if !continues {
+	if !continues || w.logsWhole() {
 		w.change.Replaced = cache.Stamp{}
 	}
 	var operations string
@@ -174,7 +174,7 @@ func (w *Write) baseOf(edit *collection.Edit) (onto *collection.Collection, held
 			return members, true
 		}
 	}
-	if w.db.config.Tiered && !w.at.Live() { // the edit may have begun in a tier
+	if w.db.tiered.Load() && !w.at.Live() { // the edit may have begun in a tier
 		return edit.Base(), false
 	}
 	return collection.Empty(edit.Kind()), false

@@ -47,12 +47,13 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 		head = ""
 	}
 	w := d.lock(e.Key, cache.FromLateral)
-	w.by = by
+	w.by, w.quiet = by, caller == QuietCaller
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
 		w.followNotice(heat, e.Stamp)
 	} else {
 		err = w.follow(&p, head)
 	}
+	w.quiet = false
 	w.End()
 	if e.Value.Form == changelog.FormCopy {
 		d.keys.NoteCopy(e.Key)
@@ -74,7 +75,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		}
 		w.expire(at, math.MaxInt)
 	}
-	recalled := d.config.Tiered && !base.IsZero() && w.at.Absent() && d.keys.Recall(&w.at, w.key, w.by.Now)
+	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Recall(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
 	if d.partial.refilling.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) { // the primary had the key
 		w.change.found = true
@@ -97,7 +98,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		w.at.Drop()
 		w.announce()
 		err = nil
-	case d.config.Tiered:
+	case d.tiered.Load():
 		w.dropPartial(p.Element.Stamp)
 		err = nil
 	}
@@ -185,14 +186,14 @@ func (d *DB) Reset() {
 
 // Import stores a record of a refill. The files get nothing.
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
-	if d.config.Tiered && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) { // not between the parts of a collection
+	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) { // not between the parts of a collection
 		d.table.Evict()
 	}
 	if d.table.Budget().OverCeiling(false) {
 		return fmt.Errorf("%w; raise the maxmemory of this host", cache.ErrMemory)
 	}
 	err := d.keys.Restore(now, kind, c, journal.Refill)
-	if err != journal.ErrNoBase || !d.config.Tiered {
+	if err != journal.ErrNoBase || !d.tiered.Load() {
 		return err
 	}
 	w := d.lock(c.Element.Key, cache.FromLateral)
@@ -205,7 +206,7 @@ func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 // EndImport follows the last record of a refill.
 func (d *DB) EndImport() {
 	d.partial.refilling.Store(false)
-	if d.config.Tiered {
+	if d.tiered.Load() {
 		d.table.Evict()
 	}
 }

@@ -254,7 +254,7 @@ func (w *Write) remove() (stamp cache.Stamp) {
 // removed carries out the removal that is the Write's change.
 func (w *Write) removed() {
 	d, stamp := w.db, w.change.Element.Stamp
-	if d.config.Tiered { // until a tier has the removal, its copy must not pass for current
+	if d.tiered.Load() { // until a tier has the removal, its copy must not pass for current
 		tombstone := cache.Element{Key: w.key, Attr: d.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
 		w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 	} else {

@@ -64,6 +64,7 @@ type commands struct {
 
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
 	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings."`
+	Tier     tierCmd     `cmd:"" group:"operate" help:"Keep the keys in a Valkey Cluster, beyond the memory of the hosts."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Rotate   rotateCmd   `cmd:"" group:"operate" help:"Replace the cluster's secret on all hosts."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or edit a file of cluster secrets."`

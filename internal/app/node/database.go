@@ -53,7 +53,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 
 // openDatabase follows region.New. files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
-	c := db.Config{Dataset: m.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: len(m.disks)+len(m.tiers) > 0, Flushing: m.beginFlush}
+	c := db.Config{Dataset: m.Dataset(), Reader: region.Mirror{Region: m.Region}, Tiered: m.hasTiers(), Flushing: m.beginFlush}
 	if files != nil {
 		c.Files = files
 	}
@@ -134,7 +134,7 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
 		return err
-	case len(m.disks)+len(m.tiers) > 0:
+	case m.hasTiers():
 		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
 	case m.merges():
 		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)

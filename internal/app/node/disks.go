@@ -68,14 +68,14 @@ type regionDisk struct {
 }
 
 // openDisk opens a disk of a region that is about to be made.
-func (n *Node) openDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool) *regionDisk {
-	c := a.Disk
+func (m *memoryEngine) openDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool) *regionDisk {
+	n, c := m.n, a.Disk
 	return &regionDisk{name: a.Name, c: c, swap: swap,
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, fileName(n.service), fileName(s.Name)), Region: s.Name,
 			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			PackAtRemovals: c.OptimizeAtRemoveCount, PackAtEnd: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
-			Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}
+			Protection: m.diskProtection, Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}
 }
 
 // trust says when a region's disk is believed at the start (disk.Trust).

@@ -9,11 +9,11 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/db"
+	"lateral/internal/db/backing"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
@@ -45,7 +45,7 @@ type reader interface {
 	// TiersMayLack reports whether Find asks the primary, in place of this node's tiers.
 	TiersMayLack() bool
 	// Backing returns the remote tier that has all keys, or nil.
-	Backing() *remote.Tier
+	Backing() *backing.Database
 	// Find is the second half of a get, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Current is a get that sees the write of the token in ctx. If asked is false, it has done

@@ -86,6 +86,10 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 		case used:
 			m.Table().SetRule(settings.Rule(databases...))
 		}
+		m.reviewProtection()
+		if b := m.Backing(); b != nil {
+			b.RuleChanged()
+		}
 	}
 }
 

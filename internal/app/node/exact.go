@@ -17,12 +17,12 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/db"
+	"lateral/internal/db/backing"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/exact/consensus"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
 )
 
@@ -391,4 +391,4 @@ func (x *exactEngine) ordering() *order.Order { return nil }
 
 func (x *exactEngine) TiersMayLack() bool { return false }
 
-func (x *exactEngine) Backing() *remote.Tier { return nil }
+func (x *exactEngine) Backing() *backing.Database { return nil }

@@ -204,9 +204,10 @@ func (m *memoryEngine) diskReasons(key string) (why []string) {
 func (m *memoryEngine) lookTiers(ctx context.Context, key string) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
-		held := make([]cache.TierHolding, len(m.tiers))
+		tiers := m.remoteTiers()
+		held := make([]cache.TierHolding, len(tiers))
 		var all sync.WaitGroup
-		for i, t := range m.tiers {
+		for i, t := range tiers {
 			all.Go(func() { held[i] = t.look(ctx, m.n.now(), key) })
 		}
 		all.Wait()

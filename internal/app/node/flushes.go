@@ -43,7 +43,7 @@ func (n *Node) keepFlushed() retention.Flushed {
 // describeFlush precedes the removal of all keys.
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Name(), Database: m.n.databaseOf(m.Name()), Replicated: m.Mode().Replicated(),
-		Keys: keys, Bytes: bytes, Tiered: len(m.disks)+len(m.tiers) > 0}
+		Keys: keys, Bytes: bytes, Tiered: m.hasTiers()}
 	return f, m.n.flushes != nil && m.persists && f.Database != fork.NoDatabase
 }
 
@@ -65,7 +65,7 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 		return note
 	}
 	refilling := m.order != nil && m.n.persistence.store.Refilling()
-	if refilling || m.whyImporting() != "" { // an import saves the keys itself
+	if refilling || m.whyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
 		f.Keys = 0
 	}
 	m.n.flushes.Begin()
@@ -78,7 +78,7 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 
 // replayFlush precedes a flush that the files have.
 func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
-	if f, kept := m.describeFlush(m.Len(), m.Dataset().Bytes(false)); kept {
+	if f, kept := m.describeFlush(m.Len(), m.Dataset().Bytes(false)); kept && !f.Tiered {
 		f.Stamp = stamp
 		m.n.flushes.Replayed(f)
 	}

@@ -70,7 +70,7 @@ func (n *Node) forkImages(now int64) (regions []fork.Region, release func(), err
 		image := m.newImage()
 		image.Take()
 		images, err = append(images, image), errors.Join(err, image.Detach())
-		regions = append(regions, fork.Region{Name: m.Name(), Database: n.databaseOf(m.Name()), Partial: len(m.tiers) > 0,
+		regions = append(regions, fork.Region{Name: m.Name(), Database: n.databaseOf(m.Name()), Partial: len(m.remoteTiers()) > 0,
 			Each: func(yield func(*cache.Element) bool) error { return image.Each(now, yield) }})
 	}
 	return regions, func() {

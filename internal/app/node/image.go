@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/db/backing"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/store"
 )
@@ -25,6 +26,9 @@ type memoryImage struct {
 	memory *store.Image
 	spool  *spool
 	disks  []*disk.Image
+
+	needsAll bool // it is of no use without the keys of a backing tier
+	lacksAny bool // there was one with keys of its own at the moment
 }
 
 // NewImage waits until the region is loaded.
@@ -32,17 +36,38 @@ func (m *memoryEngine) NewImage(ctx context.Context) (_ Image, caveat string, er
 	if err := m.n.awaitLoaded(ctx, m); err != nil {
 		return nil, "", err
 	}
+	if b := m.backing.Load(); b != nil && b.stage != backing.Copying {
+		image, err := b.NewImage(ctx, m.newTierSpool())
+		if err != nil {
+			return nil, "", err
+		}
+		return image, "", nil
+	}
 	status := m.Status()
 	switch {
 	case status.Incomplete != "":
 		caveat = "may lack keys: " + status.Incomplete
-	case len(status.Remotes) > 0:
+	case len(m.tiers) > 0:
 		caveat = "has a remote tier; keys that are only there are left out"
 	case m.Mode().Invalidated():
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
-	return m.newImage(), caveat, nil
+	image := m.newImage()
+	image.needsAll = true
+	return image, caveat, nil
 }
+
+// A tierSpool is a backing.Spool.
+type tierSpool struct{ *spool }
+
+func (m *memoryEngine) newTierSpool() tierSpool {
+	s := newSpool(m.n.stateDir, m.n.MaxMemory(), m.n.limiter.budget)
+	s.longest = 2 * cache.MaxValue // memory shares no value with it, and has no room for them all
+	return tierSpool{s}
+}
+
+func (s tierSpool) Each(yield func(*cache.Element) bool) error { return s.each(yield) }
+func (s tierSpool) Close()                                     { s.close() }
 
 func (m *memoryEngine) newImage() *memoryImage {
 	to := newSpool(m.n.stateDir, m.n.MaxMemory(), m.n.limiter.budget)
@@ -51,6 +76,7 @@ func (m *memoryEngine) newImage() *memoryImage {
 
 // Take has the disks at the same moment as memory: an element that moved in between could be in neither.
 func (i *memoryImage) Take() {
+	_, i.lacksAny = BackingView{i.engine}.State()
 	i.memory.Take(func() {
 		for _, d := range i.engine.disks {
 			i.disks = append(i.disks, d.Image())
@@ -59,6 +85,9 @@ func (i *memoryImage) Take() {
 }
 
 func (i *memoryImage) Detach() (err error) {
+	if i.needsAll && i.lacksAny {
+		return errTierChanged
+	}
 	for _, d := range i.disks {
 		err = errors.Join(err, d.Detach())
 	}

@@ -6,7 +6,9 @@ import (
 	"context"
 	"slices"
 
+	"lateral/cache"
 	"lateral/internal/base/coherence"
+	"lateral/internal/db/backing"
 	"lateral/internal/storage/store"
 	"lateral/internal/transfer/bulk"
 )
@@ -103,8 +105,9 @@ func usageOf(r *Region, memory bulk.Size) bulk.Usage {
 		u.Keys--
 		u.Bytes -= int64(len(store.ImportMarker))
 	}
-	u.Remote = len(status.Remotes) > 0
-	u.Tiered = u.Remote || len(status.Disks) > 0
+	u.Remote = slices.ContainsFunc(status.Remotes, func(t cache.RemoteStatus) bool { return t.Stage == "" })
+	takesKeys := slices.ContainsFunc(status.Remotes, func(t cache.RemoteStatus) bool { return t.Stage == string(backing.On) })
+	u.Tiered = u.Remote || takesKeys || len(status.Disks) > 0
 	if !u.Tiered {
 		u.Lost = status.Stats.Evictions
 	}

@@ -190,6 +190,9 @@ func (x orderedEngine) settleImport(ctx context.Context) (version uint64, err er
 	receipts := make(chan commands.Receipt, 1)
 	commands.Batch{}.Start(x.order, importWriter{x.n}.writeAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
+	if b := x.Backing(); b != nil && receipt.Err == nil {
+		return receipt.Time, b.AskSync(ctx)
+	}
 	return receipt.Time, receipt.Err
 }
 

@@ -54,7 +54,8 @@ type limiter struct {
 	reviewed  atomic.Uint64 // refusals, at the last exchange of reports
 	refusedAt atomic.Int64  // when (ms) this node or a peer last had nothing to evict
 
-	setting sync.Mutex // held to change the limit
+	setting  sync.Mutex // held to change the limit
+	copyRoom sync.Mutex // held by limitCopy
 }
 
 func (l *limiter) open(now func() int64) {
@@ -105,7 +106,10 @@ func (m *memoryEngine) CheckMemory() error {
 	if m.isRestoring() || m.isLight() { // the write goes to the primary, which checks it
 		return nil
 	}
-	fits := m.Table().Admit()
+	if err := m.checkDisks(); err != nil {
+		return err
+	}
+	fits := m.Table().Admit() && !m.fillsTier()
 	if !fits && (m.order == nil || !m.order.Relays()) { // the copy of a host that relays may be outdated
 		m.n.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
@@ -114,6 +118,12 @@ func (m *memoryEngine) CheckMemory() error {
 		return m.n.limiter.checkOrdered(m.Table().Role())
 	}
 	return m.n.limiter.check(m.digest != nil)
+}
+
+// fillsTier reports whether the keys of the backing tier exceed the database's own limit.
+func (m *memoryEngine) fillsTier() bool {
+	b := m.Backing()
+	return b != nil && b.Full()
 }
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)

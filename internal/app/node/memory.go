@@ -38,10 +38,11 @@ type memoryEngine struct {
 	gates       []*mesh.Gate     // in a replicated region, gates[i] belongs to endpoints[i]; else empty
 	digest      *converge.Digest // nil unless the region is replicated
 	disks       []*regionDisk
-	tiers       []*regionTier
-	useRemote   bool       // puts may go to the remote tiers
-	observed    string     // the endpoint with ListenOnly through which a cluster writes here, "" if none
-	acks        cache.Acks // never RegionAcks
+	tiers       []*regionTier // the remote ones, without a backing tier
+	ownBacking  namedServer   // a backing tier of the ccf that is not the cluster's
+	useRemote   bool          // puts may go to the remote tiers
+	observed    string        // the endpoint with ListenOnly through which a cluster writes here, "" if none
+	acks        cache.Acks    // never RegionAcks
 	ackTimeout  time.Duration
 	session     bool    // replicated, and acks is not NoAcks
 	strict      *strict // nil without Strict
@@ -51,6 +52,11 @@ type memoryEngine struct {
 	order       *order.Order // nil unless the region is ordered; see orderedEngine
 	db          *db.DB       // nil for a cache region; see database.go
 	tx          *db.Tx       // nil unless transactions write to db in place
+
+	backing      atomic.Pointer[backedRegion] // nil without such a tier
+	tierWatchers []func()                     // guarded by regions.mu
+
+	protection atomic.Uint32 // a disk.Protection
 
 	flights flights
 	votes   votes
@@ -158,8 +164,9 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 			"write on one of that cluster's own nodes", cache.ErrObserved, c.Op, m.Name(), m.observed)
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Name()))
-	case c.Origin == cache.Application && !c.Checked && m.Backing() != nil:
-		return m.Backing().CheckWrite(c.Op, c.Key)
+	}
+	if b := m.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
+		return b.CheckWrite(c.Op, c.Key)
 	}
 	return nil
 }

@@ -65,13 +65,13 @@ func (m *memoryEngine) awaitPeers(ctx context.Context, patience time.Duration) {
 // awaitQueues waits while the queue of a tier is long, since it drops what it cannot hold.
 func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	const shortQueue, pause = 256, 2 * time.Millisecond
-	if len(m.disks)+len(m.tiers) == 0 {
+	if !m.hasTiers() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, importSettle)
 	defer cancel()
 	if t := m.Backing(); t != nil {
-		t.Flush(ctx) // after a failure the next write is refused
+		t.Written(ctx) // after a failure the next write is refused
 	}
 	for ctx.Err() == nil {
 		status := m.Status()

@@ -97,6 +97,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if m.order != nil || len(s.Auxiliaries) == 0 {
 		s.Mirror, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
 	}
+	s.Pinned = m.pinnedHook()
 	m.Region, err = region.New(s, &n.clock, digest)
 	if err != nil {
 		for _, d := range m.disks {
@@ -108,6 +109,8 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if s.Mirror != nil {
 		m.openDatabase(files)
 	}
+	m.followTier(n.tier.state.Load())
+	n.applyEviction(m) // before a disk drops anything
 	if err := m.restore(); err != nil {
 		return nil, err
 	}
@@ -143,7 +146,7 @@ func (m *memoryEngine) askMembers(s *region.Settings, acks cache.Acks) {
 		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}
 	if m.order != nil {
-		s.Stable, s.Direct = m.endpoints[0].orderedStable, nil
+		s.Stable, s.Direct = m.orderedStable, nil
 	}
 	s.Had = func(at cache.Stamp) bool {
 		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })
@@ -178,18 +181,20 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 		case e == nil && m.isLight(): // the tiers are the primary's
 			continue
 		case a.Disk != nil:
-			d := n.openDisk(&a, s, mode, !c.DiskUpdate)
+			d := m.openDisk(&a, s, mode, !c.DiskUpdate)
 			m.disks = append(m.disks, d)
 			to.Kind, to.Aux = cache.Disk, d
 			to.Gates = region.Gates{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
+		case server != nil && server.c.Backing && m.order != nil && m.useRemote:
+			if name != n.tier.ofFile.Auxiliary {
+				m.ownBacking = namedServer{name, server}
+			}
+			continue // see followTier
 		case server != nil:
 			t := m.openTier(name, server, s, mode)
 			m.tiers = append(m.tiers, t)
 			to.Kind, to.Aux = cache.RemoteTier, t
-			to.MergesMembers = !t.Backs()
-			if t.Backs() {
-				to.Backing, s.Stable = t, m.backedStable
-			}
+			to.MergesMembers = true
 			to.Gates = region.Gates{UseRemote: c.UseRemote}
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)

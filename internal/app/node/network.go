@@ -38,6 +38,11 @@ type Network interface {
 // A promptNetwork is a Network on which members are found sooner than within the usual second.
 type promptNetwork interface{ DiscoveryTime() time.Duration }
 
+// A tierNetwork is a Network that may have the servers of the cluster's tier too. Otherwise the dialer is nil.
+type tierNetwork interface {
+	TierDialer() func(ctx context.Context, addr string) (net.Conn, error)
+}
+
 // machine is the Network of this machine.
 type machine struct{}
 

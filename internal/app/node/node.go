@@ -73,6 +73,7 @@ type Node struct {
 	endpoints        []*endpoint
 	disks            disks
 	remotes          remotes
+	tier             clusterTier
 	recording        recording
 	limiter          limiter
 	copies           journal.Copies
@@ -166,6 +167,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.SetMaxMemory(c.MaxMemory)
 	err := n.openRemotes()
 	if err == nil {
+		err = n.openClusterTier()
+	}
+	if err == nil {
 		err = n.openRegions()
 	}
 	if err == nil {
@@ -241,6 +245,8 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { n.spreadForks(ctx); return nil })
 	g.Go(func() error { n.keepShared(ctx); return nil })
 	g.Go(func() error { n.publishFlags(ctx); return nil })
+	g.Go(func() error { n.followTier(ctx); return nil })
+	g.Go(func() error { n.steerTier(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
 	g.Go(func() error { n.runExact(ctx); return nil })
 	if n.roster != nil {

@@ -36,9 +36,8 @@ func (c orderedCopy) Image(region string, now int64, also func()) (sum func() or
 // holdsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
 // or if nodes without the order write.
 func (c orderedCopy) holdsOnlyTheLog(m *memoryEngine) bool {
-	hasTiers := len(m.disks) > 0 || len(m.tiers) > 0
 	otherWriters := c.java != nil || c.mesh.MirrorsOrdered() || len(m.endpoints) > 1
-	return !hasTiers && !otherWriters
+	return !m.hasTiers() && !otherWriters
 }
 
 // A sumSink is the store.Sink of a comparison.

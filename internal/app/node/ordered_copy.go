@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
@@ -14,6 +15,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
+	"lateral/internal/storage/disk"
 	"lateral/internal/storage/journal"
 )
 
@@ -80,6 +82,9 @@ func (c orderedCopy) checkShared(name string) error {
 }
 
 func (m *memoryEngine) applyLogged(now int64, changes []replica.Change) error {
+	if m.diskProtection() != disk.ProtectNone {
+		m.awaitDisks(diskPatience)
+	}
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
 		m.n.noteOrdered(e)
@@ -100,7 +105,7 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	}
 	c.n.noteOrdered(&change.Element)
 	c.n.coverage.raise(change.Element.Stamp)
-	m.awaitDisks()
+	m.awaitDisks(time.Second) // the link is not read meanwhile
 	return m.db.Import(c.n.now(), kind, change)
 }
 

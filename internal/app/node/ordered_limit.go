@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/db/backing"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/store"
 )
@@ -117,7 +118,19 @@ func (c orderedCopy) Limit(bytes int64, host string) {
 	l := &c.n.limiter
 	if was := l.smallest.Load(); was.room != bytes {
 		l.smallest.Store(&smallestCopy{host, bytes})
-		l.budget.SetCopyRoom(bytes)
+		c.n.limitCopy()
+	}
+}
+
+// limitCopy bounds the ordered regions to the room of the smallest copy, unless each host evicts from all of them by itself.
+func (n *Node) limitCopy() {
+	l := &n.limiter
+	l.copyRoom.Lock()
+	defer l.copyRoom.Unlock()
+	if tier := n.tier.state.Load(); tier.Stage == backing.On && tier.Regions == nil {
+		l.budget.SetCopyRoom(0)
+	} else {
+		l.budget.SetCopyRoom(l.smallest.Load().room)
 	}
 }
 

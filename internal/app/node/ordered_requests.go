@@ -21,6 +21,7 @@ func (e *endpoint) serveRequests() {
 	}
 	e.order.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.life, e.order, r, find) })
 	e.order.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, importWriter{e.n}.writeAsPrimary) })
+	e.order.Handle(order.Tiers, e.n.serveTier)
 	e.order.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 

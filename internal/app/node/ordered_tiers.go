@@ -56,9 +56,8 @@ func (m *memoryEngine) exportSpooled(to journal.Output, keys []string) (rest []s
 	return keys, m.Dataset().ExportElements(to, elements...)
 }
 
-// awaitDisks paces a refill, since the queue of a disk drops what it cannot hold.
-func (m *memoryEngine) awaitDisks() {
-	const patience = time.Second // the link is not read meanwhile
+// awaitDisks paces a writer, since the queue of a disk is bounded.
+func (m *memoryEngine) awaitDisks(patience time.Duration) {
 	for _, d := range m.disks {
 		if d.Crowded() {
 			ctx, cancel := context.WithTimeout(m.n.life, patience)
@@ -70,10 +69,10 @@ func (m *memoryEngine) awaitDisks() {
 
 // TiersMayLack reports whether only the primary can answer for a key that memory lacks.
 func (m *memoryEngine) TiersMayLack() bool {
-	if m.order == nil || len(m.disks)+len(m.tiers) == 0 || !m.order.Follows() {
+	if m.order == nil || !m.hasTiers() || !m.order.Follows() {
 		return false
 	}
-	return len(m.tiers) > 0 || m.db.DroppedPartial() || slices.ContainsFunc(m.disks, func(d *regionDisk) bool {
+	return len(m.tiers) > 0 || m.Backing() != nil || m.db.DroppedPartial() || slices.ContainsFunc(m.disks, func(d *regionDisk) bool {
 		st := d.Status()
 		return !st.Works || st.Lost+st.Evicted+st.Harmed+st.Failures > 0
 	})

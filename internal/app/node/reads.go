@@ -160,7 +160,7 @@ func (m *memoryEngine) fill(c cache.Command, version uint64, t region.Ticket) (k
 	if m.bypass() || m.observed != "" {
 		return false, nil
 	}
-	if c.Origin == cache.FromRemote && !c.Stamp.IsZero() && m.follows() {
+	if c.Origin == cache.FromRemote && !c.Stamp.IsZero() && !m.mayKeepFetched() {
 		return false, nil // the tier may be behind the log, whose next change would build on it
 	}
 	return m.Fill(m.n.now(), c, version, t)

@@ -200,3 +200,8 @@ func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
 
 // OfNode returns the node of a lateral.Node.
 func OfNode(n interface{ node() *Node }) *Node { return n.node() }
+
+// BackingView returns false unless the region is ordered.
+func (r *Region) BackingView() (BackingView, bool) {
+	return BackingView{r.hits}, r.ordering() != nil
+}

@@ -9,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 	"lateral/cache"
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
+	"lateral/internal/db/backing"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
 	"lateral/secret"
@@ -37,7 +40,24 @@ type remotes struct {
 
 type remoteServer struct {
 	*remote.Server
-	c *ccf.Remote
+	c     *ccf.Remote
+	start func() // connects, unless it has been called before
+	stop  func()
+}
+
+type namedServer struct {
+	name   string
+	server *remoteServer
+}
+
+// run starts a goroutine, unless the node has ended.
+func (rs *remotes) run(do func()) (started bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if !rs.ended {
+		rs.runs.Go(do)
+	}
+	return !rs.ended
 }
 
 // A regionTier is one remote tier of one region.
@@ -58,20 +78,68 @@ func (n *Node) openRemotes() error {
 		if err != nil {
 			return fmt.Errorf("%s: auxiliary %s: %w", a.Where, a.Name, err)
 		}
-		log := n.log.With("auxiliary", a.Name)
-		c.Now, c.Log = n.wall, log
-		s := &remoteServer{remote.Open(c), a.Remote}
-		n.remotes.servers[a.Name] = s
-		n.remotes.runs.Go(func() { s.Run(n.remotes.life) })
-		if cert != nil {
-			n.remotes.runs.Go(func() { n.keepCertificate(cert, log) })
+		c.Log = n.log.With("auxiliary", a.Name)
+		n.remotes.servers[a.Name] = n.newServer(c, a.Remote, cert)
+		if !a.Remote.Backing { // the cluster's setting may take its place
+			n.remotes.servers[a.Name].start()
 		}
 	}
 	return nil
 }
 
-func (n *Node) keepCertificate(cert *secret.Certificate, log *slog.Logger) {
-	if err := cert.Run(n.remotes.life, log); err != nil && n.remotes.life.Err() == nil {
+// newServer takes a certificate that may be nil.
+func (n *Node) newServer(c remote.Config, settings *ccf.Remote, cert *secret.Certificate) *remoteServer {
+	c.Now = n.wall
+	life, stop := context.WithCancel(n.remotes.life)
+	s := &remoteServer{Server: remote.Open(c), c: settings, stop: stop}
+	s.start = sync.OnceFunc(func() {
+		n.remotes.run(func() { s.Run(life) })
+		if cert != nil {
+			n.remotes.run(func() { keepCertificate(life, cert, c.Log) })
+		}
+	})
+	return s
+}
+
+// openBackingServer connects with the cluster's tier. If a file is missing here, the status of the tier says so.
+func (n *Node) openBackingServer(server backing.Server) *remoteServer {
+	c, cert, err := n.backingConfig(server)
+	if err != nil {
+		c.Dial = func(context.Context, string) (net.Conn, error) {
+			return nil, fmt.Errorf("%w; mend that, and restart this host", err)
+		}
+	}
+	s := n.newServer(c, &server.Remote, cert)
+	s.start()
+	return s
+}
+
+func (n *Node) backingConfig(server backing.Server) (remote.Config, *secret.Certificate, error) {
+	c, cert, err := remoteConfig(&server.Remote)
+	c.Backing, c.Now, c.Log = true, n.wall, n.log
+	if simulated, ok := n.network.(tierNetwork); ok {
+		c.Dial = simulated.TierDialer()
+	}
+	if server.Password != "" {
+		c.Password = func() (string, error) { return server.Password, nil }
+	}
+	if err == nil && server.CA != "" && c.TLS != nil {
+		c.TLS.RootCAs, err = authorities([]byte(server.CA))
+	}
+	return c, cert, err
+}
+
+func authorities(pem []byte) (*x509.CertPool, error) {
+	pool := x509.NewCertPool()
+	found := pool.AppendCertsFromPEM(pem)
+	if !found {
+		return nil, errors.New("no certificate (PEM) in it, so no server can be verified; name the CA's certificate")
+	}
+	return pool, nil
+}
+
+func keepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Logger) {
+	if err := cert.Run(ctx, log); err != nil && ctx.Err() == nil {
 		log.Error("the certificate is not read again", "error", err)
 	}
 }
@@ -99,9 +167,9 @@ func remoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, er
 		if err != nil {
 			return rc, nil, err
 		}
-		rc.TLS.RootCAs = x509.NewCertPool()
-		if !rc.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return rc, nil, fmt.Errorf("%s: no certificate (PEM) in it, so no server can be verified; name the CA's certificate", c.CAFile)
+		rc.TLS.RootCAs, err = authorities(pem)
+		if err != nil {
+			return rc, nil, fmt.Errorf("%s: %w", c.CAFile, err)
 		}
 	} else if system, err := x509.SystemCertPool(); err != nil || system.Equal(x509.NewCertPool()) {
 		rc.TLS.RootCAs, err = publicRoots()
@@ -141,11 +209,20 @@ func publicRoots() (*x509.CertPool, error) {
 // openTier makes a remote tier of a region that is about to be made.
 func (m *memoryEngine) openTier(name string, on *remoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
 	c := remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(), Retention: s.TierRetention(), Attr: m.attr, Hear: tierView{m}}
-	if on.c.Backing && m.order != nil && m.useRemote {
-		c.Owner, c.Retention = tierOwner{m}, 0
-	}
+	on.start()
 	return &regionTier{name: name, s: on, Tier: on.Tier(c)}
 }
+
+// remoteTiers returns them all, the backing tier last.
+func (m *memoryEngine) remoteTiers() []*regionTier {
+	if b := m.backing.Load(); b != nil {
+		return append(slices.Clip(m.tiers), b.tier)
+	}
+	return m.tiers
+}
+
+// hasTiers reports whether a key that memory lacks may be on a disk or a server.
+func (m *memoryEngine) hasTiers() bool { return len(m.disks)+len(m.tiers) > 0 || m.Backing() != nil }
 
 // runTiers connects the region with its remote tiers. It is not in the table yet.
 func (m *memoryEngine) runTiers() error {
@@ -173,7 +250,7 @@ func (n *Node) endRemotes() {
 	n.remotes.mu.Unlock()
 	var all sync.WaitGroup
 	for _, m := range n.regions.memories() {
-		for _, t := range m.tiers {
+		for _, t := range m.remoteTiers() {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(n.remotes.life, max(t.s.c.DrainTimeout, time.Millisecond))
 				defer cancel()
@@ -193,16 +270,23 @@ func (n *Node) endRemotes() {
 func (m *memoryEngine) written(ctx context.Context) error {
 	var errs []error
 	for _, t := range m.tiers {
-		if !t.s.c.WriteThrough {
-			continue
+		if t.s.c.WriteThrough {
+			errs = append(errs, m.awaitTier(ctx, t, t.Flush))
 		}
-		ctx, cancel := context.WithTimeout(ctx, t.s.c.GetTimeout)
-		if err := t.Flush(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", m.Name(), cache.ErrNotReplicated, t.name, err))
-		}
-		cancel()
+	}
+	if b := m.backing.Load(); b != nil {
+		errs = append(errs, m.awaitTier(ctx, b.tier, b.Written))
 	}
 	return errors.Join(errs...)
+}
+
+func (m *memoryEngine) awaitTier(ctx context.Context, t *regionTier, written func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, t.s.c.GetTimeout)
+	defer cancel()
+	if err := written(ctx); err != nil {
+		return fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", m.Name(), cache.ErrNotReplicated, t.name, err)
+	}
+	return nil
 }
 
 // through reports whether writes wait for a remote tier.
@@ -212,7 +296,7 @@ func (m *memoryEngine) through() bool {
 			return true
 		}
 	}
-	return false
+	return m.Backing() != nil
 }
 
 // askTiers asks the remote tiers alone, and keeps nothing: memory may not be
@@ -256,11 +340,20 @@ func (m *memoryEngine) offer(e cache.Element) {
 
 func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
 	for _, t := range m.tiers {
-		st := t.Status()
-		st.Name, st.Through = t.name, t.s.c.WriteThrough
+		out = append(out, t.status())
+	}
+	if b := m.backing.Load(); b != nil {
+		st := b.tier.status()
+		st.Stage = string(b.stage)
 		out = append(out, st)
 	}
 	return out
+}
+
+func (t *regionTier) status() cache.RemoteStatus {
+	st := t.Status()
+	st.Name, st.Through = t.name, t.s.c.WriteThrough
+	return st
 }
 
 // tierView is a region as its remote tiers see it: its memory, and what is on its disks alone, as

@@ -137,8 +137,11 @@ func (e *endpoint) discovery() string {
 
 func (m *memoryEngine) Status() cache.RegionStatus {
 	st := m.Counters()
-	if m.Table().Refuses() && !m.isLight() {
+	if (m.Table().Refuses() && !m.isLight()) || m.fillsTier() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
+	}
+	if m.fillsDisk() {
+		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
 	}
 	if m.outage != nil {
 		st.StaleMost, st.StaleNow = m.stale()

@@ -225,6 +225,9 @@ func (l *lead) receiveSubscribe(m *member, text string) error {
 	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full || m.state.Light {
 		return nil
 	}
+	if !m.state.Tier.Known && !l.state.Tier.admits(m.state.Tier) { // a later build waits by itself
+		return nil
+	}
 	f := l.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
 	f.acked, f.takesEchoes = min(f.acked, s.Position.Index), s.Echoes

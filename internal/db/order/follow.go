@@ -59,6 +59,9 @@ func (f *following) review() {
 	if !wanted || f.subscription != nil || !f.isIdle() || time.Now().Before(f.retryAt) {
 		return
 	}
+	if !f.roster.primary.state.Tier.admits(f.state.Tier) {
+		return
+	}
 	f.id++
 	f.epoch, f.awaited = v.Epoch(), nil
 	f.link, f.subscription = f.roster.primary.link, f.log.Subscribe(f.id, v.Epoch(), target{f})

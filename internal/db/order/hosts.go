@@ -296,6 +296,9 @@ func (o *Order) Unready() string {
 		return "this host cannot take a copy: " + o.state.Refused
 	case o.roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
+	case o.roster.primaryActs() && !o.roster.primary.state.Tier.admits(o.state.Tier):
+		return "this host has another tier than " + textfmt.Host(o.roster.primary.received.Name) +
+			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
 	case o.roster.primaryActs() && o.following.unfinished:
 		return "copying the data from " + textfmt.Host(o.roster.primary.received.Name)
 	case o.roster.primaryActs() && o.roster.isSlow(o.config.Node):

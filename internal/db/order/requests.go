@@ -49,6 +49,7 @@ const (
 	emptyWrites                // a group without changes; see Order.Barrier
 	comparison                 // the name of a region; see Order.Compare
 	Settings                   // the lock of the shared settings; see package shared
+	Tiers                      // about the backing tier; see package backing
 	services
 )
 

@@ -45,6 +45,7 @@ var serviceNeeds = [services]role.Role{
 	Revocations: role.Full,
 	Batches:     role.Full,
 	comparison:  role.Full,
+	Tiers:       role.Full,
 }
 
 // permits reports whether the requests of a role are run. A service without a rule has none run.

@@ -238,6 +238,8 @@ type State struct {
 	Syncs      bool      `json:"syncs,omitempty"`       // it counts only what its disk has synced
 	AsksSync   syncPoint `json:"asks_sync,omitzero"`    // what it last wanted all disks to sync
 
+	Tier Tier `json:"tier,omitzero"`
+
 	// Of the primary; else zero.
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
 	Acting bool   `json:"acting,omitempty"` // it runs writes

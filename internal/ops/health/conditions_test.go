@@ -100,6 +100,7 @@ var examples = map[string]struct {
 	"hosts-unsaved":    {ofOrder(cache.OrderStatus{Unsaved: "x"}), "a/s cannot write the list of hosts: x"},
 	"unwritable":       {ofRegion(cache.RegionStatus{Unwritable: "{node}"}), "region R takes no writes on a/s: {node}"},
 	"region-full":      {ofRegion(cache.RegionStatus{Full: "x"}), "region R is full: x"},
+	"backing-tier":     {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Missing: time.Minute, Why: "x"}}}), "a/s cannot use the tier that has the keys: x"},
 	"remote-refusing":  {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
 	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},
 	"partly-loaded":    {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},

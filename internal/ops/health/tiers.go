@@ -30,6 +30,13 @@ var tierConditions = []*Condition{
 			"The region goes on in memory. lateral stats says why: full, read-only, in use by another process."},
 	},
 	{
+		Code: "backing-tier", Level: Failure, Topic: TopicLoss, Headline: "Tier away", Delay: time.Minute,
+		Sentence: "{node} cannot use the tier that has the keys: {value}",
+		Why:      "while it is the primary, writes fail, and so do reads of keys outside its memory",
+		Remedy:   "check {subject}; it is tried again every second",
+		Find:     EachNode(findBackingAway),
+	},
+	{
 		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier away", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,
 		Sentence: "{region} of {service} has had no invalidations from {value}",
 		Why:      "memory may be stale: WhenLinkDown applies",
@@ -73,4 +80,21 @@ var tierConditions = []*Condition{
 			"{{ $labels.region }} of {{ $labels.instance }} writes faster than its remote tier accepts",
 			"Writes are dropped or late, so other nodes read older values. Check the server's load, memory and ACL."},
 	},
+}
+
+// findBackingAway reports once for all regions. A short gap is a change of Valkey's masters.
+func findBackingAway(n *cache.Status, report func(Problem)) {
+	const usualGap = 3 * time.Second
+	for _, r := range n.Regions {
+		for _, t := range r.Remotes {
+			if t.Stage != "" && !t.Works && t.Missing > usualGap {
+				report(Problem{Subject: t.Servers, Value: t.Why})
+				return
+			}
+			if t.Stage != "" && t.Refuses != "" {
+				report(Problem{Subject: t.Servers, Value: t.Refuses})
+				return
+			}
+		}
+	}
 }

@@ -129,6 +129,19 @@ func (cmd *Command) ReadsKeys(args [][]byte) bool {
 	return cmd.Overwrites == nil || !cmd.Overwrites(args)
 }
 
+// EachRead passes on the keys of a valid request if it ReadsKeys. It returns false as soon as yield does.
+func (cmd *Command) EachRead(args [][]byte, yield func(key []byte) bool) (more bool) {
+	if !cmd.ReadsKeys(args) {
+		return true
+	}
+	for key := range cmd.Keys.In(args) {
+		if !yield(key) {
+			return false
+		}
+	}
+	return true
+}
+
 // ManyWords is the number of words of a request, and of commands of a transaction, beyond which it
 // does not run in an event loop.
 const ManyWords = 512

@@ -3,7 +3,6 @@
 package command
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 
@@ -151,9 +150,6 @@ func runRandomKey(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
 }
 
 func runDBSize(ks *keyspace.Session, w *wire.Writer, _ [][]byte) error {
-	if slices.ContainsFunc(ks.Database().Regions, (*keyspace.Region).Backed) {
-		return wire.Error("ERR the remote tier has the keys of this database, and keeps no count of them; count them with SCAN")
-	}
 	w.Int(int64(ks.Len()))
 	return nil
 }

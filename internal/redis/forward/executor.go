@@ -159,6 +159,7 @@ func (x *Executor) runFirst(units []Unit, lastWellFormed bool) (done int, err er
 // record adds the outcome of the current unit to the reply, and reports whether that has room for more.
 func (x *Executor) record() (more bool) {
 	x.reply = x.caller.appendOutcome(x.reply)
+	x.caller.Answered++
 	return len(x.reply) < maxBatchBytes
 }
 
@@ -176,6 +177,8 @@ func (x *Executor) configure(settings string) error {
 type Caller struct {
 	Runner command.Runner
 
+	Answered int // units of the current request
+
 	// Of the current unit.
 	Out       wire.Writer
 	Published int // bytes of its messages; the Scope counts them
@@ -192,7 +195,7 @@ func (c *Caller) reset() {
 
 // release drops what refers to the request.
 func (c *Caller) release() {
-	c.outcome = outcome{}
+	c.outcome, c.Answered = outcome{}, 0
 	if cap(c.Out.B) > wire.MaxKeptBuffer {
 		c.Out.B = nil
 	}

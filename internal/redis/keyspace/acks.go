@@ -11,17 +11,19 @@ import (
 
 // writes records to which regions a session has written, for what has to follow.
 type writes struct {
-	unacked      Regions // with Acks, in the current request
-	unackedSince int64   // no later than the first of those writes
-	unsettled    Regions // since the last SettleEvents, while regions are watched
-	ever         Regions // for Acknowledged
+	unacked       Regions // with Acks, in the current request
+	unackedSince  int64   // no later than the first of those writes
+	deferred      Regions // with a backing tier, in earlier requests; see DeferAcks
+	deferredSince int64
+	unsettled     Regions // since the last SettleEvents, while regions are watched
+	ever          Regions // for Acknowledged
 }
 
 // NoteWrite records that a region is about to be written to. The methods of the session call it
 // themselves; it is exported for writes that are forwarded.
 func (s *Session) NoteWrite(r *Region) {
 	w := &s.writes
-	if r.acks {
+	if r.acks.Load() {
 		if len(w.unacked) == 0 {
 			w.unackedSince = s.now
 		}
@@ -87,6 +89,33 @@ func TakeAcks(s *Session) (await func() error) {
 	unacked, since := s.writes.unacked, s.writes.unackedSince
 	s.writes.unacked = nil
 	return func() error { return unacked.awaitAcks(s.ctx, since) }
+}
+
+// DeferAcks may precede Finish or TakeAcks. It reports whether the request has written only beside backing tiers that have
+// room for more. Its reply then has to wait for TakeDeferred, so that a pipeline costs one round trip to the tier.
+func DeferAcks(s *Session) (deferred bool) {
+	w := &s.writes
+	if len(w.unacked) == 0 || !w.unacked.All(func(r *Region) bool { return r.Backed() && !r.backing.Crowded() }) {
+		return false
+	}
+	if len(w.deferred) == 0 {
+		w.deferredSince = w.unackedSince
+	}
+	w.deferred, w.unacked = w.deferred.With(w.unacked...), w.unacked[:0]
+	return true
+}
+
+// HasDeferred reports whether TakeDeferred would return a wait.
+func HasDeferred(s *Session) bool { return len(s.writes.deferred) > 0 }
+
+// TakeDeferred is TakeAcks for the requests that DeferAcks has taken. Its error is the reply of them all.
+func TakeDeferred(s *Session) (await func() error) {
+	if !HasDeferred(s) {
+		return nil
+	}
+	deferred, since := s.writes.deferred, s.writes.deferredSince
+	s.writes.deferred = nil
+	return func() error { return deferred.awaitAcks(s.ctx, since) }
 }
 
 func (rs Regions) awaitAcks(ctx context.Context, since int64) error {

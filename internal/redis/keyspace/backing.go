@@ -7,20 +7,66 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"lateral/internal/storage/store"
 )
 
-// A Backing is a remote tier that has all keys of a region. So it lists them, and its failure is no miss.
+// A Backing is a remote tier that has all keys of a region. So it lists them, and its failure is no miss. It comes and
+// goes while the region is in use.
 type Backing interface {
+	// Watch calls changed now, and under the exclusive gate whenever State or the Store's tiers have changed.
+	Watch(changed func())
+	// State reports whether the region has the tier, and whether that has been given all keys. Until then memory has.
+	State() (backed, whole bool)
+	// Crowded reports whether a writer has to wait for the tier before its next write.
+	Crowded() bool
+	// Count returns how many keys match.
+	Count(ctx context.Context, match func(key string) bool) (int, error)
 	// Scan returns about n keys, and a cursor of 45 bits, which is 0 at the end.
 	Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error)
 }
 
-// Backed reports whether memory has only a part of the keys, and a remote tier all.
-func (r *Region) Backed() bool { return r.backing != nil }
+// Backed reports whether the region has such a tier at present.
+func (r *Region) Backed() bool { return r.backed.Load() }
+
+// CountBacked returns how many keys that tier has, unless memory has them all.
+func (r *Region) CountBacked(ctx context.Context) (n int, counted bool, err error) {
+	if !r.listed.Load() {
+		return 0, false, nil
+	}
+	n, err = r.backing.Count(ctx, func(name string) bool { return name != store.ImportMarker })
+	return n, true, err
+}
+
+// count returns the number of keys of a region as the session sees it.
+func (l lister) count(r *Region) int {
+	visible := func(name string) bool {
+		_, ok := l.visible(r, name)
+		return ok
+	}
+	switch listed := r.listed.Load(); {
+	case listed && l.drafting():
+		return len(l.matching(r, visible))
+	case listed:
+		n, err := r.backing.Count(l.ctx, visible)
+		failListing(l.Session, err)
+		return n
+	case l.drafting():
+		return l.draft.len(l.now, r)
+	}
+	return r.Len()
+}
 
 // failRead makes the current command fail, and keeps it from writing.
 func failRead(s *Session, r *Region, err error) {
-	if err != nil && r.Backed() && !s.committing {
+	if r.Backed() {
+		failListing(s, err)
+	}
+}
+
+// failListing is failRead whatever has become of the tier.
+func failListing(s *Session, err error) {
+	if err != nil && !s.committing {
 		s.unread = fmt.Errorf("cannot read from the remote tier: %w", err)
 		s.Transaction().Refuse(s.unread)
 	}
@@ -36,13 +82,13 @@ func TakeReadError(s *Session) (err error) {
 
 // stored is Store.Scan of all keys, wherever they are.
 func (l lister) stored(r *Region, from uint64, n int) (names []string, next uint64) {
-	if !r.Backed() {
+	if !r.listed.Load() {
 		return r.Scan(from, n)
 	}
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.ctx, next, n)
-		failRead(l.Session, r, err)
+		failListing(l.Session, err)
 		names, next = append(names, page...), cursor
 	}
 	slices.Sort(names)

@@ -143,7 +143,7 @@ func (st *step) apply(s *Session) error {
 // it back without a lifetime.
 func (st *step) lostBase(s *Session) bool {
 	r, ends := st.key.Region, st.value.ends
-	return r.tiers != nil && ends != 0 && ends <= r.Now() && !readTiered(s, st.key).found
+	return r.tiered.Load() && ends != 0 && ends <= r.Now() && !readTiered(s, st.key).found
 }
 
 func (st *step) applyChanges(s *Session, event Event) error {

@@ -145,7 +145,7 @@ func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Ed
 	}
 	// A collection stays when it is empty if its tombstones have to reach peers or a tier.
 	var change Change
-	if edit.Len() == 0 && (edit.IsPlain() || (!v.region.replicated && v.region.tiers == nil)) {
+	if edit.Len() == 0 && (edit.IsPlain() || (!v.region.replicated && !v.region.tiered.Load())) {
 		change = v.Remove()
 	} else {
 		change = v.Overwrite(edit.Value())

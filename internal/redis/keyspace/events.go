@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/db"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/collection"
 )
@@ -96,6 +97,9 @@ const maxEventName = 32
 // readNote returns the Caller that a write would have had on this member.
 func (k *Keyspace) readNote(note string) (caller uint64) {
 	const head = 8 + 1
+	if note == db.QuietNote {
+		return db.QuietCaller
+	}
 	if len(note) < head || len(note) > head+maxEventName {
 		return 0
 	}

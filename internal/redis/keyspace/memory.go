@@ -104,7 +104,7 @@ func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 		s.Hits++
 		return true, true
 	case store.Miss:
-		if k.Region.tiers != nil {
+		if k.Region.tiered.Load() {
 			return false, false
 		}
 		s.Misses++

@@ -105,7 +105,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 		},
 		Write:       p.Write,
 		Frequent:    p.Frequent,
-		MayHoldBack: !k.Region.acks && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
+		MayHoldBack: !k.Region.acks.Load() && !s.Turn.Uncommitted() && !s.grouped, // else the reply waits for peers
 	})
 	if result == region.PatchDeclined {
 		return 0, false

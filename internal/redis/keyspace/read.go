@@ -20,12 +20,12 @@ func (s *Session) Lookup(k Key) (v Value) {
 			return v.drafted(s, e)
 		}
 	}
-	if k.Region.tiers != nil {
+	if k.Region.tiered.Load() {
 		return lookupTiered(s, k)
 	}
 	v.found = k.find(s, &v.element)
 	s.draft.noteRead(k, condition{stamp: v.element.Stamp})
-	if !v.found && len(s.fetched) > 0 {
+	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered { // there it is from a tier that has gone since
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found
 	}

@@ -25,15 +25,19 @@ type Region struct {
 
 	// The settings never change. They are copied here to spare each command the calls.
 	memory      *Memory // may be nil
-	acks        bool
-	asks        bool
 	waits       bool
 	replicated  bool              // removed members must leave tombstones, and rewritten ones new versions
 	invalidated bool              // peers are sent removals, not values
 	defaults    *cache.Attributes // of a key without a lifetime of its own
 	keptDefault *cache.Attributes // the same for a write that does not override a concurrent EXPIRE
-	tiers       tiers             // nil if it has neither a disk nor a remote tier
+	tiers       tiers             // of the Store; not nil while tiered
 	backing     Backing           // may be nil
+
+	// These change with the backing tier, under the exclusive gate.
+	acks, asks atomic.Bool
+	tiered     atomic.Bool // it has a disk or a remote tier
+	backed     atomic.Bool
+	listed     atomic.Bool // the backing tier has been given all keys
 
 	followed         sync.Once   // see Keyspace.followWrites
 	removalsFollowed sync.Once   // see Keyspace.followRemovals
@@ -44,21 +48,36 @@ func newRegion(b Backend, number int) *Region {
 	mode := coherence.Mode(b.Store.Mode())
 	kept := *b.Store.Attributes()
 	kept.LifeFrom = cache.OwnLife
-	return &Region{
+	r := &Region{
 		Store:       b.Store,
 		Number:      number,
 		Forwarded:   b.Forwarded,
 		Ordered:     mode == coherence.Ordered,
 		memory:      b.Memory,
-		acks:        b.Store.Acks(),
-		asks:        b.Store.Asks(),
 		waits:       b.Store.Waits(),
 		replicated:  mode.Replicated(),
 		invalidated: mode.Invalidated(),
 		defaults:    b.Store.Attributes(),
 		keptDefault: &kept,
-		tiers:       tiersOf(b.Store),
 		backing:     b.Backing,
+	}
+	r.tiers, _ = b.Store.(tiers)
+	if r.backing != nil {
+		r.backing.Watch(r.readTiers)
+	} else {
+		r.readTiers()
+	}
+	return r
+}
+
+func (r *Region) readTiers() {
+	r.acks.Store(r.Store.Acks())
+	r.asks.Store(r.Store.Asks())
+	r.tiered.Store(r.tiers != nil && r.tiers.Generation("") != 0)
+	if r.backing != nil {
+		backed, whole := r.backing.State()
+		r.backed.Store(backed)
+		r.listed.Store(whole)
 	}
 }
 
@@ -88,14 +107,17 @@ func (k Key) find(s *Session, e *cache.Element) (found bool) {
 	return found
 }
 
-// OftenWaits reports whether the region's settings make most commands wait for a peer or a tier.
-func (r *Region) OftenWaits() bool { return r.acks || r.waits || r.asks }
+// OftenWaits reports whether the region's settings make most commands wait for a peer or a tier. A backing tier does
+// not count, because it comes and goes.
+func (r *Region) OftenWaits() bool {
+	return r.waits || (!r.Backed() && (r.acks.Load() || r.asks.Load()))
+}
 
 // Replicated reports whether every member has a copy.
 func (r *Region) Replicated() bool { return r.replicated }
 
 // HasCommonVersions reports whether the stamp of a watched key is the same on every member without tiers.
-func (r *Region) HasCommonVersions() bool { return r.Ordered && r.tiers == nil }
+func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load() }
 
 // CheckExtension precedes the creation of an extension (package collection), which what names in the plural.
 // It fails while a member could not hold one.

@@ -41,14 +41,17 @@ func (l lister) names(r *Region, from uint64, n int) (names []string, next uint6
 	return l.stored(r, from, n)
 }
 
-// Len is Database.Len as the session sees it.
+// Len is Database.Len as the session sees it, with the keys of a backing tier.
 func (s *Session) Len() (n int) {
-	if s.draft == nil || len(s.draft.steps) == 0 {
-		return s.selected.db.Len()
+	l, d := lister{s}, s.selected.db
+	if !l.drafting() && !slices.ContainsFunc(d.Regions, (*Region).Backed) {
+		return d.Len()
 	}
-	for _, r := range s.selected.db.Regions {
-		n += s.draft.len(s.now, r)
-	}
+	s.outsideGate(func() {
+		for _, r := range d.Regions {
+			n += l.count(r)
+		}
+	})
 	return n
 }
 
@@ -103,14 +106,23 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 	return keys, next
 }
 
-func (r *Region) mayHaveDisk() bool { return r.asks && !r.Forwarded }
+func (r *Region) mayHaveDisk() bool { return r.asks.Load() && !r.Forwarded }
 
 func (l lister) scan(cursor uint64, count int, kind string, match func(key string) bool) (keys []string, next uint64) {
 	regions := l.selected.db.Regions
-	index := int(cursor & (1<<regionBits - 1))
+	mark := tierMark(regions)
+	index := int(cursor & (1<<regionBits - 1) &^ mark)
 	position := cursor >> regionBits << positionZeros
+	var marked uint64
 	for index < len(regions) {
 		r := regions[index]
+		marked = 0
+		if r.listed.Load() {
+			marked = mark
+		}
+		if cursor&mark != marked { // the tier has come or gone, and lists the keys in another order than memory
+			position = 0
+		}
 		var names []string
 		names, position = l.names(r, position, count-len(keys))
 		found := names[:0]
@@ -134,7 +146,16 @@ func (l lister) scan(cursor uint64, count int, kind string, match func(key strin
 	if index >= len(regions) { // the end, or a cursor of another database
 		return keys, 0
 	}
-	return keys, position>>positionZeros<<regionBits | uint64(index)
+	return keys, position>>positionZeros<<regionBits | marked | uint64(index)
+}
+
+// tierMark returns the bit of a cursor which says that its position is one of a backing tier, or 0 if the index needs it.
+func tierMark(regions Regions) uint64 {
+	const mark = 1 << (regionBits - 1)
+	if len(regions) > mark {
+		return 0
+	}
+	return mark
 }
 
 func (l lister) hasKind(r *Region, name, kind string) bool {
@@ -145,7 +166,7 @@ func (l lister) hasKind(r *Region, name, kind string) bool {
 	}
 	var e cache.Element
 	found := Key{r, name}.find(l.Session, &e)
-	if !found && r.asks {
+	if !found && r.asks.Load() {
 		e, found = l.readFromDisk(r, name)
 	}
 	return found && collection.KindOf(&e.Value).String() == kind

@@ -32,7 +32,7 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if s.space.NamesEvents() { // each write needs its event
 		return 0
 	}
-	if k.Region.acks { // each reply has to wait for the acknowledgement of its own write
+	if k.Region.acks.Load() { // each reply has to wait for the acknowledgement of its own write
 		return 0
 	}
 	if s.space.waiters.awaited(k) { // a blocked read is served before the writer's next command

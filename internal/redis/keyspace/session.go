@@ -65,6 +65,7 @@ type Session struct {
 	waiter       *Waiter         // registered by Block, and not yet taken
 	fetched      map[Key]reading // from tiers and peers; an entry goes when its key is written
 	fetchedBytes int             // of the values in fetched
+	absent       map[Key]uint64  // the generations of the keys that Prefetch has not found; until the session waits
 	unread       error           // see TakeReadError
 
 	writes writes
@@ -176,7 +177,7 @@ func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 }
 
 // BeginBatch is called before the requests that have arrived together.
-func (s *Session) BeginBatch() { s.loaded = nil }
+func (s *Session) BeginBatch() { s.loaded, s.absent = nil, nil }
 
 // KnownLoaded reports whether CheckLoaded has succeeded for the selected database since the batch
 // began or the session waited. So a pipeline pays for one check.

@@ -89,7 +89,7 @@ type Memory struct {
 type Backend struct {
 	Store   Store
 	Memory  *Memory // nil: every access takes the general path
-	Backing Backing // nil unless a remote tier has all keys
+	Backing Backing // nil unless a remote tier may come to have all keys
 	// Forwarded says that commands on the region run on another member. Store is then a copy for
 	// local reads and listings, and has a clock of its own.
 	Forwarded bool

@@ -18,16 +18,8 @@ import (
 
 // tiers is what a Store with a disk or a remote tier adds.
 type tiers interface {
-	// Generation grows with every change of a key, and is never 0. It does not keep the key.
+	// Generation grows with every change of a key, and is 0 only without a tier. It does not keep the key.
 	Generation(key string) uint64
-}
-
-func tiersOf(s Store) tiers {
-	t, ok := s.(tiers)
-	if !ok || t.Generation("") == 0 {
-		return nil
-	}
-	return t
 }
 
 // A reading is the outcome of a search for a key.
@@ -47,17 +39,17 @@ func (r reading) value(in *Region, now int64) Value {
 }
 
 // MayFetch reports whether Fetch can have anything to do in the selected database.
-func (s *Session) MayFetch() bool { return s.selected.db.Base.asks || len(s.space.prefixes) > 0 }
+func (s *Session) MayFetch() bool { return s.selected.db.Base.asks.Load() || len(s.space.prefixes) > 0 }
 
 // Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
 // allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
 // not wait. After an error, all that was fetched is dropped.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
-	if !k.Region.asks {
+	if !k.Region.asks.Load() {
 		return nil
 	}
-	if _, found := k.Region.probe(k.Region.Now(), k.Name); found {
+	if _, found := k.Region.probe(k.Region.Now(), k.Name); found || isKnownAbsent(s, k) {
 		return nil
 	}
 	s.MayWait()
@@ -67,7 +59,7 @@ func (s *Session) Fetch(key []byte) error {
 		origin = withoutPeers
 	}
 	fetched := search(s.ctx, k, origin)
-	if !fetched.found && k.Region.tiers == nil {
+	if !fetched.found && !k.Region.tiered.Load() {
 		return nil
 	}
 	if s.fetched == nil {
@@ -92,7 +84,7 @@ const withoutPeers = cache.FromDisk
 
 // search looks for a key in memory and behind it. k must own its name.
 func search(ctx context.Context, k Key, origin cache.Origin) (r reading) {
-	if k.Region.tiers != nil {
+	if k.Region.tiered.Load() {
 		r.generation = k.Region.tiers.Generation(k.Name)
 	}
 	reply, err := k.Region.Do(ctx, cache.Command{Op: cache.Get, Origin: origin, Key: k.Name})
@@ -124,7 +116,7 @@ func lookupTiered(s *Session, k Key) Value {
 func readTiered(s *Session, k Key) (r reading) {
 	r.generation = k.Region.tiers.Generation(k.Name)
 	r.found = k.find(s, &r.element)
-	if r.found {
+	if r.found || isKnownAbsent(s, k) {
 		return r
 	}
 	fetched := s.fetched[k]
@@ -176,4 +168,4 @@ func portableVersion(r *Region, e *cache.Element) cache.Stamp {
 }
 
 // Evicted reports whether the key is of a region with tiers, and not in memory.
-func (k Key) Evicted() bool { return k.Region.tiers != nil && !k.inMemory(k.Region.Now()) }
+func (k Key) Evicted() bool { return k.Region.tiered.Load() && !k.inMemory(k.Region.Now()) }

@@ -34,7 +34,7 @@ type version struct {
 }
 
 func versionOf(k Key) (v version) {
-	if k.Region.tiers != nil {
+	if k.Region.tiered.Load() {
 		return tieredVersionOf(context.Background(), k, withoutPeers) // a tier has its own time limit
 	}
 	var removals uint64

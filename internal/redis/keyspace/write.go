@@ -200,7 +200,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	k = k.Clone()
 	old := s.Lookup(k)
 	inMemory := old.found
-	if len(s.fetched) > 0 && k.Region.tiers == nil { // an element that was fetched is not what the write will find
+	if len(s.fetched) > 0 && !k.Region.tiered.Load() { // an element that was fetched is not what the write will find
 		_, inMemory = k.Region.probe(s.now, k.Name)
 	}
 	exclusive := false
@@ -236,7 +236,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 		if err != nil || !reply.Conflict {
 			return err
 		}
-		if !reply.Found && k.Region.tiers != nil { // it may have left memory
+		if !reply.Found && k.Region.tiered.Load() { // it may have left memory
 			old = readTiered(s, k).value(k.Region, s.now)
 			inMemory = old.found
 			continue
@@ -313,10 +313,10 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 // Delete removes a key and reports whether it existed.
 func (s *Session) Delete(key []byte) (found bool, err error) {
 	k := s.Key(key).Clone()
-	elsewhere := s.fetched[k].found
+	elsewhere := s.fetched[k].found && !k.Region.Ordered
 	if s.drafts(k.Region) {
 		elsewhere = s.Lookup(k).found
-	} else if k.Region.tiers != nil {
+	} else if k.Region.tiered.Load() {
 		old := readTiered(s, k).value(k.Region, s.now)
 		failRead(s, k.Region, old.err)
 		elsewhere = old.found

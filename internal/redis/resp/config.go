@@ -55,7 +55,9 @@ type Config struct {
 	Failover func(ctx context.Context, host string) (cache.HostStatus, error)
 	// TiersMayLack reports whether only the primary can answer for a key that a region's memory lacks. It may be nil.
 	TiersMayLack func(region string) bool
-	// Backing returns the remote tier that has all keys of a region, or nil. It may be nil.
+	// Tier answers the requests of lateral tier. It may be nil.
+	Tier func(ctx context.Context, request []byte) (reply []byte, err error)
+	// Backing returns the remote tier that may have all keys of a region, or nil. It is required if a tier may be turned on.
 	Backing func(region string) keyspace.Backing
 	// Atomic is called before and after writes that must reach the disk together. It may be nil.
 	Atomic func(open bool)

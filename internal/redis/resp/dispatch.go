@@ -208,11 +208,14 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 	if !ofPrimary && c.session.Turn.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
+	if c.replyMode == replyOn && (cmd.TouchesData() || cmd.Has(command.Executes)) {
+		held.deferred = keyspace.DeferAcks(c.session)
+	}
 	if err := c.session.Finish(); err != nil {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
-	if c.session.Turn.Uncommitted() {
+	if held.deferred || c.session.Turn.Uncommitted() {
 		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
 		c.commit.hold(cmd, held)
 	}

@@ -2,7 +2,10 @@
 
 package resp
 
-import "lateral/internal/redis/command"
+import (
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
+)
 
 // A commitWait holds the replies of a client back until what it has written or read is committed.
 type commitWait struct{ *client }
@@ -32,6 +35,7 @@ func (c *client) beforeNested(cmd *command.Command, args [][]byte) {
 
 // await returns when the replies may be sent.
 func (c commitWait) await() {
+	c.awaitTier()
 	commit := c.session.Turn.Finish()
 	if !commit.Pending() {
 		c.ended(nil)
@@ -46,7 +50,7 @@ func (c commitWait) leaveToLoop() bool {
 	if !c.session.Turn.Uncommitted() || !c.session.InLoop() {
 		return false
 	}
-	if !c.mayLeavePending() || !c.output.empty() {
+	if !c.mayLeavePending() || !c.output.empty() || keyspace.HasDeferred(c.session) {
 		return false
 	}
 	c.session.Release()

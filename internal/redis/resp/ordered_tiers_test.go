@@ -117,3 +117,17 @@ func TestFollowerWritesThroughThePrimary(t *testing.T) {
 		t.Error("the role has moved")
 	}
 }
+
+func TestFullDiskRefusesWrites(t *testing.T) {
+	const small = "jcs.auxiliary.DC.attributes.MaxKeySize=10"
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		two, taken := c.Client(2), 0
+		for ; taken < 100 && two.Do("RPUSH", fmt.Sprint("l", taken), "a") == "#1"; taken++ {
+			time.Sleep(time.Second)
+		}
+		expectPrefix(t, two.Words("SET more 1"), "-OOM")
+		expectLists(two, 0, taken, "[a]")
+		two.Run("CONFIG SET maxmemory-policy allkeys-lru")
+		two.Until("OK", "SET", "more", "1")
+	}, onDisks(t, map[int]int{1: 4, 2: 4}, map[int]string{1: small, 2: small}))
+}

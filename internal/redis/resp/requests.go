@@ -35,6 +35,15 @@ func (b *batch) command(ahead int) *command.Command {
 	return b.commands[len(b.all)-len(b.pending)+ahead]
 }
 
+// readKeys yields the keys on whose values the requests depend.
+func (b *batch) readKeys(yield func(key []byte) bool) {
+	for i, cmd := range b.commands {
+		if cmd != nil && cmd.Takes(len(b.all[i])) && !cmd.EachRead(b.all[i], yield) {
+			return
+		}
+	}
+}
+
 // serveAlone reads requests and answers them until the connection ends, in a goroutine that may block.
 // It returns true if pause does after a turn; that may be nil.
 func (c *client) serveAlone(pause func() bool) (open bool) {
@@ -209,6 +218,9 @@ func (c *client) readBatch() (more bool, err error) {
 	}
 	if len(b.keys) > 1 { // for one key there is nothing to overlap
 		c.session.Database().Base.Warm(b.keys)
+	}
+	if c.authenticated && keyspace.MayPrefetch(c.session) {
+		keyspace.Prefetch(c.session, b.readKeys)
 	}
 	return more, err
 }

@@ -5,7 +5,6 @@ package resp
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -43,6 +42,8 @@ func backupCommands() []command.Command {
 			Usage: "action [argument …]", Summary: "serves lateral config"},
 		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Reserved: reservedImport,
 			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
+		{Name: "LATERAL.TIER", Arity: 2, Flags: alone, Control: onClient(runTier), Reserved: command.For("lateral tier"),
+			Usage: "request", Summary: "serves lateral tier"},
 		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: ofConnection, Control: onClient(runLayout),
 			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},
 	}
@@ -114,12 +115,6 @@ func (v *saver) save() error {
 
 // Snapshot returns the databases as they are now. The server need not run.
 func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
-	s.space.OpenUsed()
-	for _, r := range s.space.Regions() {
-		if r.Backed() {
-			return nil, fmt.Errorf("the remote tier has the keys of region %s, and this host only a part of them; back up the servers of that tier", r.Name())
-		}
-	}
 	return backup.Take(ctx, s.space, s.config.Image)
 }
 

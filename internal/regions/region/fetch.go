@@ -13,8 +13,8 @@ import (
 
 // Asks reports whether a miss may go to any auxiliary at all.
 func (r *Region) Asks() bool {
-	for i := range r.settings.Auxiliaries {
-		if b := &r.settings.Auxiliaries[i]; Asks(b.Kind, b.Gates) {
+	for _, b := range r.aux.bindings() {
+		if Asks(b.Kind, b.Gates) {
 			return true
 		}
 	}
@@ -41,8 +41,7 @@ func (e TierError) Unwrap() error { return e.Err }
 
 func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Element, from cache.Origin, ok bool, err error) {
 	var ofPeers, ofTiers error
-	for i := range r.settings.Auxiliaries {
-		b := &r.settings.Auxiliaries[i]
+	for _, b := range r.aux.bindings() {
 		isPeer := b.Kind == cache.Lateral
 		if !Asks(b.Kind, b.Gates) || (isPeer && !peers) {
 			continue

@@ -13,7 +13,7 @@ func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
 	turn := r.clock.Begin()
 	r.mem.Lock(hash)
 	rep := r.setLifeLocked(now, c, hash)
-	if r.tiered && rep.Found && !rep.Conflict {
+	if r.tiered.Load() && rep.Found && !rep.Conflict {
 		r.invalid.add(hash, now) // a copy that is being read from a tier has the former lifetime
 	}
 	r.clock.End(turn)

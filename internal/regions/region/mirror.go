@@ -14,7 +14,7 @@ import (
 type Mirror struct{ *Region }
 
 // Follows reports whether anything depends on the changes at present.
-func (r Mirror) Follows() bool { return r.tiered || r.merge.Counting() || r.invalid.used() }
+func (r Mirror) Follows() bool { return r.tiered.Load() || r.merge.Counting() || r.invalid.used() }
 
 // Cleared follows store.Table.Reset, under its locks.
 func (r Mirror) Cleared() { r.merge.ResetDigest() }
@@ -22,7 +22,7 @@ func (r Mirror) Cleared() { r.merge.ResetDigest() }
 // Removing precedes a removal of many keys.
 func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
 	r.invalidateAll(now)
-	if r.tiered && r.merge != nil { // until a tier has the removal, its copies must not pass for current
+	if r.tiered.Load() && r.merge != nil { // until a tier has the removal, its copies must not pass for current
 		r.merge.AddRange(op, name, stamp)
 	}
 }
@@ -35,7 +35,7 @@ func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch
 	} else if kind != cache.Expired {
 		r.invalid.add(r.mem.Hash(key), now)
 	}
-	if !r.tiered {
+	if !r.tiered.Load() {
 		return
 	}
 	c := cache.Command{Op: cache.Put, Origin: origin, More: ch.More}
@@ -47,6 +47,10 @@ func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch
 	case cache.Removed:
 		r.tiers.sendRemoval(&c, ch.Op, strings.Clone(key), stamp)
 	default:
-		r.tiers.dropFromDisks(cache.Remove, strings.Clone(key), stamp)
+		key = strings.Clone(key)
+		r.tiers.dropFromDisks(cache.Remove, key, stamp)
+		if b := r.tiers.backing(); b != nil && kind == cache.Evicted {
+			b.Backing.Observe(cache.Put, cache.Element{Key: key, Stamp: stamp, State: cache.Forgotten})
+		}
 	}
 }

@@ -47,7 +47,6 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 			laterals = append(laterals, b.Gates)
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
-		r.tiered = r.tiered || b.Kind != cache.Lateral
 		r.members.TierMerges = r.members.TierMerges || b.MergesMembers
 		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
 	}
@@ -55,9 +54,9 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	if r.mode.Replicated() && digest == nil {
 		return nil, fmt.Errorf("region %s: a replicated region needs a digest", s.Name)
 	}
-	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, bindings: s.Auxiliaries, takesNotices: s.TakesNotices}
-	r.tiers = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr,
-		bindings: slices.DeleteFunc(slices.Clone(s.Auxiliaries), func(b Binding) bool { return b.Kind == cache.Lateral })}
+	r.aux = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr, takesNotices: s.TakesNotices}
+	r.tiers = auxiliaries{region: s.Name, mode: r.mode, defaults: &r.settings.Attr}
+	r.bind()
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
 		r.invalid.counters() // what was removed before the first ticket counts for Quiet
@@ -83,7 +82,7 @@ func (r *Region) tableConfig() store.Config {
 		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
 		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: store.ImportMarker,
 		Hooks: store.Hooks{
-			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(),
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(), Pinned: s.Pinned,
 			Spared: func() { r.merge.NoteUnequalEviction() },
 		},
 	}
@@ -99,7 +98,7 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.mem = store.New(c)
 	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
-		Parts: s.Mirror != nil && !r.tiered, Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
+		Parts: s.Mirror != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
 	if r.mode.Replicated() {
 		if s.Mirror == nil {
 			r.collisions = merge.NewCollisions(r.mem, r.clock.Node)

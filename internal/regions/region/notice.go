@@ -26,8 +26,7 @@ func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
 	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
 		return // a removal would take the element from that peer's disk, too
 	}
-	for i := range x.bindings {
-		b := &x.bindings[i]
+	for _, b := range x.bindings() {
 		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Gates) == TheRemoval {
 			notice := x.removal(cache.Remove, key, store.Successor(stamp))
 			notice.Hash = changelog.NoticeHash(heat)

@@ -28,7 +28,7 @@ func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func())
 type reserver interface{ Reserve(bytes int) }
 
 func (x *auxiliaries) reserveInLog(bytes int) {
-	for _, b := range x.bindings {
+	for _, b := range x.bindings() {
 		if log, ok := b.Aux.(reserver); ok {
 			log.Reserve(bytes)
 		}

@@ -34,7 +34,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.Unlock(hash)
 
-	if stored || r.tiered { // see recall
+	if stored || r.tiered.Load() { // see recall
 		r.mem.Evict()
 	}
 	if !stored && c.Origin == cache.FromLateral {
@@ -51,10 +51,10 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
 	var w store.Write
 	r.beginCommand(&w, now, c, hash)
-	if r.tiered && !w.Found {
+	if r.tiered.Load() && !w.Found {
 		r.recall(c, &w)
 	}
-	if r.tiered && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) { // a copy, so that c does not escape
+	if r.tiered.Load() && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) { // a copy, so that c does not escape
 		return rep, false
 	}
 	prev := &w.Prev

@@ -88,7 +88,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
 // NewImage returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
-func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered) }
+func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered.Load()) }
 
 // NoteShrunk counts the elements that another engine's pass over the table has dropped.
 func (r *Region) NoteShrunk(n int) { r.count.shrunk.Add(uint64(n)) }

@@ -51,6 +51,9 @@ type Settings struct {
 	Admits func(c *cache.Command, found bool) bool
 	Copies *journal.Copies // shared by the regions of a node; may be nil
 
+	// Pinned is that of store.Hooks.
+	Pinned func(key string, attr *cache.Attributes) bool
+
 	Auxiliaries []Binding    // in lookup order
 	Journal     journal.Sink // nil unless the region is kept in files
 	// Flushing precedes a removal of everything, which is so many keys and bytes. Its result follows it, with the stamp of the journal's record, or
@@ -92,7 +95,7 @@ type Binding struct {
 
 	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
 	MergesMembers bool
-	Backing       Backing // nil unless it is such a tier
+	Backing       Backing // nil unless SetBacking has bound it
 }
 
 // A Region is a named cache. Its methods may be called by many goroutines.
@@ -100,7 +103,6 @@ type Region struct {
 	// New sets the fields down to timeless, and they never change.
 	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
-	tiered       bool         // it has a disk or a remote tier
 	hasRemote    bool         // it has a remote tier
 	filterByHash bool         // a lateral has FilterRemoveByHashCode
 	clock        *cache.Clock // shared by all regions of the node
@@ -119,6 +121,7 @@ type Region struct {
 	shards   [store.MaxShards]shardState
 	aux      auxiliaries
 	tiers    auxiliaries // those of aux that are no peers; for a Mirror
+	tiered   atomic.Bool // there is one of those
 	count    counts
 	invalid  invalidations // every put and removal adds to them, under the lock of its key
 	versions versions
@@ -179,7 +182,7 @@ func (r *Region) Status() cache.RegionStatus {
 	if rule := r.mem.Rule(); rule.Chosen || !rule.IsDefault() {
 		st.Policy = rule.Policy.String()
 	}
-	for _, b := range r.settings.Auxiliaries {
+	for _, b := range r.aux.bindings() {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
 	st.Elements, st.Tombstones, st.Bytes = r.mem.Counts()

@@ -3,6 +3,8 @@
 package region
 
 import (
+	"sync/atomic"
+
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
@@ -18,23 +20,27 @@ type auxiliaries struct {
 	region       string
 	mode         coherence.Mode
 	defaults     *cache.Attributes
-	bindings     []Binding
-	takesNotices func() bool     // of the Settings
-	doubted      store.HighWater // see Region.Doubts
+	bound        atomic.Pointer[[]*Binding] // a list never changes
+	takesNotices func() bool                // of the Settings
+	doubted      store.HighWater            // see Region.Doubts
 }
+
+func (x *auxiliaries) bindings() []*Binding { return *x.bound.Load() }
 
 // sendPut passes a put to the auxiliaries, as Fanout says. It returns what peers were sent: the
 // value, if any lateral took it. Of a collection they are sent the delta, if there is one.
 func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cache.Stamp, delta *collection.Delta) Sending {
 	sent := Nothing
-	for i := range x.bindings {
-		b := &x.bindings[i]
+	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk && x.staysLocal(c.Origin, rec.Attr) {
 			continue // see invalidateDiskCopies
 		}
 		op := c.Op
 		if rec.State == cache.Tombstone && (b.Kind != cache.Lateral || !x.mode.Replicated()) {
 			op = cache.Remove // an emptied collection; only replicas take it as a value
+		}
+		if b.Backing != nil && c.Origin != cache.FromRemote {
+			b.Backing.Observe(cache.Put, rec.Element)
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Gates)
 		if what == Nothing && b.Backing != nil && c.Origin == cache.Application {
@@ -107,8 +113,10 @@ func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.De
 
 // sendRemoval passes a removal to the auxiliaries, as Fanout says.
 func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s cache.Stamp) {
-	for i := range x.bindings {
-		b := &x.bindings[i]
+	for _, b := range x.bindings() {
+		if b.Backing != nil {
+			b.Backing.Observe(op, cache.Element{Key: key, Stamp: s, State: cache.Tombstone})
+		}
 		switch {
 		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Gates) == TheRemoval:
 			ch := x.removal(op, key, s)
@@ -138,8 +146,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 	if c.Origin == cache.FromDisk {
 		return
 	}
-	for i := range x.bindings {
-		b := &x.bindings[i]
+	for _, b := range x.bindings() {
 		if b.Kind != cache.Disk {
 			continue
 		}
@@ -154,8 +161,8 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 // or dropped because they may be stale. Neither that version nor an older one
 // must come back from there. It is no removal: peers may hold them.
 func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
-	for i := range x.bindings {
-		if b := &x.bindings[i]; b.Kind == cache.Disk {
+	for _, b := range x.bindings() {
+		if b.Kind == cache.Disk {
 			ch := x.removal(op, key, s)
 			ch.Element.State = cache.Forgotten
 			b.Aux.Note(ch)
@@ -165,8 +172,8 @@ func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
 
 // removeFromDisks sends the disks a removal that memory has no use for.
 func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
-	for i := range x.bindings {
-		if b := &x.bindings[i]; b.Kind == cache.Disk {
+	for _, b := range x.bindings() {
+		if b.Kind == cache.Disk {
 			b.Aux.Note(x.removal(op, key, s))
 		}
 	}
@@ -190,8 +197,8 @@ func (x *auxiliaries) handToDisks(rec *store.Record, takes func(b *Binding) bool
 	if x.mode.Replicated() && (!rec.Shared || rec.Hidden != nil) {
 		return false // see staysLocal
 	}
-	for i := range x.bindings {
-		if b := &x.bindings[i]; takes(b) {
+	for _, b := range x.bindings() {
+		if takes(b) {
 			b.Aux.Note(cache.Change{Op: cache.Put, Region: x.region, Element: rec.Element})
 			handed = true
 		}
@@ -217,13 +224,13 @@ func valueHash(v *cache.Value) uint64 {
 }
 
 // hasCopies reports whether an eviction loses nothing: a tier takes the element, or the region is
-// invalidated, and so only a cache of some source.
+// invalidated, and so only a cache of some source. For a backing tier SetBacking decides.
 func (x *auxiliaries) hasCopies() bool {
-	for _, b := range x.bindings {
+	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk && b.UseDisk && x.defaults.Spool {
 			return true
 		}
-		if b.Kind == cache.RemoteTier && b.UseRemote && x.defaults.Remote {
+		if b.Kind == cache.RemoteTier && b.UseRemote && x.defaults.Remote && b.Backing == nil {
 			return true
 		}
 	}

@@ -85,7 +85,7 @@ func (r *Region) Removals(key string) uint64 {
 // Generation returns a number that grows with each put, removal and new lifetime of the key, in
 // memory or not. A change of another key may count, too. It is 0 in a region without tiers.
 func (r *Region) Generation(key string) uint64 {
-	if !r.tiered {
+	if !r.tiered.Load() {
 		return 0
 	}
 	return r.invalid.generation(r.mem.Hash(key))

@@ -24,6 +24,14 @@ type limits struct {
 
 	tombstones     int
 	tombstoneBytes int64 // of keys and records, including range tombstones
+
+	protection Protection
+	restart    bool  // the search for unprotected elements begins with the oldest
+	now        int64 // ms
+}
+
+func (l *limits) exceededBy(c *contents) bool {
+	return (l.elements >= 0 && c.live > l.elements) || (l.bytes > 0 && c.liveBytes > l.bytes)
 }
 
 const (
@@ -32,7 +40,7 @@ const (
 )
 
 func limitsOf(c *Config) limits {
-	l := limits{c.MaxElements, c.MaxBytes, max(c.MaxElements, minTombstones), 64 << 20}
+	l := limits{elements: c.MaxElements, bytes: c.MaxBytes, tombstones: max(c.MaxElements, minTombstones), tombstoneBytes: 64 << 20}
 	if c.MaxElements < 0 {
 		l.tombstones = maxTombstones
 	}
@@ -64,12 +72,14 @@ type writer struct {
 	ch     change
 	order  *bbolt.Bucket
 	els    *bbolt.Bucket
+
+	protection Protection
 }
 
 // apply writes a batch. all are the other range tombstones in force, with byStamp only. If it
 // returns an error nothing is changed.
 func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, error) {
-	w := &writer{}
+	w := &writer{protection: l.protection}
 	err := s.change(w, func(tx *bbolt.Tx) error {
 		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
 		w.fill(b, keys)
@@ -219,6 +229,9 @@ func (w *writer) put(e *cache.Element) error {
 	w.total.add(len(record), len(key), sum)
 	w.count(e, 1, len(record)+len(key))
 	w.ch.keys[e.Key] = true
+	if !w.protection.Covers(e.Attr) {
+		w.oldestUnprotected = min(w.oldestUnprotected, string(place(e)))
+	}
 	if err := w.els.Put(key, record); err != nil {
 		return err
 	}
@@ -239,9 +252,16 @@ func (w *writer) delete(e *cache.Element, record []byte, sum uint64) error {
 // evict deletes the oldest elements and the oldest tombstones until the store is within its
 // limits.
 func (w *writer) evict(l limits) error {
-	for w.live > 0 && (l.elements >= 0 && w.live > l.elements || l.bytes > 0 && w.liveBytes > l.bytes) {
-		if _, err := w.dropOldest(true); err != nil {
+	if l.restart {
+		w.oldestUnprotected = ""
+	}
+	for w.live > 0 && l.exceededBy(&w.contents) {
+		dropped, err := w.dropOne(l)
+		if err != nil {
 			return err
+		}
+		if !dropped {
+			break
 		}
 		w.ch.evicted++
 	}
@@ -253,6 +273,14 @@ func (w *writer) evict(l limits) error {
 		w.forgot = max(w.forgot, s.Time)
 	}
 	return nil
+}
+
+func (w *writer) dropOne(l limits) (dropped bool, err error) {
+	if l.protection != ProtectNone {
+		return w.dropUnprotected(l)
+	}
+	_, err = w.dropOldest(true)
+	return true, err
 }
 
 // dropOldest deletes the oldest element or the oldest tombstone, and returns its stamp.

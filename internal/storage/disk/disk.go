@@ -37,6 +37,8 @@ type Config struct {
 	PackAtEnd      bool  // compact the file on closing if a quarter of it is free
 	Clear          bool  // start empty
 
+	Protection func() Protection // at present; it takes no lock, and may be nil
+
 	Now func() time.Time // nil: time.Now
 	Log *slog.Logger     // nil: slog.Default()
 
@@ -72,6 +74,7 @@ type Disk struct {
 	done     uint64 // up to which everything is synced to disk
 	settled  chan struct{}
 	progress progress
+	fullness fullness
 	count    counters
 	seen     held            // of the store, after the last batch
 	removals int             // since the last compaction

@@ -4,11 +4,13 @@ package disk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -131,4 +133,46 @@ func TestLongKeys(t *testing.T) {
 		}
 		d.Close()
 	}
+}
+
+func TestProtectedElementsStay(t *testing.T) {
+	var protection atomic.Uint32
+	protection.Store(uint32(ProtectPermanent))
+	c := config(t)
+	c.MaxElements, c.MaxQueued, c.Protection = 3, 2, func() Protection { return Protection(protection.Load()) }
+	d, _ := start(t, c)
+	timed := func(key string, ms int) {
+		change := putOf(key, "v", ms)
+		change.Element.Attr = &cache.Attributes{Spool: true, MaxLife: 24 * time.Hour, MaxIdle: -1}
+		d.Note(change)
+		flush(t, d)
+	}
+	expect := func(when string, elements int, full bool) {
+		t.Helper()
+		flush(t, d)
+		if st := d.Status(); st.Elements != elements || st.Lost != 0 || d.Full() != full {
+			t.Errorf("%s: full is %v with %+v", when, d.Full(), st)
+		}
+	}
+	d.Note(putOf("oldest", "v", 1))
+	for i := range 4 {
+		timed(fmt.Sprint("timed", i), 10+i)
+	}
+	expect("with lifetimes", 3, false)
+	holds(t, d, "oldest", "v")
+	holds(t, d, "timed1", "")
+	for i := range 9 {
+		d.Note(putOf(fmt.Sprint("kept", i), "v", 20+i))
+	}
+	expect("without any", 10, true)
+	timed("early", 2)
+	holds(t, d, "early", "")
+	protection.Store(uint32(ProtectNone))
+	lab.Eventually(t, time.Minute, func() error {
+		if d.Full() {
+			return errors.New("the disk is full")
+		}
+		return nil
+	})
+	expect("without protection", 3, false)
 }

@@ -8,7 +8,7 @@
 // power loss). Fetch looks into the queue first, so changes count at once. Neither writers nor
 // readers of the region wait for the disk's writer. If the queue is full values are not stored,
 // and counted: they are still in memory, but lost if memory evicts them. Removals are never
-// dropped: if there are too many of them the disk starts empty.
+// dropped: if there are too many of them the disk starts empty. A Protection exempts elements from both.
 //
 // # Order
 //

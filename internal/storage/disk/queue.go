@@ -98,14 +98,16 @@ func (d *Disk) noteLocked(n *note) {
 		}
 		d.queued -= weight(old)
 	}
-	if n.kind == put && (old == nil && len(d.queue.notes) >= d.room || d.queued+weight(n) > maxQueued) {
+	protection := d.protection()
+	noRoom := (old == nil && len(d.queue.notes) >= d.room) || d.queued+weight(n) > maxQueued
+	if n.kind == put && noRoom && !protection.Covers(n.e.Attr) {
 		d.count.lost++
 		n = &note{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
 		if old == nil && !d.maybeLocked(n.e.Key) {
 			return
 		}
 	}
-	if old == nil && len(d.queue.notes) >= d.room+maxMore {
+	if old == nil && len(d.queue.notes) >= d.room+maxMore && protection == ProtectNone {
 		if n.kind == remove && !d.maybeLocked(n.e.Key) { // only its tombstone is lost
 			d.queue.forget(n.e.Stamp)
 		} else {

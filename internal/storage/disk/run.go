@@ -66,7 +66,7 @@ func (d *Disk) write() {
 	wiping := d.wiping
 	b := d.queue
 	b.seq = d.seq
-	all := maps.Clone(d.floors)
+	all, l := maps.Clone(d.floors), d.nextLimitsLocked()
 	d.writing, d.queue, d.queued = b, newBatch(), 0
 	d.mu.Unlock()
 	if wiping {
@@ -77,11 +77,11 @@ func (d *Disk) write() {
 			b.floors = all
 		}
 	}
-	if b.size() == 0 && b.forgot <= s.forgot {
+	if b.size() == 0 && b.forgot <= s.forgot && !(l.restart && l.exceededBy(&s.contents)) {
 		d.wrote(s, b, change{})
 		return
 	}
-	ch, err := s.apply(b, all, d.c.ByStamp, d.limits)
+	ch, err := s.apply(b, all, d.c.ByStamp, l)
 	switch {
 	case err == nil:
 		d.wrote(s, b, ch)
@@ -130,6 +130,7 @@ func (d *Disk) wrote(s *store, b *batch, ch change) {
 	d.count.evicted += ch.evicted
 	d.removals += int(ch.removed + ch.evicted)
 	d.seen = held{s.live, s.dead, s.total.bytes}
+	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.contents)
 	d.writing = nil
 	d.settleLocked(b.seq)
 }

@@ -65,6 +65,8 @@ type contents struct {
 	latest uint64
 	// There is no element, and no tombstone, before these places in the order by age.
 	oldestLive, oldestDead string
+	// Before this place the last search has found only protected elements.
+	oldestUnprotected string
 }
 
 // noPlace is after every place in the order by age.

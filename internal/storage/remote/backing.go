@@ -7,12 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 )
 
 // An Owner is the ordered region of a backing tier.
@@ -33,7 +33,10 @@ type Owner interface {
 type backing struct {
 	compared  context.Context // the last term in which all of memory was compared with the server
 	discarded uint64          // up to which change the queue was given up
+	released  bool            // see Release
 	lastWrite time.Time       // that the server has accepted
+
+	done, total int // keys of the comparison that is under way
 }
 
 // Backs reports whether the server has all keys of the region.
@@ -69,6 +72,14 @@ func (t *Tier) CheckWrite(op cache.Op, key string) error {
 	return nil
 }
 
+// Crowded reports whether a writer has to wait for the server before its next write, so that the queue refuses none.
+func (t *Tier) Crowded() bool {
+	const part = 8
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.bytes >= t.s.c.MaxQueuedBytes/part || len(t.queue.notes) >= t.s.c.MaxQueued/part
+}
+
 func (t *Tier) activeFloorsLocked() (n int) {
 	cleared := t.floors[floor{op: cache.RemoveAll}]
 	for _, stamp := range t.floors {
@@ -89,6 +100,79 @@ func (t *Tier) Discard() {
 	t.queue, t.bytes, t.values = newBatch(), 0, 0
 	t.gone, t.peers = [2]map[string]cache.Stamp{}, floors{}
 	t.settleLocked(t.seq)
+}
+
+// Release ends the waits for the queue with success, because memory has all keys from now on.
+func (t *Tier) Release() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.backing.released = true
+	t.settleLocked(t.seq)
+}
+
+// Succeed takes over the unwritten changes of a tier with the same keys, whose connections are given up. No write may
+// run meanwhile.
+func (t *Tier) Succeed(old *Tier) {
+	var changes []cache.Change
+	old.mu.Lock()
+	for _, b := range old.pendingLocked() {
+		for k, stamp := range b.floors {
+			changes = append(changes, cache.Change{Op: k.op, Element: cache.Element{Key: k.name, Stamp: stamp, State: cache.Tombstone}})
+		}
+		for _, e := range b.notes {
+			changes = append(changes, cache.Change{Op: cache.Put, Element: e})
+		}
+	}
+	old.mu.Unlock()
+	for _, c := range changes {
+		t.Note(c)
+	}
+}
+
+// pendingLocked returns the batches whose changes still count, the older first.
+func (t *Tier) pendingLocked() []*batch {
+	if t.writing.seq > t.backing.discarded {
+		return []*batch{&t.writing, &t.queue}
+	}
+	return []*batch{&t.queue}
+}
+
+// Compared reports whether the server has been given all that the primary's memory holds, and else how many of its keys.
+func (t *Tier) Compared() (whole bool, done, total int) {
+	term := t.c.Owner.Term()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return term != nil && t.backing.compared == term && t.s.tracking(), t.backing.done, t.backing.total
+}
+
+var errNotPrimary = errors.New("this host is not the primary")
+
+// Sync returns on the primary when the server has all changes so far, also those of earlier primaries.
+func (t *Tier) Sync(ctx context.Context) error {
+	const poll = 5 * time.Millisecond
+	for whole, _, _ := t.Compared(); !whole; whole, _, _ = t.Compared() {
+		since, down := t.s.Since()
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case t.c.Owner.Term() == nil:
+			return errNotPrimary
+		case down && time.Since(since) > t.s.c.Silent:
+			return ErrDown
+		}
+		if err := t.flushInTime(ctx); err != nil { // the comparison would wait for the same
+			return err
+		}
+		sleep.Wake(t.checks)
+		sleep.For(ctx, poll)
+	}
+	return t.flushInTime(ctx)
+}
+
+func (t *Tier) flushInTime(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, t.s.c.Timeout, ErrDown)
+	defer cancel()
+	return t.Flush(ctx)
 }
 
 // awaitCommit reports whether the batch may be written: the server must have nothing that the next primary lacks.
@@ -175,10 +259,14 @@ func (t *Tier) catchUp(ctx context.Context) {
 		}
 		return true
 	})
-	for part := range slices.Chunk(keys, chunk) {
+	t.noteProgress(0, len(keys))
+	for done := 0; done < len(keys); {
+		part := keys[done:min(done+chunk, len(keys))]
 		if err := t.rewriteDiffering(ctx, term, part); err != nil {
 			return // the next heartbeat begins again
 		}
+		done += len(part)
+		t.noteProgress(done, len(keys))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -187,19 +275,19 @@ func (t *Tier) catchUp(ctx context.Context) {
 	}
 }
 
+func (t *Tier) noteProgress(done, total int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.backing.done, t.backing.total = done, total
+}
+
 func (t *Tier) rewriteFloor(e cache.Element) {
 	op, name, _ := cache.SplitFloor(e.Key)
 	t.Note(cache.Change{Op: op, Element: cache.Element{Key: name, Stamp: e.Stamp, State: cache.Tombstone}})
 }
 
 func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error {
-	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
-	defer cancel()
-	cl, err := t.s.data()
-	if err != nil {
-		return err
-	}
-	stored, err := t.fieldsOf(ctx, cl, keys)
+	stored, err := t.fieldsOf(ctx, keys)
 	if err != nil {
 		return err
 	}
@@ -219,10 +307,22 @@ func (t *Tier) rewriteDiffering(ctx, term context.Context, keys []string) error 
 			t.c.Owner.Rewrite(key)
 		}
 		differed = true
+		if !t.Crowded() { // clients need the rest of the queue
+			continue
+		}
+		if err := t.flushCommitted(ctx); err != nil {
+			return err
+		}
 	}
 	if !differed {
 		return nil // a flush would delay the end of catchUp, until which every eviction is written back
 	}
+	return t.flushCommitted(ctx)
+}
+
+func (t *Tier) flushCommitted(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, t.s.c.Silent)
+	defer cancel()
 	return errors.Join(t.c.Owner.AwaitCommit(ctx), t.Flush(ctx))
 }
 
@@ -238,7 +338,13 @@ func sameVersion(here, there *cache.Element) bool {
 }
 
 // fieldsOf returns the names of the versions of each key.
-func (t *Tier) fieldsOf(ctx context.Context, cl valkey.Client, keys []string) (fields [][]string, err error) {
+func (t *Tier) fieldsOf(ctx context.Context, keys []string) (fields [][]string, err error) {
+	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	defer cancel()
+	cl, err := t.s.data()
+	if err != nil {
+		return nil, err
+	}
 	var requests []valkey.Completed
 	for _, key := range keys {
 		requests = append(requests, cl.B().Hkeys().Key(t.key(key)).Build())

@@ -15,7 +15,7 @@
 //
 //	lateral:User:4711   a hash: the element 4711
 //	lateral:User        a hash: range tombstones of the region
-//	lateral:%           a hash: the name of the database, see tracker.sign
+//	lateral:%           a hash: the name of the database (tracker.sign), and the owner of a backing tier
 //
 // In the name of a region '%', ':' and all but printable ASCII are written %XX, as in a URL; the
 // key is the same as in the region.
@@ -65,6 +65,7 @@
 // With an Owner the server has the only copy of most keys, and one log decides on them (backing.go). The queue then
 // drops nothing, and is written only when the log has committed it. Nothing is merged, and no invalidation changes
 // memory. The primary compares its memory with the server at the start of its term and after a gap, and the later version wins.
+// No key is tracked, so each host reads the range tombstones every second. Package backing has what concerns all keys.
 //
 // # Not protected against
 //

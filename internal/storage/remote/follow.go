@@ -125,6 +125,13 @@ func (s *Server) info(cl valkey.Client, section string) string {
 // warnEvicts logs a warning if the server evicts keys when it is full: if it evicts a
 // tombstone, an older write that arrives later would count.
 func (s *Server) warnEvicts(cl valkey.Client) {
+	if policy := s.evictionPolicy(cl); policy != "" {
+		s.c.Log.Warn("remote tier: the server may evict tombstones; set maxmemory-policy to noeviction", "servers", strings.Join(s.c.Addrs, ","), "policy", policy)
+	}
+}
+
+// evictionPolicy returns "" unless a server is known to evict keys.
+func (s *Server) evictionPolicy(cl valkey.Client) string {
 	about := s.info(cl, "memory")
 	field := func(name string) string {
 		_, value, _ := strings.Cut(about, "\n"+name+":")
@@ -132,9 +139,10 @@ func (s *Server) warnEvicts(cl valkey.Client) {
 		return value
 	}
 	most, policy := field("maxmemory"), field("maxmemory_policy")
-	if most != "" && most != "0" && policy != "noeviction" { // without a limit nothing is evicted
-		s.c.Log.Warn("remote tier: the server may evict tombstones; set maxmemory-policy to noeviction", "servers", strings.Join(s.c.Addrs, ","), "policy", policy)
+	if most == "" || most == "0" || policy == "noeviction" { // without a limit nothing is evicted
+		return ""
 	}
+	return policy
 }
 
 // distrust makes all regions ignore what a server has from before a time: it lacks the

@@ -119,9 +119,9 @@ func (t *Tier) verify(ctx context.Context) bool {
 		delete(t.check, k)
 	}
 	t.mu.Unlock()
-	if !known && t.s.tracking() {
+	if (!known || t.s.c.Backing) && t.s.tracking() { // no invalidation reports those of a backing tier
 		ctx, cancel := t.s.within(ctx, t.s.c.Silent)
-		err := t.learnFloors(ctx)
+		err := t.readFloors(ctx)
 		cancel()
 		if err != nil && !t.c.ByStamp {
 			t.c.Hear.Gap()

@@ -5,6 +5,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -25,6 +26,13 @@ func (s *Server) option() valkey.ClientOption {
 	o := valkey.ClientOption{InitAddress: slices.Clone(s.c.Addrs), Username: s.c.Username, TLSConfig: s.c.TLS, SelectDB: s.c.Database, ClientName: "lateral", ClientSetInfo: valkey.DisableClientSetInfo,
 		DisableCache: true, DisableRetry: true, ConnWriteTimeout: s.c.Silent, RingScaleEachConn: 9, ReadBufferEachConn: 64 << 10, WriteBufferEachConn: 64 << 10}
 	o.Dialer.Timeout, o.Dialer.KeepAlive = min(s.c.Silent, 2*time.Second), s.c.Heartbeat
+	if s.c.Dial != nil {
+		o.DialCtxFn = func(ctx context.Context, addr string, d *net.Dialer, _ *tls.Config) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, d.Timeout)
+			defer cancel()
+			return s.c.Dial(ctx, addr)
+		}
+	}
 	if s.c.Password != nil {
 		o.AuthCredentialsFn = func(c valkey.AuthCredentialsContext) (valkey.AuthCredentials, error) {
 			if _, sentinel := s.sentinels.Load(c.Address.String()); sentinel { // valkey-go uses these options for Sentinels, too

@@ -275,7 +275,7 @@ func (t *Tier) Flush(ctx context.Context) error {
 		t.mu.Lock()
 	}
 	defer t.mu.Unlock()
-	if t.backing.discarded > done {
+	if t.backing.discarded > done && !t.backing.released {
 		return errDiscarded
 	}
 	return nil

@@ -24,13 +24,9 @@ const (
 )
 
 // Scan returns about n live keys of the server, and the next cursor, which is 0 at the end. A cursor has 45 bits,
-// and is valid on every node. A key may come twice.
+// and is valid on every node. A key may come twice. The first page also has the keys that wait in the queue.
 func (t *Tier) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {
-	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
-	defer cancel()
-	t.s.mu.Lock()
-	masters := slices.Sorted(maps.Keys(t.s.trackers))
-	t.s.mu.Unlock()
+	masters := t.s.trackedMasters()
 	if len(masters) == 0 {
 		return nil, 0, ErrDown
 	}
@@ -39,7 +35,21 @@ func (t *Tier) Scan(ctx context.Context, cursor uint64, n int) (keys []string, n
 	if index >= uint64(len(masters)) {
 		index, at = 0, 0
 	}
-	keys, at, err = t.scanMaster(ctx, masters[index], at, min(max(n, 1), maxScanned))
+	if index == 0 && at == 0 {
+		keys = t.pendingKeys()
+	}
+	page, at, err := t.s.scanMaster(ctx, masters[index], t.hash+":", at, min(max(n, 1), maxScanned))
+	if err != nil {
+		return nil, 0, err
+	}
+	if at>>cursorBits != 0 {
+		return nil, 0, fmt.Errorf("the cursor of %s has more than %d bits", masters[index], cursorBits)
+	}
+	heads, err := t.Heads(ctx, append(keys, page...), false)
+	keys = keys[:0]
+	for i := range heads {
+		keys = append(keys, heads[i].Key)
+	}
 	if at == 0 {
 		index++
 	}
@@ -49,42 +59,38 @@ func (t *Tier) Scan(ctx context.Context, cursor uint64, n int) (keys []string, n
 	return keys, at<<masterBits | (index + sum), nil
 }
 
-func (t *Tier) scanMaster(ctx context.Context, addr string, at uint64, n int) (live []string, next uint64, err error) {
-	if err := t.learnFloors(ctx); err != nil {
-		return nil, 0, err
+func (s *Server) trackedMasters() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Sorted(maps.Keys(s.trackers))
+}
+
+// master returns the client that reaches one master alone.
+func (s *Server) master(addr string) (valkey.Client, error) {
+	cl, err := s.data()
+	if err != nil || cl.Mode() != valkey.ClientModeCluster {
+		return cl, err
 	}
-	cl, err := t.s.data()
+	if node := cl.Nodes()[addr]; node != nil {
+		return node, nil
+	}
+	return nil, fmt.Errorf("%w: no connection with %s", ErrDown, addr)
+}
+
+// scanMaster returns a page of the keys of one master that begin with a prefix, without that.
+func (s *Server) scanMaster(ctx context.Context, addr, prefix string, at uint64, n int) (keys []string, next uint64, err error) {
+	ctx, cancel := s.within(ctx, s.c.Timeout)
+	defer cancel()
+	cl, err := s.master(addr)
 	if err != nil {
 		return nil, 0, err
 	}
-	master := cl
-	if cl.Mode() == valkey.ClientModeCluster {
-		master = cl.Nodes()[addr]
-	}
-	if master == nil {
-		return nil, 0, fmt.Errorf("%w: no connection with %s", ErrDown, addr)
-	}
-	page, err := master.Do(ctx, master.B().Scan().Cursor(at).Match(glob(t.hash)+":*").Count(int64(n)).Build()).AsScanEntry()
+	page, err := cl.Do(ctx, cl.B().Scan().Cursor(at).Match(glob(prefix)+"*").Count(int64(n)).Build()).AsScanEntry()
 	if err != nil {
-		return nil, 0, t.s.failed(err)
+		return nil, 0, s.failed(err)
 	}
-	if page.Cursor>>cursorBits != 0 {
-		return nil, 0, fmt.Errorf("the cursor of %s has more than %d bits", addr, cursorBits)
+	for i, key := range page.Elements {
+		page.Elements[i] = strings.TrimPrefix(key, prefix)
 	}
-	keys := page.Elements
-	for i := range keys {
-		keys[i] = strings.TrimPrefix(keys[i], t.hash+":")
-	}
-	stored, err := t.fieldsOf(ctx, cl, keys)
-	now := t.s.c.Now().UnixMilli()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for i, fields := range stored {
-		_, e, _ := newest(fields)
-		e.Key = keys[i]
-		if e.Attr != nil && !t.voidLocked(&e) && !t.over(&e, now) {
-			live = append(live, e.Key)
-		}
-	}
-	return live, page.Cursor, err
+	return page.Elements, page.Cursor, nil
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -41,6 +42,10 @@ type Config struct {
 	Heartbeat time.Duration // between two checks of a tracking connection; 0 is a second
 	Silent    time.Duration // a connection without an answer for so long is dead; 0 is DefaultSilent
 
+	// Dial may be nil. It takes the place of the machine's network, and of TLS.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+
+	Backing        bool  // every tier has an Owner, so no change of a key is tracked
 	GetOnly        bool  // write nothing
 	MaxQueued      int   // elements of a region that may be queued; 0 is DefaultQueued
 	MaxQueuedBytes int64 // of keys and values; 0 is DefaultQueuedBytes
@@ -280,6 +285,9 @@ func (s *Server) say(err error) {
 		s.c.Log.Warn("remote tier: invalidations may be missing", "servers", strings.Join(s.c.Addrs, ","), "error", err)
 	}
 }
+
+// Works reports whether all masters answer.
+func (s *Server) Works() bool { return s.tracking() }
 
 func (s *Server) tracking() bool { return s.down.Load() == nil }
 

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/valkey-io/valkey-go"
+
 	"lateral/cache"
 )
 
@@ -55,6 +57,8 @@ type Tier struct {
 	wake   chan struct{}
 	checks chan struct{} // wakes verifies
 	sweeps chan struct{}
+
+	replaced []valkey.Completed // deletions of older versions; used by the goroutine of writes only
 
 	mu       sync.Mutex // guards the fields below
 	queue    batch
@@ -313,11 +317,18 @@ func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err
 // learnFloors reads the range tombstones from the server if they are not known.
 func (t *Tier) learnFloors(ctx context.Context) error {
 	t.mu.Lock()
-	known, asked := t.known, t.asked
+	known := t.known
 	t.mu.Unlock()
 	if known && t.s.tracking() {
 		return nil
 	}
+	return t.readFloors(ctx)
+}
+
+func (t *Tier) readFloors(ctx context.Context) error {
+	t.mu.Lock()
+	asked := t.asked
+	t.mu.Unlock()
 	cl, err := t.s.data()
 	if err != nil {
 		return err

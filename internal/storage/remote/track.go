@@ -56,6 +56,9 @@ func (t *tracker) run(ctx context.Context) {
 		// forgets tracked keys beyond tracking-table-max-keys. No NOLOOP: with it Redis 7 omits a key
 		// that this and then another connection changed in one turn of its event loop.
 		o.ClientTrackingOptions = []string{"BCAST", "PREFIX", t.s.c.Prefix + ":"}
+		if t.s.c.Backing { // the connection then reports only that the server was emptied
+			o.ClientTrackingOptions[2] = t.s.ownKey()
+		}
 		var over atomic.Bool
 		o.OnInvalidations = func(keys []valkey.ValkeyMessage) {
 			if over.Load() {
@@ -154,13 +157,15 @@ func (t *tracker) missed(err error) {
 // name of the database.
 const datasetField = "dataset"
 
+func (s *Server) ownKey() string { return s.c.Prefix + ":%" }
+
 // sign checks that the master answers, by a PING. If SWAPDB is possible it reads the name of the
 // database instead: that command changes every key without any invalidation.
 func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	if !t.swaps {
 		return cl.Do(ctx, cl.B().Ping().Build()).Error()
 	}
-	k := t.s.c.Prefix + ":%"
+	k := t.s.ownKey()
 	ask := func() (string, error) { return cl.Do(ctx, cl.B().Hget().Key(k).Field(datasetField).Build()).ToString() }
 	name, err := ask()
 	if isNil(err) && !t.s.c.GetOnly {

@@ -17,6 +17,7 @@ import (
 
 const (
 	chunk      = 256     // elements per request
+	writeChunk = 1024    // the same for writes, for which a pipeline may wait
 	chunkBytes = 1 << 20 // bytes per request, which holds a copy of each collection
 	retry      = 100 * time.Millisecond
 	retryMost  = time.Second
@@ -38,6 +39,7 @@ func (t *Tier) writes(ctx context.Context) {
 		}
 		left := t.write(ctx)
 		t.finish(left)
+		t.deleteReplaced(ctx)
 		if left.size() == 0 {
 			pause = retry
 			continue
@@ -70,7 +72,8 @@ func (t *Tier) write(ctx context.Context) (left batch) {
 	for _, key := range slices.Collect(maps.Keys(b.notes)) {
 		e := b.notes[key]
 		part = append(part, e)
-		if size += weight(&e); len(part) == chunk || size >= chunkBytes {
+		size += weight(&e)
+		if len(part) == writeChunk || size >= chunkBytes {
 			flush()
 		}
 	}
@@ -98,6 +101,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	}
 	res := cl.DoMulti(ctx, cmds...)
 	var clean []valkey.Completed
+	var cleaned int // keys
 	var diverged []cache.Element
 	var refused error
 	for i := range part {
@@ -130,12 +134,17 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		case !t.Backs() && needsJoin(e, names):
 			diverged = append(diverged, *e)
 		default:
-			clean = append(clean, t.cleaning(cl, e, names, now)...)
+			more := t.cleaning(cl, e, names, now)
+			clean, cleaned = append(clean, more...), cleaned+min(len(more), 1)
 		}
 	}
 	t.s.judge(refused)
 	t.countLeft(len(left))
-	if len(clean) > 0 {
+	switch {
+	case len(clean) == 0:
+	case t.Backs() && len(clean) == cleaned: // they only delete, so no client need wait for them
+		t.replaced = append(t.replaced, clean...)
+	default:
 		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
 		t.touched(part)
 	}
@@ -143,6 +152,19 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		t.reconcile(ctx, cl, diverged, now)
 	}
 	return left
+}
+
+// deleteReplaced follows a batch of a backing tier. What it fails to delete, the next write of the key does.
+func (t *Tier) deleteReplaced(ctx context.Context) {
+	requests := t.replaced
+	t.replaced = nil
+	cl, err := t.s.data()
+	if err != nil || len(requests) == 0 {
+		return
+	}
+	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	defer cancel()
+	cl.DoMulti(ctx, requests...)
 }
 
 func (t *Tier) adding(cl valkey.Client, e *cache.Element, now int64) []valkey.Completed {

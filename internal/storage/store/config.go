@@ -40,6 +40,9 @@ type Hooks struct {
 	// Chosen precedes Evicted for a shared element that the Budget has chosen, by that heat.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
 
+	// Pinned, if set, is asked in a table with copies. It reports whether an element has to stay, since it would get none.
+	Pinned func(key string, attr *cache.Attributes) bool
+
 	// Spared is called if EvictOlder keeps an element.
 	Spared func()
 

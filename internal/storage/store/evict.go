@@ -79,7 +79,7 @@ func (t *Table) evictFrom(state cache.State) bool {
 // evictForBounds is evictSlot for the table's own bounds, which may take any element.
 func (t *Table) evictForBounds(s *shard, slot uint32) {
 	e := s.at(slot)
-	if isLive(e.state) && !t.overflowed.Load() && !t.hasCopies && !IsVolatile(e.attr) {
+	if isLive(e.state) && !t.overflowed.Load() && !t.hasCopies.Load() && !IsVolatile(e.attr) {
 		t.overflowed.Store(true)
 	}
 	t.evictSlot(s, slot)

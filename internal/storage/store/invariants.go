@@ -118,7 +118,7 @@ func (y *tally) check() {
 
 // checkVictim leaves out databases, whose rule may change at any time.
 func (t *Table) checkVictim(e *Entry) {
-	if t.Rule() == (eviction.Rule{}) && !t.hasCopies && !IsVolatile(e.attr) {
+	if t.Rule() == (eviction.Rule{}) && !t.hasCopies.Load() && !IsVolatile(e.attr) {
 		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.Key())
 	}
 }

@@ -23,12 +23,20 @@ type Order interface {
 	Leave()
 }
 
-// Role returns the present one.
+// Role returns the present one. While an eviction loses nothing, each copy evicts for itself.
 func (t *Table) Role() Role {
-	if t.order == nil {
+	if t.order == nil || t.hasCopies.Load() {
 		return Independent
 	}
 	return t.order.Role()
+}
+
+// SetHasCopies changes Config.HasCopies. No eviction by the former value follows its return. The caller sets the rule
+// again, since that depends on it.
+func (t *Table) SetHasCopies(has bool) {
+	t.lockAll()
+	defer t.unlockAll()
+	t.hasCopies.Store(has)
 }
 
 // Decide calls remove, unless this copy may not remove elements for room or idleness now.

@@ -13,21 +13,26 @@ import (
 // A rule is an eviction.Rule as a table applies it.
 type rule struct {
 	eviction.Rule
-	tracks bool // all uses are recorded and reported (usage.go)
-	bounds bool // it also decides at MaxObjects and MaxBytes, in place of Config.Policy
+	chosen eviction.Rule // as SetRule was given it
+	tracks bool          // all uses are recorded and reported (usage.go)
+	bounds bool          // it also decides at MaxObjects and MaxBytes, in place of Config.Policy
 }
 
 // SetRule changes what is evicted. It takes no lock, and evicts nothing itself.
 func (t *Table) SetRule(r eviction.Rule) {
-	if t.hasCopies && (r.Order == eviction.Never || r.Order == eviction.TTL) { // an eviction loses no key
+	chosen := r
+	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) { // an eviction loses no key
 		r.Policy = eviction.Policy{}
 	}
 	byRecency := r.Order == eviction.LRU && (r.AllKeys || r.Limit > 0)
-	t.rule.Store(&rule{Rule: r, tracks: byRecency || r.Order == eviction.LFU, bounds: r.AllKeys || (r.Database && !r.IsDefault())})
+	t.rule.Store(&rule{Rule: r, chosen: chosen, tracks: byRecency || r.Order == eviction.LFU, bounds: r.AllKeys || (r.Database && !r.IsDefault())})
 }
 
 // Rule returns the one in force.
 func (t *Table) Rule() eviction.Rule { return t.rule.Load().Rule }
+
+// ChosenRule returns the last one that was set. In a table with copies it says which keys a tier may drop.
+func (t *Table) ChosenRule() eviction.Rule { return t.rule.Load().chosen }
 
 // KeyOverhead is what a key counts against Rule.Limit beside its name and value. Unlike a weight, that sum is exact at
 // all times, and equal on all hosts.
@@ -97,5 +102,5 @@ func (t *Table) victimOrder(e *Entry, now int64) int64 {
 // mayDrop reports whether MaxObjects and MaxBytes may take an element.
 func (t *Table) mayDrop(attr *cache.Attributes) bool {
 	r := t.rule.Load()
-	return !r.bounds || t.hasCopies || r.Takes(IsVolatile(attr))
+	return !r.bounds || t.hasCopies.Load() || r.Takes(IsVolatile(attr))
 }

@@ -40,7 +40,7 @@ type Table struct {
 	sampler      Sampler // beside the fields that Get reads anyway
 	writeSampler Sampler
 	budget       *Budget              // never nil
-	hasCopies    bool                 // what is evicted is still on a disk, in a remote tier, or at its source
+	hasCopies    atomic.Bool          // what is evicted is still on a disk, in a remote tier, or at its source
 	rule         atomic.Pointer[rule] // never nil
 	hadVolatile  atomic.Bool          // an element has had a lifetime
 	marked       atomic.Bool          // see Marked
@@ -81,10 +81,11 @@ type Table struct {
 func New(c Config) *Table {
 	t := &Table{
 		policy: c.Policy, maxObjects: c.MaxObjects, maxBytes: c.MaxBytes, maxDead: cmp.Or(c.MaxTombstones, maxTombstones),
-		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, NoBudget), hasCopies: c.HasCopies, marker: c.Marker,
+		seed: c.Seed, hooks: c.Hooks, order: c.Order, budget: cmp.Or(c.Budget, NoBudget), marker: c.Marker,
 		attrs: newAttributes(&c.Attr), shards: make([]shard, cmp.Or(c.Shards, shardsFor(c.MaxObjects))),
 	}
 	t.traits.attrs = t.attrs
+	t.hasCopies.Store(c.HasCopies)
 	t.rule.Store(new(rule))
 	if c.Session {
 		t.class = sessions
@@ -222,7 +223,7 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 		if e.touchPeriod(old) != e.touchPeriod(accessed) {
 			t.hooks.Touched(e.Key(), now)
 		}
-	case r.Database && t.policy == ByStamp && !t.hasCopies:
+	case r.Database && t.policy == ByStamp && !t.hasCopies.Load():
 		e.noteRead(now)
 	}
 }

@@ -72,16 +72,19 @@ func (t *Table) evictable(e *Entry) bool {
 	if e.free() || !isLive(e.state) {
 		return false
 	}
-	if t.hasCopies {
-		return true
+	if t.Marked() && e.Key() == t.marker {
+		return false
 	}
-	return t.rule.Load().Takes(IsVolatile(e.attr)) && (!t.Marked() || e.Key() != t.marker)
+	if t.hasCopies.Load() {
+		return t.hooks.Pinned == nil || !t.hooks.Pinned(e.Key(), e.attr)
+	}
+	return t.rule.Load().Takes(IsVolatile(e.attr))
 }
 
 // evictableIn returns the number and the weight of a shard's evictable entries.
 func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	switch r := t.rule.Load(); {
-	case t.hasCopies, r.AllKeys:
+	case t.hasCopies.Load(), r.AllKeys:
 		return s.elements(), s.tally.live
 	case r.Order == eviction.Never:
 		return 0, 0
@@ -228,7 +231,7 @@ func (b *Budget) chooseVictims(now int64, c class, sources []source) {
 }
 
 func (t *Table) evictableBytes() (bytes int64) {
-	if !t.hasCopies && !t.rule.Load().Takes(t.hadVolatile.Load()) {
+	if !t.hasCopies.Load() && !t.rule.Load().Takes(t.hadVolatile.Load()) {
 		return 0
 	}
 	for i := range t.shards {

@@ -21,7 +21,7 @@ const permanentRank = 1 << 62
 
 // sparesPermanent reports whether the elements with a lifetime go first.
 func (t *Table) sparesPermanent() bool {
-	if t.hasCopies || t.policy == ByMRU {
+	if t.hasCopies.Load() || t.policy == ByMRU {
 		return false
 	}
 	return !t.overflowed.Load()
@@ -150,6 +150,6 @@ func (t *Table) ReviewOverflow(atPeer bool) {
 	halfOfBytes := t.maxBytes > 0 && t.bytes.Load() >= t.maxBytes/2
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
-	t.overflowed.Store((halfOfObjects || halfOfBytes) && !t.hasCopies)
+	t.overflowed.Store((halfOfObjects || halfOfBytes) && !t.hasCopies.Load())
 	t.reorder()
 }

@@ -215,7 +215,7 @@ func (t *Table) Evictable() (bytes int64) {
 	if t.Rule().Order == eviction.Never {
 		return 0
 	}
-	all := t.hasCopies || t.Overflowed() || t.Rule().AllKeys
+	all := t.hasCopies.Load() || t.Overflowed() || t.Rule().AllKeys
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.RLock()

@@ -64,6 +64,9 @@ type Cluster struct {
 func Run(t *testing.T, o Options, test func(c *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
+		if o.SimulatesTier {
+			t.Cleanup(func() { time.Sleep(2 * time.Second) }) // Valkey's client leaves a sleeping goroutine after a failure
+		}
 		c := New(t, o)
 		defer c.killAll()
 		hosts := UpTo(cmp.Or(o.Hosts, 2))
@@ -112,7 +115,8 @@ func (c *Cluster) Start(host int) {
 	}
 	settings, plan, err := c.Settings(host)
 	c.check(err)
-	machine := Machine{Addr: Addr(host), Disk: c.Disks[host], NoMulticast: c.Named > 0, Suspended: c.suspensionOf(host), Origin: c.originOf(host)}
+	machine := Machine{Addr: Addr(host), Disk: c.Disks[host], NoMulticast: c.Named > 0, Suspended: c.suspensionOf(host), Origin: c.originOf(host),
+		SimulatesTier: c.SimulatesTier}
 	n, err := c.Open(machine, c.nodeConfig(host, settings))
 	c.check(err)
 	c.Nodes[host], c.started[host] = n, true

@@ -38,6 +38,8 @@ type Machine struct {
 	Suspended func() time.Duration
 	// Origin is what lateral run would find out about the files of the node.
 	Origin node.Origin
+	// SimulatesTier puts the servers of the cluster's tier on the network in memory, in place of the real one.
+	SimulatesTier bool
 }
 
 // A Node is one run of a program that has a node.
@@ -160,6 +162,13 @@ type environment struct {
 
 func (e environment) FS() vfs.FS                   { return e.fs }
 func (e environment) DiscoveryTime() time.Duration { return e.machine.Discovery }
+
+func (e environment) TierDialer() func(context.Context, string) (net.Conn, error) {
+	if !e.machine.SimulatesTier {
+		return nil
+	}
+	return e.Dial
+}
 
 func (e environment) Suspended() time.Duration {
 	if e.machine.Suspended == nil {

@@ -27,6 +27,8 @@ type Options struct {
 
 	// Light makes the hosts from this number on light ones; 0 is none.
 	Light int
+	// SimulatesTier has the hosts look for their tier on the cluster's network; see StartTier.
+	SimulatesTier bool
 
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map

@@ -36,6 +36,9 @@ type Image interface {
 	Close()
 }
 
+// A laggingImage reads keys from outside memory before its moment, and has to catch up with the writers just before it.
+type laggingImage interface{ Approach() error }
+
 // A Source prepares the Image of a region. A caveat says what that may lack, as a sentence without its subject.
 type Source func(ctx context.Context, region string) (_ Image, caveat string, err error)
 
@@ -89,6 +92,9 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 		if err := s.prepare(ctx, source); err != nil {
 			return err
 		}
+		if err := s.approach(); err != nil {
+			return err
+		}
 		s.space.Still(func() {
 			s.space.OpenUsed()
 			complete = len(s.parts) == len(s.space.Regions())
@@ -116,6 +122,20 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 			s.caveats = append(s.caveats, textfmt.Region(r.Name())+" "+caveat)
 		}
 		s.parts = append(s.parts, &part{region: r, image: image})
+	}
+	return nil
+}
+
+// approach takes two rounds, since the first images fall behind again while the others catch up.
+func (s *Snapshot) approach() error {
+	for _, p := range slices.Concat(s.parts, s.parts) {
+		image, lags := p.image.(laggingImage)
+		if !lags {
+			continue
+		}
+		if err := image.Approach(); err != nil {
+			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), err)
+		}
 	}
 	return nil
 }

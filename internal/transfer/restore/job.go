@@ -149,6 +149,9 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 		return err
 	}
 	defer j.hold.Release()
+	if err := j.countBacked(ctx, j.hold.First.Reports[0]); err != nil {
+		return err
+	}
 	if err := j.check(j.hold.First.Reports); err != nil {
 		return err
 	}
@@ -176,6 +179,25 @@ func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	}
 	j.hold, err = holds.Acquire(ctx, j.plan.Regions())
 	return err
+}
+
+// countBacked puts the keys of backing tiers into this node's report, which has only those in memory.
+func (j *Job) countBacked(ctx context.Context, own bulk.Report) error {
+	for name, usage := range own.Regions {
+		r := j.config.Space.RegionNamed(name)
+		if r == nil || usage.Keys > 0 { // the check needs no more than that, and clients wait meanwhile
+			continue
+		}
+		keys, counted, err := r.CountBacked(ctx)
+		if err != nil {
+			return fmt.Errorf("%s: %w", textfmt.Region(name), err)
+		}
+		if counted {
+			usage.Keys = int64(keys)
+			own.Regions[name] = usage
+		}
+	}
+	return nil
 }
 
 // awaitOtherImport pauses at random, so that two imports that have each held some nodes do not meet again.
@@ -213,6 +235,7 @@ func (j *Job) had(property func(bulk.Usage) bool) bool {
 }
 
 func isMarked(u bulk.Usage) bool { return u.Marked }
+func isRemote(u bulk.Usage) bool { return u.Remote }
 
 func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
 
@@ -281,7 +304,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 		return nil
 	}
 	// Clearing a region would take the keys that only a tier has, which the saved file may lack.
-	undoLoses := !j.options.Flush && j.had(func(u bulk.Usage) bool { return u.Remote })
+	undoLoses := !j.options.Flush && j.had(isRemote)
 	if errors.Is(err, bulk.ErrDisplaced) || j.had(isMarked) || undoLoses {
 		return err
 	}

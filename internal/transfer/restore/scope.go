@@ -102,6 +102,10 @@ func (j *Job) keepPrevious() (discard func(), err error) {
 	if j.config.Archive == nil || !j.saves() {
 		return func() {}, nil
 	}
+	if j.had(isRemote) {
+		j.note("this cannot be undone, because the keys that only a remote tier has cannot be saved")
+		return func() {}, nil
+	}
 	if err := j.checkUndo(); err != nil {
 		return nil, err
 	}

@@ -28,8 +28,6 @@ const defaultDatabases = 16 // as in Redis
 type Plan struct {
 	Mapped   keyspace.Map
 	OnDemand map[int]string
-
-	backed bool // a remote tier may have keys of a database that no host has opened
 }
 
 // NewPlan gives each database that neither the flag nor the ccf
@@ -50,10 +48,6 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	}
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
-	d.backed = slices.ContainsFunc(settings.Auxiliaries, func(name string) bool {
-		a, _ := c.Auxiliary(name)
-		return a.Remote != nil && a.Remote.Backing
-	})
 	count, _ := strconv.Atoi(c.Directives["databases"].Value)
 	for index := range max(count, defaultDatabases) { // fewer would hide keys that another host has written
 		if slices.ContainsFunc(d.Mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
@@ -128,19 +122,19 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		return node.OfStore(s)
 	}
 	return resp.Config{
-		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return d.backed || n.HasRegion(name) },
+		Map: d.Mapped, OnDemand: d.OnDemand, Exists: func(name string) bool { return inner.Backed() || n.HasRegion(name) },
 		Version: lateral.Version, Node: n.Status().Node, Status: n.Status,
 		Mesh: n.Channels(), Bus: inner.Bus(), Order: inner.Order(), Atomic: inner.Atomic(), Bulk: inner.Bulk(),
 		CreateOrdered: inner.CreateOrdered, Barrier: inner.Barrier, Failover: inner.Failover, Shared: inner.Shared(), Eviction: inner.Eviction,
-		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()),
+		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.AskTier,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
 		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
 		Backing: func(name string) keyspace.Backing {
-			if t := region(name).Backing(); t != nil {
-				return t
+			if view, ordered := region(name).BackingView(); ordered {
+				return view
 			}
 			return nil
 		},

@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -43,10 +44,16 @@ func (s *scope) Prepare(units []forward.Unit) {
 	if s.bound == nil {
 		s.recall(units)
 	}
-	if len(units) == 1 || s.bound != nil {
+	if s.bound != nil {
 		return
 	}
 	s.session.TrySelect(s.database)
+	if keyspace.MayPrefetch(s.session) && !s.recalling {
+		s.prefetch(units)
+	}
+	if len(units) == 1 {
+		return
+	}
 	for i := range units {
 		if cmd := s.single(&units[i]); cmd != nil {
 			s.keys = append(s.keys, cmd.FirstKey(units[i].Commands[0]))
@@ -55,6 +62,18 @@ func (s *scope) Prepare(units []forward.Unit) {
 	s.session.Warm(slices.CompactFunc(s.keys, bytes.Equal), 1)
 	clear(s.keys)
 	s.keys = s.keys[:0]
+}
+
+func (s *scope) prefetch(units []forward.Unit) {
+	keyspace.Prefetch(s.session, func(yield func(key []byte) bool) {
+		for i := range units {
+			for _, args := range units[i].Commands {
+				if cmd := s.lookup(args); cmd != nil && !cmd.EachRead(args, yield) {
+					return
+				}
+			}
+		}
+	})
 }
 
 // readClock leaves the time as it is for the repetition of a quick command.

@@ -69,6 +69,7 @@ type scope struct {
 	origin   keyspace.OriginHost
 	bound    *boundRun    // nil unless it is a BoundRequest
 	await    func() error // what its last unit waits for after the commit, or nil
+	deferred []int        // the units that wait for a backing tier together
 
 	// For light hosts (light.go).
 	prepared  bool // it has had its first units
@@ -80,7 +81,7 @@ func (s *scope) release() {
 	if s.bound != nil && s.bound.guest != nil {
 		s.bound.guest.EndRequest()
 	}
-	s.request, s.bound, s.await = nil, nil, nil
+	s.request, s.bound, s.await, s.deferred = nil, nil, nil, nil
 	clear(s.offers)
 	s.prepared, s.recalling, s.offers = false, false, s.offers[:0]
 }
@@ -112,25 +113,44 @@ func (s *scope) finish(reply []byte, err error) {
 	}
 }
 
-func (s *scope) answer(reply []byte) { answerAfter(s.request, reply, s.await, s.bound != nil) }
+func (s *scope) answer(reply []byte) {
+	awaitTier := keyspace.TakeDeferred(s.session)
+	if awaitTier == nil {
+		answerAfter(s.request, reply, s.await, s.bound != nil)
+		return
+	}
+	units, await := s.deferred, s.await
+	s.request.AnswerAfter(func() []byte {
+		if err := awaitTier(); err != nil {
+			reply = forward.ReplaceAnswers(reply, units, errorReply(err))
+		}
+		return acknowledged(reply, await, false)
+	})
+}
 
-// answerAfter answers a request when await has returned, if that is not nil. Its error is the reply of the last unit.
+// answerAfter answers a request when await has returned, if that is not nil.
 func answerAfter(r *order.Request, reply []byte, await func() error, bound bool) {
 	if await == nil {
 		r.Answer(reply)
 		return
 	}
-	r.AnswerAfter(func() []byte {
-		err := await()
-		if err == nil {
-			return reply
+	r.AnswerAfter(func() []byte { return acknowledged(reply, await, bound) })
+}
+
+// acknowledged calls await unless that is nil. Its error becomes the reply of the last unit.
+func acknowledged(reply []byte, await func() error, bound bool) []byte {
+	if await == nil {
+		return reply
+	}
+	err := await()
+	if err == nil {
+		return reply
+	}
+	return forward.ReplaceLast(reply, func(result string) string {
+		if bound { // the origin has to make its writes all the same
+			return result + errorReply(err)
 		}
-		return forward.ReplaceLast(reply, func(result string) string {
-			if bound { // the origin has to make its writes all the same
-				return result + errorReply(err)
-			}
-			return errorReply(err)
-		})
+		return errorReply(err)
 	})
 }
 
@@ -193,6 +213,10 @@ func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 func (s *scope) EndUnit() (written int) {
 	s.session.ServeWaiters()
 	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
+	deferred := s.bound == nil && keyspace.DeferAcks(s.session)
+	if deferred {
+		s.deferred = append(s.deferred, s.Answered-1)
+	}
 	s.await = keyspace.TakeAcks(s.session)
 	if s.bound != nil {
 		s.await = s.bound.withBarrier(s.await, s.config.Barrier)

@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"lateral/internal/app/console"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/backing"
+	"lateral/internal/ops/inspect"
+	"lateral/internal/transfer/respclient"
+	"lateral/secret"
+)
+
+type tierCmd struct {
+	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without it the command shows the tier."`
+	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, or of one server."`
+
+	Prefix  string `placeholder:"TEXT" default:"lateral" help:"Begins the names of the keys in Valkey. Each cluster needs its own."`
+	Merge   bool   `xor:"keys" help:"Make the keys that Valkey has with that prefix the cluster's, as after the loss of all hosts."`
+	Replace bool   `xor:"keys" help:"Delete those keys first."`
+	Force   bool   `xor:"keys" help:"Go on with these servers in place of a tier that is lost, and give up its keys."`
+
+	User         string `placeholder:"NAME" help:"Valkey's ACL user."`
+	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, which all hosts get; - asks for it."`
+	TLS          bool   `name:"tls" help:"Connect with TLS; --ca-file and --cert-file imply it."`
+	CAFile       string `name:"ca-file" placeholder:"FILE" help:"The authority of Valkey's certificates, which all hosts get."`
+	CertFile     string `placeholder:"FILE" and:"certificate" help:"A client certificate, which every host has at this path."`
+	KeyFile      string `placeholder:"FILE" and:"certificate" help:"Its key, likewise."`
+
+	inspect.Selector
+}
+
+func (*tierCmd) Help() string {
+	return `With a tier, Valkey holds all keys and the memory of each host is their cache.
+Clients still connect to Lateral, and go on while the keys are copied. The tier
+is a setting of the cluster, so new hosts get it too. Give Valkey replicas,
+persistence and maxmemory-policy noeviction: it has the only copy of most keys.
+
+lateral tier off brings the keys back if they fit every host, and leaves those
+in Valkey as they are. To change the address or the password of a tier, turn it
+on again. An interrupted command goes on in the cluster.
+
+Examples:
+
+  lateral tier on 10.0.0.7:7000,10.0.0.8:7000
+  lateral tier
+  lateral tier off`
+}
+
+func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
+	request, err := c.request(ctx, s)
+	if err != nil {
+		return err
+	}
+	raw, err := c.DialRESP(ctx)
+	if err != nil {
+		return err
+	}
+	conn := respclient.New(raw, 0)
+	defer conn.Close()
+	defer context.AfterFunc(ctx, conn.Close)()
+	report, err := askTier(conn, request)
+	if err == nil && request.Action != backing.Show {
+		report, err = awaitStage(ctx, conn, s, report)
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return &console.Problem{Saw: "interrupted; the cluster goes on", Do: "lateral tier shows how far it has come"}
+	case err != nil:
+		return err
+	case request.Action == backing.TurnOff && report.Stage != backing.Off:
+		return &console.Problem{Saw: "the tier stays on", Why: console.Escape(report.Undone), Do: "raise maxmemory on every host, or remove keys"}
+	case request.Action == backing.TurnOn && report.Stage != backing.On:
+		return &console.Problem{Saw: "the tier has been turned off meanwhile"}
+	case c.JSON:
+		return s.Out.JSON(report)
+	}
+	s.Out.Printf("%s\n", console.Escape(describeTier(report)))
+	if report.Stage != backing.On && report.Stage != backing.Off {
+		s.Out.Printf("%s\n", console.Escape(describeProgress(report)))
+	}
+	return nil
+}
+
+func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Request, err error) {
+	switch {
+	case c.Action == "on" && len(c.Servers) == 0:
+		return r, &console.Problem{Saw: "no server is named", Do: "run lateral tier on HOST:PORT"}
+	case c.Action != "on" && len(c.Servers) > 0:
+		return r, &console.Problem{Saw: "only lateral tier on takes servers"}
+	case c.Action == "":
+		return backing.Request{Action: backing.Show}, nil
+	case c.Action == "off":
+		return backing.Request{Action: backing.TurnOff}, nil
+	}
+	r = backing.Request{Action: backing.TurnOn, Merge: c.Merge, Replace: c.Replace, Force: c.Force}
+	server := &r.Server
+	server.Servers = strings.FieldsFunc(strings.Join(c.Servers, ","), func(r rune) bool { return r == ',' || r == ' ' })
+	server.KeyPrefix, server.UserName = c.Prefix, c.User
+	server.UseTLS = c.TLS || c.CAFile != "" || c.CertFile != ""
+	if err := server.Check(); err != nil {
+		return r, err
+	}
+	if err := c.readFiles(server); err != nil {
+		return r, err
+	}
+	switch c.PasswordFile {
+	case "":
+	case "-":
+		server.Password, err = s.ReadSecret(ctx, "Valkey's password")
+	default:
+		server.Password, err = secret.ReadPassword(c.PasswordFile)
+	}
+	return r, err
+}
+
+func (c *tierCmd) readFiles(server *backing.Server) (err error) {
+	if c.CAFile != "" {
+		pem, err := os.ReadFile(c.CAFile)
+		if err != nil {
+			return err
+		}
+		server.CA = string(pem)
+	}
+	if c.CertFile == "" {
+		return nil
+	}
+	server.CertFile, err = filepath.Abs(c.CertFile)
+	if err == nil {
+		server.KeyFile, err = filepath.Abs(c.KeyFile)
+	}
+	return err
+}
+
+func askTier(conn *respclient.Conn, r backing.Request) (report backing.Report, err error) {
+	request, _ := json.Marshal(r) // it has only texts and numbers
+	reply, err := conn.Do("LATERAL.TIER", string(request))
+	if respclient.Is(err, "ERR unknown command") {
+		return report, &console.Problem{Saw: "the service runs an earlier build", Do: "restart it"}
+	}
+	if err != nil {
+		return report, &console.Problem{Saw: strings.TrimPrefix(err.Error(), "ERR "), Do: "lateral status shows the hosts", Err: err}
+	}
+	if err := json.Unmarshal([]byte(reply.Text), &report); err != nil {
+		return report, err
+	}
+	if report.Refusal != "" {
+		return report, &console.Problem{Saw: console.Escape(report.Refusal), Do: console.Escape(report.Remedy)}
+	}
+	return report, nil
+}
+
+// awaitStage shows the progress until the tier is on or off.
+func awaitStage(ctx context.Context, conn *respclient.Conn, s *console.Streams, report backing.Report) (_ backing.Report, err error) {
+	meter := newMeter(s.Err)
+	defer meter.End()
+	for err == nil && report.Stage != backing.On && report.Stage != backing.Off {
+		if meter.due() {
+			meter.Say(console.Escape(describeProgress(report)))
+		}
+		sleep.For(ctx, 100*time.Millisecond)
+		report, err = askTier(conn, backing.Request{Action: backing.Show})
+	}
+	return report, err
+}
+
+func describeTier(r backing.Report) string {
+	place := fmt.Sprintf("%s, with the prefix %s", strings.Join(r.Servers, ","), r.Prefix)
+	switch r.Stage {
+	case backing.Off:
+		return "the tier is off: every host holds all keys"
+	case backing.On:
+		return "the tier is on: the keys are in " + place
+	}
+	return "the tier is " + place
+}
+
+func describeProgress(r backing.Report) string {
+	text := "copying to the tier: "
+	if r.Stage == backing.Returning {
+		text = "bringing the keys back: "
+	}
+	if r.Total >= r.Keys && r.Total > 0 {
+		text += fmt.Sprintf("%d of %s", r.Keys, console.Count(r.Total, "key"))
+	} else {
+		text += console.Count(r.Keys, "key")
+	}
+	if r.Waiting != "" {
+		text += "; it waits, because " + r.Waiting
+	}
+	return text
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/storage/disk"
+)
+
+// The disk tier of a database drops only the keys that its maxmemory-policy may evict. When only others are left, writes
+// are refused as they are in full memory.
+
+// protectsKeys reports whether a region is such a database. The disk of a cache region drops its oldest elements, as in JCS.
+func (m *memoryEngine) protectsKeys(name string) bool {
+	_, used := m.n.databasesOf(name)
+	return used && (m.order != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
+}
+
+// diskProtection is disk.Config.Protection.
+func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection(m.protection.Load()) }
+
+// reviewProtection follows a change of the rule or of the backing tier, which has every key.
+func (m *memoryEngine) reviewProtection() {
+	protection := disk.ProtectAll
+	switch policy := m.Table().ChosenRule().Policy; {
+	case len(m.disks) == 0, !m.protectsKeys(m.Name()), m.Backing() != nil, policy.Takes(false):
+		protection = disk.ProtectNone
+	case policy.Takes(true):
+		protection = disk.ProtectPermanent
+	}
+	m.protection.Store(uint32(protection))
+}
+
+// isPinned is store.Hooks.Pinned. A follower cannot refuse a write, and asks the primary for what it has lost.
+func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
+	if !m.diskProtection().Covers(attr) || m.follows() {
+		return false
+	}
+	return !slices.ContainsFunc(m.disks, func(d *regionDisk) bool { return d.Takes(key) })
+}
+
+var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), or does not keep up", cache.ErrMemory)
+
+// checkDisks paces a write that needs memory, or refuses it.
+func (m *memoryEngine) checkDisks() error {
+	if m.diskProtection() == disk.ProtectNone || m.follows() {
+		return nil
+	}
+	m.awaitDisks(diskPatience)
+	if m.fillsDisk() {
+		m.n.limiter.refusals.Add(1)
+		return errDiskFull
+	}
+	return nil
+}
+
+func (m *memoryEngine) fillsDisk() bool {
+	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.disks, func(d *regionDisk) bool { return d.Full() })
+}
+
+// diskPatience is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
+const diskPatience = 100 * time.Millisecond
+
+// pinnedHook returns isPinned, or nil for a region without a disk, whose evictions need not ask.
+func (m *memoryEngine) pinnedHook() func(key string, attr *cache.Attributes) bool {
+	if len(m.disks) == 0 {
+		return nil
+	}
+	return m.isPinned
+}

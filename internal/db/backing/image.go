@@ -1,0 +1,183 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote"
+)
+
+// A Spool keeps the elements of an Image outside memory.
+type Spool interface {
+	Add(*cache.Element)
+	Flush() error
+	// Each yields them in the order in which they were added.
+	Each(yield func(*cache.Element) bool) error
+	Close()
+}
+
+// An Image is all keys of a database at one moment. Any current host can make one while clients write.
+//
+// The tier has no snapshots, so the moment comes last. The image reads all keys, and then again those that have changed
+// meanwhile, until few are left. For these last ones the log carries whole values, and the image takes them from there.
+// The tier gets a change only when every current host has it, so nothing that was read is later than the moment.
+type Image struct {
+	d        *Database
+	ctx      context.Context
+	spool    Spool
+	recorder *recorder
+
+	added  int            // to the spool
+	first  int            // the elements before this one are from a pass that was given up
+	latest map[string]int // which element counts for a key that has changed; -1 is none
+	ranges []removal
+
+	last  changes // up to the moment
+	whole bool    // the host has seen all changes up to then
+}
+
+// maxPasses bounds how often an image begins again because the tier has moved keys.
+const maxPasses = 3
+
+// NewImage reads all keys. The methods of the result are called in the order of their declarations.
+func (d *Database) NewImage(ctx context.Context, to Spool) (*Image, error) {
+	i := &Image{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
+	err := i.readAll()
+	for pass := 1; pass < maxPasses && errors.Is(err, remote.ErrMoved); pass++ {
+		sleep.For(ctx, time.Second)
+		err = i.readAll()
+	}
+	if err != nil {
+		i.Close()
+		return nil, err
+	}
+	return i, nil
+}
+
+func (i *Image) readAll() error {
+	i.first = i.added
+	if err := i.d.askSync(i.ctx, false); err != nil {
+		return err
+	}
+	return i.d.Walk(i.ctx, func(keys []string) error {
+		return i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, false) })
+	})
+}
+
+func (i *Image) add(elements []cache.Element, changed bool) error {
+	for n := range elements {
+		if changed {
+			i.latest[elements[n].Key] = i.added
+		}
+		i.spool.Add(&elements[n])
+		i.added++
+		if err := i.spool.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Approach catches up with the writers. Take has to follow within WholeFor, or else another call.
+func (i *Image) Approach() error {
+	const fewKeys, maxRounds = 1024, 8
+	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {
+		if err := i.catchUp(false); err != nil {
+			return err
+		}
+	}
+	if err := i.d.askSync(i.ctx, true); err != nil {
+		return err
+	}
+	i.recorder.beginValues()
+	return i.catchUp(true)
+}
+
+var errMissed = errors.New("this host has lost its copy or its tier meanwhile; try again")
+
+func (i *Image) catchUp(logsWhole bool) error {
+	c, whole := i.recorder.take()
+	if !whole {
+		return errMissed
+	}
+	_, err := i.apply(c, logsWhole)
+	return err
+}
+
+// apply puts changes into the spool, and returns the keys that it has had to read from the tier.
+func (i *Image) apply(c changes, logsWhole bool) (read []string, _ error) {
+	const page = 1024
+	i.ranges = append(i.ranges, c.ranges...)
+	var known []cache.Element
+	for key, e := range c.keys {
+		i.latest[key] = -1
+		if e == nil {
+			read = append(read, key)
+		} else if e.State == cache.Live {
+			known = append(known, *e)
+		}
+	}
+	for keys := range slices.Chunk(read, page) {
+		if err := i.d.askSync(i.ctx, logsWhole); err != nil {
+			return nil, err
+		}
+		if err := i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, true) }); err != nil {
+			return nil, err
+		}
+	}
+	return read, i.add(known, true)
+}
+
+// Take chooses the moment. The caller holds the gate exclusively.
+func (i *Image) Take() {
+	i.last, i.whole = i.recorder.take()
+	i.whole = i.whole && i.d.c.Order.Current()
+}
+
+var errOvertaken = errors.New("keys have changed before their values could be read; try again")
+
+// Detach completes the spool.
+func (i *Image) Detach() error {
+	defer i.d.endRecording(i.recorder)
+	if !i.whole {
+		return errMissed
+	}
+	read, err := i.apply(i.last, false)
+	i.last = changes{}
+	if err != nil || len(read) == 0 {
+		return err
+	}
+	later, whole := i.recorder.take()
+	changed := slices.ContainsFunc(read, func(key string) bool {
+		_, changed := later.keys[key]
+		return changed
+	})
+	if changed || len(later.ranges) > 0 || !whole || !i.d.c.Order.Current() {
+		return errOvertaken
+	}
+	return nil
+}
+
+// Each yields the elements that live at a time. They are only lent.
+func (i *Image) Each(now int64, yield func(*cache.Element) bool) error {
+	n := -1
+	return i.spool.Each(func(e *cache.Element) bool {
+		n++
+		latest, changed := i.latest[e.Key]
+		outdated := n < i.first || (changed && latest != n)
+		removed := slices.ContainsFunc(i.ranges, func(r removal) bool { return r.covers(e) })
+		return outdated || removed || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || yield(e)
+	})
+}
+
+// Close releases the image.
+func (i *Image) Close() {
+	i.d.endRecording(i.recorder)
+	i.spool.Close()
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+	"lateral/internal/transfer/archive/recall"
+	"lateral/internal/transfer/respclient"
+)
+
+// pipeline sends requests at once, and returns their replies and how many round trips they have taken.
+func pipeline(conn *respconn.Conn, requests []string) (replies []string, trips int) {
+	began := time.Now()
+	if _, err := io.WriteString(conn, strings.Join(requests, "\r\n")+"\r\n"); err != nil {
+		conn.T.Fatal(err)
+	}
+	for range requests {
+		replies = append(replies, conn.Receive())
+	}
+	return replies, int(time.Since(began) / (2 * cluster.Hop))
+}
+
+func numbered(count int, format string) (requests []string) {
+	for i := range count {
+		requests = append(requests, fmt.Sprintf(format, i))
+	}
+	return requests
+}
+
+func TestPipelinesShareRoundTrips(t *testing.T) {
+	const count = 320
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		for host := range r.Nodes {
+			conn := r.Client(host)
+			for request, most := range map[string]int{"SET a%[1]d%%d v": 10, "INCR b%[1]d%%d": count / 4} {
+				replies, trips := pipeline(conn, numbered(count, fmt.Sprintf(request, host)))
+				if trips > most || len(slices.Compact(replies)) != 1 || replies[0][0] == '-' {
+					t.Errorf("%s on h%d: %d round trips for %.200s", request, host, trips, strings.Join(replies, " "))
+				}
+			}
+			replies, _ := pipeline(conn, []string{"SET new v", "DEL a10", "KEYS ne*", "KEYS a10", "DEL new", "SET a10 v"})
+			if replies[2] != "[new]" || replies[3] != "[]" {
+				t.Errorf("h%d does not list its own writes: %s", host, replies)
+			}
+		}
+	})
+}
+
+func TestPipelineNamesTheWritesThatTheTierLacks(t *testing.T) {
+	for host := 1; host <= 2; host++ {
+		run(t, cluster.Options{}, func(r rig) {
+			r.turnOn()
+			conn := r.Client(host)
+			conn.Run("SET a 1", "SET b text")
+			r.Partition(1, tierHost)
+			replies, _ := pipeline(conn, []string{"SET a 2", "INCR b", "GET b", "INCR a", "PING"})
+			for i, want := range []string{"-NOREPLICAS", "-ERR value", "text", "-", "PONG"} {
+				if !strings.HasPrefix(replies[i], want) {
+					t.Errorf("h%d: %s, want %s", host, replies[i], want)
+				}
+			}
+		})
+	}
+}
+
+// Each transaction moves an amount between two collections, of which the follower holds few.
+func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
+	const accounts = 200
+	runInRealTime(t, func(r rig) {
+		conn, bank := r.Client(1), r.Client(1)
+		conn.Run(everyType...)
+		conn.Run(numbered(accounts, "HSET account%d cash 0")...)
+		r.turnOn()
+		for host := range r.Nodes {
+			writePages(conn, pages)
+			stop := meanwhile(func(i int) {
+				bank.Run("MULTI", fmt.Sprintf("HINCRBY account%d cash %d", i%accounts, i), fmt.Sprintf("HINCRBY account%d cash -%d", (7*i+1)%accounts, i+1),
+					"HINCRBY account0 cash 1", "EXEC")
+			})
+			file, keys := r.backUp(host)
+			if steps := stop(); keys != pages+typedKeys+accounts || steps < 5 {
+				t.Fatalf("h%d: %d keys beside %d transactions", host, keys, steps)
+			}
+			conn.Run("SET later v", "DEL text")
+			r.restore(2, file)
+			sum := 0
+			for i := range accounts {
+				cash, _ := strconv.Atoi(conn.Words(fmt.Sprintf("HGET account%d cash", i)))
+				sum += cash
+			}
+			if sum != 0 {
+				t.Errorf("the backup of h%d has a sum of %d", host, sum)
+			}
+			conn.Expect("#0", "EXISTS", "later")
+			expectEveryType(conn)
+			expectPages(conn, pages)
+		}
+	})
+}
+
+func TestUndoIsWholeOrNotOffered(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		conn := r.Client(2)
+		conn.Run("SET old v")
+		r.turnOn()
+		old, _ := r.backUp(2)
+		writePages(conn, pages)
+		undo := r.restore(2, old)
+		conn.Expect("#1", "DBSIZE")
+		conn.Run("FLUSHALL")
+		time.Sleep(5 * time.Second)
+
+		raw, err := r.Dial(context.Background(), 2, cluster.TrustedPort)
+		r.check(err)
+		points := &recall.Client{Conn: respclient.New(raw, 0), Progress: func(string) {}, Note: func(string) {}}
+		all, _, err := points.List()
+		if err != nil || len(all) != 1 || len(recall.Match(all, undo)) != 1 {
+			t.Fatalf("%+v, %v; want only %s", all, err, undo)
+		}
+		file, err := points.Open(context.Background(), &all[0])
+		r.check(err)
+		defer file.Close()
+		r.restore(2, file)
+		expectPages(conn, pages)
+	})
+}
+
+func TestLimitCoversTheTier(t *testing.T) {
+	const fitting = 64 // pages
+	run(t, cluster.Options{}, func(r rig) {
+		conn := r.Client(2)
+		conn.Run(fmt.Sprint("CONFIG SET maxmemory-db0 ", fitting*pageSize), "SET kept v")
+		r.turnOn()
+		expectKeys := func(least, most int) {
+			t.Helper()
+			time.Sleep(2 * time.Second)
+			if keys, _ := strconv.Atoi(conn.Words("DBSIZE")[1:]); keys < least || keys > most {
+				t.Errorf("%d keys, want %d to %d", keys, least, most)
+			}
+		}
+		for i := range 5 * fitting {
+			conn.Expect("OK", "SET", fmt.Sprint("timed", i), page(i), "EX", "9000")
+		}
+		expectKeys(fitting*3/4, fitting)
+		conn.Expect("#2", "EXISTS", "kept", "timed0", fmt.Sprint("timed", 5*fitting-1))
+
+		taken := 0
+		for taken < 2*fitting && conn.Do("SET", fmt.Sprint("page", taken), page(taken)) == "OK" {
+			taken++
+		}
+		expectKeys(fitting, fitting*5/4)
+		expectPages(conn, taken)
+		if reply := conn.Words("SET more v"); !strings.HasPrefix(reply, "-OOM") {
+			t.Errorf("beyond the limit: %s", reply)
+		}
+		conn.Run(numbered(fitting/2, "DEL page%d")...)
+		conn.Until("OK", "SET", "more", "v")
+	})
+}

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/db"
+	"lateral/internal/db/order"
+	"lateral/internal/storage/store"
+)
+
+// ErrNoRoom ends a Recall of keys that do not fit into memory.
+var ErrNoRoom = errors.New("the keys do not fit into the memory of every host")
+
+// A recall gives every copy all keys, by way of the log.
+type recall struct {
+	*Database
+	term      *order.Term
+	checkRoom func() error
+	progress  func(keys int)
+	evicted   uint64 // keys of the table, at the start
+}
+
+// Recall is the work of Returning, on the primary. No host may evict by itself meanwhile, and the primary must keep
+// nothing that it reads from the tier. checkRoom fails if a copy is full, and progress is given the keys of each step.
+func (d *Database) Recall(ctx context.Context, term *order.Term, checkRoom func() error, progress func(keys int)) error {
+	r := recall{d, term, checkRoom, progress, d.evictions()}
+	if err := d.Sync(ctx); err != nil {
+		return err
+	}
+	if err := r.logMemory(ctx); err != nil {
+		return err
+	}
+	return d.Walk(ctx, func(keys []string) (err error) {
+		for len(keys) > 0 && err == nil {
+			keys, err = r.logStored(ctx, keys)
+		}
+		return err
+	})
+}
+
+func (d *Database) evictions() uint64 {
+	var stats cache.Stats
+	d.table.AddStats(&stats)
+	return stats.Evictions
+}
+
+// logMemory logs the keys that the primary has, since the others may have evicted them.
+func (r recall) logMemory(ctx context.Context) (err error) {
+	const stepKeys, stepBytes = 512, 1 << 20 // clients wait meanwhile
+	keys := r.table.Keys(r.c.Now(), func(string) bool { return true })
+	for len(keys) > 0 && err == nil {
+		err = r.step(ctx, func(by *db.Writer) (done int, err error) {
+			for bytes := 0; done < min(len(keys), stepKeys) && bytes < stepBytes && err == nil; done++ {
+				var logged int
+				logged, err = r.c.DB.Recall(by, keys[done], nil)
+				bytes += logged
+			}
+			keys = keys[done:]
+			return done, err
+		})
+	}
+	return err
+}
+
+// logStored stores and logs those of some keys that memory lacks. It returns the keys that may have changed meanwhile.
+func (r recall) logStored(ctx context.Context, keys []string) (again []string, err error) {
+	generations := r.generations(keys)
+	keys = slices.DeleteFunc(keys, func(key string) bool {
+		_, held := r.table.Lookup(key)
+		return held
+	})
+	err = r.Load(ctx, keys, func(elements []cache.Element) error {
+		return r.step(ctx, func(by *db.Writer) (done int, _ error) {
+			for i := range elements {
+				e := &elements[i]
+				if r.c.Generation(e.Key) != generations[e.Key] {
+					again = append(again, e.Key)
+					continue
+				}
+				_, err := r.c.DB.Recall(by, e.Key, e)
+				if err != nil {
+					return done, fmt.Errorf("key %.100q: %w", e.Key, err)
+				}
+				done++
+			}
+			return done, nil
+		})
+	})
+	return again, err
+}
+
+// step is write, and fails as soon as memory cannot keep what has been logged.
+func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
+	err := r.write(ctx, r.term, func(by *db.Writer) error {
+		if r.c.Order.NotesWanted() {
+			by.Note = db.QuietNote
+		}
+		keys, err := log(by)
+		r.progress(keys)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	lost := r.evictions() > r.evicted && r.table.Rule().Limit == 0 // its own limit would take the same keys from the tier
+	if lost && r.table.Role() != store.Independent {               // else a disk has them
+		return ErrNoRoom
+	}
+	if err := r.checkRoom(); err != nil {
+		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+	}
+	return nil
+}

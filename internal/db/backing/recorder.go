@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	"lateral/cache"
+	"lateral/internal/storage/store"
+)
+
+// A recorder keeps which keys change while an image is made.
+type recorder struct {
+	budget *store.Budget
+
+	mu         sync.Mutex // guards the fields below; it is taken under the lock of a shard
+	changes    changes
+	keepValues bool
+	failed     bool  // changes are missing
+	charged    int64 // to the budget
+}
+
+type changes struct {
+	keys   map[string]*cache.Element // the last result; nil if only the tier has it
+	ranges []removal
+}
+
+// A removal is one of many keys.
+type removal struct {
+	op   cache.Op
+	name string
+	time uint64
+}
+
+func (r removal) covers(e *cache.Element) bool {
+	return e.Stamp.Time <= r.time && store.InRange(r.op, r.name, e.Key, e.Attr)
+}
+
+func (d *Database) beginRecording() *recorder {
+	r := &recorder{budget: d.table.Budget(), changes: changes{keys: map[string]*cache.Element{}}}
+	d.recording.Lock()
+	defer d.recording.Unlock()
+	d.recorders.Store(new(append(slices.Clone(*d.recorders.Load()), r)))
+	return r
+}
+
+func (d *Database) endRecording(r *recorder) {
+	d.recording.Lock()
+	d.recorders.Store(new(slices.DeleteFunc(slices.Clone(*d.recorders.Load()), func(other *recorder) bool { return other == r })))
+	d.recording.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budget.Add(-r.charged)
+	r.charged, r.failed = 0, true
+}
+
+// keyWeight is about what a key takes in a map, beside its name.
+const keyWeight = 64
+
+func (r *recorder) note(op cache.Op, e cache.Element) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failed {
+		return
+	}
+	key := strings.Clone(e.Key) // it may share its memory with the value
+	if op != cache.Put && (op != cache.Remove || cache.IsPrefix(key)) {
+		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
+		return
+	}
+	if _, known := r.changes.keys[key]; !known {
+		r.charged += int64(len(key) + keyWeight)
+		r.budget.Add(int64(len(key) + keyWeight))
+	}
+	r.changes.keys[key] = nil
+	if r.keepValues && e.State != cache.Forgotten {
+		r.changes.keys[key] = new(e)
+	}
+}
+
+func (r *recorder) fail() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failed = true
+}
+
+func (r *recorder) beginValues() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.keepValues = true
+}
+
+func (r *recorder) pending() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.changes.keys)
+}
+
+// take returns the changes since its last call, and whether they are all.
+func (r *recorder) take() (c changes, whole bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c, r.changes = r.changes, changes{keys: map[string]*cache.Element{}}
+	return c, !r.failed
+}

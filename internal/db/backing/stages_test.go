@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/db/backing"
+	"lateral/internal/testutil/cluster"
+)
+
+func TestOnAndOffWhileClientsWork(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.Client(2).Run(everyType...)
+		r.Client(1).Run("SELECT 5", "SET far v")
+		r.removeTierDelay()
+		counter, queue := r.Client(1), r.Client(2)
+		stop := meanwhile(func(i int) {
+			counter.Expect(fmt.Sprint("#", i+1), "INCR", "n")
+			queue.Expect(fmt.Sprint("#", i/50+1), "RPUSH", fmt.Sprint("queue", i%50), "job")
+		})
+		time.Sleep(300 * time.Millisecond)
+		r.turnOn()
+		steps := stop()
+		writePages(r.Client(2), pages)
+		r.expectRefusal(offRequest, "has room for")
+
+		r.Boot(3) // it has no file that names the tier
+		r.Stop(1)
+		r.Stop(2)
+		expectPages(r.Client(3), pages)
+		r.expectRefusal(offRequest, "no current copy")
+		r.Boot(1, 2)
+		r.AwaitPrimary()
+		total := fmt.Sprint("#", pages+typedKeys+51)
+		r.Client(1).Expect(total, "DBSIZE")
+
+		r.setMemory(largeMemory)
+		r.removeTierDelay()
+		counter, queue = r.Client(1), r.Client(2)
+		stop = meanwhile(func(i int) {
+			i += steps
+			counter.Expect(fmt.Sprint("#", i+1), "INCR", "n")
+			queue.Expect(fmt.Sprint("#", i/50+1), "RPUSH", fmt.Sprint("queue", i%50), "job")
+		})
+		r.turn(offRequest, backing.Off)
+		stop()
+		for host := range r.Nodes {
+			r.Partition(host, tierHost)
+		}
+		for host, n := range r.Nodes {
+			conn := r.Client(host)
+			conn.Expect(total, "DBSIZE")
+			expectPages(conn, pages)
+			expectEveryType(conn)
+			conn.Run("SELECT 5")
+			conn.Expect("v", "GET", "far")
+			if strings.Contains(n.Log(), "differs") {
+				t.Errorf("h%d has had another content", host)
+			}
+		}
+		if v, err := r.Nodes[1].Verify(context.Background(), "RespDB0", false); err != nil || v.Verdict != cache.Equal {
+			t.Errorf("%+v, %v", v, err)
+		}
+		r.PowerFail(1, 2, 3)
+		r.Boot(1, 2, 3)
+		expectPages(r.Client(2), pages)
+	})
+}
+
+func TestReturnIsQuietAndOutlastsThePrimary(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		writePages(r.Client(1), pages)
+		r.setMemory(largeMemory)
+		r.Client(1).Run("CONFIG SET notify-keyspace-events EA")
+		events := r.Client(2)
+		events.Do("PSUBSCRIBE", "__keyevent@0__:*")
+		report := r.ask(2, offRequest)
+		for ; report.Keys < pages/2; report = r.ask(2, backing.Request{Action: backing.Show}) {
+			time.Sleep(time.Millisecond)
+		}
+		r.Kill(1)
+		time.Sleep(5 * time.Second)
+		if report := r.ask(2, backing.Request{Action: backing.Show}); report.Stage != backing.Returning || !strings.Contains(report.Waiting, "h1") {
+			t.Errorf("without the other host: %+v", report)
+		}
+		r.Boot(1)
+		r.awaitStage(backing.Off)
+		r.Partition(1, tierHost)
+		expectPages(r.Client(1), pages)
+		r.Client(1).Run("SET last v")
+		if event := events.Receive(); !strings.HasSuffix(event, "set last]") {
+			t.Errorf("the first event is %.100s", event)
+		}
+	})
+}
+
+func TestReturnGivesUpWithoutRoom(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		writePages(r.Client(1), pages)
+		r.setMemory(largeMemory)
+		r.ask(1, offRequest)
+		r.setMemory(smallMemory)
+		r.awaitStage(backing.On)
+		if report := r.ask(1, backing.Request{Action: backing.Show}); !strings.Contains(report.Undone, "do not fit") {
+			t.Errorf("%+v", report)
+		}
+		expectPages(r.Client(2), pages)
+	})
+}
+
+func TestCopyingWaitsForEveryHost(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		conn := r.Client(2)
+		conn.Run(everyType...)
+		r.Partition(2, tierHost)
+		r.ask(2, onRequest(r.server))
+		time.Sleep(3 * time.Second)
+		if report := r.ask(2, backing.Request{Action: backing.Show}); report.Stage != backing.Copying || report.Keys != typedKeys || !strings.Contains(report.Waiting, "h2") {
+			t.Errorf("%+v", report)
+		}
+		conn.Expect(fmt.Sprint("#", typedKeys), "DBSIZE")
+		r.Partition(1, tierHost)
+		r.turn(offRequest, backing.Off)
+		expectEveryType(conn)
+		conn.Run("SET k v")
+	})
+}
+
+func TestKeysOfOtherClustersNeedAChoice(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		conn := r.Client(2)
+		conn.Run("SET gone v")
+		r.turnOn()
+		r.expectRefusal(onRequest(r.StartTier(tierHost+1)), "lacks its keys")
+		r.turn(offRequest, backing.Off)
+		conn.Run("DEL gone")
+		request := onRequest(r.server)
+		r.expectRefusal(request, "has keys with the prefix")
+		for _, merges := range []bool{true, false} {
+			request.Merge, request.Replace = merges, !merges
+			r.turn(request, backing.On)
+			conn.Expect(map[bool]string{true: "v", false: "nil"}[merges], "GET", "gone")
+			r.turn(offRequest, backing.Off)
+			conn.Run("DEL gone")
+		}
+		r.expectRefusal(onRequest("198.51.100.9:1"), "does not reach")
+	})
+}
+
+const tierLine = "jcs.auxiliary.VC.attributes.FailoverServers=198.51.100.9:6379\n"
+
+func TestTierOfAFileIsInherited(t *testing.T) {
+	run(t, cluster.Options{File: cluster.Same(invitation.Regions + tierLine)}, func(r rig) {
+		time.Sleep(3 * time.Second) // until the hosts have reached the server
+		writePages(r.Client(2), pages)
+		r.File = nil
+		r.Boot(3)
+		expectPages(r.Client(3), pages)
+		r.Stop(1)
+		r.Stop(2)
+		expectPages(r.Client(3), pages)
+	})
+}
+
+func TestHostWithAnotherTierTakesNoCopy(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.Client(1).Run("SET k v")
+		r.File = cluster.Same(invitation.Regions + tierLine)
+		r.Start(3)
+		time.Sleep(10 * time.Second)
+		if err := r.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "another tier") {
+			t.Errorf("its readiness: %v", err)
+		}
+		r.Client(3).Expect("v", "GET", "k")
+		r.turnOn()
+		r.AwaitReady(3)
+	})
+}
+
+func TestLightHostBesideATier(t *testing.T) {
+	run(t, cluster.Options{Light: 3}, func(r rig) {
+		r.Boot(3)
+		r.turnOn()
+		writePages(r.Client(3), pages)
+		expectPages(r.Client(3), pages)
+		r.Client(3).Expect(fmt.Sprint("#", pages), "DBSIZE")
+	})
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package order
+
+import "time"
+
+// A Tier is what a member announces of its backing tier. A copy beside a tier lacks keys, and is refilled with a part of
+// them. So a member subscribes only if its tier suits the primary's, and relays its commands until then.
+type Tier struct {
+	Known  bool   `json:"known,omitempty"`   // false only from 7ef80dee
+	Name   string `json:"name,omitempty"`    // "" without a tier
+	Evicts bool   `json:"evicts,omitempty"`  // it drops keys from memory by itself
+	Works  bool   `json:"works,omitempty"`   // it is connected with the servers
+	InFile bool   `json:"in_file,omitempty"` // a ccf file has named it, as one must for 7ef80dee
+}
+
+// admits reports whether a follower with a tier may copy from a primary with this one.
+func (t Tier) admits(follower Tier) bool {
+	switch {
+	case !t.Known:
+		return true
+	case !follower.Known:
+		return t.Name == "" || t.InFile
+	case follower.Evicts && !t.Evicts:
+		return false
+	}
+	return t.Name == "" || t.Name == follower.Name
+}
+
+// SetTier announces the tier that is in force on this member.
+func (r *roster) SetTier(t Tier) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t.Known = true
+	if r.state.Tier != t {
+		r.state.Tier = t
+		r.announce(time.Now(), false)
+		r.wake()
+	}
+}
+
+// Tiers returns the tiers of the other members that hold keys or are about to, by their names.
+func (r *roster) Tiers() map[string]Tier {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	tiers := map[string]Tier{}
+	for _, m := range r.members {
+		if m.votes() && !m.witness && !m.state.Light && !r.View().HasRemoved(m.host) {
+			tiers[m.peer.Name()] = m.state.Tier
+		}
+	}
+	return tiers
+}
