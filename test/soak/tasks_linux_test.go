@@ -265,8 +265,8 @@ func (s *soak) add(h, inviter *host) {
 
 func (s *soak) replace(h *host) {
 	s.powerOff(h)
-	h.stopClients()
 	s.goOnWithout(h)
+	h.stopClients() // not before its workers have reported the fetches that were under way
 	survivor := s.otherCopy(h)
 	survivor.Lateral("remove", h.Name)
 	s.awaitDeparture(h)
@@ -291,9 +291,11 @@ func (s *soak) takeOver(survivor *host) {
 	}
 	for _, h := range lost {
 		s.powerOff(h)
-		h.stopClients()
 	}
 	survivor.AwaitOutput("status", 1, "lateral takeover")
+	for _, h := range lost {
+		h.stopClients()
+	}
 	s.mend()
 	survivor.Lateral("takeover", "--force")
 	for _, h := range lost {
