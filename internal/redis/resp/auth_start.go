@@ -46,15 +46,16 @@ func (c *clientAccess) lacksUser(cmd *command.Command, args [][]byte) bool {
 	return p == nil || (name == acl.Default && p.user.Load().NoPassword)
 }
 
-// loginName returns the user that a request of AUTH or HELLO names.
+// loginName takes a request that needs no login, and returns the user that it names if it is one of AUTH or HELLO.
 func loginName(cmd *command.Command, args [][]byte) (name string, logsIn bool) {
+	isAuth := !cmd.Has(command.Negotiates)
 	switch {
-	case cmd.Name == "AUTH" && len(args) == 3:
-		return string(args[1]), true
-	case cmd.Name == "AUTH":
-		return acl.Default, true
-	case !cmd.Has(command.Negotiates):
+	case cmd.Has(command.Subscriber): // QUIT and RESET
 		return "", false
+	case isAuth && len(args) == 3:
+		return string(args[1]), true
+	case isAuth:
+		return acl.Default, true
 	}
 	for i := 2; i+2 < len(args); i += 2 { // SETNAME, the only other option, has one argument
 		if wire.IsWord(args[i], "auth") {
