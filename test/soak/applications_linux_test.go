@@ -48,12 +48,15 @@ func (c *client) startProgram(interpreter, script string, event func(kind, text 
 	group := c.host.clients
 	cmd := c.host.Command(interpreter, filepath.Join(lab.Root(c.t), "test/soak/testdata", script), jobsUser, jobsPassword)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+lab.Tool(c.t, "queues/node/node_modules"))
-	log, errLog := os.OpenFile(filepath.Join(c.t.ArtifactDir(), c.host.Name+"-"+script+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	log, err := os.OpenFile(filepath.Join(c.t.ArtifactDir(), c.host.Name+"-"+script+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	defer log.Close()
 	cmd.Stderr = log
 	input, errIn := cmd.StdinPipe()
 	output, errOut := cmd.StdoutPipe()
-	if err := errors.Join(errLog, errIn, errOut, cmd.Start()); err != nil {
+	if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
 		c.t.Fatal(err)
 	}
 	context.AfterFunc(group.ctx, func() { cmd.Process.Kill() })

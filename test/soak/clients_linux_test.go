@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -101,7 +102,7 @@ func (h *host) allClients() []*client {
 	return h.clients.all
 }
 
-// startClients starts the applications of a host. The pauses keep a run at about a tenth of a core.
+// startClients starts the applications of a host. The pauses keep a run at about a quarter of a core.
 func (s *soak) startClients(h *host) {
 	h.clients = &clients{}
 	h.clients.ctx, h.clients.cancel = context.WithCancel(s.T.Context())
@@ -176,9 +177,14 @@ func (c *client) attempt(ctx context.Context, request func() error) {
 	if paused {
 		c.jobs.expectLostAnswers()
 	}
-	if (hadToServe && !paused) || !oneserver.Excusable(err) {
+	if (hadToServe && !paused) || !c.isExcusable(err) {
 		c.fail(err)
 	}
+}
+
+// isExcusable also takes the refusal of messages by a host that is leaving the cluster, which is true.
+func (c *client) isExcusable(err error) bool {
+	return oneserver.Excusable(err) || (c.host.leaving.Load() && strings.Contains(err.Error(), "is a removed host"))
 }
 
 func (c *client) fail(err error) { c.t.Errorf("%s: %s on %s: %v", stamp(), c.name, c.host.Name, err) }

@@ -139,7 +139,7 @@ func (c *client) subscribe() {
 		for group.ctx.Err() == nil {
 			err := c.listen(group.ctx)
 			c.lastError.Store(err.Error())
-			if !oneserver.Excusable(err) {
+			if !c.isExcusable(err) {
 				c.fail(err)
 				return
 			}

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,7 +57,8 @@ type host struct {
 	clients *clients // nil while no application runs on it
 	life    life
 
-	staleSecret bool // the secret was rotated after it had joined
+	leaving     atomic.Bool // from lateral leave until its applications are stopped
+	staleSecret bool        // the secret was rotated after it had joined
 }
 
 // A role is what a host was joined as.
@@ -153,7 +155,7 @@ const (
 	several
 )
 
-// shuffledSteps has each step once, so that a run of twenty minutes omits none.
+// shuffledSteps has each step once, so that none comes again before all have had their turn.
 func (s *soak) shuffledSteps() []step {
 	wanted := regexp.MustCompile(*only)
 	deck := slices.DeleteFunc(slices.Concat(faults(), tasks(), chores()), func(st step) bool { return !wanted.MatchString(st.name) })

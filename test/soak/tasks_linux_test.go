@@ -235,9 +235,11 @@ func (s *soak) importRedis(h *host) {
 func (s *soak) retire(h *host) {
 	s.excuse(h)
 	h.life.ends()
+	h.leaving.Store(true)
 	h.Lateral("leave")
 	s.awaitProgress()
 	h.stopClients()
+	h.leaving.Store(false)
 	s.awaitDeparture(h)
 	s.add(h, s.otherCopy(h))
 }
