@@ -162,7 +162,10 @@ func (n *Node) switchTier(next *tierState) {
 	defer gate.Unlock()
 	n.regions.mu.Lock()
 	defer n.regions.mu.Unlock()
-	n.tier.state.Store(next)
+	last := n.tier.state.Swap(next)
+	if next.server != nil && next.server != last.server { // it may have keys that light hosts know as absent
+		n.Order().RevokeGrants()
+	}
 	for _, m := range n.regions.memories() {
 		m.followTier(next)
 	}

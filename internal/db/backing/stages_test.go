@@ -195,3 +195,25 @@ func TestLightHostBesideATier(t *testing.T) {
 		r.Client(3).Expect(fmt.Sprint("#", pages), "DBSIZE")
 	})
 }
+
+func TestLightHostLearnsOfMergedKeys(t *testing.T) {
+	run(t, cluster.Options{Light: 3}, func(r rig) {
+		r.Boot(3)
+		light := r.Client(3)
+		light.Run("SET gone v")
+		r.turnOn()
+		r.turn(offRequest, backing.Off)
+		light.Run("DEL gone")
+		time.Sleep(3 * time.Second) // until it has a lease
+		light.Expect("nil", "GET", "gone")
+		before := time.Now()
+		light.Expect("nil", "GET", "gone")
+		if took := time.Since(before); took > 0 {
+			t.Fatalf("the second read was not local: it took %v", took)
+		}
+		request := onRequest(r.server)
+		request.Merge = true
+		r.turn(request, backing.On)
+		light.Expect("v", "GET", "gone")
+	})
+}

@@ -87,6 +87,13 @@ func (g *grants) changing(c *cache.Change) {
 	}
 }
 
+// RevokeGrants follows a change of the keys that the log does not show. The caller holds the exclusive gate.
+func (g *grants) RevokeGrants() {
+	if g.directory.Active() {
+		g.directory.ChangingMany(g.log.Index())
+	}
+}
+
 // HasGrants reports whether this member is the primary, and a light host may hold a key.
 func (g *grants) HasGrants() bool { return g.directory.Active() }
 
