@@ -13,11 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"lateral/cache"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/restore"
-	"lateral/cache"
 )
 
 // LATERAL.IMPORT, by which lateral import hands a file to package restore:
