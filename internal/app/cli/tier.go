@@ -32,8 +32,8 @@ type tierCmd struct {
 	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, which all hosts get; - asks for it."`
 	TLS          bool   `name:"tls" help:"Connect with TLS; --ca-file and --cert-file imply it."`
 	CAFile       string `name:"ca-file" placeholder:"FILE" help:"The authority of Valkey's certificates, which all hosts get."`
-	CertFile     string `placeholder:"FILE" and:"certificate" help:"A client certificate, which every host has at this path."`
-	KeyFile      string `placeholder:"FILE" and:"certificate" help:"Its key, likewise."`
+	CertFile     string `placeholder:"FILE" help:"A client certificate, which every host has at this path."`
+	KeyFile      string `placeholder:"FILE" help:"Its key, likewise."`
 
 	inspect.Selector
 }
@@ -96,6 +96,8 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 		return r, &console.Problem{Saw: "no server is named", Do: "run lateral tier on HOST:PORT"}
 	case c.Action != "on" && len(c.Servers) > 0:
 		return r, &console.Problem{Saw: "only lateral tier on takes servers"}
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return r, &console.Problem{Saw: "--cert-file and --key-file go together", Do: "give both, or neither"}
 	case c.Action == "":
 		return backing.Request{Action: backing.Show}, nil
 	case c.Action == "off":
