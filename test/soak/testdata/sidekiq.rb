@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # sidekiq.rb USER PASSWORD: enqueues each line of its input, and answers "done" or "failed ERROR". Its workers print
-# "ran JOB", and "broken" when a connection ends during a fetch. It repeats no command, and ends with its input.
+# "ran JOB", and "broken" when a connection ends during a fetch. It enqueues no job twice, and ends with its input.
 require 'sidekiq/cli'
-require 'sidekiq/fetch'
 
 class Record
   include Sidekiq::Worker
@@ -13,15 +12,16 @@ class Record
   end
 end
 
+# redis-rb repeats a blocking command after its connection has ended, so Sidekiq itself never sees that.
 module ReportBrokenFetch
-  def retrieve_work
+  def call(command, &)
     super
   rescue Redis::ConnectionError
-    $stdout.write("broken\n")
+    $stdout.write("broken\n") if command.first == :brpop
     raise
   end
 end
-Sidekiq::BasicFetch.prepend(ReportBrokenFetch)
+Redis::Client.prepend(ReportBrokenFetch)
 
 $LOADED_FEATURES << __FILE__ # Sidekiq requires this file
 $stdout.sync = true
