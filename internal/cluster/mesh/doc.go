@@ -27,9 +27,9 @@
 // The port is shared, and the first bytes of a connection choose its protocol. Anything else is closed, counted and logged.
 //
 //	LTR1         the mesh, unencrypted
-//	16 03        the mesh inside TLS 1.3; there LTR# of lateral join is answered with the number of keys, in 8 bytes
+//	0x1603       the mesh inside TLS 1.3; there LTR# of lateral join is answered with the number of keys, in 8 bytes
 //	LTR?         the probe of lateral doctor --cluster; up to 256 KiB follow and are discarded
-//	ac ed 00 05  JCS; for JCS 3 and 4 after a length
+//	0xaced0005   JCS; for JCS 3 and 4 after a length
 //
 // The first frame on both sides is resume, which says how far the sender has read the other's
 // log. All other frames follow in any order.
