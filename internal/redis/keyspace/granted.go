@@ -16,5 +16,5 @@ func (s *Session) Grant(r *order.Request, k Key, most int) {
 	d.Grant(s.now, k.Name, most, func(expires int64, records []byte) { r.Grant(region, k.Name, expires, records) })
 }
 
-// Use counts as a read of the key for the choice of victims, if memory has it.
-func (k Key) Use() { k.Region.Get(k.Region.Now(), k.Name) }
+// Use counts as a read of the key for the choice of victims, if memory has it. It is no hit, since the primary counts that.
+func (k Key) Use() { k.Region.probe(k.Region.Now(), k.Name) }
