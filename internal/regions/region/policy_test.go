@@ -252,6 +252,7 @@ func TestSpool(t *testing.T) {
 	g.put("c", "3")
 	g.wantSent("", "put b=2", "put c=3")
 	g.settings.Auxiliaries[0].DiskUpdate = true
+	g.bind()
 	g.put("d", "4")
 	g.wantSent("", "put d=4", "put d=4")
 }
