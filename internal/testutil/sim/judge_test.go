@@ -45,7 +45,7 @@ func TestServiceIsJudged(t *testing.T) {
 	const s = time.Second
 	healthy, cutOff := &life{}, &life{}
 	cut := &episode{period: period{0, 10 * s}, troubles: []trouble{{pause: pauseForSilence, sick: []*life{cutOff}}}}
-	c := &cluster{ordered: orderedRun{episodes: []*episode{cut}}}
+	c := &cluster{p: &Plan{}, ordered: orderedRun{episodes: []*episode{cut}}}
 	for name, x := range map[string]struct {
 		call
 		right bool
