@@ -10,10 +10,11 @@ import (
 // A seat is the number of a session in the table.
 type seat int
 
+const noSeat seat = -1
+
 const (
-	noSeat     seat = -1
-	groupSeats      = 64
-	shards          = 256
+	groupSeats = 64
+	shards     = 256
 )
 
 func (s seat) bit() uint64 { return 1 << (s % groupSeats) }
