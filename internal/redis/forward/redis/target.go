@@ -81,6 +81,9 @@ func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]by
 func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
 		reply, err := p.order.Block(ctx, wait, order.RESP, request)
+		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
+			reply, err = p.order.Block(ctx, wait, order.RESP, request)
+		}
 		if errors.Is(err, order.ErrWithdrawn) {
 			return nil, forward.ErrNotRun
 		}
