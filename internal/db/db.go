@@ -71,8 +71,9 @@ type DB struct {
 	sweeps  atomic.Int32            // see Sweeping
 	partial partial
 
-	tiered     atomic.Bool  // Config.Tiered, until SetTiered changes it
-	wholeUntil atomic.Int64 // see LogWholeUntil
+	tiered      atomic.Bool                        // Config.Tiered, until SetTiered changes it
+	wholeUntil  atomic.Int64                       // see LogWholeUntil
+	lostEffects atomic.Pointer[func(*journal.Put)] // see PassLostEffects
 }
 
 // New returns the engine of a table.

@@ -99,6 +99,7 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		w.announce()
 		err = nil
 	case d.tiered.Load():
+		d.passLost(p)
 		w.dropPartial(p.Element.Stamp)
 		err = nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/store"
 )
 
@@ -20,6 +21,19 @@ func (d *DB) SetTiered(tiered bool) { d.tiered.Store(tiered) }
 func (d *DB) LogWholeUntil(end int64) { d.wholeUntil.Store(end) }
 
 func (w *Write) logsWhole() bool { return w.by.Now < w.db.wholeUntil.Load() }
+
+// PassLostEffects has keep called, until stop, with each effect of the log whose key this copy lacks. It runs under the
+// lock of the key, and has to copy the strings that it keeps.
+func (d *DB) PassLostEffects(keep func(*journal.Put)) (stop func()) {
+	d.lostEffects.Store(&keep)
+	return func() { d.lostEffects.CompareAndSwap(&keep, nil) }
+}
+
+func (d *DB) passLost(p *journal.Put) {
+	if keep := d.lostEffects.Load(); keep != nil {
+		(*keep)(new(*p)) // a copy, so that p does not escape
+	}
+}
 
 // QuietNote marks a put that changes nothing for clients. The reader of notes gives it QuietCaller, and Follow then tells
 // no watcher.

@@ -42,8 +42,6 @@ type engine interface {
 type reader interface {
 	// Asks reports whether Find can find a key that memory does not have.
 	Asks() bool
-	// TiersMayLack reports whether Find asks the primary, in place of this node's tiers.
-	TiersMayLack() bool
 	// Backing returns the remote tier that has all keys, or nil.
 	Backing() *backing.Database
 	// Find is the second half of a get, after a miss in memory.

@@ -389,6 +389,4 @@ func (x *exactEngine) housekeep(now time.Time) {
 
 func (x *exactEngine) ordering() *order.Order { return nil }
 
-func (x *exactEngine) TiersMayLack() bool { return false }
-
 func (x *exactEngine) Backing() *backing.Database { return nil }

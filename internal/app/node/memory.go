@@ -54,7 +54,8 @@ type memoryEngine struct {
 	tx          *db.Tx       // nil unless transactions write to db in place
 
 	backing      atomic.Pointer[backedRegion] // nil without such a tier
-	tierWatchers []func()                     // guarded by regions.mu
+	resumed      resumedWrite
+	tierWatchers []func() // guarded by regions.mu
 
 	protection atomic.Uint32 // a disk.Protection
 

@@ -12,7 +12,6 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
-	"lateral/internal/db/order/commands"
 	"lateral/internal/storage/changelog"
 )
 
@@ -63,7 +62,7 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
-	rep, err := commands.Write(ctx, m.order, requestCopy{m}, &c)
+	rep, err := m.write(ctx, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
 	}

@@ -122,6 +122,36 @@ func (v BackingView) State() (backed, whole bool) {
 	return b != nil, b != nil && b.stage != backing.Copying
 }
 
+// NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
+func (v BackingView) NeedsPrimary() bool { return v.m.needsPrimary() }
+
+// A Pin is that of package keyspace.
+type Pin = interface {
+	Fill(e cache.Element, found bool)
+	Release()
+}
+
+// Pin is that of backing.Database.
+func (v BackingView) Pin(key string) Pin {
+	b := v.m.Backing()
+	if b == nil {
+		return nil
+	}
+	pin := b.Pin(key)
+	if pin == nil {
+		return nil
+	}
+	return pin
+}
+
+// Pinned is that of backing.Database.
+func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
+	if b := v.m.Backing(); b != nil {
+		return b.Pinned(key)
+	}
+	return e, false, false
+}
+
 // Crowded is that of backing.Database.
 func (v BackingView) Crowded() bool {
 	b := v.m.Backing()

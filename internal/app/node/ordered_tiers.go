@@ -67,8 +67,8 @@ func (m *memoryEngine) awaitDisks(patience time.Duration) {
 	}
 }
 
-// TiersMayLack reports whether only the primary can answer for a key that memory lacks.
-func (m *memoryEngine) TiersMayLack() bool {
+// needsPrimary reports whether only the primary can answer for a key that memory lacks.
+func (m *memoryEngine) needsPrimary() bool {
 	if m.order == nil || !m.hasTiers() || !m.order.Follows() {
 		return false
 	}

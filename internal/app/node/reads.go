@@ -63,7 +63,7 @@ func (m *memoryEngine) find(ctx context.Context, key string, peers bool) (e cach
 	if !m.Asks() || m.removed(key) {
 		return e, false, nil
 	}
-	if peers && m.TiersMayLack() {
+	if peers && m.needsPrimary() {
 		return m.findAtPrimary(ctx, key)
 	}
 	for range maxFinds {

@@ -271,19 +271,23 @@ func (m *memoryEngine) written(ctx context.Context) error {
 	var errs []error
 	for _, t := range m.tiers {
 		if t.s.c.WriteThrough {
-			errs = append(errs, m.awaitTier(ctx, t, t.Flush))
+			errs = append(errs, m.explainUnwritten(t, t.flushInTime(ctx)))
 		}
 	}
 	if b := m.backing.Load(); b != nil {
-		errs = append(errs, m.awaitTier(ctx, b.tier, b.Written))
+		errs = append(errs, m.explainUnwritten(b.tier, b.Written(ctx)))
 	}
 	return errors.Join(errs...)
 }
 
-func (m *memoryEngine) awaitTier(ctx context.Context, t *regionTier, written func(context.Context) error) error {
+func (t *regionTier) flushInTime(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, t.s.c.GetTimeout)
 	defer cancel()
-	if err := written(ctx); err != nil {
+	return t.Flush(ctx)
+}
+
+func (m *memoryEngine) explainUnwritten(t *regionTier, err error) error {
+	if err != nil {
 		return fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", m.Name(), cache.ErrNotReplicated, t.name, err)
 	}
 	return nil

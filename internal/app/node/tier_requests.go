@@ -51,7 +51,7 @@ func (n *Node) serveTier(request *order.Request) {
 		return
 	}
 	var m *memoryEngine
-	if r.Action == backing.Sync {
+	if r.Action == backing.Sync || r.Action == backing.Confirm {
 		m = n.orderedEndpoint().orderedRegion(r.Region)
 	}
 	if m != nil && r.Whole && m.Backing() != nil {
@@ -76,7 +76,9 @@ func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEng
 	case backing.Show:
 		return nil
 	case backing.Sync:
-		return syncTier(ctx, m)
+		return syncTier(ctx, m, (*backing.Database).Sync)
+	case backing.Confirm:
+		return syncTier(ctx, m, (*backing.Database).Confirm)
 	}
 	select {
 	case n.tier.changes <- struct{}{}:
@@ -99,10 +101,10 @@ func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEng
 	return n.publishTier(ctx, state, next)
 }
 
-func syncTier(ctx context.Context, m *memoryEngine) error {
+func syncTier(ctx context.Context, m *memoryEngine, sync func(*backing.Database, context.Context) error) error {
 	if m != nil {
 		if b := m.Backing(); b != nil {
-			return b.Sync(ctx)
+			return sync(b, ctx)
 		}
 	}
 	return errTierChanged

@@ -31,6 +31,10 @@ type Database struct {
 	c     Config
 	table *store.Table
 	limit limit
+	pins  pins
+
+	unconfirmed unconfirmed
+	stopEffects func()
 
 	recording sync.Mutex                  // held to replace recorders
 	recorders atomic.Pointer[[]*recorder] // of the images that are being made; a list never changes
@@ -41,6 +45,9 @@ func New(c Config) *Database {
 	d := &Database{Tier: c.Tier, c: c, table: c.DB.Dataset().Table}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
+	d.unconfirmed.wake = make(chan struct{}, 1)
+	d.stopEffects = c.DB.PassLostEffects(d.unconfirmed.keepEffect)
+	d.pins.byKey = map[string]*Pin{}
 	return d
 }
 
@@ -48,7 +55,9 @@ func New(c Config) *Database {
 func (d *Database) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { d.Tier.Run(ctx) })
+	loops.Go(func() { d.confirm(ctx) })
 	d.keepLimit(ctx)
+	d.stopEffects()
 	loops.Wait()
 }
 
@@ -57,14 +66,22 @@ func (d *Database) Observe(op cache.Op, e cache.Element) {
 	if e.State == cache.Live {
 		d.limit.grow(counted(e.Key, e.Value.Size()))
 	}
+	d.pins.note(op, &e)
+	d.noteUnconfirmed(op, e)
 	for _, r := range *d.recorders.Load() {
 		r.note(op, e)
 	}
 }
 
-// Discard gives up the unwritten changes and the images under way, when this host no longer sees the changes of the keys.
+func removesMany(op cache.Op, key string) bool {
+	return op != cache.Put && (op != cache.Remove || cache.IsPrefix(key))
+}
+
+// Discard gives up the unwritten changes, the pins and the images under way, when this host no longer sees the changes of the keys.
 func (d *Database) Discard() {
 	d.Tier.Discard()
+	d.pins.drop()
+	d.unconfirmed.drop()
 	for _, r := range *d.recorders.Load() {
 		r.fail()
 	}
@@ -75,10 +92,14 @@ func (d *Database) Crowded() bool { return d.Tier.Crowded() || d.limit.overrun()
 
 // Written returns when the tier has the changes so far. It also holds up a writer that outruns the evictions.
 func (d *Database) Written(ctx context.Context) error {
-	if err := d.Flush(ctx); err != nil {
+	if err := d.FlushInTime(ctx); err != nil {
 		return err
 	}
-	d.limit.awaitRoom(ctx)
+	if d.limit.overrun() {
+		ctx, cancel := context.WithTimeout(ctx, d.Timeout())
+		defer cancel()
+		d.limit.awaitRoom(ctx)
+	}
 	return nil
 }
 
@@ -120,10 +141,12 @@ func (d *Database) eachHead(ctx context.Context, sized bool, visit func(*remote.
 const WholeFor = 2 * time.Second
 
 // AskSync returns when the tier has all changes that were answered before the call. It may be called on any host.
-func (d *Database) AskSync(ctx context.Context) error { return d.askSync(ctx, false) }
+func (d *Database) AskSync(ctx context.Context) error { return d.ask(ctx, Request{Action: Sync}) }
 
-func (d *Database) askSync(ctx context.Context, whole bool) error {
-	report, err := Ask(ctx, d.c.Order, Request{Action: Sync, Region: d.c.DB.Dataset().Name, Whole: whole})
+// ask sends the primary a request about this database.
+func (d *Database) ask(ctx context.Context, r Request) error {
+	r.Region = d.c.DB.Dataset().Name
+	report, err := Ask(ctx, d.c.Order, r)
 	if err == nil && report.Refusal != "" {
 		return errors.New(report.Refusal)
 	}

@@ -21,6 +21,15 @@
 // A host applies the setting some time after it has got it. It announces the result (order.Tier), and does not
 // subscribe to the log before that suits the primary.
 //
+// # Misses and takeovers
+//
+// The tier is written after the commit, so it may be behind the log, and only the primary reads it for a command. That
+// pins the keys, and reads them outside the gate (pins.go). A follower relays what its memory lacks. It keeps the changes
+// of the log until the primary confirms that the tier has them, and writes them if it takes over (unconfirmed.go).
+//
+// Those changes are in memory only. A write that the tier lacks has not been answered, and it may be lost, also a part of
+// its transaction, if the next primary has restarted or been refilled since.
+//
 // # Formats
 //
 // The setting, and the requests and replies of the service order.Tiers, are JSON: Setting, Request and Report.

@@ -62,7 +62,7 @@ func (d *Database) NewImage(ctx context.Context, to Spool) (*Image, error) {
 
 func (i *Image) readAll() error {
 	i.first = i.added
-	if err := i.d.askSync(i.ctx, false); err != nil {
+	if err := i.d.ask(i.ctx, Request{Action: Sync}); err != nil {
 		return err
 	}
 	return i.d.Walk(i.ctx, func(keys []string) error {
@@ -92,7 +92,7 @@ func (i *Image) Approach() error {
 			return err
 		}
 	}
-	if err := i.d.askSync(i.ctx, true); err != nil {
+	if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: true}); err != nil {
 		return err
 	}
 	i.recorder.beginValues()
@@ -124,7 +124,7 @@ func (i *Image) apply(c changes, logsWhole bool) (read []string, _ error) {
 		}
 	}
 	for keys := range slices.Chunk(read, page) {
-		if err := i.d.askSync(i.ctx, logsWhole); err != nil {
+		if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: logsWhole}); err != nil {
 			return nil, err
 		}
 		if err := i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, true) }); err != nil {

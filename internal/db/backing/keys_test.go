@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive/recall"
@@ -77,7 +78,7 @@ func TestPipelineNamesTheWritesThatTheTierLacks(t *testing.T) {
 // Each transaction moves an amount between two collections, of which the follower holds few.
 func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 	const accounts = 200
-	runInRealTime(t, func(r rig) {
+	run(t, cluster.Options{}, func(r rig) {
 		conn, bank := r.Client(1), r.Client(1)
 		conn.Run(everyType...)
 		conn.Run(numbered(accounts, "HSET account%d cash 0")...)
@@ -166,5 +167,21 @@ func TestLimitCoversTheTier(t *testing.T) {
 		}
 		conn.Run(numbered(fitting/2, "DEL page%d")...)
 		conn.Until("OK", "SET", "more", "v")
+	})
+}
+
+func TestSilentFollowerIsNoFaultOfTheTier(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		request := onRequest(r.server)
+		request.Server.GetTimeout = 500 * time.Millisecond
+		r.turn(request, backing.On)
+		first, second := r.Client(1), r.Client(1)
+		r.Partition(1, 2)
+		first.Send("SET", "a", "1")
+		time.Sleep(time.Second)
+		second.Expect("OK", "SET", "b", "1")
+		if reply := first.Receive(); reply != "OK" {
+			t.Errorf("the first write: %s", reply)
+		}
 	})
 }

@@ -66,7 +66,7 @@ func (r *recorder) note(op cache.Op, e cache.Element) {
 		return
 	}
 	key := strings.Clone(e.Key) // it may share its memory with the value
-	if op != cache.Put && (op != cache.Remove || cache.IsPrefix(key)) {
+	if removesMany(op, key) {
 		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
 		return
 	}

@@ -19,7 +19,8 @@ const (
 	Show    Action = "show"
 	TurnOn  Action = "on"
 	TurnOff Action = "off"
-	Sync    Action = "sync" // it is answered when the tier has all earlier changes of a region
+	Sync    Action = "sync"    // it is answered when Database.Sync has returned for a region
+	Confirm Action = "confirm" // the same for Database.Confirm
 )
 
 // A Request is that of the service order.Tiers.
@@ -32,7 +33,7 @@ type Request struct {
 	Replace bool   `json:"replace,omitempty"` // they are deleted
 	Force   bool   `json:"force,omitempty"`   // the server takes the place of the present one, although it lacks its keys
 
-	// Of Sync.
+	// Of Sync and Confirm.
 	Region string `json:"region,omitempty"`
 	Whole  bool   `json:"whole,omitempty"` // the log is to carry whole values for WholeFor
 }
@@ -43,7 +44,7 @@ func ParseRequest(text []byte) (r Request, err error) {
 		return r, err
 	}
 	switch {
-	case r.Action == Show, r.Action == TurnOff, r.Action == Sync:
+	case r.Action == Show, r.Action == TurnOff, r.Action == Sync, r.Action == Confirm:
 		return r, nil
 	case r.Action != TurnOn:
 		return r, fmt.Errorf("the action %.40q is unknown", r.Action)

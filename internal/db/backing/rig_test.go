@@ -15,7 +15,6 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
-	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/importer"
@@ -42,24 +41,6 @@ func small(_ int, config *lateral.Config) { config.MaxMemory = smallMemory }
 func run(t *testing.T, o cluster.Options, test func(r rig)) {
 	o.SimulatesTier, o.ConfigureNode = true, small
 	cluster.Run(t, o, func(c *cluster.Cluster) { test(rig{c, c.StartTier(tierHost)}) })
-}
-
-// removeTierDelay is for tests with clients that overlap. A command holds the gate while it reads the tier, and the
-// simulated clock stands still while another goroutine waits for that mutex.
-func (r rig) removeTierDelay() {
-	for host := range r.Nodes {
-		r.Net.SetDelay(cluster.Addr(host), cluster.Addr(tierHost), 0)
-		r.Net.SetDelay(cluster.Addr(tierHost), cluster.Addr(host), 0)
-	}
-}
-
-// runInRealTime is for tests that need both the delay and such clients.
-func runInRealTime(t *testing.T, test func(r rig)) {
-	lab.Long(t)
-	c := cluster.New(t, cluster.Options{SimulatesTier: true, ConfigureNode: small})
-	c.Boot(1)
-	c.Boot(2)
-	test(rig{c, c.StartTier(tierHost)})
 }
 
 func (r rig) ask(host int, request backing.Request) (report backing.Report) {

@@ -19,7 +19,6 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.Client(2).Run(everyType...)
 		r.Client(1).Run("SELECT 5", "SET far v")
-		r.removeTierDelay()
 		counter, queue := r.Client(1), r.Client(2)
 		stop := meanwhile(func(i int) {
 			counter.Expect(fmt.Sprint("#", i+1), "INCR", "n")
@@ -42,7 +41,6 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 		r.Client(1).Expect(total, "DBSIZE")
 
 		r.setMemory(largeMemory)
-		r.removeTierDelay()
 		counter, queue = r.Client(1), r.Client(2)
 		stop = meanwhile(func(i int) {
 			i += steps

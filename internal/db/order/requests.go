@@ -201,6 +201,7 @@ func (e *executor) reply(r *Request, s status, position uint64, reply []byte) {
 type job struct {
 	request   *Request
 	resume    *Request // see Postpone
+	call      func()   // see PostponeFor
 	withdraw  requestKey
 	abandon   Link // it has ended, and its parked requests with it
 	endOfTerm bool // all parked requests go to the next primary
@@ -339,6 +340,8 @@ func (e *executor) runJob(j *job) {
 		e.runRequest(j.request)
 	case j.resume != nil:
 		e.resume(j.resume)
+	case j.call != nil:
+		j.call()
 	case j.tick:
 		e.ticks.runJob()
 	case j.withdraw.id != 0:

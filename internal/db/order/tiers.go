@@ -51,3 +51,20 @@ func (r *roster) Tiers() map[string]Tier {
 	}
 	return tiers
 }
+
+// PostponeFor is Postpone for a wait outside the gate. Then around is called within a group, where resume calls the handler
+// again unless the request has been withdrawn or sent back.
+func (r *Request) PostponeFor(wait func(), around func(resume func())) {
+	r.Postpone()
+	e := r.executor
+	go func() {
+		wait()
+		e.queue.push(job{call: func() { around(func() { e.resume(r) }) }})
+	}()
+}
+
+// Repeat has the origin send a parked request again. It has had no effect, and its withdraw is not called.
+func (r *Request) Repeat() {
+	delete(r.executor.queue.parked, r.requestKey)
+	r.Defer()
+}

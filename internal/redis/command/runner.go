@@ -56,6 +56,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	writes := cmd.Flags&(Write|Script) == Write
 	r.Session.Writing = writes
 	r.Session.Transaction().NextCommand()
+	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
+		r.requireKeys(cmd, args)
+	}
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
@@ -71,6 +74,11 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if refusal := w.EndReply(); err == nil {
 		err = refusal
 	}
+	if r.Session.Missed() && !r.Session.InScript() { // it runs again, so nothing of it counts
+		w.Truncate(from)
+		r.Session.Hits, r.Session.Misses = hits, misses
+		return
+	}
 	if err != nil {
 		w.Truncate(from)
 		r.failCommand(cmd, w, args, err)
@@ -78,6 +86,13 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 			keyspace.TakeAcks(r.Session) // their failure would hide this one, and say that something was written
 		}
 	}
+}
+
+func (r *Runner) requireKeys(cmd *Command, args [][]byte) {
+	cmd.EachRead(args, func(key []byte) bool {
+		keyspace.Require(r.Session, key)
+		return true
+	})
 }
 
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {

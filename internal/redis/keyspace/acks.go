@@ -71,6 +71,10 @@ func (s *Session) EndRequest() {
 	if s.fetchedBytes > 0 || len(s.fetched) > 0 {
 		s.dropFetched()
 	}
+	s.changed = false
+	if s.fetch != nil && !s.Missed() {
+		s.fetch.endRequest()
+	}
 }
 
 func awaitAcks(s *Session) error {

@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 
+	"lateral/cache"
+	"lateral/internal/redis/wire"
 	"lateral/internal/storage/store"
 )
 
@@ -18,12 +20,24 @@ type Backing interface {
 	Watch(changed func())
 	// State reports whether the region has the tier, and whether that has been given all keys. Until then memory has.
 	State() (backed, whole bool)
+	// NeedsPrimary reports whether this host is a follower whose tiers, of any kind, may lack a key or a write.
+	NeedsPrimary() bool
+	// Pin precedes a read of a key. It returns nil without the tier, and on another host than the primary.
+	Pin(key string) Pin
+	// Pinned returns what a pin knows of a key. The element may have expired.
+	Pinned(key string) (e cache.Element, found, known bool)
 	// Crowded reports whether a writer has to wait for the tier before its next write.
 	Crowded() bool
 	// Count returns how many keys match.
 	Count(ctx context.Context, match func(key string) bool) (int, error)
 	// Scan returns about n keys, and a cursor of 45 bits, which is 0 at the end.
 	Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error)
+}
+
+// A Pin follows the changes of a key, from the result of a read on.
+type Pin = interface {
+	Fill(e cache.Element, found bool)
+	Release()
 }
 
 // Backed reports whether the region has such a tier at present.
@@ -66,10 +80,14 @@ func failRead(s *Session, r *Region, err error) {
 
 // failListing is failRead whatever has become of the tier.
 func failListing(s *Session, err error) {
-	if err != nil && !s.committing {
-		s.unread = fmt.Errorf("cannot read from the remote tier: %w", err)
-		s.Transaction().Refuse(s.unread)
+	if err == nil || s.committing || s.unread != nil {
+		return
 	}
+	if _, overLimit := err.(wire.LimitError); !overLimit && err != ErrLoading && err != ErrMissed {
+		err = fmt.Errorf("cannot read from the remote tier: %w", err)
+	}
+	s.unread = err
+	s.Transaction().Refuse(err)
 }
 
 // TakeReadError follows a command, and returns what replaces its reply.

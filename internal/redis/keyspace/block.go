@@ -60,6 +60,7 @@ type Waiter struct {
 
 	keys    []Key   // Read.Keys, resolved
 	regions Regions // that it reads or writes
+	pins    []Pin   // of those keys and the destination, beside a backing tier
 
 	// Another goroutine carries out the read, so it has a session and a reply of its own. They are used
 	// under the exclusive gate, and by the blocked client after served is closed.
@@ -82,6 +83,9 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	if !r.Blocks || s.atomic {
 		return false, nil
 	}
+	if s.unread != nil {
+		return false, s.unread
+	}
 	waiter := &Waiter{Read: r}
 	if s.tx != nil { // the member that forwarded the command waits, and repeats it
 		s.waiter = waiter
@@ -100,9 +104,12 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	}
 	if r.Destination != nil {
 		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
+		waiter.pinForWait(s.now, s.Key(r.Destination))
 	}
+	waiter.pinForWait(s.now, waiter.keys...)
+	EndBatch(s)
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected}
-	waiter.session.Origin = s.Origin
+	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
 	waiter.session.writes.ever = s.writes.ever
 	if r.takes() && waiter.regions.AnyOrdered() {
 		waiter.Term = s.Turn.held
@@ -190,8 +197,18 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		}
 		w.session.now = now
 		v := w.session.Lookup(key)
+		due := w.Due(&v.element, v.found)
+		if due && w.Destination != nil {
+			Require(w.session, w.Destination)
+		}
+		if w.session.Missed() { // it has blocked before the tier came, or on a follower
+			w.err = ErrMissed
+			k.waiters.remove(w)
+			w.finish()
+			continue
+		}
 		absent = !v.found
-		if !w.Due(&v.element, v.found) {
+		if !due {
 			continue
 		}
 		w.reply.BeginReply(!w.takes()) // then it can be repeated
@@ -282,6 +299,9 @@ func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	}
 	return w.reply.B, w.err
 }
+
+// Missed reports whether a read that was served has to be sent to the primary again.
+func (w *Waiter) Missed() bool { return w.err == ErrMissed }
 
 // Wanted is the size of the reply that lacked room.
 func (w *Waiter) Wanted() int { return w.reply.Wanted }

@@ -22,6 +22,8 @@
 //     A change of many members is computed outside the gate (large.go).
 //   - A tier (tiers.go). What memory lacks is fetched from disks, remote tiers or peers before the
 //     command starts. A key that has left memory or changed since is read from the tiers again.
+//   - A partial copy (partial.go), as beside a backing tier. A command that misses memory has no effect. It is relayed, or
+//     on the primary repeated when its keys have been read and pinned (fetch.go).
 //   - A transaction (transaction.go). MULTI and scripts write to a database in place, with an undo list. What they write
 //     to a cache region or beside a tier goes to a private view, the draft, and takes the paths above at their commit.
 //   - A Tx (tx.go). A command that was forwarded to the leader of an exact region runs in a
@@ -34,7 +36,8 @@
 //
 // Every command that touches data holds the gate: shared, or exclusively if it is atomic over several
 // keys. Nothing waits under the gate, except a write to a strict region within EXEC or a script, for
-// its lease at most, that second read of a tier, and a Scan by type that reads a disk. A session keeps
+// its lease at most, that second read of a tier, and a Scan by type that reads a disk. A transaction waits for a backing
+// tier only if it lists the keys or cannot start again, and then with a gate.Hold. A session keeps
 // the shared gate from one request to the next, until it calls Release or MayWait.
 //
 // A session reads the clock when it takes the gate (clock.go), and nothing expires or is evicted while

@@ -32,7 +32,7 @@ func (s *Session) InLoop() bool { return s.loop != nil }
 // the loop, so that no other client waits.
 func (s *Session) MayWait() {
 	s.Release()
-	s.loaded, s.absent = nil, nil
+	s.loaded = nil
 	if s.loop != nil {
 		s.loop.Detach()
 		s.loop = nil

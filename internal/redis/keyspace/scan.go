@@ -47,7 +47,7 @@ func (s *Session) Len() (n int) {
 	if !l.drafting() && !slices.ContainsFunc(d.Regions, (*Region).Backed) {
 		return d.Len()
 	}
-	s.outsideGate(func() {
+	s.listing(func() {
 		for _, r := range d.Regions {
 			n += l.count(r)
 		}
@@ -57,8 +57,15 @@ func (s *Session) Len() (n int) {
 
 // Keys returns the keys of the selected database that match, and that this node holds in memory or on disk.
 func (s *Session) Keys(match func(key string) bool) (keys []string) {
-	l := lister{s}
-	for _, r := range s.selected.db.Regions {
+	if !slices.ContainsFunc(s.selected.db.Regions, (*Region).Backed) {
+		return lister{s}.keys(match)
+	}
+	s.listing(func() { keys = lister{s}.keys(match) })
+	return keys
+}
+
+func (l lister) keys(match func(key string) bool) (keys []string) {
+	for _, r := range l.selected.db.Regions {
 		found := l.matching(r, func(name string) bool {
 			key, ok := l.visible(r, name)
 			return ok && match(key)
@@ -102,7 +109,7 @@ func (s *Session) Scan(cursor uint64, count int, kind string, match func(key str
 	if count <= ManyKeys && !slices.ContainsFunc(s.selected.db.Regions, (*Region).mayHaveDisk) {
 		return lister{s}.scan(cursor, count, kind, match)
 	}
-	s.outsideGate(func() { keys, next = lister{s}.scan(cursor, count, kind, match) })
+	s.listing(func() { keys, next = lister{s}.scan(cursor, count, kind, match) })
 	return keys, next
 }
 
@@ -224,7 +231,7 @@ func (l lister) randomKeyOf(r *Region) (key string, found bool) {
 		return keys[rand.IntN(len(keys))], true
 	}
 	// Nearly all keys have expired, are on disk, or are another database's.
-	l.outsideGate(func() { key, found = l.firstKeyOf(r) })
+	l.listing(func() { key, found = l.firstKeyOf(r) })
 	return key, found
 }
 

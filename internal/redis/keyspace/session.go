@@ -34,6 +34,8 @@ type Session struct {
 	Preempt time.Duration
 	// Reserves says that the owner repeats a command that is Short.
 	Reserves bool
+	// Repeated says that the owner repeats or relays a request that has Missed.
+	Repeated bool
 
 	space    *Keyspace
 	ctx      context.Context
@@ -65,10 +67,12 @@ type Session struct {
 	waiter       *Waiter         // registered by Block, and not yet taken
 	fetched      map[Key]reading // from tiers and peers; an entry goes when its key is written
 	fetchedBytes int             // of the values in fetched
-	absent       map[Key]uint64  // the generations of the keys that Prefetch has not found; until the session waits
+	changed      bool            // it has written beside a tier, and so cannot run again
+	miss         Miss            // see TakeMiss
 	unread       error           // see TakeReadError
 
 	writes writes
+	fetch  *Fetch // of the current batch; nil until that misses a key
 
 	// Reused, so that frequent commands do not allocate.
 	sampler      sampler
@@ -177,7 +181,7 @@ func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 }
 
 // BeginBatch is called before the requests that have arrived together.
-func (s *Session) BeginBatch() { s.loaded, s.absent = nil, nil }
+func (s *Session) BeginBatch() { s.loaded = nil }
 
 // KnownLoaded reports whether CheckLoaded has succeeded for the selected database since the batch
 // began or the session waited. So a pipeline pays for one check.

@@ -7,7 +7,6 @@ import (
 	"errors"
 
 	"lateral/cache"
-	"lateral/internal/redis/wire"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/collection"
 )
@@ -38,18 +37,32 @@ func (r reading) value(in *Region, now int64) Value {
 	return v
 }
 
+// at returns what has become of an earlier reading by now, if only time has passed.
+func (r reading) at(now int64) reading {
+	e := &r.element
+	ended := e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), now, now)
+	if ended || !collection.DropExpired(e, now) {
+		return reading{generation: r.generation}
+	}
+	return r
+}
+
 // MayFetch reports whether Fetch can have anything to do in the selected database.
 func (s *Session) MayFetch() bool { return s.selected.db.Base.asks.Load() || len(s.space.prefixes) > 0 }
 
 // Fetch reads a key that memory lacks from disks, remote tiers or peers, if the region's settings
 // allow it, and keeps it until Finish. It is called before a command, which holds the gate and should
-// not wait. After an error, all that was fetched is dropped.
+// not wait. After an error, all that was fetched is dropped. In a partial copy it only notes a Miss.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
 	if !k.Region.asks.Load() {
 		return nil
 	}
-	if _, found := k.Region.probe(k.Region.Now(), k.Name); found || isKnownAbsent(s, k) {
+	if k.inMemory(k.Region.Now()) {
+		return nil
+	}
+	if k.Region.isPartial() {
+		Expect(s, k)
 		return nil
 	}
 	s.MayWait()
@@ -69,7 +82,7 @@ func (s *Session) Fetch(key []byte) error {
 	s.fetchedBytes += fetched.element.Value.Size()
 	if limit := s.space.config.FetchLimit(); s.fetchedBytes > limit {
 		s.dropFetched()
-		return wire.OverLimit("what this reads from other hosts has more than %d MiB: ask for less at once", limit>>20)
+		return overFetchLimit(limit)
 	}
 	return nil
 }
@@ -111,25 +124,28 @@ func lookupTiered(s *Session, k Key) Value {
 	return v
 }
 
-// readTiered reads a key from memory, from what Fetch has brought if that is still current, or else
-// from the tiers. It keeps the gate meanwhile.
+// readTiered reads a key from memory, from what has been fetched if that is still current, or else from the tiers.
 func readTiered(s *Session, k Key) (r reading) {
-	r.generation = k.Region.tiers.Generation(k.Name)
+	generation := k.Region.tiers.Generation(k.Name)
 	r.found = k.find(s, &r.element)
-	if r.found || isKnownAbsent(s, k) {
-		return r
-	}
-	fetched := s.fetched[k]
-	if fetched.generation == r.generation {
-		e := &fetched.element
-		if e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), s.now, s.now) { // it has ended since
-			return r
+	switch {
+	case r.found:
+	case k.Region.isPartial():
+		var known bool
+		r, known = k.besideMemory(s.now)
+		if !known {
+			r = readLacking(s, k)
 		}
-		if !collection.DropExpired(e, s.now) {
-			return r
-		}
-		return fetched
+	case s.fetched[k].generation == generation:
+		r = s.fetched[k].at(s.now)
+	default:
+		r = searchUnderGate(s, k)
 	}
+	r.generation = generation
+	return r
+}
+
+func searchUnderGate(s *Session, k Key) reading {
 	if s.loop != nil {
 		s.loop.Detach()
 		s.loop = nil
@@ -138,12 +154,21 @@ func readTiered(s *Session, k Key) (r reading) {
 }
 
 // tieredVersionOf is versionOf in a region with tiers.
-func tieredVersionOf(ctx context.Context, k Key, origin cache.Origin) (v version) {
+func tieredVersionOf(k Key) (v version) {
 	if k.Region.invalidated {
 		v.removals = k.Region.Removals(k.Name)
 	}
-	r := search(ctx, k.Clone(), origin)
-	if !r.found {
+	var r reading
+	known := true
+	if k.Region.isPartial() {
+		r, known = k.inHand(k.Region.Now())
+	} else {
+		r = search(context.Background(), k.Clone(), withoutPeers) // a tier has its own time limit
+	}
+	switch {
+	case !known:
+		return unknownVersion
+	case !r.found:
 		return v
 	}
 	return version{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}

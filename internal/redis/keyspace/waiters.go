@@ -40,6 +40,10 @@ func (ws *waiters) add(w *Waiter) {
 }
 
 func (ws *waiters) remove(w *Waiter) {
+	for _, pin := range w.pins {
+		pin.Release()
+	}
+	w.pins = nil
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.count.Add(-1)

@@ -3,7 +3,6 @@
 package keyspace
 
 import (
-	"context"
 	"iter"
 
 	"lateral/cache"
@@ -33,9 +32,12 @@ type version struct {
 	removals uint64      // of a key that was absent, in an invalidated region
 }
 
+// unknownVersion is that of no key, and counts as a change.
+var unknownVersion = version{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
+
 func versionOf(k Key) (v version) {
 	if k.Region.tiered.Load() {
-		return tieredVersionOf(context.Background(), k, withoutPeers) // a tier has its own time limit
+		return tieredVersionOf(k)
 	}
 	var removals uint64
 	if k.Region.invalidated {
@@ -66,17 +68,21 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
 	}
 	for _, key := range keys {
-		k := s.Key(key)
-		switch {
-		case l.Has(k):
-		case k.Region.Ordered && k.Evicted() && s.Turn.order.Follows() && s.mayLeaveGate(): // the primary may have to be asked
-			s.Turn.Leave()
-			s.outsideGate(func() { l.set(k, tieredVersionOf(s.ctx, k, cache.Application)) })
-		default:
+		Expect(s, s.Key(key))
+	}
+	for _, key := range keys {
+		if k := s.Key(key); !l.Has(k) && !s.Missed() {
 			l.set(k, versionOf(k))
 		}
 	}
 	return nil
+}
+
+// Expect is the function of that name for all watched keys.
+func (l *Watchlist) Expect(s *Session) {
+	for k := range l.keys {
+		Expect(s, k)
+	}
 }
 
 func (l *Watchlist) set(k Key, v version) {
@@ -105,10 +111,7 @@ func (l *Watchlist) Has(k Key) bool {
 func (l *Watchlist) Set(k Key, stamp cache.Stamp) { l.set(k, version{stamp: stamp}) }
 
 // Fail watches a key after its version could not be read, so that it counts as changed.
-func (l *Watchlist) Fail(k Key) {
-	none := cache.Stamp{Time: 1} // no key has this version
-	l.set(k, version{stamp: none, portable: none})
-}
+func (l *Watchlist) Fail(k Key) { l.set(k, unknownVersion) }
 
 // All yields the keys and their stamps, in no order.
 func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
@@ -124,7 +127,7 @@ func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
 // Changed reports whether a watched key has changed.
 func (l *Watchlist) Changed() bool {
 	for k, v := range l.keys {
-		if versionOf(k) != v {
+		if v == unknownVersion || versionOf(k) != v {
 			return true
 		}
 	}
@@ -192,5 +195,5 @@ func (k *Keyspace) ReadVersion(in *valuecodec.Reader) (key Key, changed bool) {
 	if !stamp.IsZero() && key.Region.HasCommonVersions() {
 		return key, here.stamp != stamp
 	}
-	return key, here.portable != portable
+	return key, here == unknownVersion || here.portable != portable
 }

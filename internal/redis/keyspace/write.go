@@ -42,6 +42,7 @@ func (s *Session) do(k Key, cmd cache.Command) (reply cache.Reply, err error) {
 	} else {
 		reply, err = s.doInStore(k, &cmd)
 	}
+	s.changed = s.changed || (!inPlace && !reply.Conflict && !s.atomic)
 	if reply.Conflict && s.guard != nil {
 		return reply, errRestart
 	}

@@ -121,6 +121,8 @@ func (c *client) awaitRead(w *keyspace.Waiter, args [][]byte) (moved bool) {
 	release()
 	resume()
 	switch {
+	case served && w.Missed():
+		return true
 	case served:
 		c.answerServed(w)
 	case cause == errTermEnded:

@@ -53,8 +53,6 @@ type Config struct {
 	Barrier       func(context.Context) error
 	// Failover is lateral.Node.Failover. It may be nil.
 	Failover func(ctx context.Context, host string) (cache.HostStatus, error)
-	// TiersMayLack reports whether only the primary can answer for a key that a region's memory lacks. It may be nil.
-	TiersMayLack func(region string) bool
 	// Tier answers the requests of lateral tier. It may be nil.
 	Tier func(ctx context.Context, request []byte) (reply []byte, err error)
 	// Backing returns the remote tier that may have all keys of a region, or nil. It is required if a tier may be turned on.

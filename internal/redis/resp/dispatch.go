@@ -168,8 +168,22 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 	if c.peers.forwarded && !c.session.Turn.Held() { // a message or a subscription must not overtake those
 		c.peers.await(c)
 	}
+	c.session.Repeated = true
+	c.attempt(cmd, args)
+	c.session.Repeated = false
+	if c.session.Missed() {
+		c.partial.repeat(cmd, args)
+	}
+}
+
+// attempt has written nothing if the request has missed a key.
+func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	if err := c.fetch(cmd, args); err != nil {
+		keyspace.TakeMiss(c.session)
 		c.fail(err)
+		return
+	}
+	if c.session.Missed() {
 		return
 	}
 	if cmd.IsSlow(args) {
@@ -180,14 +194,14 @@ func (c *client) carryOut(cmd *command.Command, args [][]byte) {
 	c.session.TakeShortage()
 	c.session.Reserves = true
 	from := c.run(cmd, args)
-	c.session.Reserves = false
+	c.session.Reserves, c.session.Repeated = false, false
 	if held.kind != heldRead {
 		held.span = c.session.Turn.EndSpan()
 	}
-	if c.session.Short() {
+	if c.session.Short() || c.session.Missed() {
 		c.out.Truncate(from)
 		c.session.Finish() // it has written nothing that could fail
-		c.short = true
+		c.short = !c.session.Missed()
 		return
 	}
 	if !cmd.Has(command.NoQueue) {

@@ -193,7 +193,7 @@ func (c *client) runRestartable(cmd *command.Command, args [][]byte) (from int) 
 		c.runner.Run(cmd, &c.out, args)
 		c.session.Preempt = 0
 		why := c.session.Transaction().TakeCancellation()
-		if why == nil {
+		if why == nil || c.session.Missed() {
 			return from
 		}
 		c.out.Truncate(from)

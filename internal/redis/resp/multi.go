@@ -147,10 +147,14 @@ func runExec(c *client, _ [][]byte) error {
 	// Nothing may wait under the gate, so all keys are fetched first.
 	err := command.Preview(c.session, tx.queued, func(q command.Request) error { return c.fetch(q.Command, q.Args) })
 	if err != nil {
+		keyspace.TakeMiss(c.session)
 		return err
 	}
-	err = tx.run(c)
-	if c.session.Transaction().Cancelled() || c.session.Short() { // it runs again
+	tx.watched.Expect(c.session)
+	if !c.session.Missed() {
+		err = tx.run(c)
+	}
+	if c.session.Transaction().Cancelled() || c.session.Short() || c.session.Missed() { // it runs again
 		c.tx = tx
 		return nil
 	}
@@ -161,6 +165,7 @@ func runExec(c *client, _ [][]byte) error {
 // run carries out the queued commands.
 func (tx *transaction) run(c *client) error {
 	return c.runner.Exec(&c.out, tx.queued, func() error {
+		tx.watched.Expect(c.session)
 		if tx.watched.Changed() {
 			for key := range tx.watched.All() {
 				c.session.Turn.NoteRead(key)

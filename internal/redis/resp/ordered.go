@@ -47,8 +47,8 @@ func (c *client) placeOf(cmd *command.Command, args [][]byte) redis.Place {
 // tryOrdered takes a request that has passed the checks, if it needs the primary.
 func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 	place := c.placeOf(cmd, args)
-	if place == redis.Anywhere && c.session.MayFetch() && c.partial.lacksKeys(cmd, args) {
-		place = redis.OnPrimary
+	if place == redis.Anywhere && c.partial.lacksKeys(cmd, args) {
+		place = c.partial.placeOfRelayed(cmd, args)
 	}
 	if place == redis.Anywhere && c.server.isLight() {
 		return c.partial.readHeld(cmd, args) || c.relay.try(cmd, args)
@@ -80,6 +80,8 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		c.route(cmd, args, refusal)
 	case isPrimary:
 		c.carryOut(cmd, args)
+	case cmd.Has(command.Watches):
+		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
 	case place == redis.Bound:
 		c.sendBound(cmd, args)
 	default:

@@ -61,7 +61,7 @@ func TestBackingTierNamesItsLimit(t *testing.T) {
 	follower := backedSite(t, redistest.Start(t)).client(1, "0")
 	item := strings.Repeat("x", 33<<20)
 	for _, request := range [][]string{{"SETRANGE", "k", "70000000", "x"}, {"RPUSH", "k", item, item}} {
-		if reply := follower.Do(request...); !strings.Contains(reply, "64 MiB in a region with a disk or remote tier") {
+		if reply := follower.Do(request...); !strings.Contains(reply, "64 MiB with a disk or remote tier") {
 			t.Errorf("%s: %s", request[0], reply)
 		}
 	}

@@ -16,29 +16,51 @@ import (
 type partialPath struct {
 	*client
 	grants []*order.Grant // of the current read
+	missed bool           // the current request has found that it needs the primary
 }
 
 func (s *Server) isLight() bool { return s.config.Order != nil && s.config.Order.IsLight() }
 
-// lacksKeys reports whether a read may need a key that a follower's tiers lack, or have in an older version.
+// lacksKeys reports whether a follower with tiers relays a request that writes nothing. One that it does not relay may
+// still miss a key, and then comes here again.
 func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
-	mayLack := func(r *keyspace.Region) bool {
-		ask := c.server.config.TiersMayLack
-		return r.Ordered && r.Asks() && ask != nil && ask(r.Name())
+	if c.missed {
+		return true
+	}
+	if !c.session.MayFetch() || !c.needsData(cmd) {
+		return false
 	}
 	_, blocks := c.sender.WaitOf(cmd, args)
-	switch {
-	case !c.needsData(cmd), blocks, c.track.on: // these depend on the changes of this member's copy
-		return false
-	case cmd.Has(command.Executes | command.Script | command.Indirect):
-		return slices.ContainsFunc(c.regionsOf(cmd, args), mayLack) && c.relay.suits(cmd, args)
+	if blocks || cmd.Has(command.Executes) { // it could not start again
+		return slices.ContainsFunc(c.regionsOf(cmd, args), (*keyspace.Region).NeedsPrimary)
 	}
 	for arg := range cmd.Keys.In(args) {
-		if k := c.session.Key(arg); k.Evicted() && mayLack(k.Region) {
-			return c.relay.suits(cmd, args)
+		if k := c.session.Key(arg); k.Evicted() && k.Region.NeedsPrimary() {
+			return true
 		}
 	}
 	return false
+}
+
+// placeOfRelayed returns how such a request goes to the primary. This copy cannot report every change of a key that it
+// lacks, so a client that may cache the reply needs the versions that a bound request brings.
+func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
+	bound := c.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
+	if _, blocks := c.sender.WaitOf(cmd, args); blocks { // its reply is never cached
+		bound = !c.server.config.Order.PrimaryParksReads()
+	}
+	if bound || !c.relay.suits(cmd, args) {
+		return redis.Bound
+	}
+	return redis.OnPrimary
+}
+
+// repeat provides what a request has missed, and routes it again.
+func (c *partialPath) repeat(cmd *command.Command, args [][]byte) {
+	c.missed = keyspace.TakeMiss(c.session) == keyspace.MissedRelay
+	keyspace.FetchWanted(c.session)
+	c.route(cmd, args, nil)
+	c.missed = false
 }
 
 // readHeld answers a read on a light host. After false it has written nothing.

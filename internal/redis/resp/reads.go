@@ -3,9 +3,11 @@
 package resp
 
 import (
+	"cmp"
 	"math"
 
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -59,7 +61,7 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 		c.out.Truncate(from)
 		c.session.Hits, c.session.Misses = hits, misses
 	}
-	if overtaken && !c.session.Short() {
+	if overtaken && !c.session.Short() && !c.session.Missed() {
 		c.runExclusively(cmd, args)
 	}
 	c.mostRead, c.out.Streams = 0, false
@@ -81,7 +83,9 @@ func (s *Server) mostRead(cmd *command.Command) int {
 func (c *client) streamString(key []byte) {
 	v := c.session.Get(key)
 	text, err := v.Text()
+	err = cmp.Or(keyspace.TakeReadError(c.session), err)
 	switch {
+	case c.session.Missed():
 	case err != nil:
 		c.fail(err)
 	case !v.Found():

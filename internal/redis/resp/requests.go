@@ -132,6 +132,7 @@ func (c *client) runBatch() (more bool) {
 		c.runRequest(b.pending[0])
 	}
 	b.pending = nil
+	keyspace.EndBatch(c.session)
 	joinsNext := more && err == nil && !c.closing && c.pendingForPrimary() // arguments stay until the next read
 	if c.sender.Pending() && !joinsNext {
 		c.settleForwarded(!more && err == nil)
@@ -219,8 +220,9 @@ func (c *client) readBatch() (more bool, err error) {
 	if len(b.keys) > 1 { // for one key there is nothing to overlap
 		c.session.Database().Base.Warm(b.keys)
 	}
-	if c.authenticated && keyspace.MayPrefetch(c.session) {
-		keyspace.Prefetch(c.session, b.readKeys)
+	if c.authenticated && len(b.all) > 1 && keyspace.MayReadAhead(c.session) {
+		keyspace.WantAhead(c.session, b.readKeys)
+		keyspace.FetchWanted(c.session)
 	}
 	return more, err
 }

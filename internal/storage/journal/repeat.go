@@ -149,6 +149,16 @@ func (d *Dataset) replayPaced(members *collection.Collection, operations string)
 	return members.ReplayPaced(operations, d.Table.Budget().Brake)
 }
 
+// Onto returns what an effect makes of an element outside a table. It fails unless it builds on that version.
+func (p *Put) Onto(base *cache.Element) (e cache.Element, err error) {
+	if base.Attr == nil || base.State != cache.Live || base.Stamp != p.Base() {
+		return e, ErrNoBase
+	}
+	e = p.Element
+	e.Value, err = p.result(base, new(string))
+	return e, err
+}
+
 // result returns the value that the put makes of its base, which is zero if it has none.
 func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
 	switch v := p.Element.Value; {

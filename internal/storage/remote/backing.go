@@ -33,6 +33,7 @@ type Owner interface {
 type backing struct {
 	compared  context.Context // the last term in which all of memory was compared with the server
 	discarded uint64          // up to which change the queue was given up
+	awaiting  bool            // the batch waits for its commit
 	released  bool            // see Release
 	lastWrite time.Time       // that the server has accepted
 
@@ -54,7 +55,7 @@ func (t *Tier) CheckWrite(op cache.Op, key string) error {
 		return fmt.Errorf("%w: the remote tier keeps the removals of %d prefixes, groups and tags until the region is cleared", cache.ErrTooLarge, maxFloors/2)
 	}
 	pending := t.queue.size()+t.writing.size() > 0
-	stalled := pending && t.s.c.Now().Sub(t.oldest) >= t.s.c.Timeout
+	stalled := t.stalledLocked()
 	refused := t.s.refused.Load()
 	switch {
 	case t.bytes >= t.s.c.MaxQueuedBytes, len(t.queue.notes) >= t.s.c.MaxQueued:
@@ -70,6 +71,13 @@ func (t *Tier) CheckWrite(op cache.Op, key string) error {
 		return ErrDown
 	}
 	return nil
+}
+
+// stalledLocked reports whether a change has waited for the server for longer than the time limit. The wait for a commit
+// does not count, since a silent follower would otherwise fail the writes.
+func (t *Tier) stalledLocked() bool {
+	pending := t.queue.size()+t.writing.size() > 0
+	return pending && !t.backing.awaiting && t.s.c.Now().Sub(t.oldest) >= t.s.c.Timeout
 }
 
 // Crowded reports whether a writer has to wait for the server before its next write, so that the queue refuses none.
@@ -160,29 +168,55 @@ func (t *Tier) Sync(ctx context.Context) error {
 		case down && time.Since(since) > t.s.c.Silent:
 			return ErrDown
 		}
-		if err := t.flushInTime(ctx); err != nil { // the comparison would wait for the same
+		if err := t.FlushInTime(ctx); err != nil { // the comparison would wait for the same
 			return err
 		}
 		sleep.Wake(t.checks)
 		sleep.For(ctx, poll)
 	}
-	return t.flushInTime(ctx)
+	return t.FlushInTime(ctx)
 }
 
-func (t *Tier) flushInTime(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, t.s.c.Timeout, ErrDown)
-	defer cancel()
-	return t.Flush(ctx)
+// FlushInTime is Flush until the server has been stalled for the time limit of a read.
+func (t *Tier) FlushInTime(ctx context.Context) error {
+	t.mu.Lock()
+	seq, done := t.seq, t.done
+	t.mu.Unlock()
+	for limit := t.s.c.Timeout; ; limit = t.s.c.Timeout / 8 {
+		attempt, cancel := context.WithTimeoutCause(ctx, limit, ErrDown)
+		err := t.flushUpTo(attempt, seq, done)
+		cancel()
+		if !errors.Is(err, ErrDown) || t.stalled() {
+			return err
+		}
+	}
 }
+
+func (t *Tier) stalled() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.stalledLocked()
+}
+
+// Timeout is that limit.
+func (t *Tier) Timeout() time.Duration { return t.s.c.Timeout }
 
 // awaitCommit reports whether the batch may be written: the server must have nothing that the next primary lacks.
 func (t *Tier) awaitCommit(ctx context.Context) bool {
 	if !t.Backs() {
 		return true
 	}
+	t.mu.Lock()
+	t.backing.awaiting = true
+	t.mu.Unlock()
+	began := t.s.c.Now()
 	err := t.c.Owner.AwaitCommit(ctx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.backing.awaiting = false
+	if err == nil {
+		t.oldest = t.oldest.Add(t.s.c.Now().Sub(began))
+	}
 	return err == nil && t.writing.seq > t.backing.discarded
 }
 

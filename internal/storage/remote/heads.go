@@ -52,6 +52,7 @@ func (t *Tier) Heads(ctx context.Context, keys []string, sized bool) ([]Head, er
 }
 
 func (t *Tier) learnFloorsInTime(ctx context.Context) error {
+	t.s.awaitTried(ctx)
 	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
 	defer cancel()
 	return t.learnFloors(ctx)

@@ -261,6 +261,13 @@ func (t *Tier) settleLocked(seq uint64) {
 func (t *Tier) Flush(ctx context.Context) error {
 	t.mu.Lock()
 	seq, done := t.seq, t.done
+	t.mu.Unlock()
+	return t.flushUpTo(ctx, seq, done)
+}
+
+// flushUpTo is given the values of the fields with these names, from when the wait began.
+func (t *Tier) flushUpTo(ctx context.Context, seq, done uint64) error {
+	t.mu.Lock()
 	for t.done < seq {
 		settled := t.settled
 		t.mu.Unlock()

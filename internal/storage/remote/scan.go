@@ -26,6 +26,7 @@ const (
 // Scan returns about n live keys of the server, and the next cursor, which is 0 at the end. A cursor has 45 bits,
 // and is valid on every node. A key may come twice. The first page also has the keys that wait in the queue.
 func (t *Tier) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {
+	t.s.awaitTried(ctx)
 	masters := t.s.trackedMasters()
 	if len(masters) == 0 {
 		return nil, 0, ErrDown

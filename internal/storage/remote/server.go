@@ -86,6 +86,7 @@ func (c *Config) fill() {
 type Server struct {
 	c      Config
 	wake   chan struct{}
+	tried  chan struct{} // is closed when the first attempt to reach all masters has ended
 	client atomic.Pointer[valkey.Client]
 	down   atomic.Pointer[time.Time] // since when invalidations may be missing; nil: none are
 	losses atomic.Uint64
@@ -114,7 +115,7 @@ const notYet = "not connected yet"
 // Open returns a Server. Run connects it.
 func Open(c Config) *Server {
 	c.fill()
-	s := &Server{c: c, wake: make(chan struct{}, 1), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
+	s := &Server{c: c, wake: make(chan struct{}, 1), tried: make(chan struct{}), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
 	now := time.Now()
 	s.down.Store(&now)
 	return s
@@ -263,7 +264,28 @@ func (s *Server) settle(masters []string) {
 	if s.why != "" {
 		s.c.Log.Info("remote tier: all masters tracked", "servers", strings.Join(masters, ","), "missing_for", time.Since(*since).Round(time.Millisecond))
 	}
-	s.why = ""
+	s.noteLocked("")
+}
+
+// noteLocked changes why.
+func (s *Server) noteLocked(why string) {
+	if s.why == notYet {
+		close(s.tried)
+	}
+	s.why = why
+}
+
+// awaitTried keeps the first reads of a backing tier from failing, after a start or lateral tier on.
+func (s *Server) awaitTried(ctx context.Context) {
+	if !s.c.Backing || s.tracking() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.c.Timeout)
+	defer cancel()
+	select {
+	case <-s.tried:
+	case <-ctx.Done():
+	}
 }
 
 // lost is called when invalidations may have been missed, or will be.
@@ -279,7 +301,7 @@ func (s *Server) lost() {
 func (s *Server) say(err error) {
 	s.mu.Lock()
 	news := s.why != err.Error()
-	s.why = err.Error()
+	s.noteLocked(err.Error())
 	s.mu.Unlock()
 	if news {
 		s.c.Log.Warn("remote tier: invalidations may be missing", "servers", strings.Join(s.c.Addrs, ","), "error", err)

@@ -125,6 +125,7 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 	if queued && (t.Backs() || !hasMembers(&own)) {
 		return t.judge(own)
 	}
+	t.s.awaitTried(ctx)
 	if err := t.awaitWriteBack(ctx); err != nil {
 		return cache.Element{}, false, err
 	}

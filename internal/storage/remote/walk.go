@@ -50,6 +50,7 @@ func (t *Tier) pendingKeys() []string {
 
 // walk passes on the keys that begin with a prefix, without that.
 func (s *Server) walk(ctx context.Context, prefix string, page func(keys []string) error) error {
+	s.awaitTried(ctx)
 	losses, masters := s.Losses(), s.trackedMasters()
 	if !s.tracking() {
 		return ErrDown

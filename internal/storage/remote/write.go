@@ -29,6 +29,7 @@ const (
 // writes writes the queue until ctx ends.
 func (t *Tier) writes(ctx context.Context) {
 	pause := retry
+	t.s.awaitTried(ctx)
 	for ctx.Err() == nil {
 		if !t.take() {
 			select {

@@ -129,7 +129,6 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 		Directives: inner.Directives(), Report: inner.ReportSettings, Archive: new(inner.ArchiveHost()), Tier: inner.AskTier,
 
 		Exact:        func(name string) *exact.Region { return region(name).Exact() },
-		TiersMayLack: func(name string) bool { return region(name).TiersMayLack() },
 		MeanLifetime: func(name string) time.Duration { return region(name).MeanLifetime() },
 		RegionStatus: func(name string) cache.RegionStatus { return region(name).Status() },
 		Backing: func(name string) keyspace.Backing {

@@ -29,6 +29,8 @@ type Region interface {
 	AwaitWrites(ctx context.Context) error
 	// Generation is that of cache.Command.SeenGeneration.
 	Generation(key string) uint64
+	// Prepare precedes a forwarded write. It postpones one that would wait for a tier under the gate.
+	Prepare(request *order.Request, c *cache.Command) (postponed bool, err error)
 	// Read answers a read as it would for a caller on this member.
 	Read(ctx context.Context, c cache.Command) (cache.Reply, error)
 	// DoHere carries out a command on the copy, and waits for no other member.
@@ -87,11 +89,15 @@ func run(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
 	return cache.Reply{Found: err == nil, Element: got.Element, Stamp: got.Element.Stamp}, err
 }
 
+// Depends reports whether the outcome of a write depends on what its key holds.
+func Depends(c *cache.Command) bool {
+	return c.Seen != nil || c.Op == cache.Expire || c.Op == cache.Take || c.Op == cache.PutIfAbsent
+}
+
 // doWithTiers tests the condition of a write against the tiers too, since a key that its caller has seen in memory
 // may be in a tier here.
 func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, error) {
-	depends := c.Seen != nil || c.Op == cache.Expire
-	if !depends || c.SeenGeneration != 0 || r.Generation(c.Key) == 0 {
+	if !Depends(&c) || c.SeenGeneration != 0 || r.Generation(c.Key) == 0 {
 		return r.DoHere(ctx, c)
 	}
 	for ctx.Err() == nil {
@@ -104,6 +110,8 @@ func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, e
 			return cache.Reply{}, err
 		case c.Seen != nil && *c.Seen != e.Stamp:
 			return cache.Reply{Conflict: true, Found: got.Found, Element: *e, Stamp: e.Stamp}, nil
+		case c.Op == cache.PutIfAbsent && got.Found:
+			return cache.Reply{Found: true, Element: *e, Stamp: e.Stamp}, nil
 		case c.Op == cache.Expire:
 			write.SeenAttr = cmp.Or(c.SeenAttr, e.Attr)
 			write.Value, write.Stamp, write.Accessed = e.Value, e.Stamp, e.Accessed
@@ -164,7 +172,14 @@ func Serve(ctx context.Context, o *order.Order, request *order.Request, find fun
 }
 
 func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.Command) {
-	rep, err := run(ctx, r, c)
+	postponed, err := r.Prepare(request, &c)
+	if postponed {
+		return
+	}
+	var rep cache.Reply
+	if err == nil {
+		rep, err = run(ctx, r, c)
+	}
 	request.NeedsReplicas = err == nil
 	if err != nil || !r.Awaits() {
 		request.Answer(outcome(rep, err))

@@ -29,6 +29,8 @@ func (r *mapRegion) Awaits() bool                      { return false }
 func (r *mapRegion) AwaitWrites(context.Context) error { return nil }
 func (r *mapRegion) Generation(string) uint64          { return 0 }
 
+func (r *mapRegion) Prepare(*order.Request, *cache.Command) (bool, error) { return false, nil }
+
 func (r *mapRegion) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.DoHere(ctx, c)
 }

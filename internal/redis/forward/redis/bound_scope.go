@@ -58,7 +58,7 @@ func (s *scope) runBound(u *forward.Unit, wellFormed bool) error {
 	}
 	var r result
 	switch {
-	case err == errUnloaded:
+	case err == errUnloaded, err == keyspace.ErrMissed:
 		return err
 	case b.guest.Incomplete():
 		r.missing = string(b.guest.Missing())
@@ -124,19 +124,23 @@ func (b *boundRun) noteReads(ks *keyspace.Session, cmd *command.Command, args []
 	}
 }
 
-func (b *boundRun) watchedChanged() (changed bool, err error) {
-	in := valuecodec.Reader{Rest: b.watched}
-	for in.Rest != "" && !changed {
-		var key keyspace.Key
-		key, changed = b.guest.ReadVersion(&in)
+func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error) {
+	var keys []keyspace.Key
+	for in := (valuecodec.Reader{Rest: b.watched}); in.Rest != ""; {
+		key, differs := b.guest.ReadVersion(&in)
 		switch {
 		case in.Bad != "":
 			return false, forward.ErrBadUnit
 		case key.Region.WhyUnloaded() != nil:
 			return false, errUnloaded
+		case differs:
+			keys = append(keys, key)
 		}
 	}
-	return changed, nil
+	for _, key := range keys { // it may differ only because memory lacks it
+		keyspace.Expect(ks, key)
+	}
+	return len(keys) > 0, nil
 }
 
 // barrierTime bounds the wait for the peers of a region that the primary only replicates.

@@ -9,7 +9,6 @@ import (
 
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
-	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -48,9 +47,7 @@ func (s *scope) Prepare(units []forward.Unit) {
 		return
 	}
 	s.session.TrySelect(s.database)
-	if keyspace.MayPrefetch(s.session) && !s.recalling {
-		s.prefetch(units)
-	}
+	s.lacking = !s.recalling && s.readAhead(units)
 	if len(units) == 1 {
 		return
 	}
@@ -62,18 +59,6 @@ func (s *scope) Prepare(units []forward.Unit) {
 	s.session.Warm(slices.CompactFunc(s.keys, bytes.Equal), 1)
 	clear(s.keys)
 	s.keys = s.keys[:0]
-}
-
-func (s *scope) prefetch(units []forward.Unit) {
-	keyspace.Prefetch(s.session, func(yield func(key []byte) bool) {
-		for i := range units {
-			for _, args := range units[i].Commands {
-				if cmd := s.lookup(args); cmd != nil && !cmd.EachRead(args, yield) {
-					return
-				}
-			}
-		}
-	})
 }
 
 // readClock leaves the time as it is for the repetition of a quick command.
@@ -91,7 +76,7 @@ func (s *scope) readClock(requests []command.Request) {
 // RunSeries runs the units that repeat a command on one collection. It leaves every refusal to Run.
 func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
-	if n < 2 || s.bound != nil || s.recalling {
+	if n < 2 || s.bound != nil || s.recalling || s.lacking {
 		return 0
 	}
 	ks, first := s.session, units[0].Commands[0]

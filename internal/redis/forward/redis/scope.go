@@ -42,6 +42,7 @@ const maxReply = 3 << 29
 func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
+	s.session.Repeated = true
 	if c.MostReply != nil {
 		s.Out.Most = func() int { return min(c.MostReply(s.session), maxReply) }
 	}
@@ -75,6 +76,11 @@ type scope struct {
 	prepared  bool // it has had its first units
 	recalling bool // the next units wait for their keys
 	offers    []offer
+
+	// For a backing tier (tier.go).
+	lacking bool            // the next units wait for their keys
+	fetched bool            // the request has waited for them
+	listing command.Request // the unit that has to run outside the group
 }
 
 func (s *scope) release() {
@@ -82,6 +88,8 @@ func (s *scope) release() {
 		s.bound.guest.EndRequest()
 	}
 	s.request, s.bound, s.await, s.deferred = nil, nil, nil, nil
+	keyspace.EndBatch(s.session)
+	s.lacking, s.listing = false, command.Request{}
 	clear(s.offers)
 	s.prepared, s.recalling, s.offers = false, false, s.offers[:0]
 }
@@ -98,7 +106,7 @@ var (
 // finish ends a request with the results of the executor.
 func (s *scope) finish(reply []byte, err error) {
 	s.request.NeedsReplicas = s.session.Turn.TakeQuorate()
-	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errRecalling
+	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errRecalling && err != keyspace.ErrMissed
 	s.grantOffers()
 	switch {
 	case err == errParked: // an origin sends a command that may block alone
@@ -108,6 +116,8 @@ func (s *scope) finish(reply []byte, err error) {
 		s.answer(reply)
 	case err == errRecalling:
 		s.request.Postpone()
+	case err == keyspace.ErrMissed:
+		s.answerMissed()
 	default:
 		s.request.Defer()
 	}
@@ -190,6 +200,9 @@ func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 	if s.recalling {
 		return errRecalling
 	}
+	if s.lacking {
+		return keyspace.ErrMissed
+	}
 	if s.bound != nil {
 		return s.runBound(u, wellFormed)
 	}
@@ -231,6 +244,10 @@ func (s *scope) EndUnit() (written int) {
 func (s *scope) park(w *keyspace.Waiter) {
 	r := s.request
 	r.Park(w.Delegate(s.session.Turn.Term(), func(reply []byte, err error) {
+		if w.Missed() {
+			r.Repeat()
+			return
+		}
 		if err != nil {
 			reply = []byte(errorReply(err))
 		}
@@ -303,7 +320,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		s.Runner.Fail(&s.Out, command.Aborted(refusal))
 	case refusal != nil:
 		s.Runner.Fail(&s.Out, refusal)
-	case changed:
+	case changed, ks.Missed():
 		s.Out.NullArray()
 	case u.Multi:
 		s.runTransaction(requests)
@@ -315,6 +332,10 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 		return forward.ErrBadUnit
 	}
 	ks.EndRequest()
+	if ks.Missed() {
+		s.noteMiss(u, requests)
+		return keyspace.ErrMissed
+	}
 	if s.request.FromLight() && s.bound == nil {
 		s.noteOffers(requests)
 	}
@@ -394,7 +415,7 @@ func (s *scope) admit(q command.Request) error {
 
 func (s *scope) watchedChanged(keys []forward.WatchedKey) (changed bool, err error) {
 	if s.bound != nil {
-		return s.bound.watchedChanged()
+		return s.bound.watchedChanged(s.session)
 	}
 	for _, w := range keys {
 		name := valuecodec.Reader{Rest: w.Name}

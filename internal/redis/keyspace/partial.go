@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import (
+	"errors"
+	"slices"
+
+	"lateral/cache"
+)
+
+// The memory of a database with a backing tier is a partial copy, and so is that of a follower whose other tiers may be
+// behind. A command that misses a key there ends without an effect. The owner of the session then relays it to the
+// primary, or on the primary runs a Fetch outside the gate and repeats it.
+
+// A Miss is why a request has to run again.
+type Miss uint8
+
+// The misses. Of several, the last in this list counts.
+const (
+	NoMiss      Miss = iota
+	MissedKeys       // the session's Fetch wants them
+	MissedList       // it lists the tier, which it cannot do within a group
+	MissedRelay      // only the primary can answer
+)
+
+// ErrMissed stands for the reply of such a request.
+var ErrMissed = errors.New("the request needs what this host does not have in memory")
+
+// Missed reports whether TakeMiss has one to return.
+func (s *Session) Missed() bool { return s.miss != NoMiss }
+
+// TakeMiss follows a request that may be Repeated.
+func TakeMiss(s *Session) (miss Miss) {
+	miss, s.miss = s.miss, NoMiss
+	if miss != NoMiss {
+		s.unread = nil
+	}
+	if miss != MissedKeys && s.fetch != nil {
+		s.fetch.wanted = nil
+	}
+	return miss
+}
+
+// NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
+func (r *Region) NeedsPrimary() bool {
+	return r.backing != nil && r.tiered.Load() && r.backing.NeedsPrimary()
+}
+
+// isPartial reports whether the rules of this file apply to a region.
+func (r *Region) isPartial() bool { return r.Backed() || r.NeedsPrimary() }
+
+// inHand reads a key of such a region without a wait, if memory or a pin knows it.
+func (k Key) inHand(now int64) (r reading, known bool) {
+	r.element, r.found = k.Region.probe(now, k.Name)
+	if r.found {
+		return r, true
+	}
+	return k.besideMemory(now)
+}
+
+// besideMemory is inHand for a key of which memory has no value.
+func (k Key) besideMemory(now int64) (r reading, known bool) {
+	if !k.Region.Backed() {
+		return r, false
+	}
+	r.element, r.found, known = k.Region.backing.Pinned(k.Name)
+	if known {
+		return r.at(now), true
+	}
+	if k.Region.memory == nil {
+		return r, false
+	}
+	rec, _ := k.Region.memory.Table().Lookup(k.Name)
+	return r, rec.State == cache.Tombstone
+}
+
+// lacks reports whether a key of such a region is yet to be fetched.
+func (s *Session) lacks(k Key) bool {
+	_, known := k.inHand(k.Region.Now())
+	return !known && s.failure(k) == nil
+}
+
+func (s *Session) failure(k Key) error {
+	if s.fetch == nil {
+		return nil
+	}
+	return s.fetch.failed[k]
+}
+
+// Expect precedes a use of a key that cannot end in a miss, such as a comparison of versions.
+func Expect(s *Session, k Key) {
+	if k.Region.tiered.Load() && k.Region.isPartial() && s.lacks(k) {
+		s.missKey(k)
+	}
+}
+
+// Require precedes a command that writes several keys, under the exclusive gate. A miss after its first write would come
+// too late.
+func Require(s *Session, key []byte) {
+	k := s.Key(key)
+	if s.draft != nil || !k.Region.Backed() {
+		return
+	}
+	if _, known := k.inHand(s.now); !known {
+		readLacking(s, k)
+	}
+}
+
+// maxRounds is how often a transaction starts again for keys. A script may name other keys each time, as one does that
+// makes them from a counter.
+const maxRounds = 3
+
+// mayMiss reports whether the current request would run again.
+func (s *Session) mayMiss() bool {
+	return s.Repeated && !s.changed && !s.committing && (!s.atomic || (s.repeatable && s.draft != nil))
+}
+
+// mayHold reports whether the transaction can wait for the tier with a gate.Hold. That sends the group so far, which
+// must not have the writes of a forwarded request without its answer.
+func (s *Session) mayHold() bool { return s.draft != nil && (!s.grouped || s.Preempt == 0) }
+
+// missKey ends the request, or else pins the key where that is possible.
+func (s *Session) missKey(k Key) {
+	most := MaxTries
+	if s.mayHold() {
+		most = maxRounds
+	}
+	switch {
+	case s.mayMiss() && k.Region.NeedsPrimary():
+		s.noteMiss(MissedRelay)
+	case s.mayMiss() && (s.fetch == nil || s.fetch.rounds < most):
+		s.want(k)
+		s.noteMiss(MissedKeys)
+	case s.mayHold() && !k.Region.NeedsPrimary():
+		s.want(k)
+		s.holding(func() { s.fetch.Run(s.ctx) })
+	}
+}
+
+func (s *Session) noteMiss(miss Miss) {
+	s.miss, s.unread = max(s.miss, miss), ErrMissed
+	if s.script != nil {
+		s.Transaction().Cancel(ErrMissed)
+	} else {
+		s.Transaction().Refuse(ErrMissed)
+	}
+}
+
+// holding calls wait within a transaction. Other clients wait meanwhile, but block no thread and no event loop.
+func (s *Session) holding(wait func()) {
+	if s.script != nil && s.script.hold != nil {
+		wait()
+		return
+	}
+	s.MayWait()
+	s.space.prolong(func() bool { return false })
+	defer s.space.shorten()
+	wait()
+}
+
+// readLacking reads a key that is not in hand.
+func readLacking(s *Session, k Key) reading {
+	if s.failure(k) == nil {
+		s.missKey(k)
+	}
+	r, known := k.besideMemory(s.now)
+	switch {
+	case known:
+	case s.Missed():
+		r.err = ErrMissed
+	case s.failure(k) != nil:
+		r.err = s.failure(k)
+	case k.Region.NeedsPrimary() && !s.Turn.Held(): // this host has lost its role during the request
+		r.err = ErrLoading
+	default: // the request has begun to write, and a limit has evicted the key since
+		r = searchUnderGate(s, k)
+	}
+	if r.err != nil {
+		failListing(s, r.err)
+	}
+	return r
+}
+
+// listing calls f, which lists the selected database, where no other client waits for a backing tier.
+func (s *Session) listing(f func()) {
+	regions := s.selected.db.Regions
+	listed := func(r *Region) bool { return r.listed.Load() }
+	behind := func(r *Region) bool { return listed(r) && r.NeedsPrimary() }
+	switch {
+	case !slices.ContainsFunc(regions, listed):
+		s.outsideGate(f)
+	case s.mayMiss() && slices.ContainsFunc(regions, behind):
+		s.noteMiss(MissedRelay)
+	case s.mayHold():
+		s.holding(f)
+	case s.mayMiss() && s.grouped:
+		s.noteMiss(MissedList)
+	default:
+		s.outsideGate(f)
+	}
+}
+
+// pinForWait pins the keys of a blocked read, which another session will serve under the gate.
+func (w *Waiter) pinForWait(now int64, keys ...Key) {
+	for _, k := range keys {
+		if !k.Region.Backed() {
+			continue
+		}
+		pin := k.Region.backing.Pin(k.Name)
+		if pin == nil {
+			continue
+		}
+		w.pins = append(w.pins, pin)
+		if r, known := k.inHand(now); known {
+			pin.Fill(r.element, r.found)
+		}
+	}
+}
