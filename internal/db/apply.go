@@ -235,7 +235,7 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	if by.InTx {
 		d.config.Tx.addRemoval(heldChange{change: *c, db: d, keys: keys, bytes: bytes}, dropped)
 	} else {
-		d.publish(c, nil)
+		d.publish(c)
 	}
 	return cache.Reply{Count: count, Found: count > 0, Stamp: stamp}
 }

@@ -47,7 +47,7 @@ func (w *Write) done(kind cache.EventKind) {
 	if w.by.InTx {
 		d.config.Tx.add(w)
 	} else {
-		d.publish(c, w.at.Entry)
+		d.publish(c)
 	}
 }
 
@@ -68,7 +68,7 @@ func (w *Write) noteVersion() {
 }
 
 // publish passes a change on. Outside a transaction its key is still locked, which gives the changes of a key their order.
-func (d *DB) publish(c *change, e *store.Entry) {
+func (d *DB) publish(c *change) {
 	key := c.Element.Key
 	if c.note != "" && d.logs(c) {
 		d.config.Log.Note(key, c.note)
@@ -89,11 +89,7 @@ func (d *DB) publish(c *change, e *store.Entry) {
 	}
 	event := cache.Event{Kind: cache.Written, Element: c.Element, Found: c.found, Origin: c.origin, Caller: c.caller}
 	event.Element.Value = c.written
-	if e != nil {
-		event.Element.Key = e.Key() // that of the change may be a part of a large frame
-	} else {
-		event.Element.Key = strings.Clone(key)
-	}
+	event.Element.Key = strings.Clone(key)
 	d.watchers.SendUpTo(c.offers, &event)
 }
 

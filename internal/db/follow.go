@@ -125,9 +125,9 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 	switch {
 	case absent && !refilling:
 	case absent && heat == idleHeat:
-		w.db.watchers.NotifyGone(cache.Expired, strings.Clone(w.key), stamp)
+		w.db.watchers.NotifyGone(cache.Expired, w.key, stamp)
 	case absent:
-		w.db.watchers.NotifyGone(cache.Evicted, strings.Clone(w.key), stamp)
+		w.db.watchers.NotifyGone(cache.Evicted, w.key, stamp)
 	case heat == idleHeat:
 		w.evict(cache.Expired, heat)
 	default:

@@ -90,7 +90,7 @@ func (c *heldChange) publishRemovals() {
 		r := c.removals.at(i)
 		c.Element.Key, c.Element.Stamp.Time = r.key, r.time
 		c.found = !r.wasAbsent() && r.before.HasValue()
-		c.db.publish(&c.change, nil)
+		c.db.publish(&c.change)
 		*r = removal{}
 		c.db.table.Budget().Pace()
 	}

@@ -70,6 +70,6 @@ func (d *DB) Recall(by *Writer, key string, stored *cache.Element) (logged int, 
 	c := change{origin: cache.Application, note: by.Note, quiet: true}
 	c.Op, c.Region, c.More = cache.Put, d.keys.Name, by.More
 	c.Element = cache.Element{Key: e.Key(), Value: wholeValue(e), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
-	d.publish(&c, e)
+	d.publish(&c)
 	return len(key) + len(c.Element.Value.Bytes), nil
 }

@@ -268,7 +268,7 @@ func (c *heldChange) publish() {
 	case c.joined != nil:
 		v.Bytes = borrow.String(c.joined)
 	}
-	c.db.publish(&c.change, nil)
+	c.db.publish(&c.change)
 }
 
 // Rollback gives every key what it held before the transaction. The Tx may be nil.

@@ -232,7 +232,7 @@ func (w *Write) restamp(stamp cache.Stamp, attr *cache.Attributes) {
 // wrote ends a put. how is the new value, or the effect that has made it.
 func (w *Write) wrote(how cache.Value) {
 	c, e := &w.change, w.at.Entry
-	c.Op, c.Element = cache.Put, cache.Element{Key: e.Key(), Value: how, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
+	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 	w.at.CountPut()
 	w.done(cache.Written)
 }

@@ -24,6 +24,10 @@ type defragmenter struct {
 // gapsPart of the live heap, and minGaps, are the gaps that are worth a pass over all keys.
 const gapsPart, minGaps = 48, 2 << 20
 
+// garbageGapsPart of the values is the gaps that a pass leaves for garbage, unless it is thorough. A cache that reuses
+// the memory of evicted keys makes less garbage than that, and needs whole pages for the rest.
+const garbageGapsPart = 16
+
 // atMost does some work, and rests long enough that it takes a part of the time. The caller holds mu.
 func (d *defragmenter) atMost(part time.Duration, work func()) {
 	began := time.Now()
@@ -57,7 +61,7 @@ func (d *defragmenter) closeGaps(h heapState, limit int64) {
 		return
 	}
 	d.atMost(2, func() {
-		worthwhile := d.pass(false)
+		worthwhile := d.pass(h.cycle < h.live/garbageGapsPart)
 		if !worthwhile {
 			d.immovable.Store(gaps)
 		}

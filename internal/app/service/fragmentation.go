@@ -18,6 +18,7 @@ type fragmentation struct {
 	// As of the last collection.
 	mapped           int64
 	allocated, small uint64 // bytes so far, and those in objects up to smallObject
+	classed          uint64 // those in objects that have a size class
 	time             time.Time
 	collecting       float64 // seconds of CPU so far
 	rate             float64
@@ -32,6 +33,8 @@ const (
 const (
 	// smallObject is the size up to which the runtime puts objects into any single free page.
 	smallObject = 1 << 10
+	// largestClass is the size beyond which an object has pages of its own.
+	largestClass = 32 << 10
 	// strandedPerGap estimates how many bytes of free pages each byte of gaps cuts off from long runs.
 	strandedPerGap = 4
 	// lastReserve is two steps of the heap's growth. A heap that takes of it lacks runs even if it has no gaps.
@@ -49,7 +52,7 @@ type heapState struct {
 	tables int64 // and stacks: all of the runtime that is not heap
 	free   int64 // pages that are not, also those that were given back
 
-	rate float64 // bytes of small objects per second, lately
+	rate float64 // bytes per second, lately, without the large objects of single commands
 	cost float64 // seconds of CPU for the collection
 
 	mapped, mappable int64 // all that the runtime has mapped, and its bound; 0 is none
@@ -95,7 +98,8 @@ func (f *fragmentation) readHeap() heapState {
 	}
 	metrics.Read(samples)
 	bytes := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
-	allocated, small := samples[6].Value.Uint64(), smallBytes(samples[7].Value.Float64Histogram())
+	sizes := samples[7].Value.Float64Histogram()
+	allocated, small, classed := samples[6].Value.Uint64(), bytesUpTo(smallObject, sizes), bytesUpTo(largestClass, sizes)
 	h := heapState{
 		live: bytes(1), room: bytes(0) - bytes(1), gaps: bytes(2), free: bytes(3) + bytes(4),
 		mapped: bytes(5), mappable: mappable.Load(), needsRuns: small-f.small < (allocated-f.allocated)/4*3,
@@ -104,10 +108,10 @@ func (f *fragmentation) readHeap() heapState {
 	h.cycle = int64(allocated - f.allocated)
 	h.grown = h.mapped >= f.mapped+growthStep
 	now, collecting := time.Now(), samples[9].Value.Float64()
-	f.rate = meanRate(f.rate, small-f.small, now.Sub(f.time))
+	f.rate = meanRate(f.rate, classed-f.classed, now.Sub(f.time))
 	h.rate, h.cost = f.rate, collecting-f.collecting
 	f.mapped, f.time, f.collecting = h.mapped, now, collecting
-	f.allocated, f.small = allocated, small
+	f.allocated, f.small, f.classed = allocated, small, classed
 	return h
 }
 
@@ -119,11 +123,11 @@ func meanRate(before float64, bytes uint64, took time.Duration) float64 {
 	return kept*before + (1-kept)*float64(bytes)/seconds
 }
 
-// smallBytes sums the allocations up to smallObject. A bucket ends one byte above its size class.
-func smallBytes(sizes *metrics.Float64Histogram) (sum uint64) {
+// bytesUpTo sums the allocations up to a size. A bucket ends one byte above its size class.
+func bytesUpTo(most float64, sizes *metrics.Float64Histogram) (sum uint64) {
 	for i, n := range sizes.Counts {
 		size := sizes.Buckets[i+1] - 1
-		if size > smallObject {
+		if size > most {
 			break
 		}
 		sum += n * uint64(size)

@@ -27,7 +27,7 @@ func overheadOf(h heapState, a account) int64 {
 	if a.limit == 0 {
 		return 0
 	}
-	gaps := max(a.stranded-a.dataPart/16, 0) // a defragmentation leaves that much for garbage
+	gaps := max(a.stranded-a.dataPart/garbageGapsPart, 0) // a defragmentation leaves that much for garbage
 	usable := (a.soft - h.tables - gaps) / 100 * (100 - headroomPercent)
 	others := max(h.live-a.known, 0)
 	if !a.hasMargin {

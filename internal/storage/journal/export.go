@@ -32,7 +32,7 @@ func (d *Dataset) Export(to Output, tombstones bool) error {
 		switch {
 		case d.Shared && !e.IsShared() && e.Hidden() == nil:
 		case ordinary && e.Size() <= store.MaxPrivate:
-			to.Append(Stored, PutOf(e, e.Bytes()))
+			to.Append(Stored, putOf(e, e.LentKey(), e.Bytes()))
 		default:
 			rec := e.Record()
 			if shared := rec.SharedElement(); tombstones || shared.State == cache.Live {

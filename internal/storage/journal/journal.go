@@ -75,8 +75,10 @@ func Removal(region string, op cache.Op, key string, s cache.Stamp) cache.Change
 }
 
 // PutOf returns a live entry as a put of a value, without sharing the entry's own.
-func PutOf(e *store.Entry, value string) cache.Change {
-	return cache.Change{Op: cache.Put, Element: cache.Element{Key: e.Key(), Value: cache.Value{Bytes: value, Form: e.Form()},
+func PutOf(e *store.Entry, value string) cache.Change { return putOf(e, e.Key(), value) }
+
+func putOf(e *store.Entry, key, value string) cache.Change {
+	return cache.Change{Op: cache.Put, Element: cache.Element{Key: key, Value: cache.Value{Bytes: value, Form: e.Form()},
 		Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}}
 }
 

@@ -50,6 +50,7 @@ type Budget struct {
 
 	freeze freeze
 	work   reservations
+	spares spares
 
 	readsWanted int64 // when SendReads was last called with true (ms)
 

@@ -34,7 +34,7 @@ func (t *Table) fill(e *Entry, rec *Record) {
 		rec = &packed
 	}
 	t.budget.Allocated(len(rec.Value.Bytes))
-	e.fill(rec, &t.traits)
+	e.fill(rec, &t.traits, &t.budget.spares)
 }
 
 // Build makes a plain collection in reused memory. Unless add fails or leaves it empty, it is passed to store, of whose
@@ -93,7 +93,9 @@ func (c *Cursor) CollectionChanged() {
 		unpackers.Put(c.unpacker)
 	}
 	c.own, c.unpacker = nil, nil
-	t.moveDeadline(c.shard, e.Key(), c.deadline, deadline)
+	if deadline != c.deadline {
+		t.moveDeadline(c.shard, e.Key(), c.deadline, deadline)
+	}
 	c.resized(grown, e.weight()-c.weight)
 }
 

@@ -34,7 +34,7 @@ type Hooks struct {
 	Evicted func(rec Record) (leavesMarker bool)
 
 	// Lost, if set, takes the place of Evicted while the table has a role in a log. No older version can follow there,
-	// so no marker is left. The record may lack its value; version is the SharedVersion that it has with it.
+	// so no marker is left. The record may lack its value; version is the SharedVersion that it has with it. Its key is lent.
 	Lost func(rec Record, version cache.Stamp)
 
 	// Chosen precedes Evicted for a shared element that the Budget has chosen, by that heat.

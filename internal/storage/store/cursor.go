@@ -55,7 +55,7 @@ func (c *Cursor) CountEdits(n uint64) { c.shard.edits += n }
 func (c *Cursor) CountPut() {
 	c.shard.puts++
 	if c.table.writeSampler.active() {
-		c.table.writeSampler.Note(c.Entry.Key())
+		c.table.writeSampler.Note(c.Entry.LentKey())
 	}
 }
 
@@ -94,7 +94,7 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 
 // Moves reports whether PatchBytes has to copy a long value for a length.
 func (c *Cursor) Moves(length int) bool {
-	whole := len(c.Entry.Key()) + length
+	whole := len(c.Entry.LentKey()) + length
 	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchRoom(c.Entry.dataLen()))
 }
 
@@ -103,7 +103,7 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
 	if c.Moves(length) {
-		c.table.budget.Prepare(patchRoom(len(e.Key()) + length))
+		c.table.budget.Prepare(patchRoom(len(e.LentKey()) + length))
 	}
 	changed = write(e.mutableBytes(length))
 	c.resized(e.dataLen()-before, e.payloadWeight()-weight)
@@ -151,7 +151,7 @@ func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	if e.extra != nil {
 		e.attr = attr
 	} else {
-		e.pack(e.Key(), e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr))
+		e.pack(e.LentKey(), e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr), nil)
 	}
 	t.weigh(s, e, 1)
 	c.reorder(e.writer)

@@ -17,23 +17,6 @@ import (
 //
 // It only allocates and copies. If the runtime lays its heap out differently, it gains less and harms nothing.
 
-// A span is identified by its first page and its size class.
-type span uint64
-
-func (s span) class() uint16 { return uint16(s) }
-
-// spanOf returns the span of an object. Only the first object begins at a page.
-func spanOf(object unsafe.Pointer, class int64) span {
-	const longest = 10 * pageSize
-	address, size := uintptr(object), uintptr(class)
-	for offset := address % pageSize; offset < longest; offset += pageSize {
-		if offset%size == 0 {
-			return span((address-offset)/pageSize)<<16 | span(class)
-		}
-	}
-	return 0
-}
-
 // tinySize is the size up to which the runtime combines objects.
 const tinySize = 8
 
@@ -48,16 +31,8 @@ func (e *Entry) movable() []byte {
 	return nil
 }
 
-// A census is what a defragmentation knows of a span.
-type census struct {
-	span
-	values int32
-	sparse bool // it is to be emptied
-}
-
 type defragmentation struct {
-	byPage   map[uintptr]*census // so that only the first value of a page has to be loaded
-	spans    map[span]*census
+	census   census
 	capacity [len(sizeClasses)]int32 // of a span, by class / 8
 	plugs    []*byte                 // keep the allocator from offering their gaps again
 	growth   int64                   // bytes that may still go to new spans; no span is freed before the end
@@ -69,7 +44,8 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 	if b.Limited() {
 		b.reweigh() // it compacts the shards, also before housekeeping has begun
 	}
-	d := defragmentation{byPage: map[uintptr]*census{}, spans: map[span]*census{}}
+	b.spares.drop() // each would keep its span in use
+	d := defragmentation{census: census{}}
 	b.eachMovable(mover{d.countKnown, d.count})
 	const bytesPerPlug, growthPart = 1 << 10, 64
 	size := max(b.used.Load(), b.limit.Load(), 64<<20)
@@ -160,66 +136,63 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit mover) (next int) {
 }
 
 func (d *defragmentation) countKnown(address uintptr) (known bool) {
-	c := d.byPage[address/pageSize]
-	if c == nil {
+	first, offset := d.census.locate(address)
+	if first == nil {
 		return false
 	}
-	place := (address - uintptr(c.span>>16)*pageSize) / uintptr(c.class())
-	c.values++
-	d.capacity[c.class()/8] = max(d.capacity[c.class()/8], int32(place)+1)
+	first.values++
+	capacity := &d.capacity[first.class/8]
+	if offset >= uintptr(*capacity)*uintptr(first.class) {
+		*capacity = int32(offset/uintptr(first.class)) + 1
+	}
 	return true
 }
 
 func (d *defragmentation) count(memory []byte) []byte {
 	s, address := spanOfBytes(memory), uintptr(unsafe.Pointer(&memory[0]))
-	if s == 0 {
-		return nil
+	if s != 0 {
+		d.census.enter(s, address)
+		d.countKnown(address)
 	}
-	if d.spans[s] == nil {
-		d.spans[s] = &census{span: s}
-	}
-	d.byPage[address/pageSize] = d.spans[s]
-	d.countKnown(address)
 	return nil
 }
 
 // choose takes the sparsest spans whose values fit into the others of their class, up to a number of gaps. It leaves
 // density places for each value.
 func (d *defragmentation) choose(mostGaps int64, density float64) (bytes int64) {
-	capacity := func(s span) int32 { return d.capacity[s.class()/8] }
-	surplus := map[uint16]float64{} // objects
-	for s, c := range d.spans {
-		surplus[s.class()] += float64(capacity(s)) - float64(c.values)*density
+	capacity := func(p *page) int32 { return d.capacity[p.class/8] }
+	var surplus [len(sizeClasses)]float64 // objects, by class / 8
+	for p := range d.census.spans {
+		surplus[p.class/8] += float64(capacity(p)) - float64(p.values)*density
 	}
-	var candidates []*census
-	for s, c := range d.spans {
-		if c.values < capacity(s) && surplus[s.class()] > 0 {
-			candidates = append(candidates, c)
+	var candidates []*page
+	for p := range d.census.spans {
+		if p.values < capacity(p) && surplus[p.class/8] > 0 {
+			candidates = append(candidates, p)
 		}
 	}
-	slices.SortFunc(candidates, func(a, b *census) int { return cmp.Compare(a.values*capacity(b.span), b.values*capacity(a.span)) })
+	slices.SortFunc(candidates, func(a, b *page) int { return cmp.Compare(a.values*capacity(b), b.values*capacity(a)) })
 	var gaps int64
-	for _, c := range candidates {
-		if objects := capacity(c.span); gaps < mostGaps && surplus[c.class()] >= float64(objects) {
-			surplus[c.class()] -= float64(objects)
-			c.sparse = true
-			gaps += int64(objects - c.values)
-			bytes += int64(objects) * int64(c.class())
+	for _, p := range candidates {
+		if objects := capacity(p); gaps < mostGaps && surplus[p.class/8] >= float64(objects) {
+			surplus[p.class/8] -= float64(objects)
+			p.sparse = true
+			gaps += int64(objects - p.values)
+			bytes += int64(objects) * int64(p.class)
 		}
 	}
 	return bytes
 }
 
-func spanOfBytes(memory []byte) span {
-	return spanOf(unsafe.Pointer(&memory[0]), allocated(len(memory)))
-}
-
 func (d *defragmentation) stays(address uintptr) bool {
-	c := d.byPage[address/pageSize]
-	return c == nil || !c.sparse
+	first, _ := d.census.locate(address)
+	return first == nil || !first.sparse
 }
 
-func (d *defragmentation) isSparse(s span) bool { return d.spans[s] != nil && d.spans[s].sparse }
+func (d *defragmentation) isSparse(s span) bool {
+	first := d.census.find(s)
+	return first != nil && first.sparse
+}
 
 func (d *defragmentation) move(memory []byte) []byte {
 	if d.growth <= 0 || !d.isSparse(spanOfBytes(memory)) {
@@ -233,7 +206,7 @@ func (d *defragmentation) move(memory []byte) []byte {
 			d.plugs = append(d.plugs, &to[0])
 			continue
 		}
-		if d.spans[target] == nil {
+		if d.census.find(target) == nil {
 			d.growth -= int64(cap(to))
 		}
 		copy(to, memory)

@@ -20,7 +20,8 @@
 //
 // Each shard keeps the weight of its entries (weight.go), and adds it to the Budget (budget.go). That
 // chooses victims among all tables (victims.go). At a table's own bounds volatile.go puts the elements
-// with a lifetime first. The Budget also has the reservations of large commands (work.go).
+// with a lifetime first. The Budget also has the reservations of large commands (work.go), and the allocations of
+// evicted entries, which new ones take (spares.go).
 //
 // The victim is the least recently used of a sample, and a key that was read counts as a minute younger
 // than one that was only written. Keys read in the last 30 s go only if their kind holds more than a
@@ -33,7 +34,7 @@
 //
 //  1. The freeze, and then Budget.mu, Table.evicting, Image.copying, or timeIndex.use.
 //  2. A shard: its gate, then its mu (spin.go). Only the holder of evicting locks two shards.
-//  3. timeIndex.mu, Image.mu, Attributes.mu, Watcher.mu, and whatever the hooks lock.
+//  3. timeIndex.mu, Image.mu, Attributes.mu, Watcher.mu, spares.mu, and whatever the hooks lock.
 //
 // A checking build tests each write, and each shard after a sweep (invariants.go).
 package store

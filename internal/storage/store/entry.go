@@ -109,9 +109,9 @@ func (e *Entry) Record() (rec Record) {
 	return rec
 }
 
-// header is Record without the value, which a packed collection would have to be unpacked for.
+// header is Record without the value, which a packed collection would have to be unpacked for. Its key is lent.
 func (e *Entry) header() Record {
-	el := cache.Element{Key: e.Key(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
+	el := cache.Element{Key: e.LentKey(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 	return Record{Element: el, Shared: e.shared, Hidden: e.Hidden()}
 }
 
@@ -125,21 +125,21 @@ func (e *Entry) loadRecord(rec *Record) {
 // Size counts the bytes of key and value.
 func (e *Entry) Size() int64 {
 	if e.inline() {
-		return int64(len(e.Key()) + collection.PackedSize(e.Bytes()))
+		return int64(len(e.LentKey()) + collection.PackedSize(e.Bytes()))
 	}
 	if e.form != cache.FormCollection || e.extra == nil {
 		return int64(e.dataLen())
 	}
 	v := cache.Value{Bytes: e.Bytes(), Held: e.extra.object, Form: e.form}
-	return int64(len(e.Key()) + v.Size())
+	return int64(len(e.LentKey()) + v.Size())
 }
 
 // fill makes the entry hold rec, except for its access and rank.
-func (e *Entry) fill(rec *Record, common *traitCache) {
+func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 	e.time = rec.Stamp.Time
 	t := traits{attr: rec.Attr, writer: rec.Stamp.Node, flags: flags{rec.State, rec.Value.Form, rec.Shared, rec.ShortensLife}}
 	if rec.Value.Held == nil && rec.Hidden == nil && len(rec.Key)+len(rec.Value.Bytes) <= MaxPrivate {
-		e.pack(rec.Key, rec.Value.Bytes, common.get(t), lifeOf(rec.Attr))
+		e.pack(rec.Key, rec.Value.Bytes, common.get(t), lifeOf(rec.Attr), from)
 		return
 	}
 	whole, roomy := rec.Whole, uint32(0)

@@ -98,7 +98,7 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 	}
 	if t.evictsInLog() {
 		t.hooks.Lost(e.header(), e.SharedVersion())
-		t.remove(s, e, slot)
+		t.recycle(s, e, slot)
 		return
 	}
 	wantsMarker := t.hooks.Evicted(e.Record())

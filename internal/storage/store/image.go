@@ -161,7 +161,7 @@ func (m *Image) copyStep(s *shard, p *imagePart, from uint32) error {
 		case e.extra != nil || e.form == cache.FormCollection:
 			m.enqueue(e)
 		default: // it stays private, so that its next write leaves no garbage
-			lent = cache.Element{Key: e.Key(), Value: cache.Value{Bytes: e.Bytes(), Form: e.form}, Attr: e.AttrIn(&attr),
+			lent = cache.Element{Key: e.LentKey(), Value: cache.Value{Bytes: e.Bytes(), Form: e.form}, Attr: e.AttrIn(&attr),
 				Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 			m.sink.Add(&lent)
 		}

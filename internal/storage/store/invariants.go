@@ -45,8 +45,8 @@ func (t *Table) checkShard(s *shard) {
 		if e.free() {
 			continue
 		}
-		if found, _ := s.find(e.Key(), s.hashOf(e)); found != e {
-			invariant.Fail("the index does not lead to %q", e.Key())
+		if found, _ := s.find(e.LentKey(), s.hashOf(e)); found != e {
+			invariant.Fail("the index does not lead to %q", e.LentKey())
 		}
 		if t.inHeap(s, slot) {
 			ranked++
@@ -87,11 +87,11 @@ func (t *Table) checkRank(s *shard, e *Entry, slot uint32) {
 	h, pos := s.heapOf(e.state), int(s.pos[slot])
 	switch parent := (pos - 1) / 2; {
 	case pos >= len(h.slots) || h.slots[pos] != slot:
-		invariant.Fail("%q is not at %d in its heap", e.Key(), pos)
+		invariant.Fail("%q is not at %d in its heap", e.LentKey(), pos)
 	case s.before(slot, h.ranks[pos], h.slots[parent], h.ranks[parent]):
-		invariant.Fail("%q is smaller than its parent in the heap", e.Key())
+		invariant.Fail("%q is smaller than its parent in the heap", e.LentKey())
 	case t.policy != ByFrequency && s.order(t.policy, e) < h.ranks[pos]:
-		invariant.Fail("%q has rank %d, which is no lower bound of %d", e.Key(), h.ranks[pos], s.order(t.policy, e))
+		invariant.Fail("%q has rank %d, which is no lower bound of %d", e.LentKey(), h.ranks[pos], s.order(t.policy, e))
 	}
 }
 
@@ -119,6 +119,6 @@ func (y *tally) check() {
 // checkVictim leaves out databases, whose rule may change at any time.
 func (t *Table) checkVictim(e *Entry) {
 	if t.Rule() == (eviction.Rule{}) && !t.hasCopies.Load() && !IsVolatile(e.attr) {
-		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.Key())
+		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.LentKey())
 	}
 }

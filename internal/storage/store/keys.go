@@ -39,7 +39,7 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	return slices.Concat(slices.Concat(found[:]...)...)
 }
 
-// appendLive appends the live keys of walkSlots slots. Their bytes never change, so they outlast the lock.
+// appendLive appends the live keys of walkSlots slots. They outlast the lock.
 func (s *shard) appendLive(keys []string, now int64, from uint32) (_ []string, last bool) {
 	s.rlock()
 	defer s.mu.RUnlock()

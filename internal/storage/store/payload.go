@@ -17,7 +17,8 @@ import (
 // the key and the value. A boxed entry has a long value, a Go value or a hidden version. Its header and
 // all of these are in an extra.
 //
-// The bytes of a key never change. Those of a value change only while privateBit is set.
+// The bytes of a value change only while privateBit is set. Those of a key change only if it has never left the
+// shard's lock: the allocation of an entry that is evicted then serves another (spares.go).
 
 // A header has the lengths of key and value together, of the key, and of the lifetime in words; then two flags.
 type header = atomic.Uint32
@@ -28,8 +29,11 @@ const (
 	lengthMask = 1<<lengthBits - 1
 	lifeShift  = 2 * lengthBits
 
-	boxedBit = 1 << 30 // it has no lengths
-	roomyBit = 1       // with boxedBit: the allocation has the patchRoom of the data
+	boxed    = 3 << lifeShift // in place of a number of words; it has no lengths
+	roomyBit = 1              // if boxed: the allocation has the patchRoom of the data
+
+	// keptKeyBit says that the key may be in use outside the shard's lock.
+	keptKeyBit = 1 << 30
 
 	// privateBit says that the value, bytes or a collection, has not left the shard's lock. A write
 	// may then change it in place, and leaves no garbage. Code that takes a value out of the lock must
@@ -58,7 +62,7 @@ func packedSize(head uint32) int { return keyOffset(head) + int(head&lengthMask)
 // data returns key and value in one string.
 func (e *Entry) data() (data string, keyLen uint32) {
 	h := e.head.Load()
-	if h&boxedBit != 0 {
+	if h&boxed == boxed {
 		return e.extra.data, e.extra.keyLen
 	}
 	return unsafe.String((*byte)(unsafe.Add(unsafe.Pointer(e.head), keyOffset(h))), h&lengthMask), h >> lengthBits & lengthMask
@@ -69,8 +73,19 @@ func (e *Entry) dataLen() int {
 	return len(data)
 }
 
-// Key returns the key, which never changes.
+// Key returns the key, which stays valid for good. That keeps its memory from being reused.
 func (e *Entry) Key() string {
+	if e.head.Load()&keptKeyBit == 0 {
+		e.head.Or(keptKeyBit)
+	}
+	return e.LentKey()
+}
+
+// CopyOfKey is Key for a path that most entries take. A key is less garbage than its entry would be.
+func (e *Entry) CopyOfKey() string { return strings.Clone(e.LentKey()) }
+
+// LentKey returns the key, which is valid only under the shard's lock and while the entry exists.
+func (e *Entry) LentKey() string {
 	data, keyLen := e.data()
 	return data[:keyLen]
 }
@@ -89,16 +104,16 @@ func (e *Entry) packed() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), packedSize(e.head.Load()))
 }
 
-// pack gives the entry a copy of key and value, and shared traits. These say whether it stores its life.
-func (e *Entry) pack(key, value string, t *traits, l life) {
+// pack gives the entry a copy of key and value, and shared traits. These say whether it stores its life. from may be nil.
+func (e *Entry) pack(key, value string, t *traits, l life, from *spares) {
 	words := 0
 	if t.lives != nil {
 		words = l.words()
 	}
 	h := uint32(len(key)+len(value)) | uint32(len(key))<<lengthBits | uint32(words)<<lifeShift
-	unchanged := e.head != nil && e.head.Load() == h && unsafe.StringData(e.Bytes()) == unsafe.StringData(value)
+	unchanged := e.head != nil && e.head.Load()&^keptKeyBit == h && unsafe.StringData(e.Bytes()) == unsafe.StringData(value)
 	if !unchanged {
-		copy(e.reserve(key, h), value)
+		copy(e.reserve(key, h, from), value)
 	}
 	e.traits = t
 	if words > 0 {
@@ -108,20 +123,31 @@ func (e *Entry) pack(key, value string, t *traits, l life) {
 
 // reserve gives the entry a private allocation for a header, its present one if possible, and returns the
 // place of the value.
-func (e *Entry) reserve(key string, h uint32) (value []byte) {
-	h |= privateBit
+func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
+	h = h&^keptKeyBit | privateBit
 	room := allocated(packedSize(h))
 	var old uint32
 	if e.head != nil {
 		old = e.head.Load()
 	}
-	if old&^lengthMask != h&^lengthMask || allocated(packedSize(old)) != room {
-		b := make([]byte, room)
+	if old&^(lengthMask|keptKeyBit) == h&^lengthMask && allocated(packedSize(old)) == room {
+		h |= old & keptKeyBit
+	} else {
+		b := from.take(room)
 		copy(b[keyOffset(h):], key)
 		e.head = (*header)(unsafe.Pointer(&b[0]))
 	}
 	*(*uint32)(unsafe.Pointer(e.head)) = h // no reader runs, and an atomic store would wait for the copy
 	return e.packed()[keyOffset(h)+len(key):]
+}
+
+// unshared returns the whole allocation of a packed entry if nothing else can refer to it, and else nil.
+func (e *Entry) unshared() []byte {
+	h := e.head.Load()
+	if e.extra != nil || h&(privateBit|keptKeyBit) != privateBit {
+		return nil
+	}
+	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), allocated(packedSize(h)))
 }
 
 // box gives the entry immutable bytes, and traits of its own.
@@ -130,25 +156,25 @@ func (e *Entry) box(data string, keyLen int, t traits) {
 		traits traits
 		extra  extra
 	}{t, extra{keyLen: uint32(keyLen), data: data}}
-	b.extra.head.Store(boxedBit)
+	b.extra.head.Store(boxed)
 	b.traits.extra = &b.extra
 	e.traits, e.head = &b.traits, &b.extra.head
 }
 
 // setValue replaces the value of an entry that hides no version. whole is that of cache.Command.
 func (e *Entry) setValue(value, whole string, object any, common *traitCache) {
-	key := e.Key()
+	key := e.LentKey()
 	packs := object == nil && len(key)+len(value) <= MaxPrivate
 	switch {
 	case packs && e.extra == nil:
-		e.pack(key, value, e.traits, e.life())
+		e.pack(key, value, e.traits, e.life(), nil)
 	case packs:
-		e.pack(key, value, common.get(e.plainTraits()), e.life())
+		e.pack(key, value, common.get(e.plainTraits()), e.life(), nil)
 	case e.extra == nil:
 		e.box(joined(key, value, whole), len(key), e.plainTraits())
 		e.extra.object = object
 	default:
-		e.head.Store(boxedBit)
+		e.head.Store(boxed)
 		e.extra.data, e.extra.object = joined(key, value, whole), object
 	}
 }
@@ -181,7 +207,7 @@ func (e *Entry) mutableBytes(length int) []byte {
 	whole := int(keyLen) + length
 	if e.extra == nil && whole <= MaxPrivate {
 		old := e.packed()
-		value := e.reserve(data[:keyLen], e.head.Load()&^lengthMask|uint32(whole))
+		value := e.reserve(data[:keyLen], e.head.Load()&^lengthMask|uint32(whole), nil)
 		if next := e.packed(); &next[0] != &old[0] {
 			copy(next[headerSize:], old[headerSize:])
 		}

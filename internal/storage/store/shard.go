@@ -75,7 +75,7 @@ func (s *shard) at(slot uint32) *Entry {
 }
 
 // hashOf returns the lower half of the hash of an entry's key. Lookups do not need it, so it is not stored.
-func (s *shard) hashOf(e *Entry) uint32 { return uint32(xxh3.HashStringSeed(e.Key(), s.seed)) }
+func (s *shard) hashOf(e *Entry) uint32 { return uint32(xxh3.HashStringSeed(e.LentKey(), s.seed)) }
 
 // prefetchAhead overlaps the cache misses of a pass that reads the key or the life of each entry.
 func (s *shard) prefetchAhead(slot uint32) {
@@ -111,7 +111,7 @@ func (s *shard) find(key string, hash uint32) (*Entry, uint32) {
 		if (c^tagOf(hash))&^s.slotMask != 0 {
 			continue
 		}
-		if e := s.at(s.slotIn(c)); e.Key() == key {
+		if e := s.at(s.slotIn(c)); e.LentKey() == key {
 			return e, s.slotIn(c)
 		}
 	}
@@ -225,10 +225,13 @@ func (s *shard) remove(slot uint32) {
 	for s.index[i] != s.cell(hash, slot) {
 		i = (i + 1) & mask
 	}
+	run := i // the first of the cells in use around it
+	for s.index[(run-1)&mask] != 0 {
+		run = (run - 1) & mask
+	}
 	// Backward shift: move up whatever probing would no longer reach.
 	for j := (i + 1) & mask; s.index[j] != 0; j = (j + 1) & mask {
-		home := s.hashOf(s.at(s.slotIn(s.index[j]))) & mask
-		if (j-home)&mask >= (j-i)&mask {
+		if s.displacement(j, run) >= (j-i)&mask {
 			s.index[i] = s.index[j]
 			i = j
 		}
@@ -242,6 +245,18 @@ func (s *shard) remove(slot uint32) {
 	if len(s.index) > smallIndex && s.count() < len(s.index)/16 {
 		s.resize(len(s.index) / 4)
 	}
+}
+
+// displacement returns how far a cell is behind its bucket, which is not before the first cell of its run. Within a short
+// run the bucket bits of the cell tell that, which saves the cache misses for its entry and its key.
+func (s *shard) displacement(at, run uint32) uint32 {
+	const period, shift = 1 << bucketBits, 32 - bucketBits
+	cell, mask := s.index[at], uint32(len(s.index)-1)
+	least := (at - cell>>shift) % period
+	if s.slotMask>>shift == 0 && least+period > (at-run)&mask {
+		return least
+	}
+	return (at - s.hashOf(s.at(s.slotIn(cell)))) & mask
 }
 
 // clear empties the shard and gives its memory back.

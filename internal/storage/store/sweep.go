@@ -136,7 +136,7 @@ func (t *Table) strip(s *shard, e *Entry, slot uint32, state cache.State) {
 		attr = hidden.Attr
 	}
 	rest := cache.Element{Key: e.Key(), Attr: attr, Stamp: stamp, State: state}
-	e.fill(&Record{Element: rest, Shared: state != evictedMarker}, &t.traits)
+	e.fill(&Record{Element: rest, Shared: state != evictedMarker}, &t.traits, nil)
 	t.weigh(s, e, 1)
 	s.rerank(t.policy, e, slot, was)
 }

@@ -199,7 +199,7 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByFrequency:
 		e.use(now)
 	case t.policy == ByMRU:
-		_, slot := s.find(e.Key(), s.hashOf(e))
+		_, slot := s.find(e.LentKey(), s.hashOf(e))
 		read := *e.traits
 		read.mark = true
 		t.traits.change(e, read)
@@ -221,7 +221,7 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 			return
 		}
 		if e.touchPeriod(old) != e.touchPeriod(accessed) {
-			t.hooks.Touched(e.Key(), now)
+			t.hooks.Touched(e.CopyOfKey(), now)
 		}
 	case r.Database && t.policy == ByStamp && !t.hasCopies.Load():
 		e.noteRead(now)

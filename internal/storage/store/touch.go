@@ -78,7 +78,7 @@ func (t *Table) recordRead(e *Entry, now int64) {
 	}
 	forEviction := due && bits == readBits
 	if forEviction || (idles && e.touchPeriod(old) != e.touchPeriod(accessed)) {
-		t.hooks.Touched(e.Key(), now)
+		t.hooks.Touched(e.CopyOfKey(), now)
 	}
 }
 
@@ -94,7 +94,7 @@ func (t *Table) sendRecentReads(now int64) {
 			e := s.at(slot)
 			unsent := atomic.LoadUint64(&e.accessed)&readBits == wasRead
 			if unsent && e.shared && e.LastAccess()+readBonus > now {
-				t.hooks.Touched(e.Key(), e.LastAccess())
+				t.hooks.Touched(e.CopyOfKey(), e.LastAccess())
 			}
 		}
 		s.mu.RUnlock()

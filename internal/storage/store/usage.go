@@ -78,12 +78,12 @@ func (t *Table) trackRead(s *shard, e *Entry, now int64) {
 		return
 	}
 	if e.attr.MaxIdle > 0 && e.touchPeriod(old) != e.touchPeriod(next) {
-		t.hooks.Touched(e.Key(), now)
+		t.hooks.Touched(e.CopyOfKey(), now)
 	}
 	written := e.Stamp().UnixMilli()
 	period := t.reportPeriod(now - written)
 	if raised || old&wasSent == 0 || (last-written)>>period != (now-written)>>period {
-		t.reportUse(s, e.Key(), frequency)
+		t.reportUse(s, e.LentKey(), frequency)
 	}
 }
 

@@ -72,7 +72,7 @@ func (t *Table) evictable(e *Entry) bool {
 	if e.free() || !isLive(e.state) {
 		return false
 	}
-	if t.Marked() && e.Key() == t.marker {
+	if t.Marked() && e.LentKey() == t.marker {
 		return false
 	}
 	if t.hasCopies.Load() {
@@ -109,11 +109,33 @@ type pool struct {
 	at      int64 // when the sample was taken
 }
 
-// fill keeps the coldest part of a sample.
+// fill keeps the coldest part of a sample. Only that part is sorted.
 func (p *pool) fill(sample []candidate, now int64) {
+	wanted := max(len(sample)/victimsPart, 1)
+	warmest := nthOrder(sample, wanted)
+	sample = slices.DeleteFunc(sample, func(x candidate) bool { return x.order > warmest })
 	slices.SortFunc(sample, func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
-	p.victims, p.at = sample[:min(max(len(sample)/victimsPart, 1), len(sample))], now
+	p.victims, p.at = sample[:min(wanted, len(sample))], now
 	slices.Reverse(p.victims)
+}
+
+// nthOrder returns the order of the nth coldest of a sample, or the largest int64 if that has fewer.
+func nthOrder(sample []candidate, n int) int64 {
+	least := make([]int64, 0, 2*sampleSize/victimsPart) // ascending
+	for range n {
+		least = append(least, math.MaxInt64)
+	}
+	for i := range sample {
+		order, at := sample[i].order, n-1
+		if order >= least[at] {
+			continue
+		}
+		for ; at > 0 && least[at-1] > order; at-- {
+			least[at] = least[at-1]
+		}
+		least[at] = order
+	}
+	return least[n-1]
 }
 
 func (p *pool) take() candidate {

@@ -234,7 +234,7 @@ func (ws *Watchers) NotifyRemoved(c *cache.Command, op cache.Op, key string, s c
 	ws.Send(&cache.Event{Kind: cache.Removed, Op: op, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
-// NotifyGone reports the eviction or the expiry of a value. It keeps the key.
+// NotifyGone reports the eviction or the expiry of a value.
 func (ws *Watchers) NotifyGone(kind cache.EventKind, key string, s cache.Stamp) {
 	if f := ws.onRemoval.Load(); f != nil {
 		(*f)(key, false)
@@ -244,5 +244,7 @@ func (ws *Watchers) NotifyGone(kind cache.EventKind, key string, s cache.Stamp) 
 	} else {
 		ws.evicted.Add(1)
 	}
-	ws.Send(&cache.Event{Kind: kind, Element: cache.Element{Key: key, Stamp: s}})
+	if ws.Want(Losses) {
+		ws.Send(&cache.Event{Kind: kind, Element: cache.Element{Key: strings.Clone(key), Stamp: s}})
+	}
 }

@@ -81,7 +81,7 @@ type tally struct {
 
 // weigh adds an entry to the tally and the index of deadlines, or with the sign -1 takes it out.
 func (t *Table) weigh(s *shard, e *Entry, sign int) {
-	if e.Key() == t.marker {
+	if e.LentKey() == t.marker {
 		t.marked.Store(sign > 0 && e.state == cache.Live)
 	}
 	if e.form == cache.FormCollection {

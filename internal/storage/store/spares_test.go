@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"unsafe"
+
+	"lateral/cache"
+)
+
+type soleOrder struct{}
+
+func (soleOrder) Role() Role  { return Primary }
+func (soleOrder) Enter() bool { return true }
+func (soleOrder) Leave()      {}
+
+func fullDatabase(t *testing.T) *fixture {
+	budget := NewBudget(func() int64 { return base })
+	budget.SetLimit(1 << 20)
+	return open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: budget, Order: soleOrder{}, Hooks: Hooks{Lost: func(Record, cache.Stamp) {}}})
+}
+
+func (g *fixture) allocationOf(key string) unsafe.Pointer {
+	e, _ := g.shard(g.Hash(key)).find(key, uint32(g.Hash(key)))
+	return unsafe.Pointer(e.head)
+}
+
+func TestFullCacheReusesMemory(t *testing.T) {
+	g := fullDatabase(t)
+	const writes = 50_000
+	allocations := map[unsafe.Pointer]bool{} // it keeps them from the collector, so only the table can repeat one
+	for i := range writes {
+		key := fmt.Sprintf("key%06d", i)
+		g.pass(1e6)
+		g.write(cache.Element{Key: key, Value: text(strings.Repeat("v", 100)), Attr: forAnHour})
+		g.budget.Admit()
+		allocations[g.allocationOf(key)] = true
+	}
+	if g.Len() > writes/5 || len(allocations) > 2*g.Len() {
+		t.Errorf("%d writes have taken %d allocations for %d keys", writes, len(allocations), g.Len())
+	}
+}
+
+// Whatever has left the table stays as it is, also when its entry is changed in place and then evicted.
+func TestReuseChangesNothingThatWasRead(t *testing.T) {
+	g, r := fullDatabase(t), rand.New(rand.NewPCG(1, 2))
+	var kept, copies []string
+	keep := func(texts ...string) {
+		for _, s := range texts {
+			kept, copies = append(kept, s), append(copies, strings.Clone(s))
+		}
+	}
+	valueOf := func(key string) string { return strings.Repeat(key, 5+len(key)%3*5) }
+	for i := range 60_000 {
+		key := fmt.Sprint("key", i-r.IntN(2)*r.IntN(min(i+1, 3000)))
+		g.write(cache.Element{Key: key, Value: text(valueOf(key)), Attr: forAnHour})
+		switch r.IntN(100) {
+		case 0:
+			keys, _ := g.Scan(g.now, r.Uint64()>>19<<19, 10)
+			keep(keys...)
+		case 1:
+			random, _ := g.RandomKey(g.now)
+			keep(random)
+		case 2:
+			e, _ := g.Get(g.now, key)
+			keep(e.Key, e.Value.Bytes)
+		case 3:
+			e, _ := g.Head(g.now, key)
+			keep(e.Key)
+		case 4:
+			value, _, _ := g.Borrow(g.now, key, nil)
+			keep(value)
+		}
+	}
+	if !slices.Equal(kept, copies) {
+		t.Error("a text has changed after it was read")
+	}
+	g.Each(func(rec Record) bool {
+		if rec.Value.Bytes != valueOf(rec.Key) {
+			t.Fatalf("%q holds %q", rec.Key, rec.Value.Bytes)
+		}
+		return true
+	})
+}
+
+func TestPoolHasTheColdestOfASample(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	for size := range 3 * sampleSize {
+		sample := make([]candidate, size)
+		for i := range sample {
+			sample[i].order = r.Int64N(int64(1 + size%50))
+		}
+		want := slices.SortedFunc(slices.Values(sample), func(x, y candidate) int { return cmp.Compare(x.order, y.order) })
+		want = want[:min(max(size/victimsPart, 1), size)]
+		slices.Reverse(want)
+		var p pool
+		p.fill(sample, base)
+		if !slices.Equal(p.victims, want) {
+			t.Fatalf("of %d: %v, want %v", size, p.victims, want)
+		}
+	}
+}
