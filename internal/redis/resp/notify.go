@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
@@ -55,20 +56,22 @@ func (s *Server) notifyOf(k keyspace.Key, event keyspace.Event, classes string, 
 		if s.space.RegionOf(d, key) != k.Region {
 			continue
 		}
-		db := strconv.Itoa(d.Index)
 		if strings.Contains(classes, "K") {
-			s.deliverNotification("__keyspace@"+db+"__:"+key, event.Name, lights)
+			s.deliverNotification("__keyspace@", d.Index, key, event.Name, lights)
 		}
 		if strings.Contains(classes, "E") {
-			s.deliverNotification("__keyevent@"+db+"__:"+event.Name, key, lights)
+			s.deliverNotification("__keyevent@", d.Index, event.Name, key, lights)
 		}
 	}
 }
 
-func (s *Server) deliverNotification(channel, text string, lights bool) {
+// deliverNotification builds the name of its channel on the stack, since every write may cause several.
+func (s *Server) deliverNotification(prefix string, db int, subject, text string, lights bool) {
+	name := strconv.AppendInt(append(make([]byte, 0, 256), prefix...), int64(db), 10)
+	channel := borrow.String(append(append(name, "__:"...), subject...))
 	s.subscribers.deliver(byChannel, channel, text)
 	if lights {
-		s.config.Bus.Notify(bus.Topic{Kind: bus.Channel, Name: channel}, strings.Clone(text), command.MatchGlob)
+		s.config.Bus.Notify(bus.Topic{Kind: bus.Channel, Name: strings.Clone(channel)}, strings.Clone(text), command.MatchGlob)
 	}
 }
 

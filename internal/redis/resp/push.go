@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/redis/wire"
 )
 
@@ -23,6 +24,7 @@ type pushes struct {
 	size, held int        // the lengths and the capacities of those
 	largest    int        // of the messages in those and in queue
 	queue      wire.Writer
+	usual      int // the length of the last queue that was sent, up to outputChunk
 	ended      bool
 
 	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
@@ -55,6 +57,9 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 	}
 	if len(p.queue.B) >= outputChunk {
 		p.retireLocked()
+	}
+	if p.queue.B == nil {
+		p.queue.B = borrow.Take(p.usual)
 	}
 	p.largest = max(p.largest, size)
 	if size >= outputChunk {
@@ -120,6 +125,7 @@ func (p *pushes) discard() {
 // takeLocked empties the queue.
 func (p *pushes) takeLocked() (earlier [][]byte, last []byte) {
 	earlier, last = p.earlier, p.queue.B
+	p.usual = min(p.size+len(last), outputChunk)
 	p.earlier, p.queue.B = nil, nil
 	p.size, p.held, p.largest = 0, 0, 0
 	p.c.memory.charge(pushBuffer, 0)
@@ -140,7 +146,11 @@ func (p *pushes) send() bool {
 	for _, b := range earlier {
 		p.c.write(b, true) // the last write fails too
 	}
-	sent := p.c.write(last, true)
+	handsOver := len(last) >= outputChunk // the output copies what it keeps of a shorter one
+	sent := p.c.write(last, handsOver)
+	if !handsOver {
+		borrow.Return(last)
+	}
 	return sent && !ended
 }
 
