@@ -5,10 +5,12 @@ package node
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
 	"lateral/internal/db/order"
@@ -151,7 +153,9 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
 	m.Dataset().Observe(e)
-	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr,
+	key, value := strings.Clone(e.Key), e.Value
+	value.Bytes = borrow.Join("", value.Bytes)
+	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: key, Value: value, Attr: e.Attr,
 		Stamp: e.Stamp, Hash: c.Hash, Replaced: c.Replaced, Accessed: e.Accessed, Caller: c.Caller})
 	return err
 }

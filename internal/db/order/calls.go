@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -19,6 +20,7 @@ import (
 type Call struct {
 	service Service
 	payload []byte
+	pooled  bool // payload is of borrow.Take
 	done    func(reply []byte, err error)
 
 	since     time.Time // from when it counts as waiting for a primary
@@ -83,7 +85,16 @@ var (
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
 func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
-	c := &Call{service: s, payload: payload, done: done, since: time.Now()}
+	return cs.submit(&Call{service: s, payload: payload, done: done})
+}
+
+// SubmitPooled is Submit for a payload of borrow.Take, which the caller gives up.
+func (cs *calls) SubmitPooled(s Service, payload []byte, done func(reply []byte, err error)) {
+	cs.submit(&Call{service: s, payload: payload, pooled: true, done: done})
+}
+
+func (cs *calls) submit(c *Call) *Call {
+	c.since = time.Now()
 	cs.mu.Lock()
 	closed := cs.closed
 	if !closed {
@@ -91,7 +102,7 @@ func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err e
 	}
 	cs.mu.Unlock()
 	if closed {
-		done(nil, cache.ErrClosed)
+		c.done(nil, cache.ErrClosed)
 	}
 	return c
 }
@@ -316,6 +327,10 @@ func (cs *calls) deliverAnswered(then *callbacks) {
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
 		if (c.position > 0 || c.service == barrier) && (!f.whole || cs.syncs.deliverable() < c.position) {
 			return false
+		}
+		if c.pooled && c.position > 0 { // the echoes of its values have been applied
+			borrow.Return(c.payload)
+			c.payload = nil
 		}
 		cs.finish(c, bytesOf(c.reply), nil, then)
 		return true

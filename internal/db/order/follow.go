@@ -87,7 +87,7 @@ func (f *following) unsubscribe() {
 	}
 }
 
-// ReceiveLog applies a frame of package replica. It waits for the gate.
+// ReceiveLog applies a frame of package replica, and keeps none up to replica.MaxLent. It waits for the gate.
 func (f *following) ReceiveLog(l Link, frame string) error {
 	f.mu.Lock()
 	s := f.subscription

@@ -157,7 +157,7 @@ func (e *executor) recordAnswers() string {
 			e.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
 		}
 	}
-	return string(mark)
+	return stringOf(mark)
 }
 
 // fitsAfter reports whether an end mark that has so many bytes takes the reply.

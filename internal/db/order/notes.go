@@ -3,9 +3,11 @@
 package order
 
 import (
+	"encoding/binary"
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -20,7 +22,7 @@ type notes struct {
 	reader atomic.Pointer[NoteReader]
 }
 
-// A NoteReader returns the cache.Command.Caller for a note. It must not block.
+// A NoteReader returns the cache.Command.Caller for a note. It must neither block nor keep the note.
 type NoteReader func(note string) (caller uint64)
 
 const noteMark = 3
@@ -47,7 +49,10 @@ func (n *notes) review() {
 
 // Note appends a note for the next change of a key.
 func (n *notes) Note(key, note string) {
-	n.mark(string(append(valuecodec.AppendText([]byte{noteMark}, key), note...)))
+	mark := append(borrow.Take(1+binary.MaxVarintLen32+len(key)+len(note)), noteMark)
+	mark = append(valuecodec.AppendText(mark, key), note...)
+	n.mark(stringOf(mark))
+	borrow.Return(mark)
 }
 
 // ReadNote decodes a mark if it is a note.

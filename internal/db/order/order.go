@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order/partial"
 	"lateral/internal/db/order/replica"
@@ -180,6 +181,9 @@ var errMessage = errors.New("a malformed message")
 
 // Receive handles a message of a linked member. It does not block.
 func (o *Order) Receive(from cache.NodeID, message string) error {
+	if isRequest(message) {
+		return o.executor.receiveRequest(from, message, false)
+	}
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
@@ -213,8 +217,6 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		o.probes.receiveEcho(m, &r)
 	case partialMessage:
 		return o.receivePartial(m, r.Rest, &then)
-	case requestMessage:
-		o.executor.takeRequest(m, &r)
 	case replyMessage:
 		o.calls.takeReply(m, &r, &then)
 	case withdrawMessage:
@@ -226,6 +228,14 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 		return errMessage
 	}
 	return nil
+}
+
+// ReceiveLent is Receive for a message that it must not keep.
+func (o *Order) ReceiveLent(from cache.NodeID, message string) error {
+	if isRequest(message) {
+		return o.executor.receiveRequest(from, message, true)
+	}
+	return o.Receive(from, borrow.Join("", message))
 }
 
 func (o *Order) receivePartial(from *member, message string, then *callbacks) error {

@@ -250,7 +250,7 @@ func (cs *calls) recordOutcomes(outcomes string) {
 			return
 		}
 		if node != cs.config.Node {
-			cs.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)}) // the frame may be large
+			cs.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)})
 			continue
 		}
 		c := cs.sent[id]
@@ -262,7 +262,7 @@ func (cs *calls) recordOutcomes(outcomes string) {
 		if !included || c.hasReply {
 			continue
 		}
-		c.reply, c.hasReply = reply, true
+		c.reply, c.hasReply = strings.Clone(reply), true
 		if cs.following.whole && c.service != barrier {
 			cs.logged = append(cs.logged, loggedCall{c.id, cs.log.Index()})
 		}

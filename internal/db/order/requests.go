@@ -14,8 +14,8 @@ import (
 	"unsafe"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/invariant"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order/partial"
 )
@@ -65,8 +65,10 @@ func (e *executor) Handle(s Service, h Handler) { e.queue.handlers[s].Store(&h) 
 
 // A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
 type Request struct {
-	// Payload never changes, and must not be changed.
+	// Payload must not be changed. If the service has a Decoder, it is valid until the reply has been sent.
 	Payload []byte
+	// Decoded is the result of that Decoder, or nil.
+	Decoded any
 	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
 	NeedsReplicas bool
 
@@ -79,6 +81,7 @@ type Request struct {
 	began     uint64 // the index of the log before it ran
 	reserves  bool   // see MayReserve
 	light     bool   // its origin is a light host
+	pooled    bool   // Payload is of borrow.Take
 	published bool
 	forbidden bool          // to the role of its origin
 	withdraw  func()        // of a request that is parked
@@ -160,12 +163,19 @@ func (r *Request) committed(err error, position uint64, reply []byte) {
 	if err == nil && r.NeedsReplicas {
 		err = r.executor.ConfirmReplicas()
 	}
-	if err != nil || r.after == nil {
-		r.executor.reply(r, statusOf(err), position, reply)
+	if err == nil && r.after != nil {
+		go func() { r.executor.reply(r, statusDone, position, r.after()) }()
 		return
 	}
-	go func() { r.executor.reply(r, statusDone, position, r.after()) }()
+	r.executor.reply(r, statusOf(err), position, reply)
+	if r.pooled && r.after == nil {
+		borrow.Return(r.Payload)
+		r.Payload, r.pooled = nil, false
+	}
 }
+
+// KeepPayload makes the Payload valid for good.
+func (r *Request) KeepPayload() { r.pooled = false }
 
 // Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
 func (r *Request) Park(withdraw func()) {
@@ -187,14 +197,16 @@ func (e *executor) reply(r *Request, s status, position uint64, reply []byte) {
 		e.calls.takeOwnReply(r.id, s, reply)
 		return
 	}
-	message := make([]byte, 0, 2+2*binary.MaxVarintLen64+min(len(reply), maxRecorded))
+	message := borrow.Take(2 + 2*binary.MaxVarintLen64 + min(len(reply), maxRecorded))
 	message = binary.AppendUvarint(append(message, replyMessage), r.id)
 	message = binary.AppendUvarint(append(message, byte(s)), position)
 	if len(reply) > maxCopied {
 		r.link.SendLong(message, reply)
 		return
 	}
-	r.link.Send(append(message, reply...), false)
+	message = append(message, reply...)
+	r.link.Send(message, false)
+	borrow.Return(message)
 }
 
 // A job is the next thing for the goroutine that runs requests. One field is set.
@@ -211,6 +223,7 @@ type job struct {
 // queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
 type queue struct {
 	handlers [services]atomic.Pointer[Handler]
+	decoders [services]atomic.Pointer[Decoder]
 	poke     chan struct{}
 	parked   map[requestKey]*Request // guarded by the gate
 
@@ -262,25 +275,6 @@ func (q *queue) takeRequests() (taken []*Request) {
 		return ofClient
 	})
 	return taken
-}
-
-func (e *executor) takeRequest(from *member, in *valuecodec.Reader) {
-	r := &Request{executor: e, from: from, node: from.process, reserves: from.state.Reserves, light: from.state.Light}
-	r.link, r.id = from.link, in.Uvarint64()
-	r.claim = in.Uvarint64()
-	r.service = Service(in.Byte())
-	if e.state.Busy {
-		e.wake() // it is sent back
-	}
-	origin := e.roleOf(from)
-	if from.received.View.Epoch() != e.View().Epoch() || origin == role.Removed {
-		r.claim = 0 // it is sent back
-	}
-	r.forbidden = !r.service.permits(origin)
-	if in.Bad == "" {
-		r.Payload = bytesOf(in.Rest)
-		e.queue.push(job{request: r})
-	}
 }
 
 func (e *executor) takeWithdrawal(from *member, in *valuecodec.Reader) {

@@ -57,7 +57,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	ks.MayWait()
 	target.NoteWrite(ks)
 	units := []Unit{{Commands: [][][]byte{s.prepare(cmd, args)}}}
-	request, _ := s.encode(target, units)
+	request, _ := s.encode(target, units, newBuffer)
 	s.client.SendReplies() // to earlier requests
 	began := time.Now()
 	wait, resume := s.client.Suspend(args, timeout)

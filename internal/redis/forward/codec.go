@@ -11,6 +11,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -28,6 +29,8 @@ type Unit struct {
 	Watched  []WatchedKey
 	Commands [][][]byte // exactly one unless Multi
 
+	// Single is the row of a unit that is one valid command, without watched keys. Only Decode sets it.
+	Single *command.Command
 	// Watchlist is the source of Watched, or nil. It stays at the origin.
 	Watchlist *keyspace.Watchlist
 	// byHash says that the command names a script that the other member is expected to have.

@@ -65,9 +65,7 @@ type Executor struct {
 	pipeline    PipelineScope // the scope, or nil
 	answered    func() bool   // x.record, bound once
 
-	// Of the current request.
-	reader unitReader
-	reply  []byte
+	reply []byte // of the current request
 }
 
 // NewExecutor returns an Executor that runs commands in the session of a Scope.
@@ -89,29 +87,32 @@ func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Exec
 // timeSlice is the time after which a pipeline is interrupted. Its origin sends the rest again.
 const timeSlice = 50 * time.Millisecond
 
-// Handle carries out the first units of a request, and returns their outcomes. An error is that of the
-// Scope, and concerns the unit after these.
+// Handle is Run for a request that is not decoded.
 func (x *Executor) Handle(request string) (reply []byte, err error) {
+	return x.Run(Decode(x.caller.Runner.Table, request))
+}
+
+// Run carries out the first units of a request, and returns their outcomes. An error is that of the
+// Scope, and concerns the unit after these.
+func (x *Executor) Run(d *Decoded) (reply []byte, err error) {
 	began := time.Now()
-	in := valuecodec.Reader{Rest: request}
-	if err := x.configure(in.Text()); err != nil {
+	if err := x.configure(d.settings); err != nil {
 		return nil, err
 	}
 	defer x.release()
-	for more := true; more; {
-		units := x.reader.read(&in)
-		more, err = x.runUnits(units, in.Bad == "", began)
-		more = more && in.Rest != ""
+	more, err := x.runUnits(d.reader.units, d.rest.Bad == "", began)
+	for more && d.rest.Rest != "" {
+		d.next()
+		more, err = x.runUnits(d.reader.units, d.rest.Bad == "", began)
 	}
-	if err != nil {
-		x.reader = unitReader{} // a command that waits for an item keeps its words
+	if err == nil { // a command that waits for an item keeps its words
+		d.release()
 	}
 	return x.reply, err
 }
 
 func (x *Executor) release() {
 	x.caller.release()
-	x.reader.reset()
 	x.reply = nil
 }
 

@@ -233,13 +233,15 @@ func (s *Sender) prepare(cmd *command.Command, args [][]byte) [][]byte {
 	return cmd.ForForwarding(s.runner, args)
 }
 
-// encode returns a request, and whether an event loop would not carry it out either.
-func (s *Sender) encode(target Target, units []Unit) (request []byte, slow bool) {
+func newBuffer(size int) []byte { return make([]byte, 0, size) }
+
+// encode returns a request in a new buffer, and whether an event loop would not carry it out either.
+func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byte) (request []byte, slow bool) {
 	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
 	s.settings = appendFlag(s.settings, false) // see Executor.configure
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 
-	request = make([]byte, 0, len(s.settings)+sizeOf(units))
+	request = buffer(len(s.settings) + sizeOf(units))
 	request = valuecodec.AppendText(request, borrow.String(s.settings))
 	user, renames := s.client.Restrictions()
 	for i, u := range units {
@@ -264,7 +266,7 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	ks.Turn.Leave()
 	s.client.AwaitPublished()
 	target.NoteWrite(ks)
-	request, slow := s.encode(target, units)
+	request, slow := s.encode(target, units, newBuffer)
 	return target.Call(ks.Context(), request, slow)
 }
 

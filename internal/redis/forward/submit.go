@@ -23,7 +23,7 @@ func (s *Sender) NoteWrite() { s.target.NoteWrite(s.runner.Session) }
 // and may be called before Submit returns.
 func (s *Sender) Submit(done func(raw []byte, err error)) {
 	target := s.target
-	request, slow := s.encode(target, s.units)
+	request, slow := s.encode(target, s.units, borrow.Take)
 	target.Submit(request, slow, done)
 }
 

@@ -19,8 +19,8 @@ type Path interface {
 	// Call has that member's executor handle a request, which it keeps. With slow, that does not happen
 	// in a goroutine that others depend on. The reply must not be changed.
 	Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error)
-	// Submit is one attempt of Call without waiting. The request leaves with the next Flush. done is
-	// called once, by any goroutine, with the arguments for Result.
+	// Submit is one attempt of Call without waiting. The request is of borrow.Take, may be returned there, and
+	// leaves with the next Flush. done is called once, by any goroutine, with the arguments for Result.
 	Submit(request []byte, slow bool, done func(raw []byte, err error))
 	Flush()
 	// Result returns what Call would, or ErrNotRun.

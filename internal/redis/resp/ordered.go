@@ -25,6 +25,7 @@ func (s *Server) servePrimary() {
 	}
 	executor := s.executorConfig()
 	executor.AnswerLimit = func() int { return s.limits.Load().unreserved }
+	s.config.Order.Decode(order.RESP, redis.NewDecoder(executor.Table))
 	s.config.Order.Handle(order.RESP, redis.NewHandler(executor, config))
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/changelog"
 )
@@ -54,7 +55,7 @@ func (s *store) Apply(changes []Change, more func() []Change, endMark string) er
 	count := 0
 	for ; changes != nil; changes = more() {
 		for _, c := range changes {
-			s.values[c.Element.Key] += c.Element.Value.Bytes
+			s.values[strings.Clone(c.Element.Key)] += strings.Clone(c.Element.Value.Bytes)
 		}
 		count += len(changes)
 	}
@@ -78,8 +79,12 @@ func (*store) ReadNote(string) (string, uint64, bool) { return "", 0, false }
 func (s *store) subscribe(t *testing.T) Emit {
 	subscription := s.log.Subscribe(1, epoch, s)
 	return func(head, body []byte) {
-		if err := subscription.Receive(string(head) + string(body)); err != nil {
+		frame := slices.Concat(head, body)
+		if err := subscription.Receive(borrow.String(frame)); err != nil {
 			t.Fatal(err)
+		}
+		if len(frame) <= MaxLent {
+			clear(frame)
 		}
 	}
 }
@@ -92,6 +97,23 @@ func (s *store) follow(t *testing.T, primary *store, upTo uint64) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestGroupOutlastsItsFrames(t *testing.T) {
+	a, b := newStore(7, 0), newStore(8, 0)
+	a.mark(BeginMark)
+	for i := range 300 {
+		a.write(fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), 1+i%4*500))
+	}
+	a.mark(EndMark)
+	feed, err := a.log.Resume(1, b.position())
+	emit := b.subscribe(t)
+	for upTo := uint64(7); err == nil && feed.Sent() < a.log.Index(); upTo += 7 {
+		_, err = feed.Next(min(upTo, a.log.Index()), 0, emit)
+	}
+	if err != nil || !maps.Equal(a.values, b.values) || len(b.groups) != 1 {
+		t.Errorf("%d keys in the groups %v, or other values: %v", len(b.values), b.groups, err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order/view"
 	"lateral/internal/storage/changelog"
@@ -21,7 +22,8 @@ type Change struct {
 	Head   string // of its record, if that is portable; an older primary leaves its own name out
 }
 
-// A Target is the copy that a subscription changes. Its methods keep no slice.
+// A Target is the copy that a subscription changes. Its methods keep no slice, and only Restore keeps strings. The parts
+// of a long value are an exception: see changelog.SharesValue.
 type Target interface {
 	// Apply applies changes: all at once if they have an end mark, and otherwise one by one. more returns the next
 	// changes of a long group, and nil after the last.
@@ -51,6 +53,8 @@ type Subscription struct {
 	attr      *cache.Attributes // of the last put, which most records repeat
 	open      bool              // a group has begun
 	staged    []Change          // with the marks
+	lasting   int               // how many of those refer to no lent frame
+	copies    []byte            // has the strings of those, as far as they fit
 	undecoded undecoded         // what follows them in a long group
 	more      func() []Change   // stageUndecoded, bound once
 	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
@@ -73,8 +77,45 @@ func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 // ErrEcho the copy is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
+// MaxLent is the length up to which a frame is only lent to Receive. It is too short to have a part of a long value.
+const MaxLent = changelog.PartSize
+
 // Receive applies a frame. It ignores those of other subscriptions.
-func (s *Subscription) Receive(frame string) (err error) {
+func (s *Subscription) Receive(frame string) error {
+	err := s.receive(frame)
+	if len(frame) <= MaxLent {
+		s.copyStaged()
+	}
+	s.lasting = len(s.staged)
+	return err
+}
+
+// copyStaged lets the changes of a group outlast their frame, if its end is still to come.
+func (s *Subscription) copyStaged() {
+	for i := s.lasting; i < len(s.staged); i++ {
+		c := &s.staged[i]
+		e := &c.Element
+		c.Head, e.Key = s.copyOf(c.Head), s.copyOf(e.Key)
+		if len(e.Value.Bytes) < MaxLent { // a longer one is an echo
+			e.Value.Bytes = s.copyOf(e.Value.Bytes)
+		}
+	}
+}
+
+func (s *Subscription) copyOf(text string) string {
+	const room = 128 << 10
+	if s.copies == nil {
+		s.copies = make([]byte, 0, room)
+	}
+	from := len(s.copies)
+	if len(text) > room-from {
+		return strings.Clone(text)
+	}
+	s.copies = append(s.copies, text...)
+	return borrow.String(s.copies[from:])
+}
+
+func (s *Subscription) receive(frame string) (err error) {
 	in := valuecodec.Reader{Rest: frame}
 	kind, id := in.Byte(), in.Uvarint64()
 	switch {
@@ -92,6 +133,9 @@ func (s *Subscription) Receive(frame string) (err error) {
 		s.log.Commit(in.Uvarint64())
 		err = s.receiveEchoes(&in)
 	case kind == keysFrame && s.filling:
+		if len(frame) <= MaxLent {
+			in.Rest = strings.Clone(in.Rest)
+		}
 		region := in.TextUpTo(cache.MaxRegion)
 		err = s.receiveKeys(strings.Clone(region), in.Rest)
 	case kind == awaitedFrame:
@@ -199,7 +243,7 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string) (err er
 	if isMark(mark, CompareMark) && !s.open {
 		err = s.applyStaged("")
 		if err == nil {
-			s.target.Compare(mark)
+			s.target.Compare(strings.Clone(mark))
 		}
 	}
 	if len(s.staged) < maxStaged {
@@ -270,5 +314,6 @@ func (s *Subscription) logStaged() []Change {
 
 func (s *Subscription) dropStaged() {
 	clear(s.staged)
-	s.staged = s.staged[:0]
+	borrow.Release(s.copies)
+	s.staged, s.lasting, s.copies = s.staged[:0], 0, s.copies[:0]
 }

@@ -6,14 +6,16 @@ import (
 	"context"
 	"sync/atomic"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order/replica"
 )
 
 // An applier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
 // megabytes can outlast a lease, and the heartbeats that renew it arrive by the same link.
 type applier struct {
-	frames    chan string
+	frames    chan []byte
 	bytes     atomic.Int64  // of the frames that are queued or being applied
 	applied   chan struct{} // has room for one
 	ended     chan struct{}
@@ -21,17 +23,18 @@ type applier struct {
 }
 
 const (
-	// longFrame begins a burst. The short frame that ends a group causes most of its work, so a burst outlasts some.
+	// longFrame begins a burst, and is below replica.MaxLent. The short frame that ends a group causes most of its work,
+	// so a burst outlasts some.
 	longFrame, burstFrames = 128 << 10, 8
 	// The read loop waits while so much is queued.
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
 )
 
 func newApplier() applier {
-	return applier{frames: make(chan string, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
+	return applier{frames: make(chan []byte, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
 }
 
-// offer queues a frame, unless the read loop is to apply it.
+// offer queues a copy of a frame, unless the read loop is to apply it.
 func (a *applier) offer(frame string) (taken bool) {
 	a.sinceLong = min(a.sinceLong+1, burstFrames)
 	if len(frame) >= longFrame {
@@ -48,7 +51,7 @@ func (a *applier) offer(frame string) (taken bool) {
 		}
 	}
 	a.bytes.Add(costOf(frame))
-	a.frames <- frame
+	a.frames <- append(borrow.Take(len(frame)), frame...)
 	return true
 }
 
@@ -61,7 +64,9 @@ func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
 	if taken {
 		return nil
 	}
-	return t.apply(own, p.Rest)
+	frame := borrow.Lend(p.Rest)
+	defer borrow.Revoke(frame)
+	return t.apply(own, frame)
 }
 
 func (t *layer) apply(l *link, frame string) error {
@@ -79,13 +84,17 @@ func (t *layer) applyQueued(ctx context.Context, l *link) {
 		select {
 		case <-ctx.Done():
 			return
-		case frame := <-a.frames:
+		case buffer := <-a.frames:
+			frame := borrow.String(buffer)
 			if err := t.apply(l, frame); err != nil {
 				l.End(err)
 				return
 			}
 			a.bytes.Add(-costOf(frame))
 			sleep.Wake(a.applied)
+			if len(frame) <= replica.MaxLent {
+				borrow.Return(buffer)
+			}
 		}
 	}
 }

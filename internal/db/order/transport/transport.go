@@ -56,8 +56,8 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(
-		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog},
-		mesh.Frame{Type: frameOrder, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage},
+		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
+		mesh.Frame{Type: frameOrder, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
 		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Since: partsSince, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
 		mesh.Frame{Type: frameStable, Name: "stable", Needs: role.Any, Receive: dropFrame},
 		mesh.Frame{Type: frameRelay, Name: "relay", Needs: role.Any, Limit: maxPayload, Receive: dropFrame},
@@ -107,7 +107,7 @@ func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
 	if l.Version() < partsSince {
 		return dropFrame(l, p)
 	}
-	if err := t.order.Receive(l.Member().ID(), p.Rest); err != nil {
+	if err := t.order.ReceiveLent(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)
 	}
 	return nil

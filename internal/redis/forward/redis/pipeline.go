@@ -28,14 +28,6 @@ func (s *scope) lookup(args [][]byte) *command.Command {
 	return s.latest
 }
 
-// single returns the command of a unit that is no transaction, or nil.
-func (s *scope) single(u *forward.Unit) *command.Command {
-	if u.Multi || len(u.Commands) != 1 || len(u.Watched) > 0 {
-		return nil
-	}
-	return s.lookup(u.Commands[0])
-}
-
 // Prepare recalls the keys that light hosts hold, and prefetches the first key of each command.
 func (s *scope) Prepare(units []forward.Unit) {
 	s.session.BeginBatch()
@@ -52,7 +44,7 @@ func (s *scope) Prepare(units []forward.Unit) {
 		return
 	}
 	for i := range units {
-		if cmd := s.single(&units[i]); cmd != nil {
+		if cmd := units[i].Single; cmd != nil {
 			s.keys = append(s.keys, cmd.FirstKey(units[i].Commands[0]))
 		}
 	}
@@ -100,12 +92,12 @@ func (s *scope) RunSeries(units []forward.Unit, answered func() (more bool)) (do
 
 // series counts the first units that may share an editor.
 func (s *scope) series(units []forward.Unit) (cmd *command.Command, n int) {
-	cmd = s.single(&units[0])
+	cmd = units[0].Single
 	if cmd == nil || !cmd.Has(command.Series) {
 		return nil, 0
 	}
 	key := units[0].Commands[0][1]
-	for n < len(units) && s.single(&units[n]) == cmd && cmd.JoinsSeries(units[n].Commands[0], key) {
+	for n < len(units) && units[n].Single == cmd && cmd.JoinsSeries(units[n].Commands[0], key) {
 		n++
 	}
 	return cmd, n

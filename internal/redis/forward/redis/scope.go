@@ -50,8 +50,18 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	return func(r *order.Request) {
 		s.request, s.relayed = r, r.Relayed()
 		defer s.release()
-		s.session.InGroup(func() { s.finish(x.Handle(borrow.String(r.Payload))) })
+		decoded, found := r.Decoded.(*forward.Decoded)
+		if !found {
+			decoded = forward.Decode(e.Table, borrow.String(r.Payload))
+		}
+		r.Decoded = nil // a request that is postponed runs again
+		s.session.InGroup(func() { s.finish(x.Run(decoded)) })
 	}
+}
+
+// NewDecoder returns the decoder that goes with such a handler.
+func NewDecoder(table *command.Table) order.Decoder {
+	return func(payload string) any { return forward.Decode(table, payload) }
 }
 
 // A scope is the forward.Scope of a group. It takes nothing back, so it checks a unit before that runs.
@@ -184,6 +194,7 @@ func (s *scope) Configure(settings string) error {
 	case r.Bad != "":
 		return forward.ErrBadUnit
 	case r.Rest != "":
+		s.request.KeepPayload() // a guest keeps the names of its map
 		s.configureBound(r.Rest)
 		return nil
 	case sum != space.MapSum():
@@ -260,7 +271,10 @@ func (s *scope) runUnit(u *forward.Unit) error {
 	ks := s.session
 	requests := slices.Grow(make([]command.Request, 0, 1), len(u.Commands))
 	for _, args := range u.Commands {
-		cmd := s.lookup(args)
+		cmd := u.Single
+		if cmd == nil {
+			cmd = s.lookup(args)
+		}
 		if cmd == nil || cmd.Has(command.Connection) {
 			return forward.ErrBadUnit
 		}

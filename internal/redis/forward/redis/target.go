@@ -28,7 +28,7 @@ func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, erro
 }
 
 func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
-	p.order.Submit(order.RESP, request, done)
+	p.order.SubmitPooled(order.RESP, request, done)
 }
 
 func (p primary) Flush()                                       { p.order.Flush() }
