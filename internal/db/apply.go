@@ -78,13 +78,16 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
 		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.Kept
-	} else if c.Depends != cache.Independent && w.db.isRecorded() && !w.logsWhole() {
+	} else if mayContinue(c.Depends) && w.db.isRecorded() && !w.logsWhole() {
 		how = w.patchFor(value)
 	}
 	w.storeAny(value, c.Whole, c.Attr, stamp)
 	w.wrote(how)
 	return stamp
 }
+
+// mayContinue reports whether a value may have much of the one before it, or be mostly zeros.
+func mayContinue(d cache.Dependency) bool { return d != cache.Independent && d != cache.Locks }
 
 // storeAny is store with the attributes of a command.
 func (w *Write) storeAny(v cache.Value, whole string, attr *cache.Attributes, stamp cache.Stamp) {

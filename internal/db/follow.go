@@ -50,9 +50,11 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 	w.by, w.quiet = by, caller == QuietCaller
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
 		w.followNotice(heat, e.Stamp)
-	} else {
-		err = w.follow(&p, head)
+		w.quiet = false
+		w.unlock() // End would wait for the collector, which lacks the very room that evictions make
+		return nil
 	}
+	err = w.follow(&p, head)
 	w.quiet = false
 	w.End()
 	if e.Value.Form == changelog.FormCopy {

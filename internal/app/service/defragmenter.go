@@ -44,7 +44,8 @@ func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
 // closeGaps follows a collection.
 func (d *defragmenter) closeGaps(h heapState, limit int64) {
 	d.immovable.Store(min(d.immovable.Load(), h.gaps))
-	if d.heap.Reserved() > 0 { // compact follows the evictions
+	urgent := h.room < limit/tightPart
+	if d.heap.Reserved() > 0 && !urgent { // compact follows the evictions, unless the collector would run all through them
 		return
 	}
 	if d.heap.Withheld() > minGaps { // a pass would take the values of an undo list for gaps, and free nothing
@@ -56,7 +57,6 @@ func (d *defragmenter) closeGaps(h heapState, limit int64) {
 	}
 	defer d.mu.Unlock()
 	gaps := h.gaps - h.cycle // the others may be garbage, which the next writes replace
-	urgent := h.room < limit/tightPart
 	if gaps-d.immovable.Load() < max(h.live/gapsPart, minGaps) || (time.Now().Before(d.restUntil) && !urgent) {
 		return
 	}
@@ -80,6 +80,7 @@ func (d *defragmenter) collect() {
 // compact is that of node.Heap. A pass moves a bounded part of the values, so it may take several.
 func (d *defragmenter) compact(size int64) {
 	const mostPasses, garbagePart = 4, 2
+	size += size / garbagePart
 	if hasPages(size) {
 		return
 	}
@@ -89,7 +90,7 @@ func (d *defragmenter) compact(size int64) {
 		return
 	}
 	runtime.GC()
-	for passes := 0; passes < mostPasses && !hasPages(size+size/garbagePart) && hasGaps(); passes++ {
+	for passes := 0; passes < mostPasses && !hasPages(size) && hasGaps(); passes++ {
 		worthwhile := d.pass(true)
 		if !worthwhile {
 			return

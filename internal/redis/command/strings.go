@@ -139,7 +139,7 @@ func runSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 			return nil
 		}
 	}
-	return setValue(ks, w, key, cache.Value{Bytes: borrow.Keep(value)}, &o)
+	return setValue(ks, w, key, ks.KeepText(key, value), &o)
 }
 
 // setExpiring returns SETEX or PSETEX.
@@ -150,16 +150,16 @@ func setExpiring(unit int64) Func {
 			w.OK()
 			return ks.PutFor(args[1], args[3], ms)
 		}
-		return setValue(ks, w, args[1], cache.Value{Bytes: borrow.Keep(args[3])}, &o)
+		return setValue(ks, w, args[1], ks.KeepText(args[1], args[3]), &o)
 	}
 }
 
 func runGetSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	return setValue(ks, w, args[1], cache.Value{Bytes: borrow.Keep(args[2])}, &setOptions{get: true})
+	return setValue(ks, w, args[1], ks.KeepText(args[1], args[2]), &setOptions{get: true})
 }
 
 // setValue is SET with any options.
-func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Value, o *setOptions) error {
+func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.Kept, o *setOptions) error {
 	deadline, err := o.expiry.deadline(ks, key)
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value cache.Valu
 		if err != nil || !stored {
 			return change, err
 		}
-		return o.change(&old, value, deadline), nil
+		return value.Of(o.change(&old, value.Value, deadline)), nil
 	})
 	switch {
 	case err != nil:
@@ -199,7 +199,8 @@ func runSetNX(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if !stored {
 			return keyspace.Change{}, nil
 		}
-		return old.Replace(cache.Value{Bytes: borrow.Keep(args[2])}).Depending(cache.Locks), nil
+		value := ks.KeepText(args[1], args[2])
+		return value.Of(old.Replace(value.Value)).Depending(cache.Locks), nil
 	})
 	w.IntOf(stored)
 	return err

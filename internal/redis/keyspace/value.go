@@ -7,6 +7,7 @@ import (
 
 	"lateral/cache"
 	"lateral/fields"
+	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
@@ -87,6 +88,7 @@ type Change struct {
 	action  action
 	depends cache.Dependency
 	value   cache.Value
+	whole   string            // see cache.Command.Whole
 	attr    *cache.Attributes // nil: the region's defaults
 	event   Event             // zero: set or del
 }
@@ -99,6 +101,27 @@ const (
 	remove
 	setLifetime // the value stays
 )
+
+// A Kept is a value that outlasts its request.
+type Kept struct {
+	cache.Value
+	whole string
+}
+
+// KeepText copies the string of a request. It follows its key in one allocation, so that memory can take a long one as it is.
+func (s *Session) KeepText(key, text []byte) Kept {
+	name := s.Key(key).Name
+	whole := borrow.Join(name, borrow.String(text))
+	return Kept{cache.Value{Bytes: whole[len(name):]}, whole}
+}
+
+// Of returns a change that stores the Value of k, and needs no further copy of it.
+func (k Kept) Of(c Change) Change {
+	if c.action == put {
+		c.whole = k.whole
+	}
+	return c
+}
 
 // Remove removes the key.
 func (v *Value) Remove() Change {

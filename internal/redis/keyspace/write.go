@@ -262,7 +262,7 @@ func (c condition) imposeOn(cmd *cache.Command) {
 }
 
 func (s *Session) commandFor(change *Change, old *cache.Element, inMemory bool) cache.Command {
-	cmd := cache.Command{Op: cache.Put, Value: change.value, Attr: change.attr, Caller: s.space.events.bits(change.event)}
+	cmd := cache.Command{Op: cache.Put, Value: change.value, Whole: change.whole, Attr: change.attr, Caller: s.space.events.bits(change.event)}
 	cmd.Depends = change.depends
 	switch change.action {
 	case remove:

@@ -50,14 +50,18 @@ func workOf(cmd *command.Command, args [][]byte) keyspace.Work {
 	const recordFraming, entryBytes, memberBytes = 24, 64, 16
 	size, words, keys := int64(wire.Size(args)), int64(len(args)), int64(cmd.KeyCount(args))
 	w := keyspace.Work{Buffers: size} // the message to the primary, or else the reply
-	sharesValues := cmd.Has(command.Stores) && keyspace.SharesValue(size/keys)
-	if cmd.Has(command.Write) && !sharesValues {
+	if cmd.Has(command.Write) && !sharesValues(cmd, args) {
 		w.Buffers += size + 2*recordFraming*keys // the log and the queue for the disk, less the message
 	}
 	if cmd.Has(command.DenyOOM) {
 		w.Growth = size*cmd.StoredCopies() + entryBytes*keys + memberBytes*words
 	}
 	return w
+}
+
+// sharesValues reports whether the records of a request refer to its values, and do not copy them.
+func sharesValues(cmd *command.Command, args [][]byte) bool {
+	return cmd.Has(command.Stores) && keyspace.SharesValue(int64(wire.Size(args)/cmd.KeyCount(args)))
 }
 
 // prepare reserves what a large request or transaction needs, and returns why that is refused.
@@ -74,6 +78,9 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	}
 	own := r.memory.sizes[requestBuffer] + r.memory.sizes[queuedCommands]
 	w.Buffers += own
+	if cmd.Has(command.Write) && !sharesValues(cmd, args) && r.server.primaryProcess() != 0 {
+		w.Buffers += int64(wire.Size(args)) // this host keeps its message while it receives and joins the records
+	}
 	if r.server.space.Budget().NeedsReservation(w) {
 		w.Buffers += max(r.server.budget.used.Load()-own, 0) // what other clients hold takes of the same room
 		r.sender.Flush()
