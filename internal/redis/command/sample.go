@@ -34,7 +34,7 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		if err != nil && all.Len() > 0 { // as Redis, which checks the options last
 			return err
 		}
-		if err := ks.Claim(min(o.count, all.Len()) * 3 * listedBytes); err != nil { // two slices, as they grow
+		if err := ks.Claim(min(o.count, all.Len()) * 2 * listedBytes); err != nil { // the members, and their words
 			return err
 		}
 		var found []collection.Member
@@ -43,7 +43,11 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		} else {
 			found, cursor = all.Scan(cursor, o.count)
 		}
-		var words []string
+		perMember := 1
+		if values {
+			perMember = 2
+		}
+		words := make([]string, 0, perMember*len(found))
 		for _, m := range found {
 			switch {
 			case !o.matches(m.Name):

@@ -53,12 +53,35 @@ func NextClaim(s *Session, short wire.Shortage) int64 {
 func (s *Session) Room() int {
 	budget := s.space.Budget()
 	switch room := s.space.config.UnboundedRoom; {
+	case budget.Bound() > 0 && s.mayRepeat():
+		return int(min(max(budget.WorkRoom(s.owner(), s.claims.begin(budget)), smallClaim), math.MaxInt))
 	case budget.Bound() > 0:
-		return int(min(budget.WorkRoom(s.owner(), s.mayRepeat()), math.MaxInt))
+		return int(min(budget.UtmostRoom(s.owner()), math.MaxInt))
 	case room != nil:
 		return room()
 	}
 	return math.MaxInt
+}
+
+// claims is the place of a command among those that claim at the same time.
+type claims struct {
+	budget *store.Budget // nil unless it has one
+	others int
+}
+
+func (c *claims) begin(budget *store.Budget) (others int) {
+	if c.budget == nil {
+		c.budget, c.others = budget, budget.BeginClaims()
+	}
+	return c.others
+}
+
+// EndClaims follows each command that has run while Reserves was set.
+func (s *Session) EndClaims() {
+	if s.claims.budget != nil {
+		s.claims.budget.EndClaims()
+		s.claims = claims{}
+	}
 }
 
 // Claim returns a wire.Shortage unless there is room for so many bytes, beside the writes of the transaction so far.

@@ -54,14 +54,15 @@ type Session struct {
 	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
-	draft        *draft          // of the transaction that runs; nil in a Tx, and during the commit
-	repeatable   bool            // that transaction can start again
-	refusal      error           // see Transaction.Refuse
-	committing   bool            // the writes are those of a draft
-	guard        *condition      // of the next write, which fails with errRestart
-	script       *Script         // that is running
-	cancellation error           // see Transaction.Cancel
-	shortage     wire.Shortage   // see TakeShortage
+	draft        *draft        // of the transaction that runs; nil in a Tx, and during the commit
+	repeatable   bool          // that transaction can start again
+	refusal      error         // see Transaction.Refuse
+	committing   bool          // the writes are those of a draft
+	guard        *condition    // of the next write, which fails with errRestart
+	script       *Script       // that is running
+	cancellation error         // see Transaction.Cancel
+	shortage     wire.Shortage // see TakeShortage
+	claims       claims
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken

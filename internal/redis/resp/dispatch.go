@@ -194,6 +194,7 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	c.session.TakeShortage()
 	c.session.Reserves = true
 	from := c.run(cmd, args)
+	c.session.EndClaims()
 	c.session.Reserves, c.session.Repeated = false, false
 	if held.kind != heldRead {
 		held.span = c.session.Turn.EndSpan()

@@ -96,6 +96,7 @@ func (c *Collection) Scan(cursor uint64, n int) (found []Member, next uint64) {
 	if hashed.root == nil || hashed.isUnsorted() { // one leaf, in the order of scores or of insertion
 		return slices.DeleteFunc(slices.Collect(c.All()), func(m Member) bool { return hashKey(m.Name) < cursor }), 0
 	}
+	found = make([]Member, 0, min(max(n, 0), c.Len())+1) // growing it would leave four times its size as garbage
 	hashed.walk(hashed.rank(cursor, ""), c.Len(), func(m Member) bool {
 		key := hashed.order.key(&m)
 		if len(found) >= n && key != cursor {

@@ -53,6 +53,7 @@ type reservation struct {
 }
 
 type reservations struct {
+	claimants atomic.Int32 // see BeginClaims
 	total     atomic.Int64
 	claimable atomic.Pointer[map[uint64]int64] // their Results and Growth, by owner; the map never changes
 	cleared   atomic.Int64                     // by how much the data is to stay below its limit
@@ -97,15 +98,23 @@ func (b *Budget) NeedsReservation(w Work) bool {
 	return bound > 0 && w.Total() > max(bound/unreservedPart, minUnreserved) && !ample
 }
 
-// WorkRoom returns what the command of an owner may claim, if there is a Bound. One that cannot be repeated with a
-// reservation gets all the memory that holds no data. It takes no lock.
-func (b *Budget) WorkRoom(owner uint64, repeatable bool) int64 {
-	bound := b.Bound()
-	room := bound / utmostPart
-	if repeatable {
-		room = bound / unreservedPart
-	}
-	return max(max(room, minUnreserved)+b.unpromised()/2, b.Claimable(owner))
+// BeginClaims precedes the claims of a command that can be repeated. It returns how many such commands are under way
+// beside it. EndClaims must follow.
+func (b *Budget) BeginClaims() (others int) { return int(b.work.claimants.Add(1)) - 1 }
+
+// EndClaims follows when the command has run.
+func (b *Budget) EndClaims() { b.work.claimants.Add(-1) }
+
+// WorkRoom returns what such a command of an owner may claim, if there is a Bound. Each of the others halves what it
+// gets without a reservation, so that all of them together get less than twice the room of one. It takes no lock.
+func (b *Budget) WorkRoom(owner uint64, others int) int64 {
+	shared := max(b.Bound()/unreservedPart, minUnreserved) + b.unpromised()/2
+	return max(shared>>others, b.Claimable(owner))
+}
+
+// UtmostRoom is WorkRoom for a command that cannot be repeated with a reservation.
+func (b *Budget) UtmostRoom(owner uint64) int64 {
+	return max(max(b.Bound()/utmostPart, minUnreserved)+b.unpromised()/2, b.Claimable(owner))
 }
 
 // Reserved returns the sum of all reservations. It takes no lock.

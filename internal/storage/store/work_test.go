@@ -95,29 +95,45 @@ func TestWriteEvictsOneStepWithinTheSlack(t *testing.T) {
 func TestOnlyItsOwnerClaimsAReservation(t *testing.T) {
 	now := int64(base)
 	b, _ := fullBudget(t, &now, 100)
-	before, results := b.WorkRoom(2, true), b.MostWork()
+	before, results := b.WorkRoom(2, 0), b.MostWork()
 	if !b.Reserve(1, Work{Results: results}) {
 		t.Fatal("refused")
 	}
 	for b.Clear(t.Context()) {
 	}
-	if own, other := b.WorkRoom(1, true), b.WorkRoom(2, true); own < results || other > before+maxMargin {
+	if own, other := b.WorkRoom(1, 0), b.WorkRoom(2, 0); own < results || other > before+maxMargin {
 		t.Errorf("of %d bytes its owner may claim %d, and another %d in place of %d", results, own, other, before)
+	}
+}
+
+func TestConcurrentCommandsShareTheirRoom(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 100)
+	const commands = 8
+	alone, together := b.WorkRoom(1, 0), int64(0)
+	for owner := range uint64(commands) {
+		together += b.WorkRoom(owner, b.BeginClaims())
+	}
+	for range commands {
+		b.EndClaims()
+	}
+	if later := b.WorkRoom(1, b.BeginClaims()); together > 2*alone || later != alone {
+		t.Errorf("one may claim %d bytes, all of them %d, and a later one %d", alone, together, later)
 	}
 }
 
 func TestTransactionGainsNoRoomByItsRemovals(t *testing.T) {
 	now := int64(base)
 	b, _ := fullBudget(t, &now, 100)
-	before := b.WorkRoom(1, true)
+	before := b.WorkRoom(1, 0)
 	const removed = workLimit / 2
 	b.Freeze()
 	b.Add(-removed)
-	if room := b.WorkRoom(1, true); room != before || b.Withheld() != removed {
+	if room := b.WorkRoom(1, 0); room != before || b.Withheld() != removed {
 		t.Errorf("it may claim %d bytes in place of %d, and %d are withheld", room, before, b.Withheld())
 	}
 	b.Thaw()
-	if room := b.WorkRoom(1, true); room <= before || b.Withheld() != 0 {
+	if room := b.WorkRoom(1, 0); room <= before || b.Withheld() != 0 {
 		t.Errorf("afterwards a command may claim %d bytes, and %d are withheld", room, b.Withheld())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 
+	"lateral/cache"
 	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/order"
@@ -104,10 +105,14 @@ func (t *layer) linkUp(l *mesh.Link) {
 func (t *layer) Reviewed(loaded bool) { t.order.SetLoaded(loaded) }
 
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
+	return deliver(l, p, t.order.ReceiveLent)
+}
+
+func deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
 	if l.Version() < partsSince {
 		return dropFrame(l, p)
 	}
-	if err := t.order.ReceiveLent(l.Member().ID(), p.Rest); err != nil {
+	if err := receive(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)
 	}
 	return nil

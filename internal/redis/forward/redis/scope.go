@@ -356,6 +356,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	if ks.Short() {
 		s.NoteShortage(keyspace.NextClaim(ks, ks.TakeShortage()))
 	}
+	ks.EndClaims()
 	return s.cancellation()
 }
 
