@@ -72,7 +72,7 @@ func TestChild(t *testing.T) {
 	if err := json.Unmarshal([]byte(text), &o); err != nil {
 		t.Fatal(err)
 	}
-	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour, survivalFlavour} {
+	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour, survivalFlavour, tierFlavour} {
 		Run(t, plansOf(flavour, 1)[0], nil) // what is made once in a process is made now
 	}
 	out := json.NewEncoder(os.Stdout)

@@ -48,6 +48,7 @@ type cluster struct {
 	trace   trace
 	ordered orderedRun
 	power   powerRun
+	tier    tierRun
 	dir     string // of all disks; "": there are none
 }
 
@@ -220,6 +221,7 @@ func (c *cluster) start(n int) error {
 	}
 	withDisk(cfg, h.files)
 	c.invite(cfg, n)
+	c.configureForTier(cfg)
 	kept := h.kept
 	c.mu.Lock()
 	number := c.started
@@ -386,6 +388,9 @@ func (c *cluster) close() {
 		c.end(l.host, "exit")
 	}
 	c.working.Wait()
+	if c.tier.stop != nil {
+		c.tier.stop()
+	}
 	if c.dir != "" {
 		os.RemoveAll(c.dir)
 	}

@@ -25,7 +25,9 @@ const (
 	maxSkew = 30 * time.Millisecond
 )
 
-func (p *Plan) isDefault() bool { return p.Flavour == defaultFlavour || p.Flavour == lightFlavour }
+func (p *Plan) isDefault() bool {
+	return p.Flavour == defaultFlavour || p.Flavour == lightFlavour || p.hasTier()
+}
 
 // isInvited reports whether the hosts are what lateral invite and lateral join make.
 func (p *Plan) isInvited() bool { return p.isDefault() || p.isSurvival() }

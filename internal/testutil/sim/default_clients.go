@@ -40,7 +40,11 @@ const (
 var bankReads = []string{"GET cash", "ZSCORE scores n", "HGET left n", "HGET right n"}
 
 func (a *application) work() {
-	if a.c.p.Set.Lights > 0 && a.IntN(30) == 0 {
+	if a.c.p.hasTier() && a.IntN(30) == 0 {
+		a.flushDatabase()
+		return
+	}
+	if (a.c.p.Set.Lights > 0 || a.c.p.hasTier()) && a.IntN(30) == 0 {
 		a.flush()
 		return
 	}

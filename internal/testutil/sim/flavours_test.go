@@ -73,7 +73,7 @@ func TestGateRunsDefaultCluster(t *testing.T) {
 		}
 	}
 	defaults := counts[defaultFlavour]
-	if 2*(defaults+counts[survivalFlavour]+counts[lightFlavour]) < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
+	if 2*(defaults+counts[survivalFlavour]+counts[lightFlavour]+counts[tierFlavour]) < rounds || 3*pairs < 2*defaults || len(counts) < len(flavours) {
 		t.Error("want every flavour, an invited cluster in half of the schedules, and two hosts in two thirds of flavour default")
 	}
 	t.Logf("%d schedules, %d with two default hosts: %v", rounds, pairs, counts)

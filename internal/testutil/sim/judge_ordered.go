@@ -98,7 +98,7 @@ const usualWrite = 500 * time.Millisecond
 // poorService says why a call has not been served as promised, or returns "". A healthy host answers after a
 // bounded pause. Any other holds a command before it refuses it, and for no longer than the episode.
 func (c *cluster) poorService(o *call) string {
-	if o.kind == note || o.err == errDiscarded {
+	if o.kind == note || o.err == errDiscarded || c.tierExcuses(o) {
 		return ""
 	}
 	cutShort := o.life.ended != 0 && o.life.ended <= o.ended
@@ -126,7 +126,7 @@ func (c *cluster) poorService(o *call) string {
 		return "an error that clients do not retry"
 	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed: // there it has run, and is known to be undone
 		return "refused without a wait"
-	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0: // there, clients remove many keys at once
+	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier(): // there, clients remove many keys at once
 		return "a read was not local"
 	case took > limit:
 		return fmt.Sprint("it has waited for longer than ", limit)

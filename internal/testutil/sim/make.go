@@ -26,7 +26,8 @@ var flavours = []struct {
 	share int // of the seeds
 	make  func(*maker)
 }{
-	{defaultFlavour, 170, (*maker).defaultCluster},
+	{defaultFlavour, 155, (*maker).defaultCluster},
+	{tierFlavour, 15, (*maker).tierCluster},
 	{lightFlavour, 30, (*maker).lightCluster},
 	{survivalFlavour, 45, (*maker).survival},
 	{orderedFlavour, 4, (*maker).ordered},

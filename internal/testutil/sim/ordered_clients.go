@@ -220,6 +220,8 @@ func (a *application) embedded(o *call, do func(*lateral.Region[string]) (string
 			return "", errKilled
 		case errors.Is(err, cache.ErrLoading):
 			return "-LOADING " + err.Error(), nil
+		case refusedByTier(err):
+			return "-ERR " + err.Error(), nil
 		}
 		return reply, err
 	})

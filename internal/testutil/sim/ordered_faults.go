@@ -26,6 +26,8 @@ func (c *cluster) orderedStep(s Step) error {
 		c.rush()
 	case "end", "swap", "break", "lag", "cut", "pause", "clock", "diverge", "throttle", "failover":
 		c.ordered.striking.Go(func() { c.strike(s) })
+	case "tier":
+		c.ordered.striking.Go(func() { c.tierStep(s) })
 	case "outage":
 		c.outage(s.Args[0], s.time(1), s.time(2))
 	case "dwindle":
@@ -41,6 +43,9 @@ func (c *cluster) endOrdered() {
 	c.ordered.striking.Wait()
 	c.awaitRecovery()
 	time.Sleep(aftermath)
+	if c.p.hasTier() {
+		c.endTier()
+	}
 	c.ordered.over.Store(true)
 }
 

@@ -63,8 +63,8 @@ func (c *cluster) serveRESP(l *life) error {
 	if c.p.Set.Always {
 		options["appendfsync"] = cache.Setting{Value: "always"}
 	}
-	server, err := resp.New(resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
-		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)})
+	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Order: l.order(), Open: open, Memory: memory,
+		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err
 	}
@@ -113,5 +113,5 @@ func (c *respConn) pipeline(requests ...string) (replies []string, err error) {
 		}
 		replies = append(replies, reply.Plain())
 	}
-	return replies, nil
+	return tierFailure(replies)
 }

@@ -170,7 +170,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"get": {3, 3}, "take": {3, 3}, "update": {5, 5}, "change": {5, 5}, "load": {5, 5}, "look": {0, 0}, "show": {1, 1}, "equal": {1, 1}, "wait": {1, 1}, "own": {1, 1}, "spread": {0, 0}, "disk": {1, 1}, "wipe": {1, 1}, "behind": {2, 2},
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
-	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0},
+	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
 	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
 	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}

@@ -76,6 +76,9 @@ func (c *cluster) play() (settled time.Duration) {
 	if p.isOrdered() {
 		c.acting.Go(c.supervise)
 	}
+	if p.hasTier() {
+		c.beginTier()
+	}
 	if p.Set.Compares {
 		c.acting.Go(c.compareCopies)
 	}

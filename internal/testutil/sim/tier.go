@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/db/backing"
+	"lateral/internal/storage/store"
+)
+
+// Plans for a default cluster with a backing tier (tier_server.go). They have the same clients and judges, and these steps:
+//
+//	tier on, tier off         lateral tier, on any host; it may be refused
+//	tier cut ROLE HOW FOR     the ways between the tier and the primary, a follower or all drop or reject packets
+//	tier lag ROLE TIME FOR    the way from that host to the tier has such a delay
+//	tier break ROLE           its connections with the tier break
+//
+// Each host evicts keys at random for as long as it may. In the end the tier is turned off, so that the copies must be equal.
+
+const tierFlavour = "tier"
+
+func (p *Plan) hasTier() bool { return p.Flavour == tierFlavour }
+
+func (m *maker) tierCluster() {
+	s := m.defaultSettings()
+	s.Compares = false // the copies hold different keys
+	if s.Always {      // the first flush reads a directory, for which such writes would wait as long as for a load
+		s.Load = 0
+	}
+	s.Lights, s.Bound = m.pick(80, 20), 1000
+	m.startHosts(s, 65, 15, 20)
+	m.add(m.between(2*setupTime, m.span), "tier", "on")
+	m.span += 300 * time.Millisecond
+	m.await()
+	for range 1 + m.IntN(3) {
+		draw := []func() time.Duration{m.tierTrouble, m.tierTakeover, m.tierSwitch, m.hostTrouble, m.cutTrouble}[m.pick(20, 25, 20, 20, 15)]
+		m.span += draw() + aftermath
+		m.await()
+	}
+}
+
+func (m *maker) tierTrouble() (lasts time.Duration) {
+	role := m.oneOf("primary", "primary", "follower", "all")
+	lasts = m.roughly(100*time.Millisecond, 3*time.Second)
+	switch m.pick(50, 35, 15) {
+	case 0:
+		m.add(m.span, "tier", "cut", role, m.oneOf("drop", "reject"), lasts)
+	case 1:
+		m.add(m.span, "tier", "lag", role, m.roughly(10*time.Millisecond, 200*time.Millisecond), lasts)
+	default:
+		m.add(m.span, "tier", "break", role)
+	}
+	return lasts
+}
+
+// tierTakeover replaces a primary whose last writes the tier lacks.
+func (m *maker) tierTakeover() (lasts time.Duration) {
+	lasts = m.roughly(10*time.Millisecond, 600*time.Millisecond)
+	m.add(m.span, "tier", "cut", "primary", "drop", lasts+time.Second)
+	switch m.pick(60, 20, 20) {
+	case 0:
+		m.add(m.span+lasts, "end", "primary", m.oneOf("exit", "crash"), m.roughly(0, time.Second))
+	case 1:
+		m.add(m.span+lasts, "failover", m.role())
+	default:
+		m.add(m.span+lasts, "pause", "primary", m.roughly(time.Second, 4*time.Second))
+	}
+	return lasts + time.Second
+}
+
+// tierSwitch turns the tier off and on again, often beside another trouble.
+func (m *maker) tierSwitch() (lasts time.Duration) {
+	lasts = m.roughly(0, time.Second)
+	m.add(m.span, "tier", "off")
+	m.add(m.span+lasts, "tier", "on")
+	if m.chance(60) {
+		m.span += m.between(0, 150*time.Millisecond)
+		lasts = max(lasts, []func() time.Duration{m.hostTrouble, m.cutTrouble}[m.IntN(2)]())
+	}
+	return lasts
+}
+
+func (c *cluster) tierStep(s Step) {
+	c.note(s.String())
+	c.excite()
+	switch s.Args[0] {
+	case "on":
+		c.askTier(s, tierOnRequest(c.p))
+	case "off":
+		c.askTier(s, backing.Request{Action: backing.TurnOff})
+	default:
+		c.strikeTier(s)
+	}
+	c.excite()
+}
+
+// tierAftermath is for how long after a fault of the tier its errors may last: a host first has to connect again.
+const tierAftermath = 7 * time.Second
+
+func (c *cluster) strikeTier(s Step) {
+	struck := c.copies()
+	if role := s.Args[1]; role != "all" {
+		l, _ := c.playing(Step{At: s.At, Args: []string{role}})
+		struck = slices.DeleteFunc(struck, func(other *life) bool { return other != l })
+	}
+	fault := &period{c.now(), never}
+	c.mu.Lock()
+	c.tier.faults = append(c.tier.faults, fault)
+	c.mu.Unlock()
+	end := c.begin(trouble{sick: c.alive()})
+	server := c.hosts[tierHost].addr
+	for _, l := range struck {
+		switch addr := c.hosts[l.host].addr; {
+		case s.Args[0] == "break":
+			c.net.Cut(addr, server)
+		case s.Args[0] == "lag":
+			c.net.SetDelay(addr, server, s.time(2))
+		case s.Args[2] == "reject":
+			c.net.Reject(addr, server)
+		default:
+			c.net.Partition(addr, server)
+		}
+	}
+	if s.Args[0] != "break" {
+		time.Sleep(s.time(3))
+	}
+	for _, l := range struck {
+		c.net.Heal(c.hosts[l.host].addr, server)
+		c.net.SetDelay(c.hosts[l.host].addr, server, time.Millisecond)
+	}
+	end()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	fault.to = c.now() + tierAftermath
+}
+
+// tierExcuses reports whether a call may have waited for the tier, or failed by it. The log has no reply that depends on
+// the tier, so a write is also in doubt if its host loses the primary.
+func (c *cluster) tierExcuses(o *call) bool {
+	overlaps := func(p *period) bool { return o.ended >= p.from && o.began <= p.to }
+	troubled := slices.ContainsFunc(c.ordered.episodes, func(e *episode) bool { return overlaps(&e.period) })
+	inDoubt := c.p.hasTier() && o.err != nil && o.kind != read
+	return (inDoubt && troubled) || slices.ContainsFunc(c.tier.faults, overlaps)
+}
+
+// refusedByTier reports whether a call of the Go API has had no effect.
+func refusedByTier(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "remote tier") && !errors.Is(err, cache.ErrNotReplicated)
+}
+
+// tierFailure returns the replies of a pipeline as its client has to take them. A write that the tier has not got may
+// count or not, and a transaction with an error of the tier has written nothing.
+func tierFailure(replies []string) ([]string, error) {
+	for i, reply := range replies {
+		if strings.HasPrefix(reply, "-NOREPLICAS") {
+			return nil, fmt.Errorf("%.200s", reply)
+		}
+		if at := strings.Index(reply, "-ERR "); at > 0 && strings.Contains(reply, "remote tier") {
+			replies[i] = reply[at:]
+		}
+	}
+	return replies, nil
+}
+
+// evictAtRandom has each host drop some of its keys again and again, more often while clients hurry.
+func (c *cluster) evictAtRandom() {
+	random := rand.New(rand.NewPCG(c.p.Seed, tierHost))
+	percent := []int{5, 30, 100}[random.IntN(3)]
+	for !c.ordered.over.Load() {
+		pause := 100 * time.Millisecond
+		if c.now() < time.Duration(c.ordered.excited.Load()) {
+			pause = 4 * time.Millisecond
+		}
+		time.Sleep(time.Duration(random.Int64N(int64(pause))))
+		for _, l := range c.copies() {
+			for _, region := range c.p.Set.Regions {
+				l.evict(region, func() bool { return random.IntN(100) < percent })
+			}
+		}
+	}
+}
+
+func (l *life) evict(region string, chosen func() bool) {
+	if !l.node.HasRegion(region) || !l.loaded(region) {
+		return
+	}
+	opened, err := l.node.Store(region)
+	if err != nil {
+		return
+	}
+	gate := l.order().Gate()
+	gate.RLock() // the stage stays
+	defer gate.RUnlock()
+	table, now := node.OfStore(opened).DirectMemory().Table(), opened.Now()
+	if table.Role() != store.Independent {
+		return
+	}
+	for _, key := range slices.Sorted(slices.Values(table.Keys(now, func(string) bool { return true }))) {
+		if chosen() {
+			table.EvictOlder(now, key, cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
+		}
+	}
+}
+
+// endTier follows the last trouble.
+func (c *cluster) endTier() {
+	const patience = time.Minute
+	var report backing.Report
+	for end := c.now() + patience; report.Stage != backing.Off; time.Sleep(100 * time.Millisecond) {
+		if c.now() > end {
+			c.breaks("tier: it cannot be turned off: %+v", report)
+			return
+		}
+		report = c.askTier(Step{}, backing.Request{Action: backing.TurnOff})
+	}
+}
+
+// flushDatabase empties a database that has nothing but the keys of such calls.
+func (a *application) flushDatabase() {
+	key := "flushed" + a.unique()
+	o := a.send(ownWrite(), "SELECT 2", "RPUSH "+key+" x", "SELECT 0")
+	if !o.answered() {
+		return
+	}
+	time.Sleep(time.Duration(a.Int64N(int64(20 * time.Millisecond))))
+	o = a.send(ownWrite(), "SELECT 2", "FLUSHDB", "SELECT 0")
+	if o.answered() {
+		a.establish(fact{o, []string{"SELECT 2", "EXISTS " + key, "KEYS " + key, "SELECT 0"}, "OK 0  OK"})
+	}
+}
