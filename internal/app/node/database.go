@@ -146,6 +146,9 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 
 // follow applies a change from the primary's log.
 func (m *memoryEngine) follow(now int64, c *replica.Change) error {
+	if err := m.checkDiskLoss(); err != nil {
+		return err
+	}
 	e := &c.Element
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()

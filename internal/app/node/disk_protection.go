@@ -45,7 +45,7 @@ func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 	return !slices.ContainsFunc(m.disks, func(d *regionDisk) bool { return d.Takes(key) })
 }
 
-var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), or does not keep up", cache.ErrMemory)
+var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), does not keep up, or does not work", cache.ErrMemory)
 
 // checkDisks paces a write that needs memory, or refuses it.
 func (m *memoryEngine) checkDisks() error {

@@ -75,7 +75,7 @@ func (m *memoryEngine) openDisk(a *ccf.Auxiliary, s *region.Settings, mode coher
 			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			PackAtRemovals: c.OptimizeAtRemoveCount, PackAtEnd: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
-			Protection: m.diskProtection, Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}
+			Protection: m.diskProtection, Lost: m.noteDiskLoss, Now: n.wall, Log: n.log.With("auxiliary", a.Name)})}
 }
 
 // trust says when a region's disk is believed at the start (disk.Trust).
@@ -267,6 +267,7 @@ func (m *memoryEngine) watchDisks() {
 	for _, d := range m.disks {
 		d.Tick(time.Second)
 	}
+	m.reviewDiskLoss()
 }
 
 // stalledDisk says which disk's writer makes no progress, or returns "".

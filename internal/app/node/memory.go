@@ -58,6 +58,7 @@ type memoryEngine struct {
 	tierWatchers []func() // guarded by regions.mu
 
 	protection atomic.Uint32 // a disk.Protection
+	diskLoss   diskLoss
 
 	flights flights
 	votes   votes

@@ -163,6 +163,7 @@ func (c orderedCopy) Clear() {
 		m.db.Reset()
 		m.Merge().Rewind(0)
 		m.wipeDisks()
+		m.diskLoss.Store(noLoss)
 		if t := m.Backing(); t != nil {
 			t.Discard()
 		}

@@ -81,6 +81,9 @@ func (m *memoryEngine) find(ctx context.Context, key string, peers bool) (e cach
 			break
 		}
 	}
+	if err := m.checkDiskLoss(); err != nil {
+		return cache.Element{}, false, region.TierError{Err: err}
+	}
 	return cache.Element{}, false, nil
 }
 

@@ -4,6 +4,7 @@ package keyspace
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -75,6 +76,8 @@ func (l lister) count(r *Region) int {
 func failRead(s *Session, r *Region, err error) {
 	if r.Backed() {
 		failListing(s, err)
+	} else if errors.Is(err, cache.ErrLoading) { // its disk has lost keys that another host has
+		failListing(s, ErrLoading)
 	}
 }
 

@@ -3,7 +3,10 @@
 package resp_test
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +19,10 @@ import (
 
 // onDisks lets region A of each host keep so many keys in memory, and the rest on a disk with further attributes.
 func onDisks(t *testing.T, inMemory map[int]int, attributes map[int]string) func(*cluster.Options) {
-	dir := t.TempDir()
+	return onDisksIn(t.TempDir(), inMemory, attributes)
+}
+
+func onDisksIn(dir string, inMemory map[int]int, attributes map[int]string) func(*cluster.Options) {
 	return func(o *cluster.Options) {
 		o.File = func(host int) string {
 			return fmt.Sprintf("%sjcs.region.A.cacheattributes.MaxObjects=%d\njcs.auxiliary.DC.attributes.DiskPath=%s/%d\n%s",
@@ -130,4 +136,40 @@ func TestFullDiskRefusesWrites(t *testing.T) {
 		two.Run("CONFIG SET maxmemory-policy allkeys-lru")
 		two.Until("OK", "SET", "more", "1")
 	}, onDisks(t, map[int]int{1: 4, 2: 4}, map[int]string{1: small, 2: small}))
+}
+
+func TestCorruptDiskOfThePrimaryLosesNoKey(t *testing.T) {
+	const keys = 100
+	dir := t.TempDir()
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		one := c.Client(1)
+		writeLists(one, keys, "a")
+		time.Sleep(time.Second)
+		files, _ := filepath.Glob(dir + "/1/*/A/elements.db")
+		for _, name := range files {
+			overwritePages(t, name)
+		}
+		expectPrefix(t, one.Words("LLEN l0"), "-LOADING")
+		expectPrefix(t, one.Words("RPUSH l1 lost"), "-")
+		time.Sleep(3 * time.Second)
+		expectPrimary(c, 2)
+		writeLists(one, keys, "b")
+		c.AwaitPrimary()
+		c.Stop(2)
+		expectLists(one, 0, keys, "[a b]")
+	}, onDisksIn(dir, map[int]int{1: 4, 2: 4}, nil))
+}
+
+// overwritePages spares the two at the start, and the length of the file.
+func overwritePages(t *testing.T, name string) {
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	info, _ := f.Stat()
+	from := 2 * os.Getpagesize()
+	if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, int(info.Size())-from), int64(from)); err != nil {
+		t.Fatal(err)
+	}
 }

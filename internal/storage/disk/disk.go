@@ -38,6 +38,7 @@ type Config struct {
 	Clear          bool  // start empty
 
 	Protection func() Protection // at present; it takes no lock, and may be nil
+	Lost       func()            // is called when protected elements are gone with a corrupt file; likewise
 
 	Now func() time.Time // nil: time.Now
 	Log *slog.Logger     // nil: slog.Default()
@@ -69,6 +70,7 @@ type Disk struct {
 	queued   int64  // bytes in the queue
 	room     int    // elements that may be queued
 	writing  *batch // by Run, nil if none
+	blocked  bool   // that batch has failed, and is tried again; see why
 	wiping   bool   // everything in the store and in writing is void
 	seq      uint64 // of the last note
 	done     uint64 // up to which everything is synced to disk
@@ -186,7 +188,7 @@ func (d *Disk) open(wipe, aside bool) error {
 	d.before = ""
 	d.files.Lock()
 	d.mu.Lock()
-	d.store, d.why, d.known = s, "", o.known
+	d.store, d.why, d.known, d.blocked = s, "", o.known, false
 	d.queue, d.queued, d.writing, d.wiping, d.removals = newBatch(), 0, nil, false, 0
 	d.seen = held{s.live, s.dead, s.total.bytes}
 	d.floors = floors{}
@@ -236,7 +238,7 @@ func (d *Disk) fail(cause error) {
 	d.files.Lock()
 	d.mu.Lock()
 	s, before := d.store, d.why
-	d.store, d.why, d.known = nil, cause.Error(), nil
+	d.store, d.why, d.known, d.blocked = nil, cause.Error(), nil, false
 	if d.writing != nil {
 		d.count.lost += uint64(len(d.writing.notes))
 	}
@@ -248,6 +250,7 @@ func (d *Disk) fail(cause error) {
 	d.mu.Unlock()
 	d.files.Unlock()
 	if s != nil {
+		d.noteLoss()
 		s.close()
 	}
 	if before != cause.Error() {
@@ -350,7 +353,9 @@ func (d *Disk) replace(s *store, cause error) {
 	d.mu.Lock()
 	mine := d.store == s
 	if mine {
+		d.noteLoss()
 		d.store, d.why, d.known, d.wiping = nil, cause.Error(), nil, true
+		d.blocked = false
 	}
 	d.mu.Unlock()
 	if mine {
@@ -400,6 +405,10 @@ func (d *Disk) Alone(alone bool) {
 	}
 	d.alone = alone
 	if d.currentStore() == nil {
+		return
+	}
+	if d.protection() != ProtectNone {
+		d.markOrForget()
 		return
 	}
 	if err := d.mark(alone); err != nil {

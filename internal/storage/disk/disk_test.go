@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -175,4 +176,22 @@ func TestProtectedElementsStay(t *testing.T) {
 		return nil
 	})
 	expect("without protection", 3, false)
+}
+
+func TestDeletedFileKeepsProtectedElements(t *testing.T) {
+	c := config(t)
+	c.Protection = func() Protection { return ProtectAll }
+	d, stop := start(t, c)
+	d.Note(putOf("before", "v", 1))
+	flush(t, d)
+	if err := os.RemoveAll(c.Dir); err != nil {
+		t.Fatal(err)
+	}
+	d.Note(putOf("after", "v", 2))
+	flush(t, d)
+	d.Mend(t.Context())
+	stop()
+	d, _ = start(t, c)
+	holds(t, d, "before", "v")
+	holds(t, d, "after", "v")
 }

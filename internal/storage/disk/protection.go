@@ -38,7 +38,7 @@ func (d *Disk) protection() Protection {
 func (d *Disk) Takes(key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.store != nil && storable(key)
+	return d.store != nil && !d.blocked && storable(key)
 }
 
 // fullness is the outcome of the last search for elements to drop. Disk.mu guards it.
@@ -52,7 +52,7 @@ type fullness struct {
 // searchAgainAfter is for the protected elements that have expired meanwhile.
 const searchAgainAfter = 10 * time.Second
 
-// Full reports whether the disk is beyond its limits and can drop nothing, or its queue is far beyond its own.
+// Full reports whether the disk is beyond its limits and can drop nothing, its queue is far beyond its own, or it has no file.
 func (d *Disk) Full() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -61,7 +61,7 @@ func (d *Disk) Full() bool {
 		f.due = true
 		sleep.Wake(d.wake)
 	}
-	return d.store != nil && (f.full || d.queued > 2*maxQueued || len(d.queue.notes) > d.room+maxMore)
+	return d.store == nil || f.full || d.queued > 2*maxQueued || len(d.queue.notes) > d.room+maxMore
 }
 
 // nextLimitsLocked returns those for the next batch.

@@ -38,8 +38,10 @@ func (d *Disk) Run(ctx context.Context) error {
 			return nil
 		case <-d.wake:
 			sleep.For(ctx, gather)
-			d.write()
-			d.maybePack(ctx)
+			if !d.isBlocked() { // else check tries it
+				d.write()
+				d.maybePack(ctx)
+			}
 		case <-retry.C:
 			d.check()
 		case done := <-d.recheck:
@@ -58,16 +60,18 @@ func (d *Disk) write() {
 		d.retry()
 		return
 	}
-	if err := s.inPlace(); err != nil { // a new file is begun a little later: whatever deletes files may still be running
+	protects := d.protection() != ProtectNone
+	if err := s.inPlace(); err != nil && !protects { // a new file is begun a little later: whatever deletes files may still be running
 		d.fail(err)
 		return
 	}
 	d.mu.Lock()
 	wiping := d.wiping
-	b := d.queue
-	b.seq = d.seq
-	all, l := maps.Clone(d.floors), d.nextLimitsLocked()
-	d.writing, d.queue, d.queued = b, newBatch(), 0
+	if !d.blocked || wiping {
+		d.queue.seq = d.seq
+		d.writing, d.queue, d.queued = d.queue, newBatch(), 0
+	}
+	b, all, l := d.writing, maps.Clone(d.floors), d.nextLimitsLocked()
 	d.mu.Unlock()
 	if wiping {
 		if s = d.wipe(s, b.forgot); s == nil {
@@ -88,6 +92,8 @@ func (d *Disk) write() {
 	case harmed(err):
 		d.replace(s, err)
 		d.retry()
+	case protects:
+		d.block(err)
 	default:
 		d.giveUp(err)
 	}
@@ -131,7 +137,7 @@ func (d *Disk) wrote(s *store, b *batch, ch change) {
 	d.removals += int(ch.removed + ch.evicted)
 	d.seen = held{s.live, s.dead, s.total.bytes}
 	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.contents)
-	d.writing = nil
+	d.writing, d.blocked, d.why = nil, false, ""
 	d.settleLocked(b.seq)
 }
 
@@ -174,10 +180,15 @@ func (d *Disk) Mend(ctx context.Context) {
 // there is none.
 func (d *Disk) check() {
 	if s := d.currentStore(); s != nil {
-		if err := s.inPlace(); err != nil {
+		switch err := s.inPlace(); {
+		case err == nil:
+		case d.protection() != ProtectNone:
+			d.rewrite(err)
+		default:
 			d.fail(err)
 		}
 	}
+	d.unblock()
 	d.retry()
 }
 
@@ -210,7 +221,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	want := d.seq
-	for d.store != nil && d.done < want {
+	for d.store != nil && !d.blocked && d.done < want {
 		settled := d.settled
 		sleep.Wake(d.wake)
 		d.mu.Unlock()
@@ -222,7 +233,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 		}
 		d.mu.Lock()
 	}
-	if d.store == nil {
+	if d.store == nil || d.blocked {
 		return errors.Join(errDown, errors.New(d.why))
 	}
 	return nil
@@ -231,6 +242,7 @@ func (d *Disk) Flush(ctx context.Context) error {
 // end writes the rest of the queue, compacts the file if configured, and closes it.
 func (d *Disk) end() {
 	if d.currentStore() != nil {
+		d.unblock()
 		d.write()
 		if d.c.PackAtEnd && d.free() >= 0.25 {
 			d.pack(context.Background())
