@@ -26,6 +26,7 @@ type unconfirmed struct {
 
 	mu           sync.Mutex // guards the generations; it is taken under the lock of a shard
 	newer, older generation // the next confirmation covers the older one
+	lastKeys     int        // of the last generation that was confirmed, as a guess for the next
 	turns        int        // counts how else that has been replaced
 }
 
@@ -45,6 +46,8 @@ const (
 	confirmEvery = 20 * time.Millisecond
 	// maxUnconfirmed bounds the bytes of a generation. It is that of the primary's queue, which refuses writes beyond it.
 	maxUnconfirmed = 64 << 20
+	// maxGuess bounds the keys for which a new generation has room.
+	maxGuess = 4096
 )
 
 // keep changes the entry of a key in the newer generation.
@@ -56,7 +59,7 @@ func (u *unconfirmed) keep(key string, size int, change func(*keptChanges)) {
 		u.turns++
 	}
 	if u.newer.keys == nil {
-		u.newer.keys = map[string]keptChanges{}
+		u.newer.keys = make(map[string]keptChanges, u.lastKeys)
 		u.any.Store(true)
 		sleep.Wake(u.wake)
 	}
@@ -144,7 +147,7 @@ func (u *unconfirmed) age() (confirmed func()) {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		if u.turns == asked {
-			u.older = generation{}
+			u.older, u.lastKeys = generation{}, min(len(u.older.keys), maxGuess)
 			u.any.Store(u.newer.keys != nil)
 		}
 	}

@@ -88,6 +88,6 @@ func TestWriteBackOfSmallKeys(t *testing.T) {
 	expect("half of MaxQueued", 20, writeBackWait)
 	now = now.Add(writeBackWait)
 	expect("a stalled writer", 20, 0)
-	tier.wrote(&cache.Element{})
+	tier.wrote([]*cache.Element{{}})
 	expect("a slow writer", 20, writeBackWait)
 }

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"lateral/cache"
+	"lateral/internal/storage/collection"
 )
 
 var seedFields = []string{"", " ", "-", "removed", "2026-11-28T23:15:04.123Z+0@00000000000000a7", "2026-11-28T23:15:04.123Z+0@00000000000000a7 removed",
@@ -31,6 +32,9 @@ func FuzzField(f *testing.F) {
 			if err != nil || again.Stamp != e.Stamp || again.State != e.State || e.State == cache.Live && *again.Attr != *e.Attr {
 				t.Errorf("%q is %+v, then %+v, %v", field, e, again, err)
 			}
+			if text := string(appendStamp(nil, e.Stamp)); text != e.Stamp.String() {
+				t.Errorf("%s is written as %s", e.Stamp, text)
+			}
 			ends(&e, time.Now().UnixMilli(), time.Hour)
 		}
 		if k, s, ok := readFloor(field); ok {
@@ -41,6 +45,46 @@ func FuzzField(f *testing.F) {
 		newest([]string{field, seedFields[4], field})
 		readFloors([]string{field, seedFields[8]})
 		splitKey("lateral", "lateral:"+field)
+	})
+}
+
+// FuzzVersions: of any two fields and values, a reader takes no older version than a writer keeps.
+func FuzzVersions(f *testing.F) {
+	const later = "2026-11-28T23:15:04.124Z+0@00000000000000a8"
+	members := collection.Empty(collection.Set).Edit()
+	members.Put("member", "")
+	value := encodeValue(&cache.Element{Value: members.Commit(members.Base(), cache.StampAt(1, 1), 0).Value()})
+	for _, field := range seedFields[:len(seedFields)-1] {
+		f.Add(field, "v", later, "w")
+		f.Add(field+" form=4", value, later+" form=4", value)
+	}
+	f.Fuzz(func(t *testing.T, a, ofA, b, ofB string) {
+		kept, top, _ := newest([]string{a, b})
+		read := resolve(versionsOf("k", map[string]string{a: ofA, b: ofB}))
+		if read.Stamp.Before(top.Stamp) {
+			t.Errorf("%s is read, and %q is kept", read.Stamp, kept)
+		}
+		own, err := readField(b)
+		if err == nil && isEarlier(a, fieldOf(&own)) && a != b && kept != b {
+			t.Errorf("%q passes for earlier than %q", a, b)
+		}
+	})
+}
+
+// FuzzKeys: a key that the server names is of the region and element for which it would be written.
+func FuzzKeys(f *testing.F) {
+	for _, key := range []string{"p:a:b:c", "p:a", "p:%", "p:a%3Ab:", "p:", "q:a:b"} {
+		f.Add(key)
+	}
+	f.Fuzz(func(t *testing.T, key string) {
+		region, name, many, ok := splitKey("p", key)
+		want := "p:" + region + ":" + name
+		if many {
+			want = "p:" + region
+		}
+		if ok && key != want {
+			t.Errorf("%q is %q of %q", key, name, region)
+		}
 	})
 }
 

@@ -209,6 +209,7 @@ func (t *Tier) take() bool {
 	}
 	t.queue.evicted = t.queuedEvictedLocked()
 	t.writing, t.queue, t.bytes, t.values = t.queue, newBatch(), 0, 0
+	t.queue.notes = make(map[string]cache.Element, min(len(t.writing.notes), writeChunk)) // growing it would hold up the writers
 	return true
 }
 

@@ -3,6 +3,8 @@
 package remote
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -19,7 +21,8 @@ const removedWord = "removed"
 
 // fieldOf returns the name of the field for a version of an element.
 func fieldOf(e *cache.Element) string {
-	b := []byte(e.Stamp.String())
+	const usualField = 128
+	b := appendStamp(make([]byte, 0, usualField), e.Stamp)
 	if e.State == cache.Tombstone {
 		return string(append(b, " "+removedWord...))
 	}
@@ -62,6 +65,29 @@ func fieldOf(e *cache.Element) string {
 		b = strconv.AppendInt(append(b, " used="...), e.Accessed, 10)
 	}
 	return string(b)
+}
+
+// timeLength is that of the time with which a field begins. Such times sort as texts.
+const timeLength = len("2026-11-28T23:15:04.123Z")
+
+// appendStamp appends Stamp.String, which would take a tenth of the primary's time for a write.
+func appendStamp(b []byte, s cache.Stamp) []byte {
+	if s.IsZero() {
+		return append(b, s.String()...)
+	}
+	ms := s.UnixMilli()
+	b = time.UnixMilli(ms).UTC().AppendFormat(b, time.RFC3339)
+	b = append(b[:len(b)-1], '.', byte('0'+ms/100%10), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '+')
+	b = strconv.AppendUint(b, s.Time-cache.StampAt(ms, 0).Time, 10)
+	var node [8]byte
+	binary.BigEndian.PutUint64(node[:], uint64(s.Node))
+	return hex.AppendEncode(append(b, '@'), node[:])
+}
+
+// isEarlier reports whether a field is a version of an earlier millisecond than another, without decoding them.
+func isEarlier(field, than string) bool {
+	hasTime := func(f string) bool { return len(f) > timeLength && f[timeLength-1:timeLength+1] == "Z+" }
+	return hasTime(field) && hasTime(than) && field[:timeLength] < than[:timeLength]
 }
 
 // readField is the inverse of fieldOf: the version without key and value.

@@ -31,7 +31,9 @@ func (t *Tier) writes(ctx context.Context) {
 	pause := retry
 	t.s.awaitTried(ctx)
 	for ctx.Err() == nil {
-		if !t.take() {
+		taken := t.take()
+		if !taken {
+			t.deleteReplaced(ctx)
 			select {
 			case <-ctx.Done():
 			case <-t.wake:
@@ -40,7 +42,6 @@ func (t *Tier) writes(ctx context.Context) {
 		}
 		left := t.write(ctx)
 		t.finish(left)
-		t.deleteReplaced(ctx)
 		if left.size() == 0 {
 			pause = retry
 			continue
@@ -62,7 +63,7 @@ func (t *Tier) write(ctx context.Context) (left batch) {
 	if len(b.floors) > 0 && t.writeFloors(ctx, b.floors) != nil {
 		left.floors = b.floors
 	}
-	var part []cache.Element
+	part := make([]cache.Element, 0, min(len(b.notes), writeChunk))
 	size := int64(0)
 	flush := func() {
 		for _, e := range t.writePart(ctx, part) {
@@ -70,8 +71,7 @@ func (t *Tier) write(ctx context.Context) (left batch) {
 		}
 		part, size = part[:0], 0
 	}
-	for _, key := range slices.Collect(maps.Keys(b.notes)) {
-		e := b.notes[key]
+	for _, e := range b.notes {
 		part = append(part, e)
 		size += weight(&e)
 		if len(part) == writeChunk || size >= chunkBytes {
@@ -89,6 +89,8 @@ const perElement = 3
 
 // writePart adds the versions, and deletes those that they, or later ones, replace.
 func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cache.Element) {
+	cmds := t.replaced
+	t.replaced = nil // after a failure the server may no longer have the versions that replace them
 	cl, err := t.s.data()
 	if err != nil {
 		return slices.Clone(part)
@@ -96,11 +98,14 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
 	defer cancel()
 	now := t.s.c.Now().UnixMilli()
-	cmds := make([]valkey.Completed, 0, perElement*len(part))
+	deletions, fields := len(cmds), make([]string, len(part))
+	cmds = slices.Grow(cmds, perElement*len(part))
 	for i := range part {
-		cmds = append(cmds, t.adding(cl, &part[i], now)...)
+		fields[i] = fieldOf(&part[i])
+		cmds = t.appendAdding(cmds, cl, &part[i], fields[i], now)
 	}
-	res := cl.DoMulti(ctx, cmds...)
+	res := cl.DoMulti(ctx, cmds...)[deletions:]
+	var written []*cache.Element
 	var clean []valkey.Completed
 	var cleaned int // keys
 	var diverged []cache.Element
@@ -128,22 +133,23 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 			left = append(left, *e)
 			continue
 		}
-		t.wrote(e)
+		written = append(written, e)
 		names, err := r[2].AsStrSlice()
 		switch {
 		case err != nil || len(names) <= 1:
 		case !t.Backs() && needsJoin(e, names):
 			diverged = append(diverged, *e)
 		default:
-			more := t.cleaning(cl, e, names, now)
+			more := t.cleaning(cl, e, fields[i], names, now)
 			clean, cleaned = append(clean, more...), cleaned+min(len(more), 1)
 		}
 	}
+	t.wrote(written)
 	t.s.judge(refused)
 	t.countLeft(len(left))
 	switch {
 	case len(clean) == 0:
-	case t.Backs() && len(clean) == cleaned: // they only delete, so no client need wait for them
+	case t.Backs() && len(clean) == cleaned: // they only delete, and so can go with the next request
 		t.replaced = append(t.replaced, clean...)
 	default:
 		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
@@ -155,7 +161,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	return left
 }
 
-// deleteReplaced follows a batch of a backing tier. What it fails to delete, the next write of the key does.
+// deleteReplaced follows the last batch of a backing tier. What it fails to delete, the next write of the key does.
 func (t *Tier) deleteReplaced(ctx context.Context) {
 	requests := t.replaced
 	t.replaced = nil
@@ -168,17 +174,14 @@ func (t *Tier) deleteReplaced(ctx context.Context) {
 	cl.DoMulti(ctx, requests...)
 }
 
-func (t *Tier) adding(cl valkey.Client, e *cache.Element, now int64) []valkey.Completed {
+// appendAdding appends perElement commands. field is that of the element.
+func (t *Tier) appendAdding(cmds []valkey.Completed, cl valkey.Client, e *cache.Element, field string, now int64) []valkey.Completed {
 	k := t.key(e.Key)
-	set := cl.B().Hset().Key(k).FieldValue().FieldValue(fieldOf(e), encodeValue(e))
+	set := cl.B().Hset().Key(k).FieldValue().FieldValue(field, encodeValue(e))
 	if end, ok := t.writing.ends[e.Key]; ok {
 		set = set.FieldValue(fieldOf(&end), encodeValue(&end))
 	}
-	return []valkey.Completed{
-		set.Build(),
-		t.expiring(cl, k, e, now),
-		cl.B().Hkeys().Key(k).Build(),
-	}
+	return append(cmds, set.Build(), t.expiring(cl, k, e, now), cl.B().Hkeys().Key(k).Build())
 }
 
 // replace deletes the key, if it is a string or the server is full, and then writes the
@@ -195,15 +198,17 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 		}
 		return nil
 	}
-	return cl.DoMulti(ctx, t.adding(cl, e, now)...)[0].Error()
+	return cl.DoMulti(ctx, t.appendAdding(nil, cl, e, fieldOf(e), now)...)[0].Error()
 }
 
 // cleaning returns commands that delete the versions of a key other than the newest.
-func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, names []string, now int64) (cmds []valkey.Completed) {
+func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []string, now int64) (cmds []valkey.Completed) {
 	// Of two lifetimes of one version that were set within a millisecond, the one just written stays.
-	own := fieldOf(e)
 	if i := slices.Index(names, own); i > 0 {
 		names[0], names[i] = names[i], names[0]
+	}
+	if len(names) == 2 && names[0] == own && isEarlier(names[1], own) { // the usual case
+		return append(cmds, cl.B().Hdel().Key(t.key(e.Key)).Field(names[1]).Build())
 	}
 	field, top, older := newest(names)
 	if len(older) == 0 {
@@ -227,18 +232,23 @@ func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64)
 	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, least)).Build()
 }
 
-// wrote updates the counters, and records that the next invalidation of the key is caused by
+// wrote updates the counters, and records that the next invalidation of each key is caused by
 // this node.
-func (t *Tier) wrote(e *cache.Element) {
+func (t *Tier) wrote(written []*cache.Element) {
+	if len(written) == 0 {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e.State == cache.Live {
-		t.count.written++
-	} else {
-		t.count.removed++
-	}
 	t.backing.lastWrite = t.s.c.Now()
-	t.ownLocked(e.Key)
+	for _, e := range written {
+		if e.State == cache.Live {
+			t.count.written++
+		} else {
+			t.count.removed++
+		}
+		t.ownLocked(e.Key)
+	}
 }
 
 func (t *Tier) touched(part []cache.Element) {
