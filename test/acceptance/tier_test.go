@@ -5,30 +5,38 @@
 package acceptance
 
 import (
+	"errors"
+	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
 
-const (
-	tierMemory = 128 << 20
-	tierValue  = 64<<10 - 256
-	tierKeys   = 10 * tierMemory / tierValue
-)
+// defaultTierMemory leaves room for the program itself, so that the peaks can be judged.
+const defaultTierMemory = 128
+
+var tierMemory = flag.Int("tier-memory", defaultTierMemory, "MiB of each host in TestBeyondMemory; less makes it shorter")
+
+const tierValue = 64<<10 - 256
+
+func tierKeys() int { return 10 * *tierMemory << 20 / tierValue }
 
 // A tierType has the requests for one type. K stands for the key, V for a text, and N for its number.
 type tierType struct{ add, read string }
 
 var tierTypes = []tierType{
 	{"APPEND K V", "GET K"},
-	{"HSET K N V", "HMGET K 1 2 3 4 5"},
+	{"HSET K N V", "HMGET K 1 2 3 4 5 6 7 8 9"},
 	{"RPUSH K V", "LRANGE K 0 -1"},
 	{"SADD K V", "SORT_RO K ALPHA"},
 	{"ZADD K N V", "ZRANGE K 0 -1"},
@@ -36,7 +44,7 @@ var tierTypes = []tierType{
 }
 
 // tierData has how many texts were added to each key.
-type tierData [tierKeys]int
+type tierData []int
 
 func tierText(key, n int) string {
 	padding := ""
@@ -46,7 +54,7 @@ func tierText(key, n int) string {
 	return fmt.Sprintf("<%d.%d%s>", n, key, padding)
 }
 
-func (d *tierData) request(template string, key int) []string {
+func (d tierData) request(template string, key int) []string {
 	words := strings.Fields(template)
 	fill := strings.NewReplacer("K", fmt.Sprint("k", key), "N", fmt.Sprint(d[key]), "V", tierText(key, d[key]))
 	for i, word := range words[1:] {
@@ -55,14 +63,14 @@ func (d *tierData) request(template string, key int) []string {
 	return words
 }
 
-func (d *tierData) add(conn *respconn.Conn, key int) {
+func (d tierData) add(conn *respconn.Conn, key int) {
 	d[key]++
 	if reply := conn.Do(d.request(tierTypes[key%len(tierTypes)].add, key)...); strings.HasPrefix(reply, "-") {
 		conn.T.Errorf("k%d: %s", key, reply)
 	}
 }
 
-func (d *tierData) check(conn *respconn.Conn, key int) {
+func (d tierData) check(conn *respconn.Conn, key int) {
 	reply := conn.Do(d.request(tierTypes[key%len(tierTypes)].read, key)...)
 	rest, right := reply, strings.Count(reply, "<") == d[key] && !strings.HasPrefix(reply, "-")
 	for n := 1; n <= d[key] && right; n++ {
@@ -81,7 +89,7 @@ func eachKey(a, b *process.Host, step int, visit func(one, other *respconn.Conn,
 		one, other := a.Client(), b.Client()
 		a, b = b, a
 		all.Go(func() {
-			for key := i * step; key < tierKeys && !one.T.Failed(); key += clients * step {
+			for key := i * step; key < tierKeys() && !one.T.Failed(); key += clients * step {
 				visit(one, other, key)
 			}
 		})
@@ -92,12 +100,12 @@ func eachKey(a, b *process.Host, step int, visit func(one, other *respconn.Conn,
 	}
 }
 
-func (d *tierData) change(one, other *respconn.Conn, key int) {
+func (d tierData) change(one, other *respconn.Conn, key int) {
 	d.add(one, key)
 	d.check(other, key)
 }
 
-func (d *tierData) checkScan(conns ...*respconn.Conn) {
+func (d tierData) checkScan(conns ...*respconn.Conn) {
 	listed := map[string]bool{}
 	for i, cursor := 0, "0"; i == 0 || cursor != "0"; i++ {
 		reply := conns[i%len(conns)].Do("SCAN", cursor, "COUNT", "500")
@@ -117,14 +125,19 @@ func (d *tierData) checkScan(conns ...*respconn.Conn) {
 	}
 }
 
-func expectTierRefusal(t *testing.T, what, reply string) {
-	t.Helper()
-	if !strings.Contains(reply, "remote tier") {
-		t.Errorf("%s: %.200s, want a refusal that names the remote tier", what, reply)
+// checkCount repeats DBSIZE, which fails while a host connects with a new master.
+func (d tierData) checkCount(hosts ...*process.Host) {
+	keys := 0
+	for _, texts := range d {
+		keys += min(texts, 1)
+	}
+	for _, h := range hosts {
+		h.Client().Until(fmt.Sprint("#", keys), "DBSIZE")
 	}
 }
 
-// TestBeyondMemory gives a default cluster the line of the manual, and then ten times its memory.
+// TestBeyondMemory gives a default cluster the line of the manual, and then ten times its memory. No failure
+// and no task of the guide loses a key.
 func TestBeyondMemory(t *testing.T) {
 	redistest.Valkey9.Program(t)
 	c := process.Start(t, process.Options{})
@@ -132,13 +145,13 @@ func TestBeyondMemory(t *testing.T) {
 	var servers []*redistest.Server
 	machine.Do(func() {
 		servers = redistest.Valkey9.Cluster(t, 3, true, "--bind", "127.0.0.1", machine.Addr.String(), "--protected-mode", "no",
-			"--cluster-announce-ip", machine.Addr.String(), "--cluster-node-timeout", "15000")
+			"--cluster-announce-ip", machine.Addr.String(), "--cluster-node-timeout", "8000")
 	})
-	var d tierData
+	d := make(tierData, tierKeys())
 	eachKey(a, b, 499, d.change) // from before the tier
 	for _, h := range c.Hosts {
 		h.Stop()
-		h.Flags = []string{"--maxmemory", fmt.Sprint(tierMemory)}
+		h.Flags = []string{"--maxmemory", fmt.Sprint(*tierMemory << 20)}
 		h.Write(".config/lateral/tier.ccf", fmt.Sprintf("jcs.auxiliary.VC.attributes.FailoverServers=%s:%d\n", machine.Addr, servers[0].Port))
 	}
 	launchAll(c)
@@ -151,9 +164,9 @@ func TestBeyondMemory(t *testing.T) {
 		d.check(other, key)
 	})
 	d.checkScan(a.Client(), b.Client())
-	checkTierLimits(t, c)
+	d.checkCount(a, b)
 
-	checkPeaks(t, c, tierMemory>>20)
+	checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
 	t.Log("the primary fails")
 	primary := c.AwaitPrimary()
 	primary.Kill()
@@ -168,7 +181,16 @@ func TestBeyondMemory(t *testing.T) {
 	})
 	eachKey(a, b, 13, d.change)
 
-	checkPeaks(t, c, tierMemory>>20)
+	t.Log("a master of the tier fails")
+	machine.Do(func() {
+		servers[1].Until("its replica has all", func() bool { return isReplicated(servers[1]) })
+		servers[1].Kill()
+	})
+	lab.Eventually(t, 2*time.Minute, func() error { return tierWorks(a, b) })
+	eachKey(a, b, 17, d.change)
+
+	a, b = d.followGuide(c, a, b)
+	checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
 	t.Log("both hosts restart")
 	a.Kill()
 	b.Kill()
@@ -177,14 +199,75 @@ func TestBeyondMemory(t *testing.T) {
 	d.checkScan(a.Client(), b.Client())
 
 	machine.Do(func() { // of a database that no host has used
-		servers[1].CLI("-c", "HSET", "lateral:RespDB5:k", cache.StampAt(1, 1).String(), "v")
+		servers[2].CLI("-c", "HSET", "lateral:RespDB5:k", cache.StampAt(1, 1).String(), "v")
 	})
-	defer checkPeaks(t, c, tierMemory>>20)
+	defer checkPeaks(t, c, max(*tierMemory, defaultTierMemory))
 	c.After(c.AwaitPrimary()).Client().Run("FLUSHALL")
-	d = tierData{}
+	clear(d)
 	a.Client().Expect("#0", "EVAL", "redis.call('select', 5) return redis.call('exists', 'k')", "0")
 	eachKey(a, b, 97, d.change)
 	d.checkScan(a.Client(), b.Client())
+}
+
+// isReplicated reports whether the replica of a master has acknowledged all its writes.
+func isReplicated(master *redistest.Server) bool {
+	info := master.CLI("INFO", "replication")
+	offset := regexp.MustCompile(`master_repl_offset:(\d+)`).FindStringSubmatch(info)
+	return offset != nil && strings.Contains(info, "state=online,offset="+offset[1]+",")
+}
+
+// tierWorks fails unless the hosts reach every master.
+func tierWorks(hosts ...*process.Host) error {
+	for _, h := range hosts {
+		conn := h.Client()
+		reply := conn.Do("DBSIZE")
+		conn.Close()
+		if strings.HasPrefix(reply, "-") {
+			return errors.New(reply)
+		}
+	}
+	return nil
+}
+
+// followGuide carries out the tasks of the guide, and returns the two hosts that are left.
+func (d tierData) followGuide(c *process.Cluster, a, b *process.Host) (third, fourth *process.Host) {
+	verify := func(task string, one, other *process.Host) {
+		c.T.Log(task)
+		c.AwaitPrimary()
+		d.checkCount(one)
+		eachKey(one, other, 53, d.change)
+	}
+	add := func() *process.Host {
+		h := c.AddHost()
+		h.Flags = a.Flags
+		h.Boot()
+		return h
+	}
+	third = add()
+	verify("a host is added", third, a)
+	a.Restart()
+	verify("a host has restarted", a, third)
+	b.Kill()
+	c.Hosts = c.Others(b)
+	c.AwaitPrimaryOf(c.Hosts...)
+	third.Lateral("remove", b.Name)
+	fourth = add()
+	verify("a host is replaced", fourth, third)
+	a.Lateral("leave")
+	a.AwaitExit()
+	c.Hosts = c.Others(a)
+	verify("a host has left", third, fourth)
+	third.Lateral("rotate")
+	verify("the secret is rotated", fourth, third)
+
+	third.Lateral("backup", third.Path("dump.rdb"))
+	fourth.Client().Run("FLUSHALL")
+	if output, status := third.Try("restore", "flush"); status == 0 {
+		c.T.Errorf("a flush was undone from files that lack most keys: %s", output)
+	}
+	third.Lateral("restore", third.Path("dump.rdb"))
+	verify("a backup has undone a flush", third, fourth)
+	return third, fourth
 }
 
 func launchAll(c *process.Cluster) {
@@ -193,17 +276,6 @@ func launchAll(c *process.Cluster) {
 		h.AwaitStarted()
 	}
 	c.AwaitPrimary()
-}
-
-func checkTierLimits(t *testing.T, c *process.Cluster) {
-	for _, h := range c.Hosts {
-		conn := h.Client()
-		for _, request := range []string{"DBSIZE", "SAVE"} {
-			expectTierRefusal(t, request, conn.Words(request))
-		}
-		output, _ := h.Try("backup", h.Path("dump.rdb"))
-		expectTierRefusal(t, "backup", strings.Join(strings.Fields(output), " "))
-	}
 }
 
 func checkPeaks(t *testing.T, c *process.Cluster, limitMiB int) {

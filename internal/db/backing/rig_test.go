@@ -15,6 +15,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/importer"
@@ -76,17 +77,29 @@ func (r rig) turn(request backing.Request, want backing.Stage) {
 
 func (r rig) last() int { return r.Running()[len(r.Nodes)-1] }
 
+// awaitStage returns when every host has put a stage in force.
 func (r rig) awaitStage(want backing.Stage) {
 	r.T.Helper()
-	var report backing.Report
-	for range 3000 {
-		report = r.ask(r.last(), backing.Request{Action: backing.Show})
-		time.Sleep(20 * time.Millisecond) // for the other hosts
-		if report.Stage == want {
-			return
+	lab.Eventually(r.T, 5*time.Minute, func() error {
+		if report := r.ask(r.last(), backing.Request{Action: backing.Show}); report.Stage != want {
+			return fmt.Errorf("the tier is not %s: %+v", want, report)
+		}
+		for host, n := range r.Nodes {
+			if stage := stageOf(n); stage != want && host != r.Light {
+				return fmt.Errorf("on h%d the tier is %s", host, stage)
+			}
+		}
+		return nil
+	})
+}
+
+func stageOf(n *cluster.Node) backing.Stage {
+	for _, region := range n.Status().Regions {
+		if len(region.Remotes) > 0 {
+			return backing.Stage(region.Remotes[0].Stage)
 		}
 	}
-	r.T.Fatalf("the tier is not %s: %+v", want, report)
+	return backing.Off
 }
 
 func (r rig) turnOn() {
@@ -101,12 +114,17 @@ func (r rig) expectRefusal(request backing.Request, want string) {
 	}
 }
 
+// setMemory is for virtual time, in which it waits until the hosts know each other's limits.
 func (r rig) setMemory(bytes int64) {
+	r.beginSettingMemory(bytes)
+	time.Sleep(time.Second)
+}
+
+func (r rig) beginSettingMemory(bytes int64) {
 	r.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = bytes }
 	for _, n := range r.Nodes {
 		n.SetMaxMemory(bytes)
 	}
-	time.Sleep(time.Second)
 }
 
 func page(i int) string { return fmt.Sprintf("%0*d", pageSize, i) }

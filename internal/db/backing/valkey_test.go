@@ -4,6 +4,7 @@ package backing_test
 
 import (
 	"cmp"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 )
 
@@ -39,9 +41,7 @@ func TestValkeyCluster(t *testing.T) {
 
 	servers[0].Until("its replica has all", func() bool { return servers[0].CLI("DBSIZE") == servers[3].CLI("DBSIZE") })
 	servers[0].Kill()
-	for !strings.Contains(servers[3].CLI("ROLE"), "master") {
-		time.Sleep(100 * time.Millisecond)
-	}
+	servers[3].Until("it is a master", func() bool { return strings.Contains(servers[3].CLI("ROLE"), "master") })
 	expectAll(2)
 
 	file, _ := r.backUp(3)
@@ -51,8 +51,14 @@ func TestValkeyCluster(t *testing.T) {
 
 	r.Boot(1)
 	r.AwaitPrimary()
-	r.setMemory(largeMemory)
-	r.turn(offRequest, backing.Off)
+	r.beginSettingMemory(largeMemory)
+	lab.Eventually(t, time.Minute, func() error { // the primary has to learn the limits of the others
+		if refusal := r.ask(1, offRequest).Refusal; refusal != "" {
+			return errors.New(refusal)
+		}
+		return nil
+	})
+	r.awaitStage(backing.Off)
 	for _, s := range servers[1:] {
 		s.Kill()
 	}
