@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/db"
+	"lateral/internal/db/backing/shadow"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
@@ -31,9 +32,9 @@ type Database struct {
 	c     Config
 	table *store.Table
 	limit limit
-	pins  pins
 
-	unconfirmed unconfirmed
+	pins        shadow.Pins
+	unconfirmed *shadow.Unconfirmed
 	stopEffects func()
 
 	recording sync.Mutex                  // held to replace recorders
@@ -45,9 +46,8 @@ func New(c Config) *Database {
 	d := &Database{Tier: c.Tier, c: c, table: c.DB.Dataset().Table}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
-	d.unconfirmed.wake = make(chan struct{}, 1)
-	d.stopEffects = c.DB.PassLostEffects(d.unconfirmed.keepEffect)
-	d.pins.byKey = map[string]*Pin{}
+	d.unconfirmed = shadow.NewUnconfirmed()
+	d.stopEffects = c.DB.PassLostEffects(d.unconfirmed.KeepEffect)
 	return d
 }
 
@@ -66,22 +66,18 @@ func (d *Database) Observe(op cache.Op, e cache.Element) {
 	if e.State == cache.Live {
 		d.limit.grow(counted(e.Key, e.Value.Size()))
 	}
-	d.pins.note(op, &e)
+	d.pins.Note(op, &e)
 	d.noteUnconfirmed(op, e)
 	for _, r := range *d.recorders.Load() {
 		r.note(op, e)
 	}
 }
 
-func removesMany(op cache.Op, key string) bool {
-	return op != cache.Put && (op != cache.Remove || cache.IsPrefix(key))
-}
-
 // Discard gives up the unwritten changes, the pins and the images under way, when this host no longer sees the changes of the keys.
 func (d *Database) Discard() {
 	d.Tier.Discard()
-	d.pins.drop()
-	d.unconfirmed.drop()
+	d.pins.Drop()
+	d.unconfirmed.Drop()
 	for _, r := range *d.recorders.Load() {
 		r.fail()
 	}

@@ -24,8 +24,8 @@
 // # Misses and takeovers
 //
 // The tier is written after the commit, so it may be behind the log, and only the primary reads it for a command. That
-// pins the keys, and reads them outside the gate (pins.go). A follower relays what its memory lacks. It keeps the changes
-// of the log until the primary confirms that the tier has them, and writes them if it takes over (unconfirmed.go).
+// pins the keys, and reads them outside the gate. A follower relays what its memory lacks. It keeps the changes
+// of the log until the primary confirms that the tier has them, and writes them if it takes over (package shadow).
 //
 // Those changes are in memory only. A write that the tier lacks has not been answered, and it may be lost, also a part of
 // its transaction, if the next primary has restarted or been refilled since.

@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive/recall"
 	"lateral/internal/transfer/respclient"
@@ -78,6 +79,7 @@ func TestPipelineNamesTheWritesThatTheTierLacks(t *testing.T) {
 // Each transaction moves an amount between two collections, of which the follower holds few.
 func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 	const accounts = 200
+	lab.Long(t)
 	run(t, cluster.Options{}, func(r rig) {
 		conn, bank := r.Client(1), r.Client(1)
 		conn.Run(everyType...)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"lateral/cache"
+	"lateral/internal/db/backing/shadow"
 	"lateral/internal/storage/store"
 )
 
@@ -66,7 +67,7 @@ func (r *recorder) note(op cache.Op, e cache.Element) {
 		return
 	}
 	key := strings.Clone(e.Key) // it may share its memory with the value
-	if removesMany(op, key) {
+	if shadow.RemovesMany(op, key) {
 		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
 		return
 	}

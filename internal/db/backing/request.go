@@ -73,12 +73,14 @@ type Progress struct {
 	Waiting string `json:"waiting,omitempty"` // why the stage does not go on at present
 }
 
+var errUnsuited = errors.New("the primary runs an earlier release, or this host has no copy of the data")
+
 // Ask has the primary answer a request.
 func Ask(ctx context.Context, o *order.Order, r Request) (report Report, err error) {
 	request, _ := json.Marshal(r) // it has only texts and numbers
 	reply, err := o.Do(ctx, order.Tiers, request)
 	if errors.Is(err, order.ErrUnsuited) {
-		return report, errors.New("the primary runs an earlier release, or this host has no copy of the data")
+		return report, errUnsuited
 	}
 	if err != nil {
 		return report, err

@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -310,7 +311,8 @@ func (w *Waiter) Wanted() int { return w.reply.Wanted }
 func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error) {
 	s.Lock()
 	defer s.Unlock()
-	return w.Try(s, out, w.Keys[0])
+	answered, err = w.Try(s, out, w.Keys[0])
+	return answered, cmp.Or(TakeReadError(s), err)
 }
 
 // RetryPostponed has the blocked reads tried again that were passed over while a region was not
