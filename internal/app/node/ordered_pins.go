@@ -34,8 +34,35 @@ func (m *memoryEngine) fillPin(ctx context.Context, pin *backing.Pin, key string
 	return err
 }
 
+// checkPinned precedes the read of such a write under the gate. The pin may be missing because the role or the tier has
+// come in between, or because it could not follow a change.
+func (m *memoryEngine) checkPinned(key string) error {
+	b := m.Backing()
+	if b == nil {
+		return nil
+	}
+	_, _, known := b.Pinned(key)
+	_, held := m.Peek(m.n.now(), key)
+	if known || held {
+		return nil
+	}
+	return commands.ErrUnfetched
+}
+
 // write is commands.Write with such a pin.
 func (m *memoryEngine) write(ctx context.Context, c *cache.Command) (cache.Reply, error) {
+	for {
+		rep, err := m.writeOnce(ctx, c)
+		if err != commands.ErrUnfetched {
+			return rep, err
+		}
+		if ctx.Err() != nil {
+			return rep, context.Cause(ctx)
+		}
+	}
+}
+
+func (m *memoryEngine) writeOnce(ctx context.Context, c *cache.Command) (cache.Reply, error) {
 	if pin := m.pinFor(c); pin != nil {
 		defer pin.Release()
 		if err := m.fillPin(ctx, pin, c.Key); err != nil {

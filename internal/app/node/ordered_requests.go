@@ -45,6 +45,11 @@ func (n *Node) CreateOrdered(name string) { n.orderedEndpoint().orderedRegion(na
 type requestCopy struct{ *memoryEngine }
 
 func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	if c.Op == cache.Get {
+		if err := r.checkPinned(c.Key); err != nil {
+			return cache.Reply{}, err
+		}
+	}
 	if stores(c.Op) {
 		if err := r.CheckMemory(); err != nil {
 			return cache.Reply{}, err

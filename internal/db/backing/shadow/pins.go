@@ -117,10 +117,13 @@ func (ps *Pins) Note(op cache.Op, e *cache.Element) {
 
 func (ps *Pins) noteRemoval(op cache.Op, name string) {
 	maps.DeleteFunc(ps.byKey, func(key string, p *Pin) (dropped bool) {
-		if op == cache.RemoveAll || (p.found && store.InRange(op, name, key, p.element.Attr)) {
+		if op == cache.RemoveTag && !p.found { // the tags of a key that is being read are not known
+			return !p.known
+		}
+		if store.InRange(op, name, key, p.element.Attr) {
 			p.set(cache.Element{}, false)
 		}
-		return !p.known
+		return false
 	})
 }
 

@@ -37,6 +37,9 @@ type Region interface {
 	DoHere(ctx context.Context, c cache.Command) (cache.Reply, error)
 }
 
+// ErrUnfetched is the error of a Get in Region.DoHere that would wait for a tier. The write has had no effect.
+var ErrUnfetched = errors.New("the key has yet to be read from the tier")
+
 // Write has the primary carry out a command, and returns when it is committed.
 func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep cache.Reply, err error) {
 	if o.LacksReplicas() {
@@ -179,6 +182,10 @@ func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.C
 	var rep cache.Reply
 	if err == nil {
 		rep, err = run(ctx, r, c)
+	}
+	if err == ErrUnfetched {
+		request.Defer()
+		return
 	}
 	request.NeedsReplicas = err == nil
 	if err != nil || !r.Awaits() {
