@@ -77,9 +77,6 @@ func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 // ErrEcho the copy is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
-// MaxLent is the length up to which a frame is only lent to Receive. It is too short to have a part of a long value.
-const MaxLent = changelog.PartSize
-
 // Receive applies a frame. It ignores those of other subscriptions.
 func (s *Subscription) Receive(frame string) error {
 	err := s.receive(frame)
@@ -156,6 +153,9 @@ func (s *Subscription) receive(frame string) (err error) {
 }
 
 const (
+	// MaxLent is the length up to which a frame is only lent to Receive. It is too short to have a part of a long value.
+	MaxLent = changelog.PartSize
+
 	maxNames   = 4096 + 1 // the regions of a node, and the empty name of marks
 	maxCallers = 256      // notes of writes that have changed nothing
 	batchSize  = 16       // single changes that are applied under one hold of the gate
