@@ -80,12 +80,12 @@ func (m *Machine) steadyFor(p *peer) time.Duration {
 	return m.now - p.steadySince
 }
 
-// steadyLinks returns those with the copies that could become the primary.
+// steadyLinks returns those with the voters.
 func (m *Machine) steadyLinks() (links []SteadyLink) {
 	for _, h := range m.View.hosts() {
-		steady := m.steadyFor(m.peer(h.Process))
-		if h.Current && h.Votes && steady > 0 {
-			links = append(links, SteadyLink{h.Process, steady})
+		p := m.occupant(h.ID)
+		if steady := m.steadyFor(p); h.Votes && steady > 0 {
+			links = append(links, SteadyLink{p.Process, steady})
 		}
 	}
 	return links

@@ -77,6 +77,7 @@ type peer struct {
 
 	arrived       Time // its last heartbeat
 	steadySince   Time // when a heartbeat last came late
+	provenAt      Time // when its link had last been steady for a lease
 	stoppingSince Time
 
 	// While this host is the primary.
@@ -124,6 +125,9 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
 	if p.heard == 0 || now-min(p.arrived, h.Ack) > m.config.Prompt {
 		p.steadySince = now
+	}
+	if now-p.steadySince >= m.config.Lease {
+		p.provenAt = now
 	}
 	p.arrived = now
 	if !p.Stopping {

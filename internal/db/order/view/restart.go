@@ -53,7 +53,7 @@ func (m *Machine) awaitsFullerCopy() bool {
 	// The power has failed just after a change of the primary, so a host that was left out may have the last writes.
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
-		if h.Witness || h.Ephemeral || m.isPresent(h) || m.givesUp(h) {
+		if h.Witness || h.Ephemeral || m.isPresent(h) || m.givesUp(h) || m.passesOver(h.ID) {
 			return false
 		}
 		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience)
@@ -79,7 +79,7 @@ func (m *Machine) fullerCopy() (best *peer) {
 func (m *Machine) isFuller(p *peer) bool {
 	v, own := m.View, m.position()
 	switch {
-	case p.Stopping:
+	case p.Stopping, m.passesOver(p.ID):
 		return false
 	case !v.IsCurrent(m.self.Process) && v.Contains(p.Position):
 		return v.comparePositions(p.Position, own) > 0

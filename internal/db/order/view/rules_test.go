@@ -42,6 +42,9 @@ func (w *world) play(step string) {
 		if got := w.roles(); got != want {
 			w.fail("the roles are %s, and not %s", got, want)
 		}
+	case what == "jitter":
+		d, _ = time.ParseDuration(want)
+		w.runWithJitter(d)
 	case what == "accept-loss":
 		w.forked = true
 	case what == "listed":
@@ -64,6 +67,21 @@ func (w *world) play(step string) {
 		var e event
 		fmt.Sscan(step, &e.what, &e.host, &e.other)
 		w.apply(e)
+	}
+}
+
+// runWithJitter holds the messages of host 0 up again and again, though never for a lease. What waits gets through in between.
+func (w *world) runWithJitter(d time.Duration) {
+	set := func(kind way) {
+		for other := range w.hosts {
+			w.ways[0][other], w.ways[other][0] = kind, kind
+		}
+	}
+	for end := w.now + d; w.now < end && w.failure == ""; {
+		set(stalled)
+		w.run(2 * beat)
+		set(open)
+		w.run(beat)
 	}
 }
 
