@@ -4,6 +4,7 @@ package sim
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,9 +29,13 @@ type orders struct {
 	Flavour           string    // of these only, if not ""
 	Without           string    // the rule that is off, in a binary with the switches
 	Saved             *Plan     // if not nil, seeds draw only the order of goroutines and what clients send
+	Listed            []*Plan   // if not nil, each has its own seed, and From and Step count their places
 }
 
 func (o *orders) plan(seed uint64) *Plan {
+	if o.Listed != nil {
+		return o.Listed[seed]
+	}
 	if o.Saved == nil {
 		return Make(seed)
 	}
@@ -52,6 +57,11 @@ type report struct {
 	History []string       `json:",omitempty"`
 }
 
+func reportOf(p *Plan, r Result) report {
+	return report{Seed: p.Seed, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History}
+}
+
+// childEnv marks a child, which reads its orders from standard input.
 const childEnv = "LATERAL_TEST_CHILD"
 
 // Of how many schedules a child collects the garbage, and sends a sum, at once. These are counts
@@ -64,12 +74,11 @@ const (
 // TestChild is what child processes are for: it runs schedules one after the
 // other, in a process of one core, and prints a report for each line.
 func TestChild(t *testing.T) {
-	text := os.Getenv(childEnv)
-	if text == "" {
+	if os.Getenv(childEnv) == "" {
 		t.Skip("it is run by the others")
 	}
 	var o orders
-	if err := json.Unmarshal([]byte(text), &o); err != nil {
+	if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
 		t.Fatal(err)
 	}
 	for _, flavour := range []string{"everything", "disks", orderedFlavour, powerFlavour, defaultFlavour, survivalFlavour, tierFlavour} {
@@ -82,8 +91,7 @@ func TestChild(t *testing.T) {
 		sum = report{Faults: map[string]int{}}
 	}
 	for i := range o.Count {
-		seed := o.From + i*o.Step
-		p := o.plan(seed)
+		p := o.plan(o.From + i*o.Step)
 		if o.Flavour != "" && p.Flavour != o.Flavour {
 			continue
 		}
@@ -99,7 +107,7 @@ func TestChild(t *testing.T) {
 			sum.Faults[event]++
 		}
 		if len(r.Broken) > 0 || o.Traces {
-			out.Encode(report{Seed: seed, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History})
+			out.Encode(reportOf(p, r))
 		}
 		if len(r.Broken) > 0 && o.Stop || !o.Until.IsZero() && time.Now().After(o.Until) {
 			break
@@ -142,13 +150,13 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	defer os.RemoveAll(disks) // a child that is stopped leaves its files
 	cmd := exec.CommandContext(ctx, binary, "-test.run", "^TestChild$")
 	// A collection during a run would reorder goroutines, so only TestChild starts one.
-	cmd.Env = append(os.Environ(), childEnv+"="+string(b), mutant.Env+"="+o.Without,
+	cmd.Env = append(os.Environ(), childEnv+"=1", mutant.Env+"="+o.Without,
 		"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG=adaptivestackstart=1,tlsmlkem=0", "TMPDIR="+disks)
 	pipe, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
 	}
-	cmd.Stderr = os.Stderr
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(b), os.Stderr
 	if err := cmd.Start(); err != nil {
 		return err
 	}

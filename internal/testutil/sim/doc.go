@@ -142,9 +142,9 @@
 // (tag simseed, and an overlay of files of the runtime, see overlay_test.go)
 // has it drawn from the seed as well, orders nothing by address, and lets nobody
 // be preempted, in a system call neither (files are real, see disks.go): with GOMAXPROCS=1, and no garbage collection during a run, a
-// seed then repeats a run exactly, which TestSeedRepeats keeps. The tests that
-// run many schedules build and use that binary. Without it a seed repeats the
-// faults only.
+// seed then repeats a run exactly, which TestSeedRepeats keeps. All tests that
+// run schedules build and use that binary, so their verdict depends on the commit alone. Only under
+// the race detector do they run in the test's own process, where a seed repeats the faults only.
 //
 // # Not imitated
 //

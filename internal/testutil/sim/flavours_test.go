@@ -3,12 +3,16 @@
 package sim
 
 import (
+	"context"
 	"flag"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
+	"sync"
 	"testing"
 
 	"lateral/internal/testutil/lab"
@@ -33,24 +37,61 @@ func plansOf(flavour string, count int) (plans []*Plan) {
 	return plans
 }
 
-// runPlans runs each plan in this process, as a subtest that its seed names.
-func runPlans(t *testing.T, plans []*Plan) {
+// bySeed names plans for runPlans.
+func bySeed(plans []*Plan) map[string]*Plan {
+	named := map[string]*Plan{}
 	for _, p := range plans {
-		t.Run(strconv.FormatUint(p.Seed, 10), func(t *testing.T) { runPlan(t, p) })
+		named[strconv.FormatUint(p.Seed, 10)] = p
+	}
+	return named
+}
+
+// runPlans runs each plan as a subtest. Go's own runtime would order the goroutines at random, and the verdict would
+// differ from run to run. So the plans that -run selects go to one child of the seeded build.
+func runPlans(t *testing.T, plans map[string]*Plan) {
+	var selected []*Plan
+	var binary string
+	reports := sync.OnceValues(func() ([]report, error) { return runListed(t.Context(), binary, selected) })
+	for _, name := range slices.Sorted(maps.Keys(plans)) {
+		t.Run(name, func(t *testing.T) {
+			if lab.Race() { // the detector needs threads, and a child has one
+				checkReport(t, reportOf(plans[name], Run(t, plans[name], logWriter(*logsFlag))))
+				return
+			}
+			binary = build(t)
+			place := len(selected)
+			selected = append(selected, plans[name])
+			t.Parallel() // it goes on when all have been selected
+			all, err := reports()
+			if err != nil || place >= len(all) {
+				t.Fatalf("the child has ended after %d of %d plans: %v", len(all), len(selected), err)
+			}
+			checkReport(t, all[place])
+		})
 	}
 }
 
-func runPlan(t *testing.T, p *Plan) {
-	if r := Run(t, p, logWriter(*logsFlag)); len(r.Broken) > 0 {
-		tellSchedule(t, report{Seed: p.Seed, Broken: r.Broken, Plan: p.String(), History: r.History})
+func checkReport(t *testing.T, r report) {
+	if len(r.Broken) > 0 {
+		tellSchedule(t, r)
 	}
+}
+
+// runListed returns a report for each plan.
+func runListed(ctx context.Context, binary string, plans []*Plan) (reports []report, err error) {
+	o := orders{Listed: plans, Step: 1, Count: uint64(len(plans)), Traces: true, Logs: *logsFlag}
+	err = child(ctx, binary, o, func(r report) {
+		if r.Plan != "" {
+			reports = append(reports, r)
+		}
+	})
+	return reports, err
 }
 
 // TestPersistence runs the schedules with bad disks and power failures under load, of which TestSchedules has few.
 func TestPersistence(t *testing.T) {
-	for _, flavour := range []string{powerFlavour, orderedPowerFlavour} {
-		runPlans(t, plansOf(flavour, lab.Count(few/13, 500)))
-	}
+	count := lab.Count(few/13, 500)
+	runPlans(t, bySeed(slices.Concat(plansOf(powerFlavour, count), plansOf(orderedPowerFlavour, count))))
 }
 
 // TestGateRunsDefaultCluster counts the schedules of the gate, which has to test what users run.

@@ -198,17 +198,28 @@ func edited(t testing.TB, edits []edit) map[string]string {
 	return texts
 }
 
+// built is the result of build, which all tests share. TestMain removes its directory.
+var built string
+
 // build makes the test binary of this package with the runtime that draws from
 // the seed, and with the invariants. A binary that has that runtime uses itself.
 func build(t testing.TB) (binary string) {
-	if !seeded {
-		return buildIn(t, t.TempDir(), nil, "invariants")
+	if seeded {
+		binary, err := os.Executable()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return binary
 	}
-	binary, err := os.Executable()
+	if built != "" {
+		return built
+	}
+	dir, err := os.MkdirTemp("", "lateral-seeded-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return binary
+	built = filepath.Join(dir, "sim.test") // set first, so that a build that fails is not repeated for each plan
+	return buildIn(t, dir, nil, "invariants")
 }
 
 // buildIn is build into a given directory, with more files for the overlay, and more build tags.

@@ -3,7 +3,9 @@
 package sim
 
 import (
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,32 +16,33 @@ func regressionFile(name string) string {
 }
 
 // TestRegressions runs the saved plans that have once failed. Any change of the code may alter the order of
-// goroutines that a plan's own seed gives, so -rounds repeats each with that many seeds, in the seeded build.
+// goroutines that a plan's own seed gives, so -rounds repeats each with that many seeds.
 func TestRegressions(t *testing.T) {
 	files, err := filepath.Glob(regressionFile("*"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no plans: %v", err)
 	}
-	binary := ""
-	if *roundsFlag > 0 || *seedFlag != "" {
-		binary = build(t)
-	}
+	plans := map[string]*Plan{}
 	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".plan"), func(t *testing.T) {
-			p := loadPlan(t, file)
-			if binary == "" {
-				runPlan(t, p)
-				return
-			}
-			o := orders{Saved: p, From: p.Seed, Count: *roundsFlag, Stop: true, Logs: *logsFlag}
-			if *seedFlag != "" {
-				seed, err := strconv.ParseUint(*seedFlag, 0, 64)
-				if err != nil {
-					t.Fatal(err)
-				}
-				o.From, o.Count, o.Traces = seed, 1, true
-			}
-			children(t, binary, o, func(r report) { tellSchedule(t, r) })
-		})
+		plans[strings.TrimSuffix(filepath.Base(file), ".plan")] = loadPlan(t, file)
 	}
+	if *roundsFlag == 0 && *seedFlag == "" {
+		runPlans(t, plans)
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(plans)) {
+		t.Run(name, func(t *testing.T) { runWithOtherSeeds(t, plans[name]) })
+	}
+}
+
+func runWithOtherSeeds(t *testing.T, p *Plan) {
+	o := orders{Saved: p, From: p.Seed, Count: *roundsFlag, Stop: true, Logs: *logsFlag}
+	if *seedFlag != "" {
+		seed, err := strconv.ParseUint(*seedFlag, 0, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.From, o.Count, o.Traces = seed, 1, true
+	}
+	children(t, build(t), o, func(r report) { tellSchedule(t, r) })
 }

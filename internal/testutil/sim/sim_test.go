@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,6 +32,9 @@ func TestMain(m *testing.M) {
 		lab.CollectRarely()
 	}
 	m.Run()
+	if built != "" {
+		os.RemoveAll(filepath.Dir(built))
+	}
 }
 
 // knownFlavour fails for a flavour that no schedule has, with which nothing would run.
@@ -69,16 +73,12 @@ func TestSchedules(t *testing.T) {
 		manySchedules(t, *roundsFlag)
 		return
 	}
-	// A few, in this process: with its own runtime they are not repeated
-	// exactly by their seeds.
 	count := lab.Count[uint64](10, few)
-	for seed := uint64(1); seed <= count; seed++ {
-		p := Make(seed)
-		if r := Run(t, p, nil); len(r.Broken) > 0 {
-			tellSchedule(t, report{Seed: seed, Broken: r.Broken, Plan: p.String(), History: r.History})
-			break
-		}
+	var plans []*Plan
+	for seed := range count {
+		plans = append(plans, Make(seed+1))
 	}
+	runPlans(t, bySeed(plans))
 	t.Logf("%d schedules; -rounds 100000 runs as many", count)
 }
 
