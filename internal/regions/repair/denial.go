@@ -45,7 +45,10 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
 	d.current = !latest.Exceeds(&d.own)
 	d.narrow(theirs)
-	if !d.own.Exceeds(&theirs.Coverage) && !lapsed {
+	// A peer that has evicted cannot tell a removed element from an evicted one. It may have taken it back from the
+	// files of a third node, although its coverage has the removal.
+	mayHaveTakenBack := latest.Evicted != 0 && latest.Restored
+	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
 		return nil
 	}
 	d.known = max(d.completeUntil(theirs, latest), l.rp.reunion.lastTogether(l))
