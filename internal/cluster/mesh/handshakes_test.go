@@ -172,7 +172,8 @@ func TestHandshakeFlood(t *testing.T) {
 			c := stranger(t, n, 4, a)
 			c.Write(hello)
 			io.ReadFull(c, answer)
-			c.Close() // as TLS does at an alert
+			c.Close()       // as TLS does at an alert
+			synctest.Wait() // else the report of an earlier connection may come last
 		}
 		if k := g.n.Load(); k != maxHandshakes {
 			t.Errorf("%d handshakes were computed", k)
