@@ -18,7 +18,7 @@ func (f *Front) cluster(r *http.Request) (any, error) {
 		st := f.Status()
 		return health.Judge(&st, health.ReportOf(&st, f.reasons(&st))), nil
 	}
-	return f.Dashboard.History.Status(r.Context())
+	return f.Dashboard.History.ClusterStatus(r.Context())
 }
 
 // Cluster returns the service's verdict on its cluster. An earlier release fails with ErrRequest.

@@ -42,6 +42,7 @@ func (c *Channels) open(n *Node) {
 	c.n = n
 	c.bus = bus.New(bus.Config{
 		Deliver: func(t bus.Topic, text string) { c.deliverToProgram(t.CompatChannel(), text) },
+		Hub:     n.hub,
 	})
 }
 

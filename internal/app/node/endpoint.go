@@ -90,7 +90,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	id := e.newID()
 	self := discovery.Self{ID: id, Node: n.clock.Node, Cluster: e.cluster(), Host: n.host, Service: n.service, Endpoint: e.name,
-		PID: n.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.listener != nil}
+		PID: n.pid, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.listener != nil && !e.isSpoke()}
 	if javaMay(e.c) {
 		e.openJava(a, id, port)
 	}
@@ -196,6 +196,9 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	}
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // javaSide.run accepts
+	}
+	if e.isSpoke() {
+		mc.Spoke, mc.Receive = true, false
 	}
 	if e.auth.guard != nil {
 		mc.Guard, mc.AllowPlain = e.auth.guard, e.auth.optional()

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -140,6 +141,10 @@ func (m *memoryEngine) Checksum() string {
 func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	l := history.Link{Peer: v.Peer, Node: v.Node, Down: v.Down, Silence: v.Silence, Delay: v.Delay, Times: v.Times, Excluded: v.Excluded}
 	if v.Link != nil {
+		l.Spoke, l.Address = v.Link.IsSpoke(), cmp.Or(v.Link.Addrs()...)
+		if v.Node == e.n.hub() {
+			l.HubOf = e.n.clock.Node
+		}
 		l.Ask = func(ctx context.Context, request []byte) ([]byte, error) {
 			return e.inspector.History(ctx, v.Link, request)
 		}

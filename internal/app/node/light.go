@@ -4,9 +4,11 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"lateral/cache"
+	"lateral/ccf"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
 )
@@ -19,6 +21,27 @@ func (m *memoryEngine) isLight() bool { return m.order != nil && m.endpoints[0].
 func (n *Node) isLight() bool {
 	e := n.orderedEndpoint()
 	return e != nil && e.c.Light
+}
+
+// isSpoke reports whether the endpoint needs no links with other light hosts. Regions of other modes do need them,
+// since their changes are never forwarded.
+func (e *endpoint) isSpoke() bool {
+	c := e.n.ccf
+	isOther := func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Name != e.name }
+	merges := func(r ccf.Region) bool { return r.Mode != ccf.ModeOrdered && slices.Contains(r.Auxiliaries, e.name) }
+	if !e.c.Light || slices.ContainsFunc(c.Auxiliaries, isOther) {
+		return false
+	}
+	return !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
+}
+
+// hub returns the process through which a spoke reaches the others, or 0.
+func (n *Node) hub() cache.NodeID {
+	e := n.orderedEndpoint()
+	if e == nil || !e.mesh.Config().Spoke {
+		return 0
+	}
+	return e.order.View().Epoch().Process
 }
 
 // lightRule returns what a light host evicts by, since that loses no key. It has room for few keys, so it goes by how
@@ -94,5 +117,5 @@ func (e *endpoint) mayGrant() bool {
 // grants leave gaps that no defragmentation closes.
 const lightGarbagePart = 5
 
-// lightPatience is after how long without a link the mesh stops missing a light host. It outlasts a new dial.
+// lightPatience is after how long without a link the mesh stops missing a light host that is no spoke. It outlasts a new dial.
 const lightPatience = 3 * time.Second

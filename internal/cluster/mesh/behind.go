@@ -63,6 +63,9 @@ func (m *Mesh) holder() (id cache.NodeID, linked bool) {
 // this node. ok is false if that is unknown for one of them.
 func (m *Mesh) Silence() (d time.Duration, ok bool) {
 	for _, p := range m.roster.Linked() {
+		if !m.isCounted(p) {
+			continue
+		}
 		heard := m.behind(p.id).Heard
 		if heard < 0 {
 			return 0, false

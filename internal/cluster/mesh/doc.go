@@ -44,7 +44,7 @@
 // length (uvarint) and its bytes. Records are those of package changelog.
 //
 //	 1 hello     JSON: version, cluster, group, id, node, host, service, endpoint, pid, port, seat (of the listener: unique among open listeners), advertise,
-//	             local (the sender's address on this connection), receive (wants changes), messages (supports them), persists (keeps regions in files), rotates (see package rotation), dial (number of the dial, 0 from a listener), now (ms), synced (that is a primary's time), age (ms since the process began), regions,
+//	             local (the sender's address on this connection), spoke (spoke.go), receive (wants changes), messages (supports them), persists (keeps regions in files), rotates (see package rotation), dial (number of the dial, 0 from a listener), now (ms), synced (that is a primary's time), age (ms since the process began), regions,
 //	             settings (database map, modes, limits and Acks with their lines, which the receiver compares with its own: settings.go), in_force (modes.go),
 //	             silent (from version 9: id → ms since which that member has had no link with the sender),
 //	             order (its order.State, if it may have ordered regions; such a region has the mode replicate, and ordered)
@@ -154,6 +154,9 @@
 // the same port in the same network namespace, or the same host and service name while the old addresses
 // refuse connections or lead elsewhere. A crashed node without a listener (Receive=false) has no
 // recognizable successor.
+//
+// Light hosts whose regions are all ordered are spokes: each links with all other members, but not with the other
+// spokes, and is a member only while it has a link (spoke.go).
 //
 // A live member that was removed by mistake rejoins by itself. It keeps its unreplicated writes and
 // clears its invalidated regions. Invalidations that it made in between are lost.

@@ -95,7 +95,7 @@ func Guarded(t uint64) uint64 {
 
 // counts makes a link's peer a member before anything is sent to it.
 func (m *Mesh) counts(l *Link) error {
-	if !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
+	if l.isCounted() && !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
 		return errDead
 	}
 	return nil
@@ -203,7 +203,7 @@ func (m *Mesh) neverLinked() bool {
 // configured address or discovery reports it.
 func (m *Mesh) unmet() *Peer {
 	for _, p := range m.c.Directory.Peers() {
-		if p.ID == 0 || !m.frontier.Counts(p.ID) {
+		if p.ID == 0 || (!m.frontier.Counts(p.ID) && m.isCounted(m.roster.Find(p.ID))) {
 			return &p
 		}
 	}

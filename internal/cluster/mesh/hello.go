@@ -119,6 +119,7 @@ type identity struct {
 	// Local is the member's own address of the connection on which this hello is sent. Behind
 	// a load balancer or a floating address it differs from the dialled one.
 	Local string `json:"local,omitempty"`
+	Spoke bool   `json:"spoke,omitempty"` // see spoke.go
 }
 
 // hello is the first frame of both sides.

@@ -36,7 +36,7 @@ func (m *Mesh) learn(up []seen) {
 }
 
 func (m *Mesh) recommend(s *seen) {
-	if s.Addr == "" {
+	if s.Addr == "" || s.Spoke {
 		return
 	}
 	addrs := s.dialable(s.Addr)
@@ -54,7 +54,7 @@ func (m *Mesh) unknown(ids []cache.NodeID) (out []cache.NodeID) {
 		if p, ok := m.c.Directory.Peer(n); ok && (len(p.Addrs) > 0 || !p.Receive) {
 			continue
 		}
-		if s, ok := m.names.get(n); !ok || s.Addr == "" && s.Port != 0 {
+		if s, ok := m.names.get(n); !ok || s.Addr == "" && s.isDialled() {
 			out = append(out, n)
 		}
 	}
@@ -88,6 +88,7 @@ func (m *Mesh) relearn() {
 	}
 	m.names.mu.Unlock()
 	m.retract()
+	m.dropUnlisted()
 	for n, p := range missed {
 		if s, ok := m.names.get(n); ok {
 			m.recommend(&s)
@@ -102,21 +103,22 @@ func (m *Mesh) relearn() {
 // retract withdraws from the directory members without a link here that were learned from rows
 // and are no longer in any row, neither as linked nor as missing.
 func (m *Mesh) retract() {
-	var doubted []cache.NodeID
-	for _, p := range m.c.Directory.Peers() {
-		if p.ID != 0 && !m.roster.HasLink(p.ID) {
-			doubted = append(doubted, p.ID)
+	for _, n := range m.unmentioned(m.roster.All()) {
+		m.c.Directory.Retract(n)
+	}
+}
+
+// unmentioned returns the members of the directory that have no link here, and are in none of the rows of some peers.
+func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
+	for _, known := range m.c.Directory.Peers() {
+		if known.ID == 0 || m.roster.HasLink(known.ID) {
+			continue
+		}
+		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.speaksOf(known.ID) }) {
+			ids = append(ids, known.ID)
 		}
 	}
-	if len(doubted) == 0 {
-		return
-	}
-	peers := m.roster.All()
-	for _, n := range doubted {
-		if !slices.ContainsFunc(peers, func(p *Member) bool { return p.speaksOf(n) }) {
-			m.c.Directory.Retract(n)
-		}
-	}
+	return ids
 }
 
 // speaksOf reports whether the row of a peer that has not said goodbye contains a member.
@@ -216,6 +218,7 @@ func (l *Link) takeRow(s *Payload) error {
 	l.peer.mu.Unlock()
 	if len(f.Down)+len(f.Gone) > 0 {
 		l.m.On.LinkMissed.emit()
+		l.m.dropUnlisted()
 	}
 	l.m.learn(f.Up[:min(len(f.Up), maxMembers)])
 	l.m.On.MembersReported.emit() // before a lease that follows the row

@@ -123,7 +123,7 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 		p.mu.Unlock()
 	}
 	delete(by, m.ID())
-	maps.DeleteFunc(by, func(id cache.NodeID, _ Peer) bool { return m.frontier.Ended(id) })
+	maps.DeleteFunc(by, func(id cache.NodeID, _ Peer) bool { return m.frontier.Ended(id) || m.isKnownSpoke(id) })
 	return by, nameless
 }
 
@@ -161,7 +161,7 @@ func (m *Mesh) supersede(known []Peer) {
 		if p.leftSilently() {
 			lost = append(lost, p)
 		}
-		if !m.frontier.Ended(p.id) {
+		if !m.frontier.Ended(p.id) && m.isCounted(p) {
 			continue // other members may wait for it, and its name is needed
 		}
 		dropped := m.roster.dropUnused(p)

@@ -94,7 +94,7 @@ type Peer struct {
 	Host, Service, Endpoint string
 	PID                     int
 	Addrs                   []string // "host:port" to dial, most promising first
-	Receive                 bool     // false: it has no listener
+	Receive                 bool     // false: it has no listener, or is a spoke
 	Heard                   time.Time
 	Source                  string
 	Stale                   bool
@@ -125,6 +125,7 @@ type Config struct {
 	PID                     int
 	Advertise               string
 	Receive                 bool
+	Spoke                   bool            // see spoke.go; Receive is false then, but there is a Listener
 	Siblings                []cache.Sibling // the process's other endpoints
 	Settings                *Settings       // compared with those of peers; nil: only modes are
 

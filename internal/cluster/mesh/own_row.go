@@ -199,7 +199,7 @@ func (r *ownRow) tell(told uint64, to *Link) (f *rowFrame, now uint64, more bool
 	}
 	first, _ := slices.BinarySearchFunc(r.order, told+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.n, n) })
 	for _, e := range r.order[first:] {
-		if !t.tell(e) {
+		if !to.hides(&e.seen) && !t.tell(e) {
 			more = true
 			break
 		}

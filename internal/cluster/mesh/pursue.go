@@ -311,7 +311,7 @@ func (d *Dialer) firstMove(ctx context.Context, id cache.NodeID) {
 	if id == 0 {
 		return
 	}
-	if d.roster.self() < id {
+	if d.roster.self() < id || d.c.Spoke { // no one dials a spoke
 		if most := d.spread(); most > 0 {
 			d.waitLinked(ctx, id, rand.N(most))
 		}

@@ -35,7 +35,7 @@ func New(c Config) *Mesh {
 	m.roster.m, m.roster.c, m.roster.peers = m, &m.c, map[cache.NodeID]*Member{}
 	m.roster.id.Store(uint64(c.ID))
 	m.Handle(linkFrames()...)
-	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise}
+	m.self = identity{Node: id(c.Node), Host: c.Host, Service: c.Service, Endpoint: c.Endpoint, PID: c.PID, Advertise: c.Advertise, Spoke: c.Spoke}
 	if c.Listener != nil {
 		if a, ok := c.Listener.Addr().(*net.TCPAddr); ok {
 			m.self.Port = a.Port

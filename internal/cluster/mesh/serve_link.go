@@ -54,7 +54,7 @@ func (m *Mesh) down(l *Link) {
 	why := l.why()
 	m.c.Logger.Info("link down", "peer", l.Name(), "error", why, "lasted", time.Since(l.since).Round(time.Millisecond))
 	m.rowChanged()
-	if bye := (errGoodbye{}); !errors.As(why, &bye) || bye.Unread {
+	if bye := (errGoodbye{}); l.isCounted() && (!errors.As(why, &bye) || bye.Unread) {
 		m.syncSurvivors(l)
 	}
 }
@@ -80,8 +80,9 @@ func (m *Mesh) release(l *Link) bool {
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	p.mu.Lock()
-	current, left := p.active == l, p.left
+	current, left := p.active == l, p.left || l.IsSpoke()
 	if current {
+		p.left = left
 		p.m.plain.Add(-l.plain())
 		p.active, p.lostAt = nil, time.Now()
 		p.noteEndLocked(l, broke)
@@ -107,7 +108,7 @@ func (m *Mesh) release(l *Link) bool {
 func (m *Mesh) seenPeer(l *Link) Peer {
 	h := &l.peerHello
 	p := Peer{ID: cache.NodeID(h.ID), Node: cache.NodeID(h.Node), Host: h.Host, Service: h.Service, Endpoint: h.Endpoint,
-		PID: h.PID, Receive: h.Port != 0, Heard: time.Now(), Source: "link"}
+		PID: h.PID, Receive: h.isDialled(), Heard: time.Now(), Source: "link"}
 	if a := l.dialable(); a != "" {
 		p.Addrs = h.dialable(a)
 	}

@@ -61,7 +61,7 @@ func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 			known[n.String()] = true
 			s, _ := m.names.get(n)
 			out = append(out, member(Peer{ID: n, Node: cache.NodeID(s.Node), Host: s.Host, Service: s.Service, Endpoint: s.Endpoint, PID: s.PID,
-				Receive: s.Port != 0, Heard: heard, Source: "peer"}))
+				Receive: s.isDialled(), Heard: heard, Source: "peer"}))
 		}
 	}
 	return out

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 
 	"lateral/cache"
@@ -131,10 +132,25 @@ func (g *Gossip) answer(ctx context.Context, l *mesh.Link) {
 		if err := g.store.Save(); err != nil {
 			problem = textfmt.Host(g.mesh.Name()) + " cannot store it: " + err.Error()
 		}
+		if l.IsSpoke() && problem == "" {
+			problem = g.confirmOnward(ctx, l)
+		}
 		for _, number := range numbers {
 			send(l, frameStored, append(binary.AppendUvarint(nil, number), problem...))
 		}
 	}
+}
+
+// confirmOnward is Confirm on behalf of a spoke, which has no links with the others. It returns what has failed.
+func (g *Gossip) confirmOnward(ctx context.Context, from *mesh.Link) (problem string) {
+	if g.mesh.Config().Spoke {
+		return ""
+	}
+	others := slices.DeleteFunc(g.mesh.Roster().Links(), func(l *mesh.Link) bool { return !l.IsSpoke() || l == from })
+	if err := g.confirmWith(ctx, others); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 func (g *Gossip) receiveStored(l *mesh.Link, p *mesh.Payload) error {
@@ -145,7 +161,10 @@ func (g *Gossip) receiveStored(l *mesh.Link, p *mesh.Payload) error {
 
 // Confirm returns when each peer has stored this member's entries and passed them on, or has lost its link.
 func (g *Gossip) Confirm(ctx context.Context) error {
-	links := g.mesh.Roster().Links()
+	return g.confirmWith(ctx, g.mesh.Roster().Links())
+}
+
+func (g *Gossip) confirmWith(ctx context.Context, links []*mesh.Link) error {
 	answers := make(chan mesh.Response[string], len(links))
 	number := g.requests.Open(answers)
 	defer g.requests.Close(number)

@@ -35,6 +35,11 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 			}
 		}
 	}
+	for _, r := range reports {
+		if r.Host.Light != nil { // a light host knows the others only by their reports
+			add(Host{Name: r.Host.Name, Address: r.Host.Address, Role: "light", State: StateLinked})
+		}
+	}
 	writer := &reports[0] // lags are measured where writes begin
 	for i := range reports {
 		r := &reports[i]

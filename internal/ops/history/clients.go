@@ -33,7 +33,7 @@ func (m *Monitor) ShareClients(list func(most int) any) {
 func (m *Monitor) Clients(ctx context.Context) (hosts []HostClients, notes []string, err error) {
 	st := m.nodeStatus()
 	q := &inquiry{Topic: aboutClients, Service: serviceOf(m.name), Ordered: st.Order != nil}
-	q.Most = max(allClientRows/(1+len(m.peers())), minClientRows)
+	q.Most = max(allClientRows/m.clusterSize(m.peers()), minClientRows)
 	parts, notes, err := m.gather(ctx, &st, q)
 	for i, p := range parts {
 		if i == 0 || len(p.Clients) > 0 {

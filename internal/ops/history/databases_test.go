@@ -95,6 +95,44 @@ func TestChangeOfPrimaryIsOneEvent(t *testing.T) {
 	})
 }
 
+// Light hosts have no links with each other.
+func TestLightHostReportsOnTheOthers(t *testing.T) {
+	runSite(t, testcluster.Options{Hosts: 4, Light: 3}, func(s site) {
+		time.Sleep(5 * time.Second)
+		m, ctx, other := s.Nodes[3].History(), s.T.Context(), s.Client(4)
+		for _, host := range s.Running() {
+			st, err := s.Nodes[host].History().ClusterStatus(ctx)
+			if err != nil || !st.Healthy || len(st.Hosts) != 4 {
+				s.T.Fatalf("h%d: %+v, %v", host, st, err)
+			}
+			if last := st.Hosts[3]; !last.Reported || last.Role != "light" || (last.Address != "198.51.100.4:7462" && !last.Self) {
+				s.T.Errorf("h%d lists %+v", host, last)
+			}
+		}
+		if h := m.Health(ctx); !h.Status.Healthy || len(h.Status.Hosts) != 4 || len(h.Findings) > 0 || len(m.Loads(ctx)) != 4 {
+			s.T.Errorf("%+v", h)
+		}
+		if tl, err := m.Timeline(ctx, history.Selection{}); err != nil || len(tl.Members) != 4 {
+			s.T.Errorf("the timeline has %v: %v", tl.Members, err)
+		}
+		other.Do("GET", "page")
+		sent := make(chan struct{})
+		time.AfterFunc(100*time.Millisecond, func() {
+			defer close(sent)
+			other.Do("GET", "page")
+		})
+		a, err := m.Activity(ctx, "")
+		<-sent
+		if got := busyText(a.Reads); err != nil || got != "1: RespDB0 page 1 [{h4 1}]" || len(a.Notes) > 0 {
+			s.T.Errorf("reads: %s, %q, %v", got, a.Notes, err)
+		}
+		s.Block(4, 1)
+		if st, _ := m.ClusterStatus(ctx); st.Healthy {
+			s.T.Errorf("h4 does not answer: %+v", st)
+		}
+	})
+}
+
 // A light host counts the reads that it answers itself, and the primary those that it passes on.
 func TestLightHostAnswersForTheCluster(t *testing.T) {
 	runSite(t, testcluster.Options{Hosts: 3, Light: 3}, func(s site) {

@@ -37,6 +37,8 @@ type request struct {
 	Checksums bool     `json:"checksums,omitempty"`
 	Query     *query   `json:"query,omitempty"`
 	Inquiry   *inquiry `json:"inquiry,omitempty"` // takes the place of all others
+
+	OnwardFrom cache.NodeID `json:"onward_from,omitempty"` // the spoke for which the receiver is to ask the others instead
 }
 
 type response struct {
@@ -46,6 +48,7 @@ type response struct {
 	Checksums map[string]string `json:"checksums,omitempty"` // by region
 	Reports   []report          `json:"reports,omitempty"`
 	Insight   *insight          `json:"insight,omitempty"`
+	Onward    []onwardAnswer    `json:"onward,omitempty"`
 }
 
 // A query selects series over Points intervals of Step seconds.
@@ -131,6 +134,8 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 	switch q := r.Query; {
 	case r.Inquiry != nil && asker <= role.Witness:
 		return nil, errWitness
+	case r.OnwardFrom != 0:
+		a.Onward = m.askSpokes(ctx, r)
 	case r.Inquiry != nil:
 		ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
 		defer cancel()
@@ -229,6 +234,9 @@ func (p peer) ask(ctx context.Context, r request) (a answer) {
 	timeout := askTimeout
 	if r.Inquiry != nil && r.Inquiry.Topic != aboutClients {
 		timeout = inquiryTimeout
+	}
+	if r.OnwardFrom != 0 {
+		timeout += onwardSlack
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

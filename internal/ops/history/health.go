@@ -110,6 +110,16 @@ func (m *Monitor) pollPulses(ctx context.Context) {
 	}
 }
 
+var pulseRequest = request{Pulse: true, Load: true, Report: true}
+
+// knownPulses returns those of the peers, and then those of the other spokes. It is called with Monitor.mu.
+func (m *Monitor) knownPulses() (list []*peerPulse) {
+	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
+		list = append(list, m.pulses[id])
+	}
+	return append(list, m.onward.list...)
+}
+
 func (m *Monitor) askPulses(ctx context.Context) {
 	peers := m.peers()
 	var all sync.WaitGroup
@@ -118,10 +128,18 @@ func (m *Monitor) askPulses(ctx context.Context) {
 	defer m.mu.Unlock()
 	before := m.pulses
 	m.pulses = make(map[cache.NodeID]*peerPulse, len(peers))
+	interval := pulseEvery + time.Duration(m.clusterSize(peers)-1)*pulsePerPeer
+	if age := time.Since(m.onward.at); !m.onward.asking && age >= interval {
+		if age > 2*askTimeout {
+			m.onward.list = nil
+		}
+		m.onward.asking = true
+		all.Go(func() { m.askPulsesBeyond(ctx, peers) })
+	}
 	for _, p := range peers {
 		s := cmp.Or(before[p.Node], &peerPulse{name: p.Peer})
 		m.pulses[p.Node] = s
-		pause := pulseEvery + time.Duration(len(peers))*pulsePerPeer
+		pause := interval
 		if keepsNoHistory(s.err) {
 			pause = backupEvery
 		} else if time.Since(s.at) > 2*askTimeout {
@@ -132,7 +150,7 @@ func (m *Monitor) askPulses(ctx context.Context) {
 		}
 		s.asking = true
 		all.Go(func() {
-			a := p.ask(ctx, request{Pulse: true, Load: true, Report: true})
+			a := p.ask(ctx, pulseRequest)
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			s.answer, s.at, s.asking = a, time.Now(), false
@@ -171,8 +189,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	var reports []health.Report
 	m.mu.Lock()
 	m.watched = time.Now()
-	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
-		p := m.pulses[id]
+	for _, p := range m.knownPulses() {
 		absent.add(p.name, p.err)
 		reports = append(reports, p.reportOf(p.name))
 		findings = append(findings, observedBy(p.name, p.Pulse.Findings)...)

@@ -4,8 +4,6 @@ package history
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 )
 
@@ -105,8 +103,7 @@ func (m *Monitor) Loads(ctx context.Context) []Load {
 	loads := []Load{*m.load()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(m.pulses)) {
-		p := m.pulses[id]
+	for _, p := range m.knownPulses() {
 		if p.err != nil || p.Load == nil {
 			continue
 		}

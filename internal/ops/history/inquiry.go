@@ -8,6 +8,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -98,9 +99,11 @@ func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in insight, er
 	return in, err
 }
 
-// inquire asks peers at once. It adds the pulse, which is all that a release without inquiries answers.
-func inquire(ctx context.Context, peers []peer, q *inquiry) []answer {
-	answers := askAll(ctx, peers, request{Pulse: true, Inquiry: q})
+// request adds the pulse, which is all that a release without inquiries answers.
+func (q *inquiry) request() request { return request{Pulse: true, Inquiry: q} }
+
+// noteEarlier gives the answers of such releases an error.
+func noteEarlier(answers []answer) []answer {
 	for i := range answers {
 		a := &answers[i]
 		if errors.Is(a.err, errOld) || (a.err == nil && a.Insight == nil) {
@@ -124,12 +127,14 @@ func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (par
 	}
 	defer release()
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return listed(st, p.Peer).Witness })
-	answers := make(chan []answer, 1)
-	go func() { answers <- inquire(ctx, peers, q) }()
+	var answers []answer
+	var asking sync.WaitGroup
+	asking.Go(func() { peers, answers = m.askCluster(ctx, peers, q.request()) })
 	own, err := m.answerInquiry(ctx, q)
+	asking.Wait()
 	nouns, absent := health.NounsOf(*st), m.unlinked(st, peers)
 	parts = []part{{&own, nouns.Name(m.name)}}
-	for i, a := range <-answers {
+	for i, a := range noteEarlier(answers) {
 		absent.add(peers[i].Peer, a.err)
 		if a.err == nil {
 			parts = append(parts, part{a.Insight, nouns.Name(peers[i].Peer)})

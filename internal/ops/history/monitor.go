@@ -64,6 +64,11 @@ type Link struct {
 	Times    cache.Histogram
 	Excluded string
 	Ask      func(ctx context.Context, request []byte) ([]byte, error)
+
+	// See spokes.go.
+	Spoke   bool         // the peer is one
+	Address string       // of the peer
+	HubOf   cache.NodeID // this node, if it is a spoke and the peer is its hub; else 0
 }
 
 // stalled reports whether a heartbeat is overdue. This shows a partition seconds before
@@ -92,6 +97,7 @@ type Monitor struct {
 	source Source
 
 	latency   [buckets]atomic.Uint64
+	beyond    atomic.Int64  // see clusterSize
 	querying  chan struct{} // held during a query of all members: a link serves few requests at once
 	inquiring chan struct{} // likewise, during an inquiry
 	scanning  chan struct{} // held while this node's keys are scanned
@@ -106,6 +112,7 @@ type Monitor struct {
 	recorder recorder
 	copies   map[string]*backup
 	pulses   map[cache.NodeID]*peerPulse
+	onward   onwardPulses
 	watched  time.Time // of the last call of Health
 	judged   time.Time // of the last call of Status
 	reasons  func(*cache.Status) []cache.Reason

@@ -17,16 +17,28 @@ import (
 // monitorPeriod is for how long replicas are compared after a call of Status, so that a monitor's next call has the result.
 const monitorPeriod = 6 * time.Minute
 
-// Status returns the verdict on the cluster. It asks every peer anew.
+// Status returns the verdict on this node and its peers, which it asks anew. It is for a monitor that calls every
+// host: on a spoke it leaves the other spokes out, as the hub would else answer for the square of their number.
 func (m *Monitor) Status(ctx context.Context) (health.Status, error) {
+	return m.status(ctx, func(ctx context.Context, peers []peer, r request) ([]peer, []answer) {
+		return peers, askAll(ctx, peers, r)
+	})
+}
+
+// ClusterStatus is Status with all hosts, for an operator.
+func (m *Monitor) ClusterStatus(ctx context.Context) (health.Status, error) {
+	return m.status(ctx, m.askCluster)
+}
+
+func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, request) ([]peer, []answer)) (health.Status, error) {
 	release, err := acquire(ctx, m.judging)
 	if err != nil {
 		return health.Status{}, err
 	}
 	defer release()
-	peers := m.peers()
+	peers, answers := ask(ctx, m.peers(), request{Pulse: true, Report: true})
 	var reports []health.Report
-	for i, a := range askAll(ctx, peers, request{Pulse: true, Report: true}) {
+	for i, a := range answers {
 		reports = append(reports, a.reportOf(peers[i].Peer))
 	}
 	m.mu.Lock()

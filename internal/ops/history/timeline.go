@@ -98,7 +98,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	defer release()
 	peers := m.peers()
 	now := m.source.Now().Unix()
-	q := newQuery(s, now, 1+len(peers))
+	q := newQuery(s, now, m.clusterSize(peers))
 	out := Timeline{From: q.From, Step: q.Step, Points: q.Points, Members: []string{m.name}}
 	reports, missing := m.reports(q), map[string]error{}
 	for _, l := range links(m.source.Endpoints()) {
@@ -106,7 +106,8 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 			missing[l.Peer] = errNoLink
 		}
 	}
-	for i, a := range askAll(ctx, peers, request{Query: q}) {
+	peers, answers := m.askCluster(ctx, peers, request{Query: q})
+	for i, a := range answers {
 		reports, missing[peers[i].Peer] = append(reports, a.Reports...), a.err
 	}
 	// A member's own report comes first, then the newest copy.

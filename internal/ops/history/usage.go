@@ -123,7 +123,7 @@ func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry)
 	}
 	absent = absences{}
 	for _, p := range slices.Concat(first(copies, maxSources-1), primary) {
-		a := inquire(ctx, []peer{p}, q)[0]
+		a := noteEarlier(askAll(ctx, []peer{p}, q.request()))[0]
 		if a.err == nil && a.Insight.Usage != nil {
 			return a.Insight.Usage.bounded(), p.Peer, nil
 		}

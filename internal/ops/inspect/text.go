@@ -30,7 +30,7 @@ func LagText(l cache.Lag) string {
 func StableText(s cache.StableStatus) string {
 	switch {
 	case s.Holder == "":
-		return "no peer is known"
+		return "no peer is waited for"
 	case !s.Known:
 		return "waiting for the first progress report of " + s.Holder + " (normal just after start)"
 	case !s.Linked:

@@ -353,6 +353,9 @@ func TestManyLightHosts(t *testing.T) {
 		for _, host := range hosts {
 			clients[host] = c.Client(host)
 		}
+		time.Sleep(time.Second)
+		expectMesh(c, 1, 1+lights)
+		expectMesh(c, 3, 2)
 		for round, fault := range []func(){
 			func() {},
 			func() { c.PowerFail(hosts[lights/2:]...); hosts = hosts[:lights/2] },

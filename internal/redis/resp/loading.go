@@ -99,10 +99,16 @@ func (c *client) needsData(cmd *command.Command) bool {
 	case c.tx.open:
 		return false // WATCH within MULTI is an error
 	}
-	return cmd.TouchesData()
+	return cmd.TouchesData() || c.publishesByPrimary(cmd)
 }
 
 func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.Regions) {
+	if c.publishesByPrimary(cmd) {
+		used = used.With(c.session.Database().Base)
+	}
+	if isPublish(cmd) {
+		return used
+	}
 	if !cmd.Has(command.Executes) {
 		return cmd.Regions(nil, c.session, args)
 	}

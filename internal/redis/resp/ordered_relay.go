@@ -79,6 +79,9 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) (taken bool) {
 	if _, blocks := c.sender.WaitOf(cmd, args); blocks && !c.server.config.Order.PrimaryParksReads() {
 		return false
 	}
+	if c.publishes(cmd) {
+		awaitOwnMessages(c.client)
+	}
 	if c.suits(cmd, args) {
 		c.forwardToPrimary(cmd, args)
 		return true

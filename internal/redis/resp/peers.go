@@ -21,6 +21,7 @@ const (
 	verbDrain   = "drain"   // reply when the messages so far have reached all nodes
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
 	verbArchive = "archive" // see archive.go
+	verbListing = "listing" // a listingQuery of a spoke; the reply is a listing, both as JSON
 	verbReserve = "reserve" // a workRequest
 	verbScript  = "script " // followed by a command.ScriptChange; the source
 )
@@ -55,6 +56,9 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	switch change, ofScript := strings.CutPrefix(verb, verbScript); {
 	case ofScript:
 		s.scripts.Apply(command.ScriptChange(change), text)
+		reply("")
+	case verb == verbListing:
+		reply(s.answerListing(text))
 	case verb == verbDrain:
 		go func() {
 			s.broker.settle(context.Background())

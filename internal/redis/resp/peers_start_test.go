@@ -45,7 +45,9 @@ func TestPublisherBeforeTheFirstLink(t *testing.T) {
 	for name, apart := range map[string]time.Duration{"briefly": 0, "for long": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			startApart(t, func(c *cluster.Cluster) {
-				subscriber := c.Client(1)
+				c.Net.Heal(cluster.Addr(1), cluster.Addr(3)) // a publisher needs the primary
+				c.AwaitReady(3)
+				subscriber := c.Client(2)
 				subscriber.Run("SUBSCRIBE news")
 				c.Client(3).Run("PUBLISH news early")
 				time.Sleep(apart)

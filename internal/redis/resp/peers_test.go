@@ -127,6 +127,22 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	})
 }
 
+// The host has published nothing before, and never links again.
+func TestCutOffHostLosesNoMessageSilently(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		subscriber, publisher := subscriberAt(c, 1), c.Client(3)
+		c.Isolate(3)
+		publisher.Run("PUBLISH c lost")
+		time.Sleep(5 * time.Second)
+		expectDisconnected(subscriber)
+		for _, requests := range [][]string{{"PUBLISH c late"}, {"SPUBLISH c late"}, {"MULTI", "PUBLISH c late", "EXEC"}} {
+			if reply := c.Client(3).Try(requests...); !strings.Contains(reply, "LOADING") {
+				t.Errorf("%q: %s", requests, reply)
+			}
+		}
+	})
+}
+
 func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		subscriber := subscriberAt(c, 2)
@@ -140,8 +156,6 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 			c.T.Errorf("the publisher has waited for %v", waited)
 		}
 		expectMessage(subscriber, "passes")
-		time.Sleep(10 * time.Second)
-		subscriber.Run("PING")
 	})
 }
 

@@ -3,10 +3,14 @@
 package resp
 
 import (
+	"context"
+	"encoding/json"
 	"strings"
 
+	"lateral/cache"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -63,6 +67,42 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 	if peers.Older() != "" && !r.Session.Transaction().Active() {
 		return compatList(s, r.Session, q)
 	}
+	if hub := peers.Hub(); hub != 0 && !r.Session.Transaction().Active() {
+		return s.listAtHub(r.Session, hub, q)
+	}
+	return listLinked(peers, q), nil
+}
+
+// listAtHub is for a spoke, which does not know the subscribers of the others.
+func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuery) (all listing, err error) {
+	ks.MayWait()
+	ctx, cancel := context.WithTimeout(ks.Context(), peerTime)
+	defer cancel()
+	question, _ := json.Marshal(q) // bytes cannot fail
+	replies, _ := s.config.Bus.Ask(ctx, hub, verbListing, string(question))
+	if len(replies) > 0 {
+		err = json.Unmarshal([]byte(replies[0].Text), &all)
+	}
+	if len(replies) == 0 || err != nil || len(all.Counts) != len(q.Of) {
+		return listing{Counts: make([]int64, len(q.Of))}, errNoListing
+	}
+	return all, nil
+}
+
+const errNoListing = wire.Error("ERR the primary, which knows the subscribers of all hosts, has not answered")
+
+// answerListing is the hub's part.
+func (s *Server) answerListing(question string) string {
+	var q listingQuery
+	if err := json.Unmarshal([]byte(question), &q); err != nil {
+		return ""
+	}
+	answer, _ := json.Marshal(listLinked(s.config.Bus, q)) // bytes and numbers cannot fail
+	return string(answer)
+}
+
+// listLinked answers a query for this node and its peers.
+func listLinked(peers *bus.Bus, q listingQuery) (all listing) {
 	kind := bus.Channel
 	what, shard := strings.CutPrefix(q.What, "shard")
 	if shard {
@@ -84,5 +124,5 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 			all.Counts = append(all.Counts, int64(peers.Subscribers(bus.Topic{Kind: kind, Name: string(name)})))
 		}
 	}
-	return all, nil
+	return all
 }

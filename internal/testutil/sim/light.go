@@ -17,6 +17,14 @@ const lightFlavour = "light"
 
 func (p *Plan) isLight(host int) bool { return host > p.Nodes-p.Set.Lights }
 
+// areLight reports whether two hosts are both light, and so have no link.
+func (p *Plan) areLight(a, b int) bool { return p.isLight(a) && p.isLight(b) }
+
+// peersOf returns the nodes that run, and with which one has to be linked.
+func (c *cluster) peersOf(l *life) []*life {
+	return slices.DeleteFunc(c.alive(), func(o *life) bool { return o == l || c.p.areLight(l.host, o.host) })
+}
+
 // fullHosts counts those that are not light.
 func (p *Plan) fullHosts() int { return p.Nodes - p.Set.Lights }
 

@@ -181,7 +181,7 @@ func (c *cluster) degraded() string {
 		if slices.ContainsFunc(l.order().Hosts(), func(h order.HostState) bool { return h.Slow }) {
 			return fmt.Sprint(l, " takes a host for slow")
 		}
-		if links := len(l.node.Status().Endpoints[0].Links); links != len(lives)-1 {
+		if links := len(l.node.Status().Endpoints[0].Links); links != len(c.peersOf(l)) {
 			return fmt.Sprintf("%s has %d links", l, links)
 		}
 	}

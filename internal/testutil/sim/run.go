@@ -184,7 +184,7 @@ func (c *cluster) differs() string {
 			if c.p.isOrdered() || c.p.has("KeptOrd") {
 				want = 2 // the link and its lifeline
 			}
-			if !c.p.reach(a.host, b.host) {
+			if !c.p.reach(a.host, b.host) || c.p.areLight(a.host, b.host) {
 				want = 0
 			}
 			if n := pairs[[2]int{a.host, b.host}]; n != want {

@@ -3,7 +3,6 @@
 package bus
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -29,6 +28,8 @@ type Server interface {
 type Config struct {
 	// Deliver gets each message that arrives, beside the Server.
 	Deliver func(t Topic, text string)
+	// Hub returns the process of the primary, or 0. Only a spoke calls it (spokes.go).
+	Hub func() cache.NodeID
 }
 
 // A Bus is one node's end. Its methods may be called concurrently.
@@ -245,42 +246,4 @@ func (b *Bus) wake() {
 		close(b.changed)
 		b.changed = nil
 	}
-}
-
-// Request has the Servers of the linked peers carry out a request, and wants no replies.
-func (b *Bus) Request(verb, text string) Receipt {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.broadcast(record{kind: requestRecord, name: verb, body: text})
-}
-
-// A Reply is that of one peer.
-type Reply struct {
-	Node       cache.NodeID
-	Host, Text string
-}
-
-type question struct {
-	awaited map[cache.NodeID]bool
-	replies []Reply
-	err     error
-}
-
-// Ask is Request, and returns the replies. It asks one node, or all if that is 0, and fails if one loses its link meanwhile.
-func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.last++
-	id, q := b.last, &question{awaited: map[cache.NodeID]bool{}}
-	b.questions[id] = q
-	defer delete(b.questions, id)
-	for _, p := range b.peers {
-		addressed := node == p.node || (node == 0 && !p.isExcluded())
-		if p.linked() && p.serves && addressed {
-			q.awaited[p.node] = true
-			b.send(p, record{kind: requestRecord, number: id, name: verb, body: text})
-		}
-	}
-	err := b.awaitLocked(ctx, func() bool { return len(q.awaited) == 0 })
-	return q.replies, cmp.Or(err, q.err)
 }

@@ -154,6 +154,8 @@ func (b *Bus) answer(p *peer, r *record) (forServer bool) {
 	switch r.name {
 	case verbOvertakes:
 		b.noteOvertaking(r.body)
+	case verbOnward:
+		b.passOnward(p, r)
 	case verbRecord:
 		b.send(p, record{kind: replyRecord, number: r.number, body: b.beginRecord(p)})
 	case verbCollect:
@@ -186,6 +188,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 		l.message, p.received = r.number, max(p.received, r.number)
 		if news {
 			b.fenceAll()
+			b.passLossOn(p)
 		}
 		news, p.unheard = news || p.unheard, false
 	case subscribersRecord:
@@ -205,6 +208,7 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 		p.received = max(p.received, l.message)
 		if news && topic.Kind == Everything {
 			b.fenceAll()
+			b.passLossOn(p)
 		}
 	case requestRecord:
 		news = b.answer(p, r)
@@ -213,9 +217,8 @@ func (l *link) note(r *record, topic Topic) (_ Server, news, fenced bool) {
 			p.fence = 0
 		}
 		if q := b.questions[r.number]; q != nil && q.awaited[p.node] {
-			delete(q.awaited, p.node)
 			q.replies = append(q.replies, Reply{p.node, p.host, strings.Clone(r.body)})
-			b.wake()
+			b.stopAwaiting(q, p.node)
 		}
 	}
 	return b.server, news, p.fence != 0

@@ -123,7 +123,7 @@ func (b *Bus) hasLeft(ctx context.Context, node cache.NodeID) bool {
 // fenceAll follows a loss. What the peers have published so far may have been overtaken.
 func (b *Bus) fenceAll() {
 	for _, p := range b.peers {
-		if p.serves {
+		if p.mayPublish() {
 			b.last++
 			p.fence = b.last
 			b.askToFlush(p)

@@ -26,14 +26,16 @@ type peer struct {
 	node  cache.NodeID
 	host  string
 	light bool
+	spoke bool
 	bit   uint64  // in a Receipt; sharing it only makes a wait longer
 	links []*link // this node sends on the first
 
 	stream      string   // names the numbering of its messages
 	queue       []record // not acknowledged
 	encoder     encoder
-	lastMessage uint64 // its serial
-	published   uint64 // messages for it, also those that were dropped
+	lastMessage uint64   // its serial
+	published   uint64   // messages for it, also those that were dropped
+	onward      []uint64 // the serials of the requests that it is still passing on to other spokes
 
 	from        *link // on which it sends
 	theirStream string
@@ -66,7 +68,9 @@ type absence struct {
 func (p *peer) linked() bool { return len(p.links) > 0 }
 
 func (p *peer) lacks(r Receipt) bool {
-	return r.peers&p.bit != 0 && p.linked() && len(p.queue) > 0 && p.queue[0].serial <= r.serial
+	queued := len(p.queue) > 0 && p.queue[0].serial <= r.serial
+	passing := len(p.onward) > 0 && p.onward[0] <= r.serial
+	return r.peers&p.bit != 0 && p.linked() && (queued || passing)
 }
 
 func isControl(r record) bool { return r.kind != messageRecord }
@@ -111,7 +115,7 @@ func (b *Bus) linkUp(l *link) {
 		b.forgetAbsent()
 		b.last++
 		b.met++
-		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.IsLight()}
+		p = &peer{bit: 1 << (b.met % 64), node: process.Node, stream: fmt.Sprint(b.last), host: process.Host, light: l.IsLight(), spoke: l.IsSpoke()}
 		b.meet(p, l)
 		b.peers = append(b.peers, p)
 	}
@@ -165,8 +169,8 @@ func (b *Bus) linkEnding(l *link) {
 	for _, q := range b.questions {
 		if q.awaited[p.node] {
 			q.err = fmt.Errorf("the link with %s has ended", p.host)
+			b.stopAwaiting(q, p.node)
 		}
-		delete(q.awaited, p.node)
 	}
 	if p.from == l {
 		p.from, p.subscribers, p.complete = nil, counts{}, false
@@ -196,7 +200,7 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Member() == u.Member {
-			p.left, p.absence.reported = u.Left, true
+			p.left, p.absence.reported = u.Left && !p.spoke, true // the mesh takes any end of a spoke's link for one
 			b.wake()
 		}
 	}
@@ -218,8 +222,8 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	}
 	p.dropQueue()
 	p.absence = nil
-	publishes := p.holding || p.received > 0                    // else a first message shows as a gap when it returns
-	harmless := !publishes || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	// A peer that has published nothing counts too: a gap would show its first message only if it returned.
+	harmless := !p.mayPublish() || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
 	harmless = harmless || b.recorded || p.excluded
 	if !harmless {
 		b.fenceAll()

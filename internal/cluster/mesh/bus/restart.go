@@ -82,7 +82,7 @@ func (b *Bus) reportRecord(collector *peer, text string) (reply string) {
 	}
 	b.dropRecordAfter(p, repeatTime)
 	hasNoRecord := func(other *peer) bool {
-		return other.serves && other != collector && !slices.Contains(p.record.peers, other)
+		return other.mayPublish() && other != collector && !slices.Contains(p.record.peers, other)
 	}
 	if slices.ContainsFunc(b.peers, hasNoRecord) { // the collector may not have met it yet
 		return ""
@@ -108,14 +108,14 @@ func decodeRecord(reply string) (topics []Topic, ok bool) {
 // RecordMissed asks the peers to record what this node's subscribers miss from now on, and returns those that do.
 // ok is false if another one may publish.
 func (b *Bus) RecordMissed(ctx context.Context) (peers []cache.NodeID, ok bool) {
-	replies, err := b.Ask(ctx, 0, verbRecord, "")
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	replies, err := b.awaitReplies(ctx, b.ask(verbRecord, "", func(p *peer) bool { return p.mayPublish() && !p.isExcluded() }))
 	for _, r := range replies {
 		if r.Text == recordMark {
 			peers = append(peers, r.Node)
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	b.recorded = err == nil && b.servedOnlyBy(peers)
 	return peers, b.recorded
 }
@@ -156,10 +156,10 @@ func (b *Bus) awaitServer(ctx context.Context, node cache.NodeID) {
 	})
 }
 
-// servedOnlyBy reports whether no other node is known to run a Server.
+// servedOnlyBy reports whether no other node is known that may publish.
 func (b *Bus) servedOnlyBy(nodes []cache.NodeID) bool {
 	isOther := func(p *peer) bool {
-		return p.serves && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)
+		return p.mayPublish() && !p.isExcluded() && !p.left && !p.ended && !slices.Contains(nodes, p.node)
 	}
 	return len(b.older) == 0 && !slices.ContainsFunc(b.peers, isOther)
 }

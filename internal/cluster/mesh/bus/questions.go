@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bus
+
+import (
+	"cmp"
+	"context"
+
+	"lateral/cache"
+)
+
+// Request has the Servers of the other nodes carry out a request, and wants no replies.
+func (b *Bus) Request(verb, text string) (receipt Receipt) {
+	hub := b.Hub()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.peers {
+		if !p.isExcluded() && !b.isBeyondHub(p) {
+			receipt.Add(b.send(p, record{kind: requestRecord, name: verb, body: text}))
+		}
+	}
+	receipt.Add(b.requestOnward(b.peerOf(hub), verb, text))
+	return receipt
+}
+
+// A Reply is that of one peer.
+type Reply struct {
+	Node       cache.NodeID
+	Host, Text string
+}
+
+type question struct {
+	id      uint64
+	awaited map[cache.NodeID]bool
+	replies []Reply
+	err     error
+	then    func() // see whenAnswered
+}
+
+// Ask is Request, and returns the replies. It asks one node, or all if that is 0, and fails if one loses its link meanwhile.
+func (b *Bus) Ask(ctx context.Context, node cache.NodeID, verb, text string) ([]Reply, error) {
+	hub := b.Hub()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if node != 0 {
+		return b.awaitReplies(ctx, b.ask(verb, text, func(p *peer) bool { return p.node == node }))
+	}
+	direct := b.ask(verb, text, func(p *peer) bool { return !p.isExcluded() && !b.isBeyondHub(p) })
+	onward := b.askOnward(b.peerOf(hub), verb, text)
+	replies, err := b.awaitReplies(ctx, direct)
+	if onward == nil {
+		return replies, err
+	}
+	_, unanswered := b.awaitReplies(ctx, onward)
+	more, failure := onwardReplies(onward)
+	return append(replies, more...), cmp.Or(err, unanswered, failure)
+}
+
+// ask sends a request to those of the linked peers with a Server that pass a test.
+func (b *Bus) ask(verb, text string, addressed func(*peer) bool) *question {
+	b.last++
+	q := &question{id: b.last, awaited: map[cache.NodeID]bool{}}
+	b.questions[q.id] = q
+	for _, p := range b.peers {
+		if p.linked() && p.serves && addressed(p) {
+			q.awaited[p.node] = true
+			b.send(p, record{kind: requestRecord, number: q.id, name: verb, body: text})
+		}
+	}
+	return q
+}
+
+func (b *Bus) awaitReplies(ctx context.Context, q *question) ([]Reply, error) {
+	defer delete(b.questions, q.id)
+	err := b.awaitLocked(ctx, func() bool { return len(q.awaited) == 0 })
+	return q.replies, cmp.Or(err, q.err)
+}
+
+// whenAnswered takes the place of awaitReplies where no goroutine waits. then is called under Bus.mu.
+func (b *Bus) whenAnswered(q *question, then func()) {
+	q.then = then
+	b.stopAwaiting(q, 0)
+}
+
+// stopAwaiting follows the reply of a node, or the end of its link.
+func (b *Bus) stopAwaiting(q *question, node cache.NodeID) {
+	delete(q.awaited, node)
+	if len(q.awaited) == 0 && q.then != nil {
+		delete(b.questions, q.id)
+		q.then()
+	}
+	b.wake()
+}

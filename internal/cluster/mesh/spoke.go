@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package mesh
+
+import "lateral/cache"
+
+// A spoke is a light host whose regions are all ordered. There may be hundreds, and they have nothing to exchange, so
+// they do not link with each other: a spoke dials all other members, and their rows tell it of no other spoke.
+//
+// It neither makes nor takes changes of the mesh's log, so no member has to account for it. It is in no frontier, and
+// has none of its own. No one dials it, and the end of its link counts as its goodbye. It listens only so that the end
+// of its process can be proven (lifeline.go).
+
+// IsSpoke reports whether the peer is a spoke.
+func (l *Link) IsSpoke() bool { return l.peerHello.Spoke }
+
+// isDialled reports whether other members look for this one.
+func (i *identity) isDialled() bool { return i.Port != 0 && !i.Spoke }
+
+// isCounted reports whether the two ends of a link are members of each other's frontier.
+func (l *Link) isCounted() bool { return !l.own.Spoke && !l.peerHello.Spoke }
+
+// isCounted is that of its links. It is true of a member that has had none, except on a spoke. p may be nil.
+func (m *Mesh) isCounted(p *Member) bool {
+	if m.c.Spoke || p == nil {
+		return !m.c.Spoke
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.known.Spoke
+}
+
+// hides reports whether the entry of a row is kept from the peer.
+func (l *Link) hides(s *seen) bool { return s.Spoke && l.IsSpoke() && s.ID != l.peerHello.ID }
+
+// dropUnlisted makes a spoke forget the members that its peers have forgotten, which others learn from the frontier.
+// One without any link keeps all, as it has no other way back.
+func (m *Mesh) dropUnlisted() {
+	if !m.c.Spoke {
+		return
+	}
+	peers := m.roster.Linked()
+	if len(peers) == 0 {
+		return
+	}
+	for _, id := range m.unmentioned(peers) {
+		m.c.Directory.Ended(id)
+	}
+}
+
+// isKnownSpoke reports whether a link or a peer has shown a member to be a spoke.
+func (m *Mesh) isKnownSpoke(id cache.NodeID) bool {
+	s, _ := m.names.get(id)
+	return s.Spoke || (!m.c.Spoke && !m.isCounted(m.roster.Find(id)))
+}

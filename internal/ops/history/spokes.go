@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"lateral/cache"
+)
+
+// Spokes have no links with each other (package mesh), so one asks the others through its hub, in a single request.
+
+const (
+	// otherSpokes stands for all of them when the hub does not answer.
+	otherSpokes = "the other light hosts"
+	// maxOnwardBytes leaves room in the frame of the hub's answer.
+	maxOnwardBytes = 3 << 20
+	// onwardSlack is how much longer than the hub a spoke waits.
+	onwardSlack = 500 * time.Millisecond
+)
+
+var errNoRoom = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
+
+// An onwardAnswer is that of one spoke, as the hub passes it on.
+type onwardAnswer struct {
+	Peer     string          `json:"peer"`
+	Node     cache.NodeID    `json:"node"`
+	Response json.RawMessage `json:"response,omitempty"`
+	Error    string          `json:"error,omitempty"`
+	Overdue  bool            `json:"overdue,omitempty"`
+}
+
+// askSpokes is the hub's part.
+func (m *Monitor) askSpokes(ctx context.Context, r request) (out []onwardAnswer) {
+	spokes := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.Spoke || p.Node == r.OnwardFrom })
+	r.OnwardFrom = 0
+	room := maxOnwardBytes
+	for i, a := range askAll(ctx, spokes, r) {
+		o := onwardAnswer{Peer: spokes[i].Peer, Node: spokes[i].Node, Overdue: a.overdue}
+		if a.Report != nil {
+			a.Report.Host.Address = spokes[i].Address
+		}
+		data, err := json.Marshal(a.response)
+		switch {
+		case a.err != nil:
+			o.Error = a.err.Error()
+		case err != nil, len(data) > room:
+			o.Error = errNoRoom.Error()
+		default:
+			o.Response, room = data, room-len(data)
+		}
+		out = append(out, o)
+	}
+	return out
+}
+
+func (o *onwardAnswer) decode() (a answer) {
+	switch o.Error {
+	case "":
+		a.err = json.Unmarshal(o.Response, &a.response)
+	case errDisabled.Error():
+		a.err = errDisabled
+	default:
+		a.err, a.overdue = errors.New(clip(o.Error)), o.Overdue
+	}
+	return a
+}
+
+// askBeyond asks the spokes that are not among some peers of this one. It returns nothing on other nodes.
+func (m *Monitor) askBeyond(ctx context.Context, linked []peer, r request) (peers []peer, answers []answer) {
+	hub := slices.IndexFunc(linked, func(p peer) bool { return p.HubOf != 0 })
+	if hub < 0 {
+		return nil, nil
+	}
+	r.OnwardFrom = linked[hub].HubOf
+	all := linked[hub].ask(ctx, r)
+	if all.err != nil {
+		return []peer{{Link: &Link{Peer: otherSpokes}}}, []answer{{err: all.err}}
+	}
+	for _, o := range all.Onward {
+		if !slices.ContainsFunc(linked, func(p peer) bool { return p.Node == o.Node }) {
+			peers, answers = append(peers, peer{Link: &Link{Peer: clip(o.Peer), Node: o.Node}}), append(answers, o.decode())
+		}
+	}
+	m.beyond.Store(int64(len(peers)))
+	return peers, answers
+}
+
+// askCluster is askAll with the other spokes, which it adds to the peers.
+func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]peer, []answer) {
+	direct := make(chan []answer, 1)
+	go func() { direct <- askAll(ctx, linked, r) }()
+	peers, answers := m.askBeyond(ctx, linked, r)
+	return slices.Concat(linked, peers), append(<-direct, answers...)
+}
+
+// clusterSize counts this node, its peers, and the other spokes as of the last request.
+func (m *Monitor) clusterSize(linked []peer) int { return 1 + len(linked) + int(m.beyond.Load()) }
+
+// askPulsesBeyond replaces the pulses of the other spokes.
+func (m *Monitor) askPulsesBeyond(ctx context.Context, linked []peer) {
+	peers, answers := m.askBeyond(ctx, linked, pulseRequest)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onward = onwardPulses{at: time.Now()}
+	for i, p := range peers {
+		m.onward.list = append(m.onward.list, &peerPulse{answer: answers[i], name: p.Peer, at: m.onward.at})
+	}
+}
+
+// onwardPulses are the latest answers of the other spokes.
+type onwardPulses struct {
+	list   []*peerPulse
+	at     time.Time
+	asking bool
+}
