@@ -2,7 +2,11 @@
 
 package mesh
 
-import "lateral/cache"
+import (
+	"slices"
+
+	"lateral/cache"
+)
 
 // A spoke is a light host whose regions are all ordered. There may be hundreds, and they have nothing to exchange, so
 // they do not link with each other: a spoke dials all other members, and their rows tell it of no other spoke.
@@ -46,6 +50,18 @@ func (m *Mesh) dropUnlisted() {
 	for _, id := range m.unmentioned(peers) {
 		m.c.Directory.Ended(id)
 	}
+}
+
+// withoutOtherSpokes filters the members in the status of a spoke. It has a link with another if its invitation names
+// that, or a host of 7ef80dee has. The rows that it gets lack that spoke, whose other links would so seem to be missing.
+func (m *Mesh) withoutOtherSpokes(members []cache.Member) []cache.Member {
+	if !m.c.Spoke {
+		return members
+	}
+	for _, l := range m.roster.Links() {
+		members = slices.DeleteFunc(members, func(o cache.Member) bool { return l.IsSpoke() && o.ID == l.peer.id.String() })
+	}
+	return members
 }
 
 // isKnownSpoke reports whether a link or a peer has shown a member to be a spoke.

@@ -27,6 +27,7 @@ func (m *Mesh) Status() cache.EndpointStatus {
 		st.Members = append(st.Members, member(p))
 	}
 	st.Members = append(st.Members, m.knownToPeers(st.Members)...)
+	st.Members = m.withoutOtherSpokes(st.Members)
 	own := cache.Row{ID: st.ID, Heard: time.Now(), Up: []string{}, Down: m.dialer.Failures()}
 	for _, l := range m.roster.Links() {
 		st.Links = append(st.Links, m.linkStatus(l))

@@ -3,12 +3,14 @@
 package resp_test
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"lateral"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
@@ -44,6 +46,27 @@ func TestLightHostsLinkOnlyWithTheOthers(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The two then have a link, which must neither show as a fault nor repeat a request.
+func TestLightHostThatAnotherHasInvited(t *testing.T) {
+	withLights(t, 2, func(c *cluster.Cluster) {
+		time.Sleep(10 * time.Second)
+		c.Client(3).Run("CLIENT SETNAME once")
+		n := c.Nodes[4]
+		if links, mesh := len(n.Status().Endpoints[0].Links), n.Mesh(); links != 3 || !mesh.Complete {
+			t.Errorf("h4 has %d links, and misses %+v", links, mesh.Missing)
+		}
+		if list := c.Client(4).Do("CLIENT", "LIST"); strings.Count(list, "name=once") != 1 {
+			t.Errorf("CLIENT LIST:\n%s", list)
+		}
+	}, func(o *cluster.Options) {
+		o.ConfigureNode = func(host int, config *lateral.Config) {
+			if host == 4 {
+				config.CCF.Auxiliaries[0].Lateral.InvitedBy = []string{fmt.Sprint(cluster.Addr(3), ":", invitation.DefaultPort)}
+			}
+		}
+	})
 }
 
 // Changes of a region that merges are never forwarded.
