@@ -117,6 +117,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	}
 	c.in.Extra = s.extraRequest
 	c.reservation.client = c
+	c.in.BeforeSlices = c.reservation.prepareSlices
 	c.adoptLimits()
 	c.runner = command.Runner{
 		Session:     c.session,

@@ -64,6 +64,18 @@ func sharesValues(cmd *command.Command, args [][]byte) bool {
 	return cmd.Has(command.Stores) && keyspace.SharesValue(int64(wire.Size(args)/cmd.KeyCount(args)))
 }
 
+// prepareSlices evicts for the slices of a request's words, which may take as much as its buffer. prepare would
+// come too late for those, but reports a refusal.
+func (r *reservation) prepareSlices() {
+	buffers := &r.server.budget
+	w := keyspace.Work{Buffers: buffers.used.Load()}
+	overdraws := buffers.exceeds(0, buffers.pool()) && r.in.Large() // a full host has room for the pool
+	if overdraws && r.server.space.Budget().NeedsReservation(w) {
+		r.sender.Flush()
+		r.raise(w, thisHost)
+	}
+}
+
 // prepare reserves what a large request or transaction needs, and returns why that is refused.
 func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	var w keyspace.Work

@@ -52,6 +52,8 @@ type Reader struct {
 	Extra func() int
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
+	// BeforeSlices, if it is not nil, is called when a request of many arguments is whole, before it takes its Size.
+	BeforeSlices func()
 
 	buf  []byte
 	r, w int // received and not consumed: buf[r:w]
@@ -235,6 +237,9 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 // takeArguments reads a request again that has arrived whole. Keeping the places of a million arguments meanwhile would
 // take more memory than their bytes.
 func (p *Reader) takeArguments() [][]byte {
+	if p.count > argsKept && p.BeforeSlices != nil {
+		p.BeforeSlices()
+	}
 	first := len(p.args)
 	p.args = slices.Grow(p.args, p.count)
 	_, at, _ := p.number(1, "")
