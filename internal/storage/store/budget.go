@@ -188,6 +188,7 @@ func (b *Budget) Review() {
 	}
 	b.reviewTolerance()
 	b.expireReservations()
+	b.spares.drop()
 	fits := b.evictAll()
 	if fits {
 		b.lowered.Store(0)

@@ -13,9 +13,12 @@ import (
 // In a full cache each new key evicts an old one. Left to the collector, every evicted entry would be garbage, and each
 // tenth of the cache would cost a collection that visits all keys. So a new entry takes the allocation of an evicted one.
 
-// spares are such allocations. Their lock is the last of all.
+// spares are such allocations. Each keeps a span of the heap in use, so they are dropped unless they are soon taken.
+// Their lock is the last of all.
 type spares struct {
-	bytes atomic.Int64 // changed under mu; a cache that is not full reads only this
+	// These are changed under mu. A cache that is not full reads only them.
+	bytes    atomic.Int64
+	unwanted atomic.Bool // they have overflowed, and no new entry has come since
 
 	mu      sync.Mutex
 	byClass [][]*byte // by size / 8
@@ -43,12 +46,16 @@ func (b *Budget) sparesRoom() int64 {
 	return maxSpares
 }
 
-// put drops all others if there is no room, since their sizes are then not in demand.
+// put drops them all if there is no room, since their sizes are then not in demand.
 func (p *spares) put(memory []byte, room int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.bytes.Load()+int64(len(memory)) > room {
 		p.dropLocked()
+		p.unwanted.Store(true)
+	}
+	if p.unwanted.Load() {
+		return
 	}
 	class := len(memory) / 8
 	if class >= len(p.byClass) {
@@ -60,7 +67,7 @@ func (p *spares) put(memory []byte, room int64) {
 
 // take returns memory of a size class, with any content. p may be nil.
 func (p *spares) take(size int64) []byte {
-	if p == nil || p.bytes.Load() == 0 {
+	if p == nil || (p.bytes.Load() == 0 && !p.unwanted.Load()) {
 		return make([]byte, size)
 	}
 	first := p.pop(size)
@@ -73,6 +80,7 @@ func (p *spares) take(size int64) []byte {
 func (p *spares) pop(size int64) (first *byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.unwanted.Store(false)
 	class := int(size / 8)
 	if class >= len(p.byClass) || len(p.byClass[class]) == 0 {
 		return nil

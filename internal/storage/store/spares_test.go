@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unsafe"
 
 	"lateral/cache"
@@ -44,6 +45,16 @@ func TestFullCacheReusesMemory(t *testing.T) {
 	}
 	if g.Len() > writes/5 || len(allocations) > 2*g.Len() {
 		t.Errorf("%d writes have taken %d allocations for %d keys", writes, len(allocations), g.Len())
+	}
+}
+
+func TestLargeValuesLeaveNoSparesOfSmallOnes(t *testing.T) {
+	g := fullDatabase(t)
+	g.putMany("small", 20_000, 20, forAnHour)
+	g.pass(time.Minute)
+	g.putMany("large", 5, 100<<10, forAnHour)
+	if kept := g.budget.spares.bytes.Load(); kept > 0 {
+		t.Errorf("%d bytes are kept for entries that do not come", kept)
 	}
 }
 
