@@ -323,6 +323,7 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
 	ks.Reserves = s.request.MayReserve() && s.bound == nil
+	defer ks.EndClaims()
 	ks.TakeShortage()
 	s.readClock(requests)
 	refusal := CheckReplicasOfAll(ks, requests)
@@ -356,7 +357,6 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	if ks.Short() {
 		s.NoteShortage(keyspace.NextClaim(ks, ks.TakeShortage()))
 	}
-	ks.EndClaims()
 	return s.cancellation()
 }
 
