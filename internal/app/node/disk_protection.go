@@ -67,7 +67,7 @@ func (m *memoryEngine) fillsDisk() bool {
 // diskPatience is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
 const diskPatience = 100 * time.Millisecond
 
-// pinnedHook returns isPinned, or nil for a region without a disk, whose evictions need not ask.
+// pinnedHook returns isPinned, or nil for a region without a disk, so that its evictions skip the call.
 func (m *memoryEngine) pinnedHook() func(key string, attr *cache.Attributes) bool {
 	if len(m.disks) == 0 {
 		return nil

@@ -78,7 +78,7 @@ func (m *memoryEngine) setBacking(name string, server *remoteServer, stage backi
 	}
 }
 
-// openBacking is given the tier whose place it takes, or nil.
+// openBacking opens the backing tier of a region. last is the one that it replaces, or nil.
 func (m *memoryEngine) openBacking(name string, server *remoteServer, last *backedRegion) *backedRegion {
 	t := &regionTier{name: name, s: server, Tier: server.Tier(remote.TierConfig{Region: m.Name(), ByStamp: true, Attr: m.attr, Hear: tierView{m}, Owner: tierOwner{m}})}
 	if last != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // A spoke is a light host whose regions are all ordered. There may be hundreds, and they have nothing to exchange, so
-// they do not link with each other: a spoke dials all other members, and their rows tell it of no other spoke.
+// they do not link with each other: a spoke dials all other members, and their rows omit the other spokes.
 //
 // It neither makes nor takes changes of the mesh's log, so no member has to account for it. It is in no frontier, and
 // has none of its own. No one dials it, and the end of its link counts as its goodbye. It listens only so that the end
@@ -52,8 +52,8 @@ func (m *Mesh) dropUnlisted() {
 	}
 }
 
-// withoutOtherSpokes filters the members in the status of a spoke. It has a link with another if its invitation names
-// that, or a host of 7ef80dee has. The rows that it gets lack that spoke, whose other links would so seem to be missing.
+// withoutOtherSpokes filters the members in the status of a spoke. Two spokes are linked if an invitation or a host
+// of 7ef80dee has named one to the other. The rows omit that spoke, so the status would report its other links as missing.
 func (m *Mesh) withoutOtherSpokes(members []cache.Member) []cache.Member {
 	if !m.c.Spoke {
 		return members
