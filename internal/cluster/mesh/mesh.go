@@ -25,6 +25,9 @@ import (
 // Logged returns the number of the last change in this endpoint's log.
 func (m *Mesh) Logged() uint64 { return m.c.logged() }
 
+// AnswerTimeout is how long a client may have to wait for a silent peer: 2 s by default.
+func (c *Config) AnswerTimeout() time.Duration { return c.LinkTimeout * 2 / 5 }
+
 func (c *Config) logged() uint64 { return c.Log.Next() - 1 }
 
 func (m *Mesh) isClosing() bool {

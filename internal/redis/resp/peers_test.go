@@ -159,6 +159,34 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 	})
 }
 
+// No heartbeats of the primary watch the link between two other hosts.
+func TestSilentHostHoldsUpAFollowersMessagesBriefly(t *testing.T) {
+	for name, options := range map[string]cluster.Options{"follower": {Hosts: 3}, "light": {Hosts: 3, Light: 3}} {
+		t.Run(name, func(t *testing.T) {
+			cluster.Run(t, options, func(c *cluster.Cluster) {
+				awaitLeases(c)
+				subscriberAt(c, 3)
+				c.Isolate(3)
+				if _, took := timed(c.Client(2), "PUBLISH c waits"); took < 2*time.Second || took > lightLease {
+					c.T.Errorf("the publisher has waited for %v", took)
+				}
+			})
+		})
+	}
+}
+
+func TestHostThatDiesBehindACutLosesNoMessageSilently(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		subscriber := subscriberAt(c, 3)
+		c.Partition(2, 3)
+		c.Client(2).Run("PUBLISH c lost")
+		c.Kill(2)
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		expectDisconnected(subscriber)
+	})
+}
+
 func TestMessagesOutlastAResetOfTheLink(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
 		subscriber := subscriberAt(c, 2)

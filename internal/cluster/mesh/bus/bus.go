@@ -51,6 +51,7 @@ type Bus struct {
 	last      uint64       // numbers records, questions and streams
 	met       int          // peers so far
 	questions map[uint64]*question
+	watching  bool          // see watchSilence
 	changed   chan struct{} // closed when a wait may be over; nil if there is none
 }
 
@@ -230,6 +231,7 @@ func (b *Bus) awaitLocked(ctx context.Context, done func() bool) error {
 		if b.changed == nil {
 			b.changed = make(chan struct{})
 		}
+		b.watchSilence()
 		changed := b.changed
 		b.mu.Unlock()
 		select {

@@ -6,6 +6,7 @@
 // Each node sends each other one a stream of records, which that acknowledges when it has handled them. No queue
 // drops a record of a linked peer. The callers bound the queues, because they wait for the acknowledgements before they
 // answer a client. So a subscription counts on all nodes once it is confirmed, and a message goes only where it is wanted.
+// A peer that stays silent meanwhile loses its link (silence.go).
 //
 // Messages are numbered, and a link that returns at once continues where the last one ended. After a longer break, or
 // a gap in the numbers, the Server is told that its subscribers may have missed some. So it is before a message

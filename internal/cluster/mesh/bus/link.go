@@ -77,6 +77,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 		p.queue = nil // a burst leaves no large array
 	}
 	p.encoder.sent -= int(n)
+	p.reviews = 0
 	l.bus.wake()
 	return nil
 }

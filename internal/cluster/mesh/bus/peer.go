@@ -32,6 +32,7 @@ type peer struct {
 
 	stream      string   // names the numbering of its messages
 	queue       []record // not acknowledged
+	reviews     int      // since its last acknowledgement; see silence.go
 	encoder     encoder
 	lastMessage uint64   // its serial
 	published   uint64   // messages for it, also those that were dropped
@@ -62,6 +63,7 @@ type peer struct {
 type absence struct {
 	link     *link
 	backlog  int
+	silent   bool // the link was so before its end, and the peer may have given it up
 	reported bool // by the mesh, so peer.left is valid
 }
 
@@ -152,7 +154,7 @@ func (b *Bus) open(p *peer) {
 	if serves {
 		head = append(head, record{kind: servingRecord})
 	}
-	p.queue, p.encoder = append(head, p.queue...), encoder{}
+	p.queue, p.encoder, p.reviews = append(head, p.queue...), encoder{}, 0
 	b.askToFlush(p)
 	p.links[0].Out.Wake()
 }
@@ -189,7 +191,7 @@ func (b *Bus) linkEnding(l *link) {
 	if len(p.queue) > 0 {
 		b.owe(p)
 	}
-	a := &absence{link: l}
+	a := &absence{link: l, silent: l.isSilent()}
 	p.absence = a
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
 }
@@ -223,7 +225,8 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	p.dropQueue()
 	p.absence = nil
 	// A peer that has published nothing counts too: a gap would show its first message only if it returned.
-	harmless := !p.mayPublish() || p.left || (p.ended && !p.holding) // then no publisher was answered for a lost message
+	awaitedAll := p.ended && !p.holding && !a.silent // no publisher was answered for a lost message
+	harmless := !p.mayPublish() || p.left || awaitedAll
 	harmless = harmless || b.recorded || p.excluded
 	if !harmless {
 		b.fenceAll()

@@ -42,11 +42,10 @@ type layer struct {
 // protocols subscribe to new links, since it sets their roles.
 func Attach(m *mesh.Mesh, c Config) *order.Order {
 	t, mc := &layer{mesh: m}, m.Config()
-	silence := mc.LinkTimeout * 2 / 5 // after which a primary and a follower go on without each other: 2 s by default
 	t.order = order.New(order.Config{
 		Node:        mc.Node,
 		Name:        m.Name(),
-		Silence:     silence,
+		Silence:     mc.AnswerTimeout(),
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
 		ViewsBegin:  m.ReleaseOrdered,
