@@ -3,6 +3,8 @@
 package command
 
 import (
+	"iter"
+
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
@@ -75,41 +77,64 @@ type pop struct {
 	event string
 }
 
-// onePopped is room for the result of the usual pop, which spares it an allocation.
-type onePopped [1]collection.Member
-
-// take removes up to n members, the outermost first. found says whether the key existed.
-func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int, room *onePopped) (
-	popped []collection.Member, found bool, err error,
-) {
+// takeOne removes the outermost member. found says whether the key existed.
+func (p pop) takeOne(ks *keyspace.Session, key []byte) (m collection.Member, found bool, err error) {
 	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) error {
-		size := e.Len()
-		popped, found = room[:0], size > 0
-		if e.Defer(min(n, size)) {
-			return nil
+		found = e.Len() > 0
+		if found {
+			m = e.RemoveAt(p.rank(e.Len()))
 		}
-		if n == 1 && found {
-			popped = append(popped, e.RemoveAt(p.rank(size)))
-			return nil
-		}
-		if err := claimPops(ks, e.Base(), min(n, size)); err != nil {
-			return err
-		}
-		popped = e.PopMany(p.end, min(n, size))
-		return checkPopped(w, popped)
+		return nil
 	})
-	return popped, found, err
+	return m, found, err
 }
 
-// checkPopped refuses a pop of several members if its reply would be too long, while it can still be undone.
-func checkPopped(w *wire.Writer, popped []collection.Member) error {
-	if len(popped) < 2 {
+// popped is the members that a command has removed. Their reply is not refused any more, since that would lose them.
+type popped struct {
+	count   int
+	members iter.Seq[collection.Member]
+}
+
+// take removes up to n members, the outermost first. found says whether the key existed.
+func (p pop) take(ks *keyspace.Session, w *wire.Writer, key []byte, n int) (taken popped, found bool, err error) {
+	err = ks.Edit(key, p.kind, p.event, func(e *collection.Edit) (err error) {
+		found = e.Len() > 0
+		taken, err = popMany(ks, w, e, p.end, min(n, e.Len()))
+		return err
+	})
+	return taken, found, err
+}
+
+// popMany removes so many members from an end, if there is room for their reply.
+func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end collection.End, count int) (popped, error) {
+	if e.Defer(count) {
+		return popped{}, nil
+	}
+	if !e.IsPlain() { // each member needs a change of its own
+		if err := claimPops(ks, e.Base(), count); err != nil {
+			return popped{}, err
+		}
+	}
+	taken := popped{count, e.PopMany(end, count)}
+	return taken, taken.check(w, e.Kind())
+}
+
+// check refuses a pop of several members if its reply would be too long, while it can still be undone.
+func (p popped) check(w *wire.Writer, kind collection.Kind) error {
+	if p.count < 2 {
 		return nil
 	}
-	const framing = 32
+	const scoreBytes = len("*2\r\n$24\r\n-2.2250738585072014e-308\r\n")
 	size := 0
-	for _, m := range popped {
-		size += len(m.Name) + len(m.Value) + framing
+	for m := range p.members {
+		switch kind {
+		case collection.List:
+			size += wire.BulkSize(len(m.Value))
+		case collection.SortedSet:
+			size += wire.BulkSize(len(m.Name)) + scoreBytes
+		default:
+			size += wire.BulkSize(len(m.Name))
+		}
 	}
 	return w.Allows(size)
 }
@@ -130,10 +155,16 @@ func (p pop) write(w *wire.Writer, m collection.Member) {
 	writeValue(w, p.kind, m.Value)
 }
 
-func (p pop) writeAll(w *wire.Writer, popped []collection.Member) {
-	w.Array(len(popped))
-	for _, m := range popped {
-		if p.kind == collection.SortedSet {
+// writeAll writes an array, in which the members of a sorted set are pairs if nested, and else flat.
+func (p pop) writeAll(w *wire.Writer, taken popped, nested bool) {
+	pairs := p.kind == collection.SortedSet
+	if pairs && !nested {
+		w.Array(2 * taken.count)
+	} else {
+		w.Array(taken.count)
+	}
+	for m := range taken.members {
+		if pairs && nested {
 			w.Array(2)
 		}
 		p.write(w, m)
@@ -145,20 +176,21 @@ func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 	if len(args) > 3 {
 		return ErrArity
 	}
+	if len(args) == 2 {
+		m, found, err := p.takeOne(ks, args[1])
+		w.BulkOrNull(m.Value, found)
+		return err
+	}
 	n, err := parseOptionalCount(args)
 	if err != nil {
 		return err
 	}
-	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
-	switch single := len(args) == 2; {
+	taken, found, err := p.take(ks, w, args[1], n)
+	switch {
 	case err != nil:
 		return err
-	case found && single:
-		p.write(w, popped[0])
 	case found:
-		p.writeAll(w, popped)
-	case single:
-		w.Null()
+		p.writeAll(w, taken, false)
 	default:
 		w.NullArray()
 	}
@@ -167,20 +199,34 @@ func (p pop) runOnList(ks *keyspace.Session, w *wire.Writer, args [][]byte) erro
 
 // runOnSorted is ZPOPMIN or ZPOPMAX.
 func (p pop) runOnSorted(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if len(args) == 2 {
+		return p.runOneOnSorted(ks, w, args[1])
+	}
 	n, err := parseOptionalCount(args)
 	if err != nil {
 		return err
 	}
-	popped, found, err := p.take(ks, w, args[1], n, new(onePopped))
+	taken, _, err := p.take(ks, w, args[1], n)
 	if err != nil {
 		return err
 	}
-	if found && len(args) == 2 { // one flat pair, in RESP3 too
+	p.writeAll(w, taken, w.RESP3)
+	return nil
+}
+
+// runOneOnSorted answers with one flat pair, in RESP3 too.
+func (p pop) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte) error {
+	m, found, err := p.takeOne(ks, key)
+	switch {
+	case err != nil:
+		return err
+	case found:
 		w.Array(2)
-		p.write(w, popped[0])
-		return nil
+		p.write(w, m)
+	default:
+		w.Array(0)
 	}
-	return writeMembers(w, p.kind, popped, true)
+	return nil
 }
 
 // readOrBlock tries the keys of a read in turn, and else has the client wait. It returns false if the
@@ -220,7 +266,7 @@ func (p pop) parseBlocking(now int64, args [][]byte) (keyspace.Read, error) {
 }
 
 func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
-	popped, found, err := p.take(ks, w, key, 1, new(onePopped))
+	m, found, err := p.takeOne(ks, key)
 	if err != nil || !found {
 		return false, err
 	}
@@ -230,7 +276,7 @@ func (p pop) tryOne(ks *keyspace.Session, w *wire.Writer, key []byte) (answered 
 		w.Array(2)
 	}
 	w.Bytes(key)
-	p.write(w, popped[0])
+	p.write(w, m)
 	return true, nil
 }
 
@@ -267,13 +313,13 @@ func (e ends) parseMany(_ int64, args [][]byte) (r keyspace.Read, err error) {
 		return r, err
 	}
 	try := func(ks *keyspace.Session, w *wire.Writer, key []byte) (answered bool, err error) {
-		popped, found, err := p.take(ks, w, key, n, new(onePopped))
+		taken, found, err := p.take(ks, w, key, n)
 		if err != nil || !found {
 			return false, err
 		}
 		w.Array(2)
 		w.Bytes(key)
-		p.writeAll(w, popped)
+		p.writeAll(w, taken, true)
 		return true, nil
 	}
 	return keyspace.Read{Keys: keys, Kind: p.kind, End: p.end, Try: try}, nil

@@ -98,37 +98,60 @@ func runSMIsMember(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runSPop(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
+	if len(args) == 2 {
+		return popRandom(ks, w, args[1])
+	}
 	n, err := parseOptionalCount(args)
 	if err != nil {
 		return err
 	}
-	var one [1]collection.Member // spares the usual pop an allocation
-	var picked []collection.Member
-	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) error {
-		if n == 1 && e.Len() > 0 {
-			picked = append(one[:0], e.RemoveAt(rand.IntN(e.Len())))
-			return nil
+	var taken popped
+	err = ks.Edit(args[1], collection.Set, "spop", func(e *collection.Edit) (err error) {
+		if n >= e.Len() && e.Len() > keyspace.FewMembers {
+			taken, err = popMany(ks, w, e, collection.Head, e.Len())
+		} else {
+			taken, err = popPicked(ks, w, e, min(n, e.Len()))
 		}
-		if e.Defer(min(n, e.Len())) {
-			return nil
-		}
-		if err := claimPops(ks, e.Base(), min(n, e.Len())); err != nil {
-			return err
-		}
-		picked = pick(e.Base(), n)
-		for i, m := range picked {
-			picked[i] = e.PopMember(m)
-		}
-		return checkPopped(w, picked)
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	if len(args) == 2 {
-		writeFirstName(w, picked)
-		return nil
+	w.Set(taken.count)
+	for m := range taken.members {
+		w.Bulk(m.Name)
 	}
-	return writeSet(w, picked)
+	return nil
+}
+
+// popRandom is SPOP without a count.
+func popRandom(ks *keyspace.Session, w *wire.Writer, key []byte) error {
+	name, found := "", false
+	err := ks.Edit(key, collection.Set, "spop", func(e *collection.Edit) error {
+		found = e.Len() > 0
+		if found {
+			name = e.RemoveAt(rand.IntN(e.Len())).Name
+		}
+		return nil
+	})
+	w.BulkOrNull(name, found)
+	return err
+}
+
+// popPicked is popMany for random members.
+func popPicked(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, count int) (popped, error) {
+	if e.Defer(count) {
+		return popped{}, nil
+	}
+	if err := claimPops(ks, e.Base(), count); err != nil {
+		return popped{}, err
+	}
+	picked := pick(e.Base(), count)
+	for i, m := range picked {
+		picked[i] = e.PopMember(m)
+	}
+	taken := popped{len(picked), slices.Values(picked)}
+	return taken, taken.check(w, collection.Set)
 }
 
 // runSMove adds before it removes: a write that fails loses nothing.

@@ -168,6 +168,49 @@ func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 	})
 }
 
+// Their replies are read from a snapshot, so they need no more room than that of a read.
+func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
+	const members = 40_000
+	inFullCluster(t, false, func(c *cluster.Cluster) {
+		c.Client(1).Do("EVAL", "for i = 0, 80 do redis.call('del', 'page'..i) end", "0")
+		for host := 1; host <= 2; host++ {
+			for _, q := range []struct{ add, pop, first string }{
+				{"'rpush', 'k'", "RPOP k %d", "m39999 m39998"},
+				{"'rpush', 'k'", "LMPOP 1 k LEFT COUNT %d", "m0 m1"},
+				{"'zadd', 'k', i", "ZPOPMAX k %d", "m39999 39999 m39998"},
+				{"'sadd', 'k'", "SPOP k %d", ""},
+			} {
+				client := c.Client(host)
+				for from := 0; from < members; from += 4000 {
+					client.Do("EVAL", "for i = 0 + ARGV[1], ARGV[1] + 3999 do redis.call("+q.add+", 'm'..i) end", "0", fmt.Sprint(from))
+				}
+				fillWithPages(c, "more", false)
+				got := client.Words(fmt.Sprintf(q.pop, members))
+				if strings.Count(got, "m") != members || !strings.Contains(got[:40], q.first) {
+					t.Errorf("h%d, %s: %.100s", host, q.pop, got)
+				}
+				client.Expect("#0", "EXISTS", "k")
+				client.Do("EVAL", "for i = 0, 80 do redis.call('del', 'more'..i) end", "0")
+			}
+		}
+	})
+}
+
+// What is popped in a transaction comes back if that fails, and stays apart from what is pushed next.
+func TestLongPopsInTransactions(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Do("EVAL", "for i = 1, 9000 do redis.call('rpush', 'k', i) end", "0")
+		const pop = "local all = redis.call('lpop', 'k', 5000) redis.call('lpush', 'k', 'new') "
+		expectPrefix(t, client.Do("EVAL", pop+"redis.call('set', string.rep('k', 70000), 1)", "0"), "-ERR")
+		client.Expect("#9000", "LLEN", "k")
+		client.Expect("1 5000 5000", "EVAL", pop+"return all[1]..' '..all[#all]..' '..#all", "0")
+		for host := 1; host <= 2; host++ {
+			c.Client(host).Expect("[new 5001]", "LRANGE", "k", "0", "1")
+		}
+	})
+}
+
 // A reply that goes out in parts is that of one instant, and holds no buffer of its size.
 func TestLongRepliesGoOutInParts(t *testing.T) {
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {

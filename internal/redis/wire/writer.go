@@ -124,6 +124,11 @@ func (w *Writer) TooLong(size int, what string) error {
 // bulkFraming is at least what a string takes besides its bytes.
 const bulkFraming = 32
 
+// BulkSize returns at least what a string of n bytes takes in a reply.
+func BulkSize(n int) int {
+	return n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
+}
+
 // maxWithoutRoom bounds a single value beyond Limit, if no Room is asked for it.
 const maxWithoutRoom = 64 << 20
 
@@ -161,7 +166,7 @@ func (w *Writer) grow(n int) (ok bool) {
 		}
 	}
 	if w.refusal != nil {
-		w.dropped += n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
+		w.dropped += BulkSize(n)
 		return false
 	}
 	w.B = borrow.Append(make([]byte, 0, size), borrow.String(w.B))

@@ -29,6 +29,8 @@ type Edit struct {
 	replaces bool             // then the base is empty
 	hurried  bool             // see Hurry
 	deferred bool             // see Defer
+	inPlace  bool             // see Begin
+	declined bool             // it has to be made from a snapshot; see Run
 	timed    bool             // a change has a lifetime
 	depends  cache.Dependency // with the next two the Dependency, apart so that they fill padding
 	counted  uint32
@@ -59,7 +61,7 @@ func (c *Collection) Edit() *Edit {
 // Begin uses a zero edit, or one after End, for changes in place: to a result of Fork that no reader has seen.
 func (e *Edit) Begin(c *Collection) {
 	e.arena.reset()
-	e.base, e.plain = c, c.plain
+	e.base, e.plain, e.inPlace = c, c.plain, true
 	e.len, e.bytes = c.Len(), c.bytes
 	if e.changes == nil {
 		e.changes = e.first[:]

@@ -21,15 +21,15 @@ func (c *Collection) View(f func(*Collection)) {
 	f(c)
 }
 
-// Run calls f with an edit in place (see Begin), and returns its result. f must not keep the edit
-// or the values that Get returns, and the rules of View apply to Base. It may keep the members that
-// RemoveAt returns.
+// Run calls f with an edit in place (see Begin). It returns false if f does, or if the edit cannot be made in place.
+// f must not keep the edit or the values that Get returns, and the rules of View apply to Base. It may keep the members
+// that RemoveAt and PopMany return.
 func (e *Edit) Run(f func(*Edit) bool) bool {
 	if borrow.Checked {
 		e.loans.begin()
 		defer e.loans.end()
 	}
-	return f(e)
+	return f(e) && !e.declined
 }
 
 // lendValue returns a value of the collection as a callback gets it.

@@ -4,6 +4,7 @@ package collection
 
 import (
 	"encoding/binary"
+	"iter"
 	"slices"
 	"strings"
 
@@ -116,17 +117,30 @@ func (e *Edit) expandSpans() {
 	e.spans = nil
 }
 
-// PopMany is RemoveRange for so many members at an end, which it returns, the outermost first.
-func (e *Edit) PopMany(end End, count int) []Member {
+// PopMany is RemoveRange for so many members at an end. It returns them, the outermost first, for use after the edit.
+// More than ManyChanges are not copied, but read from the base. An edit in place would change that, so it is declined.
+func (e *Edit) PopMany(end End, count int) iter.Seq[Member] {
 	base, from := e.baseCollection(), 0
 	if end == Tail {
 		from = base.Len() - count
 	}
-	popped := make([]Member, 0, count)
-	for m := range base.Range(from, from+count, end == Tail) {
-		popped = append(popped, m.lasting())
+	members := base.Range(from, from+count, end == Tail)
+	switch {
+	case count <= ManyChanges:
+		members = copyOf(members, count)
+	case e.inPlace:
+		e.declined = true
+		return func(func(Member) bool) {}
 	}
 	e.RemoveRange(from, from+count)
 	e.depends = cache.Pops
-	return popped
+	return members
+}
+
+func copyOf(members iter.Seq[Member], count int) iter.Seq[Member] {
+	copies := make([]Member, 0, count)
+	for m := range members {
+		copies = append(copies, m.lasting())
+	}
+	return slices.Values(copies)
 }
