@@ -21,7 +21,7 @@ import (
 )
 
 // A largeJob runs each command that can take or return much in a full cache, from the host that is not the primary,
-// alone and from several clients at once. It fails if Lateral refuses one, or passes its limit.
+// alone and from several clients at once. It fails if Lateral passes its limit, or refuses one that all servers carry out.
 type largeJob struct {
 	bench
 	mib, clients int
@@ -78,10 +78,14 @@ func (j *largeJob) Measure(r *harness.Run) error {
 		}
 		defer s.stop()
 		caches = append(caches, &fullCache{system: s, c: dial(s.hosts[0].addr), size: j.mib << 20 / 20})
-		head = append(head, p.name)
+	}
+	for _, clients := range j.clientCounts() {
+		for _, p := range j.products() {
+			head = append(head, fmt.Sprint(p.name, " × ", clients))
+		}
 	}
 	fmt.Println("Each cell has the ms of the request, those of another client's longest wait, the keys evicted, and the peak in MiB.")
-	harness.PrintHead(append(head, fmt.Sprint("Lateral, ", j.clients, " clients"))...)
+	harness.PrintHead(head...)
 	var misses []error
 	for _, c := range largeCases() {
 		if !pattern.MatchString(c.request) {
@@ -101,34 +105,39 @@ func (j *largeJob) compare(caches []*fullCache, c largeCase) (misses []error, er
 	if c.group != "" {
 		cells[0] += " (" + c.group + ")"
 	}
-	for i, f := range append(caches, caches[0]) {
-		clients := 1
-		if i == len(caches) {
-			clients = j.clients
+	for _, clients := range j.clientCounts() {
+		var own largeOutcome
+		excused := false
+		for _, f := range caches {
+			o, err := f.measure(c, clients)
+			if err != nil {
+				return nil, f.explain(fmt.Errorf("%s: %w", c.request, err))
+			}
+			cells = append(cells, o.String())
+			if f.server {
+				excused = excused || o.refusal != nil
+			} else {
+				own = o
+			}
 		}
-		if i == len(caches) && clients == 1 {
-			break
-		}
-		o, err := f.measure(c, clients)
-		if err != nil {
-			return nil, f.explain(fmt.Errorf("%s: %w", c.request, err))
-		}
-		cells = append(cells, o.String())
-		if !f.server && (o.refusal != nil || o.peak > float64(j.mib)) {
-			misses = append(misses, fmt.Errorf("%s from %d clients: %v", cells[0], clients, o))
+		if (own.refusal != nil && !excused) || own.peak > float64(j.mib) {
+			misses = append(misses, fmt.Errorf("%s from %d clients: %v", cells[0], clients, own))
 		}
 	}
 	harness.PrintRow(cells...)
 	return misses, nil
 }
 
+func (j *largeJob) clientCounts() []int { return slices.Compact([]int{1, j.clients}) }
+
 func (f *fullCache) evictions() int { return f.hosts[0].info("stats", "evicted_keys") }
 
-// fill writes pages until one is evicted.
+// fill writes pages until one is evicted or refused.
 func (f *fullCache) fill() {
-	for before := f.evictions(); f.c.err == nil && f.evictions() == before; {
+	refused := 0
+	for before := f.evictions(); f.c.err == nil && refused == 0 && f.evictions() == before; {
 		for range 10 {
-			f.c.pipe(f.written, func(i int) []string { return []string{"SET", pageKey(i), pageValue(i), "EX", "86400"} })
+			refused += f.c.pipe(f.written, func(i int) []string { return []string{"SET", pageKey(i), pageValue(i), "EX", "86400"} })
 			f.written += batch
 		}
 	}
@@ -215,8 +224,13 @@ func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error
 	senders := dialMany(f.lastEntry(), clients)
 	defer closeAll(senders)
 	for _, s := range senders {
-		if strings.Contains(c.request, "own*") {
-			f.c.do(fmt.Sprint("COPY src own", s.id))
+		if !strings.Contains(c.request, "own*") {
+			break
+		}
+		refusal := f.c.send("COPY", "src", fmt.Sprint("own", s.id)).awaitReplies(1)
+		if refusal != nil && f.c.err == nil { // the keys of the case do not fit
+			f.removeOwn(senders, c)
+			return largeOutcome{refusal: fmt.Errorf("COPY: %w", refusal)}, f.c.err
 		}
 	}
 	f.fill()
