@@ -5,6 +5,7 @@ package mesh
 import (
 	"errors"
 	"fmt"
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -163,5 +164,23 @@ func TestAdoptionsQueue(t *testing.T) {
 		if l := old.peer.Link(); l.dialNumber() != 7 {
 			t.Errorf("dial %d is kept", l.dialNumber())
 		}
+	})
+}
+
+func TestLinkCanBeEndedBeforeItRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New()
+		a := newStation(t, n, 1, 1)
+		a.On.Adopted.Add(func(l *Link) { l.End(io.ErrClosedPipe) })
+		a.run()
+		c, began := stranger(t, n, 3, a), time.Now()
+		h := &hello{Version: OldestVersion, Cluster: "default", identity: identity{ID: 103, Node: 3 << 8, Host: "h3"}, Receive: true, Dial: 1}
+		c.Write(appendJSON([]byte(Magic), frameHello, h))
+		io.Copy(io.Discard, c)
+		if lasted := time.Since(began); lasted > time.Second {
+			t.Errorf("the link has lasted for %v", lasted)
+		}
+		c.Close()
+		a.close()
 	})
 }

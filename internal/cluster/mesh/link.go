@@ -91,7 +91,8 @@ type Link struct {
 	replaces  bool    // set by adopt: it takes the place of a link that was up
 	since     time.Time
 	in        *input
-	done      chan struct{} // closed when both loops have ended
+	done      chan struct{}   // closed when both loops have ended
+	life      context.Context // of the loops; it precedes them, because an adopted link may be ended before they run
 	stop      context.CancelFunc
 	lifeline  atomic.Pointer[lifeline] // the last that was accepted for it
 
@@ -158,7 +159,8 @@ func (m *Mesh) newLink(conn net.Conn, out bool, own, peer *hello, in *input) *Li
 		exactTurn: make(chan struct{}, 1),
 		done:      make(chan struct{}), resumeAt: make(chan resume, 1),
 		Out:      Outbox{bytesOut: &m.counters.bytesOut, poke: make(chan struct{}, 1), bulk: make(chan []byte, 1)},
-		syncPoke: make(chan struct{}, 1), stop: func() {}}
+		syncPoke: make(chan struct{}, 1)}
+	l.life, l.stop = context.WithCancel(context.Background())
 	l.Out.link = l
 	return l
 }
@@ -179,7 +181,7 @@ func (l *Link) End(err error) {
 	l.stop()
 }
 
-// Abandon is end for any goroutine. It drops what the socket has not sent yet.
+// Abandon ends the link too, and drops what the socket has not sent yet.
 func (l *Link) Abandon(err error) {
 	l.noteReason(err)
 	reset(l.conn)

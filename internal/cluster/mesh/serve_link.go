@@ -121,9 +121,9 @@ const (
 )
 
 // run serves an adopted link. It returns after the link and all its goroutines have ended.
-func (l *Link) run(ctx context.Context) {
-	ctx, l.stop = context.WithCancel(ctx)
-	defer l.stop()
+func (l *Link) run(work context.Context) {
+	ctx := l.life
+	defer context.AfterFunc(work, l.stop)()
 	l.frontDue.Store(true)
 	l.Out.Queue(AppendFrame(nil, frameResume, l.resume())) // queued first, so that it precedes the first change
 	l.m.up(l)
