@@ -61,19 +61,19 @@ func attacks(scale int) []attack {
 				a.say(a.connect(), "*2\r\n$4\r\n")
 			}
 		}},
-		// A transaction may queue a twentieth of maxmemory, and each of these commands counts 84 bytes.
+		// A transaction may queue a fifteenth of maxmemory. The first 1024 of these commands count 183 bytes, and the others 107.
 		poured("a transaction of 70,000 commands", limits, "4464", 32<<20, 70_001, func(i int) []string {
 			if i == 0 {
 				return []string{"MULTI"}
 			}
-			return []string{"GET", "k"}
-		}, fmt.Sprint("CONFIG SET maxmemory ", 20*84*65536)),
+			return []string{"GET", wide(100, i)}
+		}, fmt.Sprint("CONFIG SET maxmemory ", 15*(107*65536+(183-107)*1024+10))),
 		poured("a transaction of 80 MiB", limits, "17", 80<<20, 81, func(i int) []string {
 			if i == 0 {
 				return []string{"MULTI"}
 			}
 			return []string{"SET", "k", strings.Repeat("v", 1<<20)}
-		}, fmt.Sprint("CONFIG SET maxmemory ", 20*64<<20)),
+		}, fmt.Sprint("CONFIG SET maxmemory ", 15*64<<20)),
 		{"1,000 answers of 1 MiB, never read", slow, "1", unread + 4<<20, func(a *attacker) {
 			a.say(a.connect(), strings.Repeat("*2\r\n$3\r\nGET\r\n$3\r\nbig\r\n", 1000))
 			a.measure()
