@@ -107,11 +107,10 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
 	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
-		s.queue.latest = marking{l.Mark, l.AfterMark}
+		s.queue.continueFrom(marking{l.Mark, l.AfterMark})
 	} else {
-		s.queue.latest = marking{after: true}
+		s.queue.continueFrom(marking{after: true})
 	}
-	s.queue.end.marking = s.queue.latest
 	switch {
 	case len(l.Damage)+len(l.Unused) > 0:
 		l.setAside()

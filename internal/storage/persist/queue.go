@@ -211,6 +211,13 @@ func (q *queue) dropLocked(since time.Time) {
 	q.held, q.anchored = nil, false
 }
 
+// continueFrom sets the marking that the files end with. Empty transactions may be under way while they are read.
+func (q *queue) continueFrom(m marking) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.latest, q.end.marking, q.opened.marking = m, m, m
+}
+
 // atomic marks the beginning or the end of a transaction.
 func (q *queue) atomic(open bool) {
 	q.mu.Lock()
