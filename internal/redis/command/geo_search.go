@@ -4,6 +4,7 @@ package command
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"lateral/internal/redis/command/geo"
@@ -110,13 +111,16 @@ func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byt
 	if err != nil {
 		return err
 	}
+	if s.stores && s.count == 0 { // a sorted set has its own order, so the places need no list
+		return s.store(ks, w, s.eachInside)
+	}
 	s.most = ks.Room() / placeBytes
 	places := s.find(make([]foundPlace, 0, 32))
 	if s.lacking > 0 {
 		return wire.Short((len(places)+s.lacking)*placeBytes, "maxmemory leaves no room for the places that were found: ask for less at once")
 	}
 	if s.stores {
-		return s.store(ks, w, places)
+		return s.store(ks, w, slices.Values(places))
 	}
 	return s.write(w, places)
 }
@@ -276,35 +280,36 @@ type foundPlace struct {
 	distance float64 // in metres
 }
 
-// find appends the places of the reply, in its order.
-func (s *geoSearch) find(places []foundPlace) []foundPlace {
+// eachInside yields the places of the area, in no order.
+func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 	if s.set.Len() == 0 {
-		return places
+		return
 	}
 	area := geo.Circle(s.center, s.radius*s.unit)
 	if s.byBox {
 		area = geo.Box(s.center, s.width*s.unit, s.height*s.unit)
 	}
+	for _, r := range area.AppendRanges(make([]geo.Range, 0, geo.MaxRanges)) {
+		from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
+		for m := range s.set.Range(from, s.set.Len(), false) {
+			score := collection.ParseScore(m.Value)
+			if score >= r.To {
+				break
+			}
+			distance, inside := area.Contains(geo.PointOf(score))
+			if inside && !yield(foundPlace{m, distance}) {
+				return
+			}
+		}
+	}
+}
+
+// find appends the places of the reply, in its order.
+func (s *geoSearch) find(places []foundPlace) []foundPlace {
 	if s.count > 0 && !s.any {
 		s.direction = cmp.Or(s.direction, 1)
 	}
-	for _, r := range area.AppendRanges(make([]geo.Range, 0, geo.MaxRanges)) {
-		places = s.findInRange(places, &area, r)
-	}
-	return s.best(places)
-}
-
-func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range) []foundPlace {
-	from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
-	for m := range s.set.Range(from, s.set.Len(), false) {
-		score := collection.ParseScore(m.Value)
-		if score >= r.To || (s.any && len(places) == s.count) {
-			break
-		}
-		distance, inside := area.Contains(geo.PointOf(score))
-		if !inside {
-			continue
-		}
+	for place := range s.eachInside {
 		if len(places) == s.most {
 			s.lacking++
 			continue
@@ -312,12 +317,15 @@ func (s *geoSearch) findInRange(places []foundPlace, area *geo.Area, r geo.Range
 		if len(places) == cap(places) { // the quarters by which append grows it would leave four times its size as garbage
 			places = slices.Grow(places, min(len(places), s.most-len(places)))
 		}
-		places = append(places, foundPlace{m, distance})
+		places = append(places, place)
+		if s.any && len(places) == s.count {
+			break
+		}
 		if s.count > 0 && len(places)/4 > s.count { // so time and memory of the sort depend on count alone
 			places = s.best(places)
 		}
 	}
-	return places
+	return s.best(places)
 }
 
 // best sorts places, and keeps count of them.
@@ -361,13 +369,13 @@ func (s *geoSearch) write(w *wire.Writer, places []foundPlace) error {
 	return nil
 }
 
-func (s *geoSearch) store(ks *keyspace.Session, w *wire.Writer, places []foundPlace) error {
+func (s *geoSearch) store(ks *keyspace.Session, w *wire.Writer, places iter.Seq[foundPlace]) error {
 	event := "georadiusstore"
 	if s.form == areaInOptions {
 		event = "geosearchstore"
 	}
 	members := func(yield func(collection.Member) bool) {
-		for _, p := range places {
+		for p := range places {
 			if s.storesDistance {
 				p.member.Value = collection.Score(p.distance / s.unit)
 			}
