@@ -124,14 +124,14 @@ func (p popped) check(w *wire.Writer, kind collection.Kind) error {
 	if p.count < 2 {
 		return nil
 	}
-	const scoreBytes = len("*2\r\n$24\r\n-2.2250738585072014e-308\r\n")
-	size := 0
+	size, digits := 0, make([]byte, 0, 32)
 	for m := range p.members {
 		switch kind {
 		case collection.List:
 			size += wire.BulkSize(len(m.Value))
 		case collection.SortedSet:
-			size += wire.BulkSize(len(m.Name)) + scoreBytes
+			score := wire.AppendDouble(digits, collection.ParseScore(m.Value))
+			size += wire.BulkSize(len(m.Name)) + wire.BulkSize(len(score))
 		default:
 			size += wire.BulkSize(len(m.Name))
 		}

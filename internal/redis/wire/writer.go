@@ -114,11 +114,11 @@ const ReplyCopies = 2
 
 // TooLong returns the error for a reply that has reached a size. what names the reply.
 func (w *Writer) TooLong(size int, what string) error {
-	short := Short(ReplyCopies*size, "%s would have more than %d MiB: ask for less at once", what, w.LimitFor(math.MaxInt)>>20)
+	const text = "%s would have more than %d MiB: ask for less at once"
 	if w.Most == nil {
-		return short.Refusal
+		return Short(0, text, what, w.Limit>>20).Refusal
 	}
-	return short
+	return Short(ReplyCopies*size, text, what, size>>20) // the present bound says nothing: a reservation would raise it
 }
 
 // bulkFraming is at least what a string takes besides its bytes.
