@@ -26,6 +26,7 @@ func transactionCommands() []command.Command {
 type transaction struct {
 	open    bool
 	failed  bool              // a request was refused since MULTI; only while open
+	hasRoom bool              // see reservation.prepareQueue
 	queued  []command.Request // with copies of their arguments; only while open
 	packed  packedQueue       // the commands that follow those
 	bytes   int               // of both
@@ -109,6 +110,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		return
 	}
 	if size > promptSize {
+		c.reservation.prepareQueue()
 		c.server.space.Budget().Pace()
 	}
 	c.tx.bytes = size

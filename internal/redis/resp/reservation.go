@@ -76,6 +76,22 @@ func (r *reservation) prepareSlices() {
 	}
 }
 
+// prepareQueue evicts once for a transaction that overdraws the pool beside the buffers of others. A full host has
+// room for the pool or for one transaction, but not for both.
+func (r *reservation) prepareQueue() {
+	buffers := &r.server.budget
+	others := buffers.used.Load() - r.memory.sizes[queuedCommands] - r.memory.sizes[requestBuffer]
+	if r.tx.hasRoom || others <= buffers.pool()/2 || !buffers.exceeds(0, buffers.pool()) {
+		return
+	}
+	r.tx.hasRoom = true
+	w := keyspace.Work{Buffers: buffers.share.Load()}
+	if r.server.space.Budget().NeedsReservation(w) {
+		r.sender.Flush()
+		r.raise(w, thisHost) // EXEC reports a refusal
+	}
+}
+
 // prepare reserves what a large request or transaction needs, and returns why that is refused.
 func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	var w keyspace.Work

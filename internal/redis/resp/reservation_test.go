@@ -145,6 +145,26 @@ func TestBuffersOfOthersMakeNoRequestLarge(t *testing.T) {
 	})
 }
 
+func TestFullCacheMakesRoomForSeveralQueuedTransactions(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		queue := func(pages int) (evicted int) {
+			client := c.Client(2)
+			client.Run("MULTI")
+			return evictedBy(c, func() {
+				for range pages {
+					client.Expect("QUEUED", "ECHO", strings.Repeat("v", pageBytes))
+				}
+			})
+		}
+		if evicted := queue(25); evicted > 0 {
+			t.Errorf("%d MiB are evicted for the first", evicted)
+		}
+		if evicted := queue(25); evicted < 2 || evicted > 8 {
+			t.Errorf("%d MiB are evicted for the second", evicted)
+		}
+	})
+}
+
 func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 	inFullCluster(t, false, func(c *cluster.Cluster) {
 		names := manyNames(2500)
