@@ -18,8 +18,7 @@ type account struct {
 	isCache  bool  // nearly all data may be evicted
 
 	// hasMargin says that the soft limit is far below the bound of the process, as under a resource limit. Garbage may
-	// pass the soft limit then, so no keys are given up for the least room of the collector. The data's part is smaller
-	// too, and what that leaves counts as room for garbage.
+	// pass the soft limit then, so no keys are given up for the least room of the collector.
 	hasMargin bool
 }
 
@@ -31,11 +30,10 @@ func overheadOf(h heapState, a account) int64 {
 	gaps := max(a.stranded-a.dataPart/garbageGapsPart, 0) // a defragmentation leaves that much for garbage
 	usable := (a.soft - h.tables - gaps) / 100 * (100 - headroomPercent)
 	others := max(h.live-a.known, 0)
-	lacking := a.dataPart + others - usable
-	if a.hasMargin {
-		return max(lacking+garbageRoom(h, a), 0)
+	if !a.hasMargin {
+		usable -= a.limit / tightPart
 	}
-	return max(lacking+a.limit/tightPart, 0) + garbageRoom(h, a)
+	return max(a.dataPart+others-usable, 0) + garbageRoom(h, a)
 }
 
 // garbageRoom returns what the collector needs to take a tenth of a core. A collection costs the same however little it

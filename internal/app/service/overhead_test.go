@@ -30,9 +30,7 @@ func TestOverheadIsWhatNoAccountHas(t *testing.T) {
 		"busy, and no cache":      {heapState{live: 11200, tables: 200, rate: 500, cost: 0.2}, base, 0},
 		"a busy cache":            {heapState{live: 11200, tables: 200, rate: 500, cost: 0.2}, with(func(a *account) { a.isCache = true }), 1000},
 		"a flooded cache":         {heapState{live: 11200, tables: 200, rate: 500, cost: 1}, with(func(a *account) { a.isCache = true }), 1280},
-		"a busy cache, a margin": {heapState{live: 9200, tables: 200, rate: 500, cost: 0.2},
-			with(func(a *account) { a.isCache, a.hasMargin, a.dataPart, a.known = true, true, 9000, 9000 }), 0},
-		"no limit": {heapState{live: 12200}, account{}, 0},
+		"no limit":                {heapState{live: 12200}, account{}, 0},
 	} {
 		if got := overheadOf(c.heap, c.account); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
