@@ -189,8 +189,10 @@ func (b *unitReader) reset() {
 	b.units, b.commands, b.words = b.units[:0], b.commands[:0], b.words[:0]
 }
 
-func (o *outcome) append(b []byte) []byte {
-	b = appendValue(b, o.reply)
+func (o *outcome) append(b []byte) []byte { return o.appendRest(appendValue(b, o.reply)) }
+
+// appendRest appends what follows the reply.
+func (o *outcome) appendRest(b []byte) []byte {
 	b = binary.AppendUvarint(b, o.hits)
 	b = binary.AppendUvarint(b, o.misses)
 	b = appendCommands(b, o.publish)

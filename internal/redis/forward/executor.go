@@ -5,8 +5,10 @@ package forward
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -206,7 +208,34 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 	ks := c.Runner.Session
 	c.outcome.reply = borrow.String(c.Out.B)
 	c.outcome.hits, c.outcome.misses = uint64(ks.Hits), uint64(ks.Misses)
-	return c.outcome.append(slices.Grow(reply, min(len(c.Out.B), wire.MaxKeptBuffer)+8))
+	long := c.Out.B
+	if len(long) <= wire.MaxKeptBuffer || cap(long)-len(long) < len(reply)+outcomeFraming {
+		return c.outcome.append(slices.Grow(reply, min(len(long), wire.MaxKeptBuffer)+8))
+	}
+	c.Out.B = nil // its buffer becomes the message, since a second one of that size may not fit into the heap
+	return c.outcome.appendRest(prepend(long, binary.AppendUvarint(reply, uint64(len(long)))))
+}
+
+const (
+	// outcomeFraming is more than the outcome of a read takes beside its reply.
+	outcomeFraming = 64
+	// OutcomeRoom is the spare capacity with which the buffer of a long reply mostly needs no copy.
+	OutcomeRoom = 4 << 10
+)
+
+// prepend puts a head before the bytes of a buffer that has room for it. It moves them in steps, between which the
+// collector can stop the goroutine.
+func prepend(b, head []byte) []byte {
+	const step = 1 << 20
+	end := len(b)
+	b = b[:end+len(head)]
+	for ; end > 0; end -= step {
+		from := max(end-step, 0)
+		copy(b[from+len(head):], b[from:end])
+		runtime.Gosched()
+	}
+	copy(b, head)
+	return b
 }
 
 // PublishAtOrigin leaves a message to the origin, since it must not be seen before the commit. It keeps args.

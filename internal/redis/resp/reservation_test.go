@@ -132,6 +132,20 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 	})
 }
 
+// The primary puts the outcomes of the earlier commands before a long reply, in that reply's buffer.
+func TestLongForwardedReplyFollowsOthers(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		client, value := c.Client(2), strings.Repeat("abcdefg", 400_000)
+		client.Do("SET", "k", value)
+		fmt.Fprint(client, "INCR n\r\nINCR n\r\nMGET k\r\nINCR n\r\n")
+		for _, want := range []string{"#1", "#2", "[" + value + "]", "#3"} {
+			if got := client.Receive(); got != want {
+				t.Errorf("got %.50s, want %.50s", got, want)
+			}
+		}
+	})
+}
+
 func TestBuffersOfOthersMakeNoRequestLarge(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		holder := c.Client(1)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
 	"lateral/internal/redis/wire"
 )
 
@@ -33,7 +34,7 @@ func (s *scope) runMeasured(q command.Request) {
 		s.Runner.Fail(out, err)
 		return
 	}
-	out.B = slices.Grow(out.B, lacked)
+	out.B = slices.Grow(out.B, lacked+forward.OutcomeRoom)
 	s.Runner.Run(q.Command, out, q.Args)
 }
 
