@@ -63,8 +63,8 @@ func (v *views) Hosts() (list []HostState) {
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.roster.isOutsider(m):
 		case !m.isLoading() || v.IsLight(): // no heartbeat for a light host has a time
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
-		case i >= 0:
-			list[i].Loading = true
+		case i >= 0: // the rules do not hear it yet, so only its link shows that it runs
+			list[i].Loading = m.link.Silence() < v.config.Silence
 		}
 	}
 	if v.IsLight() {
