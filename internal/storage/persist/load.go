@@ -136,6 +136,7 @@ func (l *loader) load(files []listed) error {
 		}
 	}
 	l.base = base
+	l.syncTail()
 	var logs, leftovers []listed
 	for _, f := range files {
 		switch {

@@ -24,8 +24,8 @@ const (
 
 var tailNames = [2]string{"0.tail", "1.tail"}
 
-// A tail copies the records that the log has not synced yet to two files, which are overwritten in turn and never
-// synced. It has a goroutine of its own, because nothing interrupts a write to a stalled disk.
+// A tail copies the records that the log has not synced yet to two files, which are overwritten in turn, and synced
+// only by the next process. It has a goroutine of its own, because nothing interrupts a write to a stalled disk.
 type tail struct {
 	store *Store
 	wake  chan struct{} // has room for one

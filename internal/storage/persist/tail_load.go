@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -16,6 +17,23 @@ import (
 type tailBlock struct {
 	head    head
 	records []byte
+}
+
+// syncTail saves the last writes of a killed process from a power failure during the load, which may take minutes. What
+// fails here fails again when the files are read or written, and is reported then.
+func (l *loader) syncTail() {
+	found := false
+	for _, name := range tailNames {
+		f, err := l.c.FS.OpenFile(filepath.Join(l.c.Dir, name), os.O_RDWR)
+		if err == nil {
+			found = true
+			f.Sync()
+			f.Close()
+		}
+	}
+	if found {
+		l.c.FS.SyncDir(l.c.Dir)
+	}
 }
 
 // loadTail applies what continues the log without a gap, and makes it the block with which Start goes on.
@@ -50,7 +68,7 @@ func (l *loader) loadTail() error {
 	return nil
 }
 
-// readTail returns the blocks that end after the log. The file is never synced, so a bad block is its end.
+// readTail returns the blocks that end after the log. The file is not synced as it is written, so a bad block is its end.
 func (l *loader) readTail(path string) (blocks []tailBlock, err error) {
 	f, torn, err := l.openFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
