@@ -45,8 +45,17 @@ func (t *Tier) Backs() bool { return t.c.Owner != nil }
 
 var errQueueFull = errors.New("the queue of the remote tier is full (MaxQueuedBytes, ZombieQueueMaxSize)")
 
-// CheckWrite refuses a write that the queue of a backing tier should not take, since that drops nothing.
+// CheckWrite refuses a write that the queue of a backing tier should not take, since that drops nothing. The write of
+// a follower goes into the primary's queue, whatever its own has left from an earlier term.
 func (t *Tier) CheckWrite(op cache.Op, key string) error {
+	err := t.checkQueue(op, key)
+	if err != nil && t.c.Owner.Term() == nil {
+		return nil
+	}
+	return err
+}
+
+func (t *Tier) checkQueue(op cache.Op, key string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k, many := floorOf(&cache.Change{Op: op, Element: cache.Element{Key: key}})
