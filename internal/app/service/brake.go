@@ -13,6 +13,8 @@ import (
 // that allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
 // happens early, because the runtime measures wall time. A brake has them wait for the cycle instead.
 type brake struct {
+	relieve func() // frees what needs no collection
+
 	mu      sync.Mutex // guards the fields below
 	samples []metrics.Sample
 	began   collectorState // the first that was read since a cycle has ended
@@ -35,6 +37,7 @@ const (
 
 func (b *brake) wait(tiedUp func() bool) {
 	for began := time.Now(); time.Since(began) < b.read(tiedUp()); {
+		b.relieve()
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -46,6 +46,7 @@ func (k *heapKeeper) afterCollection() {
 	default:
 	}
 	h, limit := k.readHeap(), k.node.MaxMemory()
+	trimEarly(limit)
 	runtimeLimit.fit(h)
 	measured := overheadOf(h, account{limit: limit, soft: runtimeLimit.planned(limit), dataPart: k.heap.DataPart(limit),
 		known: k.heap.Used() + k.heap.Withheld() + k.heap.Reserved(), stranded: k.moving.immovable.Load(),
@@ -66,7 +67,6 @@ func (k *heapKeeper) run() {
 		case <-k.node.Done():
 			return
 		case h := <-k.collected:
-			k.trimEarly()
 			k.moving.closeGaps(h, k.node.MaxMemory())
 			quiet = false
 		case <-tick.C:
@@ -80,10 +80,9 @@ func (k *heapKeeper) run() {
 	}
 }
 
-// trimEarly does not wait for the tick if the process nears its limit. A takeover, for example, maps new code within
-// a fraction of a second.
-func (k *heapKeeper) trimEarly() {
-	limit := k.node.MaxMemory()
+// trimEarly follows each collection and each wait for one. The tick is too slow if the process nears its limit: the
+// program's file may fill the whole reserve within a second, and a heap that outruns the collector needs that too.
+func trimEarly(limit int64) {
 	if resident, _ := residentBytes(); limit > 0 && resident > limit-limit/tightPart {
 		trimProgramUnder(limit)
 	}

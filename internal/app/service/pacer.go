@@ -26,6 +26,7 @@ type pacer struct {
 // paceHeap precedes the opening of a node, whose end sets opened.
 func paceHeap(heap *node.Heap, limit int64) *pacer {
 	p := &pacer{limit: limit, moving: &defragmenter{heap: heap}}
+	p.brake.relieve = func() { trimEarly(limit) }
 	heap.Pace, heap.Prepare, heap.Compact = p.pace, collectBefore, p.moving.compact
 	heap.Brake = func() { p.brake.wait(func() bool { return false }) } // a defragmentation may be waiting for the caller
 	trimProgramUnder(limit)
@@ -49,6 +50,7 @@ func (p *pacer) keepHeap() {
 	}
 	p.cycles = cycles[0].Value.Uint64()
 	h := p.readHeap()
+	trimEarly(p.limit)
 	room := runtimeLimit.fit(h)
 	if room < p.limit/tightPart {
 		p.moving.closeGaps(h, p.limit)
