@@ -372,15 +372,18 @@ func (d *database) contents() map[string]string {
 		}
 		a := e.Attr()
 		all[e.Key()] = fmt.Sprint(e.Stamp(), " ends ", store.LifeEnd(&cache.Element{Attr: a, Stamp: e.Stamp()}), " from ", a.LifeFrom,
-			" idle ", max(a.MaxIdle, 0), " tags ", a.Tags, " size ", e.Size(), ": ")
+			" idle ", max(a.MaxIdle, 0), " tags ", a.Tags, " size ")
 		if e.Form() == cache.FormCollection {
 			kinds[e.Key()] = e.Kind()
 		} else {
-			all[e.Key()] += describeText(e.Bytes())
+			all[e.Key()] += fmt.Sprint(e.Size(), ": ", describeText(e.Bytes()))
 		}
 	}, func() error { return nil })
 	for key, kind := range kinds {
-		d.table.View(0, key, kind, func(c *collection.Collection) { all[key] += describeMembers(c) })
+		d.table.View(0, key, kind, func(c *collection.Collection) {
+			size := c.Edit().ResultSize() // without the tombstones of a merge, which no snapshot has
+			all[key] += fmt.Sprint(size, ": ", describeMembers(c))
+		})
 	}
 	return all
 }
