@@ -81,6 +81,7 @@ func (v *views) heartbeat(to *member) (h view.Heartbeat) {
 	}
 	if v.runsRules() {
 		h.Position, _ = v.log.Position()
+		h.CannotVote = v.out.CannotVote // a light host needs it to tell what the cluster survives
 	}
 	h.Stopping = v.stopping
 	h.Identity, h.View = v.identity(v.self), v.View() // a primary runs only the requests of its own epoch

@@ -76,6 +76,9 @@ func (c *cluster) config(n int) (*ccf.Config, error) {
 	case c.p.isLight(n):
 		keys[invitation.Endpoint+"Light"] = "true"
 		keys["jcs.default.cacheattributes.MaxObjects"] = fmt.Sprint(c.p.Set.Bound)
+		if c.p.isSurvival() { // host 1 may be removed
+			return invitedConfig(c.hosts[n].invitedBy, keys)
+		}
 		return invitedConfig(defaultInviters(true), keys)
 	case c.p.isDefault():
 		return invitedConfig(defaultInviters(n > 1), keys)
