@@ -42,10 +42,11 @@ type player struct {
 	*host
 	random *rand.Rand
 
-	onlyShort bool // it writes nothing but short strings
-	noSeries  bool // a Write makes one edit
-	noIdling  bool // no key has an idle time
-	byApply   bool // it computes each value from a read, and writes nothing in place
+	onlyShort  bool // it writes nothing but short strings
+	noSeries   bool // a Write makes one edit
+	noIdling   bool // no key has an idle time
+	noRollback bool // every transaction of play commits
+	byApply    bool // it computes each value from a read, and writes nothing in place
 
 	inTx, named bool
 	d           *database // of the present write, as are the next two
@@ -71,7 +72,7 @@ func (p *player) play(most int) {
 			p.write()
 			continue
 		}
-		p.transact(!p.oneIn(4), func() { p.writeSome(12) })
+		p.transact(!p.oneIn(4) || p.noRollback, func() { p.writeSome(12) })
 	}
 }
 

@@ -23,6 +23,10 @@ func TestInPlaceAsApply(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](10, 2000), func(seed uint64) {
 		inPlace, byApply := newPlayer(t, seed, setup{}), newPlayer(t, seed, setup{})
 		inPlace.noSeries, byApply.noSeries, byApply.byApply = true, true, true
+		// Whether a write that is undone counts as an access depends on the form of its undo.
+		idles := seed%2 == 0
+		inPlace.noIdling, byApply.noIdling = !idles, !idles
+		inPlace.noRollback, byApply.noRollback = idles, idles
 		for range 20 {
 			inPlace.play(8)
 			byApply.play(8)
