@@ -118,7 +118,8 @@ func (w *Writer) TooLong(size int, what string) error {
 	if w.Most == nil {
 		return Short(0, text, what, w.Limit>>20).Refusal
 	}
-	return Short(ReplyCopies*size, text, what, size>>20) // the present bound says nothing: a reservation would raise it
+	passed := max(size, w.LimitFor(math.MaxInt)) // the present bound alone may be far below what a reservation allows
+	return Short(ReplyCopies*size, text, what, passed>>20)
 }
 
 // bulkFraming is at least what a string takes besides its bytes.
