@@ -70,10 +70,11 @@ func (s *survivalRun) addSite() *site {
 
 func (s *survivalRun) invite(h *site) {
 	var inviters []string
-	for _, o := range s.where(func(o *site) bool { return !o.left && o != h }) {
+	light := s.p.isLight(h.number) // it would link with another light host whose address it is given
+	for _, o := range s.where(func(o *site) bool { return !o.left && o != h && !(light && s.p.isLight(o.number)) }) {
 		inviters = append(inviters, netip.AddrPortFrom(s.hosts[o.number].addr, invitation.DefaultPort).String())
 	}
-	if s.p.Set.Named {
+	if s.p.Set.Named && !light {
 		inviters = []string{fmt.Sprint(peersName, ":", invitation.DefaultPort)}
 	}
 	s.hosts[h.number].invitedBy = inviters
