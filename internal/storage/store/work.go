@@ -120,11 +120,16 @@ func (b *Budget) UtmostRoom(owner uint64) int64 {
 // Reserved returns the sum of all reservations. It takes no lock.
 func (b *Budget) Reserved() int64 { return b.work.total.Load() }
 
-// MostWork returns the largest sum of reservations. They leave a third of the keys that may be evicted.
-func (b *Budget) MostWork() int64 {
+// MostWork returns the largest sum of reservations.
+func (b *Budget) MostWork() int64 { return b.workAfterEvicting(b.Evictable()) }
+
+func (b *Budget) workAfterEvicting(bytes int64) int64 {
 	bound := b.Bound()
-	return b.Unused() + max(bound/utmostPart, bound/standingPart+b.Evictable()/3*2)
+	return b.Unused() + max(bound/utmostPart, bound/standingPart+bytes)
 }
+
+// sparing returns what is evicted of some bytes for memory that a command may do without: a guess, or a margin.
+func sparing(evictable int64) int64 { return evictable / 3 * 2 }
 
 // NextClaim returns the Results to reserve for a command that has lacked some bytes. What it needs in all shows only
 // when it runs, so the steps double until they are a notable part of the keys.
@@ -134,7 +139,7 @@ func (b *Budget) NextClaim(owner uint64, needed int64) int64 {
 	claimable := b.Claimable(owner)
 	buffers := b.Reserved() - claimable
 	next := max(claimable+min(claimable, b.Bound()/stepPart), b.Bound()/standingPart-buffers)
-	return max(needed, min(next, b.MostWork()-buffers, b.Unused()+b.Bound()/guessedPart))
+	return max(needed, min(next, b.workAfterEvicting(sparing(b.Evictable()))-buffers, b.Unused()+b.Bound()/guessedPart))
 }
 
 // Reserve replaces the reservation of an owner, or with no work ends it. It evicts nothing: Clear does.
@@ -186,11 +191,15 @@ func (b *Budget) clearanceFor(w Work) int64 {
 	if needed == 0 {
 		return 0
 	}
-	most := b.Unused() + b.evictableHere()/3*2
-	if needed > most { // the few keys with a TTL may be all sessions
+	unused, evictable := b.Unused(), b.evictableHere()
+	wanted := needed + min(beyond, standing, workMargin)
+	switch most := unused + sparing(evictable); {
+	case needed <= most:
+		return min(wanted, most)
+	case evictable == 0, w.Total() <= b.workAfterEvicting(0): // the few keys with a TTL may be all sessions
 		return 0
 	}
-	return min(needed+min(beyond, standing, workMargin), most)
+	return min(wanted, unused+evictable)
 }
 
 // evictableHere is Evictable without what only a Primary evicts.
@@ -216,7 +225,7 @@ func (b *Budget) evictForWork() {
 		now := b.now()
 		more = b.evictOne(now, caches) || b.evictOne(now, sessions)
 		if !more {
-			b.work.cleared.Store(0)
+			b.work.cleared.Store(min(b.work.cleared.Load(), b.Unused())) // what is free stays promised
 		}
 	}
 }

@@ -61,6 +61,24 @@ func TestReservationSparesTheFewKeysWithATTL(t *testing.T) {
 	}
 }
 
+func TestKnownWorkMayEvictWhatAGuessSpares(t *testing.T) {
+	now := int64(base)
+	b, _ := fullBudget(t, &now, 30)
+	const work = workLimit / 3
+	b.Reserve(1, Work{Results: workLimit / 4})
+	if next := b.NextClaim(1, 1); next >= work {
+		t.Errorf("a guess takes %d bytes", next)
+	}
+	if !b.Reserve(1, Work{Buffers: work}) {
+		t.Fatal("refused")
+	}
+	for b.Clear(t.Context()) {
+	}
+	if free, want := b.Unused(), int64(work-workLimit/standingPart); free < want {
+		t.Errorf("%d bytes are free, want %d", free, want)
+	}
+}
+
 func TestReservationsAddUpAndExpire(t *testing.T) {
 	now := int64(base)
 	b, _ := fullBudget(t, &now, 100)
