@@ -24,10 +24,10 @@ const (
 	dataReserve  = 18 << 20 // is taken from that
 	smallReserve = 32 << 20 // what a small limit needs beside data
 
-	// The soft limit of Go's runtime leaves the larger of these to the program's file, to socket buffers, and to
-	// what is allocated during a collection.
+	// The soft limit of Go's runtime leaves the larger of these to socket buffers, to what is allocated during a
+	// collection, and to the program's file, of which a busy node maps up to 15 MiB again within milliseconds.
 	softPercent  = 96
-	softReserve  = 16 << 20
+	softReserve  = 20 << 20
 	leastReserve = 10 << 20 // takes its place under a small limit
 
 	// cappedPercent is the soft limit near a resource limit, which ends a process that reaches it for a moment.
@@ -155,7 +155,7 @@ func (all memoryBounds) softLimit(limit int64) int64 {
 		return min(limit, max(all.mappable(), ccf.MinMemory)) / 100 * cappedPercent
 	}
 	limit = all.guarded(limit)
-	reserve := min(max(limit/8, leastReserve), softReserve)
+	reserve := min(max(limit/6, leastReserve), softReserve)
 	return max(min(limit/100*softPercent, limit-reserve), min(limit, ccf.MinMemory)/100*cappedPercent)
 }
 

@@ -86,7 +86,7 @@ func FuzzMemorySizes(f *testing.F) {
 
 func TestSoftLimit(t *testing.T) {
 	capped := memoryBounds{ram, {Bytes: 1000 * mib, Reserved: 100 * mib}}
-	for limit, want := range map[int64]int64{0: math.MaxInt64, 80 * mib: 70 * mib, 128 * mib: 112 * mib, 400 * mib: 384 * mib, 1000 * mib: 765 * mib} {
+	for limit, want := range map[int64]int64{0: math.MaxInt64, 72 * mib: 60 * mib, 128 * mib: 108 * mib, 400 * mib: 380 * mib, 1000 * mib: 765 * mib} {
 		if got := capped.softLimit(limit); got != want {
 			t.Errorf("of %d: %d, want %d", limit, got, want)
 		}

@@ -16,7 +16,7 @@ import (
 // the page cache. A failure of any call here costs only memory.
 
 const (
-	programBytes = 8 << 20 // more than a busy node uses
+	programBytes = 8 << 20 // about what a node uses under a steady load
 	stripeBytes  = 16 << 10
 )
 
