@@ -143,5 +143,6 @@ type Copy interface {
 type Files interface {
 	Mark(mark []byte)
 	WriteOut()
+	WriteOutShort() (done bool)
 	Sync(context.Context) error
 }

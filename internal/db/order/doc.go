@@ -130,7 +130,8 @@
 //
 // # Large writes and full hosts
 //
-//   - A copy gets a second for each 16 MiB of a write, up to 20 s, before writes go on without it.
+//   - A copy gets a second for each 16 MiB of a write, up to 20 s, before writes go on without it. It reads no
+//     heartbeat while it applies one write to its memory, so that part has to take less than Config.Silence.
 //   - While a new host is sent one large key, the writes of that time must fit the log and a quarter of the free
 //     room, or its copy begins again.
 //   - A host that joins or returns must have room for the data, less an eighth of the keys with a TTL.

@@ -32,7 +32,8 @@ type following struct {
 	subscription *replica.Subscription // nil without one
 	id           uint64
 	link         Link
-	busy         int // goroutines that are changing the copy
+	busy         int       // goroutines that are changing the copy
+	unwritten    *progress // what is in memory, while a goroutine waits for the files; see awaitFiles
 
 	whole     bool // the copy is the primary's log up to applied
 	applied   uint64
@@ -48,6 +49,12 @@ type following struct {
 	endFilled  context.CancelFunc // nil unless it is under way
 	gaps       uint64             // changes whenever marks may have been skipped
 	retryAt    time.Time          // after a refusal
+}
+
+// progress is how far a subscription has come.
+type progress struct {
+	index   uint64
+	awaited []cache.NodeID
 }
 
 func (f *following) review() {
@@ -80,7 +87,7 @@ func (f *following) unsubscribe() {
 		f.sendSubscribe(subscribe{})
 		f.syncs.reset()
 	}
-	f.subscription, f.link, f.whole = nil, nil, false
+	f.subscription, f.link, f.whole, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
 	for _, m := range f.roster.members {
 		m.tick = Tick{}
@@ -96,11 +103,12 @@ func (f *following) ReceiveLog(l Link, frame string) error {
 		return nil
 	}
 	f.busy++
+	written := f.unwritten == nil
 	f.mu.Unlock()
 	began, index := time.Now(), f.log.Index()
 	err := s.Receive(frame)
-	if f.host.Files != nil && s.Whole() && f.log.Index() != index {
-		f.host.Files.WriteOut()
+	if written && f.host.Files != nil && s.Whole() && f.log.Index() != index {
+		written = f.host.Files.WriteOutShort()
 	}
 
 	var then callbacks
@@ -127,21 +135,58 @@ func (f *following) ReceiveLog(l Link, frame string) error {
 		f.changeCopy(func() error { f.clearCopy(); return nil })
 	case s != f.subscription:
 		f.wake()
+	case s.Whole() && written:
+		f.noteApplied(progress{f.log.Index(), s.Awaited()}, &then)
 	case s.Whole():
-		f.noteApplied(&then)
+		f.awaitFiles(&progress{f.log.Index(), s.Awaited()})
 	default:
 		f.transferred.Add(1)
 	}
 	return nil
 }
 
-func (f *following) noteApplied(then *callbacks) {
+// awaitFiles leaves the wait for a long write to a goroutine, because the link has to read heartbeats meanwhile. The
+// frames that follow join that wait.
+func (f *following) awaitFiles(p *progress) {
+	waits := f.unwritten != nil
+	f.unwritten = p
+	if waits || f.closed {
+		return
+	}
+	s := f.subscription
+	f.busy++
+	f.tasks.Go(func() {
+		for next := p; next != nil; {
+			f.host.Files.WriteOut()
+			next = f.noteWritten(s, next)
+		}
+	})
+}
+
+// noteWritten returns what has been applied since, or nil if the wait is over.
+func (f *following) noteWritten(s *replica.Subscription, p *progress) (next *progress) {
+	var then callbacks
+	f.mu.Lock()
+	defer f.unlock(&then)
+	if s == f.subscription {
+		f.noteApplied(*p, &then)
+		if f.unwritten != p {
+			return f.unwritten
+		}
+		f.unwritten = nil
+	}
+	f.busy--
+	f.wake()
+	return nil
+}
+
+func (f *following) noteApplied(p progress, then *callbacks) {
 	first := !f.whole
-	f.whole, f.applied, f.appliedIn = true, f.log.Index(), f.epoch.First
+	f.whole, f.applied, f.appliedIn = true, p.index, f.epoch.First
 	if first {
 		f.becomeWhole()
 	}
-	f.awaited = f.subscription.Awaited()
+	f.awaited = p.awaited
 	f.syncs.begin()
 	f.commitByPeers(then)
 	f.acknowledge(first, then)

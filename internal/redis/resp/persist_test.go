@@ -272,6 +272,38 @@ func TestAnsweredWriteOutlastsKillOfAll(t *testing.T) {
 	})
 }
 
+func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		const size = 48 << 20
+		const perMegabyte, writesPerMegabyte = 64 * time.Millisecond, 16
+		primary := c.AwaitPrimary()
+		follower := 3 - primary
+		long, short := c.Client(follower), c.Client(follower)
+		short.Run("SET before 1")
+		c.Disks[follower].SetWriteDelay(perMegabyte / writesPerMegabyte)
+		var behind sync.WaitGroup
+		behind.Go(func() {
+			time.Sleep(time.Second)
+			short.Run("SET behind 1")
+		})
+		began := time.Now()
+		long.Expect("OK", "SET", "long", strings.Repeat("x", size))
+		if took := time.Since(began); took < size>>20*perMegabyte {
+			t.Errorf("the write is answered after %v, before the disk can have it", took)
+		}
+		behind.Wait()
+		if logged := c.Nodes[primary].Log(); strings.Contains(logged, "writes go on without") {
+			t.Error(logged)
+		}
+		c.Kill(1)
+		c.Kill(2)
+		c.Disks[follower].SetWriteDelay(0)
+		c.Boot(1, 2)
+		c.Client(2).Expect(fmt.Sprint("#", size), "STRLEN", "long")
+		c.Client(2).Expect("1", "GET", "behind")
+	})
+}
+
 func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
 	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("RPUSH jobs a", "SADD set a b")

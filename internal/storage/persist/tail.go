@@ -14,6 +14,8 @@ import (
 const (
 	// tailPatience is how long WriteOut waits for one write, or for each megabyte of a long one.
 	tailPatience = 250 * time.Millisecond
+	// shortStrides is the megabytes up to which a write is short.
+	shortStrides = 4
 	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
 	tailProbation = 10 * time.Second
 	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
@@ -36,6 +38,7 @@ type tail struct {
 	stopped   bool
 	wanted    uint64    // events that WriteOut has been called for
 	handled   uint64    // events that have been written, or given up
+	strides   int       // megabytes of the present write so far
 	stalled   bool      // WriteOut does not wait
 	stalledAt time.Time // of the end of the last slow write
 	resumeAt  time.Time // stalled holds at least until then
@@ -57,19 +60,28 @@ type tailFile struct {
 
 // WriteOut returns when all whole transactions so far outlast the process, though not yet a power failure. It
 // waits for neither a sync nor an open transaction, and gives up on a disk that stalls or fails.
-func (s *Store) WriteOut() {
+func (s *Store) WriteOut() { s.writeOut(math.MaxInt) }
+
+// WriteOutShort is WriteOut for a caller with other duties. It returns false as soon as the write turns out to be long.
+func (s *Store) WriteOutShort() (done bool) { return s.writeOut(shortStrides) }
+
+func (s *Store) writeOut(mostStrides int) (done bool) {
 	events := s.queue.unsyncedEvents()
 	t := &s.tail
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.handled >= events {
-		return
+		return true
 	}
 	t.wanted = max(t.wanted, events)
 	sleep.Wake(t.wake)
 	for t.handled < events && !t.stalled {
+		if t.strides > mostStrides {
+			return false
+		}
 		t.changed.Wait()
 	}
+	return true
 }
 
 func (t *tail) run() {
@@ -97,11 +109,15 @@ func (t *tail) run() {
 	}
 }
 
-func (t *tail) extendPatience() {
+func (t *tail) noteStride() {
 	inTime := t.watchdog.Stop()
 	if inTime {
 		t.watchdog.Reset(tailPatience)
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.strides++
+	t.changed.Broadcast()
 }
 
 func (t *tail) stall() {
@@ -114,7 +130,7 @@ func (t *tail) stall() {
 func (t *tail) finishRound(events uint64, wrote, inTime bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.handled = max(t.handled, events)
+	t.handled, t.strides = max(t.handled, events), 0
 	switch {
 	case !inTime:
 		if time.Since(t.stalledAt) < tailProbation {
@@ -160,7 +176,7 @@ func (t *tail) append(x *excerpt) (err error) {
 		if err != nil {
 			return err
 		}
-		f.advanced = t.extendPatience
+		f.advanced = t.noteStride
 	}
 
 	if f.events <= x.synced {

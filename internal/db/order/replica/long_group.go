@@ -20,6 +20,8 @@ func (b *undecoded) add(head, value string) {
 	b.chunks[last] = append(append(b.chunks[last], head...), value...)
 }
 
+func (b *undecoded) isEmpty() bool { return len(b.chunks) == 0 }
+
 // next removes the oldest records, and returns "" after the last.
 func (b *undecoded) next() (records string) {
 	if len(b.chunks) == 0 {

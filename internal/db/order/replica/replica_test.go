@@ -238,6 +238,37 @@ func TestLongGroupIsAppliedWholeAndInOrder(t *testing.T) {
 	}
 }
 
+func TestPartsAtTheEndOfALongGroupAreNotCopied(t *testing.T) {
+	a, b := newStore(7, 0), newStore(8, 0)
+	a.mark(BeginMark)
+	for i := range maxStaged - 1 {
+		a.write("k", fmt.Sprint(i, " "))
+	}
+	for _, size := range []int{MaxLent, MaxLent, 1, MaxLent} {
+		a.write("k", strings.Repeat(fmt.Sprint(len(a.values["k"])%10), size))
+	}
+	a.mark(EndMark)
+	feed, err := a.log.Resume(1, b.position())
+	subscription := b.log.Subscribe(1, epoch, b)
+	sendUpTo := func(index uint64) {
+		for more := true; more && err == nil; {
+			more, err = feed.Next(index, 0, func(head, body []byte) {
+				if err := subscription.Receive(string(head) + string(body)); err != nil {
+					t.Fatal(err)
+				}
+			})
+		}
+	}
+	sendUpTo(maxStaged + 2)
+	if !subscription.undecoded.isEmpty() {
+		t.Error("a part is copied")
+	}
+	sendUpTo(a.position().Index)
+	if err != nil || !maps.Equal(a.values, b.values) {
+		t.Errorf("the values differ: %v", err)
+	}
+}
+
 // echoed returns a primary with two values of a request among others, and the frames for the origin of that.
 func echoed(t testing.TB, request string) (primary *store, frames []string) {
 	primary = newStore(7, 0)

@@ -246,7 +246,8 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string) (err er
 			s.target.Compare(strings.Clone(mark))
 		}
 	}
-	if len(s.staged) < maxStaged {
+	isPart := len(c.Element.Value.Bytes) >= MaxLent // it outlasts its frame, so a copy would only cost
+	if len(s.staged) < maxStaged || (isPart && s.undecoded.isEmpty()) {
 		s.stage(c, region, head)
 	} else {
 		s.undecoded.add(head, c.Element.Value.Bytes)
