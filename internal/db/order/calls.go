@@ -324,6 +324,11 @@ func (cs *calls) endAttempt(c *Call) {
 // deliverAnswered delivers each reply once its changes have been applied here.
 func (cs *calls) deliverAnswered(then *callbacks) {
 	f := cs.following
+	if cs.isRemoved() { // no log follows, and the primary waits for this member no longer
+		cs.abandonBarriers(then)
+		cs.deliverAll(then)
+		return
+	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
 		if (c.position > 0 || c.service == barrier) && (!f.whole || cs.syncs.deliverable() < c.position) {
 			return false
@@ -373,6 +378,11 @@ func (cs *calls) orphan(c *Call) {
 	cs.orphans = append(cs.orphans, c)
 }
 
+// removedPause delays the refusal of a call on a removed host, so that no caller repeats it in a tight loop.
+const removedPause = 100 * time.Millisecond
+
+var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", cache.ErrLoading)
+
 func (cs *calls) review(now time.Time, then *callbacks) {
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
@@ -381,10 +391,14 @@ func (cs *calls) review(now time.Time, then *callbacks) {
 	cs.abandonBarriers(then)
 	cs.deliverAnswered(then)
 	cs.sendWaiting(now)
+	patience, why := maxVacancy, errNoPrimary
+	if cs.isRemoved() {
+		patience, why = removedPause, errRemoved
+	}
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
-		overdue := now.Sub(c.since) > maxVacancy
+		overdue := now.Sub(c.since) > patience
 		if overdue {
-			cs.finish(c, nil, errNoPrimary, then)
+			cs.finish(c, nil, why, then)
 		}
 		return overdue
 	})
@@ -404,7 +418,8 @@ const maxOvertaken = 64 << 10
 
 // abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
 func (cs *calls) abandonBarriers(then *callbacks) {
-	if cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && cs.runsRules()) {
+	follows := cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && cs.runsRules())
+	if follows && !cs.isRemoved() {
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {

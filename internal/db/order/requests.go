@@ -215,7 +215,7 @@ type job struct {
 	resume    *Request // see Postpone
 	call      func()   // see PostponeFor
 	withdraw  requestKey
-	abandon   Link // it has ended, and its parked requests with it
+	abandon   Link // it has ended, or its host is removed, so its parked requests end
 	endOfTerm bool // all parked requests go to the next primary
 	tick      bool // see ticks.renew
 }

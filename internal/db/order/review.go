@@ -197,6 +197,9 @@ func (o *Order) adopt(next *view.View) {
 	o.removed.Store(next.HasRemoved(o.self))
 	for _, m := range o.roster.members {
 		o.passRole(m)
+		if m.link != nil && next.HasRemoved(m.host) && !was.HasRemoved(m.host) {
+			o.executor.queue.push(job{abandon: m.link})
+		}
 	}
 	o.views.logView(was, next)
 }

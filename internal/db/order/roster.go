@@ -178,11 +178,11 @@ func (r *roster) mayRelay() bool {
 func (r *roster) choosePrimary() {
 	v := r.View()
 	next := r.find(func(m *member) bool { return m.link != nil && m.process == v.Epoch().Process })
-	if v.HasRemoved(r.self) {
-		next = nil
-	}
 	if was := r.primary; was != next && was != nil && was.link != nil {
 		r.calls.orphanAll(was)
+	}
+	if v.HasRemoved(r.self) { // the primary still answers, or sends back, what it has been sent
+		next = nil
 	}
 	r.primary = next
 	r.parksReads.Store(next != nil && next.state.ParksReads)

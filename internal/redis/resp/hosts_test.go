@@ -4,9 +4,11 @@ package resp_test
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,6 +51,35 @@ func TestWitnessHoldsNothing(t *testing.T) {
 			t.Errorf("the copies beside a witness: %+v, %v", v, err)
 		}
 	})
+}
+
+func TestRemovedHostTakesNoJobWithIt(t *testing.T) {
+	for _, delay := range []time.Duration{0, 2, 5, 10, 15, 20, 30, 40, 60, 500} {
+		cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+			primary, leaver := c.AwaitPrimary(), c.Followers()[0]
+			c.Delay(primary, leaver, 10*time.Millisecond)
+			worker, producer := c.Client(leaver), c.Client(primary)
+			worker.Send("BRPOP", "jobs", "0")
+			time.Sleep(time.Second)
+			var pushing sync.WaitGroup
+			pushing.Go(func() {
+				time.Sleep(delay * time.Millisecond)
+				producer.Run("LPUSH jobs mail")
+			})
+			began := time.Now()
+			if _, err := c.Nodes[primary].RemoveHost(c.T.Context(), fmt.Sprint("h", leaver)); err != nil {
+				t.Fatal(err)
+			}
+			reply, err := worker.TryReceive()
+			pushing.Wait()
+			left := producer.Do("LLEN", "jobs")
+			taken := reply == "[jobs mail]" && left == "#0" && delay < 500
+			refused := strings.HasPrefix(reply, "-LOADING") && left == "#1"
+			if took := time.Since(began); (!taken && !refused) || took > 5*time.Second {
+				t.Errorf("a push after %d ms: the worker has %q, %v after %v, and %s jobs are left", delay, reply, err, took, left)
+			}
+		})
+	}
 }
 
 func TestHostIsMissingUntilRemoved(t *testing.T) {
