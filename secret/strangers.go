@@ -80,6 +80,13 @@ func (s *Strangers) forgetLocked() {
 	delete(s.list, oldest)
 }
 
+// Forget takes a party off the list, because it has been accepted since.
+func (s *Strangers) Forget(addr netip.Addr) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.list, addr.Unmap())
+}
+
 // List returns the recently refused parties, by address.
 func (s *Strangers) List(now time.Time) (out []cache.Stranger) {
 	s.mu.Lock()

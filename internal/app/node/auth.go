@@ -187,6 +187,16 @@ func (s *authenticator) refuseLink(addr netip.Addr, why error) {
 	}
 }
 
+// accept ends the reports about a peer whose secret or certificate has been corrected.
+func (s *authenticator) accept(l *mesh.Link) {
+	for _, text := range append(l.Addrs(), l.RemoteAddr().String()) {
+		addr, err := netip.ParseAddrPort(text)
+		if err == nil {
+			s.strangers.Forget(addr.Addr())
+		}
+	}
+}
+
 // optional reports whether the endpoint authenticates, but also links with nodes that do not.
 func (s *authenticator) optional() bool { return s.guard != nil && s.e.c.AllowUnauthenticatedPeers }
 

@@ -92,6 +92,24 @@ func TestStrangerLeavesRunningNodeReady(t *testing.T) {
 	})
 }
 
+func TestStrangerIsForgottenOnceItLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newServices(t)
+		file := regionLines("Mode=replicate")
+		ours := file + c.secretLine()
+		n := c.run("1/web", ours)
+		c.run("2/web", file+c.secretLine())
+		c.run("3/web", file+c.secretLine())
+		time.Sleep(5 * time.Second)
+		c.nodes["2/web"].Close()
+		c.run("2/web", ours)
+		time.Sleep(2 * time.Second)
+		if got := strangers(n); strings.Contains(got, "10.0.0.2") || !strings.Contains(got, "10.0.0.3") {
+			t.Errorf("refused: %q", got)
+		}
+	})
+}
+
 func TestOtherClusterHoldsNoNodeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

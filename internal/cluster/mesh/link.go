@@ -301,6 +301,9 @@ func (l *Link) Addrs() []string { return l.peerHello.dialable(l.dialable()) }
 // LocalAddr returns the address of this node's end.
 func (l *Link) LocalAddr() net.Addr { return l.conn.LocalAddr() }
 
+// RemoteAddr returns the other end of the connection.
+func (l *Link) RemoteAddr() net.Addr { return l.conn.RemoteAddr() }
+
 // HasSmallerID reports whether this end has the smaller id, which breaks ties.
 func (l *Link) HasSmallerID() bool { return l.own.ID < l.peerHello.ID }
 
