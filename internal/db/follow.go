@@ -187,6 +187,9 @@ func (d *DB) Reset() {
 	d.watchers.Doubt()
 }
 
+// BeginImport precedes the first record of a refill. A watcher that has come since Reset has missed the writes since then.
+func (d *DB) BeginImport() { d.watchers.Doubt() }
+
 // Import stores a record of a refill. The files get nothing.
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {
 	if d.tiered.Load() && (kind == journal.Stored || (kind == journal.Effect && c.Replaced.IsZero())) { // not between the parts of a collection

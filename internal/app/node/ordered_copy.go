@@ -171,6 +171,12 @@ func (c orderedCopy) Clear() {
 	c.n.resetOrderedTime()
 }
 
+func (c orderedCopy) BeginRefill() {
+	for _, m := range c.orderedRegions() {
+		m.db.BeginImport()
+	}
+}
+
 func (c orderedCopy) Filled(ctx context.Context) {
 	for _, m := range c.orderedRegions() {
 		m.db.EndImport()

@@ -310,6 +310,8 @@ func (f *following) clearCopy() {
 // target is the replica.Target of the subscription.
 type target struct{ *following }
 
+func (t target) BeginRefill() { t.host.Copy.BeginRefill() }
+
 func (t target) Restore(kind byte, c *cache.Change) error { return t.host.Copy.Restore(kind, c) }
 
 func (t target) Apply(changes []replica.Change, more func() []replica.Change, endMark string) error {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -162,6 +164,50 @@ func TestNotificationsWithoutACopy(t *testing.T) {
 		c.AwaitReady(2)
 		one.Run("SET k new")
 		expectReplies(two, "[message __keyspace@0__:k set]")
+	})
+}
+
+// The second subscription comes after the copy is cleared, but before the primary has fixed where its log begins.
+func TestSubscriberMissesNothingBeforeARefill(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		one := c.Client(1)
+		one.Run("CONFIG SET notify-keyspace-events EA", "SET k v")
+		c.Stop(2)
+		c.Reinstall(2)
+		c.Delay(2, 1, 50*time.Millisecond)
+		c.Start(2)
+		var sent atomic.Int64
+		var done atomic.Bool
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		defer done.Store(true)
+		writing.Go(func() {
+			for !done.Load() {
+				time.Sleep(10 * time.Millisecond)
+				one.Run(fmt.Sprint("SET ", sent.Add(1), " v PX 300"))
+			}
+		})
+		subscriptions := 0
+		for sinceReady := 0; sinceReady < 3; subscriptions++ {
+			two := c.Client(2)
+			two.Send("SUBSCRIBE", "__keyevent@0__:set")
+			reply, err := two.TryReceive()
+			last := sent.Load()
+			for ; err == nil && sinceReady < 3; reply, err = two.TryReceive() {
+				var key int64
+				fmt.Sscanf(reply, "[message __keyevent@0__:set %d]", &key)
+				if key > last+1 {
+					t.Fatalf("%s follows number %d", reply, last)
+				}
+				last = max(last, key)
+				if c.Nodes[2].Ready() == nil {
+					sinceReady++
+				}
+			}
+		}
+		if subscriptions < 3 {
+			t.Errorf("%d subscriptions, of which two must have been closed", subscriptions)
+		}
 	})
 }
 

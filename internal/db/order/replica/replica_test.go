@@ -72,6 +72,8 @@ func (s *store) Restore(_ byte, c *cache.Change) error {
 	return nil
 }
 
+func (*store) BeginRefill() {}
+
 func (*store) Compare(string) {}
 
 func (*store) ReadNote(string) (string, uint64, bool) { return "", 0, false }

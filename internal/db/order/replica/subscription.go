@@ -30,6 +30,8 @@ type Target interface {
 	Apply(changes []Change, more func() []Change, endMark string) error
 	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
 	Request(id uint64) string
+	// BeginRefill precedes the records of a refill. The changes up to here come only as its keys.
+	BeginRefill()
 	// Restore stores a record of a refill in place of what its key holds.
 	Restore(kind byte, c *cache.Change) error
 	// Compare is given a CompareMark when all changes before it have been applied.
@@ -171,6 +173,7 @@ func (s *Subscription) start(text string) error {
 	}
 	if first.Refill {
 		s.log.Reset(first.Position, true)
+		s.target.BeginRefill()
 	} else if first.Position.Index != own.Index {
 		return ErrFrame
 	}
