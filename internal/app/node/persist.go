@@ -31,8 +31,8 @@ type persistence struct {
 	unused        bool   // the files have regions that were not restored
 	damaged       bool
 
-	restoresCopy atomic.Bool            // the ordered regions have a position in the log, and the view is not read yet
-	outdated     atomic.Pointer[string] // the warning of SetFilesAside
+	restoresCopy atomic.Bool                 // the ordered regions have a position in the log, and the view is not read yet
+	outdated     atomic.Pointer[diskWarning] // that of SetFilesAside
 }
 
 // The bounds of the queue for the disk, which is a sixteenth of the memory limit.
@@ -74,7 +74,7 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 	dir := p.store.Supersede()
 	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
-	first := p.outdated.CompareAndSwap(nil, &warning)
+	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.fs, path: dir})))
 	if first {
 		m.n.log.Warn(warning)
 	}
@@ -234,7 +234,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		st.Regions = append(st.Regions, m.Name())
 	}
 	if warning := p.outdated.Load(); warning != nil {
-		unrestored(*warning).addTo(st)
+		warning.addTo(st)
 	}
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)
@@ -244,7 +244,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
 				st.Missing = append(st.Missing, member.Name)
 				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name
-				diskWarning{text, cache.Cause{Code: health.DataMissing, Subject: member.Name}}.addTo(st)
+				diskWarning{text: text, cause: cache.Cause{Code: health.DataMissing, Subject: member.Name}}.addTo(st)
 			}
 		}
 	}

@@ -144,17 +144,18 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 
 func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
+	aside := &asideDir{fs: n.fs, path: loaded.AsideDir}
 	if len(loaded.Damage) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
-			loaded.AsideDir, strings.Join(loaded.Damage, "; "))))
+			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).while(aside))
 	}
 	if len(loaded.Unused) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
-			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)))
+			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).while(aside))
 	}
 	if _, real := n.fs.(vfs.OS); real && host.InMemory(n.dataDir()) {
 		text := n.dataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
-		p.warnings = append(p.warnings, diskWarning{text, cache.Cause{Code: health.Volatile, Subject: n.dataDir()}})
+		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.dataDir()}})
 	}
 	for _, warning := range p.warnings {
 		n.log.Warn(warning.text)
@@ -207,22 +208,4 @@ func (n *Node) setFilesAside() {
 		return
 	}
 	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
-}
-
-// A diskWarning is one of the Warnings of cache.PersistenceStatus.
-type diskWarning struct {
-	text  string
-	cause cache.Cause
-}
-
-func unrestored(text string) diskWarning {
-	return diskWarning{text, cache.Cause{Code: health.Unrestored}}
-}
-
-func (w diskWarning) addTo(st *cache.PersistenceStatus) {
-	if st.Causes == nil {
-		st.Causes = map[string]cache.Cause{}
-	}
-	st.Warnings = append(st.Warnings, w.text)
-	st.Causes[w.text] = w.cause
 }

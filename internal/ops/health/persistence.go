@@ -35,7 +35,7 @@ var persistenceConditions = []*Condition{
 		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files set aside", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "Lateral has started without a part of its files",
-		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart",
+		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart at the latest",
 		Find:     warningsCoded(Unrestored),
 	},
 	{

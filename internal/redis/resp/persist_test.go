@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -380,8 +381,28 @@ func TestDamagedFilesAreFilledFromAPeer(t *testing.T) {
 				if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/damaged-") {
 					t.Errorf("the files are %s", files)
 				}
+				time.Sleep(time.Second) // that status has seen the directory by then
+				removeDamaged(c, 1)
+				persistenceOf(c, 1) // begins the check
+				time.Sleep(time.Second)
+				if said := persistenceOf(c, 1).Warnings; len(said) > 0 {
+					t.Errorf("without those files it says %s", said)
+				}
 			})
 		})
+	}
+}
+
+func removeDamaged(c *cluster.Cluster, host int) {
+	disk, dir := c.Disks[host].Mount(), ""
+	for name := range c.Disks[host].Files() {
+		if strings.Contains(name, "/damaged-") {
+			disk.Remove(name)
+			dir = path.Dir(name)
+		}
+	}
+	if err := disk.Remove(dir); err != nil {
+		c.T.Fatal(err)
 	}
 }
 
