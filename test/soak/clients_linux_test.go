@@ -132,12 +132,18 @@ func (s *soak) newClient(h *host, name string) *client {
 // useRedis repeats a request with go-redis.
 func (c *client) useRedis(db int, pause time.Duration, request func(*client, *redis.Client) error) {
 	c.timed = true
-	conn := c.connect(c.host, db)
+	conn, password := c.connect(c.host, db), c.password()
+	reconnect := func() {
+		conn.Close() // a new client dials at once
+		conn, password = c.connect(c.host, db), c.password()
+	}
 	c.repeat(pause, func() error {
+		if password != c.password() { // the guide restarts the applications, and a host's restart ends logins with an old password
+			reconnect()
+		}
 		err := request(c, conn)
 		if err != nil {
-			conn.Close() // a new client dials at once
-			conn = c.connect(c.host, db)
+			reconnect()
 		}
 		return err
 	}, func() { conn.Close() })
