@@ -187,8 +187,8 @@ func (s *authenticator) refuseLink(addr netip.Addr, why error) {
 	}
 }
 
-// accept ends the reports about a peer whose secret or certificate has been corrected.
-func (s *authenticator) accept(l *mesh.Link) {
+// forgetLinked removes the addresses of a linked peer from the list of refused ones.
+func (s *authenticator) forgetLinked(l *mesh.Link) {
 	for _, text := range append(l.Addrs(), l.RemoteAddr().String()) {
 		addr, err := netip.ParseAddrPort(text)
 		if err == nil {

@@ -126,7 +126,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.serveRequests()
 		e.order.Handle(order.Revocations, e.serveRevocation)
 	}
-	e.mesh.On.LinkUp.Add(e.auth.accept)
+	e.mesh.On.LinkUp.Add(e.auth.forgetLinked)
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
 	}
