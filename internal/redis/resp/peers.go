@@ -125,9 +125,9 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 // A peerWait is what the replies of a client wait for, so that its next request may go to any node. That also keeps
 // a publisher from outrunning a link.
 type peerWait struct {
-	receipt   bus.Receipt // of subscriptions, scripts and requests
-	sentAt    time.Time   // of the last of those
-	messages  bus.Receipt
+	receipt   bus.Receipt     // of scripts, requests and the ends of subscriptions
+	sentAt    time.Time       // of the last of those
+	messages  bus.Receipt     // and new subscriptions; only the end of its link ends the wait for a peer
 	held      []*heldMessages // by this node's broker
 	forwarded bool            // messages of the primary's
 	publisher cache.NodeID    // that primary, or 0 if it has not named itself
@@ -141,6 +141,8 @@ func (w *peerWait) note(r bus.Receipt) {
 func (w *peerWait) pending() bool   { return w.forwarded || w.published() || w.receipt != bus.Receipt{} }
 func (w *peerWait) published() bool { return len(w.held) > 0 || w.messages != bus.Receipt{} }
 
+func (w *peerWait) noteSubscription(r bus.Receipt) { w.messages.Add(r) }
+
 func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
 	w.messages.Add(receipt)
 	if held != nil && !slices.Contains(w.held, held) {
@@ -148,7 +150,7 @@ func (w *peerWait) noteMessage(receipt bus.Receipt, held *heldMessages) {
 	}
 }
 
-// receiptTime is how long a silent peer holds up a subscription or a new script, which it still gets afterwards.
+// receiptTime is how long a silent peer holds up UNSUBSCRIBE or a new script, which it still gets afterwards.
 const receiptTime = time.Second
 
 func (w *peerWait) await(c *client) {

@@ -4,6 +4,7 @@ package resp_test
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -127,6 +128,49 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	})
 }
 
+// A host sends no message that it believes no one wants, and so leaves no gap either.
+func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
+	expectMessageOrEnd := func(c *cluster.Cluster, subscriber *respconn.Conn) {
+		c.Client(1).Run("PUBLISH c later")
+		got, err := subscriber.TryReceive()
+		if err == nil && got != "[message c first]" {
+			c.T.Errorf("the subscriber is connected, and gets %s", got)
+		}
+	}
+	t.Run("slow link", func(t *testing.T) {
+		onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
+			c.Delay(2, 1, 1500*time.Millisecond)
+			subscriber := subscriberAt(c, 2)
+			one.Expect("#1", "PUBLISH", "c", "first")
+			expectMessage(subscriber, "first")
+		})
+	})
+	t.Run("cut that the publisher has not noticed", func(t *testing.T) {
+		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+			expectPrimary(c, 1)
+			c.Partition(2, 3)
+			subscriber := subscriberAt(c, 3)
+			c.Client(2).Run("PUBLISH c first")
+			c.Heal()
+			time.Sleep(10 * time.Second)
+			expectMessageOrEnd(c, subscriber)
+		})
+	})
+	t.Run("restart behind a cut", func(t *testing.T) {
+		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+			expectPrimary(c, 1)
+			c.Partition(2, 3)
+			time.Sleep(20 * time.Second)
+			subscriber := subscriberAt(c, 3)
+			c.Client(2).Run("PUBLISH c first")
+			c.Restart(2)
+			c.Heal()
+			time.Sleep(20 * time.Second)
+			expectMessageOrEnd(c, subscriber)
+		})
+	})
+}
+
 // The host has published nothing before, and never links again.
 func TestCutOffHostLosesNoMessageSilently(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
@@ -184,6 +228,27 @@ func TestHostThatDiesBehindACutLosesNoMessageSilently(t *testing.T) {
 		c.Heal()
 		time.Sleep(10 * time.Second)
 		expectDisconnected(subscriber)
+	})
+}
+
+func TestLightHostThatFallsBehindClosesSubscribersOfNotifications(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+		awaitLeases(c)
+		one, subscriber := c.Client(1), c.Client(3)
+		one.Run("CONFIG SET notify-keyspace-events E$")
+		subscriber.Run("SUBSCRIBE __keyevent@0__:set")
+		c.Delay(3, 1, 500*time.Millisecond)
+		const writes = 40_000
+		one.Expect("nil", "EVAL", "for i = 1, ARGV[1] do redis.call('set', i, 1) end", "0", strconv.Itoa(writes))
+		time.Sleep(5 * time.Second)
+		received := 0
+		_, err := subscriber.TryReceive()
+		for ; err == nil && received < writes-1; received++ {
+			_, err = subscriber.TryReceive()
+		}
+		if err != io.EOF {
+			t.Errorf("after %d of %d notifications: %v", received, writes, err)
+		}
 	})
 }
 

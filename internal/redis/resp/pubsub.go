@@ -187,7 +187,7 @@ func (s *subscribers) add(c *client, kind subscriptionKind, name string) {
 		byName[name] = map[*client]bool{}
 	}
 	byName[name][c] = true
-	kind.announce(c, name, len(byName[name]))
+	c.peers.noteSubscription(kind.announce(c, name, len(byName[name])))
 }
 
 func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
@@ -195,7 +195,7 @@ func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
 	defer s.mu.Unlock()
 	byName := s.names[kind]
 	delete(byName[name], c)
-	kind.announce(c, strings.Clone(name), len(byName[name])) // the name may lie in a request
+	c.peers.note(kind.announce(c, strings.Clone(name), len(byName[name]))) // the name may lie in a request
 	if len(byName[name]) == 0 {
 		delete(byName, name)
 	}
@@ -221,14 +221,15 @@ func (s *subscribers) count() (channels, patterns int) {
 }
 
 // announce sends the other nodes a number of subscribers that a client has changed.
-func (kind subscriptionKind) announce(c *client, name string, n int) {
-	c.peers.note(c.server.config.Bus.SetSubscribers(bus.Topic{Kind: bus.Kind(kind), Name: name}, n))
+func (kind subscriptionKind) announce(c *client, name string, n int) bus.Receipt {
+	return c.server.config.Bus.SetSubscribers(bus.Topic{Kind: bus.Kind(kind), Name: name}, n)
 }
 
-// disconnectSubscribers is the only way to let them know that messages of a host may be missing. Notifications and
-// invalidations arise on this node, so their subscribers stay.
+// disconnectSubscribers is the only way to let them know that messages of a host may be missing. Invalidations
+// arise on this node, and so do notifications unless it is light. Their subscribers stay.
 func (s *Server) disconnectSubscribers(host string) {
-	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && !isNotification(name) })
+	light := s.isLight()
+	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && (light || !isNotification(name)) })
 }
 
 // notificationPrefix begins the channels of keyspace notifications.

@@ -78,6 +78,7 @@ func (l *link) receiveAck(in *mesh.Payload) error {
 	}
 	p.encoder.sent -= int(n)
 	p.reviews = 0
+	p.reviewSubscription()
 	l.bus.wake()
 	return nil
 }

@@ -30,13 +30,14 @@ type peer struct {
 	bit   uint64  // in a Receipt; sharing it only makes a wait longer
 	links []*link // this node sends on the first
 
-	stream      string   // names the numbering of its messages
-	queue       []record // not acknowledged
-	reviews     int      // since its last acknowledgement; see silence.go
-	encoder     encoder
-	lastMessage uint64   // its serial
-	published   uint64   // messages for it, also those that were dropped
-	onward      []uint64 // the serials of the requests that it is still passing on to other spokes
+	stream       string   // names the numbering of its messages
+	queue        []record // not acknowledged
+	reviews      int      // since its last acknowledgement; see silence.go
+	encoder      encoder
+	lastMessage  uint64   // its serial
+	subscription uint64   // the serial of the report of a new subscriber, until that is acknowledged; or 0
+	published    uint64   // messages for it, also those that were dropped
+	onward       []uint64 // the serials of the requests that it is still passing on to other spokes
 
 	from        *link // on which it sends
 	theirStream string
@@ -46,7 +47,7 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
-	unheard     bool   // subscribers have waited for its messages before the first link; see meeting.go
+	unheard     bool   // a client has subscribed without its knowing, and is told of a loss when it links or ends
 	excluded    bool   // see isExcluded
 	left        bool   // its last link has ended with a goodbye
 	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
@@ -191,6 +192,7 @@ func (b *Bus) linkEnding(l *link) {
 	if len(p.queue) > 0 {
 		b.owe(p)
 	}
+	p.reviewSubscription()
 	a := &absence{link: l, silent: l.isSilent()}
 	p.absence = a
 	time.AfterFunc(gracePeriod, func() { b.endGrace(p, a) })
@@ -208,11 +210,17 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	}
 }
 
+// processEnded reports a loss to those who have subscribed after the grace period, since no gap will ever show it.
 func (b *Bus) processEnded(node cache.NodeID) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.peerOf(node); p != nil {
+	p, server := b.peerOf(node), b.server
+	missed := p != nil && p.unheard && p.absence == nil && !p.left
+	if p != nil {
 		p.ended = true
+	}
+	b.mu.Unlock()
+	if missed && server != nil {
+		server.Missed(p.host)
 	}
 }
 

@@ -96,15 +96,34 @@ func (a audience) size(channel string, matches Matcher) int {
 	return n
 }
 
-// SetSubscribers reports how many subscribers a topic has on this node. It keeps the name.
+// SetSubscribers reports how many subscribers a topic has on this node. It keeps the name. A new subscriber has to
+// await the receipt, since a peer neither sends nor numbers a message that it believes no one wants.
 func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	added := n > b.own.names[t.Kind][t.Name] && !b.debut.inherits
 	b.own.set(t, n)
-	if n > 0 && !b.debut.inherits {
+	receipt := b.broadcast(record{kind: subscribersRecord, number: uint64(n), name: t.encode()})
+	if added {
 		b.debut.subscribed = true
+		for _, p := range b.peers {
+			p.subscription = b.last
+			p.reviewSubscription()
+		}
 	}
-	return b.broadcast(record{kind: subscribersRecord, number: uint64(n), name: t.encode()})
+	return receipt
+}
+
+// reviewSubscription follows a new subscriber, an acknowledgement, and the end of a link. A peer that has lost its
+// link before it knew of a subscriber may not have noticed that yet, so no gap in its numbers would show a loss.
+func (p *peer) reviewSubscription() {
+	if p.subscription == 0 || p.lacks(Receipt{p.subscription, p.bit}) {
+		return
+	}
+	p.subscription = 0
+	if !p.linked() && p.mayPublish() && !p.isExcluded() && !p.ended {
+		p.unheard = true
+	}
 }
 
 // Receivers counts the clients of all linked nodes, this one included, that a message would reach.
