@@ -203,8 +203,9 @@ type importTarget interface {
 	// Marked and Evictable are those of store.Table.
 	Marked() bool
 	Evictable() int64
-	// maxBytes is 0 without a limit.
+	// maxBytes is 0 without a limit. So is ownLimit, which is that of eviction.Rule.
 	maxBytes() int64
+	ownLimit() int64
 	// sizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of
 	// store.EntryWeight.
 	sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)

@@ -33,6 +33,8 @@ func (x *exactEngine) maxBytes() int64 {
 	return cmp.Or(settings.MaxBytes, ccf.MaxExactBytes)
 }
 
+func (x *exactEngine) ownLimit() int64 { return 0 }
+
 func (x *exactEngine) sizeOf(key string, v cache.Value, _, _ bool) (bulk.Size, error) {
 	const framing = 4 << 10 // more than a write takes beside its key and value
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: exact.ElementWeight + store.Weight(key, &v)}

@@ -100,6 +100,7 @@ func usageOf(r *Region, memory bulk.Size) bulk.Usage {
 	status := r.Status()
 	u := bulk.Usage{Size: memory, MaxKeys: int64(status.MaxObjects), MaxBytes: r.maxBytes()}
 	u.Keys, u.Bytes = int64(status.Elements), status.Bytes
+	u.Limit, u.KeyOverhead = r.ownLimit(), store.KeyOverhead
 	u.Marked = r.Marked()
 	if u.Marked {
 		u.Keys--

@@ -30,6 +30,8 @@ func (m *memoryEngine) maxBytes() int64 {
 	return settings.MaxBytes
 }
 
+func (m *memoryEngine) ownLimit() int64 { return m.Table().Rule().Limit }
+
 func (m *memoryEngine) sizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
 	if m.Table().Rule().Takes(volatile) {

@@ -12,6 +12,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/redis/resp"
+	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/transfer/importer"
@@ -168,6 +169,38 @@ func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {
 			t.Errorf("%+v, %v", result, err)
 		}
+	})
+}
+
+func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		const keys, keyBytes = 1000, 1000 + store.KeyOverhead
+		var entries []rdb.Entry
+		for i := range 2 * keys {
+			entries = append(entries, rdb.Entry{Key: fmt.Sprintf("%04d", i), Value: rdb.Value{Kind: rdb.String, Text: strings.Repeat("v", 996)}})
+		}
+		client := c.Client(2)
+		client.Run(fmt.Sprint("CONFIG SET maxmemory-policy-db0 allkeys-lru maxmemory-db0 ", keys*keyBytes))
+		r := &importRun{existing: importer.Flush}
+		for count, note := range map[int]bool{keys: false, keys + 1: true} { // a backup may come before the eviction for a write
+			result, err := r.load(c, entries[:count])
+			if err != nil || strings.Contains(fmt.Sprint(result.Notes), "has evicted keys: 1") != note {
+				t.Errorf("%d keys: %+v, %v", count, result, err)
+			}
+			client.Expect(fmt.Sprint("#", keys), "DBSIZE")
+		}
+
+		evicted := c.Nodes[1].Status().Regions[0].Stats.Evictions
+		_, err := r.load(c, entries)
+		if err == nil || !strings.Contains(err.Error(), "would have 2.0 MiB, and its own limit is 1.0 MiB") {
+			t.Errorf("twice the limit: %v", err)
+		}
+		if now := c.Nodes[1].Status().Regions[0].Stats.Evictions; now != evicted || evicted != 1 {
+			t.Errorf("%d keys were evicted before the refusal, and %d after it", evicted, now)
+		}
+		r.evict = true
+		r.mustLoad(c, entries)
+		client.Expect(fmt.Sprint("#", keys), "DBSIZE")
 	})
 }
 

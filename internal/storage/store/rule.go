@@ -38,8 +38,14 @@ func (t *Table) ChosenRule() eviction.Rule { return t.rule.Load().chosen }
 // all times, and equal on all hosts.
 const KeyOverhead = 48
 
-// Counted returns what counts against Rule.Limit.
-func (t *Table) Counted() int64 { return t.bytes.Load() + t.elements.Load()*KeyOverhead }
+// Counted returns what counts against Rule.Limit. The marker does not, since it would displace a key of a full cache.
+func (t *Table) Counted() int64 {
+	counted := t.bytes.Load() + t.elements.Load()*KeyOverhead
+	if t.Marked() {
+		counted -= int64(len(t.marker)) + KeyOverhead
+	}
+	return counted
+}
 
 func (t *Table) exceedsRule() bool {
 	r := t.rule.Load()

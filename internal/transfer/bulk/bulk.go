@@ -106,6 +106,10 @@ type Usage struct {
 	Remote   bool   `json:"remote"`    // it is a remote tier
 	Lost     uint64 `json:"lost"`      // elements that were evicted, and are in no tier
 	Marked   bool   `json:"marked"`    // Size does not count the marker
+
+	// Limit is the database's own, or 0. Against it a key counts KeyOverhead beside its Bytes.
+	Limit       int64 `json:"limit"`
+	KeyOverhead int64 `json:"key_overhead"`
 }
 
 type exemption struct{}

@@ -39,6 +39,9 @@ func (p *Plan) Check(reports []Report) error {
 			if err := p.checkBounds(&reports[i], region, p.Growth[region]); err != nil {
 				return err
 			}
+			if err := p.checkOwnLimit(&reports[i], region); err != nil {
+				return err
+			}
 		}
 		if err := p.checkMemory(&reports[i]); err != nil {
 			return err
@@ -82,7 +85,32 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	return nil
 }
 
-// overdraft returns by how much a node may be overfilled. Writes are refused only beyond the limit, so the
+// countedAfter returns what counts against the own limit of a database that has carried out the plan, and whether
+// it keeps none of its keys.
+func (p *Plan) countedAfter(region string, u Usage) (counted int64, replaced bool) {
+	if p.Clears {
+		u.Size = Size{}
+	}
+	growth := p.Growth[region]
+	return u.Bytes + growth.Bytes + (u.Keys+growth.Keys)*u.KeyOverhead, u.Keys == 0
+}
+
+// checkOwnLimit refuses a plan for which a database would evict keys by its own limit.
+func (p *Plan) checkOwnLimit(r *Report, region string) error {
+	u := r.Regions[region]
+	evictable := p.Growth[region].Evictable > 0 || (!p.Clears && u.Evictable > 0)
+	if u.Limit == 0 || u.Tiered || p.Evicts || !evictable {
+		return nil
+	}
+	counted, replaced := p.countedAfter(region, u)
+	if counted <= u.Limit || (replaced && counted <= u.Limit+p.overdraft(u.Limit)) {
+		return nil
+	}
+	return noRoom("raise its maxmemory-dbN, or add --evict to give up keys",
+		"%s would have %.1f MiB, and its own limit is %.1f MiB", textfmt.Region(region), mebibytes(counted), mebibytes(u.Limit))
+}
+
+// overdraft returns by how much a node or a database may be overfilled. Writes are refused only beyond the limit, so the
 // backup of a full node has one more write than that.
 func (p *Plan) overdraft(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
 
@@ -144,12 +172,19 @@ func (p *Plan) Verify(before, now []Report) error {
 			continue
 		}
 		for region, u := range r.Regions {
-			if earlier := before[i].Regions[region]; u.Lost > earlier.Lost {
+			earlier := before[i].Regions[region]
+			if u.Lost > earlier.Lost && !p.fillsDatabase(region, earlier, u) {
 				return noRoom(remedy, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
 			}
 		}
 	}
 	return nil
+}
+
+// fillsDatabase reports whether evictions are those of the overdraft that checkOwnLimit has allowed.
+func (p *Plan) fillsDatabase(region string, before, now Usage) bool {
+	counted, replaced := p.countedAfter(region, before)
+	return replaced && before.Limit > 0 && counted > before.Limit && now.Limit >= before.Limit
 }
 
 // fillsCache reports whether evictions are those of a full cache, which makes them as its heap changes, with or
