@@ -131,7 +131,8 @@ step_checkouts() {
     repository=${!name%@*}
     dir=${LATERAL_CHECKOUTS:-$tools/checkouts}/${repository#*/}${name//[!0-9]/} # digits name a second version
     git init -q "$dir"
-    git -C "$dir" fetch -q --depth 1 "https://github.com/$repository" "${!name#*@}"
+    # The tests take a directory for a whole checkout.
+    git -C "$dir" fetch -q --depth 1 "https://github.com/$repository" "${!name#*@}" || { rm -rf "$dir"; return 1; }
     git -C "$dir" checkout -q FETCH_HEAD
   done
 }

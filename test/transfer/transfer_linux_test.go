@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -65,10 +66,13 @@ func TestBusyServerIsFollowed(t *testing.T) {
 			var writing errgroup.Group
 			writing.Go(func() error {
 				for ctx.Err() == nil {
+					c.Do("WAIT", "1", "20") // it paces the writer
+					if isFarAhead(c) {
+						continue
+					}
 					if err := w.write(c.Conn); err != nil {
 						return err
 					}
-					c.Do("WAIT", "1", "20") // a slow machine must be able to catch up
 				}
 				return nil
 			})
@@ -92,6 +96,21 @@ func TestBusyServerIsFollowed(t *testing.T) {
 			expectEverywhere(t, s, nodes, contents(c, s))
 		})
 	}
+}
+
+var replicaOffset = regexp.MustCompile(`state=online,offset=(\d+)`)
+
+// isFarAhead reports whether a source has to wait for its replica, which on a slow machine would never catch up.
+func isFarAhead(c *client) bool {
+	const lead = 64 << 10
+	info, _ := c.Do("INFO", "replication") // the next write reports an error
+	replica := replicaOffset.FindStringSubmatch(info.Text)
+	if replica == nil {
+		return false
+	}
+	applied, _ := strconv.Atoi(replica[1])
+	written, _ := strconv.Atoi(info.Field("master_repl_offset"))
+	return written-applied > lead
 }
 
 // awaitWrites waits until a writer has made so many more rounds in database 0.
