@@ -35,7 +35,7 @@ say user "$(getent passwd lateral | cut -d: -f1,6,7)"
 say knows "$(systemctl list-unit-files --no-legend 'lateral@.service' | tr -s ' ')"
 lateral keygen /etc/lateral/secret
 say "keygen gives it to $(stat -c '%U %a' /etc/lateral/secret)"
-chown root:lateral /etc/lateral/secret
+chown root: /etc/lateral/secret
 for service in a b far; do
 	mkdir -p /etc/lateral/$service
 	cat >/etc/lateral/$service/cache.ccf <<END
@@ -60,7 +60,6 @@ jcs.auxiliary.DISK.attributes.DiskPath=/var/lib/lateral/a
 END
 lateral config check /etc/lateral/a >/run/check || say "config check: $?, $(grep -c 'secret: permission denied' /run/check)"
 lateral doctor --config /etc/lateral/a >/run/doctor || say "doctor: $?, $(grep -c '^✗ security .*secret: permission denied' /run/doctor)"
-chmod 640 /etc/lateral/secret
 systemctl start lateral@missing
 say "without files: $(prop missing ActiveState), $(prop missing ConditionResult)"
 
