@@ -162,8 +162,8 @@ func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 		r.mustLoad(c, entries)
 		for _, n := range c.Nodes {
 			m := n.Memory()
-			n.SetMaxMemory(m.Data * m.Limit / m.DataLimit)
-			n.SetMemoryOverhead(m.Data / 10)
+			n.SetMaxMemory(m.Data * 3 / 2 * m.Limit / m.DataLimit)
+			n.SetMemoryOverhead(m.Data * 6 / 10)
 		}
 		result, err := r.load(c, entries)
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {
@@ -182,9 +182,9 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 		client := c.Client(2)
 		client.Run(fmt.Sprint("CONFIG SET maxmemory-policy-db0 allkeys-lru maxmemory-db0 ", keys*keyBytes))
 		r := &importRun{existing: importer.Flush}
-		for count, note := range map[int]bool{keys: false, keys + 1: true} { // a backup may come before the eviction for a write
+		for _, count := range []int{keys, keys + 1} { // a backup may come before the eviction for a write
 			result, err := r.load(c, entries[:count])
-			if err != nil || strings.Contains(fmt.Sprint(result.Notes), "has evicted keys: 1") != note {
+			if err != nil || strings.Contains(fmt.Sprint(result.Notes), "has evicted keys: 1") != (count > keys) {
 				t.Errorf("%d keys: %+v, %v", count, result, err)
 			}
 			client.Expect(fmt.Sprint("#", keys), "DBSIZE")

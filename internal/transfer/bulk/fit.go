@@ -162,19 +162,34 @@ func (p *Plan) checkMemory(r *Report) error {
 // Verify compares the reports during an import with those before it. It returns a RoomError if a node has
 // run out of room against the plan, as when its limit is lowered or another region grows.
 func (p *Plan) Verify(before, now []Report) error {
-	const remedy = "raise its limits, or --maxmemory"
 	for _, r := range now {
 		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.overdraft(limit) {
-			return noRoom(remedy, "%s has run out of memory", textfmt.Host(r.Name))
+			return noRoom(moreRoom, "%s has run out of memory", textfmt.Host(r.Name))
 		}
+	}
+	keepsRoom := p.keepsRoom(before, now)
+	return findEvictions(before, now, func(region string, earlier, u Usage) bool {
+		return p.Evicts || p.fillsDatabase(region, earlier, u) || (keepsRoom && !u.Tiered && u.Limit == earlier.Limit)
+	})
+}
+
+const moreRoom = "raise its limits, or --maxmemory"
+
+// Evictions returns a RoomError if any region has evicted keys between two rounds of reports.
+func Evictions(before, now []Report) error {
+	return findEvictions(before, now, func(string, Usage, Usage) bool { return false })
+}
+
+func findEvictions(before, now []Report, expected func(region string, earlier, u Usage) bool) error {
+	for _, r := range now {
 		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })
-		if i < 0 || p.Evicts || p.fillsCache(before, now) {
+		if i < 0 {
 			continue
 		}
 		for region, u := range r.Regions {
 			earlier := before[i].Regions[region]
-			if u.Lost > earlier.Lost && !p.fillsDatabase(region, earlier, u) {
-				return noRoom(remedy, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
+			if u.Lost > earlier.Lost && !expected(region, earlier, u) {
+				return noRoom(moreRoom, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
 			}
 		}
 	}
@@ -187,12 +202,21 @@ func (p *Plan) fillsDatabase(region string, before, now Usage) bool {
 	return replaced && before.Limit > 0 && counted > before.Limit && now.Limit >= before.Limit
 }
 
-// fillsCache reports whether evictions are those of a full cache, which makes them as its heap changes, with or
-// without an import.
-func (p *Plan) fillsCache(before, now []Report) bool {
-	return slices.ContainsFunc(before, func(was Report) bool {
-		limit := was.wholeLimit()
-		kept := func(r Report) bool { return r.Name == was.Name && r.wholeLimit() >= limit-limit/8 }
-		return limit > 0 && p.replacesAll(&was) && p.usedAfter(&was).Memory > limit/4*3 && slices.ContainsFunc(now, kept)
-	})
+// keepsRoom reports whether the plan replaces all data, and no node has lost the room for which it was checked. Then
+// evictions are those of a full cache, which makes them as its heap changes, with or without an import. The heap of a
+// small host changes by a third of its limit, so the size of the data does not tell whether a cache is full.
+func (p *Plan) keepsRoom(before, now []Report) bool {
+	limited := false
+	for _, r := range now {
+		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })
+		if i < 0 || r.Limit == 0 {
+			continue
+		}
+		limit := before[i].wholeLimit()
+		if limit == 0 || r.wholeLimit() < limit-limit/8 || !p.replacesAll(&before[i]) {
+			return false
+		}
+		limited = true
+	}
+	return limited
 }

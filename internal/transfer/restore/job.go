@@ -322,8 +322,7 @@ func (j *Job) verify(reports []bulk.Report) error {
 
 func (j *Job) noteEvictions() {
 	reports, _ := j.hold.Latest()
-	strict := bulk.Plan{}
-	if err := strict.Verify(j.hold.First.Reports, reports); err != nil {
+	if err := bulk.Evictions(j.hold.First.Reports, reports); err != nil {
 		j.note("%v", err)
 	}
 }
