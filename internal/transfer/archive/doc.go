@@ -20,7 +20,7 @@
 // # Retention
 //
 // A host keeps at most 32 flushes, and 8 states from before a restore or an import: the oldest and the seven latest. Each lasts
-// for the time of keep-flushed, but the state before an unfinished load does not expire.
+// for the time of keep-flushed, but the state before an unfinished load does not expire. Flushes come first for its size.
 //
 // Twice the size of the data plus 128 MiB stays free on the disk. States are deleted early for that, and a regular backup fails.
 // The state before the latest restore is spared for an hour, unless less than the size of the data plus 32 MiB is free.

@@ -4,6 +4,7 @@ package archive
 
 import (
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -122,7 +123,7 @@ func (a *Archive) pruneUndo() {
 		free += p.Bytes
 	}
 	data := a.c.Bytes()
-	room := retention.Room(free, data)
+	room := min(retention.Room(free, data), a.leftByFlushes())
 	for i, p := range rankUndo(points) {
 		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
 		limit := room
@@ -138,6 +139,27 @@ func (a *Archive) pruneUndo() {
 			a.c.Log.Warn("a restore or import can no longer be undone, for lack of disk space", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
 		}
 	}
+}
+
+// leftByFlushes returns how much of the size of keep-flushed the states before flushes do not take. These may share files.
+func (a *Archive) leftByFlushes() int64 {
+	setting := a.c.KeepFlushed()
+	if setting.For == 0 {
+		return math.MaxInt64
+	}
+	sizes := map[string]int64{}
+	if a.c.Flushes != nil {
+		for _, s := range a.c.Flushes.States() {
+			for name, size := range s.Links() {
+				sizes[name] = max(sizes[name], size)
+			}
+		}
+	}
+	left := setting.Max
+	for _, size := range sizes {
+		left -= size
+	}
+	return left
 }
 
 // rankUndo moves the oldest point behind the latest. When backups are tried one after another, only it has the
