@@ -210,7 +210,7 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	}
 }
 
-// processEnded reports a loss to those who have subscribed after the grace period, since no gap will ever show it.
+// processEnded reports a loss if a client has subscribed after the grace period, since no gap will ever show it.
 func (b *Bus) processEnded(node cache.NodeID) {
 	b.mu.Lock()
 	p, server := b.peerOf(node), b.server
