@@ -136,7 +136,7 @@ func (a *Archive) pruneUndo() {
 		}
 		err := p.removeFile() // the next call tries again
 		if err == nil && !expired {
-			a.c.Log.Warn("a restore or import can no longer be undone, for lack of disk space", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
+			a.c.Log.Warn("a restore or import can no longer be undone, for lack of room on the disk or within keep-flushed", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
 		}
 	}
 }

@@ -47,7 +47,7 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
-	unheard     bool   // a client has subscribed without its knowing, and is told of a loss when it links or ends
+	unheard     bool   // it was not told of a new subscriber, so its next link or its end counts as a loss
 	excluded    bool   // see isExcluded
 	left        bool   // its last link has ended with a goodbye
 	fence       uint64 // the id of the request to flush, until whose reply its messages count as missed; or 0
