@@ -116,12 +116,13 @@ func (s *soak) powerFailure(h *host) {
 	h.PowerOn()
 }
 
+// pause turns the watchdog off, as the pause of a whole machine does. It would restart the service during a long chore.
 func (s *soak) pause(h *host) {
 	s.fail(h, afterSilence)
-	h.Type("systemctl kill --signal STOP lateral")
+	h.Type("systemctl service-watchdogs no && systemctl kill --signal STOP lateral")
 	s.goOnWithout(h)
 	s.mend()
-	h.Type("systemctl kill --signal CONT lateral")
+	h.Type("systemctl kill --signal CONT lateral && systemctl service-watchdogs yes")
 }
 
 func (s *soak) heal() {
