@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
@@ -129,7 +128,6 @@ var furtherForms = map[string][]string{
 
 // refusalOf runs a request on fresh data, and returns its error or "".
 func refusalOf(c *respconn.Conn, data string, request []string) string {
-	c.SetDeadline(time.Now().Add(time.Minute))
 	setUp := splitShapes("FLUSHALL|" + data)
 	for _, line := range setUp {
 		c.Send(strings.Fields(line)...)

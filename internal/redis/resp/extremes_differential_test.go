@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
@@ -156,7 +155,6 @@ type subject struct {
 type outcome struct{ reply, state string }
 
 func (s *subject) try(args []string) outcome {
-	s.SetDeadline(time.Now().Add(time.Minute))
 	if !s.prepared {
 		s.Conn.Try(splitShapes(extremeSetUp)...)
 	}

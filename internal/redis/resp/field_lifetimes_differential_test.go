@@ -6,7 +6,6 @@ import (
 	"flag"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -50,8 +49,6 @@ func fieldsAsRedis(theirs, ours, peer *respconn.Conn) func(*testing.T) {
 	}
 	return rapid.MakeCheck(func(t *rapid.T) {
 		compare := func(c *respconn.Conn, args []string) {
-			c.SetDeadline(time.Now().Add(time.Minute))
-			theirs.SetDeadline(time.Now().Add(time.Minute))
 			if a, b := theirs.Do(args...), c.Do(args...); !alike(args, a, b) {
 				t.Fatalf("%q:\nRedis says   %s\nlateral says %s", args, a, b)
 			}

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
@@ -86,7 +85,6 @@ func groupsAsRedis(t *testing.T, random *rand.Rand, shapes []string, theirs *res
 	anyOf := func(choices []string) string { return choices[random.IntN(len(choices))] }
 	protocol := anyOf([]string{"2", "3"})
 	for _, c := range append([]*respconn.Conn{theirs}, nodes...) {
-		c.SetDeadline(time.Now().Add(time.Minute))
 		c.Do("HELLO", protocol)
 	}
 	for _, line := range splitShapes(groupSetUp) {

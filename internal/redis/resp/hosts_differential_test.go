@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -60,8 +59,6 @@ func TestAnyHostAnswersAsRedisDoes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		host := func() int { return rapid.IntRange(0, 2).Draw(t, "host") }
 		for _, c := range slices.Concat(clients, subscribers) {
-			c.theirs.SetDeadline(time.Now().Add(time.Minute))
-			c.ours.SetDeadline(time.Now().Add(time.Minute))
 			c.compareMessages(t, "RESET")
 		}
 		clients[0].compare(t, "FLUSHDB")

@@ -86,7 +86,6 @@ type tierRun struct {
 }
 
 func (r *tierRun) compare(requests int) {
-	r.theirs.SetDeadline(time.Now().Add(time.Minute))
 	common, all := splitShapes(tierShapes), []string(nil)
 	for _, name := range slices.Sorted(maps.Keys(typeShapes)) {
 		all = append(all, splitShapes(typeShapes[name])...)

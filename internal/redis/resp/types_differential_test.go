@@ -164,7 +164,6 @@ func shapesAsRedis(t *testing.T, shapesByType map[string]string, theirs *respcon
 	for name, shapes := range shapesByType {
 		t.Run(name, rapid.MakeCheck(func(rt *rapid.T) {
 			db, proto := rapid.SampledFrom(databases).Draw(rt, "database"), rapid.SampledFrom([]string{"2", "3"}).Draw(rt, "protocol")
-			theirs.SetDeadline(time.Now().Add(time.Minute)) // per check, however many there are
 			ours := s.client(0, db)
 			defer ours.Close()
 			for _, line := range splitShapes("HELLO " + proto + "|" + setUp) {

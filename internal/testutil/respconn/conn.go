@@ -13,15 +13,21 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
+
+// patience bounds the wait for a reply. Only a failing test waits that long.
+const patience = time.Minute
 
 // A Conn ends its test if the connection fails, except in the methods whose names begin with Try.
 type Conn struct {
 	net.Conn
 	T  testing.TB
 	In *bufio.Reader
+
+	renews atomic.Bool // each write moves the deadline
 }
 
 // New returns a client on a connection, which is closed when the test ends.
@@ -30,8 +36,8 @@ func New(t testing.TB, conn net.Conn) *Conn {
 	return &Conn{Conn: conn, T: t, In: bufio.NewReader(conn)}
 }
 
-// Dial connects to the path of a unix socket, or to HOST:PORT. The connection has a deadline in a
-// minute, so that a test that hangs shows where.
+// Dial connects to the path of a unix socket, or to HOST:PORT. The connection has a deadline, so that a test that
+// hangs shows where. It counts from the last request, however many there are, until the test sets one of its own.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
 	network := "tcp"
@@ -42,8 +48,36 @@ func Dial(t testing.TB, addr string) *Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.SetDeadline(time.Now().Add(time.Minute))
-	return New(t, conn)
+	conn.SetDeadline(time.Now().Add(patience))
+	c := New(t, conn)
+	c.renews.Store(true)
+	return c
+}
+
+// Write is that of net.Conn.
+func (c *Conn) Write(p []byte) (int, error) {
+	if c.renews.Load() {
+		c.Conn.SetDeadline(time.Now().Add(patience)) // a failure shows in the write
+	}
+	return c.Conn.Write(p)
+}
+
+// SetDeadline is that of net.Conn.
+func (c *Conn) SetDeadline(t time.Time) error {
+	c.renews.Store(false)
+	return c.Conn.SetDeadline(t)
+}
+
+// SetReadDeadline is that of net.Conn.
+func (c *Conn) SetReadDeadline(t time.Time) error {
+	c.renews.Store(false)
+	return c.Conn.SetReadDeadline(t)
+}
+
+// SetWriteDeadline is that of net.Conn.
+func (c *Conn) SetWriteDeadline(t time.Time) error {
+	c.renews.Store(false)
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // Send sends a request, and does not wait for its reply.
@@ -119,12 +153,12 @@ func (c *Conn) Run(requests ...string) {
 	}
 }
 
-// Until repeats a request until it has a reply, for at most 20 seconds.
+// Until repeats a request until it has a reply, for at most a minute.
 func (c *Conn) Until(want string, args ...string) {
 	c.T.Helper()
 	began := time.Now()
 	for got := c.Do(args...); got != want; got = c.Do(args...) {
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > patience {
 			c.T.Fatalf("%q: still %s, want %s", args, got, want)
 		}
 		time.Sleep(100 * time.Microsecond)
