@@ -5,7 +5,7 @@
 full_first=(processes exhaustive upgrades)
 full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
 # These follow one at a time, because they measure memory or rely on timing.
-full_foreground=(queues restarts soak large bytes capacity valkey tier peers)
+full_foreground=(faults queues restarts soak large bytes capacity valkey tier peers)
 full_background=(modules workflow gosec advisories cross mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
@@ -14,7 +14,7 @@ step_processes() {
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }
@@ -36,6 +36,9 @@ step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; 
 
 # The cache, session and lock drivers of frameworks.
 step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/drivers; }
+
+# Clients race through one fault after the other. Beside other work its hosts would be slow, and their status would say so.
+step_faults() { real_processes; runner=with_race named test/acceptance TestOneOrder; }
 
 step_queues() {
   local status=0
