@@ -158,15 +158,18 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 }
 
 // tryRestart ends all hosts and starts them in any order, while clients write wherever they can. A host has said
-// that the data outlasts that.
+// that the data outlasts that. Hosts that are split off from it end first, since one of them could take over
+// meanwhile, and the split would then cost the writes.
 func (s *survivalRun) tryRestart(how string, apart time.Duration, address string) {
-	_, found := boldest(s.ask(), func(p promise) int { return rating(p.Restart) })
+	p, found := boldest(s.ask(), func(p promise) int { return rating(p.Restart) })
 	if !found {
 		return
 	}
 	s.count("judged restart of all")
 	s.holdTo(s.now() - noticeTime)
-	for _, h := range s.named("all") {
+	hosts := s.named("all")
+	slices.SortStableFunc(hosts, func(a, b *site) int { return rating(a.side == p.by.side) - rating(b.side == p.by.side) })
+	for _, h := range hosts {
 		s.note(fmt.Sprint(how, " of ", h.life))
 		s.down(h, how)
 		time.Sleep(time.Duration(s.random.Int64N(int64(min(apart, time.Second) + 1))))
