@@ -125,6 +125,7 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 		subscriber := subscriberAt(c, 1)
 		c.Client(4).Run("PUBLISH c first")
 		expectMessage(subscriber, "first")
+		c.Delay(4, 1, slowHop) // the request has to reach the primary before the end of the link does
 		c.PowerFail(4)
 		if reply := c.Client(3).Do("CLIENT", "LIST"); !strings.Contains(reply, "the link with h4 has ended") {
 			t.Errorf("CLIENT LIST: %s", reply)
