@@ -39,8 +39,9 @@ func newCluster(mode string, attributes ...string) *cluster {
 }
 
 // inMemory is a cluster whose network is in memory; in a synctest bubble its time is virtual.
+// Its nodes stop without a handover: close cuts the network, and each would poll all its peers until the timeout.
 func inMemory(mode string) *cluster {
-	c := newCluster(mode, "TcpListenerPort=57462")
+	c := newCluster(mode, "TcpListenerPort=57462", "DrainTimeout=0")
 	c.setup.tcp = slices.DeleteFunc(c.setup.tcp, func(attribute string) bool {
 		name, _, _ := strings.Cut(attribute, "=")
 		return slices.Contains([]string{"TcpListenerHost", "Interface", "ClusterName"}, name)
