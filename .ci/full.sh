@@ -14,7 +14,7 @@ step_processes() {
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }
@@ -63,7 +63,13 @@ step_capacity() { real_processes; gotest ./benchmarks/redis -run "^($capacity_te
 step_valkey() { real_processes; gotest ./test/valkey; }
 
 # Ten times the memory of a host, on a Valkey Cluster.
-step_tier() { real_processes; gotest ./test/acceptance -run '^TestBeyondMemory$'; }
+step_tier() {
+  local status=0
+  real_processes
+  named test/acceptance TestBeyondMemory || status=1
+  named internal/db/backing TestValkeyCluster || status=1
+  return $status
+}
 
 # Data goes from Redis and Valkey to Lateral and back.
 step_transfer() { real_processes; with_race ./test/transfer; }

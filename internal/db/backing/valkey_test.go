@@ -24,7 +24,9 @@ func TestValkeyCluster(t *testing.T) {
 	r.Boot(1)
 	r.Boot(2)
 	r.Client(2).Run(everyType...)
-	r.turnOn()
+	on := onRequest(r.server)
+	on.Server.Servers = append(on.Server.Servers, servers[1].Addr()) // host 1 starts after the first one has failed
+	r.turn(on, backing.On)
 	writePages(r.Client(2), count)
 	expectAll := func(host int) {
 		t.Helper()
