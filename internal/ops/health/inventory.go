@@ -86,10 +86,15 @@ func (h Host) with(own Host) Host {
 	return own
 }
 
+// lacksCopy reports whether a node is a witness or a light host.
+func lacksCopy(n *cache.Status) bool {
+	isWitness := func(h cache.HostStatus) bool { return h.Self && h.Witness }
+	return n.Order != nil && (n.Order.Light != nil || slices.ContainsFunc(n.Order.Hosts, isWitness))
+}
+
 func databasesOf(n *cache.Status) []Database {
 	list := []Database{}
-	isWitness := func(h cache.HostStatus) bool { return h.Self && h.Witness }
-	if n.Order != nil && (n.Order.Light != nil || slices.ContainsFunc(n.Order.Hosts, isWitness)) {
+	if lacksCopy(n) {
 		return list
 	}
 	memory, numbers, disk := map[string]int64{}, map[string]string{}, n.OnDisk()

@@ -50,6 +50,9 @@ func refuses(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately 
 func isFullByAccident(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
+	if lacksCopy(n) && m.Used() < m.DataLimit/2 {
+		return false // Full is that of a peer, and only a copy shows whether there are keys to evict
+	}
 	return m.Full && !refuses(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
 }
 

@@ -34,3 +34,23 @@ func TestFullMemoryIsDescribedByItsPolicy(t *testing.T) {
 		}
 	}
 }
+
+func TestHostWithoutACopyLeavesFullMemoryToItsPeers(t *testing.T) {
+	witness := &cache.OrderStatus{Hosts: []cache.HostStatus{{Self: true, Witness: true}}}
+	light := &cache.OrderStatus{Light: &cache.LightStatus{}}
+	for name, x := range map[string]struct {
+		order *cache.OrderStatus
+		data  int64
+		warns bool
+	}{
+		"witness":                  {witness, 0, false},
+		"light":                    {light, 10, false},
+		"light that is full":       {light, 100, true},
+		"copy beside a small peer": {&cache.OrderStatus{}, 10, true},
+	} {
+		n := cache.Status{Order: x.order, Memory: cache.MemoryStatus{Full: true, Policy: "noeviction", Data: x.data, DataLimit: 100}}
+		if got := isFullByAccident(&n); got != x.warns {
+			t.Errorf("%s: warns is %t", name, got)
+		}
+	}
+}
