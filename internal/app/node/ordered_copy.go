@@ -71,6 +71,8 @@ func (c orderedCopy) Apply(changes []replica.Change) error {
 	return nil
 }
 
+func (c orderedCopy) Prepare(size int) { c.n.limiter.budget.Prepare(size) }
+
 // checkShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
 // without them must not count as a copy: as the primary it would refill the others with nothing.
 func (c orderedCopy) checkShared(name string) error {

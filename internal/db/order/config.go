@@ -133,6 +133,9 @@ type Copy interface {
 	// called, once, and leaves out what has expired by now. It is nil if the copy may rightly differ from others.
 	Image(region string, now int64, also func()) (sum func() Sum)
 
+	// Prepare is that of replica.Target.
+	Prepare(size int)
+
 	// A refill has the steps Fits, SetAside after a fork, Clear, BeginRefill, Restore and Apply, and Filled.
 	Fits(size int64) error
 	SetAside(Fork) error

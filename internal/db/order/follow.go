@@ -94,7 +94,7 @@ func (f *following) unsubscribe() {
 	}
 }
 
-// ReceiveLog applies a frame of package replica, and keeps none up to replica.MaxLent. It waits for the gate.
+// ReceiveLog applies a frame of package replica, and does not keep it. It waits for the gate.
 func (f *following) ReceiveLog(l Link, frame string) error {
 	f.mu.Lock()
 	s := f.subscription
@@ -309,6 +309,8 @@ func (f *following) clearCopy() {
 
 // target is the replica.Target of the subscription.
 type target struct{ *following }
+
+func (t target) Prepare(size int) { t.host.Copy.Prepare(size) }
 
 func (t target) BeginRefill() { t.host.Copy.BeginRefill() }
 

@@ -5,6 +5,7 @@ package changelog
 import (
 	"errors"
 	"math"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
@@ -32,6 +33,9 @@ const (
 func IsEffect(c *cache.Change) bool {
 	return c.Op == cache.Put && (c.Element.Value.Form >= FormOperations || c.Hash != 0)
 }
+
+// IsPart reports whether a change is one of several that Split has made.
+func IsPart(c *cache.Change) bool { return c.Op == cache.Put && c.Hash != 0 }
 
 // Split passes on a put, in several records if its value is long, until yield returns false. All but the last have
 // FormPart, and change nothing, so no copy ever shows half of a write. The Hash of each is the whole length and,
@@ -73,7 +77,7 @@ var ErrPart = errors.New("a part of a value without its beginning")
 func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	size, offset := uint64(len(e.Key))+hash>>32, uint64(len(e.Key))+hash&math.MaxUint32
 	if offset == uint64(len(e.Key)) && size <= MaxParted && len(e.Value.Bytes) == PartSize {
-		j.stamp, j.joined = e.Stamp, append(make([]byte, 0, size), e.Key...)
+		j.begin(e, size)
 	}
 	end, last := offset+uint64(len(e.Value.Bytes)), e.Value.Form != FormPart
 	continues := j.stamp == e.Stamp && offset == uint64(len(j.joined)) && size == uint64(cap(j.joined))
@@ -81,11 +85,48 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 		*j = Joiner{}
 		return "", ErrPart
 	}
-	j.joined = append(j.joined, e.Value.Bytes...)
+	j.joined = j.joined[:end]
+	if place := j.joined[offset:]; len(place) > 0 && &place[0] != &borrow.Bytes(e.Value.Bytes)[0] { // else Gather has put it there
+		copy(place, e.Value.Bytes)
+	}
 	if last {
 		whole, *j = borrow.String(j.joined), Joiner{}
 	}
 	return whole, nil
+}
+
+// gathered is the Value.Held of a first part after Gather: the key, with room for all parts.
+type gathered []byte
+
+// IsGathered reports whether the memory for all parts comes with a first one.
+func IsGathered(v *cache.Value) bool {
+	_, found := v.Held.(gathered)
+	return found
+}
+
+func (j *Joiner) begin(e *cache.Element, size uint64) {
+	room, found := e.Value.Held.(gathered)
+	if !found {
+		room = append(make([]byte, 0, size), e.Key...)
+	}
+	j.stamp, j.joined = e.Stamp, room
+}
+
+// Gather replaces the bytes of a part by a lasting copy, which lies where the whole value will be. The Joiner that is
+// given the parts afterwards takes over that memory, so a host that logs a value before it applies it holds it once.
+func (j *Joiner) Gather(e *cache.Element, hash uint64) {
+	sofar, err := j.Add(e, hash)
+	if err != nil { // the other Joiner may have the beginning
+		e.Value.Bytes = strings.Clone(e.Value.Bytes)
+		return
+	}
+	if _, first := FirstPart(hash); first && sofar == "" {
+		e.Value.Held = gathered(j.joined[:len(e.Key)])
+	}
+	if sofar == "" {
+		sofar = borrow.String(j.joined)
+	}
+	e.Value.Bytes = sofar[len(sofar)-len(e.Value.Bytes):]
 }
 
 // A notice says that a node has evicted a version of a key. It is the removal with the least stamp above that
@@ -105,8 +146,11 @@ func HeatOf(hash uint64) int64 {
 // MaxString is the length of the longest string that effects may make, which is that of Redis.
 const MaxString = 512 << 20
 
-// SharesValue reports whether a log or a queue keeps the value of a change with a portable head, in place of a copy.
-// The bytes of a part never change, so a long value exists once however many of these wait for their readers.
+// MaxCopied is the length beyond which the queue for the disk keeps the value of a change with a portable head.
+const MaxCopied = 64 << 10
+
+// SharesValue reports whether a log keeps the value of a change with a portable head, in place of a copy.
+// The bytes of a part never change, so a long value exists once while it waits for its readers.
 func SharesValue(c *cache.Change, head string) bool {
-	return len(c.Element.Value.Bytes) == PartSize && head != "" && c.Op == cache.Put && c.Hash != 0
+	return len(c.Element.Value.Bytes) == PartSize && head != "" && IsPart(c)
 }

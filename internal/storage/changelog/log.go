@@ -73,6 +73,7 @@ type chunk struct {
 	buf   []byte
 	lent  int    // readers that may still use buf
 	value string // if it is not empty, buf is only the head of one record; see SharesValue
+	later bool   // that value is a part, and not the first
 }
 
 func (k *chunk) size() int   { return len(k.buf) + len(k.value) }
@@ -188,6 +189,8 @@ func (l *Log) appendCopy(c *cache.Change, head string) {
 
 func (l *Log) appendShared(c *cache.Change, head string) {
 	k := &chunk{first: l.next, count: 1, buf: slices.Clip(CopyHead(nil, head, l.number(c.Region))), value: c.Element.Value.Bytes}
+	_, first := FirstPart(c.Hash)
+	k.later = !first
 	l.push(k, l.dropFor(k.memory()))
 	l.bytes += k.size()
 }
@@ -411,12 +414,13 @@ func (l *Log) keep() int { return max(minKeep, l.limit/16) }
 func (l *Log) Long() <-chan struct{} { return l.long }
 
 // Trim drops changes up to a number, which all readers have read, until only keep bytes are
-// left. It reports whether the log still holds more.
+// left. The last parts of a value go with its first, since they would keep all of it in memory. It reports
+// whether the log still holds more.
 func (l *Log) Trim(read uint64) (long bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	drop := 0
-	for l.room > l.keep() && drop < len(l.chunks)-1 && l.chunks[drop+1].first <= read+1 {
+	for drop < len(l.chunks)-1 && (l.room > l.keep() || l.chunks[drop].later) && l.chunks[drop+1].first <= read+1 {
 		l.release(l.chunks[drop])
 		drop++
 	}

@@ -42,7 +42,7 @@ func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
 	if p.Hash == 0 {
 		return true, nil
 	}
-	if size, first := changelog.FirstPart(p.Hash); first {
+	if size, first := changelog.FirstPart(p.Hash); first && !changelog.IsGathered(&e.Value) {
 		d.Table.Budget().Prepare(size)
 	}
 	d.joining.Lock()

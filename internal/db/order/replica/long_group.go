@@ -42,7 +42,7 @@ func (s *Subscription) stageUndecoded() []Change {
 	s.dropStaged()
 	for records != "" {
 		c, region, rest, _ := s.decode(records) // each was decoded when it arrived
-		s.stage(&c, region, records[:len(records)-len(rest)-len(c.Element.Value.Bytes)])
+		s.stage(&c, region, records[:len(records)-len(rest)-len(c.Element.Value.Bytes)], true)
 		records = rest
 	}
 	return s.logStaged()

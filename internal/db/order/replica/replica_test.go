@@ -72,6 +72,8 @@ func (s *store) Restore(_ byte, c *cache.Change) error {
 	return nil
 }
 
+func (*store) Prepare(int) {}
+
 func (*store) BeginRefill() {}
 
 func (*store) Compare(string) {}
@@ -85,9 +87,7 @@ func (s *store) subscribe(t *testing.T) Emit {
 		if err := subscription.Receive(borrow.String(frame)); err != nil {
 			t.Fatal(err)
 		}
-		if len(frame) <= MaxLent {
-			clear(frame)
-		}
+		clear(frame)
 	}
 }
 
@@ -237,37 +237,6 @@ func TestLongGroupIsAppliedWholeAndInOrder(t *testing.T) {
 		if !maps.Equal(a.values, s.values) || !slices.Equal(s.groups, []int{writes}) || s.position().Index != writes+3 {
 			t.Errorf("the groups %v at %+v", s.groups, s.position())
 		}
-	}
-}
-
-func TestPartsAtTheEndOfALongGroupAreNotCopied(t *testing.T) {
-	a, b := newStore(7, 0), newStore(8, 0)
-	a.mark(BeginMark)
-	for i := range maxStaged - 1 {
-		a.write("k", fmt.Sprint(i, " "))
-	}
-	for _, size := range []int{MaxLent, MaxLent, 1, MaxLent} {
-		a.write("k", strings.Repeat(fmt.Sprint(len(a.values["k"])%10), size))
-	}
-	a.mark(EndMark)
-	feed, err := a.log.Resume(1, b.position())
-	subscription := b.log.Subscribe(1, epoch, b)
-	sendUpTo := func(index uint64) {
-		for more := true; more && err == nil; {
-			more, err = feed.Next(index, 0, func(head, body []byte) {
-				if err := subscription.Receive(string(head) + string(body)); err != nil {
-					t.Fatal(err)
-				}
-			})
-		}
-	}
-	sendUpTo(maxStaged + 2)
-	if !subscription.undecoded.isEmpty() {
-		t.Error("a part is copied")
-	}
-	sendUpTo(a.position().Index)
-	if err != nil || !maps.Equal(a.values, b.values) {
-		t.Errorf("the values differ: %v", err)
 	}
 }
 

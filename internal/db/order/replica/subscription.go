@@ -20,6 +20,8 @@ type Change struct {
 	cache.Change
 	Caller uint64
 	Head   string // of its record, if that is portable; an older primary leaves its own name out
+
+	lasts bool // its value is not in a frame
 }
 
 // A Target is the copy that a subscription changes. Its methods keep no slice, and only Restore keeps strings. The parts
@@ -30,6 +32,8 @@ type Target interface {
 	Apply(changes []Change, more func() []Change, endMark string) error
 	// Request returns the payload of one that this host has sent to the primary, or "" if that has ended.
 	Request(id uint64) string
+	// Prepare precedes the allocation of a long value. It may wait for the collector.
+	Prepare(size int)
 	// BeginRefill precedes the records of a refill. The changes up to here come only as its keys.
 	BeginRefill()
 	// Restore stores a record of a refill in place of what its key holds.
@@ -60,11 +64,13 @@ type Subscription struct {
 	undecoded undecoded         // what follows them in a long group
 	more      func() []Change   // stageUndecoded, bound once
 	callers   map[string]uint64 // from notes, by the key of a change that has not arrived yet
+
+	joiners map[uint64]*changelog.Joiner // by region, since the parts of two may alternate
 }
 
 // Subscribe returns a subscription to the log of an epoch.
 func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
-	s := &Subscription{log: l, target: t, id: id, epoch: epoch}
+	s := &Subscription{log: l, target: t, id: id, epoch: epoch, joiners: map[uint64]*changelog.Joiner{}}
 	s.more = s.stageUndecoded
 	return s
 }
@@ -79,12 +85,10 @@ func (s *Subscription) Awaited() []cache.NodeID { return s.awaited }
 // ErrEcho the copy is unusable.
 var ErrFrame = errors.New("a malformed frame of the log")
 
-// Receive applies a frame. It ignores those of other subscriptions.
+// Receive applies a frame, and does not keep it. It ignores those of other subscriptions.
 func (s *Subscription) Receive(frame string) error {
 	err := s.receive(frame)
-	if len(frame) <= MaxLent {
-		s.copyStaged()
-	}
+	s.copyStaged()
 	s.lasting = len(s.staged)
 	return err
 }
@@ -95,7 +99,7 @@ func (s *Subscription) copyStaged() {
 		c := &s.staged[i]
 		e := &c.Element
 		c.Head, e.Key = s.copyOf(c.Head), s.copyOf(e.Key)
-		if len(e.Value.Bytes) < MaxLent { // a longer one is an echo
+		if !c.lasts {
 			e.Value.Bytes = s.copyOf(e.Value.Bytes)
 		}
 	}
@@ -132,11 +136,8 @@ func (s *Subscription) receive(frame string) (err error) {
 		s.log.Commit(in.Uvarint64())
 		err = s.receiveEchoes(&in)
 	case kind == keysFrame && s.filling:
-		if len(frame) <= MaxLent {
-			in.Rest = strings.Clone(in.Rest)
-		}
 		region := in.TextUpTo(cache.MaxRegion)
-		err = s.receiveKeys(strings.Clone(region), in.Rest)
+		err = s.receiveKeys(strings.Clone(region), strings.Clone(in.Rest))
 	case kind == awaitedFrame:
 		s.awaited = nil
 		for in.Rest != "" {
@@ -155,9 +156,6 @@ func (s *Subscription) receive(frame string) (err error) {
 }
 
 const (
-	// MaxLent is the length up to which a frame is only lent to Receive. It is too short to have a part of a long value.
-	MaxLent = changelog.PartSize
-
 	maxNames   = 4096 + 1 // the regions of a node, and the empty name of marks
 	maxCallers = 256      // notes of writes that have changed nothing
 	batchSize  = 16       // single changes that are applied under one hold of the gate
@@ -216,7 +214,7 @@ func (s *Subscription) receiveChanges(records string) error {
 		}
 		head := records[:len(records)-len(rest)-len(c.Element.Value.Bytes)]
 		records = rest
-		if err := s.take(&c, region, head); err != nil {
+		if err := s.take(&c, region, head, false); err != nil {
 			return err
 		}
 	}
@@ -233,8 +231,8 @@ func markOf(c *cache.Change) string {
 	return ""
 }
 
-// take applies a change, or keeps it until its batch or group is complete.
-func (s *Subscription) take(c *cache.Change, region uint64, head string) (err error) {
+// take applies a change, or keeps it until its batch or group is complete. lasts says that its value outlasts the frame.
+func (s *Subscription) take(c *cache.Change, region uint64, head string, lasts bool) (err error) {
 	if region >= uint64(len(s.names)) {
 		return ErrFrame
 	}
@@ -249,10 +247,13 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string) (err er
 			s.target.Compare(strings.Clone(mark))
 		}
 	}
-	isPart := len(c.Element.Value.Bytes) >= MaxLent // it outlasts its frame, so a copy would only cost
-	if len(s.staged) < maxStaged || (isPart && s.undecoded.isEmpty()) {
-		s.stage(c, region, head)
-	} else {
+	switch {
+	case changelog.IsPart(c) && s.undecoded.isEmpty():
+		s.gather(c, region)
+		s.stage(c, region, head, true)
+	case len(s.staged) < maxStaged:
+		s.stage(c, region, head, lasts)
+	default:
 		s.undecoded.add(head, c.Element.Value.Bytes)
 	}
 	switch {
@@ -266,12 +267,23 @@ func (s *Subscription) take(c *cache.Change, region uint64, head string) (err er
 	return err
 }
 
-func (s *Subscription) stage(c *cache.Change, region uint64, head string) {
+// gather takes a part out of its frame, because the log keeps its bytes.
+func (s *Subscription) gather(c *cache.Change, region uint64) {
+	if size, first := changelog.FirstPart(c.Hash); first {
+		s.target.Prepare(size)
+	}
+	if s.joiners[region] == nil {
+		s.joiners[region] = new(changelog.Joiner)
+	}
+	s.joiners[region].Gather(&c.Element, c.Hash)
+}
+
+func (s *Subscription) stage(c *cache.Change, region uint64, head string, lasts bool) {
 	if !changelog.IsPortable(head) {
 		head = ""
 	}
 	c.Region = s.names[region]
-	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head})
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, lasts})
 }
 
 // callerOf keeps a note, or returns what the last has said of a change.

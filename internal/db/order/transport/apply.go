@@ -4,12 +4,13 @@ package transport
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/order/replica"
+	"lateral/internal/storage/changelog"
 )
 
 // An applier takes the frames of the log off the read loop during a burst. Applying a write of hundreds of
@@ -23,8 +24,7 @@ type applier struct {
 }
 
 const (
-	// longFrame begins a burst, and is below replica.MaxLent. The short frame that ends a group causes most of its work,
-	// so a burst outlasts some.
+	// longFrame begins a burst. The short frame that ends a group causes most of its work, so a burst outlasts some.
 	longFrame, burstFrames = 128 << 10, 8
 	// The read loop waits while so much is queued.
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
@@ -51,8 +51,30 @@ func (a *applier) offer(frame string) (taken bool) {
 		}
 	}
 	a.bytes.Add(costOf(frame))
-	a.frames <- append(borrow.Take(len(frame)), frame...)
+	a.frames <- append(takeFrame(len(frame)), frame...)
 	return true
+}
+
+// partFrame holds a part of a long value with its head, which is just too long for borrow.Take. Unless these buffers
+// are reused, each such value leaves its own size in garbage.
+const partFrame = changelog.PartSize + 8<<10
+
+var partFrames = sync.Pool{New: func() any { return new([partFrame]byte) }}
+
+func takeFrame(size int) []byte {
+	if size > borrow.MaxPooled && size <= partFrame {
+		return partFrames.Get().(*[partFrame]byte)[:0]
+	}
+	return borrow.Take(size)
+}
+
+func returnFrame(b []byte) {
+	if cap(b) != partFrame {
+		borrow.Return(b)
+		return
+	}
+	borrow.Release(b)
+	partFrames.Put((*[partFrame]byte)(b[:partFrame]))
 }
 
 // costOf is never 0, which would let the next frame overtake this one.
@@ -92,9 +114,7 @@ func (t *layer) applyQueued(ctx context.Context, l *link) {
 			}
 			a.bytes.Add(-costOf(frame))
 			sleep.Wake(a.applied)
-			if len(frame) <= replica.MaxLent {
-				borrow.Return(buffer)
-			}
+			returnFrame(buffer)
 		}
 	}
 }
