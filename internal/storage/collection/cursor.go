@@ -100,16 +100,20 @@ func (c *cursor) put(t *tree, m *Member) {
 	n := c.leaf
 	size, weight := n.size, n.weight
 	var right *node
-	switch {
+	switch buffer := c.recyclable(t); {
 	case c.found:
 		n.replace(t.order, c.at, m)
+		c.recycle(buffer)
 	case !t.isUnsorted() && c.overfull(t, n.size+1, len(n.data)+len(n.data)/max(n.size, 1)) && c.atEdge():
 		right = c.extend(t, m)
 	default:
 		n.insert(t.order, c.at, m)
+		c.recycle(buffer)
 	}
 	if right == nil && c.overfull(t, n.size, len(n.data)) {
+		buffer := c.recyclable(t)
 		right = t.splitLeaf(n)
+		c.recycle(buffer)
 	}
 	c.ascend(t, size, weight, right)
 }
@@ -117,7 +121,9 @@ func (c *cursor) put(t *tree, m *Member) {
 // cut removes so many members of the leaf.
 func (c *cursor) cut(t *tree, count int) {
 	size, weight := c.leaf.size, c.leaf.weight
+	buffer := c.recyclable(t)
 	c.leaf.cut(t.order, c.at, count)
+	c.recycle(buffer)
 	c.ascend(t, size, weight, nil)
 }
 

@@ -186,9 +186,6 @@ func (n *node) resize(from, to, size int) {
 	}
 }
 
-// allocate returns an empty buffer with the capacity of a size's class in the heap.
-func allocate(size int) []byte { return slices.Grow([]byte(nil), size) }
-
 // fit moves the data to a smaller buffer if more than so many bytes are unused.
 func (n *node) fit(unused int) {
 	const negligible = 64
