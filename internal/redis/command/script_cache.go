@@ -35,8 +35,9 @@ type Scripts struct {
 }
 
 type scriptSet struct {
-	bySum map[string]*storedScript
-	bytes int
+	bySum    map[string]*storedScript
+	bySource map[string]*storedScript // spares each EVAL its SHA-1
+	bytes    int
 }
 
 // A storedScript of another node is compiled at its first use.
@@ -99,6 +100,15 @@ func (s *Scripts) get(sum string) *storedScript {
 	return cmp.Or(s.loaded.bySum[sum], s.cached.bySum[sum])
 }
 
+func (s *Scripts) withSource(source string) *storedScript {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sc := s.cached.bySource[source]; sc != nil {
+		return sc
+	}
+	return s.loaded.bySource[source]
+}
+
 func newStoredScript(source string) *storedScript {
 	const overhead, codePerByte = 2 << 10, 8 // an estimate, until it is compiled
 	stored := &storedScript{source: []byte(source), bytes: overhead + codePerByte*len(source)}
@@ -117,8 +127,11 @@ const longScript = 16 << 10
 
 // loadScript compiles and stores a script, unless that has been done.
 func (r *Runner) loadScript(source []byte, how ScriptChange) (*script.Script, error) {
-	s, sum := r.Scripts, script.Sum(source)
-	stored := s.get(sum)
+	s := r.Scripts
+	stored := s.withSource(text(source))
+	if stored != nil && how == scriptCached {
+		return stored.compile()
+	}
 	if stored == nil {
 		if len(source) > longScript {
 			r.Session.MayWait()
@@ -134,7 +147,7 @@ func (r *Runner) loadScript(source []byte, how ScriptChange) (*script.Script, er
 	if s.Limit != nil {
 		limit = s.Limit()
 	}
-	changed, err := s.store(sum, stored, how, limit)
+	changed, err := s.store(script.Sum(source), stored, how, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -170,9 +183,9 @@ func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit in
 
 func (set *scriptSet) add(sum string, sc *storedScript) {
 	if set.bySum == nil {
-		set.bySum = map[string]*storedScript{}
+		set.bySum, set.bySource = map[string]*storedScript{}, map[string]*storedScript{}
 	}
-	set.bySum[sum] = sc
+	set.bySum[sum], set.bySource[text(sc.source)] = sc, sc
 	set.bytes += sc.bytes
 }
 
@@ -180,6 +193,7 @@ func (set *scriptSet) remove(sum string) {
 	if old := set.bySum[sum]; old != nil {
 		set.bytes -= old.bytes
 		delete(set.bySum, sum)
+		delete(set.bySource, text(old.source))
 	}
 }
 
