@@ -11,7 +11,7 @@ import (
 // wait for its end, and heartbeats with them. These functions copy a value of any size in steps.
 const step = 1 << 20
 
-// Copy is the builtin, for a destination that has room and does not overlap the source.
+// Copy is the builtin, for a destination that has room and does not begin within the source.
 func Copy(to []byte, from string) {
 	for len(from) > step {
 		copy(to, from[:step])

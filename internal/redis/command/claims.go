@@ -19,10 +19,10 @@ const (
 )
 
 // storedBytes returns what it takes to store so many members, whose names and values have a size: the collection, and
-// two copies of its operations.
+// its operations.
 func storedBytes(kind collection.Kind, count, size int) int {
 	const framing = 8
-	bytes := 7 * (size + count*framing) / 2
+	bytes := 5 * (size + count*framing) / 2
 	if kind == collection.SortedSet { // it has each name in two trees
 		bytes += 3 * (size + count*framing) / 2
 	}
@@ -107,10 +107,19 @@ func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	return max(count, 1)
 }
 
-// StoredCopies returns how often a write keeps its arguments. A sorted set has each name in two trees.
-func (cmd *Command) StoredCopies() int64 {
-	if cmd.Category == "sortedset" || cmd.Category == "geo" {
-		return 2
+// StoredBytes estimates what a write keeps of so many words of a size.
+func (cmd *Command) StoredBytes(size, words int64) int64 {
+	switch cmd.Category {
+	case "sortedset": // each name and score is in two trees
+		return 2*size + 8*words
+	case "geo": // likewise, but two coordinates make one score
+		return 2*size + 2*words
 	}
-	return 1
+	return size + 16*words
+}
+
+// EditsInSteps reports whether a request needs no memory for its members but that of their record.
+func (cmd *Command) EditsInSteps(args [][]byte) bool {
+	const mostOptions = 8
+	return cmd.Has(Stepwise) && len(args) > keyspace.LongEdit+mostOptions
 }

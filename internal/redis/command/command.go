@@ -77,6 +77,7 @@ const (
 	Slow                            // may inspect a whole region, so it does not run in an event loop
 	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
 	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
+	Stepwise                        // passes its members to Session.EditEach
 	OtherDatabases                  // may use regions of a database that is not selected
 	Indirect                        // reads keys under names that it computes
 	Accumulates                     // counts or appends, so a repetition has a second effect

@@ -16,7 +16,7 @@ import (
 
 // Places are members of a sorted set, with the scores of package geo.
 var geoCommands = []Command{
-	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
+	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
 		Usage: "key [NX|XX] [CH] longitude latitude member [longitude latitude member …]", Summary: "adds or moves places"},
 	{Name: "GEOPOS", Arity: -2, Flags: ReadOnly, Keys: oneKey, Run: describePlaces(writePoint, (*wire.Writer).NullArray),
 		Usage: "key [member …]", Summary: "the longitudes and latitudes of places"},

@@ -11,9 +11,9 @@ import (
 )
 
 var hashCommands = []Command{
-	{Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHSet, Member: firstField,
+	{Name: "HSET", Arity: -4, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runHSet, Member: firstField,
 		Usage: "key field value [field value …]", Summary: "writes fields; nodes merge them one by one"},
-	{Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runHMSet, Member: firstField,
+	{Name: "HMSET", Arity: -4, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runHMSet, Member: firstField,
 		Usage: "key field value [field value …]", Summary: "the same, answered with OK"},
 	{Name: "HSETNX", Arity: 4, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetNX,
 		Usage: "key field value", Summary: "writes a field that is not there"},
@@ -33,7 +33,7 @@ var hashCommands = []Command{
 		Usage: "key field", Summary: "whether a field is there"},
 	{Name: "HSTRLEN", Arity: 3, Flags: ReadOnly, Keys: oneKey, Run: runHStrlen,
 		Usage: "key field", Summary: "the length of a value"},
-	{Name: "HDEL", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Hash, "hdel"), Member: firstField,
+	{Name: "HDEL", Arity: -3, Flags: Write | Series | Stepwise, Keys: oneKey, Run: removeMembers(collection.Hash, "hdel"), Member: firstField,
 		Usage: "key field [field …]", Summary: "removes fields"},
 	{Name: "HINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: runHIncrBy, Member: firstField,
 		Usage: "key field n", Summary: "adds to a field"},

@@ -12,13 +12,13 @@ import (
 )
 
 var listCommands = []Command{
-	{Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: push{end: collection.Head}.run,
+	{Name: "LPUSH", Arity: -3, Flags: Write | DenyOOM | Series | Accumulates | Stepwise, Keys: oneKey, Run: push{end: collection.Head}.run,
 		Usage: "key item [item …]", Summary: "adds items at the head"},
-	{Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: push{end: collection.Tail}.run,
+	{Name: "RPUSH", Arity: -3, Flags: Write | DenyOOM | Series | Accumulates | Stepwise, Keys: oneKey, Run: push{end: collection.Tail}.run,
 		Usage: "key item [item …]", Summary: "adds items at the tail"},
-	{Name: "LPUSHX", Arity: -3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: push{end: collection.Head, ifExists: true}.run,
+	{Name: "LPUSHX", Arity: -3, Flags: Write | DenyOOM | Accumulates | Stepwise, Keys: oneKey, Run: push{end: collection.Head, ifExists: true}.run,
 		Usage: "key item [item …]", Summary: "LPUSH if the list exists"},
-	{Name: "RPUSHX", Arity: -3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: push{end: collection.Tail, ifExists: true}.run,
+	{Name: "RPUSHX", Arity: -3, Flags: Write | DenyOOM | Accumulates | Stepwise, Keys: oneKey, Run: push{end: collection.Tail, ifExists: true}.run,
 		Usage: "key item [item …]", Summary: "RPUSH if the list exists"},
 	{Name: "LLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: cardinality(collection.List),
 		Usage: "key", Summary: "the number of items"},

@@ -13,9 +13,9 @@ import (
 )
 
 var setCommands = []Command{
-	{Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: runSAdd, Member: lastArgument,
+	{Name: "SADD", Arity: -3, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runSAdd, Member: lastArgument,
 		Usage: "key member [member …]", Summary: "adds members"},
-	{Name: "SREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.Set, "srem"), Member: lastArgument,
+	{Name: "SREM", Arity: -3, Flags: Write | Series | Stepwise, Keys: oneKey, Run: removeMembers(collection.Set, "srem"), Member: lastArgument,
 		Usage: "key member [member …]", Summary: "removes members"},
 	{Name: "SCARD", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: cardinality(collection.Set),
 		Usage: "key", Summary: "the number of members"},

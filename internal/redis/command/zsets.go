@@ -13,11 +13,11 @@ import (
 )
 
 var sortedSetCommands = []Command{
-	{Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Series, Keys: oneKey, Run: zadd{}.run, Member: lastArgument,
+	{Name: "ZADD", Arity: -4, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: zadd{}.run, Member: lastArgument,
 		Usage: "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]", Summary: "adds members or changes their scores"},
 	{Name: "ZINCRBY", Arity: 4, Flags: Write | DenyOOM | Series | Accumulates, Keys: oneKey, Run: zadd{incr: true}.run, Member: lastArgument,
 		Usage: "key x member", Summary: "adds to a score"},
-	{Name: "ZREM", Arity: -3, Flags: Write | Series, Keys: oneKey, Run: removeMembers(collection.SortedSet, "zrem"), Member: lastArgument,
+	{Name: "ZREM", Arity: -3, Flags: Write | Series | Stepwise, Keys: oneKey, Run: removeMembers(collection.SortedSet, "zrem"), Member: lastArgument,
 		Usage: "key member [member …]", Summary: "removes members"},
 	{Name: "ZCARD", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: cardinality(collection.SortedSet),
 		Usage: "key", Summary: "the number of members"},

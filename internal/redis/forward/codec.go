@@ -35,6 +35,8 @@ type Unit struct {
 	Watchlist *keyspace.Watchlist
 	// byHash says that the command names a script that the other member is expected to have.
 	byHash bool
+	// request has the unit alone, if Sender.SendInPlace has encoded it.
+	request []byte
 	// trailer has the replies that follow the unit's own; see Sender.Acknowledge.
 	trailer []byte
 }
@@ -128,14 +130,16 @@ func sizeOf(units []Unit) int {
 	return size + size>>13 // a word from 16 KiB on has a longer length
 }
 
-func (u *Unit) append(b []byte) []byte {
+func (u *Unit) append(b []byte) []byte { return appendCommands(u.appendHead(b), u.Commands) }
+
+func (u *Unit) appendHead(b []byte) []byte {
 	b = appendFlag(b, u.Multi)
 	b = binary.AppendUvarint(b, uint64(len(u.Watched)))
 	for _, w := range u.Watched {
 		b = valuecodec.AppendText(b, w.Name)
 		b = valuecodec.AppendStamp(b, w.Version)
 	}
-	return appendCommands(b, u.Commands)
+	return b
 }
 
 // A unitReader reads several units at a time into the same memory.

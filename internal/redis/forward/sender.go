@@ -237,10 +237,10 @@ func newBuffer(size int) []byte { return make([]byte, 0, size) }
 
 // encode returns a request in a new buffer, and whether an event loop would not carry it out either.
 func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byte) (request []byte, slow bool) {
-	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
-	s.settings = appendFlag(s.settings, false) // see Executor.configure
-	s.settings = target.AppendSettings(s.settings, s.runner.Session)
-
+	if u := &units[0]; u.request != nil {
+		return u.request, s.isSlow(target, u)
+	}
+	s.encodeSettings(target)
 	request = buffer(len(s.settings) + sizeOf(units))
 	request = valuecodec.AppendText(request, borrow.String(s.settings))
 	user, renames := s.client.Restrictions()
@@ -252,6 +252,12 @@ func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byt
 		slow = slow || s.isSlow(target, &units[i])
 	}
 	return request, slow
+}
+
+func (s *Sender) encodeSettings(target Target) {
+	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
+	s.settings = appendFlag(s.settings, false) // see Executor.configure
+	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 }
 
 func (s *Sender) isSlow(target Target, u *Unit) bool {
@@ -307,6 +313,7 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 			s.includeScript(&units[0])
 			return units
 		case o.returned():
+			units[0].request = nil // it is sent with other settings
 			s.client.Returned(units[0])
 			s.executed = false // the client has repeated its SELECTs
 		default:

@@ -7,7 +7,6 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/invariant"
-	"lateral/internal/db"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
 )
@@ -26,8 +25,8 @@ func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*c
 }
 
 const (
-	// longEdit is the number of words from which EditEach takes steps.
-	longEdit = 1024
+	// LongEdit is the number of words from which EditEach takes steps.
+	LongEdit = 1024
 	// editStep is the items of a step. They are few enough to be prefetched together, and to need no index.
 	editStep = 24
 )
@@ -38,7 +37,7 @@ func (s *Session) EditEach(key []byte, kind collection.Kind, event string, words
 	f func(e *collection.Edit, words [][]byte) int,
 ) (sum int, err error) {
 	done := false
-	if len(words) > longEdit && s.series.write == nil {
+	if len(words) > LongEdit && s.series.write == nil {
 		sum, done = s.editInSteps(s.Key(key), kind, event, words, width, f)
 	}
 	if done {
@@ -88,19 +87,19 @@ func (s *Session) editInSteps(k Key, kind collection.Kind, event string, words [
 	return sum, len(words) == 0
 }
 
-// EditSlowly is Edit for an f that may inspect every member. It runs under no lock of the region.
+// EditSlowly is Edit for an f that may inspect every member. Unless they are few, it runs under no lock of the region.
 func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f func(*collection.Edit) error) error {
 	return s.edit(s.Key(key), kind, event, false, f)
 }
 
-func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) error {
+func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) error {
 	if !s.mayLeaveGate() {
-		return s.editUnderGate(k, kind, event, inPlace, f)
+		return s.editUnderGate(k, kind, event, quick, f)
 	}
 	if other := s.space.large.of(k); other != nil {
 		s.outsideGate(func() { <-other.done })
 	}
-	err := s.editUnderGate(k, kind, event, inPlace, func(e *collection.Edit) error { return hurried(e, f) })
+	err := s.editUnderGate(k, kind, event, quick, func(e *collection.Edit) error { return hurried(e, f) })
 	if err != errDeferred {
 		return err
 	}
@@ -108,16 +107,16 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, inPlace bool, 
 	if err != errOutdated {
 		return err
 	}
-	return s.editUnderGate(k, kind, event, inPlace, f)
+	return s.editUnderGate(k, kind, event, quick, f)
 }
 
-func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, inPlace bool, f func(*collection.Edit) error) (err error) {
-	var w *db.Write
-	if inPlace {
-		w = s.begin(k, Event{classOf(kind), event})
-	}
-	if w != nil {
+func (s *Session) editUnderGate(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
+	const fewMembers = 128 // such as the active jobs of a queue
+	if w := s.begin(k, Event{classOf(kind), event}); w != nil {
 		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
+			if !quick && e.Len() > fewMembers {
+				return false
+			}
 			err = f(e)
 			return err == nil
 		})

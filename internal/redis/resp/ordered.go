@@ -85,6 +85,8 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
 	case place == redis.Bound:
 		c.sendBound(cmd, args)
+	case c.reservation.held() && c.reservation.sendsInPlace(cmd, args):
+		c.sender.SendInPlace(c.server.primary, cmd, args, &c.in)
 	default:
 		c.forwardToPrimary(cmd, args)
 	}

@@ -176,7 +176,7 @@ func (c *client) runRequest(args [][]byte) {
 	default:
 		c.dispatch(args)
 	}
-	if borrow.Checked && !c.sender.Pending() {
+	if borrow.Checked && !c.sender.Pending() && !c.in.Surrendered(args) {
 		for _, arg := range args {
 			borrow.Release(arg)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -45,16 +46,21 @@ const (
 func reachOf(cmd *command.Command) reach { return reach(cmd.Has(command.Write | command.Executes)) }
 
 // workOf estimates what a request takes beside the client's buffer and the slices of its words. A primary that gets
-// it from another host has slices in place of these two.
+// it from another host has as much, in the message and its slices.
 func workOf(cmd *command.Command, args [][]byte) keyspace.Work {
-	const recordFraming, entryBytes, memberBytes = 24, 64, 16
+	const wordFraming, recordFraming, entryBytes = 4, 24, 64
 	size, words, keys := int64(wire.Size(args)), int64(len(args)), int64(cmd.KeyCount(args))
-	w := keyspace.Work{Buffers: size} // the message to the primary, or else the reply
-	if cmd.Has(command.Write) && !sharesValues(cmd, args) {
-		w.Buffers += size + 2*recordFraming*keys // the log and the queue for the disk, less the message
+	var w keyspace.Work
+	switch {
+	case !cmd.Has(command.Write):
+		w.Buffers = size // the message to the primary, or else the reply
+	case cmd.EditsInSteps(args):
+		w.Buffers = size + wordFraming*words // one record, which the log and the queue for the disk share
+	case !sharesValues(cmd, args):
+		w.Buffers = 2 * (size + recordFraming*keys) // an edit and its record, or short records in both
 	}
 	if cmd.Has(command.DenyOOM) {
-		w.Growth = size*cmd.StoredCopies() + entryBytes*keys + memberBytes*words
+		w.Growth = cmd.StoredBytes(size, words) + entryBytes*keys
 	}
 	return w
 }
@@ -106,13 +112,13 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	}
 	own := r.memory.sizes[requestBuffer] + r.memory.sizes[queuedCommands]
 	w.Buffers += own
-	if cmd.Has(command.Write) && !sharesValues(cmd, args) && r.server.primaryProcess() != 0 {
-		w.Buffers += int64(wire.Size(args)) // this host keeps its message while it receives and joins the records
+	if cmd.Has(command.Write) && r.server.primaryProcess() != 0 && !r.sendsInPlace(cmd, args) {
+		w.Buffers += int64(wire.Size(args)) // this host keeps its message while it receives the records
 	}
 	if r.server.space.Budget().NeedsReservation(w) {
 		w.Buffers += max(r.server.budget.used.Load()-own, 0) // what other clients hold takes of the same room
 		r.sender.Flush()
-		if err := r.raise(w, reachOf(cmd)); err != nil {
+		if err := r.raiseFor(cmd, args, w); err != nil {
 			return err
 		}
 	}
@@ -121,6 +127,23 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	}
 	r.tx.unpack()
 	return r.check(cmd, args)
+}
+
+// raiseFor is raise for a request. One that removes members frees more than its record takes, so it is not refused for
+// the room of that.
+func (r *reservation) raiseFor(cmd *command.Command, args [][]byte, w keyspace.Work) error {
+	err := r.raise(w, reachOf(cmd))
+	if _, short := err.(wire.Shortage); !short || !cmd.EditsInSteps(args) || cmd.Has(command.DenyOOM) {
+		return err
+	}
+	w.Buffers -= workOf(cmd, args).Buffers
+	return r.raise(w, reachOf(cmd))
+}
+
+// sendsInPlace reports whether the buffer of a request becomes its message to the primary. A light host and a client
+// that caches keys have more to do around a write.
+func (r *reservation) sendsInPlace(cmd *command.Command, args [][]byte) bool {
+	return forward.TravelsAsItIs(cmd) && r.in.CanSurrender(args) && !r.server.isLight() && !r.track.on
 }
 
 // repeat runs a request again that was Short, or refuses it.

@@ -4,6 +4,7 @@ package resp_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -74,7 +75,7 @@ func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
 				most    int // MiB evicted
 				request []string
 			}{
-				{"OK", 10, []string{"SET", "made", long}},
+				{"OK", 5, []string{"SET", "made", long}},
 				{"#2500", 10, []string{"SUNIONSTORE", "made", "set", "set"}},
 				{"#3000001", 7, []string{"SETRANGE", "made", "3000000", "v"}},
 				{"1", 19, []string{"EVAL", script, "0", long[:100_000]}},
@@ -199,6 +200,45 @@ func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 		const clear = "local all = redis.call('keys', 'page*') for _, k in ipairs(all) do redis.call('del', k) end return redis.call('dbsize')"
 		c.Client(2).Expect("#1", "EVAL", clear, "0")
 		expectEqualCopies(c, 1, 1)
+	})
+}
+
+func TestHostThatCannotEvictTakesALargeRemoval(t *testing.T) {
+	inFullCluster(t, false, func(c *cluster.Cluster) {
+		absent := manyNames(2500 + fullLimit/20/1000)[2500:]
+		for i, name := range manyNames(2) {
+			c.Client(i+1).Expect("#1", append([]string{"SREM", "set", name}, absent...)...)
+		}
+		c.Client(2).Expect("#2498", "SCARD", "set")
+	})
+}
+
+// The message to the primary is written over such a request, and sent again if the command needs more room.
+func TestLargeForwardedWritesKeepTheirWords(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		client, names := c.Client(2), manyNames(2500)
+		long := strings.Join(names, "")
+		client.Send("SET", "text", "short")
+		client.Send("SET", "text", long, "GET", "EX", "500")
+		client.Send("TTL", "text")
+		client.Send(append([]string{"RPUSH", "list", ""}, names...)...)
+		client.Send("LPUSH", "text", long)
+		client.Send("SETRANGE", "padded", "4000000", long)
+		for _, want := range []string{"OK", "short", "#500", "#2501", "-WRONGTYPE", "#6500000"} {
+			expectPrefix(t, client.Receive(), want)
+		}
+		for host := 1; host <= 2; host++ {
+			for request, want := range map[string]string{
+				"GET text": long, "GETRANGE padded 4000000 -1": long, "LRANGE list 1 -1": fmt.Sprint(names),
+			} {
+				if got := c.Client(host).Words(request); got != want {
+					t.Errorf("h%d, %s: %.100s", host, request, got)
+				}
+			}
+		}
+		if stats := client.Do("INFO", "commandstats"); !regexp.MustCompile(`cmdstat_lpush:.*failed_calls=1`).MatchString(stats) {
+			t.Errorf("the failure is not that of LPUSH: %s", stats)
+		}
 	})
 }
 

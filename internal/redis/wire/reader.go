@@ -69,6 +69,8 @@ type Reader struct {
 	toSkip   int  // bytes of that argument that have not arrived
 
 	args [][]byte
+
+	leading leadingRequest
 }
 
 // Fill reads once from in and returns its error. After ErrNoRoom it may be called again.
@@ -76,6 +78,7 @@ func (p *Reader) Fill(in io.Reader) error {
 	if p.args = p.args[:0]; cap(p.args) > argsKept {
 		p.args = nil
 	}
+	p.endLeading()
 	borrow.Release(p.buf[:p.r])
 	if err := p.makeRoom(); err != nil {
 		return err
@@ -130,6 +133,7 @@ func (p *Reader) Shrink() {
 	if p.r == 0 && have > 0 { // it has grown for this request
 		return
 	}
+	p.endLeading()
 	if have <= cap(p.buf)/4 {
 		p.buf, p.args = bytes.Clone(p.buf[p.r:p.w]), nil
 		p.r, p.w = 0, have
@@ -159,7 +163,7 @@ func (p *Reader) makeRoom() error {
 			return ErrNoRoom
 		}
 	}
-	grown := newBuffer(size)
+	grown := p.leading.newBuffer(size)
 	borrow.Copy(grown, borrow.String(p.buf[p.r:p.w]))
 	p.buf, p.r, p.w = grown, 0, have
 	return nil
@@ -248,6 +252,9 @@ func (p *Reader) takeArguments() [][]byte {
 		end := p.r + from + int(size)
 		p.args = append(p.args, p.buf[p.r+from:end:end])
 		at = from + int(size) + 2
+	}
+	if p.r == 0 && p.count > 0 {
+		p.leading.name, p.leading.size = &p.args[first], p.pos
 	}
 	p.take(p.pos)
 	return p.args[first:len(p.args):len(p.args)]
