@@ -299,7 +299,11 @@ func (o *Outbox) hasFarewell() bool {
 func (o *Outbox) takeUrgent(buf []byte) []byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	buf = append(o.queue.drain(buf), o.express...)
+	buf = o.queue.drain(buf)
+	if len(buf) == 0 && len(o.express) > 0 { // exchanging the buffers spares every forwarded write a copy
+		buf, o.express = o.express, buf
+	}
+	buf = append(buf, o.express...)
 	o.express = reuse(o.express)
 	if o.farewell != "" && o.farewell != sent {
 		buf = AppendFrame(buf, frameGoaway, []byte(o.farewell))

@@ -10,7 +10,7 @@ import (
 )
 
 // minEcho is the length from which a value is not sent back to the host that it came from; see replica.Echo.
-const minEcho = 1 << 10
+const minEcho = 256
 
 // An echoSource finds the values of changes in the request that runs. It compares bytes, so it knows no command, and is
 // right for a change from any source.
