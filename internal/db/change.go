@@ -35,6 +35,9 @@ type change struct {
 func (w *Write) done(kind cache.EventKind) {
 	d, c := w.db, &w.change
 	c.Region, c.More, c.origin, c.quiet = d.keys.Name, w.by.More, w.origin, w.quiet
+	if size := len(c.Element.Value.Bytes); size > changelog.MaxCopied && size <= changelog.PartSize && !w.by.InTx {
+		w.makeValueLast()
+	}
 	w.tellReader(kind)
 	c.offers = store.Keys
 	switch {
@@ -48,6 +51,17 @@ func (w *Write) done(kind cache.EventKind) {
 		d.config.Tx.add(w)
 	} else {
 		d.publish(c)
+	}
+}
+
+// makeValueLast gives the change bytes that the files may keep. A string that never changes needs no copy. The values
+// of a Tx last anyway, as do those that are split.
+func (w *Write) makeValueLast() {
+	v := &w.change.Element.Value
+	if w.change.Op == cache.Put && v.Form == cache.FormBytes && !w.at.Entry.Private() {
+		v.Bytes = w.at.Entry.Bytes()
+	} else {
+		v.Bytes = strings.Clone(v.Bytes)
 	}
 }
 

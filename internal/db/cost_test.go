@@ -150,6 +150,24 @@ func TestApplyOfAStringAllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestCounterInATransactionAllocatesNothing(t *testing.T) {
+	measuredHost(t)
+	h := newHost(t, setup{discards: true})
+	d := h.dbs[0]
+	d.put("n", "1")
+	allocations := testing.AllocsPerRun(100, func() {
+		d.write(true, "n", func(w *db.Write) { w.Rewrite("17") })
+		h.tx.Commit()
+	})
+	for _, value := range []string{"9", "18", "1000000000000000000"} {
+		d.write(true, "n", func(w *db.Write) { w.Rewrite(value) })
+		h.tx.Rollback(h.now)
+		if allocations > 0 || d.text("n") != "17" {
+			t.Errorf("%q after %s was undone, and %v allocations", d.text("n"), value, allocations)
+		}
+	}
+}
+
 func BenchmarkWrite(b *testing.B) {
 	value := strings.Repeat("v", 100)
 	for _, c := range []struct {

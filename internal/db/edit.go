@@ -96,7 +96,7 @@ func (w *Write) endEdits() {
 // collectionAttributes returns those of a collection that is edited.
 func (w *Write) collectionAttributes() *cache.Attributes {
 	e := w.at.Entry
-	return w.db.attrs.ForCollection(&cache.Element{Attr: store.OwnAttr(e.Attr()), Stamp: e.Stamp()}, true)
+	return w.db.attrs.ForCollection(&cache.Element{Attr: store.OwnAttr(w.entryAttributes()), Stamp: e.Stamp()}, true)
 }
 
 // create is Edit for an absent key. Most collections are small and short-lived, such as a job or a queue that is emptied

@@ -34,7 +34,7 @@ func (tx *Tx) prepareRemoval(w *Write) saving {
 	if tx.changes.len < longTx {
 		return saveWhole
 	}
-	if _, known := tx.keys[place{w.db, w.key}]; known {
+	if tx.keys.find(place{w.db, w.key}) != nil {
 		return saveWhole
 	}
 	tx.slot(w.key).Store(tx.open())

@@ -57,6 +57,7 @@ type host struct {
 	log, files tape
 	notes      []string
 	flushes    int
+	kept       [][2]string // a value that the files may keep, and a copy of it
 }
 
 type database struct {
@@ -199,6 +200,9 @@ func (s sink) AppendEncoded(kind byte, c *cache.Change, head string) {
 	s.host.mu.Lock()
 	defer s.host.mu.Unlock()
 	*s.to = append(*s.to, record{s.db, kind, strings.Clone(head + c.Element.Value.Bytes)})
+	if v := c.Element.Value.Bytes; kind != 0 && len(v) > changelog.MaxCopied {
+		s.host.kept = append(s.host.kept, [2]string{v, strings.Clone(v)})
+	}
 }
 
 // A logOf is the db.Log of one database.

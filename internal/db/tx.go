@@ -25,25 +25,12 @@ type Tx struct {
 	all   atomic.Uint64       // the last turn that has removed many keys
 	byKey [1024]atomic.Uint64 // the last turn that has written a key, by its hash
 
-	keys    map[place]touched
+	keys    touchedKeys
 	undos   list[undo]
 	changes list[heldChange]
 	sealed  int    // the changes before this one take no further write
 	texts   []byte // has the short strings of the fields above
 	bytes   int
-}
-
-type place struct {
-	db  *DB
-	key string
-}
-
-// touched is what a Tx knows of a key.
-type touched struct {
-	key      string // a copy that lasts
-	whole    bool   // an undo has all that the key held, so later writes need none
-	inverses int    // what its other undos take
-	last     int    // its last change, counted from 1
 }
 
 // A heldChange may stand for several writes of its key.
@@ -118,22 +105,14 @@ func (tx *Tx) open() (turn uint64) {
 	return turn
 }
 
-// touch precedes a change of a key.
-func (tx *Tx) touch(w *Write) touched {
-	t, known := tx.keys[place{w.db, w.key}]
-	if !known {
-		tx.slot(w.key).Store(tx.open())
-		t.key = tx.keep(w.key)
-		tx.bytes += keyBytes
+// touch precedes a change of a key. Its result is valid until that of another key.
+func (tx *Tx) touch(w *Write) *touched {
+	if t := tx.keys.find(place{w.db, w.key}); t != nil {
+		return t
 	}
-	return t
-}
-
-func (tx *Tx) set(d *DB, t touched) {
-	if tx.keys == nil {
-		tx.keys = map[place]touched{}
-	}
-	tx.keys[place{d, t.key}] = t
+	tx.slot(w.key).Store(tx.open())
+	tx.bytes += keyBytes
+	return tx.keys.add(place{w.db, tx.keep(w.key)})
 }
 
 func (tx *Tx) touchAll() { tx.all.Store(tx.open()) }
@@ -182,7 +161,6 @@ func (tx *Tx) add(w *Write) {
 	tx.changes.add(held)
 	tx.bytes += changeBytes + publishedBytes(t.key, held.Element.Value.Bytes)
 	t.last = tx.changes.len
-	tx.set(w.db, t)
 	if c.Element.Value.Form == changelog.FormCopy { // it names a version of its source
 		tx.sealed = tx.changes.len
 	}
@@ -248,8 +226,8 @@ func (tx *Tx) Commit() {
 			c.db.table.Budget().Pace()
 		}
 	}
-	for at := range tx.keys {
-		if at.db.table.BoundsBytes() {
+	for i := range tx.keys.all.len {
+		if at := tx.keys.all.at(i); at.db.table.BoundsBytes() {
 			at.db.lock(at.key, cache.Application).End() // a key may exceed that bound by itself
 		}
 	}
@@ -294,10 +272,7 @@ func (tx *Tx) end() {
 		return
 	}
 	tx.turn.Add(1)
-	if len(tx.keys) > small {
-		tx.keys = nil
-	}
-	clear(tx.keys)
+	tx.keys.reset(small)
 	tx.undos.reset(small)
 	tx.changes.reset(small)
 	borrow.Release(tx.texts)

@@ -60,7 +60,6 @@ func (w *Write) saveWhole() {
 	tx.undos.add(u)
 	tx.bytes += undoBytes
 	t.whole = true
-	tx.set(w.db, t)
 }
 
 // saveIfDue precedes a change of a part of the value, and reports whether that needs an inverse. Once the inverses of a
@@ -75,17 +74,15 @@ func (w *Write) saveIfDue() (needsInverse bool) {
 		w.saveWhole()
 		return false
 	}
-	tx.set(w.db, t)
 	return !t.whole
 }
 
 func (w *Write) keepInverse(form cache.Form, inverse []byte) {
 	tx, e := w.db.config.Tx, w.at.Entry
 	t := tx.touch(w)
-	tx.undos.add(undo{db: w.db, key: t.key, form: form, inverse: tx.keep(borrow.String(inverse)), attr: e.Attr(), stamp: e.Stamp()})
+	tx.undos.add(undo{db: w.db, key: t.key, form: form, inverse: tx.keep(borrow.String(inverse)), attr: w.entryAttributes(), stamp: e.Stamp()})
 	tx.bytes += undoBytes
 	t.inverses += undoBytes + len(inverse)
-	tx.set(w.db, t)
 }
 
 // saveInverse precedes an edit, and reports false if that takes too much away.
@@ -108,6 +105,19 @@ func (w *Write) saveSpans(length int, spans []store.Span) {
 		old := w.at.Entry.Bytes()
 		w.scratch = appendSpans(changelog.BeginPatch(w.scratch[:0], len(old)), old, length, spans)
 		w.keepInverse(changelog.FormPatch, w.scratch)
+	}
+}
+
+// saveText precedes a new Text. A short one is copied, because an entry whose value is kept cannot be changed in place.
+func (w *Write) saveText() {
+	if !w.by.InTx {
+		return
+	}
+	first := w.db.config.Tx.touch(w).inverses == 0 // a series of increments would keep an inverse of each
+	if length := len(w.at.Entry.Bytes()); first && length > 0 && length < minPatched {
+		w.saveSpans(length, []store.Span{{Length: length}})
+	} else {
+		w.saveWhole()
 	}
 }
 

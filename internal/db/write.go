@@ -34,8 +34,9 @@ type Write struct {
 	hash    uint64
 	by      Writer
 	origin  cache.Origin
-	read    bool        // the Reader follows
-	version cache.Stamp // the SharedVersion that the Reader knows
+	read    bool              // the Reader follows
+	version cache.Stamp       // the SharedVersion that the Reader knows
+	attr    *cache.Attributes // those that the entry last had, or nil; see entryAttributes
 
 	change     change   // the last one
 	quiet      bool     // watchers are not to learn of it
@@ -83,7 +84,7 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 // close drops what would keep a request or a value from the garbage collector.
 func (w *Write) close() {
 	w.key, w.by, w.at, w.change = "", Writer{}, store.Cursor{}, change{}
-	w.gathers = false
+	w.gathers, w.attr = false, nil
 	if cap(w.operations)+cap(w.scratch) > maxScratch {
 		w.operations, w.scratch = nil, nil
 	}
@@ -136,7 +137,8 @@ func (w *Write) SetText(value, whole string, attr *cache.Attributes) {
 // Rewrite replaces a Text by one that was computed from it, and keeps its lifetime.
 func (w *Write) Rewrite(value string) {
 	attr := w.keptAttributes()
-	stamp := w.begin(saveWhole)
+	w.saveText()
+	stamp := w.begin(saved)
 	w.at.CountEdits(1)
 	w.store(cache.Value{Bytes: value}, "", attr, stamp)
 	w.wrote(cache.Value{Bytes: w.at.Entry.Bytes()})
@@ -227,12 +229,19 @@ func (w *Write) store(v cache.Value, whole string, attr *cache.Attributes, stamp
 func (w *Write) restamp(stamp cache.Stamp, attr *cache.Attributes) {
 	w.at.Restamp(stamp, w.by.Now, w.by.Now)
 	w.at.SetAttr(attr)
+	w.attr = attr
+}
+
+// entryAttributes returns those of the entry. It has them packed, and a write asks for them several times.
+func (w *Write) entryAttributes() *cache.Attributes {
+	w.attr = w.at.Entry.AttrOr(w.attr)
+	return w.attr
 }
 
 // wrote ends a put. how is the new value, or the effect that has made it.
 func (w *Write) wrote(how cache.Value) {
 	c, e := &w.change, w.at.Entry
-	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
+	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 	w.at.CountPut()
 	w.done(cache.Written)
 }
@@ -274,7 +283,7 @@ func (w *Write) attributes(attr *cache.Attributes, stamp cache.Stamp) *cache.Att
 
 // keptAttributes returns those of a string that is written again: the database's, with the key's own lifetime if it has one.
 func (w *Write) keptAttributes() *cache.Attributes {
-	attrs, attr := w.db.attrs, w.at.Entry.Attr()
+	attrs, attr := w.db.attrs, w.entryAttributes()
 	switch {
 	case attr == attrs.Kept, attr.Eternal, store.SameLife(attr, attrs.Default):
 		return attrs.Kept

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	chunkSize = 64 << 10
+	// chunkSize is less than any value that becomes a chunk itself, which must not be recycled.
+	chunkSize = changelog.MaxCopied
 	// recordRoom is more than a record takes beside its key, value and tags.
 	recordRoom = 160
 	// earlyWrite is the size from which a block is written before its time.
@@ -88,7 +89,7 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 		return
 	}
 	var size int
-	if changelog.SharesValue(c, head) {
+	if head != "" && len(c.Element.Value.Bytes) > changelog.MaxCopied {
 		size = q.appendShared(changelog.CopyHead([]byte{kind}, head, j.region), c.Element.Value.Bytes)
 	} else {
 		size = q.appendCopy(j, kind, c, head)

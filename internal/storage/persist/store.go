@@ -110,7 +110,8 @@ func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Jou
 // Append copies a record, whose kind is below 128, into memory. It never waits for the disk.
 func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c, "") }
 
-// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "".
+// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "". It keeps a value
+// that is longer than changelog.MaxCopied, which must then never change.
 func (j *Journal) AppendEncoded(kind byte, c *cache.Change, head string) {
 	j.queue.append(j, kind, c, head)
 }

@@ -64,6 +64,22 @@ func (e *Entry) Attr() *cache.Attributes {
 	return e.lives.attributes(e.life())
 }
 
+// AttrOr is Attr for a writer. It returns a guess, which may be nil, if that is equal. A lifetime with its own
+// beginning is not looked up, since no other key has it.
+func (e *Entry) AttrOr(guess *cache.Attributes) *cache.Attributes {
+	if e.lives == nil {
+		return e.attr
+	}
+	switch l := e.life(); {
+	case l.from <= cache.OwnLife:
+		return e.lives.attributes(l)
+	case guess != nil && *guess == e.lives.with(l):
+		return guess
+	default:
+		return new(e.lives.with(l))
+	}
+}
+
 // AttrIn is Attr for a pass over many entries. It fills in a buffer where Attr may allocate.
 func (e *Entry) AttrIn(buffer *cache.Attributes) *cache.Attributes {
 	if e.lives == nil {
