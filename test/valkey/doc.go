@@ -14,9 +14,9 @@
 // counts the other node, and MONITOR does not show the commands of a script that runs there. The run
 // needs Tcl, and fails on any failure that testdata/differences.txt does not list.
 //
-//	1,761  Pass
+//	1,762  Pass
 //	  188  Need FUNCTION
-//	   21  Need other missing commands: SWAPDB …
+//	   20  Need other missing commands: SWAPDB …
 //	   11  Need settings that CONFIG lacks or cannot change
 //	   13  Expect Valkey's reply where it differs from Redis 7, or share such a test's name
 //	    8  Read missing fields of INFO or CLIENT LIST

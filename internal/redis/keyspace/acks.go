@@ -171,6 +171,7 @@ func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers 
 	case regions.AllSyncable():
 	case own > 0 && !slices.ContainsFunc(regions, (*Region).persists):
 		return 0, 0, errNoLocalFiles
+	case own == 0 && s.Transaction().Active(): // it counts no host there, and so needs no order
 	case !regions.Ordered():
 		return 0, 0, errSyncUnordered
 	case own > 0:
