@@ -109,6 +109,7 @@ func (n *Node) openBackingServer(server backing.Server) *remoteServer {
 			return nil, fmt.Errorf("%w; mend that, and restart this host", err)
 		}
 	}
+	c.Known = func() ([]string, string) { return n.knownTierNodes(server) }
 	s := n.newServer(c, &server.Remote, cert)
 	s.start()
 	return s

@@ -65,7 +65,7 @@ func (w tierWork) run(ctx context.Context) {
 		w.report(func(p *backing.Progress) { p.Waiting = err.Error() })
 		sleep.For(ctx, pause)
 	}
-	<-ctx.Done()
+	w.followNodes(ctx)
 }
 
 func (w tierWork) report(change func(*backing.Progress)) {
@@ -186,6 +186,9 @@ func (w tierWork) endCopying(ctx context.Context) error {
 		}
 	}
 	if err := w.checkHosts(); err != nil {
+		return err
+	}
+	if err := w.publishNodes(ctx); err != nil {
 		return err
 	}
 	next := w.state.Setting

@@ -24,9 +24,7 @@ func TestValkeyCluster(t *testing.T) {
 	r.Boot(1)
 	r.Boot(2)
 	r.Client(2).Run(everyType...)
-	on := onRequest(r.server)
-	on.Server.Servers = append(on.Server.Servers, servers[1].Addr()) // host 1 starts after the first one has failed
-	r.turn(on, backing.On)
+	r.turnOn()
 	writePages(r.Client(2), count)
 	expectAll := func(host int) {
 		t.Helper()
@@ -95,5 +93,22 @@ func TestScanOutlastsTheTier(t *testing.T) {
 		if len(seen) != count {
 			t.Errorf("%d of %d keys", len(seen), count)
 		}
+	}
+}
+
+func TestHostsStartWithoutTheNamedServer(t *testing.T) {
+	servers := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "5000")
+	named := servers[3] // a replica, so that no failover is needed
+	r := rig{cluster.New(t, cluster.Options{}), named.Addr()}
+	r.Boot(1)
+	r.Boot(2)
+	r.turnOn()
+	r.Client(2).Run("SET k v")
+	named.Kill()
+	r.Restart(1)
+	r.Restart(2)
+	r.Boot(3)
+	for host := range r.Nodes {
+		r.Client(host).Until("#1", "DBSIZE")
 	}
 }

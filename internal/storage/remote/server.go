@@ -28,6 +28,9 @@ type Config struct {
 	// Sentinels, which are asked for the master with that name.
 	Addrs  []string
 	Master string
+	// Known may be nil. It returns further nodes of the Cluster, for when none of Addrs answers, and the name that
+	// SetOwner has stored there.
+	Known func() (addrs []string, owner string)
 
 	Username string
 	// Password is called for every connection; nil is none.
@@ -181,6 +184,9 @@ func (s *Server) Run(ctx context.Context) {
 func (s *Server) look(ctx context.Context) {
 	if s.client.Load() == nil {
 		cl, err := s.connect()
+		if err != nil {
+			cl, err = s.connectKnown(ctx, err)
+		}
 		if err != nil {
 			s.say(err)
 			return
