@@ -96,7 +96,8 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	case err != journal.ErrNoBase:
 	case replacedHere: // by the program, on this host alone
 		err = nil
-	case d.partial.refilling.Load(): // the key is still to come
+	case d.partial.refilling.Load(): // the key is still to come, unless only a tier has it
+		d.passLost(p)
 		w.at.Drop()
 		w.announce()
 		err = nil

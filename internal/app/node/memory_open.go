@@ -89,7 +89,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		files = n.persistence.store.Journal(c.Name)
 	}
 	if files != nil {
-		s.Journal = files
+		s.Journal, m.files = files, files
 	}
 	s.Flushing = m.beginFlush
 	m.askMembers(&s, cache.Acks(c.Acks))

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/shadow"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
 )
@@ -81,10 +82,13 @@ func (m *memoryEngine) setBacking(name string, server *remoteServer, stage backi
 // openBacking opens the backing tier of a region. last is the one that it replaces, or nil.
 func (m *memoryEngine) openBacking(name string, server *remoteServer, last *backedRegion) *backedRegion {
 	t := &regionTier{name: name, s: server, Tier: server.Tier(remote.TierConfig{Region: m.Name(), ByStamp: true, Attr: m.attr, Hear: tierView{m}, Owner: tierOwner{m}})}
-	if last != nil {
-		t.Succeed(last.Tier)
+	b := &backedRegion{tier: t, Database: backing.New(backing.Config{Tier: t.Tier, DB: m.db, Files: m.files, Order: m.order, Generation: m.Generation, Now: m.n.now})}
+	switch {
+	case last != nil:
+		b.Succeed(last.Database)
+	case m.files != nil:
+		shadow.AppendBegin(m.files) // without effect while the files are read; see startFiles
 	}
-	b := &backedRegion{tier: t, Database: backing.New(backing.Config{Tier: t.Tier, DB: m.db, Order: m.order, Generation: m.Generation, Now: m.n.now})}
 	return b
 }
 

@@ -13,6 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/db/backing/shadow"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/storage/disk"
@@ -105,6 +106,9 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	if m == nil {
 		return c.checkShared(change.Region)
 	}
+	if b := m.Backing(); b != nil && shadow.IsNote(kind, change) {
+		return b.Import(change.Element.Value.Bytes)
+	}
 	c.n.noteOrdered(&change.Element)
 	c.n.coverage.raise(change.Element.Stamp)
 	m.awaitDisks(time.Second) // the link is not read meanwhile
@@ -119,6 +123,9 @@ func (c orderedCopy) Export(to *replica.Refill) error {
 			return err
 		}
 		if err := m.exportDisks(to); err != nil {
+			return err
+		}
+		if err := m.exportUnconfirmed(to); err != nil {
 			return err
 		}
 	}

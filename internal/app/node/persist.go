@@ -128,6 +128,9 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if err := m.Dataset().Export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
+		if err := m.exportUnconfirmed(to); err != nil {
+			return err
+		}
 	}
 	to.Begin("")
 	again := pass.Close()

@@ -13,6 +13,7 @@ import (
 	"lateral/ccf"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
+	"lateral/internal/db/backing/shadow"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/host"
 	"lateral/internal/regions/repair"
@@ -34,6 +35,9 @@ type restoring struct {
 }
 
 func (r restoring) Restore(kind byte, c *cache.Change) error {
+	if shadow.IsNote(kind, c) {
+		return r.m.replayNote(c.Element.Value.Bytes)
+	}
 	if r.m.order != nil {
 		r.m.n.noteOrdered(&c.Element)
 		p := &r.m.n.persistence
@@ -82,13 +86,13 @@ func (n *Node) loadFiles() error {
 		p.mark = loaded.Mark
 	}
 	if loaded.End.IsZero() {
-		p.store.Start()
+		n.startFiles(loaded.Holes)
 		return nil
 	}
 	for _, e := range n.endpoints {
 		e.repairer.Restore(e.stored(&loaded))
 	}
-	p.store.Start()
+	n.startFiles(loaded.Holes)
 	p.restoresCopy.Store(p.mark != "")
 	defer p.restoresCopy.Store(false)
 	keys := 0

@@ -13,14 +13,16 @@ import (
 	"lateral/internal/db"
 	"lateral/internal/db/backing/shadow"
 	"lateral/internal/db/order"
+	"lateral/internal/storage/journal"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
 )
 
-// Config is what a Database is made from. All fields are required.
+// Config is what a Database is made from. All fields but Files are required.
 type Config struct {
 	Tier       *remote.Tier
 	DB         *db.DB
+	Files      journal.Sink
 	Order      *order.Order
 	Generation func(key string) uint64 // that of cache.Command.SeenGeneration
 	Now        func() int64
@@ -35,6 +37,8 @@ type Database struct {
 
 	pins        shadow.Pins
 	unconfirmed *shadow.Unconfirmed
+	refill      *shadow.Replay // belongs to the goroutine that follows the log
+	changed     chan struct{}  // has room for one; see wantConfirmation
 	stopEffects func()
 
 	recording sync.Mutex                  // held to replace recorders
@@ -47,7 +51,8 @@ func New(c Config) *Database {
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
 	d.unconfirmed = shadow.NewUnconfirmed()
-	d.stopEffects = c.DB.PassLostEffects(d.unconfirmed.KeepEffect)
+	d.refill, d.changed = shadow.NewReplay(d.unconfirmed), make(chan struct{}, 1)
+	d.stopEffects = c.DB.PassLostEffects(d.keepLostEffect)
 	return d
 }
 
@@ -174,6 +179,7 @@ func (d *Database) write(ctx context.Context, term *order.Term, f func(by *db.Wr
 	if err := d.inGroup(term, f); err != nil {
 		return err
 	}
+	d.wantConfirmation()
 	return term.Await(ctx)
 }
 

@@ -27,8 +27,14 @@
 // pins the keys, and reads them outside the gate. A follower relays what its memory lacks. It keeps the changes
 // of the log until the primary confirms that the tier has them, and writes them if it takes over (package shadow).
 //
-// Those changes are in memory only. A write that the tier lacks has not been answered, and it may be lost, also a part of
-// its transaction, if the next primary has restarted or been refilled since.
+// # Restarts and refills
+//
+// The tier takes a write key by key, and the files have all of it before. Each host notes in its files how far the tier
+// is confirmed, and a start keeps the later records as a follower would, whatever memory has evicted. A snapshot and a
+// refill end with the unconfirmed changes. So any next primary completes a write of which the tier has a part.
+//
+// A part can remain if every host loses that write from its files, as in a power failure before their sync, or if the
+// unconfirmed changes exceed the 64 MiB that a host is sure to keep. A host of 7ef80dee keeps and passes on no such changes.
 //
 // # Formats
 //

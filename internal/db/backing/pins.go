@@ -32,5 +32,9 @@ func (d *Database) Fetch(ctx context.Context, region, key string) (cache.Element
 	if err := d.takeOverKey(ctx, key); err != nil {
 		return cache.Element{}, false, err
 	}
-	return d.Tier.Fetch(ctx, region, key)
+	e, found, err := d.Tier.Fetch(ctx, region, key)
+	if found { // the files record what memory keeps of it
+		d.wantConfirmation()
+	}
+	return e, found, err
 }

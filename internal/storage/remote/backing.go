@@ -127,23 +127,44 @@ func (t *Tier) Release() {
 	t.settleLocked(t.seq)
 }
 
+// Delegate returns a function that ends the waits for the changes so far, for when a later primary has written them.
+// A deposed primary cannot write its queue without a lease, and its clients should not wait for one.
+func (t *Tier) Delegate() (written func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	seq := t.seq
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.settleLocked(seq)
+	}
+}
+
 // Succeed takes over the unwritten changes of a tier with the same keys, whose connections are given up. No write may
 // run meanwhile.
 func (t *Tier) Succeed(old *Tier) {
-	var changes []cache.Change
-	old.mu.Lock()
-	for _, b := range old.pendingLocked() {
+	for _, c := range old.Unwritten() {
+		t.Note(c)
+	}
+}
+
+// Unwritten returns the changes that the server is not known to have, the older first.
+func (t *Tier) Unwritten() (changes []cache.Change) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, b := range t.pendingLocked() {
 		for k, stamp := range b.floors {
 			changes = append(changes, cache.Change{Op: k.op, Element: cache.Element{Key: k.name, Stamp: stamp, State: cache.Tombstone}})
 		}
 		for _, e := range b.notes {
-			changes = append(changes, cache.Change{Op: cache.Put, Element: e})
+			c := cache.Change{Op: cache.Put, Element: e}
+			if e.State == cache.Tombstone {
+				c.Op = cache.Remove
+			}
+			changes = append(changes, c)
 		}
 	}
-	old.mu.Unlock()
-	for _, c := range changes {
-		t.Note(c)
-	}
+	return changes
 }
 
 // pendingLocked returns the batches whose changes still count, the older first.

@@ -157,10 +157,11 @@ func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	return versions
 }
 
-// Look is Fetch for diagnosis: it counts nothing, and also returns what is not served:
+// Look is Fetch for diagnosis and takeovers: it counts nothing, and also returns what is not served:
 // KnownExpired, and KnownTombstone for a removal. waits reports whether the element is in the
 // queue, and not on the server yet.
 func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error) {
+	t.s.awaitTried(ctx)
 	ctx, cancel := context.WithTimeout(ctx, t.s.c.Timeout)
 	defer cancel()
 	if e, waits = t.waiting(key); !waits {

@@ -11,4 +11,13 @@
 // Unconfirmed, until the primary has said that the tier has them.
 //
 // The locks of both are taken under that of a shard.
+//
+// # Notes
+//
+// Notes carry the unconfirmed changes through the files and through a refill. A note is a record of the kind
+// journal.Touched without a key, which a build that knows no notes ignores. Its value begins with a byte:
+//
+//	1 begin       the tier may lack the records from here on
+//	2 checkpoint  the tier has all records before the previous checkpoint
+//	3 change      uvarint length of the whole, uvarint offset, and a part of: a record without its value, the value
 package shadow

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing_test
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/node"
+	"lateral/internal/db/backing"
+	"lateral/internal/db/shared"
+	"lateral/internal/regions/region"
+	"lateral/internal/storage/journal"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/lab"
+)
+
+// evict drops keys from the memory of one host.
+func (r rig) evict(host int, keys ...string) {
+	opened, err := r.Nodes[host].Store("RespDB0")
+	r.check(err)
+	table := node.OfStore(opened).DirectMemory().Table()
+	for _, key := range keys {
+		table.EvictOlder(opened.Now(), key, cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
+	}
+}
+
+// sendUnanswered returns when both hosts have some writes that the tier lacks.
+func (r rig) sendUnanswered(writes ...string) {
+	r.Partition(1, tierHost)
+	fmt.Fprint(r.Client(1), strings.Join(writes, "\r\n"), "\r\n")
+	time.Sleep(100 * time.Millisecond)
+}
+
+// compact has both hosts replace their logs by snapshots.
+func (r rig) compact() {
+	snapshots := func(host int) uint64 { return uint64(r.Nodes[host].Status().Persistence.Snapshots) }
+	before := map[int]uint64{1: snapshots(1), 2: snapshots(2)}
+	for range 100 {
+		r.Client(1).Send("SET", "garbage", page(0)) // each waits for the tier
+	}
+	for host, count := range before {
+		lab.Eventually(r.T, time.Minute, func() error {
+			if snapshots(host) == count {
+				return fmt.Errorf("h%d has written no snapshot", host)
+			}
+			return nil
+		})
+	}
+}
+
+func (r rig) crashBoth() {
+	r.Kill(1)
+	r.Kill(2)
+	r.Heal()
+	r.Boot(1, 2)
+}
+
+func (r rig) crashFollower() {
+	r.Kill(2)
+	r.Boot(2)
+	r.AwaitPrimary()
+}
+
+func (r rig) refillFollower() {
+	r.Kill(2)
+	r.Reinstall(2)
+	r.Boot(2)
+	r.AwaitPrimary()
+}
+
+// reconnect changes how the hosts reach the tier.
+func (r rig) reconnect() {
+	settings := node.OfNode(r.Nodes[1].Node).Shared()
+	r.check(settings.Change(r.T.Context(), func() ([]shared.Entry, error) {
+		text, _ := settings.Get(backing.SettingName)
+		setting, err := backing.ParseSetting(text)
+		setting.Server.GetTimeout += time.Second
+		return []shared.Entry{{Name: backing.SettingName, Value: setting.Text()}}, err
+	}))
+	time.Sleep(time.Second)
+}
+
+// forgetRemovals waits until memory has dropped its tombstones.
+func (r rig) forgetRemovals() { time.Sleep(3 * time.Minute) }
+
+func (r rig) losePrimary() { r.Kill(1) }
+
+var mishaps = map[string][]func(rig){
+	"new connections":                    {rig.reconnect, rig.losePrimary},
+	"refill in a long outage":            {rig.forgetRemovals, rig.refillFollower, rig.losePrimary},
+	"both crash":                         {rig.crashBoth},
+	"both crash after snapshots":         {rig.compact, rig.crashBoth},
+	"restarted follower":                 {rig.crashFollower, rig.losePrimary},
+	"follower restarted from a snapshot": {rig.compact, rig.crashFollower, rig.crashFollower, rig.losePrimary},
+	"refilled follower":                  {rig.refillFollower, rig.losePrimary},
+	"refilled and restarted follower":    {rig.refillFollower, rig.crashFollower, rig.losePrimary},
+}
+
+// Memory keeps the source of a move, so the next primary finds that half. The follower has never held the destination.
+func TestUnansweredWriteStaysWhole(t *testing.T) {
+	for name, steps := range mishaps {
+		t.Run(name, func(t *testing.T) {
+			run(t, cluster.Options{}, func(r rig) {
+				r.turnOn()
+				r.Client(1).Run("RPUSH waiting job next", "RPUSH active old", "MSET gone 1 timed 1 count 1", "SELECT 1", "SET flushed 1")
+				time.Sleep(time.Second)
+				r.evict(2, "active", "timed")
+				r.sendUnanswered("MULTI", "LMOVE waiting active LEFT RIGHT", "DEL gone", "EXPIRE timed 900", "SETRANGE count 300000 x",
+					"SELECT 1", "FLUSHDB", "EXEC")
+				for host := range r.Nodes {
+					r.evict(host, "active", "gone", "timed", "count")
+				}
+				time.Sleep(time.Second)
+				for _, step := range steps {
+					step(r)
+				}
+				replies, _ := pipeline(r.Client(2), []string{"LRANGE waiting 0 -1", "LRANGE active 0 -1", "GET gone", "PERSIST timed", "STRLEN count",
+					"SELECT 1", "GET flushed"})
+				if fmt.Sprint(replies) != "[[next] [old job] nil #1 #300001 OK nil]" {
+					t.Errorf("the cluster has %s", replies)
+				}
+			})
+		})
+	}
+}
+
+// The tier forgets removals, so it cannot refuse every old write.
+func TestRestartRepeatsNoConfirmedWrite(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(1).Run("SET k v")
+		r.evict(1, "k")
+		r.evict(2, "k")
+		time.Sleep(time.Second)
+		r.Client(tierHost).Expect("#1", "DEL", "lateral:RespDB0:k")
+		r.crashBoth()
+		r.Client(2).Expect("nil", "GET", "k")
+	})
+}
+
+// The tier's queue gets a change before the log does, and is written as soon as the log has nothing uncommitted.
+func TestTierWaitsForTheEndOfAGroup(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(1).Run("SET k v")
+		opened, err := r.Nodes[1].Store("RespDB0")
+		r.check(err)
+		reader := region.Mirror{Region: node.OfStore(opened).DirectMemory()}
+		removal := journal.Removal("RespDB0", cache.Remove, "k", cache.StampAt(opened.Now(), 1))
+		o := node.OfNode(r.Nodes[1].Node).Order()
+		o.Gate().Lock()
+		defer o.Gate().Unlock()
+		o.Begin()
+		defer o.End()
+		reader.Changed(opened.Now(), cache.Removed, cache.Application, &removal, nil)
+		if o.UncommittedAny() == 0 {
+			t.Error("the tier may be given the first change of a group that no file has")
+		}
+	})
+}
