@@ -8,9 +8,11 @@ import "slices"
 // the whole call is among them. match runs under no lock, so a costly pattern holds up no writer.
 //
 // Keys that were written together are neighbours on the heap, and have about the same slots in different shards.
-// So the shards take turns, and each page of memory is loaded once and not for each shard.
+// So the shards take turns, and each page of memory is loaded once and not for each shard. The result has that order
+// too, since a reply reads the keys again.
 func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	var found [MaxShards][][]string // in pieces, since appending to one list would leave four times its size as garbage
+	var turns []int                 // the shard of each piece
 	var removals [MaxShards]uint32
 	for i := range t.shards {
 		t.shards[i].passes.Add(1)
@@ -24,7 +26,7 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 			more = more || !last
 			keys = slices.DeleteFunc(keys, func(key string) bool { return !match(key) })
 			if len(keys) > 0 {
-				found[i] = append(found[i], slices.Clone(keys))
+				found[i], turns = append(found[i], slices.Clone(keys)), append(turns, i)
 			}
 		}
 	}
@@ -36,7 +38,11 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 			dropRepeats(found[i], seen)
 		}
 	}
-	return slices.Concat(slices.Concat(found[:]...)...)
+	pieces := make([][]string, len(turns))
+	for at, i := range turns {
+		pieces[at], found[i] = found[i][0], found[i][1:]
+	}
+	return slices.Concat(pieces...)
 }
 
 // appendLive appends the live keys of walkSlots slots. They outlast the lock.
