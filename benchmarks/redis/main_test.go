@@ -54,5 +54,5 @@ func TestPassesRun(t *testing.T) {
 func TestLargeCommands(t *testing.T) {
 	lab.Long(t)
 	execute(t, new(largeJob), "-servers", redistest.Valkey9.Program(t), "-maxmemory", "256",
-		"-rows", lab.Count(`^(SET own long$|GET |MGET src|SADD|SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`, ""))
+		"-rows", lab.Count(`^(SET own long$|GET |MGET src|SADD|GEOADD|ZREM |SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`, ""))
 }

@@ -25,6 +25,11 @@ func (c *client) beginWait() {
 	if !c.session.Transaction().Active() { // whose commands do not wait, and may be followed by writes
 		c.session.Turn.Leave()
 	}
+	c.noteWait()
+}
+
+// noteWait is beginWait for a client that holds neither.
+func (c *client) noteWait() {
 	c.waiting.Store(true)
 	c.watch.pause()
 }

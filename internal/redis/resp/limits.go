@@ -172,7 +172,7 @@ func (r *requestRoom) Reserve(size int) bool {
 
 // awaitPages has the heap make room for a large buffer. That may take seconds, in which the client is not idle.
 func (c *client) awaitPages(size int) {
-	c.waiting.Store(true)
+	c.noteWait()
 	defer c.endWait()
 	c.server.compacting.Add(1)
 	defer c.server.compacting.Add(-1)
@@ -262,7 +262,7 @@ func (c *client) namesSize() int {
 // awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
 // roomTime, or for turnTime while the large command of another one runs.
 func (c *client) awaitMemory() bool {
-	c.waiting.Store(true)
+	c.noteWait()
 	defer c.endWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)

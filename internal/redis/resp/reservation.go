@@ -72,13 +72,20 @@ func sharesValues(cmd *command.Command, args [][]byte) bool {
 
 // prepareSlices evicts for the slices of a request's words, which may take as much as its buffer. prepare would
 // come too late for those, but reports a refusal.
-func (r *reservation) prepareSlices() {
+func (r *reservation) prepareSlices(size int) {
 	buffers := &r.server.budget
 	w := keyspace.Work{Buffers: buffers.used.Load()}
 	overdraws := buffers.exceeds(0, buffers.pool()) && r.in.Large() // a full host has room for the pool
 	if overdraws && r.server.space.Budget().NeedsReservation(w) {
 		r.sender.Flush()
 		r.raise(w, thisHost)
+	}
+	if r.server.isLarge(size) { // they count among the buffers, for which raise frees no pages
+		r.sender.Flush()
+		r.session.MayWait()
+		r.flushBeforeWait()
+		r.session.Turn.Leave()
+		r.awaitPages(size)
 	}
 }
 
@@ -194,7 +201,7 @@ func (r *reservation) raise(w keyspace.Work, hosts reach) error {
 	r.session.MayWait()
 	r.flushBeforeWait()
 	r.session.Turn.Leave()
-	r.waiting.Store(true)
+	r.noteWait()
 	defer r.endWait()
 	ctx, cancel := s.untilStop(r.session.Context())
 	defer cancel(nil)

@@ -108,10 +108,7 @@ func (s *Server) clearOnPrimary(ctx context.Context, r workRequest) error {
 func (s *Server) compact(ctx context.Context, r workRequest, hosts reach) {
 	own := r
 	own.Pages = r.Total() - s.budget.used.Load() // the buffers of this host's clients exist already
-	r.Pages = own.Pages
-	if s.primaryProcess() == 0 { // a copy receives what is in these
-		r.Pages = r.Total()
-	}
+	r.Pages = r.Total()                          // another host receives what is in these
 	var others sync.WaitGroup
 	defer others.Wait()
 	if hosts == allHosts && s.config.Order != nil {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -90,6 +91,19 @@ func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
 			}
 		}
 		expectEqualCopies(c, 1, 1000)
+	})
+}
+
+func TestCommandWithAReservationReachesTheSlowLog(t *testing.T) {
+	inFullCluster(t, true, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("CONFIG SET slowlog-log-slower-than 1000", "SLOWLOG RESET")
+		c.Delay(2, 1, 2*time.Millisecond)
+		time.Sleep(time.Second) // virtual; a wait that counted from the start would then outweigh the command
+		client.Expect("OK", "SET", "large", strings.Repeat("v", fullLimit/20))
+		if log := client.Do("SLOWLOG", "GET"); !strings.Contains(log, "SET large vvv") {
+			t.Errorf("the slow log is %s", log)
+		}
 	})
 }
 

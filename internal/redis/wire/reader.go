@@ -53,7 +53,8 @@ type Reader struct {
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
 	// BeforeSlices, if it is not nil, is called when a request of many arguments is whole, before it takes its Size.
-	BeforeSlices func()
+	// It is given the bytes of their slices.
+	BeforeSlices func(size int)
 
 	buf  []byte
 	r, w int // received and not consumed: buf[r:w]
@@ -242,7 +243,7 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 // take more memory than their bytes.
 func (p *Reader) takeArguments() [][]byte {
 	if p.count > argsKept && p.BeforeSlices != nil {
-		p.BeforeSlices()
+		p.BeforeSlices(p.count * argumentCost)
 	}
 	first := len(p.args)
 	p.args = slices.Grow(p.args, p.count)
