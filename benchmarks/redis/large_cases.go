@@ -26,12 +26,12 @@ type largeCase struct {
 	request string
 }
 
-// largeItems make the words of the item with a number.
+// largeItems make the words of the item with a number. All items of a kind have one size, since itemsFor measures the first.
 var largeItems = map[string]func(i int) []string{
 	"names":   func(i int) []string { return []string{largeName(i)} },
 	"fields":  func(i int) []string { return []string{largeName(i), value(i)} },
 	"scores":  func(i int) []string { return []string{strconv.Itoa(3471000000000000 + i), largeName(i)} },
-	"places":  func(i int) []string { return []string{"2.1", fmt.Sprint(41 + float64(i)/1e7), largeName(i)} },
+	"places":  func(i int) []string { return []string{"2.1", fmt.Sprintf("41.%07d", i), largeName(i)} },
 	"ids":     func(i int) []string { return []string{fmt.Sprint(1e12+i, "-0")} },
 	"pages":   func(i int) []string { return []string{pageKey(i)} },
 	"strings": func(i int) []string { return []string{"own:" + largeName(i), pageValue(i)} },

@@ -125,7 +125,7 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	if r.server.space.Budget().NeedsReservation(w) {
 		w.Buffers += max(r.server.budget.used.Load()-own, 0) // what other clients hold takes of the same room
 		r.sender.Flush()
-		if err := r.raiseFor(cmd, args, w); err != nil {
+		if err := r.raise(w, reachOf(cmd)); err != nil {
 			return err
 		}
 	}
@@ -134,17 +134,6 @@ func (r *reservation) prepare(cmd *command.Command, args [][]byte) error {
 	}
 	r.tx.unpack()
 	return r.check(cmd, args)
-}
-
-// raiseFor is raise for a request. One that removes members frees more than its record takes, so it is not refused for
-// the room of that.
-func (r *reservation) raiseFor(cmd *command.Command, args [][]byte, w keyspace.Work) error {
-	err := r.raise(w, reachOf(cmd))
-	if _, short := err.(wire.Shortage); !short || !cmd.EditsInSteps(args) || cmd.Has(command.DenyOOM) {
-		return err
-	}
-	w.Buffers -= workOf(cmd, args).Buffers
-	return r.raise(w, reachOf(cmd))
 }
 
 // sendsInPlace reports whether the buffer of a request becomes its message to the primary. A light host and a client

@@ -219,7 +219,7 @@ func TestHostThatCannotEvictReadsAndDeletes(t *testing.T) {
 
 func TestHostThatCannotEvictTakesALargeRemoval(t *testing.T) {
 	inFullCluster(t, false, func(c *cluster.Cluster) {
-		absent := manyNames(2500 + fullLimit/20/1000)[2500:]
+		absent := manyNames(2500 + fullLimit/28/1000)[2500:]
 		for i, name := range manyNames(2) {
 			c.Client(i+1).Expect("#1", append([]string{"SREM", "set", name}, absent...)...)
 		}

@@ -121,7 +121,7 @@ func (b *Budget) UtmostRoom(owner uint64) int64 {
 func (b *Budget) Reserved() int64 { return b.work.total.Load() }
 
 // MostWork returns the largest sum of reservations.
-func (b *Budget) MostWork() int64 { return b.workAfterEvicting(0) + b.Evictable() }
+func (b *Budget) MostWork() int64 { return b.workAfterEvicting(b.Evictable()) }
 
 func (b *Budget) workAfterEvicting(bytes int64) int64 {
 	bound := b.Bound()
