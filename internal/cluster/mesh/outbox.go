@@ -25,11 +25,11 @@ type Outbox struct {
 	lent     atomic.Int64 // answers being read from memory
 	bypass   bypass
 
-	mu       sync.Mutex // guards what follows; taken last
-	queue    frameQueue // of the urgent lane
-	ordered  frameQueue // of the ordered lane, see isOrdered
-	express  []byte     // frames of SendExpress, for the urgent lane
-	farewell string     // the goodbye to send, if any
+	mu       sync.Mutex   // guards what follows; taken last
+	queue    frameQueue   // of the urgent lane
+	ordered  frameQueue   // of the ordered lane, see isOrdered
+	express  expressQueue // frames of SendExpress, for the urgent lane
+	farewell string       // the goodbye to send, if any
 }
 
 // The small frames queued for a slow connection are limited by number and, except for the
@@ -126,7 +126,7 @@ func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
 	if len(payload) > fragmentSize {
 		o.ordered.force(AppendFrame(nil, t, payload))
 	} else {
-		o.express = AppendFrame(o.express, t, payload)
+		o.express.push(t, payload)
 	}
 	o.mu.Unlock()
 	written := now && len(payload) <= fragmentSize && o.tryExpress()
@@ -142,12 +142,13 @@ func (o *Outbox) tryExpress() bool {
 	defer b.mu.Unlock()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if b.out == nil || len(o.queue.frames) > 0 {
+	if b.out == nil || len(o.queue.frames) > 0 || len(o.express.full) > 0 {
 		return false
 	}
-	o.bytesOut.Add(int64(len(o.express)))
-	whole := len(o.express) == 0 || b.out.TryWrite(o.express)
-	o.express = reuse(o.express)
+	frames := o.express.last
+	o.bytesOut.Add(int64(len(frames)))
+	whole := len(frames) == 0 || b.out.TryWrite(frames)
+	o.express.last = frames[:0]
 	if !whole {
 		b.out = nil // the write loop sends the rest
 	}
@@ -158,7 +159,7 @@ func (o *Outbox) tryExpress() bool {
 func (o *Outbox) ExpressIdle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.express) == 0
+	return o.express.isEmpty()
 }
 
 // tryFrame sends a frame if the write loop is idle. It does not keep f.
@@ -167,7 +168,7 @@ func (o *Outbox) tryFrame(f []byte) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o.mu.Lock()
-	first := len(o.queue.frames) == 0 && len(o.express) == 0
+	first := len(o.queue.frames) == 0 && o.express.isEmpty()
 	o.mu.Unlock()
 	if b.out == nil || !first || isOrdered(f) {
 		return false
@@ -295,19 +296,18 @@ func (o *Outbox) hasFarewell() bool {
 	return o.farewell != ""
 }
 
-// takeUrgent appends the frames of the urgent lane.
-func (o *Outbox) takeUrgent(buf []byte) []byte {
+// takeUrgent returns the frames of the urgent lane: those of a burst in blocks, and then the rest in an empty buffer.
+// The caller gives each block to borrow.Return when it has been written.
+func (o *Outbox) takeUrgent(blocks [][]byte, buf []byte) ([][]byte, []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	buf = o.queue.drain(buf)
-	if len(buf) == 0 && len(o.express) > 0 { // exchanging the buffers spares every forwarded write a copy
-		buf, o.express = o.express, buf
+	if len(o.express.full) > 0 {
+		blocks = o.express.takeFull(append(blocks, o.queue.drain(nil)))
 	}
-	buf = append(buf, o.express...)
-	o.express = reuse(o.express)
+	buf = o.express.takeLast(o.queue.drain(buf))
 	if o.farewell != "" && o.farewell != sent {
 		buf = AppendFrame(buf, frameGoaway, []byte(o.farewell))
 		o.farewell = sent
 	}
-	return buf
+	return blocks, buf
 }

@@ -7,8 +7,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
+	"lateral/internal/base/borrow"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"
 )
@@ -34,7 +36,8 @@ type Writer struct {
 	batch              net.Buffers // what the ordered lane has still to write of its current batch
 	first, end         uint64      // the changes in that batch
 	batchSpace         [4][]byte
-	space              [5][]byte
+	blocks             [][]byte    // of the urgent lane, which precede urgent; see Outbox.takeUrgent
+	pieces             net.Buffers // the last result of next
 }
 
 // write is the loop that sends. Each pass writes the urgent frames and then a batch of the
@@ -49,6 +52,7 @@ func (l *Link) write(ctx context.Context) error {
 	_, out := rawsock.Raw(l.conn)
 	// A peer behind an MTU black hole must still learn that it is behind, which the first frames say.
 	first := w.small(nil)
+	first = append(slices.Concat(w.blocks...), first...)
 	l.m.counters.bytesOut.Add(int64(len(first)))
 	if err := rawsock.WriteSmall(l.conn, first); err != nil {
 		return cause(err)
@@ -80,7 +84,7 @@ func (l *Link) write(ctx context.Context) error {
 // next returns what to write in one call; nothing if the link is idle.
 func (w *Writer) next() (net.Buffers, error) {
 	l := w.l
-	clear(w.space[:])
+	w.releaseWritten()
 	w.urgent = w.small(reuse(w.urgent))
 	fragmented := len(w.batch) > 0
 	if !fragmented {
@@ -102,9 +106,19 @@ func (w *Writer) next() (net.Buffers, error) {
 		w.urgent = AppendHeader(w.urgent, frameFragment, size)
 		l.fragmentsOut.Add(1)
 	}
-	var pieces net.Buffers
-	pieces, w.batch = cutFront(append(w.space[:0], w.urgent), w.batch, size)
-	return pieces, nil
+	w.pieces = append(append(w.pieces, w.blocks...), w.urgent)
+	w.pieces, w.batch = cutFront(w.pieces, w.batch, size)
+	return w.pieces, nil
+}
+
+// releaseWritten gives up the buffers of the last pass.
+func (w *Writer) releaseWritten() {
+	for _, block := range w.blocks {
+		borrow.Return(block)
+	}
+	clear(w.blocks)
+	clear(w.pieces)
+	w.blocks, w.pieces = w.blocks[:0], w.pieces[:0]
 }
 
 // readsAhead reports whether the priority lane is in use: beside fragments, and for what a gap
@@ -157,7 +171,7 @@ func appendAck(buf []byte, received uint64) []byte {
 	return binary.BigEndian.AppendUint64(AppendHeader(buf, frameAck, 8), received)
 }
 
-// small collects the frames of the urgent lane from the queue and the flags.
+// small collects the frames of the urgent lane from the queue and the flags. It may add blocks, which precede them.
 func (w *Writer) small(buf []byte) []byte {
 	l := w.l
 	acknowledges := l.ackDue.Swap(false)
@@ -165,7 +179,7 @@ func (w *Writer) small(buf []byte) []byte {
 	if acknowledges {
 		received = l.peer.received.Load() // first, so that it passes no express frame
 	}
-	buf = l.Out.takeUrgent(buf)
+	w.blocks, buf = l.Out.takeUrgent(w.blocks, buf)
 	if l.moreDue.Swap(false) {
 		buf = w.shares(buf)
 	}

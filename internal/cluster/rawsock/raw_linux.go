@@ -71,6 +71,9 @@ func WriteNow(conn net.Conn) func(b []byte) (int, error) {
 // maxRaw bounds the bytes of one buffer in a call, for which the garbage collector has to wait.
 const maxRaw = 256 << 10
 
+// maxVectors is the kernel's IOV_MAX. A call with more buffers fails.
+const maxVectors = 1024
+
 // vectored is one direction of a socket.
 type vectored struct {
 	fd      syscall.RawConn
@@ -116,7 +119,7 @@ func (v *vectored) transfer(await func(func(uintptr) bool) error, offset int, bu
 		vector := unix.Iovec{Base: &b[0]}
 		vector.SetLen(min(len(b), maxRaw))
 		v.vectors = append(v.vectors, vector)
-		if len(b) > maxRaw { // the next buffer must not overtake the rest of this one
+		if len(b) > maxRaw || len(v.vectors) == maxVectors { // the next buffer must not overtake the rest of this one
 			break
 		}
 	}

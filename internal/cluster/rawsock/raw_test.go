@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"testing"
 	"time"
 )
@@ -33,6 +34,44 @@ func loopback(t *testing.T) (net.Conn, net.Conn) {
 	return from, to
 }
 
+func secure(t *testing.T, from, to net.Conn) (net.Conn, net.Conn) {
+	server := httptest.NewTLSServer(nil) // for its certificate
+	server.Close()
+	from, to = tls.Client(UnderTLS(from), &tls.Config{InsecureSkipVerify: true}), tls.Server(UnderTLS(to), server.TLS)
+	go to.(*tls.Conn).Handshake()
+	if err := from.(*tls.Conn).Handshake(); err != nil {
+		t.Fatal(err)
+	}
+	return from, to
+}
+
+func TestWriteBuffersOfAnyNumberAndSize(t *testing.T) {
+	for _, secured := range []bool{false, true} {
+		from, to := loopback(t)
+		if secured {
+			from, to = secure(t, from, to)
+		}
+		sizes := append(slices.Repeat([]int{7}, 3000), 0, 160<<10, 1, 1<<20, 0)
+		random, buffers := rand.NewChaCha8([32]byte{}), net.Buffers{}
+		for _, size := range sizes {
+			buffers = append(buffers, make([]byte, size))
+			random.Read(buffers[len(buffers)-1])
+		}
+		want := bytes.Join(buffers, nil)
+		written := make(chan int64, 1)
+		go func() {
+			defer from.Close()
+			_, w := Raw(from)
+			n, _ := w.WriteBuffers(buffers)
+			written <- n
+		}()
+		got, _ := io.ReadAll(to)
+		if n := <-written; n != int64(len(want)) || !bytes.Equal(got, want) {
+			t.Errorf("TLS %t: of %d bytes, %d were written and %d read, or others", secured, len(want), n, len(got))
+		}
+	}
+}
+
 func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
 	for _, secured := range []bool{false, true} {
 		from, to := loopback(t)
@@ -40,13 +79,7 @@ func TestTryWriteKeepsWhatDoesNotFit(t *testing.T) {
 			t.Skip("no raw system calls on this system")
 		}
 		if secured {
-			server := httptest.NewTLSServer(nil) // for its certificate
-			server.Close()
-			from, to = tls.Client(UnderTLS(from), &tls.Config{InsecureSkipVerify: true}), tls.Server(UnderTLS(to), server.TLS)
-			go to.(*tls.Conn).Handshake()
-			if err := from.(*tls.Conn).Handshake(); err != nil {
-				t.Fatal(err)
-			}
+			from, to = secure(t, from, to)
 		}
 		_, w := Raw(from)
 		var sent []byte

@@ -64,9 +64,10 @@ func corkableUnder(conn net.Conn) *corkable {
 }
 
 type tlsWriter struct {
-	tls net.Conn
-	c   *corkable
-	err error // of TLS, which cannot go on after one
+	tls  net.Conn
+	c    *corkable
+	err  error       // of TLS, which cannot go on after one
+	step net.Buffers // reused by writeStep
 }
 
 // encrypt passes the records of some buffers to send.
@@ -97,19 +98,31 @@ func (w *tlsWriter) TryWrite(b []byte) (complete bool) {
 	return complete
 }
 
+// WriteBuffers makes one system call for every maxCorked bytes, where TLS would make one for each record of 16 KiB.
 func (w *tlsWriter) WriteBuffers(buffers net.Buffers) (n int64, err error) {
-	for _, b := range buffers {
-		n += int64(len(b))
-	}
-	if n > maxCorked {
-		w.c.mu.Lock()
-		w.c.opened = true
-		w.c.mu.Unlock()
-		return ordinary{w.tls}.WriteBuffers(buffers)
-	}
-	w.encrypt(buffers, func(records []byte) { _, w.err = w.c.out.WriteBuffers(net.Buffers{records}) })
-	if w.err != nil {
-		return 0, w.err
+	for more := true; more; {
+		var size int
+		size, more = w.writeStep(buffers, int(n))
+		if w.err != nil {
+			return n, w.err
+		}
+		n += int64(size)
 	}
 	return n, nil
+}
+
+// writeStep writes up to maxCorked bytes of the buffers from an offset on, and reports whether any are left.
+func (w *tlsWriter) writeStep(buffers net.Buffers, offset int) (size int, more bool) {
+	for _, b := range buffers {
+		skip := min(offset, len(b))
+		b, offset = b[skip:], offset-skip
+		taken := min(len(b), maxCorked-size)
+		w.step = append(w.step, b[:taken])
+		size += taken
+		more = more || taken < len(b)
+	}
+	w.encrypt(w.step, func(records []byte) { _, w.err = w.c.out.WriteBuffers(net.Buffers{records}) })
+	clear(w.step)
+	w.step = w.step[:0]
+	return size, more
 }
