@@ -83,11 +83,11 @@ func (c *Cursor) CollectionChanged() {
 	grown, deadline := own.Size()-c.size, own.NextDeadline()
 	switch packable := own.Packable() && e.Hidden() == nil; {
 	case packable && c.unpacker != nil:
-		e.setValue(c.unpacker.Pack(own), "", nil, &t.traits)
+		e.setValue(c.unpacker.Pack(own), "", nil, t)
 	case packable && own.PackedLen() < collection.MaxPacked/2: // so one at the bound keeps its form
-		e.setValue(borrow.String(own.AppendPacked(nil)), "", nil, &t.traits)
+		e.setValue(borrow.String(own.AppendPacked(nil)), "", nil, t)
 	case c.unpacker != nil:
-		e.setValue("", "", c.unpacker.Detach(), &t.traits)
+		e.setValue("", "", c.unpacker.Detach(), t)
 	}
 	if c.unpacker != nil {
 		unpackers.Put(c.unpacker)

@@ -88,7 +88,7 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 	e := c.Entry
 	size, weight := e.dataLen(), e.payloadWeight()
 	c.table.budget.Allocated(len(value))
-	e.setValue(value, whole, object, &c.table.traits)
+	e.setValue(value, whole, object, c.table)
 	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }
 
@@ -141,6 +141,7 @@ func (c *Cursor) resized(bytes int, weight int64) {
 }
 
 // SetAttr gives the entry a result of Attributes.Of. It follows Restamp, since a lifetime may count from the stamp.
+// Key and value may move, so an earlier result of Entry.Bytes is invalid afterwards.
 func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	t, s, e := c.table, c.shard, c.Entry
 	s.noteEnd(&cache.Element{Attr: attr, Stamp: e.Stamp(), Accessed: e.LastAccess()})
@@ -151,7 +152,7 @@ func (c *Cursor) SetAttr(attr *cache.Attributes) {
 	if e.extra != nil {
 		e.attr = attr
 	} else {
-		e.pack(e.LentKey(), e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr), nil)
+		e.repack(e.Bytes(), t.traits.get(traits{attr: attr, writer: e.writer, flags: e.flags}), lifeOf(attr), t.budget)
 	}
 	t.weigh(s, e, 1)
 	c.reorder(e.writer)

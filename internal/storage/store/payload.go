@@ -18,7 +18,7 @@ import (
 // all of these are in an extra.
 //
 // The bytes of a value change only while privateBit is set. Those of a key change only if it has never left the
-// shard's lock: the allocation of an entry that is evicted then serves another (spares.go).
+// shard's lock: an allocation that its entry leaves then serves another (spares.go).
 
 // A header has the lengths of key and value together, of the key, and of the lifetime in words; then two flags.
 type header = atomic.Uint32
@@ -84,7 +84,7 @@ func (e *Entry) Key() string {
 // CopyOfKey is Key for a path that most entries take. A key is less garbage than its entry would be.
 func (e *Entry) CopyOfKey() string { return strings.Clone(e.LentKey()) }
 
-// LentKey returns the key, which is valid only under the shard's lock and while the entry exists.
+// LentKey returns the key, which is valid only under the shard's lock, and until the entry is changed or removed.
 func (e *Entry) LentKey() string {
 	data, keyLen := e.data()
 	return data[:keyLen]
@@ -118,6 +118,15 @@ func (e *Entry) pack(key, value string, t *traits, l life, from *spares) {
 	e.traits = t
 	if words > 0 {
 		l.encode(e.packed()[headerSize:])
+	}
+}
+
+// repack is pack for an entry that keeps its key. If that takes another allocation, a full cache reuses the old one.
+func (e *Entry) repack(value string, t *traits, l life, b *Budget) {
+	old, head := e.unshared(), e.head
+	e.pack(e.LentKey(), value, t, l, &b.spares)
+	if old != nil && e.head != head && b.spares.inUse() {
+		b.reuse(old)
 	}
 }
 
@@ -162,14 +171,14 @@ func (e *Entry) box(data string, keyLen int, t traits) {
 }
 
 // setValue replaces the value of an entry that hides no version. whole is that of cache.Command.
-func (e *Entry) setValue(value, whole string, object any, common *traitCache) {
+func (e *Entry) setValue(value, whole string, object any, t *Table) {
 	key := e.LentKey()
 	packs := object == nil && len(key)+len(value) <= MaxPrivate
 	switch {
 	case packs && e.extra == nil:
-		e.pack(key, value, e.traits, e.life(), nil)
+		e.repack(value, e.traits, e.life(), t.budget)
 	case packs:
-		e.pack(key, value, common.get(e.plainTraits()), e.life(), nil)
+		e.repack(value, t.traits.get(e.plainTraits()), e.life(), t.budget)
 	case e.extra == nil:
 		e.box(joined(key, value, whole), len(key), e.plainTraits())
 		e.extra.object = object

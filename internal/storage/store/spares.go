@@ -12,6 +12,7 @@ import (
 
 // In a full cache each new key evicts an old one. Left to the collector, every evicted entry would be garbage, and each
 // tenth of the cache would cost a collection that visits all keys. So a new entry takes the allocation of an evicted one.
+// Many keys reach their size in steps, as by HSET and EXPIRE, so an entry that changes its size takes one too.
 
 // spares are such allocations. Each keeps a span of the heap in use, so they are dropped unless they are soon taken.
 // Their lock is the last of all.
@@ -33,10 +34,17 @@ func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
 	memory := e.unshared()
 	t.remove(s, e, slot)
 	if memory != nil {
-		borrow.Release(memory)
-		t.budget.spares.put(memory, t.budget.sparesRoom())
+		t.budget.reuse(memory)
 	}
 }
+
+func (b *Budget) reuse(memory []byte) {
+	borrow.Release(memory)
+	b.spares.put(memory, b.sparesRoom())
+}
+
+// inUse reports whether entries have been evicted lately. Otherwise no writer should pay for the lock.
+func (p *spares) inUse() bool { return p.bytes.Load() > 0 }
 
 // sparesRoom also serves a table that is only bounded by its own rule.
 func (b *Budget) sparesRoom() int64 {

@@ -48,6 +48,34 @@ func TestFullCacheReusesMemory(t *testing.T) {
 	}
 }
 
+// A key may reach its size in steps, as by HSET and EXPIRE.
+func TestFullCacheReusesMemoryOfGrowingKeys(t *testing.T) {
+	g := fullDatabase(t)
+	const writes = 50_000
+	allocations, final := map[unsafe.Pointer]bool{}, strings.Repeat("v", 115)
+	for i := range writes {
+		key := fmt.Sprintf("key%06d", i)
+		g.pass(1e6)
+		g.put(key, "short")
+		allocations[g.allocationOf(key)] = true
+		var at Cursor
+		g.Lock(g.Hash(key))
+		at.Seek(g.Table, key, g.Hash(key))
+		at.SetBytes(final, "", nil)
+		allocations[unsafe.Pointer(at.Entry.head)] = true
+		at.SetAttr(g.attrs.Of(forAnHour))
+		allocations[unsafe.Pointer(at.Entry.head)] = true
+		if at.Entry.LentKey() != key || at.Entry.Bytes() != final {
+			t.Errorf("%s has become %q: %q", key, at.Entry.LentKey(), at.Entry.Bytes())
+		}
+		g.Unlock(g.Hash(key))
+		g.budget.Admit()
+	}
+	if g.Len() > writes/5 || len(allocations) > 4*g.Len() { // three for each key until the cache is full
+		t.Errorf("%d keys have taken %d allocations, and %d are left", writes, len(allocations), g.Len())
+	}
+}
+
 func TestLargeValuesLeaveNoSparesOfSmallOnes(t *testing.T) {
 	g := fullDatabase(t)
 	g.putMany("small", 20_000, 20, forAnHour)
