@@ -29,6 +29,7 @@ func TestFrequentCommandsDoNotAllocate(t *testing.T) {
 		"HGET h f1", "HEXISTS h f1", "HLEN h", "SISMEMBER s m1", "SADD s m1", "SREM s absent", "ZSCORE z m1", "ZCARD z", "LLEN l",
 		"SET k value IFEQ value", "PFADD p 1", "PFCOUNT p", "GEOADD g 1 2 m1", "GEOPOS g m1", "GEODIST g m1 m2", "MSETEX 2 t value u value EX 100",
 		"HSETEX e EX 100 FIELDS 1 f1 2", "HEXPIRE e 100 FIELDS 1 f1", "HTTL e FIELDS 1 f1", "HGET e f1",
+		"EVAL return(1) 0",
 	} {
 		args := resptest.Words(request)
 		cmd := c.Table.LookupValid(args)

@@ -25,8 +25,6 @@ type Runner struct {
 	ShareScript func(change ScriptChange, source string) // may be nil
 	ScriptTime  time.Duration                            // after which a script is ended; 0 is never
 	Logger      *slog.Logger
-
-	scriptReply []byte // a buffer for the replies to a script's commands
 }
 
 // A Host is the owner of a Runner: a client's connection, or the executor of forwarded commands.

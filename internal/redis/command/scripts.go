@@ -5,6 +5,7 @@ package command
 import (
 	"cmp"
 	"fmt"
+	"sync"
 
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/script"
@@ -110,35 +111,31 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 
 const errScriptMemory = wire.LimitError("ERR Error running script: not enough memory")
 
-// keptScriptReply is small, since each client that has run a script keeps such a buffer.
-const keptScriptReply = 2 << 10
-
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
 	ks, from := r.Session, len(w.B)
 	if err := e.checkFlags(ks, sc.Flags); err != nil {
 		return err
 	}
-	prepare := func() *scriptHost {
-		host := &scriptHost{runner: r, readOnly: e.readOnly || sc.ReadOnly, declared: sc.Declared, reply: wire.Writer{Failed: w.Failed, Limit: w.Limit, Most: w.Most}}
-		host.run = sc.Prepare(host, keys, argv)
-		return host
+	host := scriptHosts.Get().(*scriptHost)
+	defer host.release()
+	prepare := func() {
+		host.runner, host.readOnly, host.declared, host.wrote = r, e.readOnly || sc.ReadOnly, sc.Declared, false
+		host.reply = wire.Writer{B: host.reply.B[:0], Failed: w.Failed, Limit: w.Limit, Most: w.Most}
+		host.run.Prepare(sc, host, keys, argv)
 	}
-	host, tx := prepare(), ks.Transaction() // outside the gate
+	prepare() // outside the gate
+	tx, repeats := ks.Transaction(), false
 	return tx.Run(true, func() {
-		if host == nil {
+		if repeats {
 			w.Truncate(from)
-			host = prepare()
+			prepare()
 		}
-		host.reply.B = r.scriptReply
-		killed := host.Run(ks, host.run, func() { host.run.Do(w, r.ScriptTime) })
+		repeats = true
+		killed := host.Run(ks, &host.run, func() { host.run.Do(w, r.ScriptTime) })
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
 		if killed == nil && host.run.Refusal() == script.ErrMemory {
 			tx.Refuse(ks.Outgrown(errScriptMemory))
 		}
-		if cap(host.reply.B) <= keptScriptReply {
-			r.scriptReply = host.reply.B[:0]
-		}
-		host = nil
 	})
 }
 
@@ -180,11 +177,25 @@ func (r *Runner) Effective(cmd *Command, args [][]byte) *Command {
 type scriptHost struct {
 	keyspace.Script
 	runner   *Runner
-	run      *script.Run
+	run      script.Run
 	readOnly bool
 	declared bool        // it has flags, by which the memory was checked before it began
 	wrote    bool        // a command that may write has been admitted
 	reply    wire.Writer // of the last command
+}
+
+// scriptHosts spares a short script most of its garbage.
+var scriptHosts = sync.Pool{New: func() any { return new(scriptHost) }}
+
+// release drops what refers to the client, and allows the reuse of the host.
+func (h *scriptHost) release() {
+	const keptReply = 16 << 10
+	reply := h.reply.B
+	*h = scriptHost{}
+	if cap(reply) <= keptReply {
+		h.reply.B = reply
+	}
+	scriptHosts.Put(h)
 }
 
 // logNotice is the lowest level of redis.log that Redis logs by default.

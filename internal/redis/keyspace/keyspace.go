@@ -66,8 +66,8 @@ type common struct {
 	nonce  uint64                 // in the Caller of each write, to distinguish it from those of other APIs
 	export atomic.Pointer[Export] // the one that has reserved the regions outside the order, or nil
 
-	gate   *gate.Gate             // see the package comment
-	script atomic.Pointer[Script] // the one that holds the gate, or nil
+	gate   *gate.Gate    // see the package comment
+	script runningScript // the one that holds the gate
 
 	draft draft // of the transaction that holds the gate
 

@@ -5,7 +5,7 @@ package keyspace
 import (
 	"errors"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"lateral/cache"
@@ -18,23 +18,55 @@ import (
 type Script struct {
 	session     *Session
 	interpreter Interpreter
+	number      uint64    // see runningScript
 	began       Selection // the session's; the regions of its database were loaded then
 	readTime    bool      // it has called TIME
 
-	state atomic.Int32 // other goroutines kill it
-	hold  *gate.Hold   // nil until it is slow
+	hold *gate.Hold // nil until it is slow
 }
 
-// The states of a Script.
-const (
-	scriptRuns = iota
-	scriptKilled
-	scriptEnded
-)
+// A runningScript is all that other goroutines know of the script of a Keyspace. They keep no reference to a run, so
+// its memory may serve the next.
+type runningScript struct {
+	mu          sync.Mutex  // guards the fields below; no lock is taken under it
+	interpreter Interpreter // nil unless a script runs
+	number      uint64      // counts the runs
+	killed      bool
+}
+
+// anyRun stands for the number of whichever script runs.
+const anyRun = 0
+
+func (r *runningScript) begin(interpreter Interpreter) (number uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.interpreter, r.killed = interpreter, false
+	r.number++
+	return r.number
+}
+
+func (r *runningScript) end() (killed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.interpreter = nil
+	return r.killed
+}
+
+// kill reports whether it has come before the end of a run.
+func (r *runningScript) kill(number uint64) (killed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.interpreter == nil || (number != anyRun && number != r.number) {
+		return false
+	}
+	r.killed = true
+	r.interpreter.Cancel(errKilled)
+	return true
+}
 
 // An Interpreter runs a script.
 type Interpreter interface {
-	// Cancel ends the script soon. It may be called concurrently.
+	// Cancel ends the script soon. It may be called concurrently, but not after Script.Run has returned.
 	Cancel(why error)
 }
 
@@ -52,22 +84,18 @@ var errStopping = errors.New("the script was ended because the host stops")
 
 // Run calls run as a part of the session's transaction. It returns an error if the script was killed.
 // A SELECT lasts until then.
-func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) error {
+func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) (err error) {
 	*sc = Script{session: s, interpreter: interpreter, began: s.selected}
 	s.script = sc
-	s.space.script.Store(sc)
-	defer sc.end()
+	sc.number = s.space.script.begin(interpreter)
+	defer func() { err = sc.end() }()
 	run()
-	unharmed := sc.state.CompareAndSwap(scriptRuns, scriptEnded)
-	if !unharmed {
-		return errKilled
-	}
 	return nil
 }
 
-func (sc *Script) end() {
+func (sc *Script) end() error {
 	s, k := sc.session, sc.session.space
-	k.script.Store(nil)
+	killed := k.script.end()
 	s.script = nil
 	s.selected = sc.began
 	if sc.hold != nil {
@@ -76,6 +104,10 @@ func (sc *Script) end() {
 	if sc.hold != nil && s.grouped {
 		k.config.Order.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
 	}
+	if killed {
+		return errKilled
+	}
+	return nil
 }
 
 // InScript reports whether a script runs the current command.
@@ -100,7 +132,8 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	}
 	if sc.hold == nil {
 		s.MayWait() // another client of the event loop may be about to send SCRIPT KILL
-		sc.hold = k.prolong(sc.kill)
+		number := sc.number
+		sc.hold = k.prolong(func() bool { return k.script.kill(number) })
 	}
 	if threshold := k.BusyThreshold(); threshold > 0 && took >= threshold && !sc.hold.Busy() {
 		k.config.Logger.Warn("a script has passed busy-reply-threshold; other clients get BUSY until it ends, or SCRIPT KILL ends it",
@@ -115,12 +148,6 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 		sc.interpreter.Cancel(err)
 	}
 	return s.Transaction().bytes()
-}
-
-func (sc *Script) kill() (killed bool) {
-	sc.state.CompareAndSwap(scriptRuns, scriptKilled)
-	sc.interpreter.Cancel(errKilled)
-	return sc.state.Load() == scriptKilled
 }
 
 // LeftDatabase reports whether the script has selected another database than the one it began in.
@@ -167,17 +194,14 @@ func (t Transaction) TakeCancellation() error {
 // whether it has. Nothing that the script has written remains.
 func KillScript(s *Session) (killed bool, err error) {
 	k := s.space
-	if sc := k.script.Load(); sc != nil {
-		hold := k.gate.Hold()
-		killed = sc.kill()
-		if killed && hold != nil { // so that the next command is not refused
-			s.MayWait()
-			hold.Await()
-		}
-		return killed, nil
+	hold := k.gate.Hold()
+	killed = k.script.kill(anyRun)
+	if killed && hold != nil { // so that the next command is not refused
+		s.MayWait()
+		hold.Await()
 	}
-	if k.config.Order == nil || s.atomic {
-		return false, nil
+	if killed || k.config.Order == nil || s.atomic {
+		return killed, nil
 	}
 	s.MayWait()
 	s.Turn.Leave()

@@ -304,7 +304,7 @@ func BenchmarkLibraries(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				w.B = w.B[:0]
-				s.Prepare(host("$2\r\n60\r\n"), keys, args).Do(&w, time.Minute)
+				new(Run).Prepare(s, host("$2\r\n60\r\n"), keys, args).Do(&w, time.Minute)
 			}
 			if w.B[0] == '-' {
 				b.Errorf("%s", w.B)

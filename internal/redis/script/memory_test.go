@@ -80,7 +80,7 @@ func TestPartsDoNotRetainWholes(t *testing.T) {
 			t.Fatal(err)
 		}
 		var h heapHost
-		s.Prepare(&h, nil, nil).Do(new(wire.Writer), 0)
+		new(Run).Prepare(s, &h, nil, nil).Do(new(wire.Writer), 0)
 		if len(h.live) != 2 || h.live[1] > h.live[0]+2<<20 {
 			t.Errorf("%s: live heap at each command: %d", part, h.live)
 		}
@@ -94,7 +94,7 @@ func TestResultCanBeCancelled(t *testing.T) {
 		t.Fatal(err)
 	}
 	var w wire.Writer
-	r := s.Prepare(host(""), nil, nil)
+	r := new(Run).Prepare(s, host(""), nil, nil)
 	r.Cancel(ErrTime)
 	r.Do(&w, 0)
 	if !strings.HasPrefix(string(w.B), "-ERR") || r.Refusal() != ErrTime {

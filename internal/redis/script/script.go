@@ -67,13 +67,14 @@ type Run struct {
 	cancelled atomic.Pointer[error] // why Cancel was called
 }
 
-// Prepare makes a state for one run of a script.
-func (s *Script) Prepare(host Host, keys, argv [][]byte) *Run {
+// Prepare makes a state for one run of a script. The Run is new, or has been done and can be cancelled no longer.
+func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 	l := states.Get().(*state)
-	l.run = &Run{s: s, host: host, state: l, random: generator(rand.Uint64())}
+	*r = Run{s: s, host: host, state: l, random: generator(rand.Uint64())}
+	l.run = r
 	l.setArguments("KEYS", keys)
 	l.setArguments("ARGV", argv)
-	return l.run
+	return r
 }
 
 // Cancel ends the script soon. It may be called concurrently.

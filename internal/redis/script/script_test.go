@@ -34,7 +34,7 @@ func runOn(t testing.TB, h Host, text string, argv ...string) string {
 	for _, a := range argv {
 		args = append(args, []byte(a))
 	}
-	r := s.Prepare(h, nil, args)
+	r := new(Run).Prepare(s, h, nil, args)
 	var w wire.Writer
 	r.Do(&w, time.Hour)
 	return string(w.B)
@@ -86,7 +86,7 @@ func TestGarbageIsNotCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	var h heapHost
-	s.Prepare(&h, nil, [][]byte{make([]byte, 200)}).Do(new(wire.Writer), 0)
+	new(Run).Prepare(s, &h, nil, [][]byte{make([]byte, 200)}).Do(new(wire.Writer), 0)
 	if len(h.live) != 2 || h.live[1] > h.live[0]+4<<20 {
 		t.Errorf("live heap at each command: %d", h.live)
 	}
@@ -121,7 +121,7 @@ func TestRunsReuseMemory(t *testing.T) {
 	for range 50 { // the pool may drop a state, and a run that is descheduled gives up its own
 		least = min(least, testing.AllocsPerRun(1, func() {
 			w.B = w.B[:0]
-			s.Prepare(host(answer), args, args).Do(&w, 0)
+			new(Run).Prepare(s, host(answer), args, args).Do(&w, 0)
 		}))
 	}
 	if string(w.B) != answer || least > 2 { // the Run, and the host's answer
@@ -172,7 +172,7 @@ func TestEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		var w wire.Writer
-		s.Prepare(host(""), nil, nil).Do(&w, time.Millisecond)
+		new(Run).Prepare(s, host(""), nil, nil).Do(&w, time.Millisecond)
 		if !strings.Contains(string(w.B), "it ran for too long") {
 			t.Errorf("%s: %q", text, w.B)
 		}
@@ -190,7 +190,7 @@ func FuzzScript(f *testing.F) {
 		if err != nil {
 			return
 		}
-		r := s.Prepare(host("*2\r\n$1\r\nx\r\n:1\r\n"), nil, [][]byte{[]byte(arg)})
+		r := new(Run).Prepare(s, host("*2\r\n$1\r\nx\r\n:1\r\n"), nil, [][]byte{[]byte(arg)})
 		var w wire.Writer
 		r.Do(&w, 100*time.Millisecond)
 		if len(w.B) == 0 {
@@ -217,7 +217,7 @@ func BenchmarkRun(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				w.B = w.B[:0]
-				r := s.Prepare(host(":1\r\n"), keys, args)
+				r := new(Run).Prepare(s, host(":1\r\n"), keys, args)
 				r.Do(&w, time.Minute)
 			}
 			if string(w.B) != c.want {

@@ -13,7 +13,7 @@ import (
 
 // startedState returns a state as library functions find it.
 func startedState() *state {
-	l := new(Script).Prepare(host(""), nil, nil).state
+	l := new(Run).Prepare(new(Script), host(""), nil, nil).state
 	l.meter.start(0)
 	return l
 }

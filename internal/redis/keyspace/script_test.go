@@ -1,0 +1,31 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keyspace
+
+import "testing"
+
+type cancellations int
+
+func (c *cancellations) Cancel(error) { *c++ }
+
+// One interpreter serves many runs, so a kill that comes after its run must reach no other.
+func TestLateKillSparesTheNextScript(t *testing.T) {
+	var running runningScript
+	var cancelled cancellations
+	first := running.begin(&cancelled)
+	running.end()
+	if running.kill(first) || running.kill(anyRun) {
+		t.Error("a script is killed after its end")
+	}
+	second := running.begin(&cancelled)
+	if running.kill(first) || cancelled > 0 {
+		t.Error("the kill of the first run has reached the second")
+	}
+	if !running.kill(second) || cancelled != 1 || !running.end() {
+		t.Error("the second run has outlasted its kill")
+	}
+	running.begin(&cancelled)
+	if running.end() {
+		t.Error("the third run counts as killed")
+	}
+}
