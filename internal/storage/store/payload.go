@@ -125,8 +125,12 @@ func (e *Entry) pack(key, value string, t *traits, l life, from *spares) {
 func (e *Entry) repack(value string, t *traits, l life, b *Budget) {
 	old, head := e.unshared(), e.head
 	e.pack(e.LentKey(), value, t, l, &b.spares)
-	if old != nil && e.head != head && b.spares.inUse() {
-		b.reuse(old)
+	if old == nil || e.head == head {
+		return
+	}
+	borrow.Release(old) // also without reuse, so that tests find a caller that still reads it
+	if b.spares.inUse() {
+		b.spares.put(old, b.sparesRoom())
 	}
 }
 

@@ -34,13 +34,9 @@ func (t *Table) recycle(s *shard, e *Entry, slot uint32) {
 	memory := e.unshared()
 	t.remove(s, e, slot)
 	if memory != nil {
-		t.budget.reuse(memory)
+		borrow.Release(memory)
+		t.budget.spares.put(memory, t.budget.sparesRoom())
 	}
-}
-
-func (b *Budget) reuse(memory []byte) {
-	borrow.Release(memory)
-	b.spares.put(memory, b.sparesRoom())
 }
 
 // inUse reports whether entries have been evicted lately. Otherwise no writer should pay for the lock.
