@@ -20,7 +20,7 @@ type mapSink struct {
 	onFlush func()
 }
 
-func (s *mapSink) Add(e *cache.Element) { s.values[e.Key] += "=" + e.Value.Bytes }
+func (s *mapSink) Add(e *cache.Element) { s.values[strings.Clone(e.Key)] += "=" + e.Value.Bytes }
 
 func (s *mapSink) Flush() error {
 	s.onFlush()
