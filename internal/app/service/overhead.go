@@ -38,16 +38,13 @@ func overheadOf(h heapState, a account) int64 {
 
 // garbageRoom returns what the collector needs to take a tenth of a core. A collection costs the same however little it
 // frees, so this is the rate of allocation times the cost of ten collections. Only a cache gives up keys for it.
-//
-// The garbage of a cache cannot use the gaps that its evictions leave, and a defragmentation closes those only when they
-// exceed the allocations of a cycle. So they take up to as much again.
 func garbageRoom(h heapState, a account) int64 {
 	const toleratedCores, mostPart = 0.1, 10
 	if !a.isCache {
 		return 0
 	}
 	wanted := int64(h.rate * h.cost / toleratedCores)
-	return min(wanted+min(h.gaps, wanted), a.limit/mostPart)
+	return min(wanted, a.limit/mostPart)
 }
 
 // An overhead follows the measurements. It falls at once. It rises only to what the last few agree on, because a

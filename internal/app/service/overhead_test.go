@@ -29,8 +29,6 @@ func TestOverheadIsWhatNoAccountHas(t *testing.T) {
 		"gaps that stay":          {heapState{live: 11200, tables: 200, gaps: 1700}, with(func(a *account) { a.stranded = 1700 }), 736},
 		"busy, and no cache":      {heapState{live: 11200, tables: 200, rate: 500, cost: 0.2}, base, 0},
 		"a busy cache":            {heapState{live: 11200, tables: 200, rate: 500, cost: 0.2}, with(func(a *account) { a.isCache = true }), 1000},
-		"a busy cache with gaps":  {heapState{live: 11200, tables: 200, gaps: 300, rate: 250, cost: 0.2}, with(func(a *account) { a.isCache = true }), 800},
-		"an idle cache with gaps": {heapState{live: 11200, tables: 200, gaps: 300, cost: 0.2}, with(func(a *account) { a.isCache = true }), 0},
 		"a flooded cache":         {heapState{live: 11200, tables: 200, rate: 500, cost: 1}, with(func(a *account) { a.isCache = true }), 1280},
 		"no limit":                {heapState{live: 12200}, account{}, 0},
 	} {
