@@ -78,7 +78,6 @@ const (
 	Blocking                        // may wait for one of its keys to be written; see Command.ParseWait
 	Series                          // touches data by one Edit of its first argument; see Session.RunSeries
 	Stepwise                        // passes its members to Session.EditEach
-	ClaimsRecord                    // claims the memory of its record as it runs, beside that of its result
 	OtherDatabases                  // may use regions of a database that is not selected
 	Indirect                        // reads keys under names that it computes
 	Accumulates                     // counts or appends, so a repetition has a second effect

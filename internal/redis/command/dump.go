@@ -15,7 +15,7 @@ import (
 var dumpCommands = []Command{
 	{Name: "DUMP", Arity: 2, Flags: ReadOnly, Keys: oneKey, Category: "keyspace", Run: runDump,
 		Usage: "key", Summary: "a value in Redis's format, of the lowest version that holds it"},
-	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM | ClaimsRecord, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: restoresMuch,
+	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: restoresMuch,
 		Usage:   "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]",
 		Summary: "stores what DUMP of Redis, Valkey or Lateral has returned; IDLETIME and FREQ have no effect"},
 	{Name: "LATERAL.CHANGED", Arity: 2, Flags: ReadOnly | Linearizable, Keys: oneKey, Category: "keyspace", Run: runChanged,

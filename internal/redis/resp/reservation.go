@@ -54,8 +54,6 @@ func workOf(cmd *command.Command, args [][]byte) keyspace.Work {
 	switch {
 	case !cmd.Has(command.Write):
 		w.Buffers = size // the message to the primary, or else the reply
-	case cmd.Has(command.ClaimsRecord):
-		w.Buffers = size // the frames of the record, of which no claim knows
 	case cmd.EditsInSteps(args):
 		w.Buffers = size + wordFraming*words // one record, which the log and the queue for the disk share
 	case !sharesValues(cmd, args):
