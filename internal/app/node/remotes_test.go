@@ -99,7 +99,7 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)
 	c := newServices(t)
-	c.own(1, onRemote(srv.Addr(), "jcs.region.Short=VC", "jcs.region.Short.elementattributes.IsEternal=false", "jcs.region.Short.elementattributes.MaxLifeSeconds=1000")...)
+	c.own(1, onPatientRemote(srv.Addr(), "jcs.region.Short=VC", "jcs.region.Short.elementattributes.IsEternal=false", "jcs.region.Short.elementattributes.MaxLifeSeconds=1000")...)
 	c.tracked("Near", "Both", "Short")
 	why := func(region, key string) (cache.TierHolding, string) {
 		t.Helper()
@@ -131,6 +131,9 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	if h, line := why("Near", "k"); h.State != cache.KnownTombstone || !strings.Contains(line, "has a removal at 2") {
 		t.Errorf("%+v, %s", h, line)
 	}
+	c.stop("1")
+	c.own(1, onRemote(srv.Addr())...)
+	c.tracked("Near")
 	srv.Stop() // it takes connections, and does not answer
 	c.put("1", "Near", "k", "later")
 	if h, line := why("Near", "k"); h.State != cache.KnownLive || !h.Waiting || !strings.Contains(line, "has not got it yet") {

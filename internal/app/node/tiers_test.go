@@ -16,7 +16,7 @@ import (
 func allTiers(dir, addr string, more ...string) []string {
 	const r, lru = "jcs.region.", "org.apache.jcs.engine.memory.lru.LRUMemoryCache"
 	lines := append(onDisk(dir), r+"Kept=DC,VC", r+"Told=DC,LTCP,VC", r+"Both=DC,LTCP,VC", r+"Told.cacheattributes.MemoryCacheName="+lru, "AllowGet=true", "PutOnlyMode=false")
-	remote := onRemote(addr)
+	remote := onPatientRemote(addr)
 	for _, l := range remote {
 		if !strings.HasPrefix(l, r) {
 			lines = append(lines, l)
