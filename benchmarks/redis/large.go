@@ -25,13 +25,14 @@ import (
 type largeJob struct {
 	bench
 	mib, clients int
-	rows         string
+	rows, policy string
 }
 
 func (j *largeJob) Flags(flags *flag.FlagSet) {
 	j.productFlags(flags, "valkey9")
 	harness.Count(flags, &j.mib, "maxmemory", 460, "in MiB; the default is what a container of 512 MiB plans with")
 	harness.Count(flags, &j.clients, "clients", 8, "that send each command at once, after one has sent it alone")
+	flags.StringVar(&j.policy, "policy", "volatile-lru", "the maxmemory-policy")
 	flags.StringVar(&j.rows, "rows", "", "a regular expression for the requests")
 }
 
@@ -41,6 +42,7 @@ type fullCache struct {
 	c       *client
 	size    int // of a large request or key
 	written int // pages so far
+	evicts  bool
 
 	group   string // see largeCase
 	members int    // of src
@@ -72,12 +74,12 @@ func (j *largeJob) Measure(r *harness.Run) error {
 	head := []string{"request"}
 	var caches []*fullCache
 	for _, p := range j.products() {
-		s, err := j.start(p, layout{hosts: 2, settings: []string{"--maxmemory", fmt.Sprint(j.mib, "mb"), "--maxmemory-policy", "volatile-lru"}})
+		s, err := j.start(p, layout{hosts: 2, settings: []string{"--maxmemory", fmt.Sprint(j.mib, "mb"), "--maxmemory-policy", j.policy}})
 		if err != nil {
 			return err
 		}
 		defer s.stop()
-		caches = append(caches, &fullCache{system: s, c: dial(s.hosts[0].addr), size: j.mib << 20 / 20})
+		caches = append(caches, &fullCache{system: s, c: dial(s.hosts[0].addr), size: j.mib << 20 / 20, evicts: j.policy != "noeviction"})
 	}
 	for _, clients := range j.clientCounts() {
 		for _, p := range j.products() {
@@ -140,6 +142,26 @@ func (f *fullCache) fill() {
 			refused += f.c.pipe(f.written, func(i int) []string { return []string{"SET", pageKey(i), pageValue(i), "EX", "86400"} })
 			f.written += batch
 		}
+	}
+}
+
+// settle does without the system's probe where nothing is evicted, since that write would be refused.
+func (f *fullCache) settle() error {
+	if f.evicts {
+		return f.system.settle()
+	}
+	f.c.do("WAIT 1 0")
+	f.processes().Settle(2 * time.Second)
+	return f.c.err
+}
+
+// makeRoom removes the pages of a cache that would not evict them for the keys of a case.
+func (f *fullCache) makeRoom(c largeCase) {
+	if f.evicts || (c.group == f.group && !strings.Contains(c.request, "own*")) {
+		return
+	}
+	for ; f.written > 0; f.written -= batch {
+		f.c.pipe(f.written-batch, func(i int) []string { return []string{"DEL", pageKey(i)} })
 	}
 }
 
@@ -220,6 +242,7 @@ func (f *fullCache) items(item string, inTransaction bool) (all [][]string) {
 }
 
 func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error) {
+	f.makeRoom(c)
 	f.seed(c.group)
 	senders := dialMany(f.lastEntry(), clients)
 	defer closeAll(senders)
