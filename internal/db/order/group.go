@@ -133,7 +133,8 @@ func (e *executor) closeGroup() (due bool) {
 	if answered {
 		e.commitAnswers()
 	}
-	return answered
+	awaited := e.lead.reads.awaitGroup.Swap(false)
+	return answered || awaited
 }
 
 // recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.

@@ -28,6 +28,10 @@ type reads struct {
 	relays  atomic.Bool  // a primary acts, and would run the commands of this member
 	served  atomic.Bool  // it has had a lease or relayed since the start, and has not been removed
 	waiting []read
+
+	// awaitGroup says that one of those has seen a part of the open group, which no flush has sent. The end of the group
+	// has to, since its writer may in turn wait for that reader, as a client does for the writer of a tier.
+	awaitGroup atomic.Bool
 }
 
 // renew takes the lease from a step of the rules, whose view is in force.
@@ -87,9 +91,13 @@ func (rs *reads) CommitRead(ticket uint64, done func(error)) {
 	defer rs.unlock(&then)
 	r := read{ticket, time.Now(), done}
 	ended := rs.end(r, &then)
-	if !ended {
-		rs.waiting = append(rs.waiting, r)
-		rs.probes.expect(rs.roster.primary)
+	if ended {
+		return
+	}
+	rs.waiting = append(rs.waiting, r)
+	rs.probes.expect(rs.roster.primary)
+	if index, _ := rs.log.IndexOf(ticket); index > rs.logEnd() {
+		rs.awaitGroup.Store(true)
 	}
 }
 
