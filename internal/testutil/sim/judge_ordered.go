@@ -122,9 +122,9 @@ func (c *cluster) poorService(o *call) string {
 	switch {
 	case !o.answered() && !sick:
 		return "no answer on a healthy host"
-	case o.refused() && !strings.HasPrefix(o.reply, "-LOADING") && !strings.HasPrefix(o.reply, "-EXECABORT"):
+	case o.refused() && !isLoading(o.reply) && !strings.HasPrefix(o.reply, "-EXECABORT"):
 		return "an error that clients do not retry"
-	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed: // there it has run, and is known to be undone
+	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed && !o.continues: // a deposed one has run, and is known to be undone
 		return "refused without a wait"
 	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier(): // there, clients remove many keys at once
 		return "a read was not local"

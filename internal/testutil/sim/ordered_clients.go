@@ -65,6 +65,7 @@ type call struct {
 	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
+	continues    bool          // its node cannot tell it from the rest of a pipeline that has waited in vain
 
 	reply string
 	err   error // with one, the call may or may not have had an effect
@@ -77,6 +78,8 @@ func (o *call) refused() bool { return o.err == nil && isError(o.reply) }
 func isError(reply string) bool {
 	return len(reply) > 1 && reply[0] == '-' && !unicode.IsDigit(rune(reply[1]))
 }
+
+func isLoading(reply string) bool { return strings.HasPrefix(reply, "-LOADING") }
 
 func (o *call) answered() bool { return o.err == nil && !o.refused() }
 
@@ -101,7 +104,8 @@ type application struct {
 	conn   *respConn // nil until it is needed, and after it has failed
 	holds  string    // its last token for the lock
 
-	hasGroup bool // it knows that the consumer group exists
+	hasGroup     bool          // it knows that the consumer group exists
+	refusedUntil time.Duration // see call.continues
 }
 
 // race starts the applications of a node. They end with it, or with the plan.
@@ -175,14 +179,21 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	return o
 }
 
+// pipelineGap is the longest pause between two parts of one pipeline.
+const pipelineGap = 100 * time.Millisecond
+
 // send records a pipeline. Its reply is that of the last request, or else all of them.
 func (a *application) send(o *call, requests ...string) *call {
 	o.request = strings.Replace(strings.Join(requests, "; "), batchScript, "script ", 1)
 	return a.record(o, func() (string, error) {
+		o.continues = a.conn != nil && o.began < a.refusedUntil
 		replies, err := a.pipeline(requests)
 		if err != nil {
 			a.hangUp()
 			return "", err
+		}
+		if (len(requests) > 1 || o.continues) && slices.ContainsFunc(replies, isLoading) {
+			a.refusedUntil = a.c.now() + pipelineGap
 		}
 		if slices.Contains(requests, "EXEC") {
 			return replies[len(replies)-1], nil
