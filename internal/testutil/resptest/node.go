@@ -65,14 +65,14 @@ func NewNode(t testing.TB) *Node {
 	return &Node{t, n}
 }
 
-// Backend returns a region, with or without the memory for accesses in place.
+// Backend returns a region, with or without the memory for accesses in place. A fuzz target may call it, and so it uses
+// the test only to fail.
 func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
-	n.t.Helper()
 	store, err := n.node.Store(region)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if err := store.AwaitLoaded(n.t.Context()); err != nil {
+	if err := store.AwaitLoaded(context.Background()); err != nil {
 		n.t.Fatal(err)
 	}
 	backend := keyspace.Backend{Store: store.Unencoded()}
