@@ -66,7 +66,17 @@ func TestSearchWithLightHosts(t *testing.T) {
 		if w.leases[0].until == 0 {
 			t.Fatal("the light host has got no lease:", w)
 		}
-		search(t, w, lab.Count(1, 2))
+		if len(kinds) < 3 {
+			search(t, w, lab.Count(1, 2))
+			continue
+		}
+		search(t, w, 1)
+		// With three hosts, two faults at any moments make millions of runs. So the first of two comes at once.
+		for _, e := range lab.Count(nil, w.events()) {
+			branch := w.clone()
+			branch.apply(e)
+			search(t, branch, 1)
+		}
 	}
 }
 
