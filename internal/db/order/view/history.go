@@ -120,15 +120,16 @@ func (v *View) IsRelated(other *View) bool {
 }
 
 // restores reports whether a copy has answered writes with which a later primary did not begin, while another copy
-// has no write of that primary or its successors. The first can then replace the second without any loss.
-func (v *View) restores(fuller, own Position) bool {
+// has no write of that primary or its successors. The first can then replace the second without any loss. restarted says that
+// the second is from files, which may lack a part of what its earlier process began with.
+func (v *View) restores(fuller, own Position, restarted bool) bool {
 	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
 		return false
 	}
 	without := slices.IndexFunc(v.Epochs, func(e Epoch) bool {
 		return e.First > fuller.Epoch.First && v.comparePositions(fuller, e.Start) > 0
 	})
-	if without < 0 || !v.Epochs[without].Lossy {
+	if without < 0 {
 		return false
 	}
 	for i := v.find(own.Epoch); i >= without; i = min(v.find(own.Epoch), i-1) {
@@ -137,7 +138,10 @@ func (v *View) restores(fuller, own Position) bool {
 		}
 		own = v.Epochs[i].Start
 	}
-	return v.comparePositions(fuller, own) > 0
+	first := v.Epochs[without]
+	fromFiles := restarted || slices.ContainsFunc(v.Epochs[without:], func(e Epoch) bool { return e.Lossy })
+	lostItsStart := fromFiles && v.comparePositions(own, first.Start) < 0
+	return (first.Lossy || lostItsStart) && v.comparePositions(fuller, own) > 0
 }
 
 // descendsFrom reports whether a view comes after another on the same branch. With contested, the step from

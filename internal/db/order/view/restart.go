@@ -84,5 +84,5 @@ func (m *Machine) isFuller(p *peer) bool {
 	case !v.IsCurrent(m.self.Process) && v.Contains(p.Position):
 		return v.comparePositions(p.Position, own) > 0
 	}
-	return m.hasData() && !p.Position.Lacking && v.restores(p.Position, own)
+	return m.hasData() && !p.Position.Lacking && v.restores(p.Position, own, m.isRestarted())
 }

@@ -579,6 +579,8 @@ func (w *world) apply(e event) {
 			h := &w.hosts[i]
 			h.paused, h.hung, h.full, h.refused, h.late = false, nil, nil, false, false
 		}
+	case "heal-links":
+		w.ways = [5][5]way{}
 	case "hang":
 		h.hung = &disk{record: h.record, steps: len(h.steps)}
 		if h.record.Voted {
