@@ -357,6 +357,12 @@ func (q *queue) anchor() {
 	}
 }
 
+func (q *queue) isAnchored() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.anchored
+}
+
 // oldest returns the time of the oldest record that is queued or was dropped, and whether it was dropped.
 func (q *queue) oldest() (since time.Time, dropped bool) {
 	q.mu.Lock()

@@ -55,8 +55,10 @@ type tail struct {
 type tailFile struct {
 	*file         // nil until it is needed
 	events uint64 // at the end of its last block
-	length int64  // on disk
+	length int64  // on disk; without a file, of the one that a killed process has left
 }
+
+func (t *tail) path(index int) string { return filepath.Join(t.store.c.Dir, tailNames[index]) }
 
 // WriteOut returns when all whole transactions so far outlast the process, though not yet a power failure. It
 // waits for neither a sync nor an open transaction, and gives up on a disk that stalls or fails.
@@ -172,11 +174,11 @@ func (t *tail) append(x *excerpt) (err error) {
 		f, t.current = other, 1-t.current
 	}
 	if f.file == nil {
-		f.file, err = createFile(t.store.c.FS, filepath.Join(t.store.c.Dir, tailNames[t.current]), Version, followsBreak)
+		f.file, err = createFile(t.store.c.FS, t.path(t.current), Version, followsBreak)
 		if err != nil {
 			return err
 		}
-		f.advanced = t.noteStride
+		f.advanced, f.length = t.noteStride, 0
 	}
 
 	if f.events <= x.synced {
@@ -201,9 +203,14 @@ func (t *tail) shrink() {
 		t.buf = nil
 	}
 	for i := range t.files {
-		if f := &t.files[i]; f.length > tailKept {
-			f.Truncate(fileHeaderSize) // a failure costs only space
+		switch f := &t.files[i]; { // a failure costs only space
+		case f.length <= tailKept:
+		case f.file != nil:
+			f.Truncate(fileHeaderSize)
 			f.size, f.length = fileHeaderSize, fileHeaderSize
+		case t.store.queue.isAnchored(): // the log has what the start has found in it
+			t.store.c.FS.Remove(t.path(i))
+			f.length = 0
 		}
 	}
 }
@@ -221,7 +228,7 @@ func (t *tail) close(logComplete bool) {
 			f.Close()
 		}
 		if logComplete {
-			t.store.c.FS.Remove(filepath.Join(t.store.c.Dir, tailNames[i])) // one that stays is ignored
+			t.store.c.FS.Remove(t.path(i)) // one that stays is ignored
 		}
 	}
 }

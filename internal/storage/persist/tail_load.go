@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"lateral/internal/base/borrow"
@@ -23,8 +22,8 @@ type tailBlock struct {
 // fails here fails again when the files are read or written, and is reported then.
 func (l *loader) syncTail() {
 	found := false
-	for _, name := range tailNames {
-		f, err := l.c.FS.OpenFile(filepath.Join(l.c.Dir, name), os.O_RDWR)
+	for i := range tailNames {
+		f, err := l.c.FS.OpenFile(l.tail.path(i), os.O_RDWR)
 		if err == nil {
 			found = true
 			f.Sync()
@@ -39,8 +38,8 @@ func (l *loader) syncTail() {
 // loadTail applies what continues the log without a gap, and makes it the block with which Start goes on.
 func (l *loader) loadTail() error {
 	var blocks []tailBlock
-	for _, name := range tailNames {
-		found, err := l.readTail(filepath.Join(l.c.Dir, name))
+	for i := range tailNames {
+		found, err := l.readTail(i)
 		if err != nil {
 			return err
 		}
@@ -69,8 +68,8 @@ func (l *loader) loadTail() error {
 }
 
 // readTail returns the blocks that end after the log. The file is not synced as it is written, so a bad block is its end.
-func (l *loader) readTail(path string) (blocks []tailBlock, err error) {
-	f, torn, err := l.openFile(path)
+func (l *loader) readTail(index int) (blocks []tailBlock, err error) {
+	f, torn, err := l.openFile(l.tail.path(index))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -78,6 +77,7 @@ func (l *loader) readTail(path string) (blocks []tailBlock, err error) {
 		return nil, err
 	}
 	defer f.Close()
+	l.tail.files[index].length = f.size
 	if torn != nil {
 		return nil, nil
 	}

@@ -298,7 +298,7 @@ func (c *cluster) filesProblem(l *life) string {
 	case len(st.Problems) > 0:
 		return "says: " + st.Problems[0]
 	case files > 3*data+filesAllowance:
-		return fmt.Sprintf("has files of %d bytes for %d bytes of data", files, data)
+		return fmt.Sprintf("has files of %d bytes for %d bytes of data: %v", files, data, dataFiles(c.power.disks[l.host]))
 	}
 	return ""
 }
