@@ -50,7 +50,16 @@ func (r *Region) CountBacked(ctx context.Context) (n int, counted bool, err erro
 		return 0, false, nil
 	}
 	n, err = r.backing.Count(ctx, func(name string) bool { return name != store.ImportMarker })
+	if r.endedTier(err) {
+		return 0, false, nil
+	}
 	return n, true, err
+}
+
+// endedTier reports whether a listing has failed because the tier was turned off meanwhile. Memory then has all keys.
+func (r *Region) endedTier(err error) bool {
+	backed, _ := r.backing.State()
+	return err != nil && !backed
 }
 
 // count returns the number of keys of a region as the session sees it.
@@ -64,6 +73,9 @@ func (l lister) count(r *Region) int {
 		return len(l.matching(r, visible))
 	case listed:
 		n, err := r.backing.Count(l.ctx, visible)
+		if r.endedTier(err) {
+			return r.Len()
+		}
 		failListing(l.Session, err)
 		return n
 	case l.drafting():
@@ -109,6 +121,9 @@ func (l lister) stored(r *Region, from uint64, n int) (names []string, next uint
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.ctx, next, n)
+		if n == math.MaxInt && r.endedTier(err) { // a cursor of the tier means nothing to memory
+			return r.Scan(0, n)
+		}
 		failListing(l.Session, err)
 		names, next = append(names, page...), cursor
 	}
