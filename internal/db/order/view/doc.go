@@ -19,7 +19,7 @@
 // primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
 //
 // A primary could use its majority to drop every other copy, and then fail. So it keeps the last one, and hands over
-// to it, if the other voters have better links with that copy (handover.go).
+// to it, if the other voters have better links with that copy (handover.go). It also does so if its own lease keeps running short.
 //
 // On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
 // successor, which the voters prefer among copies with equal logs.

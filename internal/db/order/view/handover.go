@@ -63,6 +63,24 @@ func (m *Machine) isUnfit(next *View) bool {
 	return !keepsCopy && m.hasWorseLinks()
 }
 
+// noteShortLease keeps the period in which the primary's lease has run short again and again.
+func (m *Machine) noteShortLease() {
+	if m.lease-m.now >= m.config.Lease/4 {
+		return
+	}
+	if m.shortAt == 0 || m.now-m.shortAt > m.config.Lease {
+		m.shortSince = m.now
+	}
+	m.shortAt = m.now
+}
+
+// lacksLease reports whether the primary should hand over because its heartbeats keep coming too late for a lease. They
+// still renew the promises of the voters, so no election would begin.
+func (m *Machine) lacksLease() bool {
+	lasting := m.now-m.shortAt <= m.config.Lease && m.shortAt-m.shortSince >= 2*m.config.Lease
+	return lasting && m.hasWorseLinks()
+}
+
 // A SteadyLink says for how long the heartbeats of a process have arrived on time.
 type SteadyLink struct {
 	Process Process       `json:"process"`

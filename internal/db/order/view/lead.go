@@ -14,7 +14,8 @@ func (m *Machine) lead(out *Output) {
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || !sameMembers(next, m.View)
-	unfit := due && m.isUnfit(next)
+	m.noteShortLease()
+	unfit := (due && m.isUnfit(next)) || m.lacksLease()
 	if !unfit {
 		m.fitAt = m.now
 	}

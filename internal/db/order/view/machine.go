@@ -125,6 +125,8 @@ type epochState struct {
 	lease Time
 
 	successor HostID // the host that the primary hands over to on request, or 0
+
+	shortSince, shortAt Time // see noteShortLease
 }
 
 // viewState is dropped with each new view.
