@@ -20,6 +20,7 @@
 //
 // A primary could use its majority to drop every other copy, and then fail. So it keeps the last one, and hands over
 // to it, if the other voters have better links with that copy (handover.go). It also does so if its own lease keeps running short.
+// Beside two lasting hosts, an ephemeral one leads only until one of them is current.
 //
 // On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
 // successor, which the voters prefer among copies with equal logs.
@@ -38,7 +39,8 @@
 //
 //   - The list has two hosts, beside any ephemeral ones, and this process has seen the other fall silent for
 //     TakeoverAfter. A host that answers with a refusal is not silent.
-//   - The missing hosts are ephemeral, and have ended, have been replaced, or have not turned up since this one restarted.
+//   - The missing hosts are ephemeral, and have ended or have been replaced. The only lasting host also gives up those
+//     that have not turned up since it restarted.
 //   - The operator says so.
 //
 // When two branches meet, the one with fewer writes gives way. Of two histories that were founded apart, the one with

@@ -45,8 +45,14 @@ func (m *Machine) handsOver() bool {
 	if m.now-m.fitAt >= m.config.Lease/4 {
 		return true
 	}
+	// An ephemeral primary would be left with the only copy when the lasting hosts stop.
+	interim := m.self.Ephemeral && m.View.durableHosts() > 1
 	wanted := func(h Host) bool {
-		return m.isHeir(h) && (m.isLeaving() || h.ID == m.successor || (m.peer(h.Process).Preferred && !m.in.Preferred))
+		if !m.isHeir(h) {
+			return false
+		}
+		better := !m.in.Preferred && (interim || m.peer(h.Process).Preferred)
+		return better || m.isLeaving() || h.ID == m.successor
 	}
 	return slices.ContainsFunc(m.View.Hosts, wanted) && m.View.hasMajority(m.canVote)
 }

@@ -64,10 +64,12 @@ func (m *Machine) isLost(h Host) bool {
 	own := m.View.Host(m.Host)
 	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
 	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heard != 0 })
+	// Beside two lasting hosts, an ephemeral one is needed only if it has led without them, and it may still do so.
+	expendable := m.View.durableHosts() < 2 || m.config.TakeoverAtStart
 	switch {
 	case !h.Ephemeral:
 		return false
-	case m.hasEnded(h), restarted && !met && m.absence(h.ID) >= m.config.Patience:
+	case m.hasEnded(h), expendable && restarted && !met && m.absence(h.ID) >= m.config.Patience:
 		return true
 	}
 	return m.absence(h.ID) >= m.takeoverAfter() && (slices.Contains(m.in.Vacated, h.ID) || m.hasReplacements())
