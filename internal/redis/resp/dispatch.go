@@ -61,9 +61,15 @@ func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 		if taken {
 			return
 		}
+		waits := c.sender.Pending()
 		c.sender.Flush() // replies keep the order of their requests
 		c.watch.answered()
 		if c.closing {
+			return
+		}
+		// The lease may have ended during that wait. A read then goes to the primary, rather than wait for a new one.
+		taken = waits && refusal == nil && c.tryForward(cmd, args)
+		if taken {
 			return
 		}
 	}
