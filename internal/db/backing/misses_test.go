@@ -191,6 +191,38 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	})
 }
 
+// The follower lacks the key, and so keeps only the changes, which build on a version that expires before the takeover.
+func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
+	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
+	run(t, cluster.Options{File: file}, func(r rig) {
+		r.turnOn()
+		primary, reader := r.Client(1), r.Client(2)
+		primary.Run("HSET session user 7", "EXPIRE session 10")
+		evictAll(primary)
+		time.Sleep(9 * time.Second)
+		r.Partition(1, tierHost)
+		fmt.Fprint(primary, "HINCRBY session views 1\r\nEXPIRE session 900\r\nSET renewed yes\r\n")
+		reader.Until("yes", "GET", "renewed")
+		time.Sleep(2 * time.Second)
+		r.Kill(1)
+		reader.Expect("[7 1]", "HMGET", "session", "user", "views")
+	})
+}
+
+func TestExpiredKeyOfTheTierIsGone(t *testing.T) {
+	runWithFewKeys(t, func(r rig) {
+		conn := r.Client(1)
+		conn.Run("SET brief v EX 1", "RPUSH queue a", "EXPIRE queue 1")
+		evictAll(conn)
+		time.Sleep(2 * time.Second)
+		conn.Expect("nil", "GET", "brief")
+		conn.Expect("#0", "PERSIST", "brief")
+		conn.Expect("[]", "KEYS", "[bq]*")
+		conn.Expect("#1", "RPUSH", "queue", "b")
+		conn.Expect("#-1", "TTL", "queue")
+	})
+}
+
 // The follower evicts one key after its write, and lacks the others before.
 func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }

@@ -24,6 +24,9 @@ const (
 	// minExpiry gives the writer of a short-lived version the time to find a newer one by another node, and to restore
 	// its expiry. Readers judge lifetimes themselves.
 	minExpiry = time.Second
+	// expiryGrace is for how long a backing tier keeps an expired version, which no reader returns. A write that renews a
+	// key in its last moment may be logged as a change of that version, and the next primary needs it after a takeover.
+	expiryGrace = time.Minute
 )
 
 // writes writes the queue until ctx ends.
@@ -225,11 +228,11 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []
 
 // expiring sets the expiry of a key relative to now: the server's clock may differ.
 func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
-	least := minExpiry.Milliseconds()
-	if t.Backs() { // it has one writer
-		least = 1
+	left := ends(e, now, t.forget()) - now
+	if t.Backs() {
+		left += expiryGrace.Milliseconds()
 	}
-	return cl.B().Pexpire().Key(k).Milliseconds(max(ends(e, now, t.forget())-now, least)).Build()
+	return cl.B().Pexpire().Key(k).Milliseconds(max(left, minExpiry.Milliseconds())).Build()
 }
 
 // wrote updates the counters, and records that the next invalidation of each key is caused by
