@@ -100,6 +100,22 @@ func TestReturnIsQuietAndOutlastsThePrimary(t *testing.T) {
 	})
 }
 
+func TestListingsOutlastTheTier(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(1).Run("SET only v")
+		r.setTierDelay(1, 100*time.Millisecond) // so that a listing is under way when the tier ends
+		for request, want := range map[string]string{"KEYS *": "[only]", "DBSIZE": "#1", "SCAN 0 COUNT 1000": "[0 [only]]", "RANDOMKEY": "only"} {
+			for range 2 {
+				conn := r.Client(1)
+				defer meanwhile(func(int) { conn.Expect(want, strings.Fields(request)...) })()
+				time.Sleep(100 * time.Millisecond)
+			}
+		}
+		r.turn(offRequest, backing.Off)
+	})
+}
+
 func TestReturnGivesUpWithoutRoom(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()

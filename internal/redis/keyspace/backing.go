@@ -121,8 +121,8 @@ func (l lister) stored(r *Region, from uint64, n int) (names []string, next uint
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.ctx, next, n)
-		if n == math.MaxInt && r.endedTier(err) { // a cursor of the tier means nothing to memory
-			return r.Scan(0, n)
+		if r.endedTier(err) { // the caller would take a cursor of memory for one of the tier
+			return r.Scan(0, math.MaxInt)
 		}
 		failListing(l.Session, err)
 		names, next = append(names, page...), cursor
