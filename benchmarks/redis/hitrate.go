@@ -104,7 +104,8 @@ func countedBytes(cluster *system) (int, error) {
 func hitRate(s *system, trace []string, settings string) (rate float64, held int, err error) {
 	c := dial(s.lastEntry())
 	defer c.close()
-	c.do("FLUSHALL", "CONFIG SET "+settings)
+	// All counters of LFU decay at the full minute, which a trace of seconds would meet on one system and not on the other.
+	c.do("FLUSHALL", "CONFIG SET lfu-decay-time 0 "+settings)
 	play(c, trace[:len(trace)/3])
 	rate, held = play(c, trace[len(trace)/3:])
 	return rate, held, s.explain(c.err)
