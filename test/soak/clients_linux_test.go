@@ -39,6 +39,8 @@ type traffic struct {
 	secret  atomic.Value       // the password of the default user
 	serial  atomic.Int64       // makes values and names unique
 
+	flapped atomic.Pointer[moment] // when a flapping link was last cut
+
 	cache    cacheLedger
 	sessions sessionPool
 	jobs     jobLedger
@@ -108,7 +110,7 @@ func (s *soak) startClients(h *host) {
 	h.clients.ctx, h.clients.cancel = context.WithCancel(s.T.Context())
 	s.newClient(h, "the racer").useRedis(mainDB, 100*time.Millisecond, (*client).race)
 	s.newClient(h, "the cache").useRedis(cacheDB, 150*time.Millisecond, (*client).useCache)
-	s.newClient(h, "the publisher").useRedis(mainDB, 400*time.Millisecond, (*client).publish)
+	s.newClient(h, publisher).useRedis(mainDB, 400*time.Millisecond, (*client).publish)
 	s.newClient(h, "the subscriber").subscribe()
 	s.newClient(h, "PHP").runSessions(500 * time.Millisecond)
 	s.newClient(h, sidekiq).runJobs(700*time.Millisecond, "/usr/bin/ruby", "sidekiq.rb")
@@ -161,6 +163,17 @@ func (c *client) repeat(pause time.Duration, request func() error, end func()) {
 	})
 }
 
+const publisher = "the publisher"
+
+// waitedSince returns the part of a wait that has a limit. A message waits for its subscribers' hosts while those are
+// heard, so that a slow network drops nothing. Its limit therefore counts from the last cut of a flapping link.
+func (c *client) waitedSince(began moment) time.Duration {
+	if cut := c.flapped.Load(); c.name == publisher && cut != nil && cut.at.After(began.at) {
+		began = *cut
+	}
+	return c.meter.since(began)
+}
+
 // attempt makes a request, and judges its error and its time.
 func (c *client) attempt(ctx context.Context, request func() error) {
 	c.gate.RLock()
@@ -169,7 +182,7 @@ func (c *client) attempt(ctx context.Context, request func() error) {
 	err := request()
 	hadToServe := c.host.duty.heldSince(epoch) && ctx.Err() == nil
 	if hadToServe && c.timed {
-		c.host.duty.record(c.name, c.meter.since(began))
+		c.host.duty.record(c.name, c.waitedSince(began))
 	}
 	if hadToServe && time.Since(began.at) > jobLock/2 {
 		c.jobs.expectOutage() // for BullMQ it is one, even if the machine has starved

@@ -171,6 +171,7 @@ func (s *soak) flap(h *host) {
 	s.fail(h, afterSilence)
 	for range 4 {
 		s.Partition(h.Host, s.primary.Host)
+		s.traffic.flapped.Store(new(s.meter.now()))
 		time.Sleep(time.Duration(100+s.rnd.IntN(2500)) * time.Millisecond)
 		s.heal()
 		time.Sleep(time.Duration(100+s.rnd.IntN(500)) * time.Millisecond)
