@@ -106,6 +106,22 @@ func TestCopyWithASlowLinkIsLeftOut(t *testing.T) {
 	})
 }
 
+// The host loses its lease while a read waits for the write before it. It stays out, so only the primary can answer.
+func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		c.Delay(1, 2, 400*time.Millisecond)
+		for round := range 20 {
+			began := time.Now()
+			expectLast(client, "[k]", "SET k v", "KEYS *")
+			if took := time.Since(began); took > 2*time.Second {
+				t.Fatalf("round %d takes %v", round, took)
+			}
+		}
+		expectRoles(c, 3, "Pb!c")
+	})
+}
+
 func TestLastCopyStaysAlthoughSlow(t *testing.T) {
 	for name, lines := range map[string]string{"witness": "Witness=true", "ephemeral": "Ephemeral=true"} {
 		t.Run(name, func(t *testing.T) {
