@@ -97,6 +97,9 @@ func (m *Machine) losesTo(p *peer) bool {
 	if !p.View.Host(p.ID).Current || p.Position.Epoch == (EpochID{}) {
 		return false
 	}
+	if p.Ephemeral && p.Stopping { // its copy ends before it could refill this one
+		return false
+	}
 	own := m.in.Position.Writes
 	if !m.View.Host(m.Host).Current { // its primary has more, also before it has learned of its role
 		own = max(own, m.View.start().Writes)

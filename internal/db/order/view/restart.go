@@ -53,8 +53,11 @@ func (m *Machine) awaitsFullerCopy() bool {
 	// The power has failed just after a change of the primary, so a host that was left out may have the last writes.
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
-		if h.Witness || h.Ephemeral || m.isPresent(h) || m.givesUp(h) || m.passesOver(h.ID) {
+		switch {
+		case h.Witness, m.isPresent(h), m.givesUp(h), m.passesOver(h.ID):
 			return false
+		case h.Ephemeral:
+			return h.Current && m.lacksWrites() && !m.isLost(h)
 		}
 		return m.lacksWrites() || (lostTail && m.silence(h.ID) < m.config.Patience)
 	}

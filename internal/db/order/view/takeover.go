@@ -75,15 +75,16 @@ func (m *Machine) isLost(h Host) bool {
 	return m.absence(h.ID) >= m.takeoverAfter() && (slices.Contains(m.in.Vacated, h.ID) || m.hasReplacements())
 }
 
-// hasReplacements reports whether the hosts that wait to be listed would make a majority with the voters that are left.
+// hasReplacements reports whether hosts wait to be listed, and would make a majority with the voters that are left.
 func (m *Machine) hasReplacements() bool {
-	present := count(m.View.Host(m.Host).ID == 0)
+	newcomers := count(m.View.Host(m.Host).ID == 0)
 	for i := range m.peers {
 		p := &m.peers[i]
-		present += count(m.agrees(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
+		newcomers += count(m.agrees(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
 	}
+	voters := 0
 	for _, h := range m.View.Hosts {
-		present += count(h.Votes && m.isPresent(h))
+		voters += count(h.Votes && m.isPresent(h))
 	}
-	return present > len(m.View.Voters())/2
+	return newcomers > 0 && newcomers+voters > len(m.View.Voters())/2
 }

@@ -203,8 +203,14 @@ func (w *world) end(i int, proof bool) {
 	if h.ephemeral {
 		*h = host{ephemeral: true}
 	}
-	isKept := slices.ContainsFunc(w.hosts, func(h host) bool { return strings.HasPrefix(h.log, w.answered) })
-	w.forked = w.forked || (losesWrites && !isKept)
+	w.forked = w.forked || (losesWrites && !w.isKept())
+}
+
+// isKept reports whether a copy has all answered writes. That of an ephemeral host that stops is about to end.
+func (w *world) isKept() bool {
+	return slices.ContainsFunc(w.hosts, func(h host) bool {
+		return strings.HasPrefix(h.log, w.answered) && !(h.ephemeral && h.stopping)
+	})
 }
 
 func (h *host) openBallot() *ballot.Ballot {
@@ -563,6 +569,7 @@ func (w *world) apply(e event) {
 		h.paused = true
 	case "stop":
 		h.stopping = true
+		w.forked = w.forked || (h.ephemeral && !w.isKept())
 	case "slow":
 		w.ways[e.host][e.other] = slow
 	case "stall":
