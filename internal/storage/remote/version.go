@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -142,6 +143,18 @@ func readWord(word string, a *cache.Attributes, e *cache.Element) (err error) {
 		err = fmt.Errorf("no attribute has that name")
 	}
 	return err
+}
+
+// hasTie reports whether another field than an element's own is of the same version and millisecond, as after a write
+// and an EXPIRE at once. The two differ only in their lifetimes.
+func hasTie(e *cache.Element, own string, fields []string) bool {
+	return slices.ContainsFunc(fields, func(field string) bool {
+		if field == own || isEarlier(field, own) {
+			return false
+		}
+		other, err := readField(field)
+		return err == nil && other.Stamp == e.Stamp && other.Accessed == max(e.Accessed, e.Stamp.UnixMilli())
+	})
 }
 
 // newest returns the version with the largest stamp among the fields of a hash, and the names

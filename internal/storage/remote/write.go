@@ -111,7 +111,8 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	var written []*cache.Element
 	var clean []valkey.Completed
 	var cleaned int // keys
-	var diverged []cache.Element
+	var diverged, tied []cache.Element
+	var untie []valkey.Completed
 	var refused error
 	for i := range part {
 		e := &part[i]
@@ -142,12 +143,18 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		case err != nil || len(names) <= 1:
 		case !t.Backs() && needsJoin(e, names):
 			diverged = append(diverged, *e)
+		case t.Backs() && hasTie(e, fields[i], names):
+			tied, untie = append(tied, *e), append(untie, t.cleaning(cl, e, fields[i], names, now)...)
 		default:
 			more := t.cleaning(cl, e, fields[i], names, now)
 			clean, cleaned = append(clean, more...), cleaned+min(len(more), 1)
 		}
 	}
 	t.wrote(written)
+	// Readers cannot tell which of two tied fields is the later, so such a write is complete only when the other is gone.
+	if len(tied) > 0 && anyFailed(cl.DoMulti(ctx, untie...)) {
+		left = append(left, tied...)
+	}
 	t.s.judge(refused)
 	t.countLeft(len(left))
 	switch {
@@ -162,6 +169,10 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		t.reconcile(ctx, cl, diverged, now)
 	}
 	return left
+}
+
+func anyFailed(results []valkey.ValkeyResult) bool {
+	return slices.ContainsFunc(results, func(r valkey.ValkeyResult) bool { return r.Error() != nil })
 }
 
 // deleteReplaced follows the last batch of a backing tier. What it fails to delete, the next write of the key does.
