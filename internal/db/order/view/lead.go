@@ -21,7 +21,9 @@ func (m *Machine) lead(out *Output) {
 	}
 	// The ballot may be one that only a rival or a former delegate can complete.
 	m.delegated = m.delegated || m.delegate() != 0
-	blocked := (sealed && (m.cannotVote() || m.isOutvoted())) || ((sealed || m.delegated) && m.attempts > 2)
+	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
+	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
+	blocked := (sealed && hopeless) || ((sealed || m.delegated) && m.attempts > 2)
 	switch {
 	case blocked, m.resigns():
 		m.over = true
