@@ -35,8 +35,15 @@ func (m *memoryEngine) replayNote(note string) error {
 }
 
 // startFiles begins to write the files that have been read. The tiers get the unconfirmed changes first, because a snapshot
-// would drop them. Files with holes may have a part of a collection, which must not replace the tier's.
+// would drop them.
 func (n *Node) startFiles(holes bool) {
+	n.passUnconfirmed(holes)
+	n.persistence.store.Start() // it syncs, for which a client that opens a database must not wait
+}
+
+// passUnconfirmed gives the tiers the changes of the files, or else marks the beginning of such changes there. Files with
+// holes may have a part of a collection, which must not replace the tier's.
+func (n *Node) passUnconfirmed(holes bool) {
 	n.regions.mu.Lock() // the tier stays
 	defer n.regions.mu.Unlock()
 	var unmarked []journal.Sink
@@ -50,7 +57,7 @@ func (n *Node) startFiles(holes bool) {
 		}
 		m.replay, m.Dataset().Restored = nil, nil
 	}
-	n.persistence.store.Start()
+	n.persistence.store.Accept()
 	for _, files := range unmarked {
 		shadow.AppendBegin(files)
 	}
