@@ -28,6 +28,7 @@ func (p pace) outpaces(other pace) bool {
 // is one strike, and makes no host slow.
 type gauge struct {
 	pace
+	windows   int // that have ended, up to maxStrikes
 	strikes   int // slow windows less prompt ones, from 0 to maxStrikes
 	probation backoff
 
@@ -54,10 +55,13 @@ func (g *gauge) add(now time.Time, delay time.Duration) {
 	}
 }
 
+// isMeasured reports whether the samples so far would have shown a slow host.
+func (g *gauge) isMeasured() bool { return g.windows == maxStrikes }
+
 func (g *gauge) endWindow(now time.Time) {
 	average := g.sum / time.Duration(g.samples)
 	g.began, g.sum, g.samples = now, 0, 0
-	g.delay = (g.delay + average) / 2
+	g.delay, g.windows = (g.delay+average)/2, min(g.windows+1, maxStrikes)
 	if average > slowDelay {
 		g.strikes = min(g.strikes+1, maxStrikes)
 	} else {

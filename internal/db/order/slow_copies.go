@@ -46,7 +46,7 @@ func (l *lead) reviewPaces() {
 			continue
 		}
 		was, own := m.isLeftOut(), m.pace()
-		outpaced := slices.ContainsFunc(substitutes, func(p pace) bool { return p.outpaces(own) })
+		outpaced := slices.ContainsFunc(substitutes, func(s *member) bool { return s.outpaces(m) })
 		m.outpaced = own.slow && len(substitutes) > 0 && (m.outpaced || outpaced)
 		m.tooSlow = own.slow && mayBeAlone && (m.tooSlow || own.delay > l.lastCopyDelay)
 		if m.isLeftOut() && !was {
@@ -55,25 +55,30 @@ func (l *lead) reviewPaces() {
 	}
 }
 
+// outpaces is that of the paces. A copy that has just joined may have as slow a disk or network, which its first writes show.
+func (m *member) outpaces(other *member) bool {
+	return (m.waits.isMeasured() || other.state.Slow) && m.pace().outpaces(other.pace())
+}
+
 func (m *member) isLeftOut() bool { return m.outpaced || m.tooSlow }
 
 func (f *follower) isLeftOut() bool { return f.member != nil && f.member.isLeftOut() }
 
-// substitutes returns the paces of the current copies that are not slow. It returns none unless these suffice: one must
+// substitutes returns the current copies that are not slow. It returns none unless these suffice: one must
 // have a vote, so that it can take over, and they must be as many as a write needs.
-func (l *lead) substitutes() (paces []pace) {
+func (l *lead) substitutes() (prompt []*member) {
 	v, votes := l.View(), false
 	for process, f := range l.followers {
 		m := f.member
 		if m != nil && v.IsCurrent(process) && m.stays() && !f.late && !m.pace().slow {
-			paces = append(paces, m.pace())
+			prompt = append(prompt, m)
 			votes = votes || v.Host(m.received.ID).Votes
 		}
 	}
-	if !votes || len(paces) < l.MinReplicas() {
+	if !votes || len(prompt) < l.MinReplicas() {
 		return nil
 	}
-	return paces
+	return prompt
 }
 
 // leftOut returns the processes that this primary leaves out for being slow.
