@@ -165,6 +165,9 @@ func (c *cluster) degraded() string {
 		if !l.order().Current() {
 			return fmt.Sprint(l, " is not current")
 		}
+		if l.order().Uncommitted("idle") != 0 { // its files may have had unanswered writes of any key
+			return fmt.Sprint(l, " waits for the other copies to confirm its data")
+		}
 		if len(l.order().View().Lights) != len(c.lightNodes()) {
 			return fmt.Sprint(l, " waits for the lease of a light host")
 		}
