@@ -103,6 +103,9 @@ func (r *recorder) store(latest record, patience time.Duration) {
 	r.await(patience)
 }
 
+// repeat has the latest record written once more.
+func (r *recorder) repeat() { r.stored = record{} }
+
 // isSaved reports whether the latest record is on disk, or no disk is used.
 func (r *recorder) isSaved() bool {
 	if len(r.result) > 0 {

@@ -118,12 +118,15 @@ func (o *Order) input() view.Input {
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
 	in.Failover = o.failovers.due(time.Now())
 	in.Moved, in.Vacated = v.reviewAddresses()
+	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
+	if in.Behind && !o.syncs.lagging { // only a write shows whether this disk still stores a vote
+		v.recorder.repeat()
+	}
+	o.syncs.lagging = in.Behind
 	in.Unsaved = !v.recorder.isSaved()
 	if v.hasBallot() {
 		in.Ballot = v.ballot.State().Progress()
 	}
-	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
-	o.syncs.lagging = in.Behind
 	in.Preferred = o.executor.queue.handlers[RESP].Load() != nil && o.comparisons.outvoted == ""
 	in.Idle = o.following.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
