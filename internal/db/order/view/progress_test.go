@@ -80,7 +80,8 @@ func (w *world) mustServe(listed int) bool {
 		}
 	}
 	stopped := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" })
-	if stopped && len(newest.Voters()) < listed-1 { // the hosts that stayed have been handed the votes
+	ephemeralVotes := slices.ContainsFunc(newest.hosts(), func(h Host) bool { return h.Ephemeral && h.Votes })
+	if stopped && (len(newest.Voters()) < listed-1 || ephemeralVotes) { // the hosts that stayed have been handed the votes
 		return false
 	}
 	return slices.ContainsFunc(w.hosts, func(h host) bool {
