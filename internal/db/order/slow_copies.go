@@ -47,7 +47,8 @@ func (l *lead) reviewPaces() {
 		}
 		was, own := m.isLeftOut(), m.pace()
 		outpaced := slices.ContainsFunc(substitutes, func(s *member) bool { return s.outpaces(m) })
-		m.outpaced = own.slow && len(substitutes) > 0 && (m.outpaced || outpaced)
+		staysOut := m.outpaced && !m.keepsUpWith(substitutes)
+		m.outpaced = own.slow && len(substitutes) > 0 && (staysOut || outpaced)
 		m.tooSlow = own.slow && mayBeAlone && (m.tooSlow || own.delay > l.lastCopyDelay)
 		if m.isLeftOut() && !was {
 			l.config.Logger.Warn("a host is slow, and writes go on without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
@@ -58,6 +59,14 @@ func (l *lead) reviewPaces() {
 // outpaces is that of the paces. A copy that has just joined may have as slow a disk or network, which its first writes show.
 func (m *member) outpaces(other *member) bool {
 	return (m.waits.isMeasured() || other.state.Slow) && m.pace().outpaces(other.pace())
+}
+
+// keepsUpWith reports whether a copy is slow only by delays that the others nearly have too, as on equally slow disks.
+// It would never count as prompt there. The factor is below paceFactor, so that it is not left out again at once.
+func (m *member) keepsUpWith(others []*member) bool {
+	own := m.pace().delay
+	faster := func(other *member) bool { return own > paceFactor/2*other.pace().delay }
+	return !m.state.Slow && own > slowDelay && !slices.ContainsFunc(others, faster)
 }
 
 func (m *member) isLeftOut() bool { return m.outpaced || m.tooSlow }
