@@ -170,6 +170,11 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
 	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
+	for i, member := range s.Members {
+		if member.Until == 0 && !loaded.NotesEnd.Equal(loaded.End) { // the link was that of an earlier process
+			s.Members[i].Until = loaded.NotesEnd.UnixMilli()
+		}
+	}
 	for name := range loaded.Notes {
 		// A region that has become empty has no records, but must refuse what it has removed.
 		if region, ok := strings.CutPrefix(name, recentNote+e.name+"\x00"); ok {

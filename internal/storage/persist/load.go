@@ -38,6 +38,9 @@ type Loaded struct {
 	End   time.Time    // when it did
 	Clean bool         // it has stopped with everything written
 
+	// NotesEnd is End for the last process that has written notes. One that ends soon after its start has written none.
+	NotesEnd time.Time
+
 	Mark      string // the last that the records include; "" if there is none
 	AfterMark bool   // an ordered region has changed after it
 
@@ -85,6 +88,7 @@ type loader struct {
 	last    uint64            // the number of the present log
 	base    uint64            // that of the snapshot, or 0
 	end     point             // of the last block
+	noter   cache.NodeID      // the owner of the last block with notes
 	buf     []byte
 	change  cache.Change
 }
@@ -325,6 +329,12 @@ func (l *loader) applyBlock(h *head, records string) error {
 	}
 	maps.Copy(l.Notes, h.notes)
 	l.Owner, l.End, l.Clean = h.owner, time.UnixMilli(h.time), h.last
+	if len(h.notes) > 0 {
+		l.noter = h.owner
+	}
+	if h.owner == l.noter {
+		l.NotesEnd = l.End
+	}
 	l.end = h.end
 	switch {
 	case h.end.stream == 0:

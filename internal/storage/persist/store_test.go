@@ -521,3 +521,34 @@ func FuzzLoad(f *testing.F) {
 		loadAnything(t, disk)
 	})
 }
+
+func TestNotesEndWithTheProcessThatWroteThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := memfs.New()
+		run := func(owner cache.NodeID, notes map[string]string) (found Loaded, end time.Time) {
+			fsys := disk.Mount()
+			fsys.MkdirAll(dir)
+			s := New(Config{FS: fsys, Dir: dir, Owner: owner, MaxQueue: 1 << 20, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+				Notes: func() map[string]string { return maps.Clone(notes) }, Stable: func() uint64 { return 0 }, Bytes: func() int64 { return 0 }})
+			found, err := s.Load(func(string) Target { return nil })
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.Start()
+			time.Sleep(time.Minute)
+			if err := s.Close(); err != nil {
+				t.Fatal(err)
+			}
+			return found, time.Now()
+		}
+		_, first := run(1, map[string]string{"link": "up"})
+		found, second := run(2, nil)
+		if !found.NotesEnd.Equal(first) || !found.End.Equal(first) {
+			t.Errorf("after a process with notes: %+v, want %v for both ends", found, first)
+		}
+		found, _ = run(3, nil)
+		if !found.NotesEnd.Equal(first) || !found.End.Equal(second) {
+			t.Errorf("after one without: %+v, want %v for the notes and %v for the files", found, first, second)
+		}
+	})
+}
