@@ -63,10 +63,11 @@ func (m *Machine) isHeir(h Host) bool {
 	return h.Votes && m.agrees(p) && !p.Stopping && m.keeps(h)
 }
 
-// isUnfit reports whether the primary should hand over rather than propose a view that is due.
+// isUnfit reports whether the primary should hand over rather than propose a view that is due, because that would
+// drop a copy for a fault of the primary's own links.
 func (m *Machine) isUnfit(next *View) bool {
-	keepsCopy := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && h.ID != m.Host })
-	return !keepsCopy && m.hasWorseLinks()
+	wronged := func(h Host) bool { return !next.IsCurrent(h.Process) && m.hasBetterLinks(h) }
+	return slices.ContainsFunc(m.View.Hosts, wronged)
 }
 
 // noteShortLease keeps the period in which the primary's lease has run short again and again.
@@ -115,16 +116,17 @@ func (m *Machine) steadyLinks() (links []SteadyLink) {
 	return links
 }
 
-// hasWorseLinks reports whether another current copy has steady links with a majority, while this host has had
+// hasWorseLinks reports whether any current copy has better links than this host.
+func (m *Machine) hasWorseLinks() bool { return slices.ContainsFunc(m.View.Hosts, m.hasBetterLinks) }
+
+// hasBetterLinks reports whether another current copy has steady links with a majority, while this host has had
 // trouble with each of them. The fault is then this host's. One bad link shows no such thing.
-func (m *Machine) hasWorseLinks() bool {
-	return slices.ContainsFunc(m.View.Hosts, func(rival Host) bool {
-		p := m.peer(rival.Process)
-		if !rival.Current || !rival.Votes || p == nil || p.ended || p.Stopping || p.CannotVote || m.isRemoving(rival.ID) {
-			return false
-		}
-		return m.View.hasMajority(func(h Host) bool { return h.ID == rival.ID || m.prefers(m.occupant(h.ID), p) })
-	})
+func (m *Machine) hasBetterLinks(rival Host) bool {
+	p := m.peer(rival.Process)
+	if !rival.Current || !rival.Votes || p == nil || p.ended || p.Stopping || p.CannotVote || m.isRemoving(rival.ID) {
+		return false
+	}
+	return m.View.hasMajority(func(h Host) bool { return h.ID == rival.ID || m.prefers(m.occupant(h.ID), p) })
 }
 
 // prefers reports whether the link between a voter and a rival was steady when both links of this host with them

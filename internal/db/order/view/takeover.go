@@ -64,7 +64,7 @@ func (m *Machine) isLost(h Host) bool {
 	own := m.View.Host(m.Host)
 	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
 	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heard != 0 })
-	// Beside two lasting hosts, an ephemeral one is needed only if it has led without them, and it may still do so.
+	// Beside two lasting hosts, an ephemeral one is needed only if it has writes that they lack, and it may still serve.
 	expendable := m.View.durableHosts() < 2 || m.config.TakeoverAtStart
 	switch {
 	case !h.Ephemeral:
