@@ -133,7 +133,8 @@ func (l *lead) awaitCopies(listed []cache.NodeID) {
 			// No host drops a copy that counts, or one whose position the rules have not seen.
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
-			f.member.link.Send(binary.AppendUvarint(offer, uint64(l.host.Copy.Size())), true)
+			offer = binary.AppendUvarint(offer, uint64(l.host.Copy.Size()))
+			f.member.link.Send(binary.AppendUvarint(offer, l.log.Committed()), true)
 		case f.listed && f.member.state.Limit > 0 && (limit == 0 || f.member.state.Limit < limit):
 			limit, smallest = f.member.state.Limit, f.member.received.Name
 		}

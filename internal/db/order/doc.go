@@ -106,7 +106,7 @@
 //	4 withdraw  id of a request that is parked
 //	5 vote      JSON: the view, and a message of its ballot
 //	6 subscribe JSON, see type subscribe
-//	7 offer     subscription, size of the data: the log does not continue the receiver's copy
+//	7 offer     subscription, size of the data, committed index (optional): the log does not continue the receiver's copy
 //	8 ack       subscription, index, byte 1 if the copy is whole
 //	9 peer ack  first view and process of the epoch, index: from one follower to another
 //	10 confirm  the last id of a request, and the distances between the ids that still need their outcomes

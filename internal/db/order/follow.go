@@ -253,12 +253,20 @@ func (f *following) refuse(why error, pause time.Duration) {
 // receiveOffer prepares a refill. The primary waits for this member no longer, so its replies are final.
 func (f *following) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, size := in.Uvarint64(), int64(in.Uvarint64())
+	var committed uint64
+	if in.Rest != "" {
+		committed = in.Uvarint64()
+	}
 	if in.Bad != "" || f.link != m.link || f.id != id {
 		return
 	}
 	f.calls.deliverAll(then)
 	f.reads.lease.Store(0)
 	position, partial := f.log.Position()
+	if position.Epoch == f.epoch && f.View().Contains(position) { // reads that still wait would be refused with the copy gone
+		f.log.Commit(min(committed, position.Index))
+		f.reads.advance(then)
+	}
 	fork := cmp.Or(f.views.machine.Fork, f.View().Loss(position))
 	diverged := fork != nil && !partial && !f.unfinished && !f.View().Contains(position)
 	f.changeCopy(func() error {
