@@ -83,9 +83,9 @@ type Request struct {
 	light     bool   // its origin is a light host
 	pooled    bool   // Payload is of borrow.Take
 	published bool
-	forbidden bool          // to the role of its origin
-	withdraw  func()        // of a request that is parked
-	after     func() []byte // see AnswerAfter
+	forbidden bool                  // to the role of its origin
+	withdraw  func()                // of a request that is parked
+	after     func() ([]byte, bool) // see ReadAfter
 
 	recalls            partial.Wait
 	postponed, resumed bool
@@ -149,7 +149,12 @@ func (r *Request) Publishes() cache.NodeID {
 // AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
 // meanwhile, a request that has written is in doubt.
 func (r *Request) AnswerAfter(reply func() []byte) {
-	r.after = reply
+	r.ReadAfter(func() ([]byte, bool) { return reply(), true })
+}
+
+// ReadAfter is AnswerAfter for a request without an effect. Unless its reply is final, the origin sends it again.
+func (r *Request) ReadAfter(read func() (reply []byte, final bool)) {
+	r.after = read
 	r.Answer(nil)
 }
 
@@ -164,7 +169,7 @@ func (r *Request) committed(err error, position uint64, reply []byte) {
 		err = r.executor.ConfirmReplicas()
 	}
 	if err == nil && r.after != nil {
-		go func() { r.executor.reply(r, statusDone, position, r.after()) }()
+		go r.replyAfter(position)
 		return
 	}
 	r.executor.reply(r, statusOf(err), position, reply)
@@ -172,6 +177,15 @@ func (r *Request) committed(err error, position uint64, reply []byte) {
 		borrow.Return(r.Payload)
 		r.Payload, r.pooled = nil, false
 	}
+}
+
+func (r *Request) replyAfter(position uint64) {
+	reply, final := r.after()
+	if !final {
+		r.Defer()
+		return
+	}
+	r.executor.reply(r, statusDone, position, reply)
 }
 
 // KeepPayload makes the Payload valid for good.

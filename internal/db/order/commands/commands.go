@@ -166,12 +166,19 @@ func Serve(ctx context.Context, o *order.Order, request *order.Request, find fun
 	case !r.LoadedNow():
 		request.Defer()
 	case !Writes(c.Op): // it may wait for a tier
-		request.AnswerAfter(func() []byte { return outcome(r.Read(ctx, c)) })
+		request.ReadAfter(func() ([]byte, bool) { return serveRead(ctx, o, r, c) })
 	case o.LacksReplicas():
 		request.Answer(outcome(cache.Reply{}, order.ErrNoReplicas))
 	default:
 		serveWrite(ctx, request, r, c)
 	}
+}
+
+// serveRead leaves a read to the next primary if it has failed on one that has ended meanwhile.
+func serveRead(ctx context.Context, o *order.Order, r Region, c cache.Command) (reply []byte, final bool) {
+	rep, err := r.Read(ctx, c)
+	ended := ctx.Err() != nil || !o.Acts()
+	return outcome(rep, err), err == nil || !ended
 }
 
 func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.Command) {

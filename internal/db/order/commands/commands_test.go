@@ -95,3 +95,33 @@ func TestWithdrawnAndMalformedRequestsHaveNoEffect(t *testing.T) {
 		}
 	})
 }
+
+func TestReadThatFailsOnAnEndingPrimaryIsSentAgain(t *testing.T) {
+	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+		ended, end := context.WithCancel(t.Context())
+		end()
+		o.Handle(order.Commands, func(request *order.Request) {
+			life := t.Context()
+			r.served++
+			r.failure = nil
+			if r.served == 1 {
+				life, r.failure = ended, cache.ErrClosed
+			}
+			Serve(life, o, request, func(string) Region { return r })
+		})
+		rep, err := Forward(t.Context(), o, r.Name(), &cache.Command{Op: cache.Get, Key: "k"})
+		if err != nil || rep.Element.Value.Bytes != "old" || r.served != 2 {
+			t.Errorf("got %+v, %v after %d requests", rep, err, r.served)
+		}
+	})
+}
+
+func TestReadThatFailsOnAServingPrimaryKeepsItsError(t *testing.T) {
+	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
+		r.failure = cache.ErrMemory
+		_, err := Forward(t.Context(), o, r.Name(), &cache.Command{Op: cache.Get, Key: "k"})
+		if !errors.Is(err, cache.ErrMemory) || r.served != 1 {
+			t.Errorf("got %v after %d requests", err, r.served)
+		}
+	})
+}
