@@ -3,10 +3,11 @@
 
 # These two lanes run side by side, because their processes spend much of the time waiting.
 full_first=(processes exhaustive upgrades)
-full_second=(browser jcs clients drivers transfer packages chart systemd fuzz)
+full_second=(browser jcs clients drivers transfer packages chart systemd fuzz modules workflow gosec advisories cross)
 # These follow one at a time, because they measure memory or rely on timing.
 full_foreground=(faults queues restarts soak large bytes capacity valkey tier peers)
-full_background=(modules workflow gosec advisories cross mutants simulation)
+# These get only idle time, so they must download nothing: under load a connection would time out.
+full_background=(mutants simulation)
 
 # All tests that no other step has, under the race detector: a new package needs no entry here.
 step_processes() {
