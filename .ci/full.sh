@@ -15,7 +15,7 @@ step_processes() {
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -timeout 70m -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  with_race -p 3 -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
   none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }

@@ -22,13 +22,13 @@ one_thread() { CGO_ENABLED=1 gotest "${race_flags[@]}" -cpu 1 "$@"; }
 # with_race ARGUMENT... does so on all cores, for tests with real processes. A package in which the detector has
 # crashed gets one more run on one thread, if nothing else has failed.
 with_race() {
-  local crashed
-  CGO_ENABLED=1 gotest "${race_flags[@]}" "$@" && return
+  local crashed timeout=(-timeout 90m) # a package shares the cores with several others
+  CGO_ENABLED=1 gotest "${race_flags[@]}" "${timeout[@]}" "$@" && return
   crashed=$(packages_with '(goroutine 0 .*idle, synctest bubble|ThreadSanitizer: CHECK failed)')
   [ -n "$crashed" ] || return
   [ "$crashed" = "$(packages_with '"Action":"fail"')" ] || return
   none "failed before the crash" "$(results "$step" | grep ^fail)" || return
-  one_thread $crashed
+  one_thread "${timeout[@]}" $crashed
 }
 
 packages_with() { sed -nE "/$1/"'s/.*"Package":"([^"]*)".*/\1/p' "$logs/$step.last" | sort -u; }

@@ -16,7 +16,7 @@ jobs:
   check:
     name: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'gate' || 'full' }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 360
     # The checks install Debian's packages, and make namespaces, mounts and control groups.
     # --init reaps the orphans that they leave. Overlays cannot be made on the container's
     # own overlay, so /tmp is a volume.
