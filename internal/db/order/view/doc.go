@@ -18,8 +18,9 @@
 // Of two hosts, both decide together; or the primary alone, once the other has no lease; or the other alone, if the
 // primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
 //
-// A primary with bad links could use its majority to drop every other copy, and then fail. So it drops no copy with which
-// the other voters have better links, and hands over instead (handover.go). It also does so if its own lease keeps running short.
+// A primary with bad links could use its majority to drop every other copy, and then fail. So it hands over rather than drop
+// a copy with which the other voters have better links, if that is the last one or most of its own links are unsteady
+// (handover.go). It also does so if its own lease keeps running short.
 // Beside two lasting hosts, an ephemeral one leads only until one of them is current.
 //
 // On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its

@@ -64,8 +64,13 @@ func (m *Machine) isHeir(h Host) bool {
 }
 
 // isUnfit reports whether the primary should hand over rather than propose a view that is due, because that would
-// drop a copy for a fault of the primary's own links.
+// drop a copy for a fault of the primary's own links. One that keeps another copy, and has steady links with a majority,
+// goes on: a handover without the dropped copy would hold writes up for longer.
 func (m *Machine) isUnfit(next *View) bool {
+	keepsCopy := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && h.ID != m.Host })
+	if keepsCopy && m.isSteadyWithMajority(m.config.Lease, 0) {
+		return false
+	}
 	wronged := func(h Host) bool { return !next.IsCurrent(h.Process) && m.hasBetterLinks(h) }
 	return slices.ContainsFunc(m.View.Hosts, wronged)
 }
