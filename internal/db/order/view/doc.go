@@ -51,9 +51,9 @@
 //
 // A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
 // becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
-// are known to be behind, by its own note or another voter's, it waits for the others without a limit, and for an ephemeral
-// copy until that counts as lost. A copy that turns up later with more writes still becomes the primary, unless a write
-// has been made without them (restart.go).
+// are known to be behind, by its own note, another voter's, or views that it has led and not stored, it waits for the others
+// without a limit, and for an ephemeral copy until that counts as lost. A copy that turns up later with more writes still
+// becomes the primary, unless a write has been made without them (restart.go).
 // A copy whose links stay bad, beside a majority whose links are good, counts as missing (unsteady.go).
 //
 // A process with another name or address may be a clone, and counts only if the original cannot (peers.go).

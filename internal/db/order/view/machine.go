@@ -112,6 +112,7 @@ type Machine struct {
 	refusedAt    Time    // when a listed host last refused this one
 	apart        bool    // see meetUnrelated
 	founderSince Time    // see found
+	storedView   uint64  // the number of that on disk when the process began, or 0
 	abandoned    EpochID // the last that it has led; a host of that branch may bring it back
 
 	epochState
@@ -150,7 +151,7 @@ func New(now Time, c Config, self Identity, r Record) *Machine {
 	r.Host = cmp.Or(r.Host, self.ID)
 	self.ID = r.Host
 	r.Behind = r.Behind || (r.Voted && len(r.View.Voters()) == 1) // see decideAlone
-	m := &Machine{Record: r, config: c, self: self, now: now, awake: now, savedAt: now}
+	m := &Machine{Record: r, config: c, self: self, now: now, awake: now, savedAt: now, storedView: r.View.ID().Number}
 	m.beginView()
 	m.sealed = r.Voted
 	return m

@@ -17,10 +17,16 @@ func (m *Machine) noteFiles() {
 	if m.isRestarted() {
 		earlier := m.View.Host(m.Host).Process
 		told := slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && slices.Contains(p.Lagging[:], earlier) })
-		m.Behind = m.Behind || m.in.Damaged || told
+		m.Behind = m.Behind || m.in.Damaged || told || m.hasOldDisk()
 	} else {
 		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
 	}
+}
+
+// hasOldDisk reports whether this host has led views of which its files know nothing, as after the restore of a backup.
+// One view proves nothing, since the others may complete the ballot of a primary that has ended.
+func (m *Machine) hasOldDisk() bool {
+	return m.View.Primary == m.Host && m.storedView != 0 && m.View.Number > m.storedView+1
 }
 
 // noteLagging keeps Record.Lagging. After a restart, such a peer receives its entry in the heartbeats of the voters.

@@ -67,6 +67,8 @@ type host struct {
 	hung *disk  // what a disk that hangs has stored
 	full *files // likewise
 
+	backup *host // its files at an earlier time
+
 	record Record
 	log    string
 	epoch  EpochID
@@ -615,6 +617,10 @@ func (w *world) apply(e event) {
 		w.config.TakeoverAtStart = true
 	case "wipe":
 		*h = host{witness: h.witness}
+	case "backup":
+		h.backup = &host{record: h.record, log: h.log, epoch: h.epoch}
+	case "restore":
+		*h = *h.backup
 	case "truncate":
 		h.log = h.log[:1]
 	case "move":
