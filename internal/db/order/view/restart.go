@@ -60,8 +60,10 @@ func (m *Machine) awaitsFullerCopy() bool {
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
 		switch {
-		case h.Witness, m.isPresent(h), m.givesUp(h), m.passesOver(h.ID):
+		case h.Witness, m.givesUp(h), m.passesOver(h.ID):
 			return false
+		case m.isPresent(h):
+			return m.stopsWithMore(h)
 		case h.Ephemeral:
 			return h.Current && m.lacksWrites() && !m.isLost(h)
 		}
@@ -74,11 +76,17 @@ func (m *Machine) awaitsFullerCopy() bool {
 	return p != nil && (!m.agrees(p) || !p.Free)
 }
 
+// stopsWithMore reports whether a lasting host has more writes than this one, and cannot lead until its next start.
+func (m *Machine) stopsWithMore(h Host) bool {
+	p := m.occupant(h.ID)
+	return p != nil && p.Stopping && !p.Ephemeral && m.isFuller(p)
+}
+
 // fullerCopy returns the host that has all writes of this one and the most beyond them, or nil. It need not be current.
 func (m *Machine) fullerCopy() (best *peer) {
 	for _, h := range m.View.Hosts {
 		p := m.occupant(h.ID)
-		if p != nil && m.isFuller(p) && (best == nil || m.View.comparePositions(p.Position, best.Position) > 0) {
+		if p != nil && !p.Stopping && m.isFuller(p) && (best == nil || m.View.comparePositions(p.Position, best.Position) > 0) {
 			best = p
 		}
 	}
@@ -88,7 +96,7 @@ func (m *Machine) fullerCopy() (best *peer) {
 func (m *Machine) isFuller(p *peer) bool {
 	v, own := m.View, m.position()
 	switch {
-	case p.Stopping, m.passesOver(p.ID):
+	case m.passesOver(p.ID):
 		return false
 	case !v.IsCurrent(m.self.Process) && v.Contains(p.Position):
 		return v.comparePositions(p.Position, own) > 0
