@@ -69,6 +69,10 @@ type host struct {
 
 	backup *host // its files at an earlier time
 
+	// Its files lack writes, and its disk has not stored the note of that. Only the hosts that ran then can know it.
+	unaware  bool
+	informed [5]bool
+
 	record Record
 	log    string
 	epoch  EpochID
@@ -199,6 +203,10 @@ func (w *world) end(i int, proof bool) {
 	losesWrites := h.full != nil || h.ephemeral
 	if h.full != nil {
 		h.log, h.epoch = h.full.log, h.full.epoch
+		h.unaware = h.hung != nil && !h.record.Behind
+		for other := range w.hosts {
+			h.informed[other] = other != i && w.hosts[other].machine != nil
+		}
 	}
 	h.machine, h.ballot, h.steps, h.out, h.paused, h.stopping = nil, nil, nil, Output{}, false, false
 	h.hung, h.full, h.votes, h.founder, h.failover = nil, nil, nil, false, Failover{}
@@ -315,7 +323,7 @@ func (w *world) step(i int, periodic bool) (news bool) {
 		}
 		again = h.record != m.Record || was.Follows != h.out.Follows || was.Writes != h.out.Writes
 		if h.record.View.Epoch() != m.View.Epoch() {
-			w.beginEpoch(h)
+			w.beginEpoch(i)
 		}
 		if h.out.Campaign {
 			w.campaign(i)
@@ -366,7 +374,21 @@ func (w *world) campaign(i int) {
 	w.stepBallot(i, func(b *ballot.Ballot) { b.Campaign(after, value) })
 }
 
-func (w *world) beginEpoch(h *host) {
+// cannotKnowGap reports whether a host has waited in vain for all that could tell it of the writes that its files lack.
+// It is then in the same state as a host with whole files, which checkProgress requires to serve.
+func (w *world) cannotKnowGap(i int) bool {
+	h := &w.hosts[i]
+	for other, o := range w.hosts {
+		reached := o.machine != nil && !o.paused && w.ways[other][i] <= slow
+		if h.informed[other] && reached {
+			return false
+		}
+	}
+	return h.unaware && w.now-h.machine.awake >= settings.Patience
+}
+
+func (w *world) beginEpoch(i int) {
+	h := &w.hosts[i]
 	h.acked, h.epoch = nil, h.record.View.Earliest(h.position()).Epoch
 	v := h.machine.View
 	longSilence := (len(w.hosts) <= 2 || w.hosts[2].ephemeral) && w.now-h.heard >= settings.TakeoverAfter-beat
@@ -374,7 +396,8 @@ func (w *world) beginEpoch(h *host) {
 	switch {
 	case h.out.Leads:
 		h.epoch = v.Epoch()
-		w.forked, h.takeover = w.forked || timed || h.takeover, false
+		w.forked = w.forked || timed || h.takeover || w.cannotKnowGap(i)
+		h.takeover, h.unaware = false, false
 	case h.stopping: // it may have taken over for another copy
 		w.forked = w.forked || timed
 	}
@@ -468,7 +491,7 @@ func (w *world) receiveLog(h *host, m *message) {
 	case v.Contains(h.position()) && !strings.HasPrefix(m.log, h.log):
 		w.fail("a log resumes that has diverged")
 	case v.Contains(h.position()) || m.offers:
-		h.log, h.epoch, h.machine.Fork = m.log, v.Epoch(), nil
+		h.log, h.epoch, h.machine.Fork, h.unaware = m.log, v.Epoch(), nil, false
 	}
 }
 
