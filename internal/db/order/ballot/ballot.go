@@ -30,6 +30,7 @@ type Progress struct {
 	Term     uint64 `json:"term,omitempty"`
 	LastTerm uint64 `json:"last_term,omitempty"` // of the last entry
 	Entries  int    `json:"entries,omitempty"`
+	HasValue bool   `json:"-"` // one of them has; only the voter itself needs that
 }
 
 // Progress returns that of a voter. s is nil if that has not voted yet.
@@ -37,11 +38,15 @@ func (s *State) Progress() (p Progress) {
 	if s == nil {
 		return p
 	}
-	p.Term, p.Entries = s.Term, len(s.Entries)
+	p.Term, p.Entries, p.HasValue = s.Term, len(s.Entries), s.hasValue()
 	if p.Entries > 0 {
 		p.LastTerm = s.Entries[p.Entries-1].Term
 	}
 	return p
+}
+
+func (s *State) hasValue() bool {
+	return slices.ContainsFunc(s.Entries, func(e Entry) bool { return len(e.Value) > 0 })
 }
 
 // CompareLogs is positive if p has the later log. Raft grants no vote to a candidate with an earlier log.
@@ -189,8 +194,7 @@ func (b *Ballot) store(ready *raft.Ready) {
 }
 
 func (b *Ballot) propose() {
-	taken := slices.ContainsFunc(b.state.Entries, func(e Entry) bool { return len(e.Value) > 0 })
-	if b.proposal == nil || taken || b.raft.BasicStatus().RaftState != raft.StateLeader {
+	if b.proposal == nil || b.state.hasValue() || b.raft.BasicStatus().RaftState != raft.StateLeader {
 		return
 	}
 	must(b.raft.Propose(b.proposal))

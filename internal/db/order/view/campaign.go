@@ -33,12 +33,20 @@ func (m *Machine) reviewClaim(quorum bool) {
 	case !quorum || !m.View.hasMajority(votesFor):
 	case m.isCandidate():
 		next = toPropose
-	case m.Voted:
+	case m.Voted && m.hasLogToShare():
 		next = toComplete
 	}
 	if next != m.claim {
 		m.claim, m.claimSince = next, m.now
 	}
+}
+
+// hasLogToShare reports whether a win without a proposal would change anything. Else the campaign only disturbs a candidate's.
+func (m *Machine) hasLogToShare() bool {
+	lags := func(h Host) bool {
+		return h.Votes && h.ID != m.Host && m.isFree(h) && m.occupant(h.ID).Ballot.CompareLogs(m.in.Ballot) < 0
+	}
+	return m.in.Ballot.HasValue || slices.ContainsFunc(m.View.Hosts, lags)
 }
 
 // hasBestClaim reports whether this host is to campaign. It waits briefly for claims that are yet to be announced.

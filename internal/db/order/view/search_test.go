@@ -118,6 +118,29 @@ func TestSearchDuringAFailover(t *testing.T) {
 	}
 }
 
+// Three voters have restarted amid a ballot, and wait for each other's files. Only the fourth can propose a view.
+func TestVotersWithoutAValueDoNotCampaign(t *testing.T) {
+	w := newWorld("dddd")
+	for i := range 3 {
+		w.end(i, true)
+		w.hosts[i].record.Voted = true
+	}
+	w.hosts[3].paused = true
+	w.play("start 0")
+	w.play("start 1")
+	w.play("start 2")
+	w.run(settings.Patience - lease)
+	for i, h := range w.hosts[:3] {
+		if !h.machine.free || h.progress.Term > 1 {
+			t.Errorf("host %d: free %v, term %d", i, h.machine.free, h.progress.Term)
+		}
+	}
+	w.recover()
+	if w.failure != "" {
+		t.Error(w.failure)
+	}
+}
+
 // The votes grow from two to three while the primary is killed. The third host may be the only one to know of it.
 func TestSearchWhileAHostReturns(t *testing.T) {
 	w := newWorld("ddd")
