@@ -3,12 +3,15 @@
 package view
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"lateral/internal/db/order/ballot"
 )
 
 // TestScenarios plays testdata/scenarios.txt, whose head has the format.
@@ -145,6 +148,40 @@ func TestWritesReachAProposedCopy(t *testing.T) {
 	}
 	if primary.record.View.IsCurrent(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
 		t.Error(w)
+	}
+}
+
+// No candidate is there, and each voter has the same undecided value.
+func TestVotersCompleteABallotWithAValue(t *testing.T) {
+	w := newWorld("dddd")
+	next := w.hosts[0].record.View.next()
+	value, _ := json.Marshal(next)
+	w.hosts[3].paused = true
+	for i := range 3 {
+		w.end(i, true)
+		h := &w.hosts[i]
+		h.record.Voted, h.ballotOf = true, h.record.View.ID()
+		h.stored = &ballot.State{Term: 2, Entries: []ballot.Entry{{Term: 2, Value: value}}}
+		h.progress = h.stored.Progress()
+	}
+	for i := range 3 {
+		w.start(i)
+	}
+	w.run(settings.Patience - lease)
+	if w.failure != "" || w.hosts[0].record.View.ID() != next.ID() {
+		t.Error(w.failure, w)
+	}
+}
+
+func TestOldDiskLacksTwoOwnViews(t *testing.T) {
+	stored := newWorld("ddd").hosts[0].record
+	for learned, want := range map[*View]bool{stored.View.next(): false, stored.View.next().next(): true} {
+		m := New(1, settings, Identity{Process: 99}, stored)
+		m.Decided(2, learned)
+		m.Step(3, Input{})
+		if m.Behind != want {
+			t.Errorf("view %d after %d on disk: behind is %v", learned.Number, stored.View.Number, m.Behind)
+		}
 	}
 }
 
