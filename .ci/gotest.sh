@@ -1,12 +1,15 @@
 # Part of .ci/run: running go test, and reading its results.
 
+# After this time a package counts as hung, and prints its stacks.
+test_timeout=40m
+
 # gotest ARGUMENT... runs go test and adds the results to those of the current step. Step lint vets.
 gotest() {
   local status=0 skipped=--hide-summary=skipped
   # With everything installed a skip is an exception, so its reason is shown.
   [ -z "${LATERAL_REQUIRE:-}" ] || skipped=--hide-summary=none
   [ -x "$tools/bin/gotestsum" ] || go_tool gotestsum
-  "$tools/bin/gotestsum" --format pkgname --format-hide-empty-pkg $skipped --jsonfile "$logs/$step.last" -- -vet=off -count=1 -timeout 40m "$@" || status=$?
+  "$tools/bin/gotestsum" --format pkgname --format-hide-empty-pkg $skipped --jsonfile "$logs/$step.last" -- -vet=off -count=1 -timeout "$test_timeout" "$@" || status=$?
   cat "$logs/$step.last" >>"$logs/$step.json"
   return $status
 }
@@ -22,13 +25,13 @@ one_thread() { CGO_ENABLED=1 gotest "${race_flags[@]}" -cpu 1 "$@"; }
 # with_race ARGUMENT... does so on all cores, for tests with real processes. A package in which the detector has
 # crashed gets one more run on one thread, if nothing else has failed.
 with_race() {
-  local crashed timeout=(-timeout 90m) # a package shares the cores with several others
-  CGO_ENABLED=1 gotest "${race_flags[@]}" "${timeout[@]}" "$@" && return
+  local crashed test_timeout=90m # a package shares the cores with several others
+  CGO_ENABLED=1 gotest "${race_flags[@]}" "$@" && return
   crashed=$(packages_with '(goroutine 0 .*idle, synctest bubble|ThreadSanitizer: CHECK failed)')
   [ -n "$crashed" ] || return
   [ "$crashed" = "$(packages_with '"Action":"fail"')" ] || return
   none "failed before the crash" "$(results "$step" | grep ^fail)" || return
-  one_thread "${timeout[@]}" $crashed
+  one_thread $crashed
 }
 
 packages_with() { sed -nE "/$1/"'s/.*"Package":"([^"]*)".*/\1/p' "$logs/$step.last" | sort -u; }
