@@ -64,10 +64,10 @@ step_race() {
   clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|FollowerCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
   local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
-  one_thread . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
+  with_race -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
     ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{order,order/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
-  one_thread -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
+  with_race -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
   return $status
 }
 

@@ -14,27 +14,8 @@ gotest() {
   return $status
 }
 
-# Only the test binaries need cgo, not the programs that they build.
-race_flags=(-race -exec 'env CGO_ENABLED=0')
-
-# one_thread ARGUMENT... is gotest under the race detector, on one thread. All timers of a synctest bubble share one
-# context of the detector (runtime/time.go), which two threads corrupt now and then. It finds races by the order of
-# synchronisation, for which goroutines need not run at the same instant.
-one_thread() { CGO_ENABLED=1 gotest "${race_flags[@]}" -cpu 1 "$@"; }
-
-# with_race ARGUMENT... does so on all cores, for tests with real processes. A package in which the detector has
-# crashed gets one more run on one thread, if nothing else has failed.
-with_race() {
-  local crashed test_timeout=90m # a package shares the cores with several others
-  CGO_ENABLED=1 gotest "${race_flags[@]}" "$@" && return
-  crashed=$(packages_with '(goroutine 0 .*idle, synctest bubble|ThreadSanitizer: CHECK failed)')
-  [ -n "$crashed" ] || return
-  [ "$crashed" = "$(packages_with '"Action":"fail"')" ] || return
-  none "failed before the crash" "$(results "$step" | grep ^fail)" || return
-  one_thread $crashed
-}
-
-packages_with() { sed -nE "/$1/"'s/.*"Package":"([^"]*)".*/\1/p' "$logs/$step.last" | sort -u; }
+# with_race ARGUMENT... is gotest under the race detector.
+with_race() { CGO_ENABLED=1 gotest -race -exec "'$PWD/.ci/exec-race'" "$@"; }
 
 # real_processes lets the current step start them, and makes a missing tool a failure.
 real_processes() { export LATERAL_FULL=1 LATERAL_REQUIRE=1; }
