@@ -114,6 +114,19 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 	})
 }
 
+// The script is too short to count as slow.
+func TestWriteOfAFollowerWaitsForAShortScript(t *testing.T) {
+	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		primary, follower := c.Client(1), c.Client(2)
+		follower.Run("RPUSH log first")
+		c.Delay(2, 1, 3*time.Millisecond)
+		follower.Send("RPUSH", "log", "follower")
+		primary.Expect("#2", "EVAL", withNap+"nap(8) return redis.call('rpush', 'log', 'script')", "0")
+		expectPrefix(t, follower.Receive(), "#3")
+		expectContents(follower, "log=[first script follower]")
+	})
+}
+
 // Another goroutine, whose clock is later, removes a key between two reads of one command.
 func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
 	var then atomic.Pointer[func()]

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/db/gate"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
@@ -41,9 +42,16 @@ const withNap = `local function nap(ms)
   for left = ms, 1, -10 do redis.log(redis.LOG_WARNING, 'nap ' .. math.min(left, 10)) for i = 1, 20 do end end
 end `
 
-func allowNaps(_ int, c *resp.Config) { c.Logger = slog.New(napHandler{c.Logger.Handler()}) }
+func allowNaps(_ int, c *resp.Config) {
+	if c.Order != nil {
+		c.Logger = slog.New(napHandler{c.Logger.Handler(), c.Order.Gate()})
+	}
+}
 
-type napHandler struct{ slog.Handler }
+type napHandler struct {
+	slog.Handler
+	gate *gate.Gate
+}
 
 func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	ms := 0
@@ -54,6 +62,12 @@ func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
 	}
 	if ms == 0 {
 		return h.Handler.Handle(ctx, r)
+	}
+	// Until a script is slow it holds the gate's mutex, and virtual time stands still while a goroutine waits for a mutex.
+	// Behind a Hold it waits for a channel.
+	if h.gate.Hold() == nil {
+		h.gate.Prolong(func() bool { return false })
+		defer h.gate.Shorten()
 	}
 	time.Sleep(time.Duration(ms) * time.Millisecond)
 	return nil
