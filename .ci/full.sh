@@ -12,7 +12,6 @@ full_background=(mutants simulation)
 # All tests that no other step has, under the race detector: a new package needs no entry here.
 step_processes() {
   local packages
-  local test_timeout=3h # the longest package has one thread, and shares the cores with several others
   real_processes
   mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
