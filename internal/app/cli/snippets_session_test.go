@@ -39,6 +39,9 @@ func TestSessions(t *testing.T) {
 	}
 }
 
+// elapsedLine is what redis-cli adds to a reply that took half a second or more.
+var elapsedLine = regexp.MustCompile(`(?m)^\(\d+\.\d\ds\)\n`)
+
 func runSession(t *testing.T, session []block) {
 	lab.Long(t)
 	if os.Getuid() != 0 {
@@ -96,7 +99,7 @@ func runSession(t *testing.T, session []block) {
 		}
 	}
 	script.WriteString("exit 0\n")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // only for a hang; a page takes minutes on a busy machine
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--mount", "--pid", "--mount-proc", "--uts", "--fork", "--kill-child", "--propagation", "private", "bash", "-c", script.String())
 	cmd.Dir = dir
@@ -111,7 +114,7 @@ func runSession(t *testing.T, session []block) {
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
-	got := strings.Split(string(out), prompt)[1:]
+	got := strings.Split(elapsedLine.ReplaceAllString(string(out), ""), prompt)[1:]
 	for i, b := range steps {
 		if i >= len(got) {
 			t.Fatalf("%v: the session ended before\n%s", b, out)
