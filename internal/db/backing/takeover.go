@@ -82,12 +82,17 @@ func (d *Database) confirmOnce(ctx context.Context) error {
 	}
 	confirmed, written := d.unconfirmed.Age(), d.Delegate()
 	err := d.ask(ctx, Request{Action: Confirm})
-	if err != nil && err != errUnsuited { // an earlier release would never confirm
+	if err == errUnsuited { // an earlier release would never confirm
+		confirmed()
+		return nil
+	}
+	if err != nil {
 		return err
 	}
-	confirmed()
-	if err == nil {
-		written()
+	// While the queue has versions from an earlier term, only the kept changes show what has replaced them.
+	dropped := written()
+	if dropped {
+		confirmed()
 	}
 	return nil
 }

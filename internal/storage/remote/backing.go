@@ -32,7 +32,8 @@ type Owner interface {
 // backing is the state that only a backing tier has. Tier.mu guards it.
 type backing struct {
 	compared  context.Context // the last term in which all of memory was compared with the server
-	discarded uint64          // up to which change the queue was given up
+	dropped   uint64          // up to which change the queue is neither read nor written
+	discarded uint64          // up to which change it was given up, which fails the waits for it
 	awaiting  bool            // the batch waits for its commit
 	released  bool            // see Release
 	lastWrite time.Time       // that the server has accepted
@@ -114,9 +115,15 @@ func (t *Tier) Discard() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.backing.discarded = t.seq
-	t.queue, t.bytes, t.values = newBatch(), 0, 0
+	t.dropQueueLocked()
 	t.gone, t.peers = [2]map[string]cache.Stamp{}, floors{}
 	t.settleLocked(t.seq)
+}
+
+// dropQueueLocked empties the queue. The batch under way belongs to the writer, so it is only marked.
+func (t *Tier) dropQueueLocked() {
+	t.backing.dropped = t.seq
+	t.queue, t.bytes, t.values = newBatch(), 0, 0
 }
 
 // Release ends the waits for the queue with success, because memory has all keys from now on.
@@ -127,16 +134,28 @@ func (t *Tier) Release() {
 	t.settleLocked(t.seq)
 }
 
-// Delegate returns a function that ends the waits for the changes so far, for when a later primary has written them.
-// A deposed primary cannot write its queue without a lease, and its clients should not wait for one.
-func (t *Tier) Delegate() (written func()) {
+// Delegate returns a function for when a later primary has written the changes so far. It ends the waits for them, since
+// a deposed primary cannot write without a lease. It also drops them: the server may have later versions by now, which
+// they would hide if this host became the primary again. If further changes were queued meanwhile, the function keeps
+// the whole queue and returns false.
+func (t *Tier) Delegate() (written func() (dropped bool)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	seq := t.seq
-	return func() {
+	return func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.settleLocked(seq)
+		if t.seq != seq {
+			return false
+		}
+		for _, b := range t.pendingLocked() {
+			for k, stamp := range b.floors { // this host may not have read them from the server yet
+				t.peersLocked(k, stamp)
+			}
+		}
+		t.dropQueueLocked()
+		return true
 	}
 }
 
@@ -169,7 +188,7 @@ func (t *Tier) Unwritten() (changes []cache.Change) {
 
 // pendingLocked returns the batches whose changes still count, the older first.
 func (t *Tier) pendingLocked() []*batch {
-	if t.writing.seq > t.backing.discarded {
+	if t.writing.seq > t.backing.dropped {
 		return []*batch{&t.writing, &t.queue}
 	}
 	return []*batch{&t.queue}
@@ -247,7 +266,7 @@ func (t *Tier) awaitCommit(ctx context.Context) bool {
 	if err == nil {
 		t.oldest = t.oldest.Add(t.s.c.Now().Sub(began))
 	}
-	return err == nil && t.writing.seq > t.backing.discarded
+	return err == nil && t.writing.seq > t.backing.dropped
 }
 
 // NeedsEvicted reports whether an element that leaves memory has to be written, and then expects its Note.

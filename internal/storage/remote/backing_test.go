@@ -91,3 +91,49 @@ func TestWriteBackOfSmallKeys(t *testing.T) {
 	tier.wrote([]*cache.Element{{}})
 	expect("a slow writer", 20, writeBackWait)
 }
+
+func TestDelegatedChangesAreNeitherReadNorWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tier := away(t, Config{})
+		tier.c.Owner = primary{}
+		removed := cache.Element{Key: "removed", Attr: &cache.DefaultAttributes, Stamp: tier.c.Hear.Stamp()}
+		tier.Note(cache.Change{Op: cache.RemoveAll, Element: cache.Element{Stamp: tier.c.Hear.Stamp(), State: cache.Tombstone}})
+		evictTo(t, tier, "under way", 1)
+		tier.take()
+		evictTo(t, tier, "queued", 1)
+		flushed := make(chan error, 1)
+		go func() { flushed <- tier.Flush(t.Context()) }()
+		synctest.Wait()
+
+		dropped := tier.Delegate()()
+		err := <-flushed
+		if !dropped || err != nil {
+			t.Errorf("dropped: %v; the wait has ended with %v", dropped, err)
+		}
+		for _, key := range []string{"under way", "queued"} {
+			_, _, err := tier.Fetch(t.Context(), "", key)
+			if !errors.Is(err, ErrDown) || len(tier.unwritten(key)) > 0 {
+				t.Errorf("%s is not read from the server alone: %v", key, err)
+			}
+		}
+		tier.finish(tier.writing)
+		if left := tier.Unwritten(); len(left) > 0 {
+			t.Errorf("%d changes would be written again", len(left))
+		}
+		_, found, _ := tier.judge(removed)
+		if found {
+			t.Error("the removal of all keys is forgotten")
+		}
+	})
+}
+
+func TestDelegateKeepsTheChangesOfALaterTerm(t *testing.T) {
+	tier := away(t, Config{})
+	tier.c.Owner = primary{}
+	written := tier.Delegate()
+	evictTo(t, tier, "later", 1)
+	dropped := written()
+	if left := tier.Unwritten(); dropped || len(left) != 1 {
+		t.Errorf("dropped: %v; %d changes are left, want 1", dropped, len(left))
+	}
+}

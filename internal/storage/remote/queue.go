@@ -220,7 +220,7 @@ func (t *Tier) finish(left batch) {
 	defer t.mu.Unlock()
 	seq, ends, evicted := t.writing.seq, t.writing.ends, t.writing.evicted
 	t.writing = newBatch()
-	if left.size() == 0 || seq <= t.backing.discarded {
+	if left.size() == 0 || seq <= t.backing.dropped {
 		t.settleLocked(seq)
 		t.oldest = t.s.c.Now() // approximately, for what was queued meanwhile
 		return

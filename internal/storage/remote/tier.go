@@ -149,9 +149,11 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, of := range []map[string]cache.Element{t.writing.ends, t.writing.notes, t.queue.ends, t.queue.notes} {
-		if e, ok := of[key]; ok {
-			versions = append(versions, e)
+	for _, b := range t.pendingLocked() {
+		for _, of := range []map[string]cache.Element{b.ends, b.notes} {
+			if e, ok := of[key]; ok {
+				versions = append(versions, e)
+			}
 		}
 	}
 	return versions
@@ -202,7 +204,7 @@ func (t *Tier) waiting(key string) (e cache.Element, ok bool) {
 
 func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
 	e, ok = t.queue.notes[key]
-	if !ok && t.writing.seq > t.backing.discarded {
+	if !ok && t.writing.seq > t.backing.dropped {
 		e, ok = t.writing.notes[key]
 	}
 	return e, ok
