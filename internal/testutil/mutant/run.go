@@ -73,7 +73,7 @@ func (r *runner) binary(t *testing.T, pkg string) string {
 		return binary
 	}
 	binary := filepath.Join(r.dir, strings.ReplaceAll(pkg, "/", "_")+".test")
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", r.overlay, "-o", binary, "./"+pkg)
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=ci", "-vet=off", "-ldflags=-s -w", "-overlay", r.overlay, "-o", binary, "./"+pkg)
 	cmd.Dir = r.root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)

@@ -5,6 +5,7 @@ package sim
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,6 +28,7 @@ type orders struct {
 	Traces            bool      // tell of every run
 	Logs              bool      // print what the nodes log
 	Flavour           string    // of these only, if not ""
+	Weights           weights   // if not nil, seeds are skipped so that each flavour gets this share of the time
 	Without           string    // the rule that is off, in a binary with the switches
 	Saved             *Plan     // if not nil, seeds draw only the order of goroutines and what clients send
 	Listed            []*Plan   // if not nil, each has its own seed, and From and Step count their places
@@ -44,13 +46,25 @@ func (o *orders) plan(seed uint64) *Plan {
 	return &p
 }
 
+// flavour returns the flavour of a seed's plan, without drawing its steps.
+func (o *orders) flavour(seed uint64) string {
+	if o.Listed != nil || o.Saved != nil {
+		return o.plan(seed).Flavour
+	}
+	m, _ := newMaker(seed)
+	return m.p.Flavour
+}
+
 // A report is a line of what a child prints.
 type report struct {
+	Starts  uint64         `json:",omitempty"` // the seed of the next run, so that the parent can name it if the child crashes
+	Clean   map[string]int `json:",omitempty"` // runs without a fault since the last report, by flavour
 	Ran     int            `json:",omitempty"` // since the last report
 	Ops     int            `json:",omitempty"`
 	Faults  map[string]int `json:",omitempty"`
 	Slowest time.Duration  `json:",omitempty"` // to settle
 	Seed    uint64         `json:",omitempty"` // of what follows
+	Flavour string         `json:",omitempty"`
 	Trace   uint64         `json:",omitempty"`
 	Broken  []string       `json:",omitempty"`
 	Plan    string         `json:",omitempty"`
@@ -58,7 +72,7 @@ type report struct {
 }
 
 func reportOf(p *Plan, r Result) report {
-	return report{Seed: p.Seed, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History}
+	return report{Seed: p.Seed, Flavour: p.Flavour, Trace: r.Trace, Broken: r.Broken, Plan: p.String(), History: r.History}
 }
 
 // childEnv marks a child, which reads its orders from standard input.
@@ -85,18 +99,27 @@ func TestChild(t *testing.T) {
 		Run(t, plansOf(flavour, 1)[0], nil) // what is made once in a process is made now
 	}
 	out := json.NewEncoder(os.Stdout)
-	sum := report{Faults: map[string]int{}}
+	sum := report{Faults: map[string]int{}, Clean: map[string]int{}}
 	tell := func() {
 		out.Encode(sum)
-		sum = report{Faults: map[string]int{}}
+		sum = report{Faults: map[string]int{}, Clean: map[string]int{}}
 	}
+	spent := map[string]time.Duration{}
 	for i := range o.Count {
-		p := o.plan(o.From + i*o.Step)
-		if o.Flavour != "" && p.Flavour != o.Flavour {
+		seed := o.From + i*o.Step
+		wanted := cmp.Or(o.Flavour, o.Weights.furthestBehind(spent))
+		if wanted != "" && o.flavour(seed) != wanted {
 			continue
 		}
+		p := o.plan(seed)
+		out.Encode(report{Starts: p.Seed})
 		awaitIdle()
+		began := time.Now()
 		r := Run(t, p, logWriter(o.Logs))
+		spent[p.Flavour] += time.Since(began)
+		if len(r.Broken) == 0 {
+			sum.Clean[p.Flavour]++
+		}
 		sum.Ran++
 		sum.Ops += r.Ops
 		sum.Slowest = max(sum.Slowest, r.Settled)
@@ -160,19 +183,20 @@ func child(ctx context.Context, binary string, o orders, take func(report)) erro
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	said := ""
+	said, lastSeed := "", uint64(0)
 	lines := bufio.NewScanner(pipe)
 	lines.Buffer(nil, 64<<20)
 	for lines.Scan() {
 		var r report
 		if json.Unmarshal(lines.Bytes(), &r) == nil {
+			lastSeed = cmp.Or(r.Starts, lastSeed)
 			take(r)
 		} else if len(said) < 4000 {
 			said += lines.Text() + "\n"
 		}
 	}
 	if err := cmd.Wait(); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: %s", err, said)
+		return fmt.Errorf("at seed %d: %w: %s", lastSeed, err, said)
 	}
 	return nil
 }

@@ -62,23 +62,23 @@ const (
 
 // Make draws a plan.
 func Make(seed uint64) *Plan {
-	m := &maker{Rand: rand.New(rand.NewPCG(seed, 0x1a7e4a1)), p: &Plan{Seed: seed, Set: DefaultSettings()}}
-	m.settings()
-	total := 0
-	for _, f := range flavours {
-		total += f.share
-	}
-	at := m.IntN(total)
-	for _, f := range flavours {
-		at -= f.share
-		if at < 0 {
-			m.p.Flavour = f.name
-			f.make(m)
-			break
-		}
-	}
+	m, drawSteps := newMaker(seed)
+	drawSteps(m)
 	m.finish()
 	return m.p
+}
+
+// newMaker draws only the settings and the flavour, which costs little, and returns the function that draws the rest.
+func newMaker(seed uint64) (*maker, func(*maker)) {
+	m := &maker{Rand: rand.New(rand.NewPCG(seed, 0x1a7e4a1)), p: &Plan{Seed: seed, Set: DefaultSettings()}}
+	m.settings()
+	shares := make([]int, len(flavours))
+	for i, f := range flavours {
+		shares[i] = f.share
+	}
+	f := flavours[m.pick(shares...)]
+	m.p.Flavour = f.name
+	return m, f.make
 }
 
 // pick draws a number by its share of the whole.

@@ -177,11 +177,11 @@ func goroot(t testing.TB) string {
 	return strings.TrimSpace(string(out))
 }
 
-// edited returns the edited files of Go by their paths.
-func edited(t testing.TB, edits []edit) map[string]string {
+// edited returns the edited files of the Go at root by their paths.
+func edited(t testing.TB, root string, edits []edit) map[string]string {
 	texts := map[string]string{}
 	for _, e := range edits {
-		at := filepath.Join(goroot(t), "src", e.file)
+		at := filepath.Join(root, "src", e.file)
 		text, ok := texts[at]
 		if !ok {
 			b, err := os.ReadFile(at)
@@ -224,10 +224,17 @@ func build(t testing.TB) (binary string) {
 
 // buildIn is build into a given directory, with more files for the overlay, and more build tags.
 func buildIn(t testing.TB, dir string, more map[string]string, tags ...string) (binary string) {
-	texts := edited(t, slices.Concat(seeding, cheapCurves))
+	// A downloaded toolchain lies in the module cache, for which go takes no overlay. So GOROOT is a link to it.
+	root := filepath.Join(dir, "goroot")
+	err := os.Symlink(goroot(t), root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	texts := edited(t, root, slices.Concat(seeding, cheapCurves))
 	maps.Copy(texts, more)
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "simseed"), ","), "-overlay", lab.Overlay(t, dir, texts), "-o", binary, ".")
+	cmd := exec.Command(filepath.Join(root, "bin", "go"), "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "ci", "simseed"), ","), "-overlay", lab.Overlay(t, dir, texts), "-o", binary, ".")
+	cmd.Env = append(os.Environ(), "GOROOT="+root, "GOTOOLCHAIN=local")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

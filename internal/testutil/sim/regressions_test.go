@@ -15,10 +15,9 @@ func regressionFile(name string) string {
 	return filepath.Join("testdata", "regressions", name+".plan")
 }
 
-// TestRegressions runs the saved plans that have once failed. Any change of the code may alter the order of
-// goroutines that a plan's own seed gives, so -rounds repeats each with that many seeds.
-func TestRegressions(t *testing.T) {
-	files, err := filepath.Glob(regressionFile("*"))
+// savedPlans returns the plans in the files that match a pattern, by name.
+func savedPlans(t *testing.T, pattern string) map[string]*Plan {
+	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no plans: %v", err)
 	}
@@ -26,6 +25,13 @@ func TestRegressions(t *testing.T) {
 	for _, file := range files {
 		plans[strings.TrimSuffix(filepath.Base(file), ".plan")] = loadPlan(t, file)
 	}
+	return plans
+}
+
+// TestRegressions runs the saved plans: those that have once failed, and those that fail without a rule. Any change of
+// the code may alter the order of goroutines that a plan's own seed gives, so -rounds repeats each with that many seeds.
+func TestRegressions(t *testing.T) {
+	plans := savedPlans(t, filepath.Join("testdata", "*", "*.plan"))
 	if *roundsFlag == 0 && *seedFlag == "" {
 		runPlans(t, plans)
 		return

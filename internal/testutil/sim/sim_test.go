@@ -24,7 +24,7 @@ var (
 	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as survival")
 	fromFlag     = flag.String("from", "1", "with -rounds: the first seed, or new to draw one")
 	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
-	durationFlag = flag.Duration("duration", 0, "with -rounds: stop after this time, however many schedules have run")
+	durationFlag = flag.Duration("duration", 0, "the time of TestNewSeeds and TestPlansWithNewSeeds; with -rounds: stop after this time")
 )
 
 func TestMain(m *testing.M) {
@@ -94,17 +94,21 @@ func tellSchedule(t *testing.T, r report) {
 }
 
 func howToRepeat(t *testing.T, seed uint64) string {
-	const command = "go test ./internal/testutil/sim -run "
-	if strings.HasPrefix(t.Name(), "TestRegressions/") {
-		return fmt.Sprintf("to repeat it: %s'%s$' -seed %d -logs", command, t.Name(), seed)
+	const command = "go test -tags ci ./internal/testutil/sim -run "
+	test, plan, _ := strings.Cut(t.Name(), "/")
+	if test == "TestRegressions" || test == "TestPlansWithNewSeeds" {
+		return fmt.Sprintf("to repeat it: %s'TestRegressions/^%s$' -seed %d -logs", command, plan, seed)
 	}
 	return fmt.Sprintf("to repeat it on this commit: %sTestSchedules -seed %d -logs; with -save NAME its plan becomes a regression test", command, seed)
 }
 
-// firstSeed is that of -from. New seeds come from so large a range that no two series overlap.
+// newSeed draws from so large a range that no two series overlap.
+func newSeed() uint64 { return 1e6 + rand.Uint64N(1e15) }
+
+// firstSeed returns the seed that -from names.
 func firstSeed(t *testing.T) uint64 {
 	if *fromFlag == "new" {
-		return 1e6 + rand.Uint64N(1e15)
+		return newSeed()
 	}
 	seed, err := strconv.ParseUint(*fromFlag, 0, 64)
 	if err != nil {
@@ -148,9 +152,7 @@ func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, "sim: "+forma
 // TestSeedRepeats wants a seed to repeat its run exactly, in whatever process
 // and after whatever other runs.
 func TestSeedRepeats(t *testing.T) {
-	if *roundsFlag == 0 {
-		t.Skip("it builds the Go runtime anew: run it with -rounds 1")
-	}
+	lab.Heavy(t)
 	binary := build(t)
 	const count = 200
 	forth, back := map[uint64]uint64{}, map[uint64]uint64{}
