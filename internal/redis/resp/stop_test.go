@@ -106,10 +106,12 @@ func TestStopDoesNotResetConnections(t *testing.T) {
 	c.Expect("OK", "SET", "k", value)
 	c.Send("GETDEL", "k")
 	c.In.Peek(1)
+	idle := respconn.Dial(t, s.socks[0]) // before the stop, which removes the socket
+	idle.Expect("PONG", "PING")
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(s.nodes[0].StopServer)
-	respconn.Dial(t, s.socks[0]).In.Peek(1) // returns when the stop has ended this connection
+	idle.In.Peek(1) // returns when the stop has ended this connection
 	io.WriteString(c, strings.Repeat("PING\r\n", 1<<20))
 	if got, err := c.TryReceive(); got != value {
 		t.Errorf("got %d bytes: %v", len(got), err)
