@@ -145,6 +145,7 @@ func must[T any](v T, err error) T {
 
 // TestTruncated cuts streams at every byte.
 func TestTruncated(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for _, path := range files(t, "testdata/java/*.hex") {
 		s := readHex(t, path)

@@ -225,6 +225,7 @@ func TestNeverReset(t *testing.T) {
 // objects and puts under them again: much later the stream refers to them. The
 // values go meanwhile, larger by far or not much longer than keys.
 func TestKeysStay(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	const limit = 1 << 20
 	keys := make([]*String, 3000)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux
+//go:build ci && linux
 
 package main
 
@@ -24,7 +24,7 @@ var dockerd = flag.Bool("dockerd", false, "allow TestEngine to start a Docker en
 //
 // It is not part of CI. As root, with dockerd and docker-compose in the PATH:
 //
-//	LATERAL_FULL=1 go test ./packaging -run TestEngine -dockerd
+//	LATERAL_FULL=1 go test -tags ci ./packaging -run TestEngine -dockerd
 func TestEngine(t *testing.T) {
 	if !*dockerd {
 		t.Skip("starts a Docker engine: run it with -dockerd")

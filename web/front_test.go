@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // TestRoundTrip: keys and values with unusual bytes arrive at the node, and come back,
@@ -263,6 +264,7 @@ func (e *endless) Read(p []byte) (int, error) { e.sent += len(p); return len(p),
 // TestValueLimit: a value that is too large is refused: by its declared length before a byte
 // is read, else as soon as it exceeds the limit.
 func TestValueLimit(t *testing.T) {
+	lab.Slow(t)
 	n := newNode()
 	put := func(body io.Reader, length int64) *httptest.ResponseRecorder {
 		r := httptest.NewRequest("PUT", "/v1/regions/User/elements/k", body)

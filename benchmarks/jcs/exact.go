@@ -99,6 +99,9 @@ func (j *exactJob) contenders() []*contender {
 }
 
 func (j *exactJob) Measure(r *harness.Run) (err error) {
+	if !hasRespClient {
+		return errors.New("this scenario needs go-redis: go run -tags ci ./benchmarks/jcs exact")
+	}
 	j.lateral, err = r.Lateral(j.lateral)
 	if err != nil {
 		return err

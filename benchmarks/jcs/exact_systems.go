@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,7 +20,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"lateral/benchmarks/internal/harness"
@@ -104,25 +102,6 @@ func (j *exactJob) startRedis(c *contender) error {
 	}
 	j.drive(c, func(int) operation { return respClient(c.clientAddr(0), c.members > 1) })
 	return nil
-}
-
-func respClient(addr string, wait bool) operation {
-	conn := redis.NewClient(&redis.Options{Addr: addr, Protocol: 2, MaxRetries: -1})
-	do := func(args ...any) error {
-		p := conn.Pipeline()
-		p.Do(background, args...)
-		if wait {
-			p.Do(background, "WAIT", 1, 0)
-		}
-		_, err := p.Exec(background)
-		return err
-	}
-	return func(workload, key string) error {
-		if workload == "set" {
-			return do("SET", key, hundredBytes)
-		}
-		return errors.Join(do("SET", key, hundredBytes, "NX", "EX", 60), do("DEL", key))
-	}
 }
 
 func (j *exactJob) startEtcd(c *contender) error {

@@ -21,7 +21,7 @@ import (
 // A scaleJob measures what a mesh costs as it grows. The nodes of a mesh share a process, which is new for each size.
 // TestScale has the counts that do not depend on the machine, in virtual time:
 //
-//	go test ./benchmarks/jcs -run TestScale -v -clusters "10 30 100"
+//	go test -tags ci ./benchmarks/jcs -run TestScale -v -clusters "10 30 100"
 type scaleJob struct {
 	sizes       []int
 	modes       []string

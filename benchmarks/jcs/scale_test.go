@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux && !race
+//go:build ci && linux && !race
 
 package main
 

@@ -52,7 +52,7 @@ func (j *testJob) Flags(flags *flag.FlagSet) {
 }
 
 func (j *testJob) Measure(r *harness.Run) error {
-	cmd := exec.Command("go", "test", "-v", "-count=1", "-timeout=0", "-run", "^("+j.tests+")$", "lateral/benchmarks/redis")
+	cmd := exec.Command("go", "test", "-tags=ci", "-v", "-count=1", "-timeout=0", "-run", "^("+j.tests+")$", "lateral/benchmarks/redis")
 	cmd.Env = append(os.Environ(), "LATERAL_FULL=1", "LATERAL_REQUIRE=1", "GOTMPDIR="+r.Dir, "TMPDIR="+r.Dir)
 	if !j.short {
 		cmd.Env = append(cmd.Env, "LATERAL_EXHAUSTIVE=1")

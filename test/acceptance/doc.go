@@ -10,7 +10,7 @@
 // answered. All hosts share one monotonic clock, and at most one process is killed per round;
 // invalidated regions, takes and handovers under faults are left to package sim. For a long run:
 //
-//	LATERAL_FULL=1 go test -v -run TestFaults -timeout 3h -duration 2h -seed 4
+//	LATERAL_FULL=1 go test -tags ci -v -run TestFaults -timeout 3h -duration 2h -seed 4
 //
 // TestOneOrder lets clients race on two hosts, two and a witness, three and five: through a join, stops, kills,
 // pauses, cuts of every kind, clock steps, and old, empty and cloned disks (trial_test.go). All reads and writes have
@@ -26,7 +26,7 @@
 // TestJobQueues runs the programs in directory queues on two such hosts. It needs the libraries that
 // ".ci/run full install" provides. For 10,000 jobs each:
 //
-//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestJobQueues -timeout 1h
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -tags ci -v -run TestJobQueues -timeout 1h
 //
 // In TestJobQueues the libraries have their default Redis settings, with a producer and a worker on each
 // host, and each job must run once. A second run kills the primary with the producer and the worker of
@@ -37,12 +37,12 @@
 //
 // TestKillOfAll ends two and three hosts with kill -9 under load, and starts them in a random order. For 100 rounds:
 //
-//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -run TestKillOfAll -timeout 1h
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -tags ci -v -run TestKillOfAll -timeout 1h
 //
 // TestMemoryCap writes 5 GiB of cache entries to three services that may each map 512 MiB.
 //
 // TestRestartsInTurn restarts two and three hosts with 100,000 sessions under load, waiting only for
 // systemd's READY=1. For a long run:
 //
-//	LATERAL_FULL=1 go test -v -run TestRestartsInTurn -timeout 1h -rounds 50
+//	LATERAL_FULL=1 go test -tags ci -v -run TestRestartsInTurn -timeout 1h -rounds 50
 package acceptance

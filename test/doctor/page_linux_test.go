@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build ci
+
 package doctor
 
 import (
@@ -91,7 +93,7 @@ func (p *trapPage) compareFile(t *testing.T, path string) map[string]bool {
 		case !ok && !slices.ContainsFunc(traps, func(x trap) bool { return x.name == m[1] }) && m[1] != clusterBlock && m[1] != otherwiseBlock && m[1] != narrowBlock:
 			t.Errorf("%s has %q, which is no trap", path, m[1])
 		case ok && said != m[2] && !*rewrite:
-			t.Errorf("%s, %s, has\n%sand the doctor says\n%s(go test -run 'Traps|ClusterDoctor' -update writes it)", path, m[1], m[2], said)
+			t.Errorf("%s, %s, has\n%sand the doctor says\n%s(go test -tags ci -run 'Traps|ClusterDoctor' -update writes it)", path, m[1], m[2], said)
 		case ok:
 			return fmt.Sprintf("<!-- doctor: %s -->\n```text\n%s```\n", m[1], said)
 		}

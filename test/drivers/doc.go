@@ -3,7 +3,7 @@
 // Package drivers tests unmodified cache, session, rate limit and lock drivers on two linked
 // services, in ordered, replicated and exact regions, with redis-server as the reference.
 //
-//	LATERAL_FULL=1 go test ./test/drivers                                       # the ten most used
+//	LATERAL_FULL=1 go test -tags ci ./test/drivers                                       # the ten most used
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -timeout 30m ./test/drivers  # all
 //
 // Each language has one program, called with two ports and the names of the drivers to run

@@ -12,8 +12,8 @@
 //
 //	go test ./internal/regions/exact/consensus -timeout 0 -run 'Schedules|Operations' -rounds 100000
 //	LATERAL_FULL=1 go test ./internal/regions/exact/consensus -run TestMutants
-//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test ./test/exact -timeout 0 -run TestKillAll
-//	LATERAL_FULL=1 go test ./test/exact -v -run TestMemoryOfAJoin -join-mb 300
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -tags ci ./test/exact -timeout 0 -run TestKillAll
+//	LATERAL_FULL=1 go test -tags ci ./test/exact -v -run TestMemoryOfAJoin -join-mb 300
 //
 // In the last, with 300 MB as 3,000 keys, the leader's resident size grows by up to 55 MB and the new
 // member peaks at 377 MB. As 6 lists of 50,000 jobs the figures are 36 MB and 423 MB. An empty service

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux
+//go:build ci && linux
 
 package exact
 
@@ -100,9 +100,10 @@ func TestKillAll(t *testing.T) {
 	}
 }
 
-// killRound kills all services under load, and starts them in a random order.
+// killRound kills all services under load, and starts them in an order that is drawn from the number of the round.
 func killRound(c *process.Cluster, n int, writers []*writer) {
 	t, hosts := c.T, len(c.Hosts)
+	rnd := rand.New(rand.NewPCG(uint64(n), 1))
 	r := &round{prefix: fmt.Sprint(n, "/"), began: time.Now()}
 	answer(c, 0, "MSETNX", r.prefix+"0", 0, r.prefix+"3", 0, r.prefix+"3b", 0)
 	var clients, writing sync.WaitGroup
@@ -114,7 +115,7 @@ func killRound(c *process.Cluster, n int, writers []*writer) {
 	for i, w := range writers {
 		writing.Go(func() { w.run(c, i%hosts, &written) })
 	}
-	r.await(t, 10+rand.Int64N(60))
+	r.await(t, 10+rnd.Int64N(60))
 	for _, h := range c.Hosts {
 		h.Proc.Signal(syscall.SIGKILL)
 	}
@@ -122,15 +123,15 @@ func killRound(c *process.Cluster, n int, writers []*writer) {
 		h.Proc.Wait(time.Minute)
 	}
 	writing.Wait()
-	for _, i := range rand.Perm(hosts) {
+	for _, i := range rnd.Perm(hosts) {
 		c.Hosts[i].Launch()
-		if rand.IntN(2) == 0 {
+		if rnd.IntN(2) == 0 {
 			c.Hosts[i].Proc.WaitLine("msg=started", time.Minute)
 		}
 	}
 	for _, w := range writers {
 		var got int
-		fmt.Sscan(answer(c, rand.IntN(hosts), "INCRBY", w.key, 0), &got)
+		fmt.Sscan(answer(c, rnd.IntN(hosts), "INCRBY", w.key, 0), &got)
 		if got < w.acked || got > w.sent {
 			t.Fatalf("round %d: %s is %d; %d was acknowledged, and %d sent", n, w.key, got, w.acked, w.sent)
 		}

@@ -211,7 +211,7 @@ type pkg struct {
 }
 
 var listing = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "list", "-json=ImportPath,Dir,Imports", "./...").Output()
+	return exec.Command("go", "list", "-tags=ci", "-json=ImportPath,Dir,Imports", "./...").Output()
 })
 
 func packages(t *testing.T) []pkg {

@@ -6,7 +6,7 @@
 //
 // The bytes that the rooms below are tested with come from them, too:
 //
-//	LATERAL_FULL=1 go test ./test/interop -run Goldens -update
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Goldens -update
 //
 // has java/Capture.java write internal/cluster/jcs/testdata/golden, and javaser/testdata/Golden.java
 // its streams, anew; without -update the same tests want them to be what Java
@@ -15,9 +15,9 @@
 //
 // Three measures are asked for by name, since they take the machine or minutes:
 //
-//	LATERAL_FULL=1 go test ./test/interop -run Starved -v -rounds 3   what a JCS 3.2.1 node gives up while Lateral gets no processor
-//	LATERAL_FULL=1 go test ./test/interop -run Meshing -v -rounds 3   how long two nodes take to find each other, by pairs
-//	LATERAL_FULL=1 go test ./test/interop -run Deaf -v -rounds 30     how often a JCS 1.3 node is deaf, as it was dialled too early
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Starved -v -rounds 3   what a JCS 3.2.1 node gives up while Lateral gets no processor
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Meshing -v -rounds 3   how long two nodes take to find each other, by pairs
+//	LATERAL_FULL=1 go test -tags ci ./test/interop -run Deaf -v -rounds 30     how often a JCS 1.3 node is deaf, as it was dialled too early
 //
 // There is nothing here but tests. They need java, javac and mvn in PATH, and
 // say so when they skip; with LATERAL_REQUIRE the lack of

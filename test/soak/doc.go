@@ -2,7 +2,7 @@
 
 // Package soak runs everything at once, for a long time, because faults arise where two features meet:
 //
-//	LATERAL_FULL=1 go test -v ./test/soak -seed 4 -duration 1h -timeout 2h
+//	LATERAL_FULL=1 go test -tags ci -v ./test/soak -seed 4 -duration 1h -timeout 2h
 //
 // Machines with a systemd of their own install the package of the latest release, and make two hosts and a witness.
 // They have a password, a full cache beside the queues, keyspace notifications and regular backups. They are upgraded

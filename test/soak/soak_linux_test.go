@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build ci
+
 package soak
 
 import (
@@ -83,7 +85,7 @@ func TestSoak(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64N(1e9) + 1
 	}
-	t.Logf("to repeat the steps: LATERAL_FULL=1 go test -v ./test/soak -seed %d -duration %v -timeout 0", *seed, *duration)
+	t.Logf("to repeat the steps: LATERAL_FULL=1 go test -tags ci -v ./test/soak -seed %d -duration %v -timeout 0", *seed, *duration)
 	s := newSoak(t)
 	defer s.end()
 	s.found()

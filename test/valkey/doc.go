@@ -3,7 +3,7 @@
 // Package valkey runs Valkey's own test suite against a service.
 //
 //	.ci/run checkouts
-//	LATERAL_FULL=1 go test -v ./test/valkey
+//	LATERAL_FULL=1 go test -tags ci -v ./test/valkey
 //
 // Twenty-eight units of the suite (commit 55bbbe09) run unmodified, each against one service: string,
 // incr, hash, set, zset, list, list-2, list-3, stream, stream-cgroups, expire, keyspace, scan, multi,

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,11 +39,19 @@ func TestMain(m *testing.M) {
 	program.Main(m, Main)
 }
 
+// quickScripts run without the build tag ci. They show the program at work: the demos, the cluster of invite and join,
+// the services of the stock files, and data that outlasts a restart.
+var quickScripts = []string{"cluster", "demo", "persist", "resp", "status", "version"}
+
 // TestScripts is the contract of the command line: testdata/*.txtar.
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata", UpdateScripts: *update, RequireExplicitExec: true, RequireUniqueNames: true,
 		Setup: func(e *testscript.Env) error {
+			script := strings.TrimPrefix(filepath.Base(e.WorkDir), "script-")
+			if !lab.CI() && !slices.Contains(quickScripts, script) {
+				e.T().Skip("is slow: run it with -tags ci")
+			}
 			e.Setenv("LATERAL_RUNTIME_DIR", filepath.Join(e.WorkDir, "run"))
 			e.Setenv("XDG_RUNTIME_DIR", "")
 			e.Setenv("XDG_STATE_HOME", filepath.Join(e.WorkDir, "home"))

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build ci
+
 package resp
 
 import (
@@ -39,7 +41,7 @@ func InDocs(t *testing.T, mark, text string) {
 		return
 	}
 	if want != string(b) {
-		t.Errorf("what %s says of %s is not what the code has: run go test ./internal/redis/resp -update and read the difference", DocsPath, mark)
+		t.Errorf("what %s says of %s is not what the code has: run go test -tags ci ./internal/redis/resp -update and read the difference", DocsPath, mark)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -63,6 +64,7 @@ func dialogue(c *respconn.Conn, lines ...string) {
 }
 
 func TestExact(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	s := exactSite(t, 3, "0=X,1=Rep,2=Small,3=Near,x:*=X,rep:*=Rep")
 	const cross = "a command, transaction or script that uses an exact region"

@@ -242,3 +242,9 @@ func forClusterSizes(t *testing.T, test func(c *cluster.Cluster, n int)) {
 		})
 	}
 }
+
+func inDatabase(c *cluster.Cluster, host int, database string) *respconn.Conn {
+	client := c.Client(host)
+	client.Run("SELECT " + database)
+	return client
+}

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build ci
+
 package resp_test
 
 import (
@@ -18,12 +20,6 @@ func withBystander(file, mapping string) func(*cluster.Options) {
 		c.File = func(host int) string { return map[bool]string{true: file, false: mergingFile}[host == 3] }
 		c.Map = func(host int) string { return map[bool]string{true: mapping, false: orderedMap}[host == 3] }
 	}
-}
-
-func inDatabase(c *cluster.Cluster, host int, database string) *respconn.Conn {
-	client := c.Client(host)
-	client.Run("SELECT " + database)
-	return client
 }
 
 func expectMissing(c *cluster.Cluster, host int, member string) {

@@ -50,6 +50,7 @@ func costlyScripts() map[string]struct{ text, want string } {
 // TestCompileBudget: large ordinary scripts run, and no text takes much memory to compile or to
 // refuse. BenchmarkCompile has the times.
 func TestCompileBudget(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for name, c := range costlyScripts() {
 		var before, after runtime.MemStats

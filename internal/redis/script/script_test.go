@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/redis/wire"
+	"lateral/internal/testutil/lab"
 )
 
 // A host gives the same answer to every call.
@@ -42,6 +43,7 @@ func runOn(t testing.TB, h Host, text string, argv ...string) string {
 
 // TestLimits: scripts that would use unlimited memory are refused.
 func TestLimits(t *testing.T) {
+	lab.Slow(t)
 	defer func(n uint64) { maxMemory = n }(maxMemory)
 	maxMemory = 8 << 20
 	for text, want := range map[string]string{
@@ -131,6 +133,7 @@ func TestRunsReuseMemory(t *testing.T) {
 
 // TestDecodersAreMetered: a text that decodes to many times its size is refused within the call.
 func TestDecodersAreMetered(t *testing.T) {
+	lab.Slow(t)
 	defer func(n uint64) { maxMemory = n }(maxMemory)
 	maxMemory = 8 << 20
 	for _, c := range []struct{ name, call, in string }{

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/regions/merge"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
+	"lateral/internal/testutil/lab"
 )
 
 var forAnHour = &cache.Attributes{Lateral: true, Spool: true, MaxLife: time.Hour}
@@ -110,6 +111,7 @@ func TestBudgetSpoolsWhatADiskTakes(t *testing.T) {
 }
 
 func TestWeightFollowsHeap(t *testing.T) {
+	lab.Slow(t)
 	members := func(kind collection.Kind, keys, each int) func(*rig) {
 		return func(g *rig) {
 			for k := range keys {

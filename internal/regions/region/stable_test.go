@@ -115,6 +115,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 
 // More removals of many than there is room for cost no element either.
 func TestForgottenFloors(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	g := open(t, Replicate, Settings{MaxObjects: -1})
 	g.arrives("p0:1", "v", at(1, 2))

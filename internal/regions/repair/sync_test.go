@@ -16,6 +16,7 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"
+	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"
 )
@@ -63,6 +64,7 @@ func moved(s *station) (elements, bytes int64) {
 // The traffic of a sync is in proportion to the difference, whatever the size of the region.
 // Each element that one side lacks is sent once, and no other.
 func TestSyncCostsTheDifference(t *testing.T) {
+	lab.Slow(t)
 	for _, x := range []struct{ common, d, bytes int }{
 		{50_000, 0, 300},
 		{50_000, 1, 2_500},
@@ -279,6 +281,7 @@ func TestPeriodicSyncFindsADifference(t *testing.T) {
 
 // Elements that do not fit one frame together are sent in two.
 func TestElementsFitFrames(t *testing.T) {
+	lab.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		s := newStation(t, n, 1, 1000)      // the larger id: the test peer's round goes first

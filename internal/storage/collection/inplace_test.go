@@ -14,6 +14,7 @@ import (
 // Edits in place have the result of edits that copy. They leave
 // snapshots alone, and a replica gets the same from their encodings.
 func TestEditsInPlace(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for _, names := range []int{60, 2500} {
 		rnd, time := rand.New(rand.NewPCG(1, 2)), 1

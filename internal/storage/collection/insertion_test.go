@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 func namesOf(c *Collection) (names []string) {
@@ -38,6 +39,7 @@ func editFields(e *Edit, rnd *rand.Rand, order []string) []string {
 }
 
 func TestSmallHashKeepsOrderOfInsertion(t *testing.T) {
+	lab.Slow(t)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	hash, replica := Empty(Hash).ForkPlain(), Empty(Hash).ForkPlain()
 	var order []string

@@ -94,6 +94,7 @@ func visible(c *Collection) (all []Member) {
 // The writer of a plain collection, a copy that repeats its operations and is packed whenever it can be, and each
 // conversion have the members of a collection with versions.
 func TestPlainAsVersioned(t *testing.T) {
+	lab.Slow(t)
 	for kind := Hash; kind <= Stream; kind++ {
 		want, writer, replica := Empty(kind), Empty(kind), Empty(kind).ForkPlain()
 		var u Unpacker

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // TestPack writes and reads while a file is compacted again and again.
 func TestPack(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	c := config(t)
 	c.PackAtRemovals, c.unsynced, c.ByStamp = 500, true, true

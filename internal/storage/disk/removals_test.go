@@ -109,6 +109,7 @@ func TestFloorsEvictNothing(t *testing.T) {
 // within their limits, the newest of both are kept, and the file is consistent when it is
 // opened again.
 func TestBounds(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := config(t)

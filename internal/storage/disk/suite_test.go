@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/testutil/auxtest"
+	"lateral/internal/testutil/lab"
 )
 
 func TestSuite(t *testing.T) {
@@ -79,6 +80,7 @@ var propertyKeys = []string{"a", "b", "p:1", "p:2", "p:q:3", cache.GroupKey("g",
 // TestMergeAtReopening: in whatever order of stamps changes arrive, and whenever the disk is
 // flushed and opened again, it answers as the merge by stamp does.
 func TestMergeAtReopening(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := config(t)
@@ -153,6 +155,7 @@ func TestMergeAtReopening(t *testing.T) {
 
 // TestOldestGoFirst: within its limits a disk keeps the newest.
 func TestOldestGoFirst(t *testing.T) {
+	lab.Slow(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		c := config(t)

@@ -6,8 +6,22 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 )
+
+// CI reports whether the test was built with the tag ci, which adds the tests that go test ./... leaves to .ci/run.
+func CI() bool { return slices.Contains(strings.Split(BuildSetting("-tags"), ","), "ci") }
+
+// Slow leaves a single test that computes for about a second or more to the gate. A whole file of such
+// tests gets the build tag ci instead, which also saves compiling it.
+func Slow(t testing.TB) {
+	t.Helper()
+	if !CI() {
+		t.Skip("is slow: run it with -tags ci")
+	}
+}
 
 // Full reports whether LATERAL_FULL asks for the tests of real processes, Java nodes,
 // browsers and packages.

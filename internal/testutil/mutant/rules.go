@@ -22,8 +22,8 @@
 //
 // These commands run all mutants, and one:
 //
-//	LATERAL_FULL=1 go test ./internal/testutil/sim ./internal/regions/exact/consensus -run '^TestMutants'
-//	LATERAL_FULL=1 go test ./internal/testutil/sim -run TestMutants/VoteBinds
+//	LATERAL_FULL=1 go test -tags ci ./internal/testutil/sim ./internal/regions/exact/consensus -run '^TestMutants'
+//	LATERAL_FULL=1 go test -tags ci ./internal/testutil/sim -run TestMutants/VoteBinds
 package mutant
 
 import (

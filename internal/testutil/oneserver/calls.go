@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build ci
+
 // Package oneserver judges whether the answers of several hosts are those that one Redis server could have given.
 // Clients race for a counter, a pair of counters, a register, a lock and a queue, and their calls have to be linearizable.
 package oneserver

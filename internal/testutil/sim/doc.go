@@ -154,14 +154,14 @@
 //
 // # Running it
 //
-//	go test -run TestSchedules -rounds 100000 -from new -timeout 0  # new seeds, in one process per core
-//	go test -run TestSchedules -seed 4711                           # repeat one schedule; -logs adds what nodes log
-//	go test -run TestSchedules -seed 4711 -save NAME                # keep its plan as a regression test
-//	go test -run TestRegressions/NAME -rounds 100                   # run that plan with 100 seeds
-//	LATERAL_EXHAUSTIVE=1 go test -run TestPersistence               # 1,000 schedules with simulated disks
-//	LATERAL_FULL=1 go test -run TestMutants                         # switch each rule off in turn
-//	LATERAL_FULL=1 go test -run TestMutants/VoteBinds               # or one
-//	go test -run TestStories -update                                # rewrite testdata/*.story
+//	go test -tags ci -run TestSchedules -rounds 100000 -from new -timeout 0  # new seeds, in one process per core
+//	go test -tags ci -run TestSchedules -seed 4711                           # repeat one schedule; -logs adds what nodes log
+//	go test -tags ci -run TestSchedules -seed 4711 -save NAME                # keep its plan as a regression test
+//	go test -tags ci -run TestRegressions/NAME -rounds 100                   # run that plan with 100 seeds
+//	LATERAL_EXHAUSTIVE=1 go test -tags ci -run TestPersistence               # 1,000 schedules with simulated disks
+//	LATERAL_FULL=1 go test -tags ci -run TestMutants                         # switch each rule off in turn
+//	LATERAL_FULL=1 go test -tags ci -run TestMutants/VoteBinds               # or one
+//	go test -tags ci -run TestStories -update                                # rewrite testdata/*.story
 //
 // The flag -flavour skips the seeds of all kinds of schedules but one (make.go), and -duration ends -rounds early.
 // Without -from the seeds begin at 1.

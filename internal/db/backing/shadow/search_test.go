@@ -212,6 +212,7 @@ func replay(path []int) *world {
 
 // TestSearch visits every state that a few writes can lead to.
 func TestSearch(t *testing.T) {
+	lab.Slow(t)
 	seen, taken := map[string]bool{}, map[int]bool{}
 	for paths := [][]int{nil}; len(paths) > 0; paths = paths[1:] {
 		before := replay(paths[0])

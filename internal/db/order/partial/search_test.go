@@ -201,6 +201,7 @@ func (w *world) state() string {
 
 // TestSearch tries every sequence of steps up to a length, with room in the directory for both keys and for one.
 func TestSearch(t *testing.T) {
+	lab.Slow(t)
 	for _, entries := range []int{100, 1} {
 		seen, paths, reads := map[string]bool{}, [][]int{nil}, 0
 		for range lab.Count(5, 7) {

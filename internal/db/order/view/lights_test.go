@@ -57,6 +57,7 @@ func (w *world) leaseLights(h *host) {
 
 // Each fault comes at each moment of the ballots that name a light host, and drop its predecessor.
 func TestSearchWithLightHosts(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for _, kinds := range []string{"d", "dd", "ddw", "ddd"}[:lab.Count(3, 4)] {
 		w := newWorld(kinds)

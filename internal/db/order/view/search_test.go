@@ -63,6 +63,7 @@ var (
 
 // Long runs, with more faults and hosts than the search can afford.
 func TestRandomWalks(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for _, kinds := range []string{"dd", "ddw", "ddd", "dde", "ddde", "dddd", "ddddd"} {
 		t.Run(kinds, func(t *testing.T) {
@@ -94,6 +95,7 @@ func TestRandomWalks(t *testing.T) {
 
 // The disk of the primary returns at any moment of the ballot that it has left to another voter.
 func TestSearchWhileADelegateCampaigns(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	w := newWorld("ddde")
 	for _, step := range []string{"hang 0", "kill 3", "slow 2 1", "slow 1 2"} {
@@ -110,6 +112,7 @@ func TestSearchWhileADelegateCampaigns(t *testing.T) {
 
 // Each fault comes at each moment of a handover to a named host.
 func TestSearchDuringAFailover(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	for _, kinds := range []string{"dd", "ddw", "ddd"}[:lab.Count(2, 3)] {
 		w := newWorld(kinds)

@@ -277,6 +277,7 @@ func (o *operator) loseSuccessor() {
 const operationShare = 12
 
 func TestOperations(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	answered := 0
 	for seed := *firstSeed; seed < *firstSeed+*rounds/operationShare; seed++ {

@@ -287,6 +287,7 @@ func TestSchedules(t *testing.T) {
 }
 
 func TestSchedulesWithPowerFailures(t *testing.T) {
+	lab.Slow(t)
 	lab.Sequential(t)
 	var answered uint64
 	n := max(*rounds/4, 1)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/testutil/lab"
 )
 
 // slowCopy returns n hosts that have counted to 1, and a slot for one more, whose copy takes about 20 s.
@@ -96,6 +97,7 @@ func TestSnapshotEndsWithItsLink(t *testing.T) {
 }
 
 func TestSlowLinkHoldsCommandsAndLeavesNoneInDoubt(t *testing.T) {
+	lab.Slow(t)
 	w := counted(t, newWorld(1, 3, 3))
 	l := w.leader()
 	slow := w.procs[(l.slot+1)%3]
