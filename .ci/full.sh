@@ -1,45 +1,57 @@
-# Part of .ci/run: the steps of the full suite. They take long, or their verdict can change without
-# a commit: by real time, random input or a new advisory.
+# Part of .ci/run: the steps that a release must pass beyond the gate. They start real processes, and so take long and
+# run in real time. Their seeds are fixed: new ones belong in the search.
 
 # These two lanes run side by side, because their processes spend much of the time waiting.
-full_first=(processes exhaustive upgrades)
-full_second=(browser jcs clients drivers transfer packages chart systemd fuzz modules workflow gosec advisories cross)
+full_first=(processes upgrades)
+full_second=(browser jcs clients drivers transfer packages chart systemd modules workflow gosec advisories)
 # These follow one at a time, because they measure memory or rely on timing.
-full_foreground=(faults queues restarts soak large bytes capacity valkey tier peers)
+full_foreground=(faults failover queues restarts soak large bytes capacity valkey tier)
 # These get only idle time, so they must download nothing: under load a connection would time out.
-full_background=(mutants simulation)
+full_background=(heavy cross)
 
-# All tests that no other step has, under the race detector: a new package needs no entry here.
+# All tests that no other step has: a new package needs no entry here.
 step_processes() {
   local packages
   real_processes
-  mapfile -t packages < <(go list ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
+  seeded
+  mapfile -t packages < <(go list -tags ci ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
   # The longest packages come first, so that they do not run alone at the end.
-  with_race -p 3 -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
+  gotest -p 3 -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
     lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
-  none "tests that need namespaces were skipped" "$(results processes | grep -E '^skip lateral/(test/acceptance|beacon|internal/ops/doctor|internal/ops/host) ')"
 }
 
-step_browser() { real_processes; with_race ./test/dashboard; }
+# The unit tests that call lab.Heavy.
+step_heavy() {
+  local package tests status=0
+  seeded
+  for package in $(git grep -l 'lab\.Heavy(' -- '*_test.go' ':!test' ':!benchmarks' | xargs -n1 dirname | sort -u); do
+    mapfile -t tests < <(git grep -hp 'lab\.Heavy(' -- ":(glob)$package/*_test.go" | sed -nE 's/^func (Test\w+).*/\1/p')
+    LATERAL_EXHAUSTIVE=1 named "$package" "${tests[@]}" || status=1
+  done
+  return $status
+}
+
+step_browser() { real_processes; gotest ./test/dashboard; }
 
 # Every generation of JCS.
-step_jcs() { real_processes; with_race ./test/interop; }
+step_jcs() { real_processes; gotest ./test/interop; }
 
-# These tests of benchmarks/redis have steps of their own, without the race detector.
+# These tests of benchmarks/redis judge the product. The others show that the benchmarks run, which is left to the search.
 bytes_tests='TestBytesOf.*'
 capacity_tests='TestCapacity|TestFullCache|TestPeaks|TestHitRates|TestLargeCommands'
+judging_benchmarks="$bytes_tests|$capacity_tests|TestFailover(OfSlowHosts|OfStarts)?"
 
-# Both benchmark programs with tiny counts, beside Redis, Sentinel, Hazelcast, Infinispan and otter.
-step_peers() { real_processes; with_race -p 1 -tags otter ./benchmarks/... -skip "^($bytes_tests|$capacity_tests)\$"; }
+# No answered write is lost when a host dies, is slow or restarts.
+step_failover() { real_processes; named benchmarks/redis TestFailover{,OfSlowHosts,OfStarts}; }
 
 # Redis clients, with their own test suites, and redis_exporter under Prometheus.
-step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/clients; }
+step_clients() { real_processes; LATERAL_EXHAUSTIVE=1 gotest ./test/clients; }
 
 # The cache, session and lock drivers of frameworks.
-step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 with_race ./test/drivers; }
+step_drivers() { real_processes; LATERAL_EXHAUSTIVE=1 gotest ./test/drivers; }
 
 # Clients race through one fault after the other. Beside other work its hosts would be slow, and their status would say so.
-step_faults() { real_processes; runner=with_race named test/acceptance TestOneOrder; }
+step_faults() { real_processes; named test/acceptance TestOneOrder; }
 
 step_queues() {
   local status=0
@@ -73,9 +85,9 @@ step_tier() {
 }
 
 # Data goes from Redis and Valkey to Lateral and back.
-step_transfer() { real_processes; with_race ./test/transfer; }
+step_transfer() { real_processes; gotest ./test/transfer; }
 
-step_packages() { real_processes; with_race ./packaging -skip '^(TestSystemd|TestConnectionsUnderSystemd|TestUpgradeUnderApplications|TestUnit|TestChart.*|TestRelease)$'; }
+step_packages() { real_processes; gotest ./packaging -skip '^(TestSystemd|TestConnectionsUnderSystemd|TestUpgradeUnderApplications|TestUnit|TestChart.*|TestRelease)$'; }
 
 # What needs Helm: the chart's lint, the schemas of Kubernetes and compose, the pods as processes, and the files of a release.
 step_chart() {
@@ -85,21 +97,18 @@ step_chart() {
     helm lint --strict --kube-version 1.30.0 --values "$values" contrib/helm/lateral
   done
   (unoptimized k8s.io/... sigs.k8s.io/...
-    go -C packaging/schema test -count=1 ./...) # the test cache does not see files above a module
+    cd packaging/schema && gotest ./...)
   real_processes
-  runner=with_race named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
+  named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
 }
 
-step_systemd() { real_processes; runner=with_race named packaging TestSystemd TestUnit; }
+step_systemd() { real_processes; named packaging TestSystemd TestUnit; }
 
 # Clients stay connected through restarts and upgrades under systemd.
 step_restarts() { real_processes; named packaging TestConnectionsUnderSystemd TestUpgradeUnderApplications; }
 
-# An upgrade, and four minutes of tasks and faults under applications, from a new seed. A failure prints how to repeat it.
-step_soak() { real_processes; named test/soak TestSoak; }
-
-# The unit tests with all their seeds and sizes, and new inputs for property tests.
-step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest ./...; }
+# An upgrade, and four minutes of tasks and faults under applications.
+step_soak() { real_processes; named test/soak TestSoak -seed 4; }
 
 # The tests of step released, with the releases and variants that the gate leaves out.
 step_upgrades() {
@@ -116,8 +125,8 @@ step_modules() {
     go -C "${file%/*}" vet ./...
     go -C "${file%/*}" mod tidy -diff
   done
-  go -C examples/readcache test ./...
-  go vet -tags otter ./benchmarks/jcs
+  (cd examples/readcache && gotest ./...)
+  go vet -tags ci,otter ./benchmarks/jcs
 }
 
 # actionlint also has shellcheck read the scripts in it.
@@ -153,35 +162,3 @@ step_advisories() {
 }
 
 step_cross() { GOGC=400 go run .ci/typecheck.go darwin/arm64 windows/amd64 linux/arm64; }
-
-# Each rule that has a switch in internal/testutil/mutant is turned off in turn, and a test must notice.
-step_mutants() {
-  real_processes
-  gotest -p 1 -run '^TestMutants' ./internal/testutil/sim ./internal/regions/exact/consensus
-  none "skipped" "$(results mutants | grep ^skip)"
-}
-
-# Schedules and walks of the rules from seeds that are new at each run, and the saved plans with 20 seeds each.
-# A failure prints how to repeat it.
-step_simulation() {
-  local status=0
-  named internal/testutil/sim TestSchedules -from new -rounds 3600 || status=1
-  named internal/testutil/sim TestRegressions -rounds 20 || status=1
-  named internal/db/order/view TestRandomWalks -first-walk "$SRANDOM" -walks 2000 || status=1
-  return $status
-}
-
-# Random inputs, FUZZTIME for each target. Give a number: with a duration, fuzzing may fail at its own deadline.
-step_fuzz() {
-  local dir target out status=0
-  unoptimized lateral/...
-  for dir in $(git grep -l '^func Fuzz' '*_test.go' | xargs -n1 dirname | sort -u); do
-    go test -c -vet=off -ldflags='-s -w' -fuzz . -o "$logs/fuzz.test" "./$dir"
-    for target in $(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\).*/\1/p' "$dir"/*_test.go); do
-      out=$(cd "$dir" && "$logs/fuzz.test" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "${FUZZTIME:-4000x}" \
-        -test.fuzzcachedir "$logs/corpus/$dir" 2>&1) || { echo "$out"; status=1; }
-      printf '%-24s %-28s %s\n' "$dir" "$target" "$(grep -o 'execs: [0-9]*' <<<"$out" | tail -1)"
-    done
-  done
-  return $status
-}

@@ -1,22 +1,30 @@
-# Part of .ci/run: the steps of the gate. They take a quarter of an hour on a new machine with two
-# cores. A check belongs here only if its verdict depends on the commit alone: not on the date, on
-# random input or on the machine's speed.
+# Part of .ci/run: the steps of the gate. A check belongs here only if its verdict depends on the
+# commit alone: not on the date, on random input or on the machine's speed.
 
-gate_foreground=(build test demo released smoke race)
+gate_foreground=(test slow demo released smoke race)
 gate_background=(lint schedules)
 
-# Property tests draw their inputs from this seed. Step exhaustive draws new ones.
+# Property tests draw their inputs from this seed. The search draws new ones.
 seeded() { export RAPID_SEED=1; }
 
 step_build() {
-  go build ./...
+  go build -tags ci ./...
   go_tool gotestsum
 }
 
-# The README's command. It also runs every fuzz target on its corpus.
+# The README's command. Its tests get a go that cannot compile, so one that starts a build fails.
 step_test() {
   seeded
-  gotest ./...
+  tags='' gotest -exec 'env GOFLAGS=-toolexec=false' ./...
+}
+
+# The packages to which the build tag ci adds tests. Steps released and schedules have two more.
+step_slow() {
+  local packages
+  seeded
+  mapfile -t packages < <(git grep --untracked -lE '^//go:build ci\b|\blab\.(Slow|CI)\(' -- '*_test.go' ':!test/released' ':!internal/testutil/sim' |
+    sed 's|^|./|; s|/[^/]*$||' | sort -u)
+  gotest ./internal/redis/resp "${packages[@]}" # the longest first, so that it does not run alone at the end
 }
 
 step_demo() {
@@ -24,12 +32,11 @@ step_demo() {
   go run ./cmd/lateral demo --once
 }
 
-# The released builds beside this one.
+# The latest release beside this build. Step upgrades has the older ones.
 step_released() {
   real_processes
   go_tool apidiff
   gotest -failfast ./test/released # when the builds cannot talk, each test waits a minute
-  none "skipped" "$(results released | grep ^skip)"
 }
 
 # Real processes, in tests that wait only for conditions.
@@ -57,17 +64,17 @@ as_redis() {
 }
 
 # The packages whose work is to coordinate goroutines, and of the two with whole clusters the tests in which clients
-# and nodes act at once. Step processes runs all tests under the detector, which takes ten times as long as without.
+# and nodes act at once. The search runs all tests under the detector, which takes ten times as long as without.
 step_race() {
-  local status=0
+  local status=0 race=yes
   local clients='Loop|Concurrent|Track|Subscriber|Monitor|BlockedRead|Stop[DR]|Gate|Password|UsersAre|DefaultCluster|SnapshotHas|HalfWritten|TakeTurns'
   clients+='|Ordered(ReadsNever|PipelinesThrough|RollingRestart|Scenarios|Successor|Commit|Laggard|FollowerCrashes|Watch|GoAPI)|OutcomesReachThe|DataOutlasts'
   local nodes='^Test(ThePage|Acks|Drain|OneLoader|Linearizable|Update|Watch|TakeOnce|Restart|JoinerMissesNoWrite|VerifyWhileWriting|StalledDiskWriter|TiersInOrder)$'
   seeded
-  with_race -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
+  gotest -cpu 1 . ./web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
     ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{order,order/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
-  with_race -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
+  gotest -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
   return $status
 }
 
@@ -75,14 +82,16 @@ step_lint() {
   local status=0
   none "gofmt would change" "$(git ls-files -z '*.go' | xargs -0 gofmt -l 2>&1)" || status=1
   go mod tidy -diff || status=1
-  go vet ./... || status=1
+  go vet -tags ci ./... || status=1
   go -C test/api/program vet ./... || status=1 # uses the whole public API
   npm_install tsc "$typescript" && "$tools/tsc/node_modules/.bin/tsc" -p web || status=1
-  go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" ./... || status=1
+  go_tool staticcheck && GOGC=400 "$tools/bin/staticcheck" -tags ci ./... || status=1
   return $status
 }
 
-# Clusters in the fault simulator, from fixed seeds, in a checking build.
+# Clusters in the fault simulator, in a checking build: all saved plans, and then fixed seeds.
 step_schedules() {
-  named internal/testutil/sim TestSchedules TestSeedRepeats -rounds 1200
+  gotest ./internal/testutil/sim -skip '^TestSchedules$'
+  passed internal/testutil/sim TestRegressions
+  named internal/testutil/sim TestSchedules -rounds 1200
 }

@@ -3,31 +3,42 @@
 # After this time a package counts as hung, and prints its stacks.
 test_timeout=40m
 
-# gotest ARGUMENT... runs go test and adds the results to those of the current step. Step lint vets.
+# A step may set these: the build tags, any text for the race detector, and in the search the value of $SECONDS at which it ends.
+tags=ci race='' deadline=''
+
+# gotest ARGUMENT... runs go test and adds the results to the current step's. Step lint vets.
 gotest() {
-  local status=0 skipped=--hide-summary=skipped
+  local status=0 skipped=--hide-summary=skipped cgo=0 flags=(-tags "$tags" -vet=off -count=1 -timeout "$test_timeout")
   # With everything installed a skip is an exception, so its reason is shown.
   [ -z "${LATERAL_REQUIRE:-}" ] || skipped=--hide-summary=none
+  if [ -n "$race" ]; then
+    cgo=1
+    flags+=(-race -exec "'$PWD/.ci/exec-race'")
+  fi
   [ -x "$tools/bin/gotestsum" ] || go_tool gotestsum
-  "$tools/bin/gotestsum" --format pkgname --format-hide-empty-pkg $skipped --jsonfile "$logs/$step.last" -- -vet=off -count=1 -timeout "$test_timeout" "$@" || status=$?
+  : >"$logs/$step.last"
+  CGO_ENABLED=$cgo ${deadline:+until_deadline} "$tools/bin/gotestsum" --format pkgname --format-hide-empty-pkg $skipped \
+    --jsonfile "$logs/$step.last" -- "${flags[@]}" "$@" || status=$?
   cat "$logs/$step.last" >>"$logs/$step.json"
+  # A run that was cut has neither printed its failures nor returned them.
+  if is_cut && grep -qa '"Action":"fail"' "$logs/$step.last"; then
+    "$tools/bin/gotestsum" --format none --hide-summary=skipped --raw-command -- cat "$logs/$step.last"
+    status=1
+  fi
   return $status
 }
-
-# with_race ARGUMENT... is gotest under the race detector.
-with_race() { CGO_ENABLED=1 gotest -race -exec "'$PWD/.ci/exec-race'" "$@"; }
 
 # real_processes lets the current step start them, and makes a missing tool a failure.
 real_processes() { export LATERAL_FULL=1 LATERAL_REQUIRE=1; }
 
 # named PACKAGE TEST... [-FLAG...] runs top-level tests, each of which must pass: one that was
-# renamed or is skipped would drop out of the gate unnoticed. $subtests selects among their subtests,
-# and $runner may be with_race.
+# renamed or is skipped would drop out of the gate unnoticed. $subtests selects among their subtests.
 named() {
   local package=$1 name names=()
   shift
   while [[ "${1:-}" == Test* ]]; do names+=("$1"); shift; done
-  "${runner:-gotest}" "./$package" -run "^($(IFS='|'; echo "${names[*]}"))\$${subtests:+/$subtests}" "$@" || return
+  gotest "./$package" -run "^($(IFS='|'; echo "${names[*]}"))\$${subtests:+/$subtests}" "$@" || return
+  ! is_cut || return 0
   for name in "${names[@]}"; do
     passed "$package" "$name${subtests:+/$subtests}" || return
   done

@@ -1,18 +1,13 @@
 # Part of .ci/run: the Go toolchain, and the installation of everything else.
 
 # use_toolchain makes all steps use the Go release of .ci/versions, with the same flags: compiling
-# is most of the work, and each set of flags compiles every dependency again. The release is copied
-# out of the module cache, because the simulator's overlay cannot replace files there.
+# is most of the work, and each set of flags compiles every dependency again.
 use_toolchain() {
-  local downloaded copy=$tools/$toolchain
-  if [ ! -d "$copy" ]; then
-    downloaded=$(GOTOOLCHAIN=$toolchain go env GOROOT) || return
-    rm -rf "$copy.partial"
-    cp -r "$downloaded" "$copy.partial" && chmod -R u+w "$copy.partial" && mv "$copy.partial" "$copy" || return
-  fi
+  local root
+  root=$(GOTOOLCHAIN=$toolchain go env GOROOT) || return
   GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'"
   unset GOROOT LATERAL_FULL LATERAL_EXHAUSTIVE LATERAL_REQUIRE LATERAL_MUTANT
-  export PATH=$copy/bin:$PATH GOTOOLCHAIN=local GOFLAGS CGO_ENABLED=0 GORACE=atexit_sleep_ms=0
+  export PATH=$root/bin:$PATH GOTOOLCHAIN=local GOFLAGS CGO_ENABLED=0 GORACE=atexit_sleep_ms=0
   export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
   unoptimized github.com/valkey-io/valkey-go/... # by far the largest dependency
 }
@@ -47,13 +42,13 @@ step_install() {
   need git git; need gcc build-essential; need ip iproute2; need nft nftables; need unshare util-linux
   need redis-server redis-server; need redis-cli redis-tools
   need javac default-jdk-headless; need mvn maven; need node nodejs; need npm npm
-  if [ $tier = full ]; then need_for_full; fi
+  if [ $level = full ]; then need_for_full; fi
   if [ ${#missing[@]} -gt 0 ]; then
     as_root apt-get update -q >/dev/null
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -yq --no-install-recommends "${missing[@]}" >/dev/null
   fi
   if command -v micromamba >/dev/null; then install_server redis7; fi
-  if [ $tier = full ]; then
+  if [ $level = full ]; then
     unpack_network_tools
     npm_install npm "$axe"
     install_queues

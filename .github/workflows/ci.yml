@@ -14,7 +14,12 @@ permissions:
 
 jobs:
   check:
-    name: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'gate' || 'full' }}
+    name: ${{ matrix.level }}
+    # Each change gets the gate. At night, and on request, the full suite and the search run on a machine each.
+    strategy:
+      fail-fast: false
+      matrix:
+        level: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["gate"]' || '["full", "search"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     # The checks install Debian's packages, and make namespaces, mounts and control groups.
@@ -37,16 +42,20 @@ jobs:
         with:
           init-shell: none
       - name: Gate
+        if: matrix.level == 'gate'
         run: .ci/run
       - name: Full suite
-        if: ${{ !cancelled() && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') }}
+        if: matrix.level == 'full'
         run: |
           .ci/run checkouts
           .ci/run full
+      - name: Search
+        if: matrix.level == 'search'
+        run: .ci/run search 5h30m
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: logs
+          name: logs-${{ matrix.level }}
           include-hidden-files: true
           path: |
             .ci/.logs/*.log
