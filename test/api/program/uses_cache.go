@@ -32,6 +32,7 @@ var _ = func(a cache.Auxiliary, b interface {
 }) {
 	a, b = b, a
 }
+var _ = func(x *cache.AwaitedHost) (string, string) { return x.Name, x.Why }
 var _ = func(x *cache.BackupStatus) (time.Duration, int, time.Time, string, int, int64, string, bool) {
 	return x.Every, x.Keep, x.Last, x.File, x.Keys, x.Bytes, x.Error, x.Overdue
 }
@@ -42,6 +43,7 @@ var _ = func(x *cache.Change) (cache.Op, string, cache.Element, uint64, cache.St
 }
 var _ func(string) error = cache.CheckTag
 var _ func(string) error = cache.CheckTags
+var _ = func(x *cache.ClientAccess) (bool, []string) { return x.Password, x.OpenHTTP }
 var _ = func(x *cache.Clock) (cache.NodeID, time.Duration) { return x.Node, x.MaxAhead }
 var _ func(*cache.Clock, int64) int64 = (*cache.Clock).Ahead
 var _ func(*cache.Clock) uint64 = (*cache.Clock).Begin
@@ -116,6 +118,7 @@ var _ *error = &cache.ErrFull
 var _ *error = &cache.ErrHostsUnchanged
 var _ *error = &cache.ErrInDoubt
 var _ *error = &cache.ErrKey
+var _ *error = &cache.ErrLight
 var _ *error = &cache.ErrLoading
 var _ *error = &cache.ErrMemory
 var _ *error = &cache.ErrModeChange
@@ -203,8 +206,8 @@ var _ = func(x *cache.HostDifference) (string, cache.Party, cache.Setting, cache
 const _ = cache.HostMissing
 const _ = cache.HostRefused
 
-var _ = func(x *cache.HostStatus) (string, string, []string, string, bool, bool, bool, bool, bool) {
-	return x.ID, x.Name, x.Addrs, x.State, x.Self, x.Primary, x.Witness, x.Ephemeral, x.Votes
+var _ = func(x *cache.HostStatus) (string, string, []string, string, bool, bool, bool, bool, bool, bool, bool, bool) {
+	return x.ID, x.Name, x.Addrs, x.State, x.Self, x.Primary, x.Witness, x.Ephemeral, x.Light, x.Votes, x.CannotVote, x.Slow
 }
 var _ func(*cache.HostStatus) string = (*cache.HostStatus).Role
 
@@ -261,6 +264,9 @@ const _ cache.Kind = cache.Lateral
 
 var _ = func(x *cache.LeaseStatus) (string, string, string, string, string, time.Duration, time.Duration, string) {
 	return x.Host, x.Service, x.Endpoint, x.ID, x.Addr, x.Held, x.Granted, x.Why
+}
+var _ = func(x *cache.LightStatus) (bool, int, uint64, uint64) {
+	return x.Leased, x.Keys, x.LocalReads, x.RelayedReads
 }
 var _ = func(x *cache.LinkStatus) (cache.Party, cache.Party, string, string, string, string, string, time.Time, cache.Lag, cache.Behind, cache.Propagation, []string, map[string]string, time.Duration, []cache.Sibling, string, []cache.SettingDifference) {
 	return x.From, x.To, x.PeerID, x.Local, x.Remote, x.Direction, x.Protocol, x.Since, x.Lag, x.Behind, x.Travel, x.Regions, x.Differ, x.Skew, x.Siblings, x.Trouble, x.Differences
@@ -323,20 +329,27 @@ var _ = func(x *cache.ObservedRegion) (string, uint64, uint64, uint64, uint64, u
 	return x.Region, x.Puts, x.Removes, x.Clears, x.Questions, x.Bytes, x.PerSecond, x.Last
 }
 
+const _ = cache.ObstacleFounding
+const _ = cache.ObstacleLacksWrites
+const _ = cache.ObstacleLeft
 const _ = cache.ObstacleNoMajority
+const _ = cache.ObstacleNoState
 const _ = cache.ObstacleOutdated
 const _ = cache.ObstacleRefused
+const _ = cache.ObstacleReinstalled
 const _ = cache.ObstacleRemoved
 const _ = cache.ObstacleUnadmitted
+const _ = cache.ObstacleUnrelated
 
 var _ = func(a cache.Op) uint8 { return uint8(a) }
 var _ func(cache.Op) string = cache.Op.String
-var _ = func(x *cache.OrderStatus) (string, string, bool, string, uint64, []cache.HostStatus, int, int, time.Duration, string, string, bool, []cache.Partition) {
-	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.View, x.Hosts, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions
+var _ = func(x *cache.OrderStatus) (string, string, bool, string, bool, uint64, []cache.HostStatus, []cache.HostStatus, *cache.LightStatus, int, int, int, time.Duration, string, string, bool, []cache.Partition) {
+	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Relays, x.View, x.Hosts, x.LightHosts, x.Light, x.GrantedKeys, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions
 }
 var _ func(*cache.OrderStatus) string = (*cache.OrderStatus).PrimaryText
 var _ func(string) string = cache.OrderedLine
 var _ = func(a cache.Origin) uint8 { return uint8(a) }
+var _ = func(x *cache.Override) (string, cache.Setting, cache.Setting) { return x.Name, x.Own, x.InForce }
 
 const _ = cache.OwnLife
 
@@ -388,8 +401,8 @@ var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time,
 	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why, x.Settings
 }
 var _ = func(x *cache.Relayed) (string, string, int64) { return x.From, x.To, x.Changes }
-var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
+var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, string, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Stage, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
 }
 
 const _ cache.Kind = cache.RemoteTier
@@ -405,13 +418,16 @@ var _ = func(x *cache.Reply) (bool, cache.Element, []cache.Element, []string, in
 var _ = func(x *cache.RespStatus) (int, int, int, int, int, int, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, map[string]uint64, map[string]uint64) {
 	return x.Clients, x.MaxClients, x.Tracking, x.TrackedKeys, x.TrackedPairs, x.Channels, x.Patterns, x.Connections, x.Refused, x.Slow, x.Protocol, x.Over, x.Hits, x.Misses, x.In, x.Out, x.Commands, x.Errors
 }
+var _ = func(x *cache.Rotation) (string, bool, []cache.AwaitedHost, string, string, []string) {
+	return x.Fingerprint, x.Pending, x.Awaited, x.Problem, x.File, x.Volatile
+}
 var _ = func(x *cache.Row) (string, time.Time, []string, map[string]string) {
 	return x.ID, x.Heard, x.Up, x.Down
 }
 var _ = func(x *cache.Said) (string, string, string, time.Time) { return x.Node, x.ID, x.Value, x.At }
 var _ = func(a cache.Sameness) string { return string(a) }
-var _ = func(x *cache.Security) ([]string, string, string, bool, string, string, []cache.Stranger, bool) {
-	return x.Secrets, x.CertFile, x.Ends, x.Expired, x.Java, x.Open, x.Strangers, x.Optional
+var _ = func(x *cache.Security) ([]string, string, string, bool, string, string, []cache.Stranger, bool, *cache.Rotation) {
+	return x.Secrets, x.CertFile, x.Ends, x.Expired, x.Java, x.Open, x.Strangers, x.Optional, x.Rotation
 }
 
 const _ = cache.Separator
@@ -447,8 +463,8 @@ var _ = func(a cache.State) uint8 { return uint8(a) }
 var _ = func(x *cache.Stats) (uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
 	return x.Hits, x.AuxHits, x.Misses, x.Expired, x.Puts, x.Removes, x.Evictions, x.Shrunk, x.Received, x.Stale, x.Overwrites, x.Filtered, x.Skewed, x.Gaps, x.GapDrops, x.Fills, x.RejectedFills, x.Bypassed, x.Unleased, x.Collisions, x.SyncIn, x.SyncOut, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut, x.SyncLastBytes
 }
-var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, map[string]string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus, []cache.HostDifference, *cache.BackupStatus) {
-	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Databases, x.Memory, x.Order, x.Persistence, x.Differences, x.Backup
+var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, map[string]string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus, []cache.HostDifference, []cache.Override, *cache.BackupStatus, cache.ClientAccess) {
+	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Databases, x.Memory, x.Order, x.Persistence, x.Differences, x.Overridden, x.Backup, x.Access
 }
 var _ func(*cache.Status) []string = (*cache.Status).Alone
 var _ func(*cache.Status) *cache.PersistenceStatus = (*cache.Status).OnDisk

@@ -34,8 +34,8 @@ var _ = func(a lateral.Codec[string], b interface {
 	a, b = b, a
 }
 var _ *string = &lateral.Commit
-var _ = func(x *lateral.Config) (string, string, []lateral.RegionConfig, string, string, string, []string, string, bool, bool, time.Duration, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time, string, int64) {
-	return x.Service, x.Host, x.Regions, x.Join, x.Cluster, x.Secret, x.Peers, x.Listen, x.Witness, x.Ephemeral, x.TakeoverAfter, x.Files, x.CCF, x.Network, x.Logger, x.Now, x.StateDir, x.MaxMemory
+var _ = func(x *lateral.Config) (string, string, []lateral.RegionConfig, string, string, string, []string, string, bool, bool, bool, time.Duration, []string, *ccf.Config, lateral.Network, *slog.Logger, func() time.Time, string, int64) {
+	return x.Service, x.Host, x.Regions, x.Join, x.Cluster, x.Secret, x.Peers, x.Listen, x.Witness, x.Light, x.Ephemeral, x.TakeoverAfter, x.Files, x.CCF, x.Network, x.Logger, x.Now, x.StateDir, x.MaxMemory
 }
 var _ *error = &lateral.ErrJava
 var _ *error = &lateral.ErrLockLost
@@ -54,6 +54,7 @@ var _ func(*lateral.History, time.Duration, uint64) = (*lateral.History).Observe
 var _ func(*lateral.History, cache.Partition) = (*lateral.History).Partition
 var _ func(*lateral.History, context.Context) = (*lateral.History).Run
 var _ func(*lateral.History) []string = (*lateral.History).Sampled
+var _ func(*lateral.History, func(most int) any) = (*lateral.History).ShareClients
 var _ func(*lateral.History, func(*cache.Status) []cache.Reason) = (*lateral.History).UseReasons
 var _ func(*lateral.History, func() *cache.RespStatus) = (*lateral.History).WatchRedis
 var _ func(*lateral.Node, string, lateral.Codec[string]) (*lateral.Region[string], error) = lateral.In[string]
@@ -86,6 +87,7 @@ var _ func(*lateral.Node) error = (*lateral.Node).Close
 var _ func(*lateral.Node, context.Context, cache.Command) (cache.Reply, error) = (*lateral.Node).Do
 var _ func(*lateral.Node) <-chan struct{} = (*lateral.Node).Done
 var _ func(*lateral.Node, context.Context, string, string) (cache.Explanation, error) = (*lateral.Node).Explain
+var _ func(*lateral.Node, context.Context, string) (cache.HostStatus, error) = (*lateral.Node).Failover
 var _ func(*lateral.Node, string) ([]cache.SilentMember, error) = (*lateral.Node).Forget
 var _ func(*lateral.Node, string) bool = (*lateral.Node).HasRegion
 var _ func(*lateral.Node) *lateral.History = (*lateral.Node).History

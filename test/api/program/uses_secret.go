@@ -83,12 +83,15 @@ var _ = func(a secret.Rights) int { return int(a) }
 type _ = secret.Ring
 
 var _ func(*secret.Ring, context.Context, net.Conn) (net.Conn, error) = (*secret.Ring).Client
+var _ func(*secret.Ring) []secret.Secret = (*secret.Ring).Configured
 var _ func(*secret.Ring) []string = (*secret.Ring).Fingerprints
 var _ func(*secret.Ring, []byte, string) ([]byte, error) = (*secret.Ring).Open
 var _ func(*secret.Ring, []byte) []byte = (*secret.Ring).OpenUndated
+var _ func(*secret.Ring, func(configured []secret.Secret) []secret.Secret) = (*secret.Ring).Override
 var _ func(*secret.Ring) (bool, error) = (*secret.Ring).Reload
 var _ func(*secret.Ring, context.Context, *slog.Logger) error = (*secret.Ring).Run
 var _ func(*secret.Ring, []byte, []byte) []byte = (*secret.Ring).Seal
+var _ func(*secret.Ring) []secret.Secret = (*secret.Ring).Secrets
 var _ func(*secret.Ring, context.Context, net.Conn) (net.Conn, error) = (*secret.Ring).Server
 
 type _ = secret.Secret
@@ -103,6 +106,7 @@ const _ = secret.Size
 
 type _ = secret.Strangers
 
+var _ func(*secret.Strangers, netip.Addr) = (*secret.Strangers).Forget
 var _ func(*secret.Strangers, time.Time) []cache.Stranger = (*secret.Strangers).List
 var _ func(*secret.Strangers, netip.Addr, string, bool, time.Time) bool = (*secret.Strangers).Mention
 var _ func(*secret.Strangers, netip.Addr, string, time.Time) bool = (*secret.Strangers).Refuse

@@ -20,8 +20,8 @@ import (
 var _ = func(x *web.Action) (string, string, string) { return x.Do, x.Region, x.ID }
 var _ = func(x *web.Alive) bool { return x.Alive }
 var _ = func(x *web.Batch) ([]web.FeedEvent, int) { return x.Events, x.Missed }
-var _ = func(x *web.Browser) (func(string, uint64, int) ([]string, uint64), func(string, string) (cache.Element, bool), func() int64, func(cache.Value, int) web.Contents) {
-	return x.Scan, x.Peek, x.Now, x.Contents
+var _ = func(x *web.Browser) (func(string, uint64, int) ([]string, uint64), func(string, string) (cache.Element, bool), func() int64, func(cache.Value, int) web.Contents, func(string, []string) []int64) {
+	return x.Scan, x.Peek, x.Now, x.Contents, x.Bytes
 }
 var _ = func(x *web.Cell) (string, string, *int64, bool, uint64, string) {
 	return x.State, x.Protocol, x.Lag, x.Most, x.Changes, x.Why
@@ -41,6 +41,7 @@ var _ func(*web.Client, context.Context) (web.ClusterStatus, error) = (*web.Clie
 var _ func(*web.Client, context.Context, string, any) error = (*web.Client).Dashboard
 var _ func(*web.Client, context.Context, cache.Command) (cache.Reply, error) = (*web.Client).Do
 var _ func(*web.Client, context.Context, string, string) (cache.Explanation, error) = (*web.Client).Explain
+var _ func(*web.Client, context.Context, string) (cache.HostStatus, error) = (*web.Client).Failover
 var _ func(*web.Client, context.Context, string) ([]cache.SilentMember, error) = (*web.Client).Forget
 var _ func(*web.Client, context.Context) error = (*web.Client).Leave
 var _ func(*web.Client, context.Context) (web.LogLevel, error) = (*web.Client).LogLevel
@@ -48,6 +49,8 @@ var _ func(*web.Client, context.Context) (web.Ready, error) = (*web.Client).Read
 var _ func(*web.Client, context.Context, string, bool) (web.Recovery, error) = (*web.Client).Recover
 var _ func(*web.Client, context.Context, string) (cache.HostStatus, error) = (*web.Client).RemoveHost
 var _ func(*web.Client, context.Context, bool) error = (*web.Client).Reset
+var _ func(*web.Client, context.Context) (web.Secret, error) = (*web.Client).Rotate
+var _ func(*web.Client, context.Context) (web.Secret, error) = (*web.Client).Secret
 var _ func(*web.Client, context.Context, string) (web.LogLevel, error) = (*web.Client).SetLogLevel
 var _ func(*web.Client, context.Context) ([]cache.SilentMember, error) = (*web.Client).Silent
 var _ func(*web.Client, context.Context) (cache.Status, error) = (*web.Client).Status
@@ -90,13 +93,14 @@ var _ = func(x *web.FeedEvent) (time.Time, string, string, string, web.Name, boo
 	return x.At, x.Region, x.Kind, x.Op, x.Name, x.Peer, x.Node, x.Bytes, x.Stamp
 }
 var _ func(web.FeedEvent) string = web.FeedEvent.String
-var _ = func(x *web.Folder) (web.Listed, int) { return x.Listed, x.Keys }
-var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func() ([]cache.Partition, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Hosts, web.Level, *web.Dashboard) {
-	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Acknowledge, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Hosts, x.Level, x.Dashboard
+var _ = func(x *web.Folder) (web.Listed, int, int64) { return x.Listed, x.Keys, x.Bytes }
+var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func(context.Context, string) (cache.HostStatus, error), func() ([]cache.Partition, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Hosts, web.Secrets, web.Level, *web.Dashboard) {
+	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Failover, x.Acknowledge, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Hosts, x.Secrets, x.Level, x.Dashboard
 }
 var _ func(*web.Front) http.Handler = (*web.Front).Admin
 var _ func(*web.Front) http.Handler = (*web.Front).Handler
 var _ func(*web.Front, context.Context, net.Listener, *slog.Logger) error = (*web.Front).Serve
+var _ func(*web.Front, context.Context, net.Listener, *slog.Logger) error = (*web.Front).ServeMetrics
 var _ func(*web.Front, context.Context, net.Listener, web.Entrance, *slog.Logger) error = (*web.Front).ServeTCP
 var _ func(*web.Front, context.Context, net.Listener, *slog.Logger) error = (*web.Front).ServeView
 var _ = func(x *web.Grid) (string, string, int, int, []web.GridMember, [][]web.Cell) {
@@ -156,8 +160,8 @@ var _ func(string, string) *web.Client = web.NewClient
 var _ func(*cache.Status, *cache.RegionStatus) web.RegionView = web.NodeRegion
 var _ func(cache.Status, cache.MeshStatus) web.View = web.NodeView
 var _ = func(x *web.Reading) (string, string, bool) { return x.Type, x.Text, x.OK }
-var _ = func(x *web.Ready) (bool, []cache.Reason, *web.Failure, []string, []string) {
-	return x.Ready, x.Reasons, x.Error, x.Notes, x.Disk
+var _ = func(x *web.Ready) (bool, bool, []cache.Reason, *web.Failure, []string, []string) {
+	return x.Ready, x.Serves, x.Reasons, x.Error, x.Notes, x.Disk
 }
 var _ = func(x *web.Recovery) (bool, string) { return x.Recovered, x.Risk }
 var _ = func(x *web.RedisClients) (bool, int, []web.ClientView, []web.SlowCommand) {
@@ -169,6 +173,13 @@ var _ = func(x *web.RegionView) (string, string, bool, string, int, int, int64, 
 var _ = func(x *web.Relay) (string, string, string, bool) { return x.Dir, x.Service, x.Token, x.Writes }
 var _ func(web.Relay, *slog.Logger) http.Handler = web.Relay.Handler
 var _ func(string) string = web.RuntimeDir
+var _ = func(x *web.Secret) ([]string, string) { return x.Valid, x.Invitation }
+var _ = func(a web.Secrets, b interface {
+	Rotate(ctx context.Context) error
+	Secret() web.Secret
+}) {
+	a, b = b, a
+}
 var _ = func(x *web.ServiceView) (string, int, []string, int, int, time.Time, bool, bool, string, time.Time, []string, string, string, any) {
 	return x.Name, x.PID, x.Endpoints, x.Up, x.Want, x.Heard, x.Stale, x.Asked, x.Version, x.Started, x.Unready, x.Error, x.Node, x.Load
 }
