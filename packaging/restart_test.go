@@ -40,7 +40,7 @@ func TestConnectionsUnderSystemd(t *testing.T) {
 	expectSaid(t, out, "many: 5000 kept\n", "reloaded systemd: 2 kept\n", "stopped: 2 closed, refuses 1",
 		"unix socket: 2 kept, PONG", "crashed: PONG, PONG", "other port: 2 closed, refuses 1, PONG", "socket files after a stop: 0",
 		"TLS: 2 closed, beside it 2 kept\n", "failed start: 2 closed, refuses 1, after echo", "failed start: 2 closed, refuses 1, after chmod", "behind its socket: 2 kept\n",
-		"earlier program: 2 closed, PONG", "and back: 2 closed, then 2 kept\n", "left: 2 closed, refuses 1, inactive",
+		"earlier program: 2 kept, PONG", "and back: 2 kept, then 2 kept\n", "left: 2 closed, refuses 1, inactive",
 		"instance: 2 kept\n", "weights: 1000 1000 1000", "instance left: refuses 1, inactive, disabled", "end")
 }
 

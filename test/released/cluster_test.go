@@ -33,6 +33,8 @@ type pair struct {
 	old, current build
 }
 
+func (p pair) isLatest() bool { return p.Release == release.Latest() }
+
 func currentBuild(t *testing.T) build { return build{"current", program.Build(t), 0} }
 
 func releasedBuild(t *testing.T, r release.Release) build {
@@ -46,11 +48,29 @@ func eachRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair
 
 // eachReleaseWithout is eachRelease for those that have none of some other features.
 func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*testing.T, pair)) {
+	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r.Features&lacks == 0 }, test)
+}
+
+// latestRelease runs a subtest for the only release whose databases link with the working tree's.
+func latestRelease(t *testing.T, test func(*testing.T, pair)) {
+	eachReleaseThat(t, func(r release.Release) bool { return r == release.Latest() }, test)
+}
+
+// eachRefusedRelease runs a subtest for every release that has the features, and whose databases do not link.
+func eachRefusedRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
+	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r != release.Latest() }, test)
+}
+
+// eachReleaseThat leaves all releases but the latest to an exhaustive run.
+func eachReleaseThat(t *testing.T, suits func(release.Release) bool, test func(*testing.T, pair)) {
 	lab.Long(t)
+	if !suits(release.Latest()) {
+		lab.Heavy(t)
+	}
 	t.Parallel()
 	current := currentBuild(t)
-	for _, r := range release.All {
-		if !r.Has(needs) || r.Features&lacks != 0 {
+	for _, r := range lab.Count([]release.Release{release.Latest()}, release.All) {
+		if !suits(r) {
 			continue
 		}
 		t.Run(r.Name, func(t *testing.T) {
@@ -74,10 +94,11 @@ func withAndWithoutSecret(t *testing.T, test func(t *testing.T, secured bool)) {
 
 // A layout describes a cluster.
 type layout struct {
-	hosts   int
-	regions []region
-	secured bool
-	invited bool // lateral invite and lateral join write the configuration
+	hosts    int
+	regions  []region
+	secured  bool
+	timeouts string // the lines that follow the configuration of an invited host
+	invited  bool   // lateral invite and lateral join write the configuration
 }
 
 // A cluster has one node on each host of a lab.
@@ -85,6 +106,8 @@ type cluster struct {
 	t       *testing.T
 	network *process.Cluster
 	nodes   []*node
+
+	invitation string // of a default cluster
 }
 
 // newCluster configures the nodes, but starts none.

@@ -26,19 +26,24 @@ jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
 
 // newDefaultCluster starts a host for each build. The first invites the others, and is the primary.
 func newDefaultCluster(t *testing.T, builds ...build) *cluster {
-	c := newCluster(t, layout{hosts: len(builds), regions: databases, invited: true})
-	line := ""
+	c := newCluster(t, layout{hosts: len(builds), regions: databases, invited: true, timeouts: patient})
 	for i, n := range c.nodes {
-		if i == 0 {
-			line = n.enter(builds[i], "invite")
-		} else {
-			n.enter(builds[i], "join", line)
-		}
-		n.start(builds[i])
+		c.add(n, builds[i])
 		n.AwaitReady()
 	}
 	c.awaitMesh()
 	return c
+}
+
+// add starts a node after lateral join with some flags, or after lateral invite if it is the first.
+func (c *cluster) add(n *node, b build, flags ...string) {
+	c.t.Helper()
+	if c.invitation == "" {
+		c.invitation = n.enter(b, "invite")
+	} else {
+		n.enter(b, append([]string{"join", c.invitation}, flags...)...)
+	}
+	n.start(b)
 }
 
 // enter runs invite or join, and returns what it prints.
@@ -52,7 +57,7 @@ func (n *node) enter(b build, args ...string) string {
 	if err != nil {
 		n.T.Fatal(err)
 	}
-	n.Write("cache.ccf", string(written)+patient)
+	n.Write("cache.ccf", string(written)+n.layout.timeouts)
 	return out
 }
 
@@ -129,7 +134,7 @@ func databaseLedgers(t *testing.T, p pair) (ledgers []*ledger) {
 }
 
 func TestDefaultCluster(t *testing.T) {
-	eachRelease(t, release.Views, func(t *testing.T, p pair) {
+	latestRelease(t, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
 			c := newDefaultCluster(t, p.old, p.old)
 			for i, b := range []build{first, second} { // each stop passes the role on

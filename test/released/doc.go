@@ -10,8 +10,12 @@
 //	                    scripts and TTLs from both hosts, and a crash of the primary
 //	TestDefaultFiles    the release's snapshot and log open whole, after a stop and after a crash of all
 //	TestDefaultUpgrade  two and three hosts count while they are upgraded, rolled back before the last, and upgraded
+//	TestDefaultFeatures light hosts, long values, comparisons and failovers work with either build as the primary
+//	TestRotatedSecret   either build links by the secret that the other has rotated and stored
+//	TestTierFiles       a write that the release's tier lacked at a crash is completed from its files
 //	TestLateRelease     a host that is rolled back to a release without views serves nothing, and is reported
-//	TestOlderPeer…      such a release exchanges no key of a database, while cache regions work
+//	TestOlderPeer…      a release before the latest exchanges no key of a database, while cache regions work
+//	TestRefused…        beside such a release with views only one side serves; also with a witness and a light host
 //	TestStopOfAll       a host that was upgraded too early waits, and its files do not replace newer ones
 //	TestMixedMesh       both builds in one mesh, with and without a secret: replication, removals,
 //	                    invalidation, leases, remote gets, takes and messages, in both directions
@@ -21,7 +25,7 @@
 //	TestExactUpgrade    the same with an exact region, in which a lock is held
 //	TestExactPersist    an upgrade switches Persist on, all hosts crash, and are rolled back
 //	TestExactFiles      either build opens the other's Raft files whole
-//	TestOrderedUpgrade  ordered regions are upgraded host by host, from older releases through 7ef80dee
+//	TestOrderedUpgrade  ordered regions are upgraded host by host, from older releases through their successors
 //	TestGroups…         consumer groups are refused in an exact region beside the release
 //	TestStateDirectory  either build waits for the members that the other has recorded
 //	TestDiskUpgrade     the release's disk files open whole
@@ -34,7 +38,7 @@
 // TestPersistBesideRelease restarts a node with Persist beside a release that has removed keys meanwhile.
 // TestPersistFormat opens a snapshot and a log of format version 1 from testdata.
 //
-// LATERAL_EXHAUSTIVE=1 adds the oldest releases to TestOrderedUpgrade and TestPublicAPI, and further variants.
+// Only the latest release is built and tested, unless LATERAL_EXHAUSTIVE=1 adds the others, and further variants.
 //
 // The tests judge by data that is read back. They wait for conditions and never for a time, and
 // the services' timeouts are long, so the verdict does not depend on the machine's speed.
@@ -64,6 +68,10 @@
 // hash that is removed and written again may get back a concurrently written field. That build creates
 // unmapped databases from jcs.default, has no history for the dashboard, and must be restarted to rejoin
 // after lateral forget.
+//
+// # Beside 7ef80dee
+//
+// It takes no part in ordered regions, but is told a later list of hosts, so that it does not take over (order/compat.go).
 //
 // # Beside c582e3b and earlier builds
 //

@@ -95,11 +95,13 @@ func (n *node) checkNothingRefused() {
 	}
 }
 
-// TestOrderedUpgrade replaces every process twice: those of a release with views by the working tree's build and back,
-// and those of an older one through the first release with views. A release without ordered regions hands only those
-// with Acks over, so the databases are not written to on a node while it stops.
+// TestOrderedUpgrade replaces the processes of the latest release by the working tree's build and back, and takes those
+// of an older one through its successors. A release without ordered regions hands only those with Acks over, so the
+// databases are not written to on a node while it stops.
 func TestOrderedUpgrade(t *testing.T) {
-	eachRelease(t, lab.Count(release.Ordered, 0), func(t *testing.T, p pair) {
+	// The upgrade from the first release with views is a part of that from each earlier one.
+	begins := func(r release.Release) bool { return r == release.Latest() || !r.Has(release.Views) }
+	eachReleaseThat(t, begins, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})
 		c.startAll(p.old)
 		c.awaitMesh()
@@ -125,15 +127,21 @@ func TestOrderedUpgrade(t *testing.T) {
 				n.awaitOutput("mesh complete", "mesh", "--nodes", strconv.Itoa(len(c.nodes)))
 			}
 		}
-		steps := []build{p.current, p.old}
-		if !p.Has(release.Views) {
-			steps = []build{releasedBuild(t, release.FirstWith(release.Views)), p.current}
+		var steps []build
+		for _, r := range p.Successors() {
+			steps = append(steps, releasedBuild(t, r))
+		}
+		steps = append(steps, p.current)
+		if p.isLatest() {
+			steps = append(steps, p.old)
 		}
 		replaceAll(steps[0])
 		for _, r := range orderedRegions {
 			count(t, r, c.nodes)
 		}
-		replaceAll(steps[1])
+		for _, b := range steps[1:] {
+			replaceAll(b)
+		}
 		for _, l := range ledgers {
 			l.await(c.nodes...)
 			awaitAnswer(t, target{c.nodes[0], l.region, counterKey}, "150", command("GET"))

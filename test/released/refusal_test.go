@@ -16,15 +16,22 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// bothWaysOut ends what a node says about a peer that is too old for its ordered regions.
-const bothWaysOut = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
+// waysOut ends what the working tree's build says about a node that is too old for its ordered regions.
+func (n *node) waysOut() string {
+	i := slices.IndexFunc(release.All, func(r release.Release) bool { return r.Name == n.build.name })
+	var names []string
+	for _, r := range release.All[i].Successors() {
+		names = append(names, r.Name)
+	}
+	return "upgrade through " + strings.Join(names, " and ") + ", or stop all hosts and upgrade them together"
+}
 
 // awaitTooOld waits until the log and a failing status name the ways to upgrade a peer.
 func (n *node) awaitTooOld(old *node) {
 	n.T.Helper()
-	n.Proc.WaitLine(bothWaysOut, lab.Patience)
+	n.Proc.WaitLine(old.waysOut(), lab.Patience)
 	n.awaitFailure("status", "the release of "+old.member())
-	n.awaitFailure("status", "do "+bothWaysOut)
+	n.awaitFailure("status", "do "+old.waysOut())
 }
 
 // awaitFailure repeats a command of the node's own build until it fails and prints a text, however that is wrapped.
@@ -44,7 +51,7 @@ func (n *node) awaitFailure(name, want string) {
 
 // TestOlderPeerIsRefused links two nodes that have each written a database of their own.
 func TestOlderPeerIsRefused(t *testing.T) {
-	eachReleaseWithout(t, 0, release.Views, func(t *testing.T, p pair) {
+	eachRefusedRelease(t, 0, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{database0, plain}})
 		current, old := c.nodes[0], c.nodes[1]
 		c.network.Partition(current.Host, old.Host)
@@ -107,7 +114,7 @@ func (n *node) ownKeys(r region) []string {
 // TestStopOfAll follows an operator who skips a release: the first upgraded host waits while the other goes on
 // serving, and so its files are outdated when all are stopped. It starts first, and must not win.
 func TestStopOfAll(t *testing.T) {
-	eachReleaseWithout(t, release.Invitations, release.Views, func(t *testing.T, p pair) {
+	eachRefusedRelease(t, release.Invitations, func(t *testing.T, p pair) {
 		c := newDefaultCluster(t, p.old, p.old)
 		early, late := c.nodes[0], c.nodes[1]
 		ledgers := databaseLedgers(t, p)
@@ -126,7 +133,11 @@ func TestStopOfAll(t *testing.T) {
 		early.Stop()
 		late.Stop()
 		early.start(p.current)
-		early.awaitFailure("status", late.Name+"/s, which may have newer data on disk; lateral takeover")
+		if p.Has(release.Views) {
+			early.awaitFailure("status", "is outdated, and waits")
+		} else {
+			early.awaitFailure("status", late.Name+"/s, which may have newer data on disk; lateral takeover")
+		}
 		late.start(p.current)
 		c.awaitView()
 		for _, l := range ledgers {
@@ -140,7 +151,7 @@ func TestStopOfAll(t *testing.T) {
 
 // TestStopOfAllWithDiskTier has the only files in which the releases without Persist keep keys.
 func TestStopOfAllWithDiskTier(t *testing.T) {
-	eachReleaseWithout(t, 0, release.Views, func(t *testing.T, p pair) {
+	eachRefusedRelease(t, 0, func(t *testing.T, p pair) {
 		r := region{logged.name, logged.auxiliaries, append([]string{orderedMode}, logged.settings...)}
 		c := newCluster(t, layout{hosts: 2, regions: []region{r}})
 		c.startAll(p.old)

@@ -76,8 +76,7 @@ func (c *cluster) awaitView() {
 }
 
 func TestDefaultUpgrade(t *testing.T) {
-	eachRelease(t, release.Views, func(t *testing.T, p pair) {
-		// Of three hosts, one of 7ef80dee waits half a LinkTimeout at its stop for its vote to be taken, which is a minute here.
+	latestRelease(t, func(t *testing.T, p pair) {
 		for _, turns := range lab.Count([][]int{{0, 1}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
 			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
 		}
@@ -121,7 +120,7 @@ func TestLateRelease(t *testing.T) {
 		counted.during(c.nodes, func() {})
 		late.Stop()
 		late.start(p.old)
-		late.awaitFailure("ready", bothWaysOut)
+		late.awaitFailure("ready", late.waysOut())
 		staying.awaitTooOld(late)
 		counted.during(c.nodes[1:], func() {})
 		for _, name := range []string{"GET", "INCR"} {

@@ -21,7 +21,6 @@ func (s *soak) judgeAnswers() {
 	s.drainJobs()
 	s.traffic.cache.endDoubts()
 	s.eventually(s.traffic.feeds.caughtUp)
-	s.traffic.feeds.unpromised.Store(false)
 	s.judgeCatalogue()
 	s.extendCatalogue()
 	s.anyOf(s.withRole(full)).Lateral("verify")

@@ -76,7 +76,7 @@ func (s *soak) judgeProcess(h *host) (figures string) {
 	overhead := s.figure(metrics, "go_memstats_heap_alloc_bytes") - s.figure(metrics, "lateral_memory_data_bytes")
 	*l = life{pid, append(l.descriptors, int64(len(descriptors))), append(l.goroutines, goroutines), append(l.overhead, overhead)}
 	switch {
-	case resident > h.memoryLimit() && !h.runsRelease():
+	case resident > h.memoryLimit():
 		s.T.Errorf("the service on %s takes %d bytes, and its limit is %d", h.Name, resident, h.memoryLimit())
 	case rise(l.descriptors) > descriptorSlack:
 		s.T.Errorf("the descriptors of the service on %s rise: %v\n%s", h.Name, l.descriptors, h.Type("ls -l /proc/$(systemctl show --value -p MainPID lateral)/fd; ss -tn"))

@@ -141,7 +141,7 @@ func (s *soak) upgrade() {
 	}
 }
 
-// addLight follows the upgrade, since the release serves no light host.
+// addLight adds a light host with the working tree's package.
 func (s *soak) addLight() {
 	h := &host{Machine: process.NewMachine(s.Hosts[len(s.hosts)]), role: light}
 	s.meter.watch(h)
@@ -158,9 +158,6 @@ func (s *soak) addLight() {
 }
 
 func (s *soak) upgradeHost(h *host) {
-	s.excuse(h) // the release closes its connections
 	s.installNext(h)
-	s.mend()
-	h.life.ends()
-	h.Type("systemctl restart lateral && lateral ready --wait 60s")
+	s.restart(h)
 }

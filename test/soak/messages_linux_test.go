@@ -26,8 +26,6 @@ import (
 // gets all that were answered since it subscribed, once and in order, or else it is disconnected.
 type feeds struct {
 	received atomic.Int64
-	// unpromised is set during a fault before the last upgrade. The release can then miss a message and keep its subscriber.
-	unpromised atomic.Bool
 
 	mu            sync.Mutex
 	sent          map[string]int // by feed, the last number that was begun
@@ -57,7 +55,7 @@ func (f *feeds) send(feed string, request func(number int) error) error {
 	m := message{feed, f.sent[feed]}
 	f.mu.Unlock()
 	err := request(m.number)
-	if err != nil || f.unpromised.Load() {
+	if err != nil {
 		f.mu.Lock()
 		f.inDoubt[m] = true
 		f.mu.Unlock()

@@ -6,7 +6,6 @@ package soak
 
 import (
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,9 +71,6 @@ func (d *duty) allow(limit time.Duration) {
 
 // excuse lets hosts refuse their clients until they have returned.
 func (s *soak) excuse(hosts ...*host) {
-	if slices.ContainsFunc(s.hosts, (*host).runsRelease) {
-		s.traffic.feeds.unpromised.Store(true)
-	}
 	for _, h := range hosts {
 		if !h.duty.isExcused() {
 			h.duty.epoch.Add(1)

@@ -145,7 +145,7 @@ type step struct {
 	run   func(*soak, *host)
 	on    []role // of the host that it is run with; nil is any
 	ends  reach  // which processes it ends
-	early bool   // the latest release promises it too
+	early bool   // it is also taken between the upgrades of the hosts
 }
 
 // A reach says which services a step restarts.

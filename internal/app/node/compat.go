@@ -2,12 +2,7 @@
 
 package node
 
-import (
-	"errors"
-
-	"lateral/cache"
-	"lateral/internal/db/order"
-)
+import "lateral/cache"
 
 // renews is region.Settings.Renews, which the builds up to c582e3b need. It is asked only in a region with a stable
 // time, and so with one endpoint.
@@ -18,7 +13,3 @@ func (m *memoryEngine) renews(writer cache.NodeID) bool {
 
 // predatesViews reports whether the files were those of a member of the cluster under c582e3b.
 func (m membership) predatesViews() bool { return m.Met && !m.Views }
-
-// grantsNoLocks reports whether a request for the lock of the settings has reached a primary of 7ef80dee. Beside
-// it, the later of two simultaneous changes wins.
-func grantsNoLocks(err error) bool { return errors.Is(err, order.ErrUnsuited) }

@@ -71,11 +71,7 @@ func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	if o == nil || !o.HasViews() {
 		return nil, nil
 	}
-	reply, err := o.Do(ctx, order.Settings, request)
-	if grantsNoLocks(err) {
-		return nil, nil
-	}
-	return reply, err
+	return o.Do(ctx, order.Settings, request)
 }
 
 func (n *Node) confirmShared(ctx context.Context) error {

@@ -180,7 +180,7 @@ func (n *Node) announceTier() {
 	}
 	var t order.Tier
 	if s := n.tier.state.Load(); s.server != nil {
-		t = order.Tier{Name: s.Server.Name(), Evicts: s.Stage == backing.On, Works: s.server.Works(), InFile: s.Auxiliary != ""}
+		t = order.Tier{Name: s.Server.Name(), Evicts: s.Stage == backing.On, Works: s.server.Works()}
 	}
 	o.SetTier(t)
 }

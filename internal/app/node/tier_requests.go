@@ -158,9 +158,6 @@ func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request
 	if next.Stage != backing.Off && next.Server.Equal(r.Server) {
 		return next, nil
 	}
-	if err := n.checkReleases(); err != nil {
-		return next, err
-	}
 	next.Server, next.Auxiliary, next.Owner = r.Server, "", cmp.Or(next.Owner, newTierOwner())
 	if next.Stage == backing.On {
 		return next, n.visitTier(ctx, r.Server, func(s *remote.Server) error { return moveTier(ctx, s, r, next.Owner) })
@@ -170,16 +167,6 @@ func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request
 	}
 	next.Stage = backing.Copying
 	return next, n.visitTier(ctx, r.Server, func(s *remote.Server) error { return claimTier(ctx, s, r, next.Owner) })
-}
-
-// checkReleases fails for a host that would ignore the setting.
-func (n *Node) checkReleases() error {
-	for name, t := range n.Order().Tiers() {
-		if !t.Known {
-			return tierRefusal{fmt.Errorf("%s runs an earlier release", textfmt.Host(name)), "upgrade it first"}
-		}
-	}
-	return nil
 }
 
 // claimTier prepares a server for the keys that memory has.
@@ -257,9 +244,6 @@ func (n *Node) turnedOff(ctx context.Context, state *tierState) (backing.Setting
 	}
 	if err := n.checkAllCurrent(); err != nil {
 		return next, tierRefusal{err, "start that host, or take it out with lateral remove"}
-	}
-	if err := n.checkReleases(); err != nil {
-		return next, err
 	}
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
 	return next, tierWork{n: n, state: state}.checkFit(ctx)

@@ -160,8 +160,6 @@ func (w tierWork) checkHosts() error {
 	tiers := w.order.Tiers()
 	for _, name := range slices.Sorted(maps.Keys(tiers)) {
 		switch t := tiers[name]; {
-		case !t.Known:
-			return fmt.Errorf("%s runs an earlier release", textfmt.Host(name))
 		case t.Name != w.state.Server.Name() || t.Evicts:
 			return fmt.Errorf("%s has not applied the setting", textfmt.Host(name))
 		case !t.Works && w.state.Stage == backing.Copying:

@@ -10,23 +10,41 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A build before viewVersion takes no part in a region that is ordered here, whichever mode it gives that region.
+// A build before 173fc03f takes no part in a region that is ordered here, whichever mode it gives that region.
 // The link stays for the other regions, but no change or element of such a region passes it in either direction.
+// A node of 7ef80dee without any ordered region cannot be told from a later one, and merges as a later one does.
 
-// predatesViews reports whether the sender of a hello is such a build.
+// predatesViews reports whether the sender of a hello is of c582e3b or earlier.
 func (h *hello) predatesViews() bool { return h.Version < viewVersion }
 
-// isRefusedLocked reports whether the peer is linked, and has a replica of a region that it is refused.
+func (h *hello) isTooOldForOrder() bool { return h.predatesViews() || h.oldLayer }
+
+// IsTooOldForOrder reports whether the peer's build keeps it from the ordered regions.
+func (l *Link) IsTooOldForOrder() bool { return l.peerHello.isTooOldForOrder() }
+
+// tooOld ends each sentence about the refusal of a hello's sender.
+func (h *hello) tooOld() string {
+	if h.predatesViews() {
+		return health.TooOldByTwo
+	}
+	return health.TooOld
+}
+
+// isRefusedLocked reports whether the peer is linked, and is refused a region of which it has a replica. A peer of
+// 7ef80dee needs no common region for that, since all ordered regions of a cluster share one list of hosts.
 func (p *Member) isRefusedLocked() bool {
-	replicates := func(region string) bool { return p.shares[region].Replicated() }
-	return p.active != nil && p.known.predatesViews() && slices.ContainsFunc(p.m.supervisor.OrderedRegions(), replicates)
+	if p.active == nil || !p.known.isTooOldForOrder() {
+		return false
+	}
+	concerns := func(region string) bool { return p.known.hasViews() || p.shares[region].Replicated() }
+	return slices.ContainsFunc(p.m.supervisor.OrderedRegions(), concerns)
 }
 
 func (p *Member) refusalLocked() string {
 	if !p.isRefusedLocked() {
 		return ""
 	}
-	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.known.name()), health.TooOld)
+	return fmt.Sprintf("the release of %s is %s", textfmt.Host(p.known.name()), p.known.tooOld())
 }
 
 // Refusal names a linked peer that is refused a region, and the ways to upgrade it. Without one it returns "".
@@ -44,16 +62,17 @@ func (r *Roster) Refusal() string {
 
 // reviewRefusalLocked logs a refusal once for each process, and completes the report for the peer. Beside a view the
 // copy of a refused peer is outdated, so it gets an exclusion that it cannot overrule, and holds its clients back.
-// Before the first view the peer has the data that is in use, and goes on serving.
+// Before the first view the peer has the data that is in use, and goes on serving. An exclusion would stop only the
+// cache regions of 7ef80dee, so package order holds the databases of that build back.
 func (p *Member) reviewRefusalLocked(r *report) {
 	if !p.isRefusedLocked() {
 		return
 	}
 	if !p.health.refused {
 		p.health.refused = true
-		p.m.c.Logger.Error("the release of a peer is "+health.TooOld, "peer", p.known.name(), "protocol", p.known.Version)
+		p.m.c.Logger.Error("the release of a peer is "+p.known.tooOld(), "peer", p.known.name(), "protocol", p.known.Version)
 	}
-	if p.m.supervisor.released.Load() {
-		r.Excluded, r.Others = "this release is "+health.TooOld, maxMembers
+	if p.m.supervisor.released.Load() && p.known.predatesViews() {
+		r.Excluded, r.Others = "this release is "+p.known.tooOld(), maxMembers
 	}
 }

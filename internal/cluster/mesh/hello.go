@@ -145,7 +145,8 @@ type hello struct {
 	Layer    json.RawMessage `json:"order,omitempty"`    // nil if it has no ordered regions
 	Silent   map[id]int64    `json:"silent,omitempty"`   // since when (ms) members have had no link with it
 
-	trip time.Duration // for how long the dialler has waited for it
+	trip     time.Duration // for how long the dialler has waited for it
+	oldLayer bool          // Layer.CheckHello has found its sender too old
 }
 
 type regionInfo struct {

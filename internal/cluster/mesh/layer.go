@@ -14,7 +14,8 @@ import (
 type Layer interface {
 	// Hello returns its part of a hello, and CheckHello may refuse that of a peer; see Link.LayerHello.
 	Hello() json.RawMessage
-	CheckHello(json.RawMessage) error
+	// A peer that is too old keeps its link, but takes no part in ordered regions.
+	CheckHello(json.RawMessage) (tooOld bool, err error)
 	// AppendFrames appends what a link's write loop sends before the next changes.
 	AppendFrames(l *Link, buf []byte) []byte
 	// Reviewed says whether the ordered regions are loaded. It is called under the supervisor's lock after each of
@@ -36,10 +37,10 @@ func (l *Link) LayerHello() json.RawMessage { return l.peerHello.Layer }
 // noLayer is that of an endpoint without ordered regions.
 type noLayer struct{}
 
-func (noLayer) Hello() json.RawMessage                  { return nil }
-func (noLayer) CheckHello(json.RawMessage) error        { return nil }
-func (noLayer) AppendFrames(_ *Link, buf []byte) []byte { return buf }
-func (noLayer) Reviewed(bool)                           {}
+func (noLayer) Hello() json.RawMessage                   { return nil }
+func (noLayer) CheckHello(json.RawMessage) (bool, error) { return false, nil }
+func (noLayer) AppendFrames(_ *Link, buf []byte) []byte  { return buf }
+func (noLayer) Reviewed(bool)                            {}
 
 func isLayer(l Layer) bool { return l != noLayer{} }
 

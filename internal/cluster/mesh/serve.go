@@ -136,7 +136,8 @@ func (m *Mesh) readHello(in *input) (*hello, error) {
 	if err := decodeJSON(m.frames[t].Name, p, &h); err != nil {
 		return nil, err
 	}
-	if err := m.layer.CheckHello(h.Layer); err != nil {
+	h.oldLayer, err = m.layer.CheckHello(h.Layer)
+	if err != nil {
 		return nil, ProtocolErrorf("a hello frame with invalid JSON: %.200v", err)
 	}
 	return &h, nil

@@ -67,11 +67,12 @@ type side struct {
 	service  string
 	receives bool
 	version  int
+	tooOld   bool                      // for ordered regions
 	modes    map[string]coherence.Mode // of the regions that exist there
 }
 
 func newSide(h *hello, modes map[string]coherence.Mode) *side {
-	s := &side{service: h.Service, receives: h.Receive, version: h.Version, modes: map[string]coherence.Mode{}}
+	s := &side{service: h.Service, receives: h.Receive, version: h.Version, tooOld: h.isTooOldForOrder(), modes: map[string]coherence.Mode{}}
 	if h.Settings != nil {
 		s.Settings = *h.Settings
 	}
@@ -173,7 +174,7 @@ func compareRegion(name string, here, there *side) (list []cache.SettingDifferen
 	switch {
 	case mode == "" || b.mode() == "":
 		return nil
-	case mode == coherence.Ordered && b.mode().Replicated() && there.version < viewVersion:
+	case mode == coherence.Ordered && b.mode().Replicated() && there.tooOld:
 		return nil // no setting would help; the trouble of the link says what does
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}

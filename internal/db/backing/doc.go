@@ -34,7 +34,7 @@
 // refill end with the unconfirmed changes. So any next primary completes a write of which the tier has a part.
 //
 // A part can remain if every host loses that write from its files, as in a power failure before their sync, or if the
-// unconfirmed changes exceed the 64 MiB that a host is sure to keep. A host of 7ef80dee keeps and passes on no such changes.
+// unconfirmed changes exceed the 64 MiB that a host is sure to keep.
 //
 // # Formats
 //

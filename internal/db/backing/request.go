@@ -73,7 +73,7 @@ type Progress struct {
 	Waiting string `json:"waiting,omitempty"` // why the stage does not go on at present
 }
 
-var errUnsuited = errors.New("the primary runs an earlier release, or this host has no copy of the data")
+var errUnsuited = errors.New("this host has no copy of the data")
 
 // Ask has the primary answer a request.
 func Ask(ctx context.Context, o *order.Order, r Request) (report Report, err error) {

@@ -82,10 +82,6 @@ func (d *Database) confirmOnce(ctx context.Context) error {
 	}
 	confirmed, written := d.unconfirmed.Age(), d.Delegate()
 	err := d.ask(ctx, Request{Action: Confirm})
-	if err == errUnsuited { // an earlier release would never confirm
-		confirmed()
-		return nil
-	}
 	if err != nil {
 		return err
 	}

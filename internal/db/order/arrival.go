@@ -58,7 +58,7 @@ func (e *executor) enqueue(from cache.NodeID, r *Request) error {
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
-	r.from, r.link, r.node, r.reserves, r.light = m, m.link, m.process, m.state.Reserves, m.state.Light
+	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
 	r.pooled = r.pooled && !r.light // its grants name their keys until they are sent
 	if e.state.Busy {
 		e.wake() // it is sent back

@@ -231,7 +231,6 @@ func (cs *calls) send(c *Call, a attempt, single bool) {
 	cs.sent[c.id] = c
 	if a.to == nil {
 		r := &Request{Payload: c.payload, executor: cs.executor, requestKey: requestKey{id: c.id}, node: cs.config.Node, claim: a.claim, service: c.service}
-		r.reserves = true
 		cs.executor.queue.push(job{request: r})
 		return
 	}
@@ -460,7 +459,7 @@ func (cs *calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 }
 
 // outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
-// a primary of 7ef80dee lacks, and one that has restarted meanwhile.
+// a primary lacks if it has restarted meanwhile.
 func (cs *calls) outcomeInLog(c *Call, barrierErr error) outcome {
 	switch {
 	case barrierErr != nil, c.gaps != cs.following.gaps:

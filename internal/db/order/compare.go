@@ -65,7 +65,7 @@ type comparisons struct {
 }
 
 // Compare has the primary compare the current copies of a region. The result is empty if there is nothing to compare,
-// and if the primary is of 7ef80dee.
+// and if the primary declines, as it does for a witness.
 func (c *comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
 	reply, err := c.calls.Do(ctx, comparison, []byte(region))
 	if errors.Is(err, ErrUnsuited) {
@@ -165,7 +165,7 @@ func (c *comparisons) begin() (id uint64, asked []askedCopy) {
 	defer c.mu.Unlock()
 	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
 	for process, f := range c.lead.followers {
-		if f.listed && f.feed != nil && f.member.state.Compares {
+		if f.listed && f.feed != nil {
 			asked = append(asked, askedCopy{process, f.subscription})
 		}
 	}

@@ -30,6 +30,8 @@ type Config struct {
 
 	// ViewsBegin is called when this member has its first view.
 	ViewsBegin func()
+	// Refusal names a linked member that is too old to take part, and the ways to upgrade it, or returns "". It may be nil.
+	Refusal func() string
 
 	Logger *slog.Logger
 }

@@ -51,7 +51,6 @@ type lead struct {
 type follower struct {
 	member       *member // nil while it has no subscription
 	subscription uint64
-	takesEchoes  bool          // see subscribe.Echoes
 	feed         *replica.Feed // nil during a refill, and while it needs one
 	filled       *replica.Feed // that of a refill, until the follower has all of it
 	filling      *replica.Feed // that of a refill under way
@@ -213,7 +212,7 @@ type subscribe struct {
 	Epoch    view.EpochID  `json:"epoch"`
 	Position view.Position `json:"position"`
 	Cleared  bool          `json:"cleared,omitempty"` // it is ready for a refill
-	Echoes   bool          `json:"echoes,omitempty"`  // it takes values from its own requests, which 7ef80dee does not
+	compatSubscribe
 }
 
 func (l *lead) receiveSubscribe(m *member, text string) error {
@@ -226,12 +225,9 @@ func (l *lead) receiveSubscribe(m *member, text string) error {
 	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full || m.state.Light {
 		return nil
 	}
-	if !m.state.Tier.Known && !l.state.Tier.admits(m.state.Tier) { // a later build waits by itself
-		return nil
-	}
 	f := l.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
-	f.acked, f.takesEchoes = min(f.acked, s.Position.Index), s.Echoes
+	f.acked = min(f.acked, s.Position.Index)
 	fits := f.listed || m.state.Limit == 0 || l.host.Copy.Size() <= m.state.Limit // else it refuses the offer
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
 		f.feed, _ = l.log.Resume(s.ID, s.Position) // nil if the log is too short

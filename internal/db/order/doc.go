@@ -67,7 +67,7 @@
 //
 // A request of a Redis client waits for that as long as it takes. It stays in doubt only in these cases:
 //
-//   - Its origin is refilled, and the primary has restarted or been refilled too, or is of 7ef80dee.
+//   - Its origin is refilled, and the primary has restarted or been refilled too.
 //   - No mark has its reply: that exceeds 8 MiB, or depends on a tier, on other regions or on a minimum of replicas.
 //   - It ran on its own host, which was deposed, and a takeover has followed, or it has used more than
 //     ordered regions, or the successor's log ends among the writes that ran beside it.

@@ -48,7 +48,7 @@ func (l *lead) feedForEchoes(r *Request) *replica.Feed {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.followers[r.node]
-	if f == nil || !f.takesEchoes || f.member == nil || f.member.link != r.link {
+	if f == nil || f.member == nil || f.member.link != r.link {
 		return nil
 	}
 	return f.feed

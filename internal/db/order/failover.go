@@ -71,24 +71,12 @@ func (fo *failovers) begin(to view.HostID) (request view.Failover, err error) {
 	default:
 		err = fo.checkSuccessor(v.Host(to))
 	}
-	if err := cmp.Or(fo.checkReleases(), err); err != nil {
+	if err != nil {
 		return request, err
 	}
 	fo.request = view.Failover{From: v.Epoch(), To: to}
 	fo.wake()
 	return fo.request, nil
-}
-
-// checkReleases fails if a possible candidate is of 7ef80dee, which neither hands over on request nor leaves the
-// election to the named successor.
-func (fo *failovers) checkReleases() error {
-	for _, h := range fo.View().Hosts {
-		m := fo.roster.linkedProcess(h.Process)
-		if h.Current && h.Votes && m != nil && !m.state.Paces {
-			return fmt.Errorf("%s runs an older release; upgrade it, or restart the primary to make it hand over", textfmt.Host(h.Name))
-		}
-	}
-	return nil
 }
 
 // checkSuccessor says why a host cannot be handed the role now, or would pass it on at once.
@@ -166,7 +154,7 @@ func (fo *failovers) fastestSuccessor() (view.HostID, error) {
 
 // due returns view.Input.Failover: the operator's request, or else that of this primary if it is slow.
 func (fo *failovers) due(now time.Time) view.Failover {
-	resigns := fo.leading.Load() && fo.state.Slow && fo.hold.isOver(now) && fo.checkReleases() == nil
+	resigns := fo.leading.Load() && fo.state.Slow && fo.hold.isOver(now)
 	if fo.request != (view.Failover{}) || !resigns {
 		return fo.request
 	}

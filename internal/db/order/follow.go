@@ -73,7 +73,7 @@ func (f *following) review() {
 	f.epoch, f.awaited = v.Epoch(), nil
 	f.link, f.subscription = f.roster.primary.link, f.log.Subscribe(f.id, v.Epoch(), target{f})
 	position, _ := f.log.Position()
-	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, Echoes: true})
+	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
 	f.cleared = false
 }
 

@@ -278,12 +278,12 @@ func (o *Order) Unready() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := o.View()
-	own := v.Host(o.self)
+	own, refusal := v.Host(o.self), o.roster.refusal()
 	switch {
+	case refusal != "" && !v.HasRemoved(o.self):
+		return refusal
 	case v == nil:
 		return cmp.Or(o.views.awaited(), "this host has not reached its cluster yet")
-	case o.IsLight() && o.roster.primaryActs() && !o.roster.primary.state.Grants:
-		return "the primary runs an earlier release, which serves no light host; upgrade it"
 	case o.IsLight():
 		return "this light host reaches no primary"
 	case v.HasRemoved(o.self):

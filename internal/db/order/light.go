@@ -39,7 +39,7 @@ func (l *light) review(then *callbacks) {
 	now := l.views.now()
 	l.chooseView()
 	l.roster.choosePrimary()
-	serves := l.roster.mayRelay() && l.roster.primary.state.Grants
+	serves := l.roster.mayRelay()
 	l.reads.renew(view.Output{}, serves)
 
 	var link Link

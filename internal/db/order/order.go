@@ -68,7 +68,7 @@ func New(c Config) *Order {
 	o.light = light{core: &o.core, roster: &o.roster, views: &o.views, reads: &o.reads}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
-	o.state = State{compatState: ownCompatState, Outcomes: true, Reserves: true, Compares: true, ParksReads: true, Paces: true, Grants: true}
+	o.state = State{compatState: ownCompatState}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
 }
@@ -267,11 +267,11 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	m.beaten, m.confirmed, m.probing = time.Time{}, 0, probing{}
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
-	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
+	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
 	o.roster.company.Store(true)
 	if hello != nil {
 		o.takeState(m, *hello)
-		m.host, m.witness = cmp.Or(hello.Host, m.host), hello.Witness || m.witness
+		m.host, m.witness = hello.Host, hello.Witness
 	}
 	o.passRole(m)
 	m.gone = false

@@ -4,7 +4,6 @@ package order
 
 import (
 	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
@@ -111,13 +110,5 @@ func TestOriginAppliesBeforeReply(t *testing.T) {
 	o.review()
 	if got != "ok" {
 		t.Fatalf("with all changes it delivers %q", got)
-	}
-}
-
-func TestFailoverNamesAnOlderRelease(t *testing.T) {
-	o := newFollower(t, new(fakeLink))
-	o.View().Hosts[0].Name = "h2/lateral"
-	if err := o.failovers.checkReleases(); err == nil || !strings.HasPrefix(err.Error(), "h2 runs an older release") {
-		t.Error(err)
 	}
 }

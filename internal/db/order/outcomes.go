@@ -277,7 +277,7 @@ func (cs *calls) reviewOutcomes(now time.Time) {
 	cs.confirmedAt = now
 	cs.sendConfirmations()
 	for _, origin := range cs.ledger.origins() {
-		confirms := func(m *member) bool { return m.process == origin && m.state.Outcomes }
+		confirms := func(m *member) bool { return m.process == origin && m.ordered }
 		if cs.roster.find(confirms) == nil {
 			cs.ledger.forget(origin)
 		}
@@ -287,7 +287,7 @@ func (cs *calls) reviewOutcomes(now time.Time) {
 func (cs *calls) sendConfirmations() {
 	var message []byte
 	for _, m := range cs.roster.members {
-		if !m.votes() || !m.state.Outcomes || m.state.Light || m.confirmed == cs.ended {
+		if !m.votes() || m.state.Light || m.confirmed == cs.ended {
 			continue
 		}
 		if message == nil {

@@ -53,7 +53,6 @@ func TestLedgerDeniesOnlyWhatItWouldHaveSeen(t *testing.T) {
 func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	link := new(fakeLink)
 	origin := newFollower(t, link)
-	origin.members[2].state.Outcomes = true
 	for range 4 {
 		origin.Submit(RESP, nil, func([]byte, error) {})
 	}
@@ -76,7 +75,7 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	}
 }
 
-// 7ef80dee ends a link at a message that it does not know, and answers every barrier with nothing.
+// If the reply to a barrier has no outcomes, the marks in the log decide.
 func TestPrimaryWithoutALedger(t *testing.T) {
 	for _, refilled := range []bool{false, true} {
 		link := new(fakeLink)
@@ -93,12 +92,6 @@ func TestPrimaryWithoutALedger(t *testing.T) {
 		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
 		if errors.Is(failure, cache.ErrInDoubt) != refilled || (reply == "job") == refilled {
 			t.Errorf("refilled %v: %q, %v", refilled, reply, failure)
-		}
-		o.sendConfirmations()
-		for _, message := range link.sent {
-			if message[0] == confirmMessage {
-				t.Error("it is sent a confirmation")
-			}
 		}
 	}
 }

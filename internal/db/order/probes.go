@@ -43,7 +43,7 @@ const (
 
 // expect notes that a client has begun to wait for a message of a member. m may be nil.
 func (p *probes) expect(m *member) {
-	if m == nil || !m.state.Paces {
+	if m == nil {
 		return
 	}
 	m.probing.gap = probeSlack + 2*m.probing.trip

@@ -39,11 +39,7 @@ func TestProbesFollowALateReply(t *testing.T) {
 			return sent
 		}
 		call()
-		expect(0, time.Second, "to a release that would end the link")
-
-		o.roster.primary.state.Paces = true
-		call()
-		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
+		o.Receive(2, string([]byte{replyMessage, 1, byte(statusDone), 0}))
 		expect(0, time.Second, "after a prompt reply")
 
 		call()
@@ -62,7 +58,6 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 		link := new(fakeLink)
 		o := newFollower(t, link)
 		defer o.close()
-		o.roster.primary.state.Paces = true
 		time.Sleep(trip)
 		o.Receive(2, string(binary.AppendUvarint([]byte{echoMessage}, 0)))
 		o.Submit(RESP, []byte("request"), func([]byte, error) {})

@@ -79,7 +79,6 @@ type Request struct {
 	claim     uint64
 	service   Service
 	began     uint64 // the index of the log before it ran
-	reserves  bool   // see MayReserve
 	light     bool   // its origin is a light host
 	pooled    bool   // Payload is of borrow.Take
 	published bool
@@ -121,9 +120,6 @@ func (r *Request) Local() bool { return r.from == nil }
 
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
 func (r *Request) Relayed() bool { return !r.executor.View().IsCurrent(r.node) }
-
-// MayReserve reports whether the origin reserves memory for a command that lacks it, and sends that again.
-func (r *Request) MayReserve() bool { return r.reserves }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {

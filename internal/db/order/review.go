@@ -21,6 +21,7 @@ func (o *Order) review() (next time.Duration) {
 	unsettled := o.roster.review(now, &then)
 	o.notes.review()
 	o.scripts.review(&then)
+	o.views.reviewOldHosts(now)
 	o.reviewRole(&then)
 	now = time.Now() // the disk may have taken its time
 	o.ticks.review()

@@ -21,12 +21,11 @@ type roster struct {
 	ticks  *ticks
 	stalls *stalls
 
-	members    map[cache.NodeID]*member
-	primary    *member     // the one that this member follows; nil: none, or itself
-	vacant     time.Time   // since when no primary acts; zero while one does
-	company    atomic.Bool // a member has a link, or has not been given up yet
-	parksReads atomic.Bool // see PrimaryParksReads
-	announced  State       // core.state as it was last sent
+	members   map[cache.NodeID]*member
+	primary   *member     // the one that this member follows; nil: none, or itself
+	vacant    time.Time   // since when no primary acts; zero while one does
+	company   atomic.Bool // a member has a link, or has not been given up yet
+	announced State       // core.state as it was last sent
 }
 
 // A member is another node, whether or not it has ordered regions.
@@ -38,7 +37,7 @@ type member struct {
 	state   State // the last that it has sent
 	tick    Tick  // its earliest that has not been reached here; zero if there is none
 
-	host                 view.HostID // as it has last named itself; 0 before the first heartbeat of 7ef80dee
+	host                 view.HostID // as it has last named itself
 	witness              bool
 	process              cache.NodeID
 	addrs                []string
@@ -51,6 +50,7 @@ type member struct {
 	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last that it was sent
 	confirmed            uint64    // calls.ended at the last confirmation on its link
 	probing              probing
+	old                  oldHost // see compat.go
 
 	stall     time.Duration  // see heartbeat
 	leavesOut []cache.NodeID // likewise
@@ -177,7 +177,7 @@ func (r *roster) mayRelay() bool {
 // choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
 func (r *roster) choosePrimary() {
 	v := r.View()
-	next := r.find(func(m *member) bool { return m.link != nil && m.process == v.Epoch().Process })
+	next := r.linkedProcess(v.Epoch().Process)
 	if was := r.primary; was != next && was != nil && was.link != nil {
 		r.calls.orphanAll(was)
 	}
@@ -185,7 +185,6 @@ func (r *roster) choosePrimary() {
 		next = nil
 	}
 	r.primary = next
-	r.parksReads.Store(next != nil && next.state.ParksReads)
 	if next != nil && next.clock != 0 {
 		r.host.PrimaryClock(next.clock + time.Since(next.clockAt).Milliseconds())
 		next.clock = 0
@@ -196,9 +195,6 @@ func (r *roster) choosePrimary() {
 		r.vacant = time.Now()
 	}
 }
-
-// PrimaryParksReads reports whether a read that blocks may be relayed.
-func (r *roster) PrimaryParksReads() bool { return r.parksReads.Load() }
 
 // isOutsider reports whether a member will not become a host of this cluster by itself.
 func (r *roster) isOutsider(m *member) bool {
@@ -215,7 +211,7 @@ func (r *roster) linkedProcess(process cache.NodeID) *member {
 type State struct {
 	compatState
 
-	// Only in a hello, so that the role is known before the first frame. 7ef80dee has them only in its heartbeats.
+	// Only in a hello, so that the role is known before the first frame.
 	Host    view.HostID `json:"host,omitempty"`
 	Witness bool        `json:"witness,omitempty"`
 
@@ -224,19 +220,12 @@ type State struct {
 	TooSmall bool   `json:"too_small,omitempty"` // see Room
 	Refused  string `json:"refused,omitempty"`   // why it takes no copy
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
-	Outcomes bool   `json:"outcomes,omitempty"`  // it sends and takes confirmations, which 7ef80dee does not
-	Reserves bool   `json:"reserves,omitempty"`  // see Request.MayReserve; nor does it that
 
-	Paces bool `json:"paces,omitempty"` // it measures its pace, echoes probes and follows a view.Failover, which 7ef80dee does not
 	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)
+	Light bool `json:"light,omitempty"` // see light.go
 
-	Light  bool `json:"light,omitempty"`  // see light.go
-	Grants bool `json:"grants,omitempty"` // as the primary it grants keys to light hosts, which 7ef80dee does not
-
-	Compares   bool      `json:"compares,omitempty"`    // it answers the mark of a comparison, which 7ef80dee does not
-	ParksReads bool      `json:"parks_reads,omitempty"` // as the primary it lets a relayed read wait for entries, which 7ef80dee does not
-	Syncs      bool      `json:"syncs,omitempty"`       // it counts only what its disk has synced
-	AsksSync   syncPoint `json:"asks_sync,omitzero"`    // what it last wanted all disks to sync
+	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
+	AsksSync syncPoint `json:"asks_sync,omitzero"` // what it last wanted all disks to sync
 
 	Tier Tier `json:"tier,omitzero"`
 

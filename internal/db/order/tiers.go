@@ -7,21 +7,15 @@ import "time"
 // A Tier is what a member announces of its backing tier. A copy beside a tier lacks keys, and is refilled with a part of
 // them. So a member subscribes only if its tier suits the primary's, and relays its commands until then.
 type Tier struct {
-	Known  bool   `json:"known,omitempty"`   // false only from 7ef80dee
-	Name   string `json:"name,omitempty"`    // "" without a tier
-	Evicts bool   `json:"evicts,omitempty"`  // it drops keys from memory by itself
-	Works  bool   `json:"works,omitempty"`   // it is connected with the servers
-	InFile bool   `json:"in_file,omitempty"` // a ccf file has named it, as one must for 7ef80dee
+	compatTier
+	Name   string `json:"name,omitempty"`   // "" without a tier
+	Evicts bool   `json:"evicts,omitempty"` // it drops keys from memory by itself
+	Works  bool   `json:"works,omitempty"`  // it is connected with the servers
 }
 
 // admits reports whether a follower with a tier may copy from a primary with this one.
 func (t Tier) admits(follower Tier) bool {
-	switch {
-	case !t.Known:
-		return true
-	case !follower.Known:
-		return t.Name == "" || t.InFile
-	case follower.Evicts && !t.Evicts:
+	if follower.Evicts && !t.Evicts {
 		return false
 	}
 	return t.Name == "" || t.Name == follower.Name
@@ -31,7 +25,7 @@ func (t Tier) admits(follower Tier) bool {
 func (r *roster) SetTier(t Tier) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t.Known = true
+	t.compatTier = ownCompatTier
 	if r.state.Tier != t {
 		r.state.Tier = t
 		r.announce(time.Now(), false)

@@ -253,7 +253,7 @@ func (v *views) awaited() string {
 // between two links: when both hosts dial at once, the first link ends before the second begins.
 func (v *views) mayBringView(m *member) bool {
 	if m.link != nil {
-		return (m.ordered && m.received.Sent == 0 && !m.state.Light) || m.electsWithoutView()
+		return m.ordered && m.received.Sent == 0 && !m.state.Light
 	}
 	return m.state.InView && time.Since(m.lostAt) < max(v.host.Patience, v.config.LinkTimeout)
 }

@@ -45,32 +45,59 @@ func refusedForClock(reason string) (finding string, ok bool) {
 	return finding, ok
 }
 
-// TooOld ends the reason for a missing link with a peer that is refused the ordered regions. It travels as a sentence
-// of at most 200 bytes, because a host of c582e3b shows it to its own operator.
-const TooOld = "too old for this cluster's databases: " + upgradeWays
+// These end the reason for a missing link with a peer that is refused the ordered regions. It travels as a sentence
+// of at most 200 bytes, because that peer shows it to its own operator.
+const (
+	TooOld      = tooOldFor + "upgrade through 173fc03f" + orStopAll              // for 7ef80dee
+	TooOldByTwo = tooOldFor + "upgrade through 7ef80dee and 173fc03f" + orStopAll // for c582e3b and earlier
+)
 
-const upgradeWays = "upgrade through 7ef80dee, or stop all hosts and upgrade them together"
+const (
+	tooOldFor    = "too old for this cluster's databases: "
+	orStopAll    = ", or stop all hosts and upgrade them together"
+	withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
+)
 
-const withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
-
-// isTooOld reports whether a problem is such a missing link, or a listed host that is missing for that reason.
-func (p *Problem) isTooOld() bool {
-	isMissing := p.Code == Down || p.Code == HostMissing
-	return isMissing && slices.ContainsFunc(p.Details, func(reason string) bool { return strings.HasSuffix(reason, TooOld) })
+// upgradeWays returns the remedy if a problem is such a missing link, or a listed host that is missing for that
+// reason, and else "". The reason may be from a host of 173fc03f, which names other releases.
+func (p *Problem) upgradeWays() string {
+	if p.Code != Down && p.Code != HostMissing {
+		return ""
+	}
+	for _, reason := range p.Details {
+		_, ways, found := strings.Cut(reason, tooOldFor)
+		switch {
+		case strings.HasSuffix(reason, TooOld):
+			return ways
+		case found:
+			return ways + withoutFiles
+		}
+	}
+	return ""
 }
 
-// adviseUpgrade gives a refused peer the one remedy that helps. It drops what the refusal causes: the peer seems not
-// to keep up, and its databases differ, which no repair can mend.
+// awaitsHosts has the conditions whose usual remedy is to start the missing hosts, or to take over.
+var awaitsHosts = []string{"host-unadmitted", "host-outdated", "host-lacks-writes", "no-majority"}
+
+// adviseUpgrade gives a refused peer the one remedy that helps. A host that waits for that peer gets the same remedy,
+// as a takeover would fork the databases. It drops what the refusal causes: the peer seems not to keep up, and its
+// databases differ, which no repair can mend.
 func (s *Status) adviseUpgrade() {
 	var refused []string
+	var remedy string
 	for i, p := range s.Problems {
-		if p.isTooOld() {
-			refused = append(refused, p.Subject)
-			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", upgradeWays+withoutFiles
+		if ways := p.upgradeWays(); ways != "" {
+			refused, remedy = append(refused, p.Subject), ways
+			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", ways
 		}
 	}
 	if len(refused) == 0 {
 		return
+	}
+	for i, p := range s.Problems {
+		if slices.Contains(awaitsHosts, p.Code) {
+			s.Problems[i].Remedy = remedy
+		}
 	}
 	isEffect := func(p Problem) bool {
 		isOrdered := func(d Database) bool { return d.Region == p.Subject && d.Mode == coherence.Ordered.String() }

@@ -254,7 +254,7 @@ func (c *Caller) NoteShortage(bytes int64) {
 // isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.
 func isPublished(args [][]byte) bool { return len(args) == 1 }
 
-// publishedWord is followed by the member in such a mark, unless that is of 7ef80dee.
+// publishedWord is followed by the member in such a mark.
 const publishedWord = "PUBLISHED "
 
 func publisherOf(mark [][]byte) cache.NodeID {

@@ -164,9 +164,6 @@ func (b *broker) settle(ctx context.Context) {
 // awaitForwarded is settle on the node that has run a request with messages, which may have been deposed since.
 func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	peers := b.server.config.Bus
-	if node == 0 { // a primary of 7ef80dee does not name itself
-		node = b.server.primaryProcess()
-	}
 	switch node {
 	case 0:
 		peers.Ask(ctx, 0, verbDrain, "")

@@ -47,7 +47,7 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
 	bound := c.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
 	if _, blocks := c.sender.WaitOf(cmd, args); blocks { // its reply is never cached
-		bound = !c.server.config.Order.PrimaryParksReads()
+		bound = false
 	}
 	if bound || !c.relay.suits(cmd, args) {
 		return redis.Bound

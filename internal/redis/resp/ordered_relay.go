@@ -48,7 +48,7 @@ func (c relayPath) try(cmd *command.Command, args [][]byte) (taken bool) {
 			c.carryOut(cmd, args)
 		}
 	case c.server.relays() || !c.regionsOf(cmd, args).Loaded():
-		return c.send(cmd, args)
+		c.send(cmd, args)
 	default: // it has caught up
 		return false
 	}
@@ -75,16 +75,13 @@ func (c relayPath) suits(cmd *command.Command, args [][]byte) bool {
 }
 
 // send has the primary answer a request that writes nothing.
-func (c relayPath) send(cmd *command.Command, args [][]byte) (taken bool) {
-	if _, blocks := c.sender.WaitOf(cmd, args); blocks && !c.server.config.Order.PrimaryParksReads() {
-		return false
-	}
+func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	if c.publishes(cmd) {
 		awaitOwnMessages(c.client)
 	}
 	if c.suits(cmd, args) {
 		c.forwardToPrimary(cmd, args)
-		return true
+		return
 	}
 	c.sender.Flush()
 	switch {
@@ -94,7 +91,6 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) (taken bool) {
 	default:
 		c.sendBound(cmd, args)
 	}
-	return true
 }
 
 // cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when

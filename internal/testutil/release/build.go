@@ -20,9 +20,15 @@ var making sync.Mutex
 
 // Source returns the directory with the files of the release. It is kept between runs, and must
 // not be changed. Without git, or in a clone that lacks the commit, the test is skipped.
+//
+// For any release but the latest it is also skipped unless the run is exhaustive. Programs and packages are made
+// from this directory, so the gate cannot build an older release.
 func (r Release) Source(t testing.TB) string {
 	t.Helper()
 	lab.Long(t)
+	if r != Latest() {
+		lab.Heavy(t)
+	}
 	return r.keep(t, "source", func(dir string) {
 		r.needHistory(t)
 		archive := dir + ".tar"

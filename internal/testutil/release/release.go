@@ -28,8 +28,10 @@ const (
 	Extensions
 	// Invitations are lateral invite and lateral join, and the package's default service.
 	Invitations
-	// Views are the list of hosts. Ordered regions link only with a release that has them.
+	// Views are the list of hosts.
 	Views
+	// ClusterTier is lateral tier, and the notes in the files of what that tier may lack.
+	ClusterTier
 )
 
 // A Release is a commit with which later builds stay compatible.
@@ -47,13 +49,18 @@ var All = []Release{
 		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations},
 	{Name: "7ef80dee", Commit: "7ef80deed717f9a786a4a457dcb7a966725e140d", // mesh protocol 9; snapshot and log of version 2
 		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views},
+	{Name: "173fc03f", Commit: "173fc03f3b08338de5a6dca6b1ef156d279c58f0", // mesh protocol 9; log frame 7, tier notes, handed-over clients, rotated secrets
+		Features: Collections | Lifetimes | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier},
 }
 
-// Latest returns the newest release.
+// Latest returns the newest release. The ordered regions of the working tree link with no other.
 func Latest() Release { return All[len(All)-1] }
 
-// FirstWith returns the release that brought a feature.
-func FirstWith(f Feature) Release { return All[indexOfFirst(f)] }
+// Successors returns the releases through which the ordered regions of a running cluster have to be upgraded, oldest
+// first. The first release with Views links with all before it, and each later one with its predecessor.
+func (r Release) Successors() []Release {
+	return All[max(slices.Index(All, r)+1, indexOfFirst(Views)):]
+}
 
 // LatestWithout returns the newest release that lacks a feature.
 func LatestWithout(f Feature) Release { return All[indexOfFirst(f)-1] }

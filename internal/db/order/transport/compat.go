@@ -4,8 +4,8 @@ package transport
 
 import "lateral/internal/cluster/mesh"
 
-// A host of c582e3b keeps its link for the regions of other modes, and sends the frames of its own order on it. An
-// unknown frame would end the link, so they are dropped.
+// A host of c582e3b or 7ef80dee keeps its link for the regions of other modes, and sends the frames of its own order
+// on it. An unknown frame would end the link, so they are dropped.
 
 // Frames that no build after 7ef80dee sends. These are wire numbers.
 const (

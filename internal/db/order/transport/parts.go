@@ -135,5 +135,5 @@ func (t *layer) receivePart(l *mesh.Link, p *mesh.Payload) (err error) {
 	if p.Rest == "" {
 		return err
 	}
-	return deliver(l, p, t.order.Receive)
+	return t.deliver(l, p, t.order.Receive)
 }

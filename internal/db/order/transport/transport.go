@@ -49,6 +49,7 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 		LinkTimeout: mc.LinkTimeout,
 		Now:         mc.Now,
 		ViewsBegin:  m.ReleaseOrdered,
+		Refusal:     m.Roster().Refusal,
 		Atomic:      c.Atomic,
 		Logger:      mc.Logger,
 	})
@@ -74,9 +75,9 @@ func (t *layer) Hello() json.RawMessage {
 	return text
 }
 
-func (t *layer) CheckHello(text json.RawMessage) error {
-	_, err := decodeHello(text)
-	return err
+func (t *layer) CheckHello(text json.RawMessage) (tooOld bool, err error) {
+	state, err := decodeHello(text)
+	return state != nil && state.IsTooOld(), err
 }
 
 // decodeHello returns nil for a peer without an order.
@@ -89,7 +90,7 @@ func decodeHello(text json.RawMessage) (state *order.State, err error) {
 
 func (t *layer) linkUp(l *mesh.Link) {
 	state, _ := decodeHello(l.LayerHello()) // it has passed CheckHello
-	if state != nil && !state.Views {
+	if l.IsTooOldForOrder() {
 		state = nil
 	}
 	own := t.linkOf(l)
@@ -104,12 +105,13 @@ func (t *layer) linkUp(l *mesh.Link) {
 func (t *layer) Reviewed(loaded bool) { t.order.SetLoaded(loaded) }
 
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
-	return deliver(l, p, t.order.ReceiveLent)
+	return t.deliver(l, p, t.order.ReceiveLent)
 }
 
-func deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
-	if l.Version() < partsSince {
-		return dropFrame(l, p)
+func (t *layer) deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.NodeID, message string) error) error {
+	if l.IsTooOldForOrder() {
+		t.order.ReceiveFromOld(l.Member().ID(), p.Rest)
+		return nil
 	}
 	if err := receive(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)

@@ -91,7 +91,7 @@ func (r remote) received() string {
 func TestStatesReachOnlyPeersWithThisOrder(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		const message = "\x01" + `{"views":true`
-		current := e.dial(2, mesh.Version, `{"views":true}`)
+		current := e.dial(2, mesh.Version, `{"views":true,"host":2}`)
 		if got := current.received(); !strings.Contains(got, message) {
 			e.t.Errorf("a peer with an order gets %q", got)
 		}
@@ -115,7 +115,7 @@ func TestMalformedInputEndsTheLink(t *testing.T) {
 		if e.mesh.Roster().HasLink(2) {
 			e.t.Error("a hello with a malformed state is accepted")
 		}
-		r := e.dial(3, mesh.Version, `{"views":true}`)
+		r := e.dial(3, mesh.Version, `{"views":true,"host":2}`)
 		linked := e.mesh.Roster().HasLink(3)
 		r.send(frameOrder, []byte{0xff})
 		if !linked || e.mesh.Roster().HasLink(3) {

@@ -238,7 +238,7 @@ func (m *Machine) hasLeft(h Host) bool {
 // follower returns the entry of a host that has no lease.
 func (m *Machine) follower(h Host) Host {
 	p := m.occupant(h.ID)
-	if p == nil || p.View.Epoch() != m.View.Epoch() || m.awaitsLights(p) {
+	if p == nil || p.View.Epoch() != m.View.Epoch() {
 		h.Current = false
 		return h
 	}
@@ -251,7 +251,7 @@ func (m *Machine) follower(h Host) Host {
 func (m *Machine) admit(next *View) {
 	for i := range m.peers {
 		p := &m.peers[i]
-		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p || m.awaitsLights(p) {
+		if next.Host(p.ID).ID != 0 || next.HasRemoved(p.ID) || m.occupant(p.ID) != p {
 			continue
 		}
 		h := m.follower(Host{Identity: p.Identity})

@@ -88,12 +88,7 @@ func TestEarlierBuildEndsTheLeasesOfLightHosts(t *testing.T) {
 	}
 	w.hosts[2].earlier = true
 	w.start(2)
-	for range 4 * lease / beat {
-		w.run(beat)
-		if len(w.hosts[0].record.View.Hosts) == 3 && w.now < w.leases[0].until {
-			w.fail("it is listed while a light host has a lease")
-		}
-	}
+	w.run(4 * lease)
 	if v := w.hosts[0].record.View; w.failure != "" || len(v.Hosts) != 3 || len(v.Lights) > 0 {
 		t.Error(w.failure, w)
 	}

@@ -23,7 +23,7 @@ type Identity struct {
 	Name      string  `json:"name"`
 	Witness   bool    `json:"witness,omitempty"`   // it holds no data
 	Ephemeral bool    `json:"ephemeral,omitempty"` // it leaves the list by stopping
-	// KnowsLights is false for 7ef80dee, which takes it out of the views that it proposes.
+	// KnowsLights is false in a view that 7ef80dee has stored. 173fc03f reads it too (compat.go).
 	KnowsLights bool `json:"knows_lights,omitempty"`
 }
 

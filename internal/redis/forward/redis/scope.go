@@ -322,7 +322,7 @@ func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed 
 func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
-	ks.Reserves = s.request.MayReserve() && s.bound == nil
+	ks.Reserves = s.bound == nil
 	defer ks.EndClaims()
 	ks.TakeShortage()
 	s.readClock(requests)

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package transport
+
+import (
+	"strings"
+	"testing"
+
+	"lateral/internal/base/role"
+	"lateral/internal/cluster/mesh"
+)
+
+// 173fc03f would not fail without these fields, but silently do without the features.
+func TestHelloNamesCapabilities(t *testing.T) {
+	withEndpoint(t, func(e *endpoint) {
+		got := e.dial(2, mesh.Version, "null").received()
+		for _, field := range []string{"views", "outcomes", "reserves", "paces", "grants", "compares", "parks_reads"} {
+			if !strings.Contains(got, `"`+field+`":true`) {
+				e.t.Errorf("%s is missing in %q", field, got)
+			}
+		}
+	})
+}
+
+func TestOldWitnessKeepsLinkAndRole(t *testing.T) {
+	withEndpoint(t, func(e *endpoint) {
+		old := e.dial(2, 9, `{"views":true}`)
+		old.send(frameOrder, []byte{0xff})
+		old.send(frameOrder, []byte("\x01"+`{"views":true,"rules":{"id":2,"process":2,"witness":true,"sent":1}}`))
+		if got := old.received(); !e.mesh.Roster().HasLink(2) || strings.Contains(got, `"rules"`) {
+			e.t.Fatalf("a witness of 7ef80dee loses its link, or gets %q", got)
+		}
+		if got := e.mesh.Roster().Find(2).Role(); got != role.Witness {
+			e.t.Errorf("its role is %v", got)
+		}
+	})
+}

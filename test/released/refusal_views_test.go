@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package released
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// A refused release with views stays on the list of hosts, and takes over from hosts that it does not hear.
+
+// hasty lets either host of a pair take over soon, also after a start.
+const hasty = `jcs.auxiliary.LTCP.attributes.TakeoverAfter=4s
+jcs.auxiliary.LTCP.attributes.MaxClockSkew=0
+`
+
+// newHastyPair has two hosts of a release, and a key that is on both disks.
+func newHastyPair(t *testing.T, p pair) *cluster {
+	c := newCluster(t, layout{hosts: 2, regions: databases, invited: true, timeouts: hasty})
+	for _, n := range c.nodes {
+		c.add(n, p.old)
+		n.AwaitReady()
+	}
+	c.awaitView()
+	must(t, c.nodes[0].probe(), command("SET", "before"))
+	for _, n := range c.nodes {
+		awaitAnswer(t, n.probe(), "before", command("GET"))
+		n.awaitDisk()
+	}
+	return c
+}
+
+func (n *node) probe() target { return target{n, database0.name, "probe"} }
+
+func (n *node) replace(b build) {
+	n.T.Helper()
+	n.Stop()
+	n.start(b)
+}
+
+// checkServesNothing takes as long as the node holds two commands back, which exceeds the TakeoverAfter of hasty.
+func (n *node) checkServesNothing() {
+	n.T.Helper()
+	for _, a := range []action{command("GET"), command("SET", "forked")} {
+		reply, err := a(n.probe())
+		if !strings.Contains(fmt.Sprint(err), "LOADING") {
+			n.T.Fatalf("%s answers %q, %v", n, reply, err)
+		}
+	}
+}
+
+// TestRefusedHostReturns has an old host miss the upgrade, while its files still call it current.
+func TestRefusedHostReturns(t *testing.T) {
+	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
+		c := newHastyPair(t, p)
+		late, staying := c.nodes[0], c.nodes[1]
+		late.Proc.Kill()
+		staying.awaitPrimary()
+		staying.replace(p.current)
+		staying.awaitPrimary()
+		must(t, staying.probe(), command("SET", "after"))
+
+		late.start(p.old)
+		staying.awaitTooOld(late)
+		late.checkServesNothing()
+		late.awaitFailure("status", "lacks the latest writes")
+		late.replace(releasedBuild(t, release.Latest()))
+		c.awaitView()
+		awaitAnswer(t, late.probe(), "after", command("GET"))
+	})
+}
+
+// TestRefusedHostGoesOn upgrades one host after a crash of both. Each has the right to take over, and only one may.
+func TestRefusedHostGoesOn(t *testing.T) {
+	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
+		c := newHastyPair(t, p)
+		early, late := c.nodes[0], c.nodes[1]
+		late.Pause() // so that it does not see the other end
+		early.Proc.Kill()
+		late.Proc.Kill()
+		late.start(p.old)
+		early.start(p.current)
+		early.awaitTooOld(late)
+		early.checkServesNothing()
+		late.awaitPrimary()
+		late.awaitFailure("status", late.waysOut())
+		must(t, late.probe(), command("SET", "after"))
+		if out, _ := early.run(p.current, "status"); strings.Contains(out, "lateral takeover") {
+			t.Errorf("%s advises a takeover:\n%s", early, out)
+		}
+
+		late.replace(p.current)
+		c.awaitView()
+		awaitAnswer(t, early.probe(), "after", command("GET"))
+	})
+}
+
+// TestRefusedWitness forgets the witness at a stop of all. A light host keeps keys only when that is upgraded too.
+func TestRefusedWitness(t *testing.T) {
+	eachRefusedRelease(t, release.Views, func(t *testing.T, p pair) {
+		c := newCluster(t, layout{hosts: 4, regions: databases, invited: true, timeouts: hasty})
+		copies, witness, light := c.nodes[:2], c.nodes[2], c.nodes[3]
+		c.nodes = c.nodes[:3]
+		for _, n := range copies {
+			c.add(n, p.old)
+			n.AwaitReady()
+		}
+		c.add(witness, p.old, "--witness")
+		c.awaitView()
+		must(t, copies[0].probe(), command("SET", "before"))
+		c.add(light, p.current, "--light")
+		light.awaitTooOld(copies[0])
+
+		witness.Stop()
+		for _, n := range copies {
+			n.Stop()
+		}
+		witness.start(p.old)
+		for _, n := range copies {
+			n.start(p.current)
+		}
+		copies[0].awaitTooOld(witness)
+		awaitAnswer(t, light.probe(), "before", command("GET"))
+		if light.Order().Light.Leased {
+			t.Errorf("%s has a lease beside %s", light, witness)
+		}
+		for _, h := range copies[0].Order().Hosts {
+			if h.Witness && h.State != cache.HostMissing {
+				t.Errorf("%s is %s", witness, h.State)
+			}
+		}
+		witness.replace(p.current)
+		light.awaitLocalRead(t, "before")
+	})
+}
+
+// awaitLocalRead waits until a light host answers from its own memory.
+func (n *node) awaitLocalRead(t *testing.T, want string) {
+	n.T.Helper()
+	before := n.Order().Light.LocalReads
+	lab.Eventually(n.T, lab.Patience, func() error {
+		awaitAnswer(t, n.probe(), want, command("GET"))
+		if st := n.Order().Light; st.LocalReads == before {
+			return fmt.Errorf("%s has %+v", n, *st)
+		}
+		return nil
+	})
+}
