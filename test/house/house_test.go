@@ -156,6 +156,7 @@ var importRules = map[string]struct {
 	"internal/testutil/respconn":          {nil, "the client of the tests shares no code with the server"},
 	"internal/testutil/oneserver":         {nil, "the model of Redis shares no code with the server"},
 	"test/soak":                           {nil, "it has only tests"},
+	"test/ci":                             {nil, "it has only tests"},
 	"internal/testutil/hostile":           {nil, "an attack is bytes"},
 	"internal/testutil/memnet":            {[]string{"beacon", "internal/ops/host"}, "a twin of the network edges and nothing more"},
 	"internal/ops/history":                {[]string{"internal/base/textfmt", "internal/ops/health", "cache", "internal/base/sleep"}, "it is handed counters and links, and knows neither the node nor HTTP"},
