@@ -102,7 +102,8 @@ step_chart() {
   named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
 }
 
-step_systemd() { real_processes; named packaging TestSystemd TestUnit; }
+# It also upgrades the package of an older release, which only an exhaustive run builds.
+step_systemd() { real_processes; LATERAL_EXHAUSTIVE=1 named packaging TestSystemd TestUnit; }
 
 # Clients stay connected through restarts and upgrades under systemd.
 step_restarts() { real_processes; named packaging TestConnectionsUnderSystemd TestUpgradeUnderApplications; }
@@ -114,7 +115,8 @@ step_soak() { real_processes; named test/soak TestSoak -seed 4; }
 step_upgrades() {
   real_processes
   go_tool apidiff
-  LATERAL_EXHAUSTIVE=1 gotest ./test/released
+  LATERAL_EXHAUSTIVE=1 gotest -parallel 4 ./test/released
+  none "skipped" "$(results upgrades | grep ^skip)"
 }
 
 # The other modules: clients, an example, and the test of the schemas. And the file that needs otter.

@@ -36,7 +36,7 @@ step_demo() {
 step_released() {
   real_processes
   go_tool apidiff
-  gotest -failfast ./test/released # when the builds cannot talk, each test waits a minute
+  gotest -failfast -parallel 4 ./test/released # when the builds cannot talk, each test waits a minute
 }
 
 # Real processes, in tests that wait only for conditions.
