@@ -50,9 +50,16 @@ var slowdowns = []slowdown{
 func TestFailoverOfSlowHosts(t *testing.T) {
 	lab.Long(t)
 	rows := [][]string{{"fault", "three hosts", "Sentinel, 5 s"}}
-	for i, d := range lab.Count(slowdowns[:1], slowdowns) {
+	for i, d := range slowdowns {
+		choose := func(t *testing.T) {
+			t.Log(d.name)
+			if i > 0 {
+				lab.OnlyExhaustive(t, "needs the machine for itself for 20 seconds")
+			}
+		}
 		row := []string{d.name, "–", "–"}
 		t.Run(fmt.Sprint("Lateral/", i), func(t *testing.T) {
+			choose(t)
 			r := measureSlowdown(lateralSite(process.Start(t, process.Options{Hosts: 3})), d)
 			row[1] = r.String()
 			if r.moved != d.moves || r.flapped {
@@ -62,7 +69,10 @@ func TestFailoverOfSlowHosts(t *testing.T) {
 				t.Error("lost packets wait for the timer of TCP:", r)
 			}
 		})
-		t.Run(fmt.Sprint("Sentinel/", i), func(t *testing.T) { row[2] = measureSlowdown(startSentinel(t, 5*time.Second), d).String() })
+		t.Run(fmt.Sprint("Sentinel/", i), func(t *testing.T) {
+			choose(t)
+			row[2] = measureSlowdown(startSentinel(t, 5*time.Second), d).String()
+		})
 		rows = append(rows, row)
 	}
 	fmt.Print("\n", harness.Table(rows))

@@ -15,7 +15,8 @@
 // TestOneOrder lets clients race on two hosts, two and a witness, three and five: through a join, stops, kills,
 // pauses, cuts of every kind, clock steps, and old, empty and cloned disks (trial_test.go). All reads and writes have
 // to be linearizable, and the hosts that go on have to answer within one or three seconds, plus the time for which
-// the machine has stalled. Of more than two hosts only the primary has faults, unless LATERAL_EXHAUSTIVE is set.
+// the machine has stalled. With more than two hosts, or a witness, the faults of followers are skipped subtests
+// unless LATERAL_EXHAUSTIVE is set. No fault is aimed at the witness alone.
 //
 // The tests named TestLarge… have keys of up to a gigabyte: a backlog of Sidekiq, the events of BullMQ, and a string.
 //

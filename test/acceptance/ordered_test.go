@@ -57,7 +57,7 @@ func TestOneOrder(t *testing.T) {
 			r.awaitProgress()
 			r.undergo(x.add(r.Cluster), fault{"join", afterExit, itself, r.join})
 			for range cmp.Or(*restartRounds, 1) {
-				r.undergoAll(x.options.Setup == nil)
+				r.undergoAll(t, x.options.Setup == nil)
 			}
 			r.stop()
 			calls, inDoubt := r.history.Check(t)

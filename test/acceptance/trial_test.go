@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
+	"testing"
 	"time"
 
 	"lateral/cache"
@@ -68,7 +69,9 @@ func (r *trial) excused(h *process.Host, far reach) []*process.Host {
 	return []*process.Host{h}
 }
 
-func (r *trial) undergoAll(onDisk bool) {
+// undergoAll has a subtest for each fault of a follower, so that the results show which of them a run leaves out.
+// All faults share one cluster and one history, so a failure is reported for the whole trial.
+func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 	stop, kill := r.restart((*process.Host).Stop), (*process.Host).Kill
 	if !onDisk {
 		stop = r.leaveAndReturn
@@ -95,9 +98,12 @@ func (r *trial) undergoAll(onDisk bool) {
 	}
 	for _, f := range faults {
 		r.undergo(r.primary, f)
-		if len(r.Hosts) == 2 || lab.Exhaustive() {
+		t.Run("follower/"+f.name, func(t *testing.T) {
+			if len(r.Hosts) > 2 {
+				lab.OnlyExhaustive(t, "faults of followers double the time of a trial")
+			}
 			r.undergo(r.After(r.primary), f)
-		}
+		})
 	}
 	if len(r.Hosts) == 2 {
 		r.undergo(r.primary, fault{"pause beyond TakeoverAfter", afterExit, itself, r.pauseLong})

@@ -50,10 +50,11 @@ func TestDrivers(t *testing.T) {
 		names := l.mostUsed
 		if lab.Exhaustive() {
 			names = nil
-		} else if names == nil {
-			continue
 		}
 		t.Run(l.name, func(t *testing.T) {
+			if l.mostUsed == nil {
+				lab.OnlyExhaustive(t, "has none of the most used drivers")
+			}
 			t.Parallel()
 			reference := strconv.Itoa(redistest.Start(t).Port)
 			argv := l.prepare(t)
