@@ -33,14 +33,17 @@ type site struct {
 	hasCopy func(*process.Host) error
 }
 
-var sites = []struct {
-	name  string
-	start func(*testing.T) *site
-}{
-	{"two hosts", func(t *testing.T) *site { return startLateral(t, false) }},
-	{"two and a witness", func(t *testing.T) *site { return startLateral(t, true) }},
-	{"Sentinel, 30 s", func(t *testing.T) *site { return startSentinel(t, 30*time.Second) }},
-	{"Sentinel, 5 s", func(t *testing.T) *site { return startSentinel(t, 5*time.Second) }},
+type siteKind struct {
+	name     string
+	start    func(*testing.T) *site
+	promised func(fault) survivors // nil for Sentinel, which is measured but not judged
+}
+
+var sites = []siteKind{
+	{"two hosts", func(t *testing.T) *site { return startLateral(t, false) }, func(f fault) survivors { return f.pair }},
+	{"two and a witness", func(t *testing.T) *site { return startLateral(t, true) }, func(f fault) survivors { return f.witnessed }},
+	{"Sentinel, 30 s", func(t *testing.T) *site { return startSentinel(t, 30*time.Second) }, nil},
+	{"Sentinel, 5 s", func(t *testing.T) *site { return startSentinel(t, 5*time.Second) }, nil},
 }
 
 func startLateral(t *testing.T, witness bool) *site {

@@ -32,43 +32,60 @@ const (
 type fault struct {
 	name  string
 	lasts time.Duration
-	begin func(*site)
-	end   func(*site) // after the network has been healed; may be nil
+	// pair and witnessed are the hosts of Lateral that docs/guide/guarantees.md promises to go on during the fault,
+	// without a witness and with one.
+	pair, witnessed survivors
+	begin           func(*site)
+	end             func(*site) // after the network has been healed; may be nil
 }
+
+// survivors are the hosts that take writes during a fault, named by their roles before it.
+type survivors struct{ primary, follower bool }
+
+var (
+	neither     = survivors{}
+	thePrimary  = survivors{primary: true}
+	theFollower = survivors{follower: true}
+	bothApart   = survivors{primary: true, follower: true} // the only case in which answered writes are lost
+)
 
 func launchPrimary(s *site)  { s.launch(s.primary) }
 func launchFollower(s *site) { s.launch(s.follower) }
 
 var faults = []fault{
-	{"`kill -9` of both, for 1 s", time.Second, func(s *site) { s.primary.Kill(); s.follower.Kill() }, func(s *site) { launchPrimary(s); launchFollower(s) }},
-	{"primary stopped for 45 s", outage, func(s *site) { s.primary.Stop() }, launchPrimary},
-	{"`kill -9` of the primary, for 45 s", outage, func(s *site) { s.primary.Kill() }, launchPrimary},
-	{"primary's host dead for 45 s", outage, func(s *site) { s.primary.PowerOff() }, launchPrimary},
-	{"other host dead for 45 s", outage, func(s *site) { s.follower.PowerOff() }, launchFollower},
-	{"primary paused for 10 s", blip, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
-	{"primary's firewall rejects for 10 s", blip, func(s *site) { s.Reject(s.primary) }, nil},
-	{"other host cut off for 10 s", blip, func(s *site) { s.Isolate(s.follower) }, nil},
-	{"primary cut off for 10 s", blip, func(s *site) { s.Isolate(s.primary) }, nil},
-	{"primary cut off for 45 s", outage, func(s *site) { s.Isolate(s.primary) }, nil},
+	{"`kill -9` of both, for 1 s", time.Second, neither, neither,
+		func(s *site) { s.primary.Kill(); s.follower.Kill() }, func(s *site) { launchPrimary(s); launchFollower(s) }},
+	{"primary stopped for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.Stop() }, launchPrimary},
+	{"`kill -9` of the primary, for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.Kill() }, launchPrimary},
+	{"primary's host dead for 45 s", outage, theFollower, theFollower, func(s *site) { s.primary.PowerOff() }, launchPrimary},
+	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.follower.PowerOff() }, launchFollower},
+	{"primary paused for 10 s", blip, neither, theFollower, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
+	{"primary's firewall rejects for 10 s", blip, thePrimary, theFollower, func(s *site) { s.Reject(s.primary) }, nil},
+	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.follower) }, nil},
+	{"primary cut off for 10 s", blip, thePrimary, theFollower, func(s *site) { s.Isolate(s.primary) }, nil},
+	{"primary cut off for 45 s", outage, bothApart, theFollower, func(s *site) { s.Isolate(s.primary) }, nil},
 }
 
 // TestFailover measures, for each fault, the answered writes that are lost and the seconds without service: of Lateral
 // on two hosts and with a witness, and of Redis with Sentinel on three. The faults of a system run at once, each on a
 // network of its own.
+//
+// Lateral has to go on where the manual says so, and to keep its answered writes. The seconds are only printed, since
+// ten clusters share the machine. TestOneOrder of test/acceptance judges them.
 func TestFailover(t *testing.T) {
 	lab.Long(t)
-	chosen := lab.Count(faults[:1], faults)
 	rows := [][]string{{"fault"}}
-	for _, f := range chosen {
+	for _, f := range faults {
 		rows = append(rows, []string{f.name})
 	}
 	for _, kind := range sites {
 		rows[0] = append(rows[0], kind.name)
 		var running sync.WaitGroup
-		for i, f := range chosen {
+		for i, f := range faults {
 			running.Go(func() {
 				cell := "–"
-				t.Run(fmt.Sprint(kind.name, "/", i), func(t *testing.T) { cell = measureFault(kind.start(t), f) })
+				// A fault has its number, since the name of a test becomes part of socket paths, which must be short.
+				t.Run(fmt.Sprint(kind.name, "/", i), func(t *testing.T) { cell = kind.undergo(t, f).String() })
 				rows[1+i] = append(rows[1+i], cell)
 			})
 		}
@@ -77,36 +94,79 @@ func TestFailover(t *testing.T) {
 	fmt.Print("\n", harness.Table(rows))
 }
 
-// measureFault returns the seconds without service on the primary's host and on the other, and the lost writes.
-func measureFault(s *site, f fault) string {
-	apps := []*application{{site: s, host: s.primary}, {site: s, host: s.follower}}
-	ctx, stop := context.WithCancel(s.T.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer stop()
-	for _, a := range apps {
-		running.Go(func() { a.run(ctx) })
+// undergo starts a site, measures a fault, and judges the lost writes if the site is Lateral's.
+func (k siteKind) undergo(t *testing.T, f fault) faultResult {
+	t.Log(f.name)
+	if k.promised == nil {
+		if f.lasts >= blip {
+			lab.OnlyExhaustive(t, "only measures Sentinel")
+		}
+		return measureFault(k.start(t), f, neither)
 	}
-	awaitWrites(apps)
-	f.begin(s)
-	time.Sleep(f.lasts)
-	s.Heal()
-	if f.end != nil {
-		f.end(s)
+	goOn := k.promised(f)
+	r := measureFault(k.start(t), f, goOn)
+	// Of two hosts that were apart, the one with more writes keeps them. The primary has a lead of 30 seconds.
+	if r.primary.lost > 0 {
+		t.Errorf("%d writes are lost that the primary has answered", r.primary.lost)
 	}
-	awaitWrites(apps)
-	s.settle()
-	awaitWrites(apps)
-	stop()
-	running.Wait()
-	cell := fmt.Sprintf("%.1f / %.1f", apps[0].unserved.Seconds(), apps[1].unserved.Seconds())
-	if lost := apps[0].lost() + apps[1].lost(); lost > 0 {
+	switch {
+	case goOn != bothApart && r.follower.lost > 0:
+		t.Errorf("%d writes are lost that the follower has answered", r.follower.lost)
+	case goOn == bothApart && r.follower.lost == 0:
+		t.Error("no write is lost, but the manual says that one host's writes are given up")
+	}
+	return r
+}
+
+// A harm is what a fault has done to the application on one host.
+type harm struct {
+	unserved time.Duration
+	lost     int // answered writes
+}
+
+type faultResult struct{ primary, follower harm }
+
+func (r faultResult) String() string {
+	cell := fmt.Sprintf("%.1f / %.1f", r.primary.unserved.Seconds(), r.follower.unserved.Seconds())
+	if lost := r.primary.lost + r.follower.lost; lost > 0 {
 		cell += fmt.Sprintf(", **%d lost**", lost)
 	}
 	return cell
 }
 
-func awaitWrites(apps []*application) {
+// measureFault ends a fault only when the hosts that have to go on answer writes, and fails if they never do.
+func measureFault(s *site, f fault, goOn survivors) faultResult {
+	atPrimary := &application{site: s, host: s.primary}
+	atFollower := &application{site: s, host: s.follower}
+	ctx, stop := context.WithCancel(s.T.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() { atPrimary.run(ctx) })
+	running.Go(func() { atFollower.run(ctx) })
+	awaitWrites(atPrimary, atFollower)
+	f.begin(s)
+	over := time.After(f.lasts)
+	if goOn.primary {
+		awaitWrites(atPrimary)
+	}
+	if goOn.follower {
+		awaitWrites(atFollower)
+	}
+	<-over
+	s.Heal()
+	if f.end != nil {
+		f.end(s)
+	}
+	awaitWrites(atPrimary, atFollower)
+	s.settle()
+	awaitWrites(atPrimary, atFollower)
+	stop()
+	running.Wait()
+	return faultResult{harm{atPrimary.unserved, atPrimary.lost()}, harm{atFollower.unserved, atFollower.lost()}}
+}
+
+func awaitWrites(apps ...*application) {
 	for _, a := range apps {
 		goal := a.count.Load() + 20
 		lab.Eventually(a.T, lab.Patience, func() error {
@@ -165,10 +225,15 @@ func (a *application) try(request string) string {
 	return reply
 }
 
+// lost repeats its request, which may miss replyTimeout on a busy machine.
 func (a *application) lost() int {
-	reply := a.try("SMISMEMBER " + a.host.Name + " " + strings.Join(a.answered, " "))
-	if reply == "" {
-		a.T.Fatalf("the set of %s cannot be read", a.host.Name)
-	}
-	return strings.Count(reply, "#0")
+	var reply string
+	lab.Eventually(a.T, lab.Patience, func() error {
+		reply = a.try("SMISMEMBER " + a.host.Name + " " + strings.Join(a.answered, " "))
+		if reply == "" {
+			return fmt.Errorf("the set of %s cannot be read", a.host.Name)
+		}
+		return nil
+	})
+	return len(a.answered) - strings.Count(reply, "#1")
 }

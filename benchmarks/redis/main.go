@@ -48,7 +48,7 @@ type testJob struct {
 }
 
 func (j *testJob) Flags(flags *flag.FlagSet) {
-	flags.BoolVar(&j.short, "short", false, "only what .ci/run checks: of the faults, the first")
+	flags.BoolVar(&j.short, "short", false, "only what .ci/run full checks: few keys, one slowdown, and one of Sentinel's faults")
 }
 
 func (j *testJob) Measure(r *harness.Run) error {
