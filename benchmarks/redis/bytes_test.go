@@ -159,6 +159,10 @@ func (x *trial) report(t *testing.T) {
 	if grows && !x.computes {
 		t.Errorf("grows faster than in Valkey: %q", row)
 	}
+	growsAtAll := outgrows(l[1].link-l[0].link, 0) || outgrows(l[1].disk-l[0].disk, 0)
+	if x.computes && !growsAtAll {
+		t.Errorf("does not grow, but bytes.txt excuses it: %q", row)
+	}
 }
 
 // TestBytesOfAReturn counts all that a host exchanges from its start until it is current, having missed one command.
