@@ -49,9 +49,24 @@ type fullCache struct {
 	dump    string
 }
 
+// startCache returns two empty hosts, which each measurement fills.
+func (b *bench) startCache(p product, mib int, policy string) (*fullCache, error) {
+	s, err := b.start(p, layout{hosts: 2, settings: []string{"--maxmemory", fmt.Sprint(mib, "mb"), "--maxmemory-policy", policy}})
+	if err != nil {
+		return nil, err
+	}
+	return &fullCache{system: s, c: dial(s.hosts[0].addr), size: mib << 20 / 20, evicts: policy != "noeviction"}, nil
+}
+
+func (f *fullCache) close() {
+	f.c.close()
+	f.stop()
+}
+
 // A largeOutcome is that of a large request.
 type largeOutcome struct {
 	refusal       error
+	otherRefusal  error         // the first that another client has got meanwhile
 	took, wait    time.Duration // wait is the longest of another client
 	evicted, peak float64       // percent of the keys; MiB
 }
@@ -74,12 +89,12 @@ func (j *largeJob) Measure(r *harness.Run) error {
 	head := []string{"request"}
 	var caches []*fullCache
 	for _, p := range j.products() {
-		s, err := j.start(p, layout{hosts: 2, settings: []string{"--maxmemory", fmt.Sprint(j.mib, "mb"), "--maxmemory-policy", j.policy}})
+		f, err := j.startCache(p, j.mib, j.policy)
 		if err != nil {
 			return err
 		}
-		defer s.stop()
-		caches = append(caches, &fullCache{system: s, c: dial(s.hosts[0].addr), size: j.mib << 20 / 20, evicts: j.policy != "noeviction"})
+		defer f.close()
+		caches = append(caches, f)
 	}
 	for _, clients := range j.clientCounts() {
 		for _, p := range j.products() {
@@ -103,10 +118,7 @@ func (j *largeJob) Measure(r *harness.Run) error {
 }
 
 func (j *largeJob) compare(caches []*fullCache, c largeCase) (misses []error, err error) {
-	cells := []string{c.request}
-	if c.group != "" {
-		cells[0] += " (" + c.group + ")"
-	}
+	cells := []string{c.String()}
 	for _, clients := range j.clientCounts() {
 		var own largeOutcome
 		excused := false
@@ -136,12 +148,27 @@ func (f *fullCache) evictions() int { return f.hosts[0].info("stats", "evicted_k
 
 // fill writes pages until one is evicted or refused.
 func (f *fullCache) fill() {
-	refused := 0
-	for before := f.evictions(); f.c.err == nil && refused == 0 && f.evictions() == before; {
+	for before := f.evictions(); f.c.err == nil && f.evictions() == before; {
 		for range 10 {
-			refused += f.c.pipe(f.written, func(i int) []string { return []string{"SET", pageKey(i), pageValue(i), "EX", "86400"} })
-			f.written += batch
+			refused := f.c.pipe(f.written, func(i int) []string { return []string{"SET", pageKey(i), pageValue(i), "EX", "86400"} })
+			f.written += batch - refused
+			if refused > 0 {
+				return
+			}
 		}
+	}
+}
+
+// topUp fills the room that a cache without evictions has won back since its first refusal. A command may work in that
+// room, so its success would else depend on when the collector has run.
+func (f *fullCache) topUp() {
+	if f.evicts {
+		return
+	}
+	for before := -batch; f.written >= before+batch; {
+		before = f.written
+		f.fill()
+		f.settle() // an error stays in the client
 	}
 }
 
@@ -155,13 +182,23 @@ func (f *fullCache) settle() error {
 	return f.c.err
 }
 
-// makeRoom removes the pages of a cache that would not evict them for the keys of a case.
-func (f *fullCache) makeRoom(c largeCase) {
-	if f.evicts || (c.group == f.group && !strings.Contains(c.request, "own*")) {
+// makeRoom removes pages from a cache that would not evict them for the keys of a case.
+func (f *fullCache) makeRoom(c largeCase, clients int) {
+	if f.evicts {
 		return
 	}
-	for ; f.written > 0; f.written -= batch {
-		f.c.pipe(f.written-batch, func(i int) []string { return []string{"DEL", pageKey(i)} })
+	keys := 0
+	if c.group != f.group {
+		keys++
+	}
+	if strings.Contains(c.request, "own*") {
+		keys += clients
+	}
+	const roomPerByte = 4 // for a collection's structure, and the work of copying it
+	pages := keys * roomPerByte * f.size / len(pageValue(0))
+	for kept := max(f.written-pages, 0); f.written > kept; {
+		f.written = max(f.written-batch, 0)
+		f.c.pipe(f.written, func(i int) []string { return []string{"DEL", pageKey(i)} })
 	}
 }
 
@@ -242,7 +279,7 @@ func (f *fullCache) items(item string, inTransaction bool) (all [][]string) {
 }
 
 func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error) {
-	f.makeRoom(c)
+	f.makeRoom(c, clients)
 	f.seed(c.group)
 	senders := dialMany(f.lastEntry(), clients)
 	defer closeAll(senders)
@@ -268,6 +305,7 @@ func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error
 	if err := errors.Join(f.c.err, f.settle()); err != nil {
 		return o, err
 	}
+	f.topUp()
 	o, err = f.observe(senders, replies)
 	f.removeOwn(senders, c)
 	return o, cmp.Or(err, f.c.err)
@@ -284,7 +322,8 @@ func (f *fullCache) observe(senders []*client, replies int) (o largeOutcome, err
 	watching.Go(func() {
 		for !done.Load() && other.err == nil {
 			began := time.Now()
-			other.discard([]string{"SET", "other", "1"}, []string{"GET", "other"}) // a server may refuse the write for memory
+			refusal := other.discard([]string{"SET", "other", "1"}, []string{"GET", "other"})
+			o.otherRefusal = cmp.Or(o.otherRefusal, refusal)
 			o.wait = max(o.wait, time.Since(began))
 			time.Sleep(5 * time.Millisecond)
 		}

@@ -26,6 +26,13 @@ type largeCase struct {
 	request string
 }
 
+func (c largeCase) String() string {
+	if c.group == "" {
+		return c.request
+	}
+	return c.request + " (" + c.group + ")"
+}
+
 // largeItems make the words of the item with a number. All items of a kind have one size, since itemsFor measures the first.
 var largeItems = map[string]func(i int) []string{
 	"names":   func(i int) []string { return []string{largeName(i)} },

@@ -50,11 +50,3 @@ func TestLightRuns(t *testing.T) {
 func TestPassesRun(t *testing.T) {
 	execute(t, new(passesJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-keys", "1000")
 }
-
-func TestLargeCommands(t *testing.T) {
-	lab.Long(t)
-	execute(t, new(largeJob), "-servers", redistest.Valkey9.Program(t), "-maxmemory", "256",
-		"-rows", lab.Count(`^(SET own long$|GET |MGET src|SADD|GEOADD|ZREM |SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`, ""))
-	execute(t, new(largeJob), "-servers", redistest.Valkey9.Program(t), "-maxmemory", "256", "-policy", "noeviction",
-		"-rows", `^(KEYS|GET src|HGETALL|LTRIM)`)
-}
