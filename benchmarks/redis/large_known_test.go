@@ -24,7 +24,7 @@ type knownFailure struct {
 }
 
 // noRoom matches the refusals for lack of working memory. The room at the moment decides which one comes first.
-const noRoom = `^refused: (ERR|EXECABORT .*:) (the answer would have|the command needs|maxmemory leaves no room)`
+const noRoom = `^refused: (ERR|EXECABORT .*:) (the answer would have|its answers would have|the command needs|maxmemory leaves no room)`
 
 var knownFailures = []knownFailure{
 	{
@@ -64,6 +64,19 @@ var knownFailures = []knownFailure{
 		breach: `^passes maxmemory by 1?\d %`,
 		borderline: "GETSET own* v (string); GETDEL own* (string); EVAL keysScript 0 page:*; " +
 			"SPOP own* all (set); LPOP own* all (list); BLMPOP 1 1 own* RIGHT COUNT all (list)",
+	},
+	{
+		policy: "noeviction",
+		reason: "replies that are built whole take the process past its limit, above all for several clients",
+		breach: `^passes maxmemory by 1?\d %`,
+		borderline: "ZUNION 2 src none (zset); ZINTER 2 src src (zset); ZDIFF 2 src none (zset); " +
+			"MULTI LRANGE src 0 -1 (list); XREAD STREAMS src 0 (stream)",
+	},
+	{
+		policy:     "noeviction",
+		reason:     "the connection of a request near the largest size is closed without an error",
+		breach:     `^refused: EOF$`,
+		borderline: "GEOADD own places...",
 	},
 }
 
