@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build ci && (linux && (amd64 || arm64))
+//go:build ci && linux && (amd64 || arm64)
 
 package preflight
 
