@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -41,15 +42,15 @@ func (s *site) suite(module, add string) (bin, dir string) {
 // one of these.
 var intended = []struct{ spec, why string }{
 	{"should Wait$", "expects that there are no replicas; peers are some"},
-	{"should HScan", "HSCAN answers with all at once"},
-	{"ConfigSet|ConfigRewrite|MinIdleConns", "CONFIG SET changes three keys"},
-	{"should Object$", "expects OBJECT FREQ to follow maxmemory-policy, which CONFIG SET does not change"},
+	{"ConfigRewrite", "expects CONFIG REWRITE to succeed"},
 	{"Conn TxPipeline", "uses SWAPDB"},
-	{"CommandGetKeys$|Command Tips|filter commands by", "COMMAND tells less"},
-	{"big message payload", "publishes before its subscription is confirmed: a server with one thread forgives it"},
-	{"DebugObject|module loadex|returns latencies|reset all latencies|reset latencies", "fails on redis-server 7.0 too: DEBUG and MODULE are off"},
-	{"ClientSetName on PubSub", "expects the old name in the list"},
+	{"Command Tips", "COMMAND tells less"},
+	{"big message payload", racySpec},
+	{"should fail module loadex", "expects the error of a server that has modules"},
 }
+
+// racySpec is the only reason with which a listed spec may also pass.
+const racySpec = "publishes before its subscription is confirmed: a server with one thread forgives it"
 
 var notThere = regexp.MustCompile(`unknown (sub)?command`)
 
@@ -94,13 +95,21 @@ func TestSuiteGoRedis(t *testing.T) {
 				t.Errorf("%s: %s: %.500s", name, r.State, r.Failure.Message)
 			}
 		}
+		if r.State == "passed" && !slices.Contains([]string{"", racySpec}, reason(name, "")) {
+			t.Errorf("%s passes, but is listed as failing (%s)", name, reason(name, ""))
+		}
 		counts[why]++
 	}
 	for why, n := range counts {
 		t.Logf("%4d %s", n, why)
 	}
-	if counts["passed"] < 435 {
-		t.Errorf("%d specs passed; there were 435", counts["passed"])
+	for _, d := range intended {
+		if counts[d.why] == 0 && d.why != racySpec {
+			t.Errorf("no spec that matches %q fails, but it is listed as one that does (%s)", d.spec, d.why)
+		}
+	}
+	if counts["passed"] < 439 {
+		t.Errorf("%d specs passed; want 439, and the racy one may add to them", counts["passed"])
 	}
 }
 
