@@ -23,6 +23,9 @@ type knownFailure struct {
 	always, borderline string
 }
 
+// knownFailuresMiB is the maxmemory for which the failures under noeviction are listed. Another size refuses other cases.
+const knownFailuresMiB = 128
+
 // noRoom matches the refusals for lack of working memory. The room at the moment decides which one comes first.
 const noRoom = `^refused: (ERR|EXECABORT .*:) (the answer would have|its answers would have|the command needs|maxmemory leaves no room)`
 

@@ -24,11 +24,13 @@ type largeRun struct {
 
 var largeRuns = []largeRun{
 	{"noeviction", 128, 1, `^[^*]*$|[: ]\*|^(GETDEL|SREM|LTRIM)`}, // all but most with own*, each of which refills the hosts
-	{"noeviction", 128, 8, `^(KEYS|DEL|GET )`},
-	{"volatile-lru", 128, 1, `^(GEOADD|KEYS|DEL|MULTI DEL|GET |GETDEL|SUNIONSTORE|ZREM )`},
-	{"volatile-lru", 128, 8, `^(SET own long$|MGET src)`},
-	{"volatile-lru", 288, 1, `^(SET own long$|GET )`}, // large enough for maxmemory to be a strict bound
+	{"noeviction", 128, 8, `^DEL`},
+	{"noeviction", 256, 8, `^(KEYS|GET src|HGETALL|LTRIM)`},
+	{"volatile-lru", 256, 1, oneOfEachKind},
+	{"volatile-lru", 256, 8, oneOfEachKind},
 }
+
+const oneOfEachKind = `^(SET own long$|GET |MGET src|SADD|GEOADD|ZREM |SUNIONSTORE|KEYS|DEL|MULTI DEL|EVAL scan)`
 
 func (r largeRun) String() string {
 	return fmt.Sprintf("%s,%dMiB,clients=%d", r.policy, r.mib, r.clients)
@@ -67,7 +69,7 @@ func (r largeRun) start(t *testing.T, b *bench) *fullCache {
 		t.Fatal(err)
 	}
 	t.Cleanup(f.close)
-	if !r.evicts() {
+	if !r.evicts() && r.mib == knownFailuresMiB {
 		// Twice a twentieth is just the room that such a host has to work in, so chance would decide many cases.
 		f.size = r.mib << 20 / 16
 	}
@@ -80,6 +82,9 @@ func (r largeRun) checkAll(t *testing.T, b *bench) {
 	for _, c := range largeCases() {
 		t.Run(c.String(), func(t *testing.T) {
 			if !usual.MatchString(c.request) {
+				if !r.evicts() && r.mib != knownFailuresMiB {
+					t.Skipf("is judged at %d MiB", knownFailuresMiB)
+				}
 				lab.OnlyExhaustive(t, "takes seconds of CPU")
 			}
 			r.check(t, b, f, c)
@@ -173,7 +178,7 @@ func (r largeRun) mostEvicted(c largeCase) float64 {
 
 // mostExcess is the percent by which a process may pass maxmemory: the manual's "few percent" for small limits.
 func (r largeRun) mostExcess() float64 {
-	if r.mib <= 256 {
+	if r.mib < 256 {
 		return 5
 	}
 	return 0
