@@ -7,10 +7,13 @@ package acceptance
 import (
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"lateral/internal/testutil/cluster/process"
 	"lateral/internal/testutil/lab"
@@ -36,6 +39,9 @@ func (q jobQueue) testUpgrade(t *testing.T, old string, count, afterPrimary int)
 	for i := range count {
 		h := &queueHost{Host: c.Hosts[(first+i)%count], cluster: c}
 		h.producer, h.input = h.startRole(q, "produce")
+		// A pipe of the usual size holds thousands of jobs, all of which would have to run after each restart.
+		_, err := unix.FcntlInt(h.input.(*os.File).Fd(), unix.F_SETPIPE_SZ, os.Getpagesize())
+		must(t, err)
 		h.worker, _ = h.startRole(q, "work")
 		hosts = append(hosts, h)
 	}
