@@ -1,34 +1,32 @@
 # Part of .ci/run: the steps that a release must pass beyond the gate. They start real processes, and so take long and
 # run in real time. Their seeds are fixed: new ones belong in the search.
 
-# These two lanes run side by side, because their processes spend much of the time waiting.
+# These three lanes run side by side, because their processes spend much of the time waiting.
 full_first=(processes upgrades)
-full_second=(browser jcs clients drivers transfer packages chart systemd modules workflow gosec advisories)
+full_second=(browser jcs clients drivers transfer bytes workflow advisories)
+full_third=(packages chart systemd queues modules gosec)
 # These follow one at a time, because they measure memory or rely on timing.
-full_foreground=(faults failover queues restarts soak large bytes capacity valkey tier)
+full_foreground=(faults failover restarts soak large capacity valkey tier)
 # These get only idle time, so they must download nothing: under load a connection would time out.
 full_background=(heavy cross)
 
-# All tests that no other step has: a new package needs no entry here.
+# The packages and tests that have steps of their own, here or in the search.
+own_packages='^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$'
+own_tests='^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$'
+
+# All other tests that the gate has skipped, in whole or in part: a new test needs no entry here.
 step_processes() {
-  local packages
+  local skipped
   real_processes
   seeded
-  mapfile -t packages < <(go list -tags ci ./... | grep -vE '^lateral/(test/(dashboard|interop|clients|drivers|valkey|transfer|released)|benchmarks/.*|packaging)$')
-  # The longest packages come first, so that they do not run alone at the end.
-  gotest -p 3 -skip '^(TestMutants.*|TestSoak|TestOneOrder|TestQueues.*|TestJobQueues|TestMemoryOfAJoin|TestMemoryCap|TestBeyondMemory|TestValkeyCluster|TestLarge(BacklogOfSidekiq|ResultsOfBullMQ|String))$' \
-    lateral/test/acceptance lateral/test/exact lateral/internal/redis/resp "${packages[@]}"
+  skipped=$(results "${gate[@]}" | awk -v own="$own_packages" '$1 == "skip" && $2 !~ own { sub(/\/.*/, "", $3); print $2, $3 }')
+  listed "$skipped" -p 3 -skip "$own_tests" ./test/acceptance ./test/exact
 }
 
 # The unit tests that call lab.Heavy.
 step_heavy() {
-  local package tests status=0
   seeded
-  for package in $(git grep -l 'lab\.Heavy(' -- '*_test.go' ':!test' ':!benchmarks' | xargs -n1 dirname | sort -u); do
-    mapfile -t tests < <(git grep -hp 'lab\.Heavy(' -- ":(glob)$package/*_test.go" | sed -nE 's/^func (Test\w+).*/\1/p')
-    LATERAL_EXHAUSTIVE=1 named "$package" "${tests[@]}" || status=1
-  done
-  return $status
+  LATERAL_EXHAUSTIVE=1 listed "$(git grep --untracked -p 'lab\.Heavy(' -- '*_test.go' ':!test' ':!benchmarks' | as_tests)" -p 1
 }
 
 step_browser() { real_processes; gotest ./test/dashboard; }

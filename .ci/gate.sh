@@ -18,13 +18,13 @@ step_test() {
   tags='' gotest -exec 'env GOFLAGS=-toolexec=false' ./...
 }
 
-# The packages to which the build tag ci adds tests. Steps released and schedules have two more.
+# The tests that the build tag ci adds or extends. Steps released and schedules have two more packages of them.
 step_slow() {
-  local packages
+  local tagged tests paths=('*_test.go' ':!test/released' ':!internal/testutil/sim')
   seeded
-  mapfile -t packages < <(git grep --untracked -lE '^//go:build ci\b|\blab\.(Slow|CI)\(' -- '*_test.go' ':!test/released' ':!internal/testutil/sim' |
-    sed 's|^|./|; s|/[^/]*$||' | sort -u)
-  gotest ./internal/redis/resp "${packages[@]}" # the longest first, so that it does not run alone at the end
+  mapfile -t tagged < <(git grep --untracked -lE '^//go:build .*\bci\b' -- "${paths[@]}")
+  tests=$({ grep -H ^func "${tagged[@]}"; git grep --untracked -pE '\blab\.(Slow|CI)\(' -- "${paths[@]}"; } | as_tests)
+  listed "$tests" ./internal/redis/resp
 }
 
 step_demo() {

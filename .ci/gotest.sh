@@ -44,6 +44,13 @@ named() {
   done
 }
 
+# as_tests prints "./DIRECTORY TEST" for each declaration of a test among lines of grep, which begin with their files.
+as_tests() { sed -nE 's,^,./,; s,/[^/]*_test\.go[:=]func ((Test|Fuzz|Example)\w*)\(.*, \1,p'; }
+
+# listed LINES ARGUMENT... runs the tests of lines "PACKAGE TEST", and tests of the same names in the other listed packages.
+# Packages among the arguments begin first. Name the longest there, so that they do not run alone at the end.
+listed() { gotest -run "^($(cut -d' ' -f2 <<<"$1" | sort -u | paste -sd'|'))\$" "${@:2}" $(cut -d' ' -f1 <<<"$1" | sort -u); }
+
 # passed PACKAGE TEST fails unless the test has passed in the current step.
 passed() {
   grep -qxF "pass lateral/$1 $2" <<<"$(results "$step")" || { echo "$2 of $1 did not run"; return 1; }

@@ -82,8 +82,11 @@ step_mutants() {
 # The unit tests and the tests of real processes under the race detector.
 step_races() {
   level=full step_install
-  race=yes shuffled step_{processes,faults,browser,jcs,transfer}
+  real_processes
+  race=yes shuffled common_tests step_{faults,browser,jcs,transfer}
 }
+
+common_tests() { gotest -skip "$own_tests" $(go list -tags ci ./... | grep -vE "$own_packages" | shuf); }
 
 # The unit tests with all their seeds and sizes, and new inputs for property tests.
 step_exhaustive() { LATERAL_EXHAUSTIVE=1 gotest $(go list -tags ci ./... | shuf); }

@@ -1,4 +1,4 @@
-full_first=(long) full_second=() full_foreground=() full_background=()
+full_first=(long) full_second=() full_third=() full_foreground=() full_background=()
 
 # Git ignores the switches, so they change the step without changing the commit.
 step_long() {
