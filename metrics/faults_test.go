@@ -162,7 +162,7 @@ func (w *watch) judge(t *testing.T) {
 // TestAlarmsOnFaults scrapes real nodes while faults are injected, and checks in Prometheus
 // which alerts fire, and that they end.
 func TestAlarmsOnFaults(t *testing.T) {
-	lab.Heavy(t)
+	lab.Long(t)
 	for name, story := range map[string]struct {
 		clocks []time.Duration
 		tell   func(w *watch)

@@ -193,9 +193,8 @@ func BenchmarkOverhead(b *testing.B) {
 // An element of a replicated region costs at most 110 bytes beside its key and
 // value, as measured by what the heap grows by, size classes included.
 func TestOverhead(t *testing.T) {
-	if !lab.Exhaustive() || raceEnabled {
-		t.Skip("a million elements")
-	}
+	lab.Heavy(t)
+	lab.Sequential(t)
 	if got := overhead(t, 1_000_000, -1); got > 110 {
 		t.Errorf("%.1f bytes per element", got)
 	} else {
