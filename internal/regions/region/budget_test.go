@@ -141,20 +141,14 @@ func TestWeightFollowsHeap(t *testing.T) {
 		},
 	} {
 		g := bare(t, Local, Settings{MaxObjects: -1, Budget: store.NewBudget(nil)})
-		before := liveHeap()
+		defer runtime.KeepAlive(g) // if it were freed during a later case, the heap of that case would seem smaller
+		before := heap()
 		fill(g)
-		heap := liveHeap() - before
+		grown := heap() - before
 		g.mem.Budget().SetLimit(1 << 40) // which weighs what belongs to no entry
 		weight, _ := g.mem.Memory()
-		if ratio := float64(weight) / float64(heap); ratio < 0.9 || ratio > 1.25 {
-			t.Errorf("%s: the weight is %d, the heap %d", name, weight, heap)
+		if ratio := float64(weight) / float64(grown); ratio < 0.9 || ratio > 1.25 {
+			t.Errorf("%s: the weight is %d, the heap %d", name, weight, grown)
 		}
 	}
-}
-
-func liveHeap() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }
