@@ -36,7 +36,7 @@ step_jcs() { real_processes; gotest ./test/interop; }
 
 # These tests of benchmarks/redis judge the product. The others show that the benchmarks run, which is left to the search.
 bytes_tests='TestBytesOf.*'
-capacity_tests='TestCapacity|TestFullCache|TestPeaks|TestHitRates|TestLargeCommands'
+capacity_tests='TestCapacity|Test(Small)?FullCache|TestPeaks|TestHitRates|TestLargeCommands|TestUpgradeOfFullHosts'
 judging_benchmarks="$bytes_tests|$capacity_tests|TestFailover(OfSlowHosts|OfStarts)?"
 
 # No answered write is lost when a host dies, is slow or restarts.
@@ -55,7 +55,7 @@ step_queues() {
   local status=0
   real_processes
   named test/exact TestQueues TestMemoryOfAJoin || status=1
-  named test/acceptance TestJobQueues TestQueuesThroughUpgrade TestQueuesThroughBlips TestQueuesReturnLargeResults || status=1
+  named test/acceptance TestJobQueues TestQueuesThroughUpgrade TestQueuesThroughBlips TestQueuesReturnLargeResults TestQueuesAreClearedOnFullHosts || status=1
   return $status
 }
 

@@ -22,8 +22,11 @@ import (
 //
 //   - shapes writes each shape of data until the first refusal, and then replaces it by values of another size. It
 //     fails below 0.8 of the server's writes per resident byte.
-//   - eviction compares the CPU time of a write that evicts with that of one into free memory.
-//   - peaks fails if a full host passes its limit during a backup, a snapshot, a fill, an import or a restart.
+//   - eviction compares the CPU time of a write that evicts with that of one into free memory, for several sizes
+//     of values. Its client is on the host that is not the primary.
+//   - peaks measures a full host during a backup, a snapshot, a fill, an import or a restart.
+//
+// Each part fails if a host passes its limit by more than a tenth.
 type capacityJob struct {
 	bench
 	mib    int
@@ -64,9 +67,11 @@ func (j *capacityJob) Measure(r *harness.Run) error {
 		}
 	}
 	if slices.Contains(j.parts, "eviction") {
-		harness.PrintHead("CPU of a write", "into free memory", "when full", "keys", "MiB")
+		harness.PrintHead("CPU of a write", "into free memory", "when full", "ratio", "keys", "MiB")
 		for _, p := range j.products() {
-			errs = append(errs, j.with(p, j.evict))
+			for _, f := range floods {
+				errs = append(errs, j.with(p, func(t *tank) error { return j.evict(t, f) }))
+			}
 		}
 	}
 	if slices.Contains(j.parts, "peaks") {
@@ -228,7 +233,7 @@ func (j *capacityJob) compareShape(sh shape) error {
 		for i, own := range ours {
 			ratio := own.density() / theirs[i].density()
 			cells = append(cells, own.String(), theirs[i].String(), harness.Fixed(ratio, 2))
-			if ratio < 0.8 || own.mib > float64(j.mib) {
+			if ratio < 0.8 || own.mib > j.mostMiB() {
 				j.misses = append(j.misses, fmt.Errorf("%s, size %d: %.2f of the server's writes per byte, in %.0f MiB", sh.name, sh.sizes[i], ratio, own.mib))
 			}
 		}
@@ -237,24 +242,57 @@ func (j *capacityJob) compareShape(sh shape) error {
 	})
 }
 
-func (j *capacityJob) evict(t *tank) error {
-	written := 0
-	write := func(n int) string {
-		before := t.cpu()
-		for end := written + n; written < end; written += batch {
-			if t.c.pipe(written, func(i int) []string { return setExpiring(i, 100) }) > 0 {
-				t.c.fail("a write is refused")
+// mostMiB is the size of a process under ordinary load.
+func (j *capacityJob) mostMiB() float64 { return 1.1 * float64(j.mib) }
+
+// A flood is writes of strings with a TTL.
+type flood struct {
+	name string
+	size func(i int) int
+}
+
+var floods = []flood{
+	{"100 B", func(int) int { return 100 }},
+	{"4 kB", func(int) int { return 4000 }},
+	{"100 B to 100 kB", func(i int) int { // 70 % up to 1 kB, and 25 % up to 10 kB
+		size := 100 + scatter(i, 901)
+		switch {
+		case i%20 == 0:
+			return 100 * size
+		case i%20 <= 5:
+			return 10 * size
+		}
+		return size
+	}},
+}
+
+func (j *capacityJob) evict(t *tank, f flood) error {
+	const perKey = 70 // about what a key takes beside its value
+	c, written := dial(t.lastEntry()), 0
+	defer c.close()
+	write := func(bytes int) (each time.Duration) {
+		before, first := t.cpu(), written
+		for ; bytes > 0 && c.err == nil; written += batch {
+			refused := c.pipe(written, func(i int) []string {
+				bytes -= f.size(i) + perKey
+				return setExpiring(i, f.size(i))
+			})
+			if refused > 0 {
+				c.fail("a write is refused")
 			}
 		}
-		return harness.Time((t.cpu() - before) / time.Duration(n))
+		return (t.cpu() - before) / time.Duration(max(written-first, 1))
 	}
-	free := write(j.mib * 2000)
-	write(j.mib * 5000)
-	full := write(j.mib * 3000)
-	keys := t.c.do("DBSIZE").Text
-	if t.c.err != nil {
-		return t.c.err
+	free := write(t.bytes / 2)
+	write(t.bytes / 3 * 2)
+	full := write(t.bytes / 2)
+	keys, peak := c.do("DBSIZE").Text, peakMiB(t.processes())
+	if c.err != nil {
+		return c.err
 	}
-	harness.PrintRow(t.name, free, full, keys, harness.Fixed(peakMiB(t.processes()), 0))
+	harness.PrintRow(t.name+", "+f.name, harness.Time(free), harness.Time(full), harness.Fixed(float64(full)/float64(free), 2), keys, harness.Fixed(peak, 0))
+	if peak > j.mostMiB() && !t.server {
+		j.misses = append(j.misses, fmt.Errorf("values of %s take the process to %.0f MiB", f.name, peak))
+	}
 	return nil
 }

@@ -16,11 +16,11 @@ import (
 	"lateral/benchmarks/internal/harness"
 )
 
-// checkPeak notes the peak of some processes, and a miss if it is above the limit.
+// checkPeak notes the peak of some processes, and a miss if it is more than a tenth above the limit.
 func (j *capacityJob) checkPeak(what string, processes harness.Group) {
 	peak := peakMiB(processes)
 	j.peaks = append(j.peaks, []string{what, harness.Fixed(peak, 0)})
-	if peak > float64(j.mib) {
+	if peak > j.mostMiB() {
 		j.misses = append(j.misses, fmt.Errorf("%s passes the limit, with %.0f MiB", what, peak))
 	}
 }

@@ -21,16 +21,23 @@ import (
 )
 
 // A largeJob runs each command that can take or return much in a full cache, from the host that is not the primary,
-// alone and from several clients at once. It fails if Lateral passes its limit, or refuses one that all servers carry out.
+// alone and from several clients at once. It fails if Lateral breaks a promise of the manual.
 type largeJob struct {
 	bench
-	mib, clients int
-	rows, policy string
+	largeRun
+	rows string
 }
 
 func (j *largeJob) Flags(flags *flag.FlagSet) {
 	j.productFlags(flags, "valkey9")
-	harness.Count(flags, &j.mib, "maxmemory", 460, "in MiB; the default is what a container of 512 MiB plans with")
+	harness.Count(flags, &j.mib, "maxmemory", 512, "in MiB")
+	flags.Func("bound", "cgroup or ulimit: the system limits Lateral to maxmemory too", func(kind string) error {
+		if kind != "cgroup" && kind != "ulimit" {
+			return errors.New("write cgroup or ulimit")
+		}
+		j.bound = kind
+		return nil
+	})
 	harness.Count(flags, &j.clients, "clients", 8, "that send each command at once, after one has sent it alone")
 	flags.StringVar(&j.policy, "policy", "volatile-lru", "the maxmemory-policy")
 	flags.StringVar(&j.rows, "rows", "", "a regular expression for the requests")
@@ -50,12 +57,17 @@ type fullCache struct {
 }
 
 // startCache returns two empty hosts, which each measurement fills.
-func (b *bench) startCache(p product, mib int, policy string) (*fullCache, error) {
-	s, err := b.start(p, layout{hosts: 2, settings: []string{"--maxmemory", fmt.Sprint(mib, "mb"), "--maxmemory-policy", policy}})
+func (b *bench) startCache(p product, r largeRun) (*fullCache, error) {
+	settings := []string{"--maxmemory", fmt.Sprint(r.mib, "mb"), "--maxmemory-policy", r.policy}
+	s, err := b.start(p, layout{hosts: 2, settings: settings, bound: bound{r.bound, r.mib}})
 	if err != nil {
 		return nil, err
 	}
-	return &fullCache{system: s, c: dial(s.hosts[0].addr), size: mib << 20 / 20, evicts: policy != "noeviction"}, nil
+	size := r.mib << 20 / 20
+	if r.bound == "ulimit" { // a request of a twentieth would be refused unread
+		size = r.mib << 20 / 25
+	}
+	return &fullCache{system: s, c: dial(s.hosts[0].addr), size: size, evicts: r.evicts()}, nil
 }
 
 func (f *fullCache) close() {
@@ -65,15 +77,16 @@ func (f *fullCache) close() {
 
 // A largeOutcome is that of a large request.
 type largeOutcome struct {
-	refusal       error
-	otherRefusal  error         // the first that another client has got meanwhile
-	took, wait    time.Duration // wait is the longest of another client
-	evicted, peak float64       // percent of the keys; MiB
+	refusal         error
+	otherRefusal    error         // the first that another client has got meanwhile
+	took, wait      time.Duration // wait is the longest of another client
+	evicted, stored float64       // percent of the keys; stored counts as many of them as have its size
+	peak            float64       // MiB
 }
 
 func (o largeOutcome) String() string {
 	if o.refusal != nil {
-		return fmt.Sprintf("%.90v", o.refusal)
+		return fmt.Sprintf("%d, %.0f %%, %.0f: %.50v", o.took.Milliseconds(), o.evicted, o.peak, o.refusal)
 	}
 	return fmt.Sprintf("%d, %d, %.0f %%, %.0f", o.took.Milliseconds(), o.wait.Milliseconds(), o.evicted, o.peak)
 }
@@ -89,7 +102,7 @@ func (j *largeJob) Measure(r *harness.Run) error {
 	head := []string{"request"}
 	var caches []*fullCache
 	for _, p := range j.products() {
-		f, err := j.startCache(p, j.mib, j.policy)
+		f, err := j.startCache(p, j.largeRun)
 		if err != nil {
 			return err
 		}
@@ -120,22 +133,17 @@ func (j *largeJob) Measure(r *harness.Run) error {
 func (j *largeJob) compare(caches []*fullCache, c largeCase) (misses []error, err error) {
 	cells := []string{c.String()}
 	for _, clients := range j.clientCounts() {
-		var own largeOutcome
-		excused := false
 		for _, f := range caches {
 			o, err := f.measure(c, clients)
 			if err != nil {
 				return nil, f.explain(fmt.Errorf("%s: %w", c.request, err))
 			}
 			cells = append(cells, o.String())
-			if f.server {
-				excused = excused || o.refusal != nil
-			} else {
-				own = o
+			run := j.largeRun
+			run.clients = clients
+			if breaches := run.breaches(c, o); len(breaches) > 0 && !f.server {
+				misses = append(misses, fmt.Errorf("%v from %d clients: %s", c, clients, strings.Join(breaches, "; ")))
 			}
-		}
-		if (own.refusal != nil && !excused) || own.peak > float64(j.mib) {
-			misses = append(misses, fmt.Errorf("%s from %d clients: %v", cells[0], clients, own))
 		}
 	}
 	harness.PrintRow(cells...)
@@ -156,19 +164,6 @@ func (f *fullCache) fill() {
 				return
 			}
 		}
-	}
-}
-
-// topUp fills the room that a cache without evictions has won back since its first refusal. A command may work in that
-// room, so its success would else depend on when the collector has run.
-func (f *fullCache) topUp() {
-	if f.evicts {
-		return
-	}
-	for before := -batch; f.written >= before+batch; {
-		before = f.written
-		f.fill()
-		f.settle() // an error stays in the client
 	}
 }
 
@@ -226,6 +221,16 @@ func (f *fullCache) seed(group string) {
 	f.dump = f.c.do("DUMP src").Text
 }
 
+// renew restarts the hosts without keys.
+func (f *fullCache) renew() error {
+	f.close()
+	s, err := (&bench{run: f.run}).start(f.product, f.layout)
+	if err == nil {
+		f.system, f.c, f.written = s, dial(s.hosts[0].addr), 0
+	}
+	return err
+}
+
 func longValue(size int) string { return strings.Repeat(noise, size/len(noise)+1)[:size] }
 
 // requests returns those of a case for a client.
@@ -279,6 +284,14 @@ func (f *fullCache) items(item string, inTransaction bool) (all [][]string) {
 }
 
 func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error) {
+	if strings.Contains(c.request, "own*") {
+		clients = min(clients, 3) // each has a copy of src, and those have to fit
+	}
+	if c.group != f.group && f.layout.bound.kind == "ulimit" { // a heap with holes may have no room for src
+		if err := f.renew(); err != nil {
+			return o, err
+		}
+	}
 	f.makeRoom(c, clients)
 	f.seed(c.group)
 	senders := dialMany(f.lastEntry(), clients)
@@ -305,7 +318,6 @@ func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error
 	if err := errors.Join(f.c.err, f.settle()); err != nil {
 		return o, err
 	}
-	f.topUp()
 	o, err = f.observe(senders, replies)
 	f.removeOwn(senders, c)
 	return o, cmp.Or(err, f.c.err)
@@ -314,6 +326,7 @@ func (f *fullCache) measure(c largeCase, clients int) (o largeOutcome, err error
 // observe has clients send what they have queued, while another writes and reads a small key.
 func (f *fullCache) observe(senders []*client, replies int) (o largeOutcome, err error) {
 	keys, evicted := f.c.do("DBSIZE").Int(), f.evictions()
+	owned := f.owned(senders)
 	f.processes().ResetPeaks()
 	other := dial(f.lastEntry())
 	defer other.close()
@@ -336,7 +349,23 @@ func (f *fullCache) observe(senders []*client, replies int) (o largeOutcome, err
 	err = errors.Join(other.err, f.settle())
 	o.took, o.refusal = took, cmp.Or(refusals...)
 	o.evicted, o.peak = 100*float64(f.evictions()-evicted)/float64(keys), peakMiB(f.processes())
+	o.stored = 100 * max(f.owned(senders)-owned, 0) / float64(keys)
 	return o, err
+}
+
+// owned returns for how many pages the keys of some clients take room.
+func (f *fullCache) owned(senders []*client) (pages float64) {
+	const perKey = 64 // about what a page takes beside its name and value
+	for _, s := range senders {
+		for _, suffix := range []string{"", ":2"} {
+			bytes := f.c.do(fmt.Sprint("MEMORY USAGE own", s.id, suffix)).Int()
+			pages += float64(bytes) / float64(len(pageKey(0))+len(pageValue(0))+perKey)
+		}
+	}
+	if f.c.do("EXISTS "+largeItems["strings"](0)[0]).Int() == 1 {
+		pages += float64(itemsFor("strings", f.size, 0))
+	}
+	return pages
 }
 
 // awaitReplies sends what is queued while it reads, and returns the first error.

@@ -30,6 +30,11 @@ func TestFullCache(t *testing.T) {
 	execute(t, new(capacityJob), "-servers", redistest.Valkey9.Program(t), "-parts", "eviction")
 }
 
+func TestSmallFullCache(t *testing.T) {
+	lab.Long(t)
+	execute(t, new(capacityJob), "-servers", "", "-mib", "64", "-parts", "eviction")
+}
+
 func TestPeaks(t *testing.T) {
 	lab.Long(t)
 	execute(t, new(capacityJob), "-parts", "peaks")

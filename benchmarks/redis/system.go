@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"lateral/internal/testutil/memlimit"
+
 	"lateral/benchmarks/internal/harness"
 	"lateral/internal/transfer/respclient"
 )
@@ -33,6 +35,13 @@ type layout struct {
 	network  *network // between hosts, and between a server and its clients; nil is loopback
 	socket   bool     // clients connect to a Unix socket
 	settings []string // flags of each process, such as --maxmemory
+	bound    bound
+}
+
+// A bound is a memory limit of the system for each process of Lateral. The zero bound is none.
+type bound struct {
+	kind string // "cgroup" or "ulimit"
+	mib  int
 }
 
 // A system is a running cluster, or a server with its replica.
@@ -53,6 +62,7 @@ type host struct {
 	entry     string // where an application connects; "" for a replica
 	args      []string
 	process   *harness.Process
+	group     *memlimit.Group // nil without a bound of that kind
 }
 
 func (h *host) dataDir() string { return filepath.Join(h.dir, "data") }
@@ -179,11 +189,33 @@ func (s *system) launch(h *host) error {
 	if err := errors.Join(os.MkdirAll(h.dataDir(), 0o700), os.RemoveAll(logFile)); err != nil {
 		return err
 	}
-	p, err := s.run.Launch(h.name, logFile, s.command(h, h.args))
+	cmd, err := s.bounded(h, s.command(h, h.args))
+	if err != nil {
+		return err
+	}
+	p, err := s.run.Launch(h.name, logFile, cmd)
 	if err == nil {
 		h.process = p
 	}
 	return err
+}
+
+// bounded puts a command under the bound of the layout. A server gets none, since it would not keep to it.
+func (s *system) bounded(h *host, cmd *exec.Cmd) (_ *exec.Cmd, err error) {
+	b := s.layout.bound
+	if b.kind == "" || s.server {
+		return cmd, nil
+	}
+	if b.kind == "cgroup" && h.group == nil {
+		h.group, err = memlimit.New(int64(b.mib) << 20)
+	}
+	prefix := []string{"prlimit", fmt.Sprint("--data=", b.mib<<20)}
+	if h.group != nil {
+		prefix = h.group.Prefix()
+	}
+	within := exec.Command(prefix[0], slices.Concat(prefix[1:], cmd.Args)...)
+	within.Env = cmd.Env
+	return within, err
 }
 
 func (s *system) processes() (g harness.Group) {
@@ -197,6 +229,9 @@ func (s *system) stop() {
 	s.processes().Kill()
 	for _, h := range s.hosts {
 		os.RemoveAll(h.dataDir()) // the systems of one run would together fill the disk
+		if h.group != nil {
+			h.group.Remove()
+		}
 	}
 }
 

@@ -49,6 +49,9 @@ func (w *Write) apply(c *cache.Command) (rep cache.Reply) {
 	}
 	switch c.Op {
 	case cache.Remove:
+		if w.removesNothing() {
+			return rep
+		}
 		return cache.Reply{Found: rep.Found, Stamp: w.remove()}
 	case cache.Expire:
 		return w.setLifetime(c)

@@ -37,6 +37,8 @@ type Log interface {
 	Note(key, note string)
 	// Refills reports whether another copy is being refilled from this one.
 	Refills() bool
+	// CopiesAreEqual reports whether every host holds only what the log has given it.
+	CopiesAreEqual() bool
 }
 
 // Files is a persist.Journal.

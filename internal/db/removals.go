@@ -16,9 +16,14 @@ const longTx = 64
 
 // A removal is the first write of its key in a transaction.
 type removal struct {
-	key    string
 	before store.Entry // zero if the key was absent
 	time   uint64      // of its stamp
+}
+
+// removals are consecutive ones. An entry has its key, so only the names of absent keys are kept.
+type removals struct {
+	all    list[removal]
+	absent list[string]
 }
 
 const removalBytes = int(unsafe.Sizeof(removal{}))
@@ -46,35 +51,28 @@ func (tx *Tx) prepareRemoval(w *Write) saving {
 }
 
 func (tx *Tx) addToRemovals(w *Write) {
-	r := removal{before: w.removing.before, time: w.change.Element.Stamp.Time}
+	r, to := removal{before: w.removing.before, time: w.change.Element.Stamp.Time}, tx.removalsFor(w)
 	w.removing = removing{}
+	to.all.add(r)
+	// Another host holds one record of each removal until it has them all. Here the records take the place of the
+	// entry at the commit, if there is one.
+	bytes := max(removalBytes, recordFraming+len(w.key))
 	if r.wasAbsent() {
-		r.key = tx.keep(w.key)
+		to.absent.add(tx.keep(w.key))
+		bytes += publishedBytes(w.key, "")
 	} else {
-		r.key = r.before.Key()
+		tx.freeing += bytes
 	}
-	tx.removalsFor(w).add(r)
-	tx.bytes += r.bytes()
-}
-
-// bytes estimates what a removal takes beside the entry that it keeps. At the commit its two records take the place of
-// that entry. Another host holds one record of each removal until it has them all.
-func (r *removal) bytes() int {
-	records := publishedBytes(r.key, "")
-	beyondEntry := records
-	if !r.wasAbsent() {
-		beyondEntry = max(records-int(r.before.Size()), 0)
-	}
-	return max(removalBytes+beyondEntry, records/2)
+	tx.bytes += bytes
 }
 
 // removalsFor returns the list of the last change if a removal may join that, and else begins a change.
-func (tx *Tx) removalsFor(w *Write) *list[removal] {
+func (tx *Tx) removalsFor(w *Write) *removals {
 	c, last := &w.change, tx.changes.at(tx.changes.len-1)
 	if last.removals != nil && last.db == w.db && last.caller == c.caller && last.note == c.note {
 		return last.removals
 	}
-	held := heldChange{change: *c, db: w.db, removals: new(list[removal])}
+	held := heldChange{change: *c, db: w.db, removals: new(removals)}
 	held.Element.Key, held.note = "", tx.keep(c.note)
 	tx.changes.add(held)
 	tx.undos.add(undo{db: w.db, removals: held.removals})
@@ -86,10 +84,16 @@ func (r *removal) wasAbsent() bool { return r.before == store.Entry{} }
 
 // publishRemovals drops each value once it is published, so that the collector can make room for the records.
 func (c *heldChange) publishRemovals() {
-	for i := range c.removals.len {
-		r := c.removals.at(i)
-		c.Element.Key, c.Element.Stamp.Time = r.key, r.time
-		c.found = !r.wasAbsent() && r.before.HasValue()
+	absent := 0
+	for i := range c.removals.all.len {
+		r := c.removals.all.at(i)
+		if r.wasAbsent() {
+			c.Element.Key, c.found = *c.removals.absent.at(absent), false
+			absent++
+		} else {
+			c.Element.Key, c.found = r.before.Key(), r.before.HasValue()
+		}
+		c.Element.Stamp.Time = r.time
 		c.db.publish(&c.change)
 		*r = removal{}
 		c.db.table.Budget().Pace()
@@ -98,12 +102,11 @@ func (c *heldChange) publishRemovals() {
 
 // restoreRemovals drops each value once the table has a copy of it.
 func (u *undo) restoreRemovals(now int64) {
-	for i := u.removals.len - 1; i >= 0; i-- {
-		r, before := u.removals.at(i), &absent
+	for i := u.removals.all.len - 1; i >= 0; i-- {
+		r := u.removals.all.at(i)
 		if !r.wasAbsent() {
-			before = new(r.before.Record())
+			u.db.putBack(r.before.Key(), new(r.before.Record()), now)
 		}
-		u.db.putBack(r.key, before, now)
 		*r = removal{}
 		u.db.table.Budget().Pace()
 	}

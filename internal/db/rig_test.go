@@ -530,3 +530,5 @@ func text(s string) cache.Value { return cache.Value{Bytes: s} }
 func lasting(d time.Duration) *cache.Attributes {
 	return &cache.Attributes{Lateral: true, Spool: true, MaxLife: d, MaxIdle: -1}
 }
+
+func (logOf) CopiesAreEqual() bool { return true }

@@ -31,6 +31,7 @@ type Tx struct {
 	sealed  int    // the changes before this one take no further write
 	texts   []byte // has the short strings of the fields above
 	bytes   int
+	freeing int // the part of bytes that belongs to listed removals of values
 }
 
 // A heldChange may stand for several writes of its key.
@@ -42,7 +43,7 @@ type heldChange struct {
 	keys   int    // that a removal of everything has found
 	bytes  int64
 
-	removals *list[removal] // if it is not nil, the change stands for these
+	removals *removals // if it is not nil, the change stands for these
 }
 
 // What the parts of a Tx take of the heap, beside keys and values.
@@ -62,18 +63,6 @@ func publishedBytes(key, value string) int {
 		return len(value)
 	}
 	return publishedCopies*len(value) + 2*(recordFraming+len(key))
-}
-
-// TxBytes estimates Tx.Bytes for a command that writes so many keys, and has arguments of a size. Unless it stores
-// anything, it counts as a removal in a long transaction.
-func TxBytes(keys, size int, stores bool) int {
-	switch {
-	case !stores:
-		return keys*(removalBytes+2*recordFraming) + 2*size
-	case size/keys > changelog.PartSize:
-		return 2 * size
-	}
-	return keys*(keyBytes+undoBytes+replacedBytes+changeBytes+2*recordFraming) + 4*size
 }
 
 // Mark precedes a read that does not hold the gate. The Tx may be nil.
@@ -140,6 +129,15 @@ func (tx *Tx) Bytes() int {
 		return 0
 	}
 	return tx.bytes
+}
+
+// RecordBytes estimates the part of Bytes that only the commit allocates. The records of removals do not count, since
+// they take the place of the values that the commit frees.
+func (tx *Tx) RecordBytes() int {
+	if tx == nil {
+		return 0
+	}
+	return (tx.bytes - tx.freeing) / 2
 }
 
 // add holds the change of a write back. Where it can it joins that to the last change of the key, so a series of
@@ -262,7 +260,20 @@ func (tx *Tx) Rollback(now int64) {
 		}
 		*u = undo{} // the table has a copy of its value
 	}
+	if tx.keys.all.len >= longTx {
+		tx.shrinkTables()
+	}
 	tx.end()
+}
+
+func (tx *Tx) shrinkTables() {
+	written := map[*DB]int{}
+	for i := range tx.keys.all.len {
+		written[tx.keys.all.at(i).db]++
+	}
+	for d, keys := range written {
+		d.table.Shrink(keys)
+	}
 }
 
 // end keeps the memory of a small transaction.
@@ -277,5 +288,5 @@ func (tx *Tx) end() {
 	tx.changes.reset(small)
 	borrow.Release(tx.texts)
 	tx.texts = tx.texts[:0]
-	tx.sealed, tx.bytes = 0, 0
+	tx.sealed, tx.bytes, tx.freeing = 0, 0, 0
 }

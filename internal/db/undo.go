@@ -21,7 +21,7 @@ type undo struct {
 
 	whole    *store.Record // without a key if that was absent
 	dropped  iter.Seq[store.Record]
-	removals *list[removal]
+	removals *removals
 
 	form    cache.Form
 	inverse string

@@ -23,6 +23,8 @@ type Writer struct {
 	Named  bool   // each write needs an event of its own
 	More   bool   // see cache.Command.More
 	InTx   bool   // the writes are a part of Config.Tx
+	// SkipsAbsent says that the removal of an absent key needs neither a stamp nor an event, as in Redis.
+	SkipsAbsent bool
 }
 
 // A Write changes one key, and holds the lock of its shard until End. It belongs to the shard, so it must not be used
@@ -246,8 +248,15 @@ func (w *Write) wrote(how cache.Value) {
 	w.done(cache.Written)
 }
 
-// remove is the removal of the key by this host. It is logged even if the key is absent, since another host may have
-// a value of its own.
+// removesNothing reports whether the removal of the key can be left out, because no host has it. Job queues name
+// several absent keys for each one that they delete. A tier, a load that is under way, or a value that one host keeps
+// for itself would each need the removal.
+func (w *Write) removesNothing() bool {
+	log := w.db.config.Log
+	return w.by.SkipsAbsent && w.at.Absent() && !w.read && w.db.Complete() && log != nil && log.CopiesAreEqual()
+}
+
+// remove is the removal of the key by this host.
 func (w *Write) remove() (stamp cache.Stamp) {
 	undo := saveWhole
 	if w.by.InTx {

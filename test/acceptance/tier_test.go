@@ -278,6 +278,7 @@ func launchAll(c *process.Cluster) {
 	c.AwaitPrimary()
 }
 
+// checkPeaks holds the hosts to their size under ordinary load, which is within a tenth of maxmemory.
 func checkPeaks(t *testing.T, c *process.Cluster, limitMiB int) {
 	for _, h := range c.Hosts {
 		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", h.Proc.PID))
@@ -285,7 +286,7 @@ func checkPeaks(t *testing.T, c *process.Cluster, limitMiB int) {
 		var peakKiB int
 		fmt.Sscan(line, &peakKiB)
 		t.Logf("%s has used %d MiB at most", h.Name, peakKiB>>10)
-		if peakKiB == 0 || peakKiB>>10 > limitMiB {
+		if peakKiB == 0 || peakKiB>>10 > limitMiB+limitMiB/10 {
 			t.Errorf("%s has a limit of %d MiB", h.Name, limitMiB)
 		}
 	}

@@ -119,6 +119,9 @@ func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, err
 	if m.isForDatabase(c) {
 		return m.db.Apply(&db.Writer{Now: now, Began: c.Now, Caller: c.Caller, More: c.More}, c)
 	}
+	if m.order != nil && writes(c.Op) {
+		m.order.NoteOwnValue()
+	}
 	rep, err := m.Region.ApplyOwned(now, c)
 	return rep, m.explainLimit(c, err)
 }

@@ -78,7 +78,7 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 	l.budget.Review()
 	report := bulk.Report{Name: n.host + "/" + n.service, Regions: map[string]bulk.Usage{}}
 	if limit := l.limit.Load(); limit > 0 {
-		report.Limit = max(l.heap.DataPart(limit)-l.overhead.Load(), 1)
+		report.Limit = max(n.dataLimit(limit)-l.overhead.Load(), 1)
 	}
 	imported := n.importedRegions(names, remote)
 	report.Overhead = l.overhead.Load()

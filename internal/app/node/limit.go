@@ -41,7 +41,7 @@ func ClientLimit(limit int64) int64 { return share(limit, clientShare) }
 // member. The regions evict by themselves (store.Budget); this adds what peers report.
 type limiter struct {
 	budget *store.Budget
-	heap   *Heap         // may be nil
+	heap   Heap          // may be nil
 	poke   chan struct{} // has room for one: a report has changed
 
 	limit     atomic.Int64                 // 0 is none
@@ -160,18 +160,14 @@ func (n *Node) SetMaxMemory(limit int64) {
 			e.orderLog.SetLimit(int(size))
 		}
 	}
-	n.setDataLimit(l.heap.DataPart(limit))
+	n.setDataLimit(n.dataLimit(limit))
 	l.wake()
 }
 
 // SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	l := &n.limiter
-	part := l.heap.DataPart(l.limit.Load())
-	if n.isLight() {
-		bytes += part / lightGarbagePart
-	}
-	bytes = min(max(bytes, 0), part/2)
+	bytes = min(max(bytes, 0), n.dataLimit(l.limit.Load())/2)
 	l.budget.Add(bytes - l.overhead.Swap(bytes))
 }
 
@@ -274,8 +270,11 @@ func (n *Node) Memory() cache.MemoryStatus {
 	l := &n.limiter
 	limit, pressure := l.limit.Load(), l.budget.Pressure()
 	highest := max(pressure, store.Pressure(l.peers.Load()))
+	if n.isLight() { // it holds only what it reads, however full the others are
+		highest = pressure
+	}
 	st := cache.MemoryStatus{
-		Limit: limit, DataLimit: l.heap.DataPart(limit), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
+		Limit: limit, DataLimit: n.dataLimit(limit), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing,
 	}

@@ -55,7 +55,10 @@ func (n *Node) openOrder() error {
 		HasIP: n.hasIP, MayFound: e.foundsViews, Awaits: e.awaitedByFounder, Room: orderedCopy{e}.room, LacksRoom: n.limiter.lacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.time.setPrimary,
 	}
-	h.MayGrant = e.mayGrant
+	h.MayGrant, h.PeerRoom = e.mayGrant, orderedCopy{e}.setPeerRoom
+	if n.limiter.heap == nil { // an application may be loading a value at any time, and that stays on its node
+		e.order.NoteOwnValue()
+	}
 	if e.c.Light {
 		h.Light = lightCopy{e}
 	}

@@ -93,7 +93,7 @@ func (c orderedCopy) room() order.Room {
 	room := l.budget.Room() // first, since a shortfall is recorded before the limit falls
 	s := l.shortfall.Load()
 	if s == nil {
-		return order.Room{Bytes: room}
+		return order.Room{Bytes: room, Headroom: l.budget.Headroom()}
 	}
 	settled := l.setting.TryLock()
 	if settled {
@@ -103,15 +103,23 @@ func (c orderedCopy) room() order.Room {
 	return order.Room{Bytes: s.formerRoom, TooSmall: !s.since.IsZero() && time.Since(s.since) > shortfallPatience}
 }
 
+// setPeerRoom is order.Host.PeerRoom.
+func (c orderedCopy) setPeerRoom(least order.Room) {
+	if c.c.Light { // it does not know how full the others are
+		least.Bytes = 0
+	}
+	c.n.limiter.budget.SetPeerRoom(store.PeerRoom{Limit: least.Bytes, Headroom: least.Headroom})
+}
+
 func (c orderedCopy) Fits(size int64) error {
 	room := c.n.limiter.budget.Room()
 	if room == 0 || size <= room {
 		return nil
 	}
-	limit, heap := c.n.MaxMemory(), c.n.limiter.heap
+	limit := c.n.MaxMemory()
 	const mib = 1 << 20
 	return fmt.Errorf("%w: the data needs a maxmemory of at least %d MiB, and this host has %d MiB; as a light host it needs less: lateral join --light", cache.ErrMemory,
-		heap.mibFor(heap.DataPart(limit)+size+size/32-room), limit/mib)
+		c.n.mibFor(c.n.dataLimit(limit)+size+size/32-room), limit/mib)
 }
 
 func (c orderedCopy) Limit(bytes int64, host string) {
@@ -151,8 +159,8 @@ func (l *limiter) checkOrdered(role store.Role) error {
 		l.refusals.Add(1)
 		return cache.ErrMemory
 	}
-	if role == store.Follower && !l.budget.OverCeiling(true) {
-		return nil // the primary checks it, and keeps this copy below that ceiling
+	if role == store.Follower && (!l.budget.OverCeiling(true) || l.budget.CanStore(0)) {
+		return nil // the primary checks it, and its evictions take this copy below that ceiling
 	}
 	if err := l.check(false); err != nil {
 		return err

@@ -4,8 +4,7 @@ package node
 
 import "lateral/internal/storage/changelog"
 
-// spare returns what the order's log and the queue for the disk may each take for a backlog. Commands may claim
-// the other half of the room that data has left.
+// spare returns what the order's log and the queue for the disk may each take for a backlog.
 func (l *limiter) spare() int64 {
 	const unlimited = 2 << 30
 	if !l.budget.Limited() {

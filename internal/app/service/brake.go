@@ -3,78 +3,112 @@
 package service
 
 import (
-	"runtime/metrics"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"lateral/internal/storage/store"
 )
 
 // Go's limit is soft. Once the collector has had half of the CPU for a second, the runtime no longer makes goroutines
 // that allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
 // happens early, because the runtime measures wall time. A brake has them wait for the cycle instead.
 type brake struct {
-	relieve func() // frees what needs no collection
+	mu    sync.Mutex // guards began
+	began heapState  // the first that was read since a cycle has ended
 
-	mu      sync.Mutex // guards the fields below
-	samples []metrics.Sample
-	began   collectorState // the first that was read since a cycle has ended
+	failedAt atomic.Int64 // heapState.allocated when the brake last found no room
 }
-
-type collectorState struct {
-	cycles, allocated int64 // so far
-	room              int64 // for allocations until the end of the next cycle
-	inUse, limit      int64 // free pages are not in use: the runtime returns them as needed
-}
-
-// defragmenting is set while the heapKeeper closes gaps.
-var defragmenting atomic.Bool
 
 // The longest waits are short beside the timeouts of links and leases.
 const (
 	shortBrake = 50 * time.Millisecond
-	longBrake  = 200 * time.Millisecond // beyond the limit
+	longBrake  = 200 * time.Millisecond
+	roomWait   = 500 * time.Millisecond
+	gapsWait   = time.Second // for a defragmentation, which may need a lock that the caller holds
 )
 
-func (b *brake) wait(tiedUp func() bool) {
-	for began := time.Now(); time.Since(began) < b.read(tiedUp()); {
-		b.relieve()
-		time.Sleep(time.Millisecond)
-	}
-}
-
-// read returns the longestWait of the present.
-func (b *brake) read(tiedUp bool) time.Duration {
+// longestWait is 0 unless the heap is beyond its limit. Each cycle allows a little, so that a heap without any room
+// still serves. tiedUp says that other work is about to release memory which no collection frees.
+func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
+	const leastPart, leastBytes = 256, 512 << 10
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.samples == nil {
-		b.samples = []metrics.Sample{
-			{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"},
-			{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"},
-			{Name: "/memory/classes/heap/free:bytes"},
-		}
+	if h.collections != b.began.collections {
+		b.began = h
 	}
-	metrics.Read(b.samples)
-	n := func(i int) int64 { return int64(b.samples[i].Value.Uint64()) }
-	now := collectorState{cycles: n(0), allocated: n(1), room: n(2) - n(3), inUse: n(4) - n(5) - n(7), limit: n(6)}
-	return b.longestWait(now, tiedUp)
-}
-
-// longestWait is 0 unless memory is tight, and more has been allocated than the cycle has room for. Each
-// cycle allows a little, so that a heap without any room still serves. tiedUp says that other work is about to
-// release memory which no collection frees.
-func (b *brake) longestWait(now collectorState, tiedUp bool) time.Duration {
-	const leastPart, leastPartBeyond, leastBytes = 64, 256, 512 << 10
-	if now.cycles != b.began.cycles {
-		b.began = now
-	}
-	allocated := now.allocated - b.began.allocated
 	switch {
-	case now.inUse > now.limit && allocated > max(now.limit/leastPartBeyond, leastBytes):
+	case h.inUse() > min(h.soft, p.most) && h.allocated-b.began.allocated > max(h.soft/leastPart, leastBytes):
 		return longBrake
-	case now.inUse > now.limit-now.limit/leastPart && tiedUp:
-		return shortBrake
-	case now.inUse > now.limit-now.limit/8 && allocated > max(now.room, now.limit/leastPart):
+	case h.inUse() > p.usual && tiedUp:
 		return shortBrake
 	}
 	return 0
+}
+
+// Brake slows down work that cannot be refused, and frees room for the size bytes that it allocates next.
+func (k *heapKeeper) Brake(size int64, by store.Step) {
+	k.expect(size)
+	p, h := k.plan.Load(), readHeap()
+	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.moving.active.Load()) }
+	for began := time.Now(); time.Since(began) < k.brake.longestWait(h, p, tiedUp()); h = readHeap() {
+		time.Sleep(time.Millisecond)
+	}
+	justFailed := h.allocated+size-k.brake.failedAt.Load() < p.most-p.highest()
+	if p.hasRoom(h, size) || justFailed {
+		return
+	}
+	// Replies that are being sent free their memory within moments, so a large allocation waits for that.
+	for began := time.Now(); time.Since(began) < roomWait; time.Sleep(shortBrake) {
+		fits := k.Fits(size)
+		if fits {
+			return
+		}
+		if !p.isLarge(size) {
+			break
+		}
+	}
+	k.brake.failedAt.Store(h.allocated)
+}
+
+// Fits is the check for work that can be refused: it reports whether the process may grow by size bytes. Before it
+// says no, it collects the garbage and closes the gaps. It evicts nothing.
+func (k *heapKeeper) Fits(size int64) bool {
+	k.expect(size)
+	p := k.plan.Load()
+	if p.hasRoom(readHeap(), size) {
+		return true
+	}
+	trimProgram()
+	debug.FreeOSMemory()
+	h := readHeap()
+	if !p.hasRoomWhenClean(h, size) && h.inUse()-h.gaps+size <= p.highest() {
+		k.awaitDefragmentation()
+		h = readHeap()
+	}
+	return p.hasRoomWhenClean(h, size)
+}
+
+func (k *heapKeeper) awaitDefragmentation() {
+	done, timeout := make(chan struct{}), time.After(gapsWait)
+	select {
+	case k.urgent <- done:
+	case <-timeout:
+		return
+	}
+	select {
+	case <-done:
+	case <-timeout:
+	}
+}
+
+// hasRoom reports whether size bytes fit even if they take no page that the process has at present.
+func (p *heapPlan) hasRoom(h heapState, size int64) bool {
+	return h.resident+size <= p.most && p.hasRun(h, size)
+}
+
+// hasRoomWhenClean is the stricter test that follows a collection, so that the next one is not needed at once.
+func (p *heapPlan) hasRoomWhenClean(h heapState, size int64) bool {
+	return h.inUse()+size <= p.highest() && p.hasRun(h, size)
 }

@@ -9,26 +9,25 @@ import (
 
 func TestBrake(t *testing.T) {
 	var b brake
+	p := &heapPlan{usual: 640 * mib, most: 1000 * mib}
 	for i, step := range []struct {
-		cycles, allocated, room, inUse int64 // MiB
-		tiedUp                         bool
-		want                           time.Duration
+		collections, allocated, inUse, soft int64 // sizes in MiB
+		tiedUp                              bool
+		want                                time.Duration
 	}{
-		{1, 5000, 100, 640, false, 0},
-		{1, 5100, 100, 640, false, 0},
-		{1, 5101, 100, 640, false, shortBrake},
-		{1, 5101, 100, 300, false, 0},
-		{2, 5200, 0, 640, false, 0},
-		{2, 5210, 0, 640, false, 0},
-		{2, 5211, 0, 640, false, shortBrake},
-		{3, 5300, 0, 700, false, 0},
-		{3, 5302, 0, 700, false, 0},
-		{3, 5303, 0, 700, false, longBrake},
-		{4, 5400, 0, 640, true, shortBrake},
-		{4, 5400, 9, 620, true, 0},
+		{1, 5000, 640, 640, false, 0},
+		{1, 5100, 640, 640, false, 0},
+		{1, 5101, 641, 640, false, longBrake},
+		{1, 5101, 800, 900, false, 0},
+		{1, 5101, 1001, 1010, false, longBrake},
+		{2, 5300, 700, 640, false, 0},
+		{2, 5302, 700, 640, false, 0},
+		{2, 5303, 700, 640, false, longBrake},
+		{3, 5400, 650, 700, true, shortBrake},
+		{3, 5400, 620, 700, true, 0},
 	} {
-		now := collectorState{step.cycles, step.allocated << 20, step.room << 20, step.inUse << 20, 640 << 20}
-		if got := b.longestWait(now, step.tiedUp); got != step.want {
+		h := heapState{collections: step.collections, allocated: step.allocated * mib, mapped: step.inUse * mib, soft: step.soft * mib}
+		if got := b.longestWait(h, p, step.tiedUp); got != step.want {
 			t.Errorf("step %d: %v", i, got)
 		}
 	}

@@ -4,70 +4,88 @@ package service
 
 import (
 	"math"
-	"os"
-	"runtime"
-	"runtime/debug"
+	"math/bits"
 	"runtime/metrics"
-	"sync"
-	"sync/atomic"
+
+	"lateral/internal/storage/store"
 )
 
-// minHeadroom is how much garbage a small heap may gather between collections. With Go's default
-// a service that holds a few MiB collects dozens of times a second under load.
-//
-// Forcing the heap into huge pages (MADV_COLLAPSE) makes pipelined writes 7 % faster, but blocks
-// while the kernel compacts memory. That choice is left to the host's transparent_hugepage setting.
-const minHeadroom = 64 << 20
-
-// gcPercent is capped because it also scales the smallest heap that is collected, 4 MiB.
-func gcPercent(live uint64) int { return int(min(max(100*minHeadroom/max(live, 1), 100), 800)) }
-
-// mappable is how large a resource limit lets the heap become; 0 if there is none.
-var mappable atomic.Int64
-
-// unusable is the part of the heap that fragmentation keeps from new values.
-var unusable atomic.Int64
-
-// mappedPercent is the target under such a limit, which also counts the pages that the heap has
-// returned to the kernel. Large buffers do not fit into the holes that small garbage has left, so
-// the garbage of one cycle may take only a part of what is free.
-func mappedPercent(live uint64, mappable int64) int {
-	const part, least = 5, 3
-	if mappable == 0 {
-		return math.MaxInt
-	}
-	free := mappable - int64(live)
-	return int(min(max(100*free/part/max(int64(live), 1), least), math.MaxInt32))
+// A heapPlan has the sizes within which a heapKeeper holds the memory of Go's runtime.
+type heapPlan struct {
+	limit    int64 // maxmemory, as far as the system allows it; 0 is none
+	data     int64 // the room for keys
+	usual    int64 // the size under ordinary load
+	most     int64 // the size that no command may pass
+	mappable int64 // what a resource limit lets the runtime map; 0 is none
 }
 
-// collectBefore lets a large buffer take the place of earlier ones, if the heap is near its limit. The
-// runtime would map more for it while it collects, and under a resource limit end the process if that fails.
-func collectBefore(size int) {
-	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
-	metrics.Read(heap)
-	needed, limit, most := int64(heap[0].Value.Uint64())+int64(size), int64(heap[1].Value.Uint64()), mappable.Load()
-	passesLimit := int64(size) > limit/32 && needed > limit-limit/8 // the rest is stacks, tables and gaps
-	if passesLimit || (most > 0 && needed > most/3*2) {
-		runtime.GC()
+// highest is the most that may be in use after a collection. With more, the process would do little but collect.
+func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
+
+// isLarge reports whether an allocation belongs to a large command, and not to the ordinary load.
+func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
+
+// leastGarbage is the room that the collector always gets. A collection costs the same however little it frees.
+func (p *heapPlan) leastGarbage() int64 { return max(p.limit/32, 6<<20) }
+
+// softLimit returns the limit of Go's runtime after a collection. It passes the usual size only as far as the live heap
+// and the expected bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes
+// few collections.
+func (p *heapPlan) softLimit(h heapState, expected int64) int64 {
+	const aimedPercent = 97 // the runtime ends a collection at this part of its limit
+	if p.limit == 0 {
+		return math.MaxInt64
 	}
+	needed := h.live + h.tables + h.lastingGaps() + expected
+	goal := min(needed+p.leastGarbage()+max(needed-p.usual, 0)/2, p.highest())
+	return max(goal/aimedPercent*100, p.usual)
 }
 
-// paceGC sets the collector's target after each cycle, unless the operator has chosen one.
-var paceGC = sync.OnceFunc(func() {
-	if os.Getenv("GOGC") == "" {
-		setGCTarget([]metrics.Sample{{Name: "/gc/heap/live:bytes"}})
-	}
-})
-
-// usableHeap is mappable less what is unusable; 0 only without a resource limit.
-func usableHeap() int64 {
-	most := mappable.Load()
-	return max(most-unusable.Load(), min(most, 1))
+// headroom returns what commands may take on a full host, beside memory that lasts and is no data: idle clients, logs,
+// the runtime's tables, and gaps that cannot be closed. Only if that leaves the collector too little room, as it can
+// in a container, is there an overhead that the data has to give up.
+func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
+	left, least := p.highest()-p.data-lasting, p.limit/16
+	headroom = max(left, least, 1)
+	insignificant := max(bits.Len64(uint64(headroom))-5, 0) // each change is sent to all hosts
+	return headroom >> insignificant << insignificant, max(least-left, 0)
 }
 
-func setGCTarget(live []metrics.Sample) {
-	metrics.Read(live)
-	bytes := live[0].Value.Uint64()
-	debug.SetGCPercent(min(gcPercent(bytes), mappedPercent(bytes, usableHeap())))
-	runtime.AddCleanup(new(*byte), setGCTarget, live)
+// gcPercent lets a small heap gather 64 MiB of garbage. With Go's default, a service that holds a few MiB collects dozens
+// of times a second under load. The result is capped because it also scales the smallest heap that is collected, 4 MiB.
+func gcPercent(live int64) int { return int(min(max(100*(64<<20)/max(live, 1), 100), 800)) }
+
+// A heapState is a measurement of Go's runtime, in bytes.
+type heapState struct {
+	mapped   int64 // it never falls
+	resident int64 // the part of mapped that has not been given back to the system
+	free     int64 // the pages that are not in use, resident or not
+	gaps     int64 // in the pages that are in use
+	tables   int64 // and stacks: all that is not heap
+	live     int64 // as of the last collection
+	soft     int64 // the runtime's limit
+
+	collections, allocated int64 // since the start
+
+	cycle int64 // what was allocated between the last two collections; readHeap does not set it
+}
+
+func (h *heapState) inUse() int64 { return h.mapped - h.free }
+
+// lastingGaps leaves out the gaps that garbage may have left, since the next writes fill those.
+func (h *heapState) lastingGaps() int64 { return max(h.gaps-h.cycle, 0) }
+
+// readHeap does not stop the world.
+func readHeap() heapState {
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"},
+	}
+	metrics.Read(samples)
+	n := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
+	return heapState{
+		mapped: n(0), resident: n(0) - n(1), free: n(1) + n(2), gaps: n(3), tables: n(0) - n(1) - n(2) - n(3) - n(4),
+		live: n(5), soft: n(6), collections: n(7), allocated: n(8),
+	}
 }

@@ -24,14 +24,16 @@ const (
 	dataReserve  = 18 << 20 // is taken from that
 	smallReserve = 32 << 20 // what a small limit needs beside data
 
-	// The soft limit of Go's runtime leaves the larger of these to socket buffers, to what is allocated during a
-	// collection, and to the program's file, of which a busy node maps up to 15 MiB again within milliseconds.
-	softPercent  = 96
-	softReserve  = 20 << 20
-	leastReserve = 10 << 20 // takes its place under a small limit
-
-	// cappedPercent is the soft limit near a resource limit, which ends a process that reaches it for a moment.
-	cappedPercent = 85
+	// programReserve is what a process has beside the memory of Go's runtime: the resident part of the program's file.
+	// A small limit may be passed by a toleratedExcess for that, or the collector would have no room.
+	programReserve, toleratedExcess = 12 << 20, 16
+	// systemReserve and a systemPart are left of a limit of the system. That also counts page tables,
+	// the buffers of sockets, and pages of files that have not been written yet.
+	systemReserve, systemPart = 12 << 20, 48
+	// cappedPercent of a resource limit is used, since that also counts the free pages between those in use.
+	cappedPercent = 90
+	// A large command may take the process to burstFactor times the memory limit, plus burstBytes.
+	burstFactor, burstBytes = 3, 256 << 20
 )
 
 // memoryBounds are those that the system sets for this process.
@@ -128,69 +130,67 @@ func (all memoryBounds) capped(limit int64) bool {
 	return room > 0 && room/2 < limit
 }
 
-// guarded keeps a limit a tenth below a bound at which the system ends the process. Clients' buffers and
-// an import can take a full node past its limit for a moment.
+// guarded keeps a limit a tenth below the bound at which the system ends the process, so that commands have room to work in.
 func (all memoryBounds) guarded(limit int64) int64 {
-	if bound := usable(all.tightest()); bound > 0 && limit <= bound {
+	if bound := usable(all.tightest()); bound > 0 {
 		return min(limit, bound-bound/10)
 	}
 	return limit
 }
 
-// dataLimit is that of node.Heap.
+// within returns the part of a limit that the system allows.
+func (all memoryBounds) within(limit int64) int64 {
+	if b := all.tightest(); b.Bytes > 0 {
+		return min(limit, max(b.Bytes, ccf.MinMemory))
+	}
+	return limit
+}
+
+// dataLimit returns the room for keys that a memory limit gives.
 func (all memoryBounds) dataLimit(limit int64) int64 {
+	least := node.DataShare(all.within(limit))
 	if all.capped(limit) || os.Getenv("GOMEMLIMIT") != "" {
-		return 0
+		return least
 	}
 	limit = all.guarded(limit)
-	return min(limit/100*dataPercent-dataReserve, limit-smallReserve)
+	return max(min(limit/100*dataPercent-dataReserve, limit-smallReserve), least)
 }
 
-// softLimit returns the soft limit of Go's runtime for a memory limit.
-func (all memoryBounds) softLimit(limit int64) int64 {
-	switch {
-	case limit == 0:
-		return math.MaxInt64
-	case all.capped(limit):
-		return min(limit, max(all.mappable(), ccf.MinMemory)) / 100 * cappedPercent
+// plan returns the sizes of the heap for a memory limit. machine is the RAM that this process has or can get at present.
+func (all memoryBounds) plan(limit, machine int64) heapPlan {
+	if limit == 0 {
+		return heapPlan{usual: math.MaxInt64, most: math.MaxInt64}
 	}
-	limit = all.guarded(limit)
-	reserve := min(max(limit/6, leastReserve), softReserve)
-	return max(min(limit/100*softPercent, limit-reserve), min(limit, ccf.MinMemory)/100*cappedPercent)
-}
-
-// mostStretch returns how much of its reserve the soft limit may take. The rest holds the program's file.
-func (all memoryBounds) mostStretch(limit int64) int64 {
-	const part = 5
-	if heap := (node.Heap{DataLimit: all.dataLimit}); !heap.Enlarged(limit) {
-		return 0
+	p := heapPlan{limit: min(all.within(limit), math.MaxInt64/(2*burstFactor)), data: all.dataLimit(limit), mappable: all.mappable()}
+	allowed := burstFactor*p.limit + burstBytes
+	// The application on the same machine keeps half of what is free. It does not make this process evict, though.
+	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
+	if bound := usable(all.tightest()); bound > 0 {
+		allowed = min(allowed, max(bound, ccf.MinMemory))
 	}
-	return (all.guarded(limit) - all.softLimit(limit)) / part
+	p.most = allowed - min(systemReserve+allowed/systemPart, allowed/6)
+	if p.mappable > 0 {
+		p.most = min(p.most, max(p.mappable, ccf.MinMemory)/100*cappedPercent)
+	}
+	p.usual = min(p.limit, p.limit+p.limit/toleratedExcess-programReserve, p.most-p.most/10)
+	return p
 }
 
 // adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
 func (v *service) adoptLimit(limit int64, from string) {
 	own := os.Getenv("GOMEMLIMIT")
-	if own == "" {
-		runtimeLimit.set(v.bounds.softLimit(limit), v.bounds.mostStretch(limit))
-	}
-	if own == "" && limit > 0 {
-		mappable.Store(v.bounds.mappable())
-	} else {
-		mappable.Store(0)
-	}
+	v.heap.setLimit(limit)
 	if limit == 0 {
 		v.log.Info("no memory limit", "from", from)
 		return
 	}
-	heap := node.Heap{DataLimit: v.bounds.dataLimit}
-	attrs := []any{"maxmemory", console.Bytes(limit), "from", from, "for_data", console.Bytes(heap.DataPart(limit))}
+	attrs := []any{"maxmemory", console.Bytes(limit), "from", from, "for_data", console.Bytes(v.bounds.dataLimit(limit))}
 	if own != "" {
 		attrs = append(attrs, "GOMEMLIMIT", own)
 	}
 	v.log.Info("memory limit", attrs...)
 	if b := v.bounds.tightest(); b.Bytes > 0 && limit > usable(b) {
-		v.log.Warn("maxmemory is more than the system allows, so the process may be killed before it evicts",
+		v.log.Warn("maxmemory is more than the system allows, so the keys get less room",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
 	}
 }
@@ -201,6 +201,7 @@ type memoryLimit struct{ v *service }
 // Status gives clients less near a resource limit, which also counts the holes between their buffers.
 func (m memoryLimit) Status() cache.MemoryStatus {
 	st := m.v.node.Memory()
+	st.ClientLimit = node.ClientLimit(m.v.bounds.within(st.Limit))
 	if room := m.v.bounds.mappable(); room > 0 && st.Limit > room/4*3 {
 		st.ClientLimit = st.ClientLimit / 3 * 2
 	}
@@ -211,8 +212,6 @@ func (m memoryLimit) Set(limit int64) {
 	m.v.node.SetMaxMemory(limit)
 	m.v.adoptLimit(limit, "CONFIG SET")
 }
-
-func (memoryLimit) Prepare(size int) { collectBefore(size) }
 
 var redisUnits = map[string]float64{"k": 1e3, "m": 1e6, "g": 1e9}
 

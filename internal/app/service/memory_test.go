@@ -5,14 +5,13 @@ package service
 import (
 	"fmt"
 	"log/slog"
-	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/app/node"
 	"lateral/internal/ops/host"
 )
 
@@ -84,20 +83,76 @@ func FuzzMemorySizes(f *testing.F) {
 	})
 }
 
-func TestSoftLimit(t *testing.T) {
-	capped := memoryBounds{ram, {Bytes: 1000 * mib, Reserved: 100 * mib}}
-	for limit, want := range map[int64]int64{0: math.MaxInt64, 72 * mib: 60 * mib, 128 * mib: 108 * mib, 400 * mib: 380 * mib, 1000 * mib: 765 * mib} {
-		if got := capped.softLimit(limit); got != want {
-			t.Errorf("of %d: %d, want %d", limit, got, want)
+func TestHeapPlan(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	machine := memoryBounds{{Source: host.SourceRAM, Bytes: 8192 * mib, Shared: true}}
+	container := append(memoryBounds{{Bytes: 512 * mib}}, machine...)
+	ulimit := append(memoryBounds{{Bytes: 1000 * mib, Reserved: 100 * mib}}, machine...)
+	for name, c := range map[string]struct {
+		bounds      memoryBounds
+		limit, free int64
+		want        [3]int64 // data, usual, most
+	}{
+		"small":                       {machine, 64, 8000, [3]int64{36, 56, 426}},
+		"large":                       {machine, 1024, 8000, [3]int64{842, 1024, 3246}},
+		"the default":                 {machine, 4096, 8000, [3]int64{3422, 4096, 5910}},
+		"the machine is busy":         {machine, 1024, 500, [3]int64{842, 1024, 1139}},
+		"a container":                 {container, 512, 8000, [3]int64{369, 440, 489}},
+		"a container with room":       {container, 256, 8000, [3]int64{197, 256, 489}},
+		"more than the container has": {container, 4096, 8000, [3]int64{369, 440, 489}},
+		"a resource limit":            {ulimit, 1000, 8000, [3]int64{570, 729, 810}},
+	} {
+		p := c.bounds.plan(c.limit*mib, c.free*mib)
+		if got := [3]int64{p.data / mib, p.usual / mib, p.most / mib}; got != c.want {
+			t.Errorf("%s: %v MiB, want %v", name, got, c.want)
 		}
 	}
 }
 
+func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
+	p := heapPlan{limit: 640 * mib, usual: 632 * mib, most: 1280 * mib}
+	for _, c := range []struct{ live, expected, want int64 }{{500, 0, 632}, {632, 0, 672}, {832, 0, 981}, {500, 332, 981}, {5000, 0, 1298}} {
+		if got := p.softLimit(heapState{live: c.live * mib}, c.expected*mib) / mib; got != c.want {
+			t.Errorf("%+v: %d MiB", c, got)
+		}
+	}
+}
+
+func TestOnlyATightBoundTakesRoomFromKeys(t *testing.T) {
+	for _, c := range []struct{ most, lasting, headroom, overhead int64 }{{640, 20, 108, 0}, {640, 100, 40, 10}, {1280, 100, 640, 0}} {
+		p := heapPlan{limit: 640 * mib, data: 500 * mib, most: c.most * mib}
+		if headroom, overhead := p.headroom(c.lasting * mib); headroom/mib != c.headroom || overhead/mib != c.overhead {
+			t.Errorf("%+v: %d MiB for work, and %d MiB less for keys", c, headroom/mib, overhead/mib)
+		}
+	}
+}
+
+func TestIdleProcessReturnsMemory(t *testing.T) {
+	var c idleCollector
+	var collections int64
+	expect := func(what string, used int64, swollen bool, want ...int) {
+		var got []int
+		collections++
+		for tick := range 10 {
+			due := c.tick(collections, used, swollen)
+			if due {
+				got, collections = append(got, tick), collections+1
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: it collects at the ticks %v, want %v", what, got, want)
+		}
+	}
+	expect("ordinary", 100*mib, false)
+	expect("after a large command", 100*mib, true, 1, 2, 4, 8)
+	expect("after a flush", 0, false, 0)
+}
+
 func TestDataLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
-	heap := node.Heap{DataLimit: memoryBounds{ram, {Bytes: 3000 * mib, Reserved: 100 * mib}}.dataLimit}
+	bounds := memoryBounds{ram, {Bytes: 3000 * mib, Reserved: 100 * mib}}
 	for limit, want := range map[int64]int64{0: 0, 32: 18, 128: 89, 1024: 842, 2000: 1140} {
-		if got := heap.DataPart(limit*mib) / mib; got != want {
+		if got := bounds.dataLimit(limit*mib) / mib; got != want {
 			t.Errorf("of %d MiB: %d, want %d", limit, got, want)
 		}
 	}
@@ -140,21 +195,12 @@ func TestMemoryLog(t *testing.T) {
 }
 
 func TestCollectorNearResourceLimit(t *testing.T) {
-	for live, want := range map[uint64]int{100 * mib: 60, 200 * mib: 20, 500 * mib: 3} {
-		if got := mappedPercent(live, 400*mib); got != want {
+	for live, want := range map[int64]int{100 * mib: 60, 200 * mib: 20, 500 * mib: 3} {
+		if got := new(addressSpace).gcPercent(&heapPlan{mappable: 400 * mib}, live); got != want {
 			t.Errorf("with %d MiB live: %d %%, want %d", live/mib, got, want)
 		}
 	}
-	if got := mappedPercent(100*mib, 0); got < gcPercent(0) {
+	if got := new(addressSpace).gcPercent(new(heapPlan), 100*mib); got < gcPercent(0) {
 		t.Errorf("without a limit: %d %%", got)
-	}
-}
-
-func TestHeapStaysATenthBelowACgroup(t *testing.T) {
-	container, machine := memoryBounds{ram, {Bytes: 1000 * mib}}, memoryBounds{ram}
-	for limit, like := range map[int64]int64{1000 * mib: 900 * mib, 500 * mib: 500 * mib} {
-		if container.dataLimit(limit) != machine.dataLimit(like) || container.softLimit(limit) != machine.softLimit(like) {
-			t.Errorf("of %d: %d for data, and a soft limit of %d", limit, container.dataLimit(limit), container.softLimit(limit))
-		}
 	}
 }

@@ -76,3 +76,7 @@ func cleanMappings(smaps string) (clean []mapping) {
 	}
 	return clean
 }
+
+// disableHugePages keeps the kernel from filling the holes that the runtime has given back, as it does where
+// transparent_hugepage is "always". The runtime would not know, and the process could grow by half. Redis does the same.
+func disableHugePages() { unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0) }

@@ -28,7 +28,7 @@ import (
 // Run runs a service until ctx ends or the service fails. Its log goes to
 // stderr, and so does an error, which is then a Reported.
 func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
-	paceGC()
+	disableHugePages()
 	// Without this, Go ends the process when the reader of standard error has gone.
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
@@ -124,6 +124,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 // open reads the files and opens all listeners and the node.
 func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 	v = &service{options: o, logQueue: queue, bounds: host.MemoryBounds()}
+	v.heap = newHeapKeeper(v.bounds)
 	if err = v.setLevel(); err != nil {
 		return nil, lns, err
 	}
@@ -183,8 +184,8 @@ func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
 		return nil, lns, err
 	}
 	go func() {
-		<-v.filesRead // until then the pacer keeps the heap
-		watchHeap(v.node, v.pacer.moving)
+		<-v.filesRead
+		v.heap.node.Store(v.node)
 	}()
 	v.recordHistory()
 	node.OfNode(v.node).ReportAccess(v.access)
@@ -214,19 +215,22 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err := v.prepareRedisData(); err != nil {
 		return nil, err
 	}
-	v.heap.DataLimit = v.bounds.dataLimit
-	v.pacer = paceHeap(&v.heap, maxMemory)
 	v.filesRead = make(chan struct{})
 	filesRead := func() {
-		v.pacer.opened.Store(true)
 		v.opened.Store(new(time.Now()))
 		close(v.filesRead)
 	}
 	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
-	ctx := node.WithOrigin(node.WithHeap(context.Background(), &v.heap), origin)
+	ctx := node.WithOrigin(node.WithHeap(context.Background(), v.heap), origin)
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
+	go func() {
+		if err == nil {
+			<-n.Done()
+		}
+		close(v.heap.stopped)
+	}()
 	if errors.Is(err, node.ErrStateDir) {
 		return nil, stateDirProblem(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"lateral"
 	"lateral/ccf"
 	"lateral/internal/app/ccffiles"
-	"lateral/internal/app/node"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/redis/resp"
 	"lateral/metrics"
@@ -105,8 +104,7 @@ type service struct {
 	inherited      inherited
 	sockets        *storedSockets
 	bounds         memoryBounds
-	heap           node.Heap
-	pacer          *pacer
+	heap           *heapKeeper
 	node           *lateral.Node
 	opened         atomic.Pointer[time.Time] // when the node had read its files; nil before
 	filesRead      chan struct{}             // closed then

@@ -12,18 +12,20 @@ import (
 )
 
 // compatState has the fields of a State by which released builds learn what a peer can do. 173fc03f withholds a
-// feature from a peer that omits its field. This build sends them all, and tells builds apart by State.IsTooOld.
+// feature from a peer that omits its field. This build sends those that it supports, and tells builds apart by State.IsTooOld.
 type compatState struct {
 	Views      bool `json:"views,omitempty"` // false only from c582e3b
 	Outcomes   bool `json:"outcomes,omitempty"`
-	Reserves   bool `json:"reserves,omitempty"`
 	Paces      bool `json:"paces,omitempty"`
 	Grants     bool `json:"grants,omitempty"`
 	Compares   bool `json:"compares,omitempty"`
 	ParksReads bool `json:"parks_reads,omitempty"`
 }
 
-var ownCompatState = compatState{Views: true, Outcomes: true, Reserves: true, Paces: true, Grants: true, Compares: true, ParksReads: true}
+var ownCompatState = compatState{Views: true, Outcomes: true, Paces: true, Grants: true, Compares: true, ParksReads: true}
+
+// headroom is Room.Headroom. A host of 173fc03f announces none, and lets a command take a seventh of its room.
+func (s *State) headroom() int64 { return cmp.Or(s.Headroom, s.Limit/7) }
 
 // compatTier is part of a Tier. Without Known, a primary of 173fc03f that has a tier refuses the subscription.
 type compatTier struct {

@@ -99,6 +99,7 @@ type Host struct {
 	Awaits       func() string // why no view may be founded yet, or ""; may be nil
 	Spare        func() int64  // bytes that the log may take beyond its limit; may be nil
 	Room         func() Room
+	PeerRoom     func(least Room)     // is given the least values of the other current copies, again and again; may be nil
 	LacksRoom    func() bool          // see Order.LacksRoom; may be nil
 	CommonAhead  func() int64         // see Order.CommonAhead; may be nil
 	PrimaryClock func(ms int64)       // is given the time of the primary that this host follows
@@ -109,6 +110,7 @@ type Host struct {
 // Room is the memory that a host has for its copy.
 type Room struct {
 	Bytes    int64 // as Copy.Size counts; 0 is no limit
+	Headroom int64 // what commands may take beyond Bytes while they run
 	TooSmall bool  // the host has lost a part of it, and is not to count as a copy any more
 }
 

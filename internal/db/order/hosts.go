@@ -339,16 +339,3 @@ func (v *views) nameOf(h view.Host) string {
 	}
 	return textfmt.Host(h.Name) + " at " + h.Addrs[0]
 }
-
-// OtherCopies returns the processes of the current copies but this one.
-func (o *Order) OtherCopies() (processes []cache.NodeID) {
-	if !o.HasViews() {
-		return nil
-	}
-	for _, h := range o.View().Hosts {
-		if h.Current && h.Process != o.config.Node {
-			processes = append(processes, h.Process)
-		}
-	}
-	return processes
-}

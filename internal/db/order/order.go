@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"lateral/cache"
@@ -41,6 +42,8 @@ type Order struct {
 	probes      // the messages that make the kernel repeat a lost packet early
 	grants      // the primary's side of the light hosts
 	light       // a light host's side: its view, its lease and its keys
+
+	hasOwnValues, peersAreEqual atomic.Bool // see peer_memory.go
 }
 
 // New returns an Order that is not running yet. Open must follow.

@@ -23,6 +23,7 @@ func (o *Order) review() (next time.Duration) {
 	o.scripts.review(&then)
 	o.views.reviewOldHosts(now)
 	o.reviewRole(&then)
+	o.reviewPeerMemory()
 	now = time.Now() // the disk may have taken its time
 	o.ticks.review()
 	o.syncs.review(&then)
@@ -60,7 +61,7 @@ func (o *Order) reviewRole(then *callbacks) {
 	}
 	o.enforce(out)
 	room := o.host.Room()
-	o.state.Limit, o.state.TooSmall = room.Bytes, room.TooSmall
+	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
 	o.lead.trimLog()
 	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
 		o.ticks.renew(time.Now())

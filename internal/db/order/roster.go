@@ -217,9 +217,12 @@ type State struct {
 
 	InView   bool   `json:"in_view,omitempty"`   // it has a view
 	Limit    int64  `json:"limit,omitempty"`     // of its memory
+	Headroom int64  `json:"headroom,omitempty"`  // see Room
 	TooSmall bool   `json:"too_small,omitempty"` // see Room
 	Refused  string `json:"refused,omitempty"`   // why it takes no copy
 	Watches  bool   `json:"watches,omitempty"`   // it wants notes
+
+	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that the log does not have
 
 	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)
 	Light bool `json:"light,omitempty"` // see light.go

@@ -60,3 +60,9 @@ func ClientsFor(files uint64) int {
 
 // RAM returns the memory of the machine; 0 if that is not known.
 func RAM() int64 { return totalRAM(os.DirFS("/")) }
+
+// AvailableRAM returns what the machine can give to processes without swapping. known is false outside Linux.
+func AvailableRAM() (bytes int64, known bool) {
+	text := valueOf(readText(os.DirFS("/"), "proc/meminfo"), "MemAvailable:")
+	return number(text) << 10, text != ""
+}

@@ -15,8 +15,11 @@ import (
 const (
 	listedBytes = 80  // a member in a slice
 	mappedBytes = 112 // a name in a map
-	keyBytes    = 32  // a key in the result of KEYS
+	keyBytes    = 16  // a key in the result of KEYS
 )
+
+// claimEvery is after how many short items a result of unknown length renews its claim.
+const claimEvery = 1 << 16
 
 // storedBytes returns what it takes to store so many members, whose names and values have a size: the collection, and
 // its operations.
@@ -44,10 +47,12 @@ func storeResult(ks *keyspace.Session, w *wire.Writer, key []byte, kind collecti
 	for _, all := range sources {
 		count, size = count+all.Len(), size+textsOf(all, all.Len())
 	}
-	if ks.Claim(storedBytes(kind, count, size)) != nil {
+	err := ks.ClaimToStore(storedBytes(kind, count, size), size)
+	if err != nil {
 		count, size = measure(members)
+		err = ks.ClaimToStore(storedBytes(kind, count, size), size)
 	}
-	if err := ks.Claim(storedBytes(kind, count, size)); err != nil {
+	if err != nil {
 		return err
 	}
 	result := collection.Replace(kind)
@@ -107,19 +112,30 @@ func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	return max(count, 1)
 }
 
-// StoredBytes estimates what a write keeps of so many words of a size.
-func (cmd *Command) StoredBytes(size, words int64) int64 {
-	switch cmd.Category {
-	case "sortedset": // each name and score is in two trees
-		return 2*size + 8*words
-	case "geo": // likewise, but two coordinates make one score
-		return 2*size + 2*words
+// Work estimates from the words of a request what it takes beside them, and how much of that it keeps as data. The
+// host of the client and the primary both check it, so neither begins what it cannot finish.
+func (cmd *Command) Work(args [][]byte) (bytes, stored int) {
+	const wordFraming, recordFraming, entryBytes, mostOptions = 4, 24, 64, 8
+	size, words, keys := wire.Size(args), len(args), cmd.KeyCount(args)
+	switch {
+	case !cmd.Has(Write):
+		bytes = size // the message to the primary, or else the reply
+	case cmd.Has(Stepwise) && words > keyspace.LongEdit+mostOptions:
+		bytes = size + wordFraming*words // one record, which the log and the queue for the disk share
+	case cmd.Has(Stores) && keyspace.SharesValue(int64(size/keys)): // the records refer to the values
+	case !cmd.Has(DenyOOM) && keys == 1 && !cmd.Has(Script):
+		bytes = size + listedBytes*words // an edit has a change for each member that it removes
+	case !cmd.Has(DenyOOM):
+		bytes = size + recordFraming*keys // further copies of the records take the place of what is removed
+	default:
+		bytes = 2 * (size + recordFraming*keys) // an edit and its record, or short records for log and disk
 	}
-	return size + 16*words
-}
-
-// EditsInSteps reports whether a request needs no memory for its members but that of their record.
-func (cmd *Command) EditsInSteps(args [][]byte) bool {
-	const mostOptions = 8
-	return cmd.Has(Stepwise) && len(args) > keyspace.LongEdit+mostOptions
+	switch {
+	case !cmd.Has(DenyOOM), cmd.Category == "hyperloglog":
+	case cmd.Category == "sortedset", cmd.Category == "geo": // each name and score is in two trees
+		stored = 2 * size
+	default:
+		stored = size + wordFraming*words + entryBytes*keys
+	}
+	return bytes + stored, stored
 }

@@ -36,7 +36,11 @@ var (
 
 // apply writes before it removes: a write that fails loses nothing.
 func (t transfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to keyspace.Key) error {
-	if err := ks.Claim(len(v.Raw().Bytes)); err != nil { // a string is stored together with its key
+	stored := 0
+	if t.from == "" {
+		stored = len(v.Raw().Bytes)
+	}
+	if err := ks.ClaimToStore(len(v.Raw().Bytes)+stored, stored); err != nil { // a string is stored together with its key, and may go to the files
 		return err
 	}
 	err := ks.Copy(v, to, t.to, t.from == "")

@@ -28,17 +28,20 @@ var databaseCommands = []Command{
 // maxKeys limits how many keys KEYS returns, as they are listed in memory.
 const maxKeys = 10_000_000
 
-func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	pattern, most, found := text(args[1]), ks.Room()/keyBytes, 0
+func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
+	pattern, found := text(args[1]), 0
 	keys := ks.Keys(func(key string) bool {
-		matches := found < maxKeys && matchName(pattern, key)
+		matches := err == nil && found < maxKeys && matchName(pattern, key)
 		if matches {
 			found++
 		}
-		return matches && found <= most
+		if matches && found%claimEvery == 0 {
+			err = ks.Claim(found * keyBytes)
+		}
+		return matches
 	})
-	if found > most { // a little more, for the keys that are written before the next attempt
-		return wire.Short((found+found/16)*keyBytes, "%d keys match, for which maxmemory leaves no room: use SCAN", found)
+	if err != nil {
+		return wire.LimitError("OOM more keys match than this host has room to list: use SCAN")
 	}
 	writeLasting(w, keys)
 	return nil
@@ -46,8 +49,12 @@ func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 
 // writeLasting ends a reply with an array of strings that never change.
 func writeLasting(w *wire.Writer, words []string) {
-	size := len(words) * keyBytes
+	size := 0
+	for _, word := range words {
+		size += wire.BulkSize(len(word))
+	}
 	if !w.WouldStream(size) {
+		w.Allows(size) // so the buffer grows only once; a refusal shows when it does
 		w.Bulks(words)
 		return
 	}

@@ -123,13 +123,14 @@ func parseRestoration(ks *keyspace.Session, r keyspace.RegionAt, args [][]byte, 
 	case errors.Is(err, rdb.ErrDamaged):
 		return it, errBadData
 	case errors.Is(err, rdb.ErrTooLarge), it.value.Size(memberCost) > room:
-		short := wire.Short(stringCopies*(room+1), "the value is too large: there is room for %d MiB", room>>20)
-		if room == most {
-			return it, short.Refusal
+		if room < most {
+			return it, wire.NoRoomToWork(stringCopies * room)
 		}
-		return it, short
-	case err == nil && it.value.Kind != rdb.String:
-		err = ks.Claim(collectionCopies * it.value.Size(memberCost))
+		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
+	case err == nil && it.value.Kind == rdb.String:
+		err = ks.ClaimToStore(it.value.Size(0), it.value.Size(0))
+	case err == nil:
+		err = ks.ClaimToStore(collectionCopies*it.value.Size(memberCost), it.value.Size(0))
 	}
 	if err != nil || lifetime == 0 {
 		return it, err

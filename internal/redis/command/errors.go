@@ -83,7 +83,8 @@ func isRefusal(err error) bool {
 
 func discardedReply(cause error) string {
 	reply := ReplyOf(cause)
-	if !strings.HasPrefix(reply, "ERR ") { // clients compare the others
+	_, overLimit := cause.(wire.LimitError)
+	if !overLimit && !strings.HasPrefix(reply, "ERR ") { // clients compare the others
 		return reply
 	}
 	return reply + " (nothing was written)"
@@ -92,7 +93,7 @@ func discardedReply(cause error) string {
 // ReplyOf returns the text of an error reply. An error of a region gets the code on which clients act.
 func ReplyOf(err error) string {
 	switch err := err.(type) {
-	case wire.Error, wire.LimitError, wire.Shortage:
+	case wire.Error, wire.LimitError:
 		return err.Error()
 	case keyspace.Discarded:
 		return discardedReply(err.Cause)

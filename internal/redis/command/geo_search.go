@@ -83,8 +83,6 @@ type geoSearch struct {
 
 	stores, storesDistance bool
 	destination            []byte
-
-	most, lacking int // places for which there is memory, and that were found beyond these
 }
 
 func runGeoSearchStore(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -114,10 +112,9 @@ func (s *geoSearch) search(ks *keyspace.Session, w *wire.Writer, name, key []byt
 	if s.stores && s.count == 0 { // a sorted set has its own order, so the places need no list
 		return s.store(ks, w, s.eachInside)
 	}
-	s.most = ks.Room() / placeBytes
-	places := s.find(make([]foundPlace, 0, 32))
-	if s.lacking > 0 {
-		return wire.Short((len(places)+s.lacking)*placeBytes, "maxmemory leaves no room for the places that were found: ask for less at once")
+	places, err := s.find(ks, make([]foundPlace, 0, 32))
+	if err != nil {
+		return err
 	}
 	if s.stores {
 		return s.store(ks, w, slices.Values(places))
@@ -272,8 +269,8 @@ func (s *geoSearch) check(name []byte) error {
 	return nil
 }
 
-// placeBytes is what a foundPlace takes in a slice that grows.
-const placeBytes = 3 * listedBytes
+// placeBytes is what a foundPlace adds when its slice doubles.
+const placeBytes = 2 * listedBytes
 
 type foundPlace struct {
 	member   collection.Member
@@ -305,17 +302,16 @@ func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 }
 
 // find appends the places of the reply, in its order.
-func (s *geoSearch) find(places []foundPlace) []foundPlace {
+func (s *geoSearch) find(ks *keyspace.Session, places []foundPlace) ([]foundPlace, error) {
 	if s.count > 0 && !s.any {
 		s.direction = cmp.Or(s.direction, 1)
 	}
 	for place := range s.eachInside {
-		if len(places) == s.most {
-			s.lacking++
-			continue
-		}
 		if len(places) == cap(places) { // the quarters by which append grows it would leave four times its size as garbage
-			places = slices.Grow(places, min(len(places), s.most-len(places)))
+			if err := ks.Claim(len(places) * placeBytes); err != nil {
+				return nil, err
+			}
+			places = slices.Grow(places, len(places))
 		}
 		places = append(places, place)
 		if s.any && len(places) == s.count {
@@ -325,7 +321,7 @@ func (s *geoSearch) find(places []foundPlace) []foundPlace {
 			places = s.best(places)
 		}
 	}
-	return s.best(places)
+	return s.best(places), nil
 }
 
 // best sorts places, and keeps count of them.

@@ -57,12 +57,14 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
 		r.requireKeys(cmd, args)
 	}
+	r.Session.BeginClaims()
 	var err error
 	if cmd.Run != nil {
 		err = cmd.Run(r.Session, w, args)
 	} else {
 		err = cmd.Control(r, w, args)
 	}
+	r.Session.EndClaims()
 	if unread := keyspace.TakeReadError(r.Session); unread != nil {
 		err = unread
 	}
@@ -144,7 +146,8 @@ func Aborted(why error) wire.Error {
 
 // RunQueued carries out the commands of a transaction. before is called with each.
 func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
-	from, refusals, tx := len(w.B), w.Refusals, r.Session.Transaction()
+	from, tx := len(w.B), r.Session.Transaction()
+	w.Refused = nil
 	w.Array(len(queued))
 	for _, q := range queued {
 		before(q)
@@ -153,8 +156,7 @@ func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request
 		} else {
 			r.Run(q.Command, w, q.Args)
 		}
-		if w.Allows(len(w.B)-from) != nil || w.Refusals != refusals {
-			err := w.TooLong(len(w.B)-from, "its answers")
+		if err := cmp.Or(w.Refused, w.Allows(len(w.B)-from)); err != nil {
 			tx.Refuse(err)
 			return keyspace.Discarded{Cause: err}
 		}

@@ -109,8 +109,6 @@ func splitScriptArguments(args [][]byte) (keys, argv [][]byte, err error) {
 	return rest[:n], rest[n:], nil
 }
 
-const errScriptMemory = wire.LimitError("ERR Error running script: not enough memory")
-
 func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]byte) error {
 	ks, from := r.Session, len(w.B)
 	if err := e.checkFlags(ks, sc.Flags); err != nil {
@@ -120,8 +118,11 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	defer host.release()
 	prepare := func() {
 		host.runner, host.readOnly, host.declared, host.wrote = r, e.readOnly || sc.ReadOnly, sc.Declared, false
-		host.reply = wire.Writer{B: host.reply.B[:0], Failed: w.Failed, Limit: w.Limit, Most: w.Most}
+		host.reply = wire.Writer{B: host.reply.B[:0], Failed: w.Failed, Limit: w.Limit, Admit: w.Admit}
 		host.run.Prepare(sc, host, keys, argv)
+		if ks.Keyspace().Budget().Measured() {
+			host.run.Heap, host.reply.Admit = ks, host.claim
+		}
 	}
 	prepare() // outside the gate
 	tx, repeats := ks.Transaction(), false
@@ -133,9 +134,6 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 		repeats = true
 		killed := host.Run(ks, &host.run, func() { host.run.Do(w, r.ScriptTime) })
 		tx.Refuse(cmp.Or(killed, host.run.Refusal()))
-		if killed == nil && host.run.Refusal() == script.ErrMemory {
-			tx.Refuse(ks.Outgrown(errScriptMemory))
-		}
 	})
 }
 
@@ -179,19 +177,24 @@ type scriptHost struct {
 	runner   *Runner
 	run      script.Run
 	readOnly bool
-	declared bool        // it has flags, by which the memory was checked before it began
-	wrote    bool        // a command that may write has been admitted
-	reply    wire.Writer // of the last command
+	declared bool                 // it has flags, by which the memory was checked before it began
+	wrote    bool                 // a command that may write has been admitted
+	reply    wire.Writer          // of the last command
+	claim    func(size int) error // admitReply, bound once
 }
 
 // scriptHosts spares a short script most of its garbage.
-var scriptHosts = sync.Pool{New: func() any { return new(scriptHost) }}
+var scriptHosts = sync.Pool{New: func() any {
+	h := new(scriptHost)
+	h.claim = h.admitReply
+	return h
+}}
 
 // release drops what refers to the client, and allows the reuse of the host.
 func (h *scriptHost) release() {
 	const keptReply = 16 << 10
 	reply := h.reply.B
-	*h = scriptHost{}
+	*h = scriptHost{claim: h.claim}
 	if cap(reply) <= keptReply {
 		h.reply.B = reply
 	}
@@ -208,6 +211,9 @@ func (h *scriptHost) Log(level int, text string) {
 }
 
 func (h *scriptHost) Call(args [][]byte) []byte {
+	if cap(h.reply.B) > wire.MaxKeptBuffer { // the script has its own copy, and may need the room
+		h.reply.B = nil
+	}
 	h.reply.Truncate(0)
 	h.reply.RESP3 = h.run.RESP3()
 	cmd := h.resolve(args)
@@ -219,7 +225,6 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 		h.runner.Fail(&h.reply, err)
 	} else {
 		h.runner.Run(cmd, &h.reply, args)
-		h.claimReply(cmd)
 	}
 	if doomed := h.runner.Session.Transaction().Doomed(); doomed != nil {
 		h.run.Cancel(doomed)
@@ -227,17 +232,8 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 	return h.reply.B
 }
 
-// claimReply refuses the reply of a read unless there is room for it as a value of Lua, and as the script's result.
-func (h *scriptHost) claimReply(cmd *Command) {
-	const copies = 3
-	if !cmd.Has(ReadOnly) {
-		return
-	}
-	if err := h.runner.Session.Claim(copies * len(h.reply.B)); err != nil {
-		h.reply.Truncate(0)
-		h.runner.Fail(&h.reply, err)
-	}
-}
+// admitReply claims one buffer, since the reply to a command of a script stays on this host.
+func (h *scriptHost) admitReply(size int) error { return h.runner.Session.Claim(size) }
 
 func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	switch {

@@ -140,7 +140,7 @@ func (s *sorter) memory(all *collection.Collection, n int) int {
 }
 
 func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
-	list, size := collection.Replace(collection.List), 0
+	list, size, claimed := collection.Replace(collection.List), 0, 0
 	for i := range len(items) * len(s.get) {
 		if list.TooLarge() { // patterns can multiply the data, so the bound of a reply holds
 			if err := w.Allows(list.ResultSize()); err != nil {
@@ -149,8 +149,11 @@ func (s *sorter) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortI
 		}
 		value, _ := resolvePattern(ks, s.get[i%len(s.get)], items[i/len(s.get)].text)
 		size += len(value)
-		if err := ks.Claim(storedBytes(collection.List, i, size)); err != nil {
-			return err
+		if bytes := storedBytes(collection.List, i, size); bytes > claimed {
+			claimed = bytes + bytes/8
+			if err := ks.ClaimToStore(claimed, size); err != nil {
+				return err
+			}
 		}
 		list.Push(collection.Tail, value)
 		ks.Fold(list)

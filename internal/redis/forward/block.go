@@ -73,17 +73,6 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 		s.client.GiveUp(cause)
 		return
 	}
-	if o := firstOutcome(result.reply); o.shortage() > 0 {
-		left := timeout
-		if timeout > 0 {
-			left = max(timeout-time.Since(began), 1)
-		}
-		repeated := s.client.Reserve(o.shortage(), func() { s.Park(target, cmd, args, left, call) })
-		if !repeated {
-			s.deliver(target, &units[0], &o)
-		}
-		return
-	}
 	abandoned := result.err == nil && time.Since(began) > promptReply && s.client.Abandoned()
 	if abandoned {
 		pop, _ := s.WaitOf(cmd, args)

@@ -61,21 +61,6 @@ func (o *outcome) blocks() bool { return len(o.retry) > 0 }
 // returned reports whether the unit has not run, because it needs more of its origin.
 func (o *outcome) returned() bool { return o.reply == "" && !o.blocks() }
 
-// shortageWord begins a mark among the messages of an outcome, which an older origin ignores. Its unit was refused, and
-// may run when the origin has reserved the bytes that follow.
-const shortageWord = "LATERAL.RESERVE"
-
-// shortage returns those bytes, or 0.
-func (o *outcome) shortage() int64 {
-	for _, args := range o.publish {
-		if len(args) == 2 && string(args[0]) == shortageWord {
-			bytes, _ := wire.ParseInt(args[1])
-			return bytes
-		}
-	}
-	return 0
-}
-
 func appendFlag(b []byte, set bool) []byte {
 	if set {
 		return append(b, 1)

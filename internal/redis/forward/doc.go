@@ -36,5 +36,5 @@
 //
 // An outcome with neither a reply nor a command to repeat returns its unit to the origin. Only a primary with views
 // sends one. Only such a primary is sent the hash of a script in place of its text, and it returns the unit if it lacks
-// the script. A unit that has lacked memory is refused, with a mark among its messages that says how much to reserve.
+// the script.
 package forward

@@ -132,7 +132,7 @@ func (x *Executor) runUnits(units []Unit, wellFormed bool, began time.Time) (mor
 		}
 		units = units[done:]
 		written := x.scope.EndUnit()
-		if o := &x.caller.outcome; o.blocks() || o.shortage() > 0 { // later commands must not overtake it
+		if x.caller.outcome.blocks() { // later commands must not overtake it
 			return false, nil
 		}
 		if len(x.reply)+written >= maxBatchBytes || time.Since(began) >= timeSlice {
@@ -244,11 +244,6 @@ func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.o
 // HandBack has the origin send a command again on its own, as one that blocks. It keeps args.
 func (c *Caller) HandBack(args [][]byte, timeout time.Duration) {
 	c.outcome.retry, c.outcome.timeout = args, uint64(timeout)
-}
-
-// NoteShortage has the origin reserve so many bytes, and send the unit again. It has had no effect.
-func (c *Caller) NoteShortage(bytes int64) {
-	c.PublishAtOrigin([][]byte{[]byte(shortageWord), strconv.AppendInt(nil, bytes, 10)})
 }
 
 // isPublished reports whether a command of an outcome is the mark of NotePublished, which no origin can run.

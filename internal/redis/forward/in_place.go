@@ -12,8 +12,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A full cache evicts keys for every copy of a large request. A word takes fewer bytes in a message than in RESP, so the
-// message can be written over the request, from the front, without reaching a word that is still to be moved.
+// A full host in a container has room for few copies of a large request. A word takes fewer bytes in a message than in RESP,
+// so the message can be written over the request, from the front, without reaching a word that is still to be moved.
 
 // TravelsAsItIs reports whether the requests of a command may be given to SendInPlace.
 func TravelsAsItIs(cmd *command.Command) bool {

@@ -31,8 +31,6 @@ type Client interface {
 	Failed(name []byte)
 	// Returned answers a unit that the other member cannot run without more of this one.
 	Returned(u Unit)
-	// Reserve provides so many bytes for a unit that has lacked them, and calls repeat. It reports whether it has.
-	Reserve(bytes int64, repeat func()) (repeated bool)
 	// NotePublished is called for a unit whose messages a member is still delivering; by is 0 if that has
 	// not named itself. AwaitPublished waits for them, since the next call may go to another member.
 	NotePublished(by cache.NodeID)
@@ -300,12 +298,6 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)}
 	for ; outcomes.Rest != "" && len(units) > 0 && !s.client.Closing(); units = units[1:] {
 		o := readOutcome(&outcomes)
-		if bytes := o.shortage(); bytes > 0 { // its outcome is the last
-			repeated := s.sendReserved(target, units[0], bytes)
-			if repeated {
-				return units[1:]
-			}
-		}
 		switch {
 		case o.blocks():
 			s.answerBlocked(target, &o)
@@ -325,10 +317,6 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		s.client.SendReplies()
 	}
 	return units
-}
-
-func (s *Sender) sendReserved(target Target, u Unit, bytes int64) (repeated bool) {
-	return s.client.Reserve(bytes, func() { s.send(target, []Unit{u}) })
 }
 
 // answerFailure answers units with the error of their call. It returns those that are to be sent again.
@@ -375,6 +363,9 @@ func (s *Sender) conclude(target Target, o *outcome) {
 // WriteReply writes what another member has answered, and counts an error.
 func (s *Sender) WriteReply(u *Unit, reply string) {
 	text, failed := strings.CutPrefix(reply, "-")
+	if len(reply) > wire.MaxKeptBuffer {
+		s.runner.Session.Keyspace().Budget().Prepare(len(reply))
+	}
 	if !failed {
 		s.out.B = borrow.Append(s.out.B, reply)
 		return

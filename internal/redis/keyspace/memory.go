@@ -66,7 +66,7 @@ func (s *Session) begin(k Key, event Event) *db.Write {
 // writer describes a write of the session to a database. event is the bits that name it.
 func (s *Session) writer(r *Region, event uint64) db.Writer {
 	by := db.Writer{Now: s.now, Began: s.now, Caller: s.caller | event, More: s.InLoop(), InTx: s.draft != nil}
-	by.Named = s.space.NamesEvents()
+	by.Named, by.SkipsAbsent = s.space.NamesEvents(), true
 	if s.Turn.needsNote(r) {
 		by.Note = s.note(by.Caller)
 	}

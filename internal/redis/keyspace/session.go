@@ -32,8 +32,6 @@ type Session struct {
 	OriginHost *OriginHost
 	// Preempt is after how long a script is cancelled with ErrPreempted; 0 is never.
 	Preempt time.Duration
-	// Reserves says that the owner repeats a command that is Short.
-	Reserves bool
 	// Repeated says that the owner repeats or relays a request that has Missed.
 	Repeated bool
 
@@ -54,15 +52,14 @@ type Session struct {
 	loaded  *Database // a database with all regions loaded; reset for each batch and each wait
 
 	// Of the current request.
-	draft        *draft        // of the transaction that runs; nil in a Tx, and during the commit
-	repeatable   bool          // that transaction can start again
-	refusal      error         // see Transaction.Refuse
-	committing   bool          // the writes are those of a draft
-	guard        *condition    // of the next write, which fails with errRestart
-	script       *Script       // that is running
-	cancellation error         // see Transaction.Cancel
-	shortage     wire.Shortage // see TakeShortage
-	claims       claims
+	draft        *draft     // of the transaction that runs; nil in a Tx, and during the commit
+	repeatable   bool       // that transaction can start again
+	refusal      error      // see Transaction.Refuse
+	committing   bool       // the writes are those of a draft
+	guard        *condition // of the next write, which fails with errRestart
+	script       *Script    // that is running
+	cancellation error      // see Transaction.Cancel
+	claim        claim
 	series       series          // see RunSeries
 	prepared     preparedCopy    // see PrepareCopy
 	waiter       *Waiter         // registered by Block, and not yet taken

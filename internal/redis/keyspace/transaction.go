@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"lateral/cache"
-	"lateral/internal/redis/wire"
 )
 
 // A Transaction is the part of a session that runs several commands as one: those of EXEC, or of a script.
@@ -71,7 +70,7 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s, d := t.s, &t.s.space.draft
 	defer d.reset()
 	defer func() { d.tx.Rollback(s.now) }() // after a commit there is nothing to undo
-	s.draft, s.refusal, s.shortage = d, nil, wire.Shortage{}
+	s.draft, s.refusal = d, nil
 	f()
 	if term := s.Turn.held; term != nil {
 		t.Refuse(term.Err()) // after a pause the request may have run on the next primary
@@ -99,7 +98,6 @@ func (t Transaction) NextCommand() {
 
 // Refuse records a refusal that Redis does not have, unless it is nil.
 func (t Transaction) Refuse(why error) {
-	t.s.noteShortage(why)
 	if t.s.atomic && t.s.refusal == nil {
 		t.s.refusal = why
 	}
@@ -153,9 +151,11 @@ func (t Transaction) write(k Key, cmd *cache.Command, old *cache.Element) error 
 // roomGrain is by how much a draft grows between two checks of the memory.
 const roomGrain = 256 << 10
 
+// draftCopies is how often a write of a draft exists: the commit stores it, and logs it.
+const draftCopies = 3
+
 // bytes estimates the heap that the writes of the transaction take.
 func (t Transaction) bytes() int {
-	const draftCopies = 3 // the commit stores each write, and logs it
 	d := t.s.draft
 	return draftCopies*d.bytes + max(d.tx.Bytes(), int(d.grown()))
 }
@@ -166,14 +166,6 @@ func (t Transaction) grown() {
 		d.checked = t.bytes()
 		t.Refuse(t.checkRoom())
 	}
-}
-
-func (t Transaction) checkRoom() error {
-	bytes := t.bytes()
-	if bytes <= t.s.Room() {
-		return nil
-	}
-	return wire.Short(bytes, "the transaction or script needs more than the %d MiB that maxmemory leaves for its writes", bytes>>20)
 }
 
 // CheckWrites returns the error for one of the keys that a command is about to store or remove, so that it fails

@@ -58,7 +58,7 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 	if err := s.config.Bus.CheckSize(topic, len(args[2])); err != nil {
 		return 0, err
 	}
-	s.beforeBuffer(len(args[2]))
+	s.space.Budget().Prepare(len(args[2]))
 	m := message{topic, string(args[2])}
 	send := func() {
 		receipt, held := b.add(m, ks.Turn.UncommittedTerm())

@@ -15,8 +15,8 @@ import (
 // Half of the share is a pool for all. When that is used up, one client at a time may overdraw it, so
 // that clients with half a request each cannot wait for each other for ever. The others wait before a
 // large request, transaction or reply grows. Messages and the replies of writes cannot wait: if they
-// take the total a quarter beyond the share, the clients that hold most are closed. Room that the data leaves,
-// or has given up for a reservation, raises that ceiling for requests and replies.
+// take the total a quarter beyond the share, the clients that hold most are closed. The room in which
+// commands work raises that ceiling for requests and replies.
 type budget struct {
 	share atomic.Int64 // 0: no limit
 	used  atomic.Int64 // the sum of held in holders; written under mu
@@ -28,7 +28,6 @@ type budget struct {
 	turns     uint64            // overdrafts that have ended
 	waiters   int
 	freed     chan struct{} // closed when waiters should check again; nil if none has asked for it
-	spare     spareBuffer
 }
 
 // A buffer is one of the kinds of memory that a client holds.
@@ -147,7 +146,6 @@ func (a *account) resize(kind buffer, size int, spare int64, mayRefuse bool) (gr
 	a.addLocked(more)
 	var victims []victim
 	if more > 0 {
-		b.fitSpareLocked()
 		victims = b.shedLocked()
 	}
 	b.mu.Unlock()

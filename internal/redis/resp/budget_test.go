@@ -26,15 +26,13 @@ import (
 const share = 4 << 20
 
 // testLimit is a memory limit of which clients have a tenth.
-type testLimit struct{ bytes, largeBuffers atomic.Int64 }
+type testLimit struct{ bytes atomic.Int64 }
 
 func (l *testLimit) Status() cache.MemoryStatus {
 	return cache.MemoryStatus{Limit: l.bytes.Load(), ClientLimit: l.bytes.Load() / 10, Policy: "volatile-lru"}
 }
 func (l *testLimit) Parse(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
 func (l *testLimit) Set(bytes int64)                  { l.bytes.Store(bytes) }
-
-func (l *testLimit) Prepare(int) { l.largeBuffers.Add(1) }
 
 func limited(c *resp.Config) {
 	l := &testLimit{}
@@ -113,52 +111,20 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 		c.Do("SET", "k", strings.Repeat("v", 50_000))
 		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1", "XRANGE stream - +"} {
 			c.Run("MULTI", line)
-			if got := c.Do("EXEC"); !strings.Contains(got, "more than 2 MiB") {
+			if got := c.Do("EXEC"); !strings.Contains(got, "no room") {
 				t.Errorf("%s in a transaction: %.100q", line, got)
 			}
 		}
 		for _, line := range []string{"SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
 			"LPOP list 60", "SPOP set 60", "ZPOPMIN zset 60", "LMPOP 1 list LEFT COUNT 60"} {
-			expectError(c, "ask for less at once", strings.Fields(line)...)
+			expectError(c, "split it into smaller", strings.Fields(line)...)
 		}
-		expectError(c, "more than 2 MiB", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
+		expectError(c, "no room", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
 
 		c.Expect("#60", "LLEN", "list")
 		c.Expect("#60", "SCARD", "set")
 		c.Expect("#60", "ZCARD", "zset")
 		expectHeld(c, 0, 512<<10)
-	})
-}
-
-func TestLargeRepliesShareOneBuffer(t *testing.T) {
-	l := &testLimit{}
-	l.Set(10 * share)
-	inTime(t, func(c *resp.Config) { c.Limit = l }, func(t *testing.T, h *hall) {
-		c, slow := h.connect(), h.connect()
-		a, b := strings.Repeat("a", share/8), strings.Repeat("b", share/8)
-		c.Expect("OK", "SET", "a", a)
-		c.Expect("OK", "SET", "b", b)
-		l.largeBuffers.Store(0)
-		get := func(key, value string, buffers int64) {
-			t.Helper()
-			got := c.Do("GETRANGE", key, "0", "-1")
-			synctest.Wait()
-			if got != value || l.largeBuffers.Load() != buffers {
-				t.Fatalf("GETRANGE %s: %.10q, after %d buffers, want %d", key, got, l.largeBuffers.Load(), buffers)
-			}
-		}
-		get("a", a, 1)
-		get("b", b, 1)
-
-		slow.Send("GETRANGE", "a", "0", "-1")
-		synctest.Wait()
-		get("b", b, 2)
-		if got, err := slow.TryReceive(); got != a {
-			t.Fatalf("a reply that was read late: %.10q, %v", got, err)
-		}
-
-		time.Sleep(time.Minute)
-		get("a", a, 3)
 	})
 }
 

@@ -64,14 +64,12 @@ type client struct {
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
-	in          wire.Reader
-	early       bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
-	hungUp      bool         // the connection has ended while it was blocked; valid after the wait
-	batch       batch
-	out         wire.Writer // replies that have not been handed to output
-	reservation reservation
-	short       bool         // the current request has lacked memory, and is to run again
-	held        *[]heldReply // the parts of out that wait for a commit; nil if there are none
+	in     wire.Reader
+	early  bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
+	hungUp bool         // the connection has ended while it was blocked; valid after the wait
+	batch  batch
+	out    wire.Writer  // replies that have not been handed to output
+	held   *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
 	reading     readState
 	mostRead    int  // see runRead; 0 at other times
@@ -113,11 +111,9 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.in.Room = (*requestRoom)(c)
 	c.out = wire.Writer{Failed: s.countError, Room: (*replyRoom)(c)}
 	if s.config.Limit != nil {
-		c.out.Most = func() int { return s.mostReply(c.session, c.mostRead) }
+		c.out.Admit = c.admitReply
 	}
-	c.in.Extra = s.extraRequest
-	c.reservation.client = c
-	c.in.BeforeSlices = c.reservation.prepareSlices
+	c.in.Extra, c.in.Admit = s.extraRequest, c.admitRequest
 	c.adoptLimits()
 	c.runner = command.Runner{
 		Session:     c.session,

@@ -50,9 +50,7 @@ type commandHost struct{ c *client }
 
 func (h commandHost) Failed(err error) {
 	_, overLimit := err.(wire.LimitError)
-	_, short := err.(wire.Shortage)
-	refused := short && !h.c.session.Short() // else it runs again
-	if overLimit || refused || errors.Is(err, cache.ErrTooLarge) {
+	if overLimit || errors.Is(err, cache.ErrTooLarge) {
 		h.c.server.counts.over.Add(1)
 	}
 	if errors.Is(err, cache.ErrLoading) {

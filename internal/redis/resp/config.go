@@ -33,8 +33,6 @@ type MemoryLimit interface {
 	// Parse reads a value of CONFIG SET maxmemory, and Set applies the result.
 	Parse(text string) (bytes int64, err error)
 	Set(bytes int64)
-	// Prepare is called before a large buffer is allocated, and may collect garbage.
-	Prepare(size int)
 }
 
 // Config configures a Server. Zero numbers take the defaults.

@@ -23,7 +23,7 @@ func (c *client) dispatch(args [][]byte) {
 	}
 	refusal := c.check(row, args)
 	if refusal == nil && (c.in.Large() || c.tx.isLarge()) {
-		refusal = c.reservation.prepare(row, args)
+		refusal = c.checkLarge(row, args)
 	}
 	runs := refusal == nil && (!c.tx.open || cmd.Has(command.NoQueue))
 	if runs && !cmd.Has(command.Executes) {
@@ -38,19 +38,12 @@ func (c *client) dispatch(args [][]byte) {
 	} else {
 		c.route(row, args, refusal)
 	}
-	for c.short {
-		c.short = false
-		c.reservation.repeat(row, args)
-	}
 	if runs && cmd.Has(command.Executes) { // it follows its commands
 		c.server.monitors.show(c, cmd, args)
 	}
 	if runs {
 		series := before - len(c.batch.pending)
 		c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
-	}
-	if c.reservation.held() {
-		c.reservation.finish()
 	}
 }
 
@@ -145,8 +138,8 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 		c.closeForeign()
 		return
 	}
-	_, short := why.(wire.Shortage)
-	aborts := short || why == wire.ErrNoRoom || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
+	_, overLimit := why.(wire.LimitError)
+	aborts := overLimit || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
 	if aborts && cmd.Has(command.Executes) {
 		c.tx = transaction{}
 		c.out.Error(string(command.Aborted(cmd.Named(why))))
@@ -197,18 +190,14 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	}
 	c.trackReads(cmd, args)
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
-	c.session.TakeShortage()
-	c.session.Reserves = true
 	from := c.run(cmd, args)
-	c.session.EndClaims()
-	c.session.Reserves, c.session.Repeated = false, false
+	c.session.Repeated = false
 	if held.kind != heldRead {
 		held.span = c.session.Turn.EndSpan()
 	}
-	if c.session.Short() || c.session.Missed() {
+	if c.session.Missed() {
 		c.out.Truncate(from)
 		c.session.Finish() // it has written nothing that could fail
-		c.short = !c.session.Missed()
 		return
 	}
 	if !cmd.Has(command.NoQueue) {

@@ -118,7 +118,7 @@
 // per client (client-output-buffer-limit for messages, OutputLimit for replies; see output.go), tracked keys
 // (tracking-table-max-keys), commands and bytes of a transaction, channels and prefixes. These limits shrink with the
 // memory limit (limits.go), and a budget bounds the buffers of all clients together (budget.go). A command that
-// needs more reserves it (reservation.go).
+// needs more claims it (keyspace.Session.Claim).
 //
 // # Not protected against
 //

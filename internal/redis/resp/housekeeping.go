@@ -20,7 +20,6 @@ func (s *Server) housekeeper() func() {
 		now := int64(time.Since(s.started) / time.Second)
 		s.second.Store(now)
 		s.rates.update(&s.counts, s.uptime())
-		s.budget.expireSpare(now)
 		s.budget.review()
 		s.users.sweepAgain()
 		s.space.OpenUsed()

@@ -250,16 +250,30 @@ func readHeap() (used, resident, largest uint64) {
 	return n(0), n(4) - n(3), n(0) + n(1) + n(2) + n(3)
 }
 
+// usedMemory returns the part of maxmemory that is taken: the keys, each with its share of all that the process needs
+// beside them. So it reaches maxmemory when evictions or refusals begin, which alerts for Redis rely on. Without a
+// limit it is the heap.
+func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
+	if st.DataLimit == 0 {
+		return heap
+	}
+	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts what light hosts have been granted
+	return uint64(float64(counted) * float64(st.Limit) / float64(st.DataLimit))
+}
+
 func writeMemory(s *Server, line func(string, any)) {
-	used, resident, largest := readHeap()
+	heap, resident, largest := readHeap()
 	st := s.memoryStatus()
+	used := s.usedMemory(&st, heap)
+	largest = max(largest, used, s.peakMemory.Load())
+	s.peakMemory.Store(largest)
 	line("used_memory", used)
 	line("used_memory_human", megabytes(used))
 	line("used_memory_rss", resident)
 	line("used_memory_rss_human", megabytes(resident))
 	line("used_memory_peak", largest)
 	line("used_memory_peak_human", megabytes(largest))
-	line("used_memory_dataset", st.Used())
+	line("used_memory_dataset", st.Data+st.Tombstones)
 	line("number_of_cached_scripts", s.scripts.Len())
 	line("maxmemory", st.Limit)
 	if st.Limit == 0 {
@@ -268,7 +282,7 @@ func writeMemory(s *Server, line func(string, any)) {
 		line("maxmemory_human", megabytes(uint64(st.Limit)))
 	}
 	line("maxmemory_policy", s.evictionPolicy(&st))
-	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(used)))
+	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(heap)))
 	line("mem_clients_normal", s.budget.used.Load())
 	line("mem_replication_backlog", st.Log)
 	line("lateral_dataset_limit", st.DataLimit)

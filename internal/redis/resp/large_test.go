@@ -56,9 +56,9 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 			n.SetMaxMemory(8 << 20)
 		}
 		expectError(client, "that maxmemory allows", "SET", "other", value)
-		expectError(client, "ask for less", "MGET", "k")
-		expectError(client, "free memory", "GETDEL", "k")
-		expectError(client, "free memory", "GETEX", "k", "EX", "1")
+		expectError(client, "raise maxmemory", "MGET", "k", "k")
+		expectError(client, "raise maxmemory", "GETDEL", "k")
+		expectError(client, "raise maxmemory", "GETEX", "k", "EX", "1")
 		client.Send("GET", "k")
 		client.Send("GET", "n")
 		if got := client.Receive() + client.Receive(); !strings.HasPrefix(got, value) || !strings.HasSuffix(got, "\x00v1") {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/forward"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
@@ -20,7 +22,7 @@ import (
 type limits struct {
 	request       int // 0: only those of package wire
 	reply         int // of an exact region, and what is fetched for one
-	unreserved    int // a reply that is sure to fit
+	unchecked     int // a reply that is sure to fit
 	measured      int // see mostRead
 	unboundedRoom int // see keyspace.Config
 	output        int
@@ -34,8 +36,9 @@ type limits struct {
 const (
 	// memoryPerClient is the part of the memory limit that admits one client. An idle one takes a sixth of it.
 	memoryPerClient = 128 << 10
-	// roomTime is how long a client waits for memory that others hold. It outlasts hogTime.
-	roomTime = 10 * time.Second
+	// roomTime is how long a client waits for memory that others hold. It outlasts the large command of another
+	// client, which may itself wait for a primary.
+	roomTime = time.Minute
 	// hogTime is for how many seconds a client may do nothing with memory that others wait for.
 	hogTime = 2
 	// largePart is the part of the share from which a buffer is large.
@@ -45,7 +48,7 @@ const (
 )
 
 func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
-	l := &limits{reply: c.AnswerLimit, unreserved: c.AnswerLimit, scripts: 256 << 20, unboundedRoom: min(8<<30, math.MaxInt),
+	l := &limits{reply: c.AnswerLimit, unchecked: c.AnswerLimit, scripts: 256 << 20, unboundedRoom: min(8<<30, math.MaxInt),
 		output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
 		tracking: math.MaxInt, clients: math.MaxInt}
 	if c.ClientCeiling > 0 {
@@ -58,7 +61,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 	l.request = share / 3 * 2
 	l.reply = min(l.reply, share/2)
 	l.output = min(l.output, share/2)
-	l.unreserved = min(l.reply, share/largePart)
+	l.unchecked = min(l.reply, share/largePart)
 	l.measured = int(min(m.Limit, math.MaxInt/2))
 	l.unboundedRoom = share
 	l.transaction = l.request
@@ -88,32 +91,76 @@ func (s *Server) replyLimit() int { return s.limits.Load().reply }
 // scriptLimit returns the bytes that loaded scripts may take.
 func (s *Server) scriptLimit() int { return s.limits.Load().scripts }
 
-// mostReply returns the bound of a reply that exceeds the unreserved size. A read outside a transaction has its own.
-func (s *Server) mostReply(ks *keyspace.Session, ofRead int) int {
+// admitReply is the wire.Writer.Admit of a client. A read outside a transaction is only measured at first, and claims
+// its buffer afterwards.
+func (c *client) admitReply(size int) error {
+	if size <= c.mostRead {
+		return nil
+	}
+	return c.server.admitReply(c.session, size)
+}
+
+// admitReply returns why a session has no memory for a reply of a size.
+func (s *Server) admitReply(ks *keyspace.Session, size int) error {
 	// Without a limit a reply may have so many times the data, which RESP spells out at more length than memory does. A
 	// longer one repeats values, by which a short request could take all of the machine's memory.
 	const perData = 4
-	budget := s.space.Budget()
-	switch {
-	case ofRead > 0:
-		return ofRead
-	case budget.Bound() > 0, s.budget.share.Load() > 0:
-		return ks.Room() / wire.ReplyCopies
+	most := int64(s.replyLimit()) + perData*s.space.Budget().Used()
+	if s.budget.share.Load() == 0 && int64(size) > most {
+		return wire.TooLong(int(most))
 	}
-	return int(min(int64(s.replyLimit())+perData*budget.Used(), int64(ks.Room())))
+	return ks.Claim(wire.ReplyCopies * size)
 }
 
-// extraRequest returns by how much a request or transaction may exceed its limit. Keys are evicted only for one that
-// has arrived whole, so this counts only the room that is unused.
+// checkLarge returns why a host has no room for a large request or transaction that has arrived.
+func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
+	executes := cmd.Has(command.Executes) && c.tx.runnable()
+	if c.tx.open && !executes {
+		return nil
+	}
+	bytes, stored := c.tx.work, 0
+	if !executes {
+		bytes, stored = cmd.Work(args)
+	}
+	if c.batch.forwardsWrites {
+		stored = 0 // only the primary knows what it can evict
+	}
+	if c.batch.forwardsWrites && cmd.Has(command.Write) && !c.sendsInPlace(cmd, args) {
+		bytes += wire.Size(args) // this host keeps its message while it receives the records
+	}
+	if c.server.isLarge(bytes) { // the claim may wait for the collector
+		c.sender.Flush()
+		c.session.MayWait()
+	}
+	err := c.session.ClaimToStore(bytes, stored)
+	if err != nil || !executes {
+		return err
+	}
+	c.tx.unpack()
+	return c.check(cmd, args)
+}
+
+// sendsInPlace reports whether the buffer of a request becomes its message to the primary. A light host and a client
+// that caches keys have more to do around a write.
+func (c *client) sendsInPlace(cmd *command.Command, args [][]byte) bool {
+	large := c.in.CanSurrender(args) && c.server.isLarge(c.in.Size())
+	return large && forward.TravelsAsItIs(cmd) && !c.server.isLight() && !c.track.on
+}
+
+// extraRequest returns by how much a request or transaction may exceed its limit.
 func (s *Server) extraRequest() int {
 	const copies = 4 // the buffer, the message to the primary, the log, and the value
-	return int(min(s.space.Budget().Unused()/copies, wire.MaxRequest))
+	most := int(min(s.extraBuffers()/copies, wire.MaxRequest))
+	return max(most-s.limits.Load().request, 0)
 }
 
-// extraBuffers returns by how much the buffers of requests and replies may exceed the share. It takes no lock.
+// extraBuffers returns by how much the buffers of large requests and replies may exceed the share. It takes no lock.
 func (s *Server) extraBuffers() int64 {
 	budget := s.space.Budget()
-	return max(budget.Unused(), budget.Reserved())
+	if !budget.Limited() {
+		return 0
+	}
+	return budget.WorkRoom()
 }
 
 // maxClients is the option of that name, as far as descriptors and memory allow.
@@ -148,7 +195,7 @@ func (c *client) closeForMemory(held int64) {
 // adoptLimits is called before the client's requests are parsed.
 func (c *client) adoptLimits() {
 	l := c.server.limits.Load()
-	c.in.Limit, c.out.Limit = l.request, l.unreserved
+	c.in.Limit, c.out.Limit = l.request, l.unchecked
 }
 
 // requestRoom and replyRoom are a client as the wire.Room of its reader and its writer.
@@ -159,33 +206,29 @@ type (
 
 func (r *requestRoom) Reserve(size int) bool {
 	c := (*client)(r)
-	large := c.server.isLarge(size)
-	if large && !c.mayWait {
+	if c.server.isLarge(size) && !c.mayWait {
 		return false
 	}
-	granted := c.reserve(requestBuffer, size)
-	if granted && large {
-		c.awaitPages(size)
-	}
-	return granted
+	return c.reserve(requestBuffer, size)
 }
 
-// awaitPages has the heap make room for a large buffer. That may take seconds, in which the client is not idle.
-func (c *client) awaitPages(size int) {
-	c.noteWait()
+// admitRequest is the wire.Reader.Admit of a client.
+func (c *client) admitRequest(size int) error {
+	if !c.server.isLarge(size) {
+		c.server.space.Budget().Prepare(size)
+		return nil
+	}
+	c.noteWait() // the collector may take seconds, in which the client is not idle
 	defer c.endWait()
-	c.server.compacting.Add(1)
-	defer c.server.compacting.Add(-1)
-	c.server.space.Budget().Compact(int64(size))
+	return c.session.Claim(size)
 }
 
 func (r *replyRoom) Reserve(size int) bool {
 	c := (*client)(r)
 	switch {
-	case c.reading == notReading || (c.reading == repeatedRead && c.reservation.held()): // it must not wait for clients that wait for its turn
+	case c.reading == notReading:
 		c.mayOverdraw = c.mayOverdraw || size > promptSize
 		c.memory.charge(replyBuffer, size)
-		c.server.beforeBuffer(size)
 		return true
 	case c.reading == firstRead && c.server.isLarge(size):
 		// Measuring the reply first spares the buffers on the way, and all of them if it is too long.
@@ -197,11 +240,7 @@ func (r *replyRoom) Reserve(size int) bool {
 // reserve is called before a buffer is allocated that may wait.
 func (c *client) reserve(kind buffer, size int) (granted bool) {
 	c.mayOverdraw = c.mayOverdraw || size > promptSize
-	granted = c.memory.reserve(kind, size, c.spareFor(kind, size))
-	if granted && kind == replyBuffer {
-		c.server.beforeBuffer(size)
-	}
-	return granted
+	return c.memory.reserve(kind, size, c.spareFor(kind, size))
 }
 
 // spareFor returns what the pool must have left beside a buffer that grows. It goes by the final size, so that
@@ -212,7 +251,7 @@ func (c *client) spareFor(kind buffer, size int) int {
 	case kind == requestBuffer && s.isLarge(max(size, c.in.Expected())):
 		return 2 * max(size, c.in.Expected()) // storing a value copies it into the region and into the change log
 	case kind == queuedCommands && s.isLarge(2*size): // it may become as long as its limit
-		return max(s.limits.Load().transaction-s.extraRequest(), 0)
+		return int(max(int64(s.limits.Load().transaction)-s.space.Budget().Unused()/4, 0))
 	}
 	return 0
 }
@@ -221,12 +260,6 @@ func (c *client) spareFor(kind buffer, size int) int {
 func (s *Server) isLarge(size int) bool {
 	share := s.budget.share.Load()
 	return size > promptSize && share > 0 && int64(size) > share/largePart
-}
-
-func (s *Server) beforeBuffer(size int) {
-	if s.isLarge(size) {
-		s.config.Limit.Prepare(size)
-	}
 }
 
 // settleMemory ends a turn: it frees the buffers that are not worth keeping, and charges the others.
@@ -260,21 +293,15 @@ func (c *client) namesSize() int {
 }
 
 // awaitMemory waits until a refused buffer may be asked for again. It returns false if no client has had its turn for
-// roomTime, or for turnTime while the large command of another one runs.
+// roomTime.
 func (c *client) awaitMemory() bool {
 	c.noteWait()
 	defer c.endWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
-	for waited := roomTime; ; waited += roomTime {
-		step, stop := context.WithTimeout(ctx, roomTime)
-		available := c.memory.await(step)
-		stop()
-		otherRuns := c.server.compacting.Load() > 0 || (len(c.server.turn) > 0 && !c.reservation.held())
-		if available || !otherRuns || waited >= turnTime {
-			return available
-		}
-	}
+	ctx, stop := context.WithTimeout(ctx, roomTime)
+	defer stop()
+	return c.memory.await(ctx)
 }
 
 // awaitReserved is reserve, after a wait if need be.

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"fmt"
 	"slices"
 
 	"lateral/internal/redis/command"
@@ -26,11 +27,10 @@ func transactionCommands() []command.Command {
 type transaction struct {
 	open    bool
 	failed  bool              // a request was refused since MULTI; only while open
-	hasRoom bool              // see reservation.prepareQueue
 	queued  []command.Request // with copies of their arguments; only while open
 	packed  packedQueue       // the commands that follow those
 	bytes   int               // of both
-	work    keyspace.Work     // what they need to run
+	work    int               // the bytes that they need to run
 	watched keyspace.Watchlist
 }
 
@@ -87,6 +87,10 @@ func (c *client) acknowledge(status string) {
 
 // queue keeps a command until EXEC.
 func (c *client) queue(cmd *command.Command, args [][]byte) {
+	if c.tx.failed { // as in Redis, nothing is kept for an EXEC that will be refused
+		c.acknowledge("QUEUED")
+		return
+	}
 	if err := redis.CheckReplicas(c.session, cmd, args); err != nil {
 		c.refuse(cmd, args, err)
 		return
@@ -101,7 +105,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		most = min(most+c.server.extraRequest(), max(most, maxQueuedBytes))
 	}
 	if size > most {
-		c.refuse(cmd, args, wire.OverLimit("the transaction is too large: maxmemory leaves %d MiB for its commands", most>>20))
+		c.refuse(cmd, args, wire.LimitError(fmt.Sprintf("OOM the transaction has more than the %d MiB that are allowed for one: %s", most>>20, wire.Remedy)))
 		return
 	}
 	granted := c.awaitReserved(queuedCommands, size)
@@ -109,9 +113,11 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		c.refuse(cmd, args, wire.ErrNoRoom)
 		return
 	}
-	if size > promptSize {
-		c.reservation.prepareQueue()
-		c.server.space.Budget().Pace()
+	if size>>20 > c.tx.bytes>>20 { // EXEC will take at least as much again, so the rest need not be read first
+		if err := c.session.Claim(size); err != nil {
+			c.refuse(cmd, args, err)
+			return
+		}
 	}
 	c.tx.bytes = size
 	c.tx.add(cmd, args)
@@ -156,7 +162,7 @@ func runExec(c *client, _ [][]byte) error {
 	if !c.session.Missed() {
 		err = tx.run(c)
 	}
-	if c.session.Transaction().Cancelled() || c.session.Short() || c.session.Missed() { // it runs again
+	if c.session.Transaction().Cancelled() || c.session.Missed() { // it runs again
 		c.tx = tx
 		return nil
 	}

@@ -9,12 +9,11 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
 // maxUnpacked is how many commands of a transaction are kept as they run. Short ones take several times their bytes that
-// way, for which keys would be evicted before it is known that the transaction fits.
+// way, and it is not known yet whether the transaction fits.
 const maxUnpacked = 1024
 
 // A packedQueue has commands as bytes: the index of the row, the number of words, and each word as a text.
@@ -28,9 +27,9 @@ const packedChunk = 64 << 10
 
 func (tx *transaction) length() int { return len(tx.queued) + tx.packed.count }
 
-// isLarge reports whether EXEC needs reservation.prepare.
+// isLarge reports whether EXEC needs client.checkLarge.
 func (tx *transaction) isLarge() bool {
-	return tx.packed.count > 0 || tx.work.Total() > wire.MaxKeptBuffer
+	return tx.packed.count > 0 || tx.work > wire.MaxKeptBuffer
 }
 
 // sizeOf returns what the next command takes in the queue.
@@ -57,9 +56,10 @@ func (tx *transaction) add(cmd *command.Command, args [][]byte) {
 
 func (tx *transaction) addWork(cmd *command.Command, args [][]byte) {
 	size := wire.Size(args)
-	tx.work.Buffers += int64(size + requestBytes + sliceHeader*(1+len(args))) // the message to the primary, and the words
+	tx.work += size + requestBytes + sliceHeader*len(args) // the message to the primary, and the words
 	if cmd.Has(command.Write) {
-		tx.work.Results += int64(keyspace.TxBytes(cmd.KeyCount(args), size, cmd.Has(command.DenyOOM)))
+		bytes, _ := cmd.Work(args)
+		tx.work += bytes
 	}
 }
 

@@ -21,10 +21,10 @@ import (
 func (s *Server) servePrimary() {
 	config := redis.Config{Keyspace: s.space, Scripts: &s.scripts, Publish: s.broker.publishForwarded, Barrier: s.config.Barrier}
 	if s.config.Limit != nil {
-		config.MostReply = func(ks *keyspace.Session) int { return s.mostReply(ks, 0) }
+		config.AdmitReply = s.admitReply
 	}
 	executor := s.executorConfig()
-	executor.AnswerLimit = func() int { return s.limits.Load().unreserved }
+	executor.AnswerLimit = func() int { return s.limits.Load().unchecked }
 	s.config.Order.Decode(order.RESP, redis.NewDecoder(executor.Table))
 	s.config.Order.Handle(order.RESP, redis.NewHandler(executor, config))
 }
@@ -85,7 +85,7 @@ func (c *client) tryOrdered(cmd *command.Command, args [][]byte) (taken bool) {
 		c.bound.newRequest().Watch(&c.tx.watched, args[1:])
 	case place == redis.Bound:
 		c.sendBound(cmd, args)
-	case c.reservation.held() && c.reservation.sendsInPlace(cmd, args):
+	case c.sendsInPlace(cmd, args):
 		c.sender.SendInPlace(c.server.primary, cmd, args, &c.in)
 	default:
 		c.forwardToPrimary(cmd, args)

@@ -81,9 +81,6 @@ func (o *output) add(b []byte, own bool) error {
 	if o.direct != nil && !o.running {
 		n, err := o.direct(b)
 		o.err = err
-		if n == len(b) && own {
-			o.c.server.recycle(buffer)
-		}
 		if n == len(b) || err != nil {
 			return err
 		}
@@ -153,7 +150,6 @@ func (o *output) run() {
 		}
 		o.sendLocked(next.b)
 		o.holdLocked(-cap(next.buffer))
-		o.c.server.recycle(next.buffer)
 	}
 	o.c.memory.repay()
 	o.queue, o.running = nil, false

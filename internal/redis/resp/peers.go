@@ -22,7 +22,6 @@ const (
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
 	verbArchive = "archive" // see archive.go
 	verbListing = "listing" // a listingQuery of a spoke; the reply is a listing, both as JSON
-	verbReserve = "reserve" // a workRequest
 	verbScript  = "script " // followed by a command.ScriptChange; the source
 )
 
@@ -74,8 +73,6 @@ func (s peerServer) Handle(verb, text string, reply func(string)) {
 	case verb == verbArchive:
 		request := strings.Clone(text)
 		go func() { reply(s.answerArchive(request)) }()
-	case verb == verbReserve:
-		s.handleWork(text, reply)
 	case verb == verbClient:
 		reply(s.answerClientRequest(text))
 	default:

@@ -61,7 +61,7 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 		c.out.Truncate(from)
 		c.session.Hits, c.session.Misses = hits, misses
 	}
-	if overtaken && !c.session.Short() && !c.session.Missed() {
+	if overtaken && !c.session.Missed() {
 		c.runExclusively(cmd, args)
 	}
 	c.mostRead, c.out.Streams = 0, false
@@ -97,25 +97,15 @@ func (c *client) streamString(key []byte) {
 
 // awaitReplyBuffer returns an empty buffer that is charged to the client.
 func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
-	s, budget := c.server, c.server.space.Budget()
-	if budget.Bound() > 0 && int64(size) > budget.MostWork() {
-		return nil, wire.NoRoomForValue(0, size).Refusal
-	}
-	if spare := c.reserveSpare(size); spare != nil {
-		return spare, nil
-	}
-	granted := c.reservation.held() || c.awaitReserved(replyBuffer, min(size, int(s.budget.share.Load())))
+	granted := c.awaitReserved(replyBuffer, min(size, int(c.server.budget.share.Load())))
 	if !granted {
 		return nil, wire.ErrNoRoom
 	}
-	w := c.reservation.work
-	w.Buffers += int64(size)
-	if budget.NeedsReservation(w) {
-		w.Buffers = max(w.Buffers, s.budget.used.Load()-c.memory.sizes[replyBuffer]+int64(size))
-		c.shrinkReplyBuffer() // the reservation counts the new one
-		if err := c.reservation.raise(w, thisHost); err != nil {
-			return nil, wire.NoRoomForValue(0, size).Refusal
-		}
+	if c.server.isLarge(size) { // the claim may wait for the collector
+		c.session.MayWait()
+	}
+	if err := c.session.Claim(size); err != nil {
+		return nil, err
 	}
 	c.mayOverdraw = true
 	c.memory.charge(replyBuffer, size)

@@ -132,7 +132,6 @@ func (c *client) runBatch() (more bool) {
 		c.runRequest(b.pending[0])
 	}
 	b.pending = nil
-	c.reservation.end() // of a request that was parsed, and has not run
 	keyspace.EndBatch(c.session)
 	joinsNext := more && err == nil && !c.closing && c.pendingForPrimary() // arguments stay until the next read
 	if c.sender.Pending() && !joinsNext {

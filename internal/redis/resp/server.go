@@ -55,11 +55,9 @@ type Server struct {
 	unauthenticated netconn.Set[*client] // a subset of clients
 	lastID          uint64
 
-	limits atomic.Pointer[limits] // set by New
-	budget budget
-	turn   chan struct{} // has an item while a client has a reservation
-
-	compacting atomic.Int32 // clients in awaitPages
+	limits     atomic.Pointer[limits] // set by New
+	budget     budget
+	peakMemory atomic.Uint64 // the last used_memory_peak of INFO
 
 	broker       broker
 	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
@@ -111,7 +109,7 @@ func New(c Config) (*Server, error) {
 	s.settings.Values = values
 	s.saver.server, s.sending = s, make(chan struct{}, 1)
 	s.budget.holders = map[*account]bool{}
-	s.budget.extra, s.turn = s.extraBuffers, make(chan struct{}, 1)
+	s.budget.extra = s.extraBuffers
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
 		Map:           c.Map,

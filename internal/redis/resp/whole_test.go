@@ -176,7 +176,6 @@ type fullMemory struct{ resp.MemoryLimit }
 func (fullMemory) Status() cache.MemoryStatus {
 	return cache.MemoryStatus{Limit: 80 << 20, ClientLimit: 8 << 20}
 }
-func (fullMemory) Prepare(int) {}
 
 func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 	longKey, large := strings.Repeat("k", cache.MaxKey+1), strings.Repeat("x", 1<<20)
@@ -198,19 +197,25 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 		"for i = 1, 100 do redis.call('copy', 'large', i) end",
 		"local v = redis.call('get', 'large') return {v, v, v, v, v, v}",
 	}
+	expectRefusal := func(reply string) {
+		t.Helper()
+		if !strings.HasPrefix(reply, "-OOM") {
+			expectPrefix(t, reply, "-ERR")
+		}
+	}
 	const writes = "redis.call('lpop', 'list') redis.call('incr', 'n') "
 	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for _, at := range [][2]int{{2, 0}, {1, 0}, {2, 2}, {2, 3}} {
 			client := c.Client(at[0])
 			client.Run(fmt.Sprint("SELECT ", at[1]), "FLUSHDB", "RPUSH list a b", "SET n 1", "SET large "+large)
 			for _, request := range refused {
-				expectPrefix(t, client.Do(request...), "-ERR")
-				expectPrefix(t, client.Do(append([]string{"EVAL", writes + "redis.pcall(unpack(ARGV))", "0"}, request...)...), "-ERR")
+				expectRefusal(client.Do(request...))
+				expectRefusal(client.Do(append([]string{"EVAL", writes + "redis.pcall(unpack(ARGV))", "0"}, request...)...))
 				client.Run("MULTI", "LPOP list", strings.Join(request, " "), "INCR n")
 				expectPrefix(t, client.Do("EXEC"), "-EXECABORT")
 			}
 			for _, script := range scripts {
-				expectPrefix(t, client.Do("EVAL", writes+script, "0"), "-ERR")
+				expectRefusal(client.Do("EVAL", writes+script, "0"))
 			}
 			client.Run("DEL large")
 			expectContents(client, "list=[a b]; n=1")

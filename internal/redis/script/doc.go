@@ -42,9 +42,8 @@
 //
 //   - Every 16 steps the clock is read. A run ends when a time that it was given is over, when
 //     it is cancelled, or when memory is short even after a collection (memory.go).
-//   - The heap and the stacks of the process may fill three quarters of the runtime's soft memory limit,
-//     or grow by about 384 MiB without one. A fuller process may pass the collector's goal by 128 MiB or a
-//     64th of the limit, whichever is less; for more, the host evicts keys and runs the script again.
+//   - Under a memory limit, a Heap says how far the heap and the stacks of the process may grow.
+//     Without one, they may grow by about 384 MiB.
 //     Measuring begins after a run's first millisecond or 256 KiB.
 //   - Long tables grow by pages (paged.go). Other large allocations are checked before they are made.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long

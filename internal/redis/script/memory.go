@@ -3,74 +3,67 @@
 package script
 
 import (
-	"math"
 	"runtime"
 	"runtime/metrics"
 	"slices"
 	"time"
 )
 
-// maxMemory is by how much the heap of a full process may grow beyond the size at which the next collection
-// starts. What a script allocates between two checks adds to it. Under a soft limit of the runtime,
-// memoryShare of that is the most: the host makes more room by evicting keys, and runs the script again.
-var maxMemory uint64 = 128 << 20
+// A Heap decides how much memory the scripts of a process with a memory limit may take.
+type Heap interface {
+	// Claim returns why the process may not grow by so many bytes. It may wait for the collector.
+	Claim(bytes int) error
+}
+
+// maxMemory is by how much a script without a Heap may take the process past the size at which the next collection
+// starts. What it allocates between two checks adds to that.
+var maxMemory uint64 = 384 << 20
 
 const (
-	memoryShare     = 64
-	stringShare     = 16 // of the soft limit: the longest string that a script may make
-	roomPercent     = 80 // of the soft limit: up to there, a script may use whatever is free
-	unlimitedFactor = 3  // times maxMemory is the room without a soft limit
-	heldFactor      = 4  // the host's figure is an estimate, and garbage grows with the heap
+	heldFactor      = 4 // the host's figure is an estimate, and garbage grows with the heap
 	largeAllocation = 1 << 20
 )
 
-// A memoryUse is that of the process. Its figures include the stacks, since Lua's calls recurse in Go.
-type memoryUse struct {
-	used, goal uint64
-	limit      uint64 // math.MaxInt64 for none
-}
-
-func readMemory() memoryUse {
-	samples := []metrics.Sample{
-		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/goal:bytes"},
-		{Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/gc/gomemlimit:bytes"},
-	}
+// readMemory returns the size of the heap, and the size at which it is collected. Both include the stacks, since Lua's
+// calls recurse in Go.
+func readMemory() (used, goal uint64) {
+	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(samples)
 	n := func(i int) uint64 { return samples[i].Value.Uint64() }
-	return memoryUse{used: n(0) + n(2), goal: n(1) + n(2), limit: n(3)}
+	return n(0) + n(2), n(1) + n(2)
 }
 
-// becomeHeavy sets the limits of a run's memory.
-func (l *state) becomeHeavy(now memoryUse) {
+// becomeHeavy sets the size of the heap up to which the run goes on unchecked.
+func (l *state) becomeHeavy(used, goal uint64) {
 	l.tables.stop()
 	l.functions.stop()
 	l.captured.stop()
-	m, before := &l.meter, max(now.used, now.goal)
-	m.heavy, m.longest = true, now.limit/stringShare
-	m.heapMost, m.room = before+min(maxMemory, now.limit/memoryShare), now.limit/100*roomPercent
-	if now.limit == math.MaxInt64 {
-		m.room = before + unlimitedFactor*maxMemory
+	l.meter.heavy, l.meter.heapMost = true, max(used, goal)+maxMemory
+	if l.run.Heap != nil { // a small script must not fail for the memory that others have taken
+		l.meter.heapMost = used + largeAllocation
 	}
 }
 
-// checkHeap ends the run if the heap is too large, or would be with some more bytes. Other goroutines use
-// the heap too, so the limit is generous.
+// checkHeap ends the run if the heap is too large, or would be with some more bytes.
 func (l *state) checkHeap(more uint64) {
-	m, now := &l.meter, readMemory()
+	m := &l.meter
+	used, goal := readMemory()
 	if !m.heavy {
-		l.becomeHeavy(now)
+		l.becomeHeavy(used, goal)
 	}
-	most := max(m.heapMost, m.room)
-	if now.limit == math.MaxInt64 { // under a limit the host has reserved what it holds
-		most = max(most, m.heapMost+heldFactor*m.held)
-	}
-	if now.used+more <= most {
-		return
-	}
-	l.collect()
-	const sparePart = 32 // with less, the run would do little but collect
-	if readMemory().used+more > most-most/sparePart {
-		l.end(ErrMemory)
+	switch most := m.heapMost + heldFactor*m.held; {
+	case used+more <= m.heapMost:
+	case l.run.Heap != nil:
+		if err := l.run.Heap.Claim(max(int(more), largeAllocation)); err != nil {
+			l.end(ErrMemory)
+		}
+	case used+more > most:
+		const sparePart = 32 // with less, the run would do little but collect
+		l.collect()
+		used, _ = readMemory()
+		if used+more > most-most/sparePart {
+			l.end(ErrMemory)
+		}
 	}
 }
 

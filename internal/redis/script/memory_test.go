@@ -4,39 +4,50 @@ package script
 
 import (
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"testing"
 
 	"lateral/internal/redis/wire"
 )
 
-// limitMemory sets the runtime's soft limit for one test.
-func limitMemory(t *testing.T, bytes int64) {
-	runtime.GC()
-	before := debug.SetMemoryLimit(bytes)
-	t.Cleanup(func() { debug.SetMemoryLimit(before) })
+// A heapLimit is a Heap that lets the heap and the stacks of the test reach so many bytes.
+type heapLimit uint64
+
+func (limit heapLimit) Claim(bytes int) error {
+	for range 2 {
+		if used, _ := readMemory(); used+uint64(bytes) <= uint64(limit) {
+			return nil
+		}
+		runtime.GC()
+	}
+	return ErrMemory
 }
 
 // runCounted also returns the MiB that a script has allocated.
-func runCounted(t *testing.T, text string) (reply string, allocated uint64) {
+func runCounted(t *testing.T, limit heapLimit, text string) (reply string, allocated uint64) {
+	s, err := Compile([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := new(Run).Prepare(s, host(""), nil, nil)
+	r.Heap = limit
+	var w wire.Writer
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
-	reply = run(t, text, "")
+	r.Do(&w, 0)
 	runtime.ReadMemStats(&after)
-	return reply, (after.TotalAlloc - before.TotalAlloc) >> 20
+	return string(w.B), (after.TotalAlloc - before.TotalAlloc) >> 20
 }
 
 // TestFreeMemoryIsUsable: a script may keep half of the limit, whatever garbage it makes.
 func TestFreeMemoryIsUsable(t *testing.T) {
-	limitMemory(t, 48<<20)
 	for _, text := range []string{
 		`local t = {} for i = 1, 750000 do t[i] = i end for i = 1, 200 do ('x'):rep(2^18) end return #t > 0`,
 		`local t = {} for i = 1, 100000 do t[i] = {i, i} end return #t > 0`,
 		`local t = {} for i = 1, 250000 do t[-i] = i end return t[-1]`,
 	} {
-		if got, _ := runCounted(t, text); got != ":1\r\n" {
+		if got, _ := runCounted(t, 38<<20, text); got != ":1\r\n" {
 			t.Errorf("%s: %q", text, got)
 		}
 	}
@@ -44,7 +55,6 @@ func TestFreeMemoryIsUsable(t *testing.T) {
 
 // TestOneCallStaysWithinMemory: no operation multiplies its arguments unchecked.
 func TestOneCallStaysWithinMemory(t *testing.T) {
-	limitMemory(t, 24<<20)
 	const setup = `local s, many = ('\0'):rep(2^20), {} for i = 1, 60 do many[i] = s end `
 	const short = "not enough memory"
 	for _, c := range []struct {
@@ -55,7 +65,7 @@ func TestOneCallStaysWithinMemory(t *testing.T) {
 		{`return redis.acl_check_cmd(unpack(many))`, ":1", 2},
 		{`return #{cmsgpack.unpack(('\129\206\0\63\0\0\1'):rep(2))}`, ":2", 2}, // tables with one large index
 		{`local function f() return ` + strings.Repeat("not ", 900) + `f() end f()`, short, 4},
-		{`return #('%q'):format(s)`, short, 2},
+		{`return #('%q'):format(s:rep(8))`, short, 64},
 		{`return #table.concat(many, s)`, short, 64},
 		{`return #struct.pack(('s'):rep(60), unpack(many))`, short, 64},
 		{`return #s:gsub('.+', ('%0'):rep(60))`, short, 64},
@@ -63,7 +73,7 @@ func TestOneCallStaysWithinMemory(t *testing.T) {
 		{`local t = {} for i = 1, 20000 do t[i] = t end t.set = {[t] = 1} t.map = t return t`, "within itself", 4},
 		{`local t = {} for i = 1, 1e9 do t[i] = i end`, short, 32},
 	} {
-		got, allocated := runCounted(t, setup+c.text)
+		got, allocated := runCounted(t, 19<<20, setup+c.text)
 		if !strings.Contains(got, c.want) || allocated > c.most {
 			t.Errorf("%s: %.120q after %d MiB", c.text, got, allocated)
 		}

@@ -5,6 +5,8 @@ package script
 import (
 	"errors"
 	"time"
+
+	"lateral/internal/redis/wire"
 )
 
 // A failure is an error with the text that Redis and its libraries use.
@@ -15,11 +17,10 @@ func (f failure) Error() string { return string(f) }
 // Reasons why a script was ended.
 var (
 	ErrTime   = errors.New("it ran for too long")
-	ErrMemory = errors.New("not enough memory")
+	ErrMemory = error(wire.LimitError("OOM there is not enough memory for the script: " + wire.Remedy))
 
-	errLongString = errors.New("not enough memory") // no more memory would help
-	errTooLarge   = errors.New("resulting string too large")
-	errResult     = errors.New("the script returned too much, or a table within itself")
+	errTooLarge = errors.New("resulting string too large")
+	errResult   = errors.New("the script returned too much, or a table within itself")
 )
 
 const (
@@ -44,11 +45,8 @@ type meter struct {
 	bytes int           // made since the heap was measured
 
 	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
-	heavy   bool
-	longest uint64 // string; 0 if only MaxString bounds it
-
-	heapMost uint64        // the size at which a collection was due, plus maxMemory or less
-	room     uint64        // the heap may reach the larger of heapMost and this
+	heavy    bool
+	heapMost uint64        // see becomeHeavy
 	deepest  int           // see expectDepth
 	heapDue  time.Duration // the time into the run after which the heap is measured again
 }
@@ -126,9 +124,6 @@ func (l *state) made(n int) {
 		l.failTooLarge(l.caller(1))
 	}
 	l.account(n)
-	if longest := l.meter.longest; longest > 0 && uint64(n) > longest {
-		l.end(errLongString)
-	}
 	l.expect(n)
 }
 

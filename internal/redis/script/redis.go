@@ -192,6 +192,7 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 		if int64(len(rest))-2 < n {
 			return value{}, nil, invalidReply(b)
 		}
+		l.expect(int(n))
 		return l.newString(rest[:n]), rest[n+2:], nil
 	case kind == '%':
 		return keyedReply(l, "map", n, rest, depth)
@@ -200,8 +201,6 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	case kind != '*' || n > int64(len(rest)):
 		return value{}, nil, invalidReply(b)
 	}
-	l.expect(slotSize * int(n))
-	l.account(slotSize * int(n))
 	t := l.newTable(int(n), 0)
 	for range n {
 		var one value
@@ -209,6 +208,7 @@ func reply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 			return value{}, nil, err
 		}
 		t.array.add(one)
+		l.account(slotSize + len(one.s))
 	}
 	return t.value(), rest, nil
 }
@@ -227,8 +227,8 @@ func (r *Run) checkResult(bytes int, next string) {
 		r.state.end(errResult)
 	}
 	err := cmp.Or(r.out.Allows(bytes), r.out.AllowsValue(bytes+len(next)))
-	if short, ok := err.(wire.Shortage); ok {
-		r.state.end(wire.Short(short.Bytes, "%v", errResult))
+	if err != nil && r.out.Admit != nil {
+		r.state.end(err)
 	}
 	if err != nil {
 		r.state.end(errResult)

@@ -56,6 +56,8 @@ type Host interface {
 // A Run is one execution of a script. Prepare does all that can be done in advance, so that
 // only Do has to be atomic with other commands.
 type Run struct {
+	Heap Heap // may be set after Prepare
+
 	s      *Script
 	host   Host
 	state  *state       // nil after Do
@@ -93,10 +95,13 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 			w.B = w.B[:from]
 		}
 	}
-	switch {
+	switch limit, overLimit := l.meter.why.(wire.LimitError); {
 	case l.meter.why == errResult:
 		r.refusal = errResult
 		w.Error("ERR " + errResult.Error())
+	case overLimit: // clients go by its code
+		r.refusal = limit
+		w.Error(string(limit))
 	case l.meter.why != nil:
 		r.refusal = l.meter.why
 		w.Error(fmt.Sprintf("ERR Error running script (call to f_%s): %v", r.s.Sum, strings.TrimPrefix(l.meter.why.Error(), "ERR ")))

@@ -28,16 +28,10 @@ type Room interface {
 // ErrNoRoom says that a Room has refused a buffer.
 const ErrNoRoom = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")
 
-// A Shortage refuses a command that needs more memory than it has at present. The command has had no effect, and may
-// run again when so many bytes are reserved for it.
-type Shortage struct {
-	Bytes   int
-	Refusal LimitError // if it does not
+// NoRoomToWork refuses a command that would take a host past the most memory that it may use.
+func NoRoomToWork(bytes int) error {
+	return LimitError(fmt.Sprintf("OOM the command needs at least %d MiB to work in, for which a host has no room: %s", max(bytes>>20, 1), Remedy))
 }
 
-func (s Shortage) Error() string { return string(s.Refusal) }
-
-// Short returns a Shortage whose refusal has the code ERR.
-func Short(bytes int, format string, args ...any) Shortage {
-	return Shortage{bytes, LimitError("ERR " + fmt.Sprintf(format, args...))}
-}
+// Remedy ends every refusal for lack of working memory. A host may lack it by its maxmemory or by the system's limit.
+const Remedy = "split it into smaller ones, or raise maxmemory and leave memory free beside it"

@@ -148,3 +148,24 @@ func TestRefusedReplyIsOnlyMeasured(t *testing.T) {
 		t.Errorf("%v, with a buffer of %d; %d bytes are wanted for %d", err, cap(w.B), w.Wanted, len(whole.B))
 	}
 }
+
+func TestRequestWithoutMemoryIsSkipped(t *testing.T) {
+	for _, length := range []int{0, 1, 2, 3, 50, 1000, 300_000, 2 << 20} { // so the buffer ends at each place of a word
+		count := max(2<<20/(length+8), 1)
+		word := fmt.Sprintf("$%d\r\n%s\r\n", length, strings.Repeat("v", length))
+		in := strings.NewReader(fmt.Sprintf("*%d\r\n%sPING\r\n", count, strings.Repeat(word, count)))
+		p := Reader{Admit: func(int) error { return LimitError("refused") }}
+		var got []string
+		for fills := 0; fills < 1000 && p.Fill(in) == nil; fills++ {
+			for args, ok, err := p.Next(); ok || err != nil; args, ok, err = p.Next() {
+				got = append(got, fmt.Sprintf("%.4s %v", args, err))
+				if len(got) > 2 {
+					t.Fatalf("words of %d bytes: %.50q", length, got)
+				}
+			}
+		}
+		if !slices.Equal(got, []string{"[] refused", "[PING] <nil>"}) {
+			t.Errorf("words of %d bytes: %.50q", length, got)
+		}
+	}
+}

@@ -52,9 +52,8 @@ type Reader struct {
 	Extra func() int
 	// Room, if it is not nil, is asked before the buffer grows.
 	Room Room
-	// BeforeSlices, if it is not nil, is called when a request of many arguments is whole, before it takes its Size.
-	// It is given the bytes of their slices.
-	BeforeSlices func(size int)
+	// Admit, if it is not nil, then returns why there is no memory for a large buffer. Next skips its request.
+	Admit func(size int) error
 
 	buf  []byte
 	r, w int // received and not consumed: buf[r:w]
@@ -66,8 +65,8 @@ type Reader struct {
 	extra int // the result of Extra, once it has been needed
 	count int // of all arguments
 
-	skipping bool // the request exceeds Limit; pos is 0, and left does not count the current argument
-	toSkip   int  // bytes of that argument that have not arrived
+	refusal error // why the request is being skipped, or nil; pos is 0, and left does not count the current argument
+	toSkip  int   // bytes of that argument that have not arrived
 
 	args [][]byte
 
@@ -83,6 +82,9 @@ func (p *Reader) Fill(in io.Reader) error {
 	borrow.Release(p.buf[:p.r])
 	if err := p.makeRoom(); err != nil {
 		return err
+	}
+	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < firstRoom/4 { // Next makes room, by skipping
+		return nil
 	}
 	n, err := in.Read(p.buf[p.w:])
 	p.w += n
@@ -112,8 +114,8 @@ func (p *Reader) Buffered() int { return p.w - p.r }
 // AppendBuffered appends those bytes. Another Reader can continue the stream from them, unless Skipping reports true.
 func (p *Reader) AppendBuffered(b []byte) []byte { return append(b, p.buf[p.r:p.w]...) }
 
-// Skipping reports whether the beginning of a request has been dropped, because it exceeds Limit.
-func (p *Reader) Skipping() bool { return p.skipping }
+// Skipping reports whether the beginning of a request has been dropped, because it is too large.
+func (p *Reader) Skipping() bool { return p.refusal != nil }
 
 // Large reports whether the buffer is released by the next Fill if it is empty by then.
 func (p *Reader) Large() bool { return cap(p.buf) > keptRoom }
@@ -164,6 +166,12 @@ func (p *Reader) makeRoom() error {
 			return ErrNoRoom
 		}
 	}
+	if p.Admit != nil && size > keptRoom && p.pos > 0 {
+		if err := p.Admit(p.sizeWith(size)); err != nil {
+			p.refuse(err)
+			return nil
+		}
+	}
 	grown := p.leading.newBuffer(size)
 	borrow.Copy(grown, borrow.String(p.buf[p.r:p.w]))
 	p.buf, p.r, p.w = grown, 0, have
@@ -195,7 +203,7 @@ func (p *Reader) nextSize() int {
 // and many are like those so far.
 func (p *Reader) Expected() int {
 	const options = 8
-	if p.pos == 0 || p.skipping {
+	if p.pos == 0 || p.Skipping() {
 		return 0
 	}
 	known, begun := p.pos+max(p.bulk, 0), p.count-p.left+1
@@ -214,7 +222,7 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 	if p.r == p.w {
 		return nil, false, nil
 	}
-	if p.skipping {
+	if p.Skipping() {
 		return nil, false, p.skip()
 	}
 	if p.pos == 0 {
@@ -242,9 +250,6 @@ func (p *Reader) Next() (args [][]byte, ok bool, err error) {
 // takeArguments reads a request again that has arrived whole. Keeping the places of a million arguments meanwhile would
 // take more memory than their bytes.
 func (p *Reader) takeArguments() [][]byte {
-	if p.count > argsKept && p.BeforeSlices != nil {
-		p.BeforeSlices(p.count * argumentCost)
-	}
 	first := len(p.args)
 	p.args = slices.Grow(p.args, p.count)
 	_, at, _ := p.number(1, "")
@@ -328,14 +333,12 @@ func (p *Reader) argument() (ok bool, err error) {
 		if used == 0 || err != nil {
 			return false, err
 		}
+		p.bulk, p.pos = n, used
 		fits := p.admit(max(used+n, p.count*argumentCost))
 		if !fits {
-			p.skipping = true
-			p.toSkip = used + n + 2
-			p.left--
+			p.refuse(LimitError(fmt.Sprintf("OOM the request has more than the %d KiB that maxmemory allows for one: %s", (p.Limit+p.extra)>>10, Remedy)))
 			return false, p.skip()
 		}
-		p.bulk, p.pos = n, used
 	}
 	if p.w-p.r < p.pos+p.bulk+2 {
 		return false, nil
@@ -379,7 +382,16 @@ func (p *Reader) bulkHead() (size, used int, err error) {
 	return int(n), used, nil
 }
 
-// skip drops what has arrived of a request that exceeds Limit, and reports it at its end. A client that is
+// refuse begins to skip the request that is being read.
+func (p *Reader) refuse(why error) {
+	p.refusal, p.toSkip, p.pos = why, p.pos, 0
+	if p.bulk >= 0 {
+		p.toSkip += p.bulk + 2
+		p.left--
+	}
+}
+
+// skip drops what has arrived of a request that is refused, and reports it at its end. A client that is
 // still sending would not read an error that closes the connection.
 func (p *Reader) skip() error {
 	for {
@@ -390,8 +402,9 @@ func (p *Reader) skip() error {
 			return nil
 		}
 		if p.left == 0 {
-			p.skipping = false
-			return OverLimit("the request has more than the %d KiB that maxmemory allows for one", (p.Limit+p.extra)>>10)
+			refusal := p.refusal
+			p.refusal = nil
+			return refusal
 		}
 		size, used, err := p.bulkHead()
 		if used == 0 || err != nil {

@@ -21,17 +21,17 @@ type Writer struct {
 	Failed func(text string)
 	// Limit bounds the bytes of a reply that is made of many values; 0: no limit. See CheckSize.
 	Limit int
-	// Most, if it is not nil, returns the present bound of a reply that exceeds Limit. It takes no lock. Beyond it
-	// the error is a Shortage.
-	Most func() int
+	// Admit, if it is not nil, decides on a reply that exceeds Limit. It returns why there is no memory for a buffer of a size.
+	Admit func(size int) error
 	// Room, if it is not nil, is asked before a string makes the buffer grow.
 	Room Room
 
 	refusable bool  // see BeginReply
 	refusal   error // why the current reply is incomplete; only while refusable
+	admitted  int   // the size that Admit has allowed for the buffer
 	dropped   int   // bytes of the strings that it lacks
-	// Refusals counts the replies that EndReply has refused.
-	Refusals int
+	// Refused is the last error of EndReply.
+	Refused error
 	// Wanted is the capacity that would have held the last reply which ended with ErrNoRoom.
 	Wanted int
 
@@ -58,7 +58,10 @@ func (w *Writer) Truncate(from int) {
 
 // BeginReply lets the writer drop strings that exceed Limit or Room, if refusable. Until EndReply reports
 // that, the buffer then has an incomplete reply. That of a write must not be refusable, or it would be lost.
-func (w *Writer) BeginReply(refusable bool) { w.refusable, w.dropped = refusable, 0 }
+func (w *Writer) BeginReply(refusable bool) {
+	w.refusable, w.dropped = refusable, 0
+	w.admitted = min(w.admitted, cap(w.B))
+}
 
 // EndReply returns why the reply is incomplete, or nil.
 func (w *Writer) EndReply() error {
@@ -67,7 +70,7 @@ func (w *Writer) EndReply() error {
 	if err != nil {
 		w.refusal = nil
 		w.Wanted = len(w.B) + w.dropped + bulkFraming
-		w.Refusals++
+		w.Refused = err
 	}
 	return err
 }
@@ -80,46 +83,35 @@ func (w *Writer) CheckSize(from int) error {
 	return w.Allows(len(w.B) - from + w.dropped)
 }
 
-// Allows returns an error if a reply of some bytes exceeds Limit.
+// Allows returns why a reply may not have so many bytes. A write asks before its change, and the answer then holds.
 func (w *Writer) Allows(size int) error {
-	if w.Limit == 0 || size <= w.LimitFor(size) {
+	switch {
+	case w.Limit == 0 || size <= max(w.Limit, w.admitted):
 		return nil
+	case w.Admit == nil:
+		return TooLong(w.Limit)
 	}
-	return w.TooLong(size, "the answer")
+	err := w.Admit(size)
+	if err == nil {
+		w.admitted = size + firstRoom // so that a reply of many short items does not ask for each
+	}
+	return err
 }
 
-// AllowsValue is Allows for one value, which may exceed Limit if that is the only bound. A write asks before its change.
+// AllowsValue is Allows for one value, which may exceed Limit if that is the only bound.
 func (w *Writer) AllowsValue(size int) error {
-	if w.Most == nil || size <= w.LimitFor(size) {
+	if w.Admit == nil {
 		return nil
 	}
-	return NoRoomForValue(ReplyCopies*size, size)
-}
-
-// NoRoomForValue refuses a reply of a size that cannot be asked for in smaller pieces.
-func NoRoomForValue(needed, size int) Shortage {
-	return Short(needed, "the answer would have %d MiB, for which there is no room: ask for less, free memory, or raise maxmemory", size>>20)
-}
-
-// LimitFor returns the bound that applies to a reply of a size.
-func (w *Writer) LimitFor(size int) int {
-	if size <= w.Limit || w.Most == nil {
-		return w.Limit
-	}
-	return max(w.Limit, w.Most())
+	return w.Allows(size)
 }
 
 // ReplyCopies is how often a reply may exist: its buffer is replaced as it grows, or is copied into a message.
 const ReplyCopies = 2
 
-// TooLong returns the error for a reply that has reached a size. what names the reply.
-func (w *Writer) TooLong(size int, what string) error {
-	const text = "%s would have more than %d MiB: ask for less at once"
-	if w.Most == nil {
-		return Short(0, text, what, w.Limit>>20).Refusal
-	}
-	passed := max(size, w.LimitFor(math.MaxInt)) // the present bound alone may be far below what a reservation allows
-	return Short(ReplyCopies*size, text, what, passed>>20)
+// TooLong refuses a reply that exceeds a fixed limit.
+func TooLong(limit int) error {
+	return OverLimit("the answer would have more than %d MiB: ask for less at once", limit>>20)
 }
 
 // bulkFraming is at least what a string takes besides its bytes.
@@ -137,8 +129,7 @@ const maxWithoutRoom = 64 << 20
 // After a refusal every string counts as too long, and is only measured.
 func (w *Writer) full(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
 
-// grow makes room for a string of n bytes, or refuses it. A large buffer doubles: the quarters by which
-// append grows it would leave four times its size as garbage.
+// grow makes room for a string of n bytes, or refuses it.
 func (w *Writer) grow(n int) (ok bool) {
 	if w.sink != nil {
 		return w.drain()
@@ -148,17 +139,14 @@ func (w *Writer) grow(n int) (ok bool) {
 	if need <= firstRoom && w.refusal == nil {
 		return true
 	}
-	// Less than FlushSize of earlier replies precedes this one. Its first value may exceed a fixed Limit.
-	size, most := max(need, 2*cap(w.B)), w.LimitFor(need-FlushSize)+FlushSize
-	switch {
-	case w.Limit == 0:
-	case need <= most:
-		size = min(size, most)
-	case before <= FlushSize+bulkFraming && w.Most == nil && (w.Room != nil || n <= maxWithoutRoom):
-	case w.refusable && (w.refusal == nil || w.refusal == ErrNoRoom):
-		w.refusal = w.TooLong(need, "the answer")
-	default: // it cannot be refused, and takes no more than it must
-		size = max(need, cap(w.B)+cap(w.B)/4)
+	if w.refusal != nil && w.refusal != ErrNoRoom { // only a reply that waits for room is measured
+		return false
+	}
+	size, err := w.nextSize(need)
+	isFirst := before <= FlushSize+bulkFraming // the first value of a reply may exceed a fixed Limit
+	exempt := isFirst && w.Admit == nil && (w.Room != nil || n <= maxWithoutRoom)
+	if err != nil && !exempt && w.refusable {
+		w.refusal = err
 	}
 	if w.Room != nil && w.refusal == nil {
 		granted := w.Room.Reserve(size)
@@ -172,6 +160,24 @@ func (w *Writer) grow(n int) (ok bool) {
 	}
 	w.B = borrow.Append(make([]byte, 0, size), borrow.String(w.B))
 	return true
+}
+
+// nextSize returns the capacity for a buffer that needs more, and why the reply should be refused instead. A buffer
+// doubles if it may: growing by quarters, as append does, leaves four times its size as garbage.
+func (w *Writer) nextSize(need int) (size int, refusal error) {
+	const earlier = FlushSize // the most that precedes the current reply
+	least, doubled := max(need, cap(w.B)+cap(w.B)/4), max(need, 2*cap(w.B))
+	switch {
+	case w.admitted > max(w.Limit, cap(w.B)+earlier) && need <= w.admitted+earlier: // the command has announced its size
+		return max(w.admitted+earlier, least), nil
+	case w.Limit > 0 && need <= w.Limit+earlier:
+		return min(doubled, w.Limit+earlier), nil
+	}
+	refusal = w.Allows(doubled)
+	if refusal == nil || least == doubled {
+		return doubled, refusal
+	}
+	return least, w.Allows(least)
 }
 
 func (w *Writer) head(c byte, n int64) {

@@ -30,14 +30,12 @@ type Budget struct {
 	backlog    atomic.Pointer[Image] // see relieveImage
 	pins       atomic.Int32          // see Pin
 	paced      atomic.Bool           // like sendsReads, but also while the files are read
-	pacer      func(pinned bool)     // see SetPacer; may be nil
-	brake      func()                // likewise
-	prepare    func(size int)        // likewise
-	compact    func(size int64)      // likewise
+	heap       Heap                  // may be nil
 	tolerance  atomic.Int64          // what is allowed above the limit; see reviewTolerance
 	_          [64]byte
 	used       atomic.Int64
-	unpaced    atomic.Int64 // bytes since the last call of pacer
+	stored     atomic.Int64 // see Stored
+	unpaced    atomic.Int64 // bytes since the last call of the brake
 	ordered    atomic.Int64 // the part of used that is in tables with an Order
 	_          [64]byte
 
@@ -49,7 +47,7 @@ type Budget struct {
 	evictions, sessionEvictions atomic.Uint64
 
 	freeze freeze
-	work   reservations
+	work   workRoom
 	spares spares
 
 	readsWanted int64 // when SendReads was last called with true (ms)
@@ -113,7 +111,7 @@ func (b *Budget) Add(bytes int64) {
 	if limit == 0 {
 		return
 	}
-	if used > limit+b.tolerance.Load()-b.work.cleared.Load() && !b.over.Load() {
+	if used > limit+b.tolerance.Load() && !b.over.Load() {
 		b.over.Store(true)
 	}
 	if used > limit/2 && !b.sendsReads.Load() {
@@ -187,7 +185,6 @@ func (b *Budget) Review() {
 		t.Admit() // its rule may have changed
 	}
 	b.reviewTolerance()
-	b.expireReservations()
 	b.spares.drop()
 	fits := b.evictAll()
 	if fits {
@@ -238,8 +235,7 @@ func (b *Budget) evict() (fits bool) {
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForCopy()
-	b.evictForWork()
-	if b.exceeded(0) || b.ExceedsCopyRoom() || b.lacksClearance() {
+	if b.exceeded(0) || b.ExceedsCopyRoom() {
 		b.over.Store(true)
 	}
 	if b.stuck.Load() == fits {
@@ -322,16 +318,11 @@ func (b *Budget) MakeRoom(bytes int64) bool {
 	return b.Admit() || b.used.Load() <= max(limit, b.lowered.Load())+syncHeadroom(limit)
 }
 
-// Evictable returns the part of the sum that may be evicted, here or by a Primary.
-func (b *Budget) Evictable() (bytes int64) {
-	for _, t := range *b.tables.Load() {
-		bytes += t.evictableBytes()
-	}
-	return bytes
-}
-
 // Used returns the sum.
 func (b *Budget) Used() int64 { return b.used.Load() }
+
+// Stored returns about how many bytes writes have added since the start, whatever has been removed.
+func (b *Budget) Stored() int64 { return b.stored.Load() }
 
 // Limited reports whether there is a limit.
 func (b *Budget) Limited() bool { return b.limit.Load() > 0 }

@@ -69,3 +69,22 @@ func (s *shard) renumberHeaps() {
 		}
 	}
 }
+
+// Shrink follows the undo of a transaction that has written so many keys. Their slots and their part of the index
+// would count against the limit, and so a command that was refused would evict.
+func (t *Table) Shrink(undone int) {
+	const notablePart = 256 // of the keys; fewer are not worth a pass over all
+	if undone < max(t.Len()/notablePart, minSparse) {
+		return
+	}
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		s.compact()
+		for len(s.index) > smallIndex && s.count() < s.indexRoom()/2 {
+			s.resize(len(s.index) / 2)
+		}
+		s.mu.Unlock()
+	}
+	t.reweigh()
+}

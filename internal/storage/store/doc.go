@@ -20,7 +20,7 @@
 //
 // Each shard keeps the weight of its entries (weight.go), and adds it to the Budget (budget.go). That
 // chooses victims among all tables (victims.go). At a table's own bounds volatile.go puts the elements
-// with a lifetime first. The Budget also has the reservations of large commands (work.go), and the allocations of
+// with a lifetime first. The Budget also bounds the work of large commands (work.go), and keeps the allocations of
 // evicted entries, which new ones take (spares.go).
 //
 // The victim is the least recently used of a sample, and a key that was read counts as a minute younger

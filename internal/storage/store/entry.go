@@ -109,9 +109,10 @@ func (e *Entry) Record() (rec Record) {
 	return rec
 }
 
-// header is Record without the value, which a packed collection would have to be unpacked for. Its key is lent.
-func (e *Entry) header() Record {
-	el := cache.Element{Key: e.LentKey(), Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
+// header is Record without the value, which a packed collection would have to be unpacked for. Its key is lent, and
+// its attributes may be in the buffer.
+func (e *Entry) header(buffer *cache.Attributes) Record {
+	el := cache.Element{Key: e.LentKey(), Attr: e.AttrIn(buffer), Stamp: e.Stamp(), Accessed: e.LastAccess(), State: e.state}
 	return Record{Element: el, Shared: e.shared, Hidden: e.Hidden()}
 }
 

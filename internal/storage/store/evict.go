@@ -97,7 +97,7 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 		return
 	}
 	if t.evictsInLog() {
-		t.hooks.Lost(e.header(), e.SharedVersion())
+		t.hooks.Lost(e.header(&s.victimAttr), e.SharedVersion())
 		t.recycle(s, e, slot)
 		return
 	}

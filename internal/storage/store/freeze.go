@@ -40,7 +40,7 @@ type postponedEviction struct {
 func (b *Budget) Freeze() (now int64) {
 	f := &b.freeze
 	f.evictions.Lock()
-	f.used.Store(b.used.Load())
+	f.used.Store(max(b.used.Load(), 1))
 	f.at.Store(freezing)
 	now = b.now()
 	f.at.Store(now)
@@ -75,7 +75,16 @@ func (b *Budget) Thaw() {
 
 // Withheld returns by how much the sum has fallen during the present Freeze. That memory is not free yet, because a
 // transaction keeps what it removes for its undo. It takes no lock.
-func (b *Budget) Withheld() int64 { return max(b.freeze.used.Load()-b.used.Load(), 0) }
+func (b *Budget) Withheld() int64 { return max(-b.grownInFreeze(), 0) }
+
+// grownInFreeze returns by how much the sum has changed during the present Freeze, or 0 without one.
+func (b *Budget) grownInFreeze() int64 {
+	before := b.freeze.used.Load()
+	if before == 0 {
+		return 0
+	}
+	return b.used.Load() - before
+}
 
 // Instant returns the time of a Freeze that lasts, or else now.
 func (b *Budget) Instant(now int64) int64 {

@@ -10,31 +10,32 @@ const (
 	pinnedWeight = 16 << 10  // the copies of two leaves and their parents
 )
 
-// SetPacer sets the functions of Pace and Prepare, which may wait for the collector. It precedes all other use of the Budget.
-// The argument of wait says that a write has run during a Pin.
-func (b *Budget) SetPacer(wait func(pinned bool), prepare func(size int)) {
-	b.pacer, b.prepare = wait, prepare
+// A Heap keeps the process within its memory. Its methods may be called concurrently. Their waits are bounded, so they
+// may be called under the lock of a shard.
+type Heap interface {
+	// Brake waits while garbage is made faster than it is collected. The caller is about to allocate size bytes.
+	Brake(size int64, by Step)
+	// Fits reports whether the process may grow by size bytes. Before it says no, it frees what it can.
+	Fits(size int64) bool
 }
 
-// SetBrake sets the function of Brake, which takes no lock of this package. It precedes all other use of the Budget.
-func (b *Budget) SetBrake(wait func()) { b.brake = wait }
+// A Step is a kind of work that a Heap slows down.
+type Step uint8
 
-// SetCompactor sets the function of Compact. It precedes all other use of the Budget.
-func (b *Budget) SetCompactor(compact func(size int64)) { b.compact = compact }
+// The kinds of steps.
+const (
+	LockedStep Step = iota // the caller may hold the lock of a shard, which a defragmentation needs
+	FreeStep               // it holds none
+	PinnedStep             // it holds none, and has written during a Pin
+)
 
-// Compact returns when the heap has so many bytes in free pages, or cannot have. Evicted keys leave only gaps, which
-// serve values of their own size. It may take seconds, so its caller holds no lock.
-func (b *Budget) Compact(size int64) {
-	if b.compact != nil {
-		b.compact(size)
-	}
-}
+// SetHeap precedes all other use of the Budget.
+func (b *Budget) SetHeap(h Heap) { b.heap = h }
 
-// Prepare precedes the allocation of a long string, which the collector cannot pace.
+// Prepare precedes a large allocation that cannot be refused, such as for a write that the primary has made.
 func (b *Budget) Prepare(size int) {
-	const long = 1 << 20
-	if size > long && b.prepare != nil {
-		b.prepare(size)
+	if size >= LeastWork && b.heap != nil {
+		b.heap.Brake(int64(size), LockedStep)
 	}
 }
 
@@ -45,54 +46,36 @@ func (b *Budget) Pin() { b.pins.Add(1) }
 // Unpin ends a Pin.
 func (b *Budget) Unpin() { b.pins.Add(-1) }
 
-// Pace follows a step of a pass, and calls the pacer now and then. The caller has locked no shard.
-func (b *Budget) Pace() { b.pace(false, writeWeight) }
+// Pace follows a step of a pass, and calls the brake now and then. The caller has locked no shard.
+func (b *Budget) Pace() { b.pace(FreeStep, writeWeight) }
 
-// Brake is Pace for a step of one long write, whose shard is locked. It only waits for the collector.
-func (b *Budget) Brake() {
-	if b.brake == nil {
-		return
-	}
-	due := b.addStep(writeWeight)
-	if due {
-		b.brake()
-	}
-}
+// Brake follows a step of one long write, whose shard is locked. It only waits for the collector.
+func (b *Budget) Brake() { b.pace(LockedStep, writeWeight) }
 
 // paceWrite is Pace for a write.
 func (b *Budget) paceWrite() {
 	if b.pins.Load() > 0 {
-		b.pace(true, pinnedWeight)
+		b.pace(PinnedStep, pinnedWeight)
 	} else {
-		b.pace(false, writeWeight)
+		b.pace(FreeStep, writeWeight)
 	}
 }
 
-func (b *Budget) pace(pinned bool, weight int64) {
-	if b.pacer == nil {
+// pace counts the garbage of a step. Reading the state of the heap would cost more than most steps do.
+func (b *Budget) pace(step Step, weight int64) {
+	if b.heap == nil || !b.paced.Load() {
 		return
 	}
-	due := b.addStep(weight)
-	if due {
-		b.pacer(pinned)
-	}
-}
-
-// addStep counts the garbage of a step, and reports whether the collector is to be waited for.
-func (b *Budget) addStep(weight int64) (due bool) {
-	if !b.paced.Load() {
-		return false
-	}
-	due = b.unpaced.Add(weight) >= paceEvery
-	if due {
+	unpaced := b.unpaced.Add(weight)
+	if unpaced >= paceEvery {
 		b.unpaced.Store(0)
+		b.heap.Brake(0, step)
 	}
-	return due
 }
 
 // Allocated counts a value for Pace.
 func (b *Budget) Allocated(bytes int) {
-	if bytes > writeWeight && b.pacer != nil {
+	if bytes > writeWeight && b.heap != nil {
 		b.unpaced.Add(int64(bytes))
 	}
 }

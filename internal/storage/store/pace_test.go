@@ -4,17 +4,26 @@ package store
 
 import "testing"
 
-func TestPacerIsCalledFromHalfOfTheLimit(t *testing.T) {
-	b := NewBudget(func() int64 { return base })
-	calls := map[bool]int{}
-	b.SetPacer(func(pinned bool) { calls[pinned]++ }, nil)
+// A testHeap has a fixed room, and counts the calls of its brake.
+type testHeap struct {
+	room   int64
+	braked [PinnedStep + 1]int
+}
+
+func (h *testHeap) Brake(_ int64, by Step) { h.braked[by]++ }
+func (h *testHeap) Fits(size int64) bool   { return size <= h.room }
+
+func TestBrakeIsCalledFromHalfOfTheLimit(t *testing.T) {
+	b, heap := NewBudget(func() int64 { return base }), new(testHeap)
+	b.SetHeap(heap)
+	calls := heap.braked[:]
 	b.SetLimit(1 << 30)
 	expect := func(what string, step func(), plain, pinned int) {
 		clear(calls)
 		for range paceEvery / writeWeight {
 			step()
 		}
-		if calls[false] != plain || calls[true] != pinned {
+		if calls[FreeStep] != plain || calls[PinnedStep] != pinned {
 			t.Errorf("%s: %v", what, calls)
 		}
 	}
@@ -27,10 +36,8 @@ func TestPacerIsCalledFromHalfOfTheLimit(t *testing.T) {
 	expect("the pass itself", b.Pace, 1, 0)
 	b.Unpin()
 	expect("after it", write, 1, 0)
-	braked := 0
-	b.SetBrake(func() { braked++ })
 	expect("under the lock of a shard", b.Brake, 0, 0)
-	if braked != 1 {
+	if braked := calls[LockedStep]; braked != 1 {
 		t.Errorf("the brake is called %d times", braked)
 	}
 }

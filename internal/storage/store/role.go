@@ -98,7 +98,7 @@ func (b *Budget) exceedsCopyRoom(margin int64) bool {
 
 func (b *Budget) addOrdered(bytes int64) {
 	b.ordered.Add(bytes)
-	if b.exceedsCopyRoom(b.work.cleared.Load()) && !b.over.Load() {
+	if b.ExceedsCopyRoom() && !b.over.Load() {
 		b.over.Store(true)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"unsafe"
 
+	"lateral/cache"
+
 	"github.com/tidwall/btree"
 	"github.com/zeebo/xxh3"
 )
@@ -60,6 +62,9 @@ type shard struct {
 	reports         useReports
 	tally           tally
 	sparesPermanent bool // see volatile.go; changed under Table.evicting, too
+
+	evictable  atomic.Int64     // the weight that Budget.evictableLately has last found; it needs no lock
+	victimAttr cache.Attributes // a buffer, so that the eviction of a key with its own TTL leaves no garbage
 
 	// ends is a time (ms) before which no element expires; 0 is not known. Writers lower it, and
 	// due, of which one call runs at a time, sets it under the read lock.

@@ -253,7 +253,7 @@ func (b *Budget) chooseVictims(now int64, c class, sources []source) {
 }
 
 func (t *Table) evictableBytes() (bytes int64) {
-	if !t.hasCopies.Load() && !t.rule.Load().Takes(t.hadVolatile.Load()) {
+	if !t.mayEvict() {
 		return 0
 	}
 	for i := range t.shards {
@@ -264,6 +264,10 @@ func (t *Table) evictableBytes() (bytes int64) {
 		bytes += weight
 	}
 	return bytes
+}
+
+func (t *Table) mayEvict() bool {
+	return t.hasCopies.Load() || t.rule.Load().Takes(t.hadVolatile.Load())
 }
 
 // candidates appends about n evictable elements. It appends one at least, if there is any.

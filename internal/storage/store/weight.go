@@ -125,6 +125,9 @@ func (t *Table) addWeight(s *shard, e *Entry, delta int64) {
 
 func (t *Table) report(s *shard) {
 	t.budget.Add(s.tally.unreported)
+	if s.tally.unreported > 0 {
+		t.budget.stored.Add(s.tally.unreported)
+	}
 	if t.order != nil {
 		t.budget.addOrdered(s.tally.unreported)
 	}

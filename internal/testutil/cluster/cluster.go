@@ -117,6 +117,9 @@ func (c *Cluster) Start(host int) {
 	c.check(err)
 	machine := Machine{Addr: Addr(host), Disk: c.Disks[host], NoMulticast: c.Named > 0, Suspended: c.suspensionOf(host), Origin: c.originOf(host),
 		SimulatesTier: c.SimulatesTier}
+	if host != c.Embedded {
+		machine.Heap = Dedicated{c.Headroom[host]}
+	}
 	n, err := c.Open(machine, c.nodeConfig(host, settings))
 	c.check(err)
 	c.Nodes[host], c.started[host] = n, true

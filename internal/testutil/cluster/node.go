@@ -21,6 +21,7 @@ import (
 	"lateral/internal/app/service/databases"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/storage/store"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/memfs"
 	"lateral/internal/testutil/memnet"
@@ -40,6 +41,8 @@ type Machine struct {
 	Origin node.Origin
 	// SimulatesTier puts the servers of the cluster's tier on the network in memory, in place of the real one.
 	SimulatesTier bool
+	// Heap is nil for a node within an application.
+	Heap node.Heap
 }
 
 // A Node is one run of a program that has a node.
@@ -70,7 +73,7 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	}
 	config.Network, config.Logger = env, n.logger
 	var err error
-	n.Node, err = lateral.Open(node.WithLinkFirst(node.WithOrigin(ctx, m.Origin), func() {}), config)
+	n.Node, err = lateral.Open(node.WithLinkFirst(node.WithOrigin(node.WithHeap(ctx, m.Heap), m.Origin), func() {}), config)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -200,4 +203,20 @@ func (l *nodeLog) Write(line []byte) (int, error) {
 	defer l.mu.Unlock()
 	l.t.Output().Write(append([]byte(l.name+" "), line...))
 	return l.text.Write(line)
+}
+
+// Dedicated is the heap of a node that runs as a service does, without an application in its process. The nodes of
+// a test share one real heap, so it measures nothing.
+type Dedicated struct {
+	Headroom int64 // what commands may take beside the keys, as in a container; 0 is ample
+}
+
+// DataLimit gives the keys the same share as a library has.
+func (Dedicated) DataLimit(limit int64) int64 { return node.DataShare(limit) }
+
+// Attach sets the headroom.
+func (d Dedicated) Attach(b *store.Budget) {
+	if d.Headroom > 0 {
+		b.SetHeadroom(d.Headroom)
+	}
 }

@@ -30,6 +30,11 @@ type Options struct {
 	// SimulatesTier has the hosts look for their tier on the cluster's network; see StartTier.
 	SimulatesTier bool
 
+	// Embedded is a host that runs within an application, and not as a service; 0 is none.
+	Embedded int
+	// Headroom has Dedicated.Headroom by host.
+	Headroom map[int]int64
+
 	File func(host int) string // a cache.ccf, in place of the regions of lateral join
 	Map  func(host int) string // --resp-map
 

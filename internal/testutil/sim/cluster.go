@@ -20,6 +20,7 @@ import (
 	"lateral"
 	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/storage/store"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -245,7 +246,7 @@ func (c *cluster) start(n int) error {
 	}
 	if c.p.isInvited() {
 		c.power.disks[n].SetLoadDelay(c.p.Set.Load)
-		ctx = node.WithLinkFirst(ctx, func() {})
+		ctx = node.WithLinkFirst(node.WithHeap(ctx, serviceHeap{}), func() {})
 	}
 	l.node, err = lateral.Open(node.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
@@ -422,3 +423,9 @@ func covers(what, key string) bool {
 }
 
 func (p *Plan) has(region string) bool { return slices.Contains(p.Set.Regions, region) }
+
+// A serviceHeap makes a node one without an application in its process. It measures nothing.
+type serviceHeap struct{}
+
+func (serviceHeap) DataLimit(limit int64) int64 { return node.DataShare(limit) }
+func (serviceHeap) Attach(*store.Budget)        {}

@@ -218,10 +218,14 @@ func (s *Subscription) receiveChanges(records string) error {
 			return err
 		}
 	}
-	if s.open {
-		return nil
+	if !s.open {
+		return s.applyStaged("")
 	}
-	return s.applyStaged("")
+	if !s.undecoded.isEmpty() { // a long group fills the heap without any write that would wait for the collector
+		const nextFrames = 1 << 20
+		s.target.Prepare(nextFrames)
+	}
+	return nil
 }
 
 func markOf(c *cache.Change) string {

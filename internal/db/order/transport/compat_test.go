@@ -14,7 +14,7 @@ import (
 func TestHelloNamesCapabilities(t *testing.T) {
 	withEndpoint(t, func(e *endpoint) {
 		got := e.dial(2, mesh.Version, "null").received()
-		for _, field := range []string{"views", "outcomes", "reserves", "paces", "grants", "compares", "parks_reads"} {
+		for _, field := range []string{"views", "outcomes", "paces", "grants", "compares", "parks_reads"} {
 			if !strings.Contains(got, `"`+field+`":true`) {
 				e.t.Errorf("%s is missing in %q", field, got)
 			}

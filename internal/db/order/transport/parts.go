@@ -103,6 +103,7 @@ func (s *partSender) run(ctx context.Context, out *mesh.Outbox) {
 type parts struct {
 	byNumber map[uint64][]byte
 	bytes    int64
+	prepare  func(size int) // precedes the allocation of a whole message; may be nil
 }
 
 // add returns the message that a part completes, or "".
@@ -115,6 +116,9 @@ func (p *parts) add(part string) (message string, err error) {
 		return "", mesh.ProtocolErrorf("order: a part that fits no message")
 	}
 	if uint64(len(sofar)) >= size/trustedPart && uint64(cap(sofar)) < size {
+		if p.prepare != nil {
+			p.prepare(int(min(2*size, maxParted))) // its receiver makes a copy, as a value or for a client
+		}
 		sofar = borrow.Append(make([]byte, 0, size), borrow.String(sofar))
 	}
 	sofar = append(sofar, in.Rest...)

@@ -3,10 +3,12 @@
 package redis
 
 import (
+	"cmp"
 	"slices"
 
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
+	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
 
@@ -15,14 +17,26 @@ type shortRoom struct{}
 
 func (shortRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }
 
-func longestReply() int { return maxReply }
+func fitsMessage(size int) error {
+	if size > maxReply {
+		return wire.TooLong(maxReply)
+	}
+	return nil
+}
+
+// admitter returns the wire.Writer.Admit for the replies of a session.
+func (c *Config) admitter(ks *keyspace.Session) func(size int) error {
+	if c.AdmitReply == nil {
+		return nil
+	}
+	return func(size int) error { return cmp.Or(fitsMessage(size), c.AdmitReply(ks, size)) }
+}
 
 // runMeasured runs a command that is no part of a transaction. The long reply of a read is measured first, and then
-// written into a buffer that fits. Otherwise the buffers on the way would take twice its size, and the origin would
-// reserve in ever larger steps for a reply that can never be given.
+// written into a buffer that fits. Otherwise the buffers on the way would take twice its size.
 func (s *scope) runMeasured(q command.Request) {
 	out := &s.Out
-	if out.Most == nil || !q.Command.Has(command.ReadOnly) || q.Command.Has(command.Script) {
+	if out.Admit == nil || !q.Command.Has(command.ReadOnly) || q.Command.Has(command.Script) {
 		s.Runner.Run(q.Command, out, q.Args)
 		return
 	}
@@ -30,6 +44,7 @@ func (s *scope) runMeasured(q command.Request) {
 	if lacked == 0 {
 		return
 	}
+	out.BeginReply(false) // what was admitted for the measurement does not count
 	if err := out.Allows(lacked); err != nil {
 		s.Runner.Fail(out, err)
 		return
@@ -41,10 +56,10 @@ func (s *scope) runMeasured(q command.Request) {
 // tryShort runs a read, and returns 0 if that has been answered. Otherwise it returns the size of the reply.
 func (s *scope) tryShort(q command.Request) (lacked int) {
 	out, ks := &s.Out, s.session
-	from, most, hits, misses := len(out.B), out.Most, ks.Hits, ks.Misses
-	out.Room, out.Most, out.Wanted = shortRoom{}, longestReply, 0
+	from, admit, hits, misses := len(out.B), out.Admit, ks.Hits, ks.Misses
+	out.Room, out.Admit, out.Wanted = shortRoom{}, fitsMessage, 0
 	s.Runner.Run(q.Command, out, q.Args)
-	out.Room, out.Most = nil, most
+	out.Room, out.Admit = nil, admit
 	if len(out.B) > from || out.Wanted == 0 {
 		return 0
 	}

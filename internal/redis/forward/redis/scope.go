@@ -27,8 +27,8 @@ type Config struct {
 	Publish func(ks *keyspace.Session, args [][]byte, shard bool, sent func()) (receivers int, err error)
 	// Barrier waits until the peers have what this member has written to replicated regions.
 	Barrier func(context.Context) error
-	// MostReply is the wire.Writer.Most of a session. It may be nil.
-	MostReply func(*keyspace.Session) int
+	// AdmitReply returns why a session has no memory for a reply of a size. It may be nil.
+	AdmitReply func(ks *keyspace.Session, size int) error
 }
 
 // sessionID is that of forwarded commands. Those of clients count up from 1.
@@ -43,9 +43,7 @@ func NewHandler(e forward.ExecutorConfig, c Config) order.Handler {
 	s := &scope{config: c, guests: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
 	s.session.Repeated = true
-	if c.MostReply != nil {
-		s.Out.Most = func() int { return min(c.MostReply(s.session), maxReply) }
-	}
+	s.Out.Admit = c.admitter(s.session)
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *order.Request) {
 		s.request, s.relayed = r, r.Relayed()
@@ -305,13 +303,13 @@ var errLongReply = errors.New("the reply is too long to be fetched beside others
 
 // runRelayed runs a unit that only reads, for an origin without a current copy.
 func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed bool) error {
-	limit, most, tooLong := s.Out.Limit, s.Out.Most, false
-	s.Out.Limit, s.Out.Most = min(limit, maxRelayed), func() int {
+	limit, admit, tooLong := s.Out.Limit, s.Out.Admit, false
+	s.Out.Limit, s.Out.Admit = min(limit, maxRelayed), func(int) error {
 		tooLong = true // only a reply beyond the limit asks for more
-		return 0
+		return wire.TooLong(maxRelayed)
 	}
 	err := s.runChecked(u, requests, changed)
-	s.Out.Limit, s.Out.Most = limit, most
+	s.Out.Limit, s.Out.Admit = limit, admit
 	if err == nil && tooLong {
 		return errLongReply
 	}
@@ -322,13 +320,13 @@ func (s *scope) runRelayed(u *forward.Unit, requests []command.Request, changed 
 func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed bool) error {
 	ks := s.session
 	ks.Hits, ks.Misses = 0, 0
-	ks.Reserves = s.bound == nil
-	defer ks.EndClaims()
-	ks.TakeShortage()
 	s.readClock(requests)
 	refusal := CheckReplicasOfAll(ks, requests)
 	if refusal == nil && slices.ContainsFunc(requests, needsMemory) {
 		refusal = ks.CheckMemory()
+	}
+	if refusal == nil && len(requests) == 1 && len(s.request.Payload) > wire.MaxKeptBuffer {
+		refusal = ks.ClaimToStore(requests[0].Command.Work(requests[0].Args))
 	}
 	switch {
 	case refusal != nil && u.Multi:
@@ -353,9 +351,6 @@ func (s *scope) runChecked(u *forward.Unit, requests []command.Request, changed 
 	}
 	if s.request.FromLight() && s.bound == nil {
 		s.noteOffers(requests)
-	}
-	if ks.Short() {
-		s.NoteShortage(keyspace.NextClaim(ks, ks.TakeShortage()))
 	}
 	return s.cancellation()
 }

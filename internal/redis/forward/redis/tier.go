@@ -65,10 +65,7 @@ func (s *scope) answerListing(q command.Request) {
 	ks := s.session.Keyspace().NewSession(ctx, sessionID, s)
 	ks.Restore(s.session.Selection())
 	runner := command.Runner{Session: ks, Host: s}
-	out := wire.Writer{RESP3: s.Out.RESP3, Limit: s.Out.Limit}
-	if most := s.config.MostReply; most != nil {
-		out.Most = func() int { return min(most(ks), maxReply) }
-	}
+	out := wire.Writer{RESP3: s.Out.RESP3, Limit: s.Out.Limit, Admit: s.config.admitter(ks)}
 	s.request.AnswerAfter(func() []byte {
 		ks.Share()
 		runner.Run(q.Command, &out, q.Args)

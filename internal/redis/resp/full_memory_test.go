@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"lateral"
+
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 )
@@ -20,8 +22,14 @@ const fullLimit = 64 << 20
 
 // inFullCluster runs a test on two hosts that are full of pages, with a TTL if they are evictable.
 func inFullCluster(t *testing.T, evictable bool, test func(c *cluster.Cluster)) {
+	inFullClusterWith(t, nil, evictable, test)
+}
+
+// inFullClusterWith gives some hosts only so much room for work, as a container would.
+func inFullClusterWith(t *testing.T, headroom map[int]int64, evictable bool, test func(c *cluster.Cluster)) {
 	t.Parallel()
 	options := withMemory(map[int]int64{1: fullLimit >> 10, 2: fullLimit >> 10})
+	options.Headroom = headroom
 	options.ConfigureServer = func(_ int, config *resp.Config) {
 		l := &testLimit{}
 		l.Set(fullLimit)
@@ -66,8 +74,8 @@ func evictedBy(c *cluster.Cluster, f func()) int {
 	return int((c.Nodes[1].Memory().Evictions - before) * pageBytes >> 20)
 }
 
-// Each of these needs more than a full cache has left, and so runs with a reservation, or a second time with one.
-func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
+// Each of these stores about 3 MiB, and takes several times as much while it runs.
+func TestLargeCommandEvictsOnlyWhatItStores(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		long := strings.Repeat("v", fullLimit/20)
 		const script = "redis.call('incr', 'runs') for i = 1, 25 do redis.call('append', 'made', ARGV[1]) end return redis.call('get', 'runs')"
@@ -75,17 +83,16 @@ func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
 			client := c.Client(host)
 			for _, q := range []struct {
 				want    string
-				most    int // MiB evicted
 				request []string
 			}{
-				{"OK", 5, []string{"SET", "made", long}},
-				{"#2500", 10, []string{"SUNIONSTORE", "made", "set", "set"}},
-				{"#3000001", 7, []string{"SETRANGE", "made", "3000000", "v"}},
-				{"1", 19, []string{"EVAL", script, "0", long[:100_000]}},
+				{"OK", []string{"SET", "made", long}},
+				{"#2500", []string{"SUNIONSTORE", "made", "set", "set"}},
+				{"#3000001", []string{"SETRANGE", "made", "3000000", "v"}},
+				{"1", []string{"EVAL", script, "0", long[:100_000]}},
 			} {
 				var got string
 				evicted := evictedBy(c, func() { got = client.Do(q.request...) })
-				if got != q.want || evicted > q.most {
+				if got != q.want || evicted > 3 {
 					t.Errorf("h%d, %s: %.100s, with %d MiB evicted", host, q.request[0], got, evicted)
 				}
 				client.Run("DEL made runs")
@@ -96,7 +103,7 @@ func TestFullCacheMakesRoomForLargeCommands(t *testing.T) {
 	})
 }
 
-func TestCommandWithAReservationReachesTheSlowLog(t *testing.T) {
+func TestLargeCommandReachesTheSlowLog(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("CONFIG SET slowlog-log-slower-than 1000", "SLOWLOG RESET")
@@ -109,19 +116,63 @@ func TestCommandWithAReservationReachesTheSlowLog(t *testing.T) {
 	})
 }
 
-func TestTooLargeACommandEvictsNothing(t *testing.T) {
+func TestRefusedCommandEvictsNothing(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		for host := 1; host <= 2; host++ {
 			client := c.Client(host)
 			client.Run("PERSIST page300")
-			evicted := evictedBy(c, func() {
-				expectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/10))
-				expectError(client, "maxmemory leaves no room", "SETRANGE", "k", fmt.Sprint(fullLimit/2), "v")
-				expectError(client, "no room", strings.Fields("MGET"+strings.Repeat(" page300", 500))...)
+			expectNoEviction(c, func() {
+				expectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/3))
+				expectError(client, "would store more", "SETRANGE", "k", fmt.Sprint(fullLimit/100*55), "v")
+				expectError(client, "no room", strings.Fields("MGET"+strings.Repeat(" page300", 900))...)
+				expectError(client, "nothing was written", "EVAL", "for i = 1, 1e9 do redis.call('setex', i, 900, ARGV[1]) end", "0", largeValue[:500])
 			})
-			if evicted > 0 {
-				t.Errorf("h%d: %d MiB are evicted", host, evicted)
-			}
+		}
+	})
+}
+
+// expectNoEviction also covers the housekeeping after a function, which corrects the size of the data.
+func expectNoEviction(c *cluster.Cluster, f func()) {
+	c.T.Helper()
+	const review = 2 * time.Second // of virtual time
+	time.Sleep(review)
+	before := c.Nodes[1].Memory().Evictions
+	f()
+	time.Sleep(review)
+	if evicted := c.Nodes[1].Memory().Evictions - before; evicted > 0 {
+		c.T.Errorf("%d keys are evicted", evicted)
+	}
+}
+
+// A write takes memory on each host, so the host with the least room decides, whichever has the client.
+func TestWorkMustFitOnEveryHost(t *testing.T) {
+	for tight := 1; tight <= 2; tight++ {
+		t.Run(fmt.Sprint("h", tight), func(t *testing.T) {
+			inFullClusterWith(t, map[int]int64{tight: 4 << 20}, true, func(c *cluster.Cluster) {
+				client := c.Client(3 - tight)
+				expectNoEviction(c, func() {
+					expectError(client, "raise maxmemory", append([]string{"SADD", "made"}, manyNames(3000)...)...)
+					expectError(client, "raise maxmemory", "SUNIONSTORE", "made", "set")
+				})
+				client.Expect("#0", "EXISTS", "made")
+				client.Expect("#1000", append([]string{"SADD", "made"}, manyNames(1000)...)...)
+			})
+		})
+	}
+}
+
+// The script has the shape of a job queue's: it names several keys for each job, of which one exists.
+func TestDeletingScriptRunsOnceAndEvictsNothing(t *testing.T) {
+	inFullClusterWith(t, map[int]int64{1: 2 << 20, 2: 2 << 20}, true, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		for from := 0; from < 20_000; from += 1000 {
+			client.Expect("nil", "EVAL", "for i = ARGV[1] + 1, ARGV[1] + 1000 do redis.call('set', 'job'..i, i) end", "0", fmt.Sprint(from))
+		}
+		const drain = "redis.log(redis.LOG_WARNING, 'draining') local n = 0 " +
+			"for i = 1, 20000 do n = n + redis.call('del', 'job'..i, 'logs'..i, 'errors'..i, 'results'..i) end return n"
+		expectNoEviction(c, func() { client.Expect("#20000", "EVAL", drain, "0") })
+		if runs := strings.Count(c.Nodes[1].Log(), "draining"); runs != 1 {
+			t.Errorf("the script has run %d times", runs)
 		}
 	})
 }
@@ -140,10 +191,10 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 			})
 			return reply, evicted
 		}
-		if reply, evicted := read(500); !strings.Contains(reply, "ask for less") || evicted > 0 {
+		if reply, evicted := read(500); !strings.Contains(reply, "no room") || evicted > 0 {
 			t.Errorf("too long a reply: %.200s, with %d MiB evicted", reply, evicted)
 		}
-		if reply, evicted := read(30); len(reply) < 30*pageBytes || evicted > 5 {
+		if reply, evicted := read(30); len(reply) < 30*pageBytes || evicted > 0 {
 			t.Errorf("a long reply: %.200s, with %d MiB evicted", reply, evicted)
 		}
 	})
@@ -163,36 +214,17 @@ func TestLongForwardedReplyFollowsOthers(t *testing.T) {
 	})
 }
 
-func TestBuffersOfOthersMakeNoRequestLarge(t *testing.T) {
+func TestQueuedTransactionsEvictNothing(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
-		holder := c.Client(1)
-		holder.Run("MULTI")
-		holder.Expect("QUEUED", "ECHO", strings.Repeat("v", fullLimit/24))
-		evicted := evictedBy(c, func() { c.Client(1).Expect("#0", "PUBLISH", "news", strings.Repeat("m", 300<<10)) })
-		holder.Expect("OK", "DISCARD")
-		if evicted > 0 {
-			t.Errorf("%d MiB are evicted", evicted)
-		}
-	})
-}
-
-func TestFullCacheMakesRoomForSeveralQueuedTransactions(t *testing.T) {
-	inFullCluster(t, true, func(c *cluster.Cluster) {
-		queue := func(pages int) (evicted int) {
-			client := c.Client(2)
-			client.Run("MULTI")
-			return evictedBy(c, func() {
-				for range pages {
+		expectNoEviction(c, func() {
+			for range 2 {
+				client := c.Client(2)
+				client.Run("MULTI")
+				for range 25 {
 					client.Expect("QUEUED", "ECHO", strings.Repeat("v", pageBytes))
 				}
-			})
-		}
-		if evicted := queue(25); evicted > 0 {
-			t.Errorf("%d MiB are evicted for the first", evicted)
-		}
-		if evicted := queue(25); evicted < 2 || evicted > 8 {
-			t.Errorf("%d MiB are evicted for the second", evicted)
-		}
+			}
+		})
 	})
 }
 
@@ -229,7 +261,7 @@ func TestHostThatCannotEvictTakesALargeRemoval(t *testing.T) {
 	})
 }
 
-// The message to the primary is written over such a request, and sent again if the command needs more room.
+// The message to the primary is written over such a request.
 func TestLargeForwardedWritesKeepTheirWords(t *testing.T) {
 	inFullCluster(t, true, func(c *cluster.Cluster) {
 		client, names := c.Client(2), manyNames(2500)
@@ -369,5 +401,18 @@ func TestLongEditsEqualTheirItems(t *testing.T) {
 			}
 			client.Run("FLUSHDB")
 		}
+	})
+}
+
+func TestLightHostShowsOnlyItsOwnMemory(t *testing.T) {
+	withLights(t, 1, func(c *cluster.Cluster) {
+		writeLarge(c, 2, "page", 400, " EX 9000")
+		expectNoEviction(c, func() { c.Nodes[3].SetMemoryOverhead(0) })
+		full, light := c.Nodes[1].Memory(), c.Nodes[3].Memory()
+		if !full.Full || light.Full || light.Used() > light.DataLimit/100 {
+			t.Errorf("beside a host with %+v, an empty light host has %+v", full, light)
+		}
+	}, func(o *cluster.Options) {
+		o.ConfigureNode = func(_ int, config *lateral.Config) { config.MaxMemory = 4 << 20 }
 	})
 }

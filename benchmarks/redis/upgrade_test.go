@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"syscall"
+	"testing"
+
+	"lateral/benchmarks/internal/harness"
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/memlimit"
+	"lateral/internal/testutil/release"
+)
+
+// TestUpgradeOfFullHosts replaces the latest release on one host after the other, with the same settings.
+func TestUpgradeOfFullHosts(t *testing.T) {
+	lab.Long(t)
+	execute(t, &upgradeCheck{largeCheck{t: t}})
+}
+
+type upgradeCheck struct{ largeCheck }
+
+func (j *upgradeCheck) Measure(r *harness.Run) error {
+	if err := j.open(r); err != nil {
+		return err
+	}
+	for _, run := range []largeRun{{"volatile-lru", 64, 1, ""}, {"noeviction", 128, 1, "cgroup"}, {"volatile-lru", 256, 1, "cgroup"}, {"volatile-lru", 256, 1, "ulimit"}} {
+		j.t.Run(run.String(), func(t *testing.T) { j.upgrade(t, run) })
+	}
+	return nil
+}
+
+func (j *upgradeCheck) upgrade(t *testing.T, run largeRun) {
+	f, err := j.startCache(product{name: "the release", program: release.Latest().Program(t)}, run)
+	if errors.Is(err, memlimit.ErrUnavailable) {
+		lab.Missing(t, err.Error())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.close()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(f.explain(err))
+		}
+	}
+	f.fill()
+	check(f.settle())
+	room := f.hosts[0].info("memory", "lateral_dataset_limit")
+	f.program = j.lateral.program
+	replace := func(h *host) {
+		check(syscall.Kill(h.process.PID, syscall.SIGTERM))
+		check(h.process.Wait())
+		check(f.launch(h))
+		check(f.await("the upgrade", func() bool { return f.operate(h, "ready") == nil && h.info("replication", "connected_slaves") == 1 }))
+	}
+	// The release may go on evicting for its collector while it is the primary, so the keys are counted with its evictions.
+	f.c.close()
+	replace(f.hosts[1])
+	before := countKeys(f.hosts[1])
+	replace(f.hosts[0])
+	after := countKeys(f.hosts[1])
+	if before.held < f.written/2 || after.held+after.evicted != before.held+before.evicted || countKeys(f.hosts[0]).held != after.held {
+		t.Errorf("of %d keys the hosts had %+v, and have %+v and %+v", f.written, before, after, countKeys(f.hosts[0]))
+	}
+	for _, h := range f.hosts {
+		stats, err := f.command(h, []string{"stats", "--json", "--runtime-dir", h.runDir()}).Output()
+		check(err)
+		if !noOwnEvictions.Match(stats) || h.info("memory", "lateral_dataset_limit") < room {
+			t.Errorf("%s has evicted, or has less room than %d bytes: %s", h.name, room, stats)
+		}
+	}
+}
+
+// noOwnEvictions matches a cache.MemoryStatus, which does not count the evictions that another host has decided on.
+var noOwnEvictions = regexp.MustCompile(`"evictions": *0,\s*"session_evictions"`)
+
+type keyCount struct{ held, evicted int }
+
+// countKeys returns zeros if the host does not answer.
+func countKeys(h *host) (n keyCount) {
+	info, _ := h.do("INFO")
+	fmt.Sscanf(info.Field("db0"), "keys=%d", &n.held)
+	fmt.Sscan(info.Field("evicted_keys"), &n.evicted)
+	return n
+}

@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"bytes"
+	"runtime"
+	"runtime/debug"
+	"testing"
+)
+
+func TestFreedBufferLeavesAHole(t *testing.T) {
+	debug.FreeOSMemory()
+	size := longestHole() + 32*mib
+	buffer := bytes.Repeat([]byte{1}, int(size))
+	during := longestHole()
+	runtime.KeepAlive(buffer)
+	debug.FreeOSMemory()
+	if after := longestHole(); during >= size || after < size-8*mib { // later allocations may take its first pages
+		t.Errorf("the longest hole has %d bytes beside a buffer of %d, and %d afterwards", during, size, after)
+	}
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package resp_test
+
+import (
+	"context"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/testutil/cluster"
+)
+
+func receivedBy(n *cluster.Node) (changes uint64) {
+	for _, r := range n.Status().Regions {
+		changes += r.Stats.Received
+	}
+	return changes
+}
+
+func TestRemovingAnAbsentKeyIsNoWrite(t *testing.T) {
+	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("SET k v", "WATCH k absent", "UNWATCH", "GET absent")
+		before := receivedBy(c.Nodes[2])
+		c.Client(1).Expect("#0", "DEL", "absent")
+		client.Expect("#0", "UNLINK", "absent")
+		client.Expect("#0", "EVAL", "return redis.call('del', 'absent')", "0")
+		client.Expect("#1", "DEL", "absent", "k", "k")
+		if changes := receivedBy(c.Nodes[2]) - before; changes != 1 {
+			t.Errorf("the other host has received %d changes for one key", changes)
+		}
+	})
+}
+
+// A loaded value stays on its node, so the primary lacks the key that a Redis client invalidates.
+func TestRemovalReachesWhatAnApplicationLoads(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		load := func(during func()) {
+			_, err := textRegion(c, 2, "A").GetOrLoad(c.T.Context(), "k", func(context.Context) (string, error) {
+				during()
+				return "loaded", nil
+			})
+			if err != nil {
+				c.T.Fatal(err)
+			}
+		}
+		remove := func() { c.Client(1).Run("DEL k") }
+		load(remove)
+		c.Client(2).Expect("nil", "GET", "k")
+		load(func() {})
+		c.Client(2).Expect("loaded", "GET", "k")
+		remove()
+		c.Client(2).Expect("nil", "GET", "k")
+	}, func(o *cluster.Options) { o.Embedded = 2 })
+}
+
+func TestRemovalReachesALocalValue(t *testing.T) {
+	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		put := cache.Command{Op: cache.Put, Origin: cache.LocalOnly, Region: "A", Key: "k", Value: cache.Value{Bytes: "local"}}
+		if _, err := c.Nodes[2].Do(c.T.Context(), put); err != nil {
+			c.T.Fatal(err)
+		}
+		client := c.Client(2)
+		client.Expect("local", "GET", "k")
+		client.Run("SET other 1", "DEL k")
+		client.Expect("nil", "GET", "k")
+	})
+}
