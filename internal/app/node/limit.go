@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -62,6 +63,14 @@ func (l *limiter) open(now func() int64) {
 	l.budget = store.NewBudget(now)
 	l.smallest.Store(new(smallestCopy))
 	l.poke = make(chan struct{}, 1)
+}
+
+// logLimit returns the part of a memory limit that the logs may take. A Heap may allow less than the limit says.
+func (l *limiter) logLimit(limit int64) int64 {
+	if l.heap != nil {
+		limit = min(limit, 2*min(l.heap.DataLimit(limit), math.MaxInt64/2))
+	}
+	return share(limit, logShare)
 }
 
 func (l *limiter) wake() {
@@ -153,7 +162,7 @@ func (n *Node) SetMaxMemory(limit int64) {
 	for _, e := range n.endpoints {
 		size := cmp.Or(e.c.LogBytes, changelog.DefaultLimit)
 		if limit > 0 {
-			size = min(size, max(share(limit, logShare)/int64(len(n.endpoints)), minLog))
+			size = min(size, max(l.logLimit(limit)/int64(len(n.endpoints)), minLog))
 		}
 		e.log.SetLimit(int(size))
 		if e.orderLog != nil {
@@ -274,7 +283,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 		highest = pressure
 	}
 	st := cache.MemoryStatus{
-		Limit: limit, DataLimit: n.dataLimit(limit), LogLimit: share(limit, logShare), ClientLimit: ClientLimit(limit),
+		Limit: limit, DataLimit: n.dataLimit(limit), LogLimit: l.logLimit(limit), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing,
 	}

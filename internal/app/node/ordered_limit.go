@@ -100,7 +100,7 @@ func (c orderedCopy) room() order.Room {
 		defer l.setting.Unlock()
 		c.reviewShortfall()
 	}
-	return order.Room{Bytes: s.formerRoom, TooSmall: !s.since.IsZero() && time.Since(s.since) > shortfallPatience}
+	return order.Room{Bytes: s.formerRoom, Headroom: l.budget.Headroom(), TooSmall: !s.since.IsZero() && time.Since(s.since) > shortfallPatience}
 }
 
 // setPeerRoom is order.Host.PeerRoom.

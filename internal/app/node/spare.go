@@ -11,6 +11,6 @@ func (l *limiter) spare() int64 {
 		return unlimited
 	}
 	// Under a large limit the logs do not use their share, which leaves some room in a full node too.
-	unusedByLogs := max(share(l.limit.Load(), logShare)-2*changelog.DefaultLimit, 0)
+	unusedByLogs := max(l.logLimit(l.limit.Load())-2*changelog.DefaultLimit, 0)
 	return l.budget.Unused()/4 + unusedByLogs/2
 }

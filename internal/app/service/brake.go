@@ -21,12 +21,12 @@ type brake struct {
 	failedAt atomic.Int64 // heapState.allocated when the brake last found no room
 }
 
-// The longest waits are short beside the timeouts of links and leases.
+// The waits of the brake add up to less than a lease, since the reader of a link may be the one that waits.
 const (
 	shortBrake = 50 * time.Millisecond
 	longBrake  = 200 * time.Millisecond
 	roomWait   = 500 * time.Millisecond
-	gapsWait   = time.Second // for a defragmentation, which may need a lock that the caller holds
+	gapsWait   = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
 )
 
 // longestWait is 0 unless the heap is beyond its limit. Each cycle allows a little, so that a heap without any room
@@ -61,7 +61,7 @@ func (k *heapKeeper) Brake(size int64, by store.Step) {
 	}
 	// Replies that are being sent free their memory within moments, so a large allocation waits for that.
 	for began := time.Now(); time.Since(began) < roomWait; time.Sleep(shortBrake) {
-		fits := k.Fits(size)
+		fits := k.free(size, shortBrake)
 		if fits {
 			return
 		}
@@ -76,6 +76,11 @@ func (k *heapKeeper) Brake(size int64, by store.Step) {
 // says no, it collects the garbage and closes the gaps. It evicts nothing.
 func (k *heapKeeper) Fits(size int64) bool {
 	k.expect(size)
+	return k.free(size, gapsWait)
+}
+
+// free makes room for size bytes, and reports whether it has. A defragmentation that outlasts the patience goes on.
+func (k *heapKeeper) free(size int64, patience time.Duration) bool {
 	p := k.plan.Load()
 	if p.hasRoom(readHeap(), size) {
 		return true
@@ -84,14 +89,14 @@ func (k *heapKeeper) Fits(size int64) bool {
 	debug.FreeOSMemory()
 	h := readHeap()
 	if !p.hasRoomWhenClean(h, size) && h.inUse()-h.gaps+size <= p.highest() {
-		k.awaitDefragmentation()
+		k.awaitDefragmentation(patience)
 		h = readHeap()
 	}
 	return p.hasRoomWhenClean(h, size)
 }
 
-func (k *heapKeeper) awaitDefragmentation() {
-	done, timeout := make(chan struct{}), time.After(gapsWait)
+func (k *heapKeeper) awaitDefragmentation(patience time.Duration) {
+	done, timeout := make(chan struct{}), time.After(patience)
 	select {
 	case k.urgent <- done:
 	case <-timeout:

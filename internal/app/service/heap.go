@@ -160,7 +160,8 @@ func (k *heapKeeper) review() (swollen bool) {
 	defer k.mu.Unlock()
 	copy(k.beside[1:], k.beside[:])
 	k.beside[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.moving.immovable.Load()
-	if k.plan.Load().isLarge(k.largest.Load()) { // one large command after the other would look like memory that lasts
+	// A long script, or one large command after the other, would look like memory that lasts.
+	if k.budget.FrozenFor() >= time.Second || k.plan.Load().isLarge(k.largest.Load()) {
 		k.beside[0] = min(k.beside[0], k.beside[1])
 	}
 	k.largest.Store(k.largest.Load() / 8)

@@ -131,11 +131,12 @@ func (all memoryBounds) capped(limit int64) bool {
 }
 
 // guarded keeps a limit a tenth below the bound at which the system ends the process, so that commands have room to work in.
+// A limit above the bound keeps that tenth, because the files of an earlier release may hold so many keys.
 func (all memoryBounds) guarded(limit int64) int64 {
-	if bound := usable(all.tightest()); bound > 0 {
+	if bound := usable(all.tightest()); limit <= bound {
 		return min(limit, bound-bound/10)
 	}
-	return limit
+	return all.within(limit)
 }
 
 // within returns the part of a limit that the system allows.

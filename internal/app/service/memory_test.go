@@ -99,7 +99,7 @@ func TestHeapPlan(t *testing.T) {
 		"the machine is busy":         {machine, 1024, 500, [3]int64{842, 1024, 1139}},
 		"a container":                 {container, 512, 8000, [3]int64{369, 440, 489}},
 		"a container with room":       {container, 256, 8000, [3]int64{197, 256, 489}},
-		"more than the container has": {container, 4096, 8000, [3]int64{369, 440, 489}},
+		"more than the container has": {container, 4096, 8000, [3]int64{412, 440, 489}},
 		"a resource limit":            {ulimit, 1000, 8000, [3]int64{570, 729, 810}},
 	} {
 		p := c.bounds.plan(c.limit*mib, c.free*mib)

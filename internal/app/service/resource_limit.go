@@ -84,7 +84,7 @@ func (p *heapPlan) hasRun(h heapState, size int64) bool {
 // that the data finds its level again.
 func nextUnusable(unusable, limit int64, h mappedHeap) int64 {
 	excess := max(h.gaps-limit/toleratedPart, 0)
-	if h.mappable > 0 && h.mapped > h.mappable/4*3 {
+	if h.mapped > h.mappable/4*3 {
 		return overheadNearBound(unusable, limit, excess, h)
 	}
 	return min(unusable-unusable/8, excess)

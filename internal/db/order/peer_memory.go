@@ -6,6 +6,7 @@ package order
 // the removal of an absent key matters only if one of them keeps values of its own.
 
 // NoteOwnValue says that this host may hold a value that the log does not have, until the process ends. It takes no lock.
+// The primary learns that half a round trip later. A node within an application calls it before it has a link.
 func (o *Order) NoteOwnValue() {
 	noted := o.hasOwnValues.Swap(true)
 	if !noted {

@@ -92,7 +92,7 @@ func (t Transaction) checkRoom() error {
 	switch {
 	case bytes <= store.LeastWork:
 		return nil
-	case d.grown()+int64(d.bytes) > store.LeastWork && !s.space.Budget().CanStore(int64(d.bytes)):
+	case d.grown()+int64(d.stored) > store.LeastWork && !s.space.Budget().CanStore(int64(d.stored)):
 		return errCannotStore
 	}
 	atCommit := (draftCopies-1)*d.bytes + d.tx.RecordBytes()

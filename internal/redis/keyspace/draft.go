@@ -25,6 +25,7 @@ type draft struct {
 	effects  []func() // see Transaction.AtCommit
 
 	bytes   int    // an estimate of its heap
+	stored  int    // the part of bytes that its puts and edits take
 	command uint64 // counts its commands
 
 	checked int // what Transaction.bytes was at the last check of the memory
@@ -140,7 +141,9 @@ func (d *draft) write(s *Session, k Key, cmd *cache.Command, old *cache.Element)
 			d.keys[k] = key
 			d.bytes += entryBytes
 		}
+		before := d.bytes
 		needsStep := d.record(k, key, cmd, old, s.space.NamesEvents())
+		d.stored += d.bytes - before
 		d.preview(s.now, k, key, cmd, old)
 		if !needsStep {
 			return

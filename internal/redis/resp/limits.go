@@ -109,7 +109,7 @@ func (s *Server) admitReply(ks *keyspace.Session, size int) error {
 	if s.budget.share.Load() == 0 && int64(size) > most {
 		return wire.TooLong(int(most))
 	}
-	return ks.Claim(wire.ReplyCopies * size)
+	return ks.Claim(wire.ReplyCopies * min(size, math.MaxInt/wire.ReplyCopies))
 }
 
 // checkLarge returns why a host has no room for a large request or transaction that has arrived.

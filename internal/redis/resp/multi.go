@@ -114,6 +114,8 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		return
 	}
 	if size>>20 > c.tx.bytes>>20 { // EXEC will take at least as much again, so the rest need not be read first
+		c.sender.Flush()
+		c.session.MayWait()
 		if err := c.session.Claim(size); err != nil {
 			c.refuse(cmd, args, err)
 			return

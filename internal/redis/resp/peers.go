@@ -172,15 +172,6 @@ func (w *peerWait) await(c *client) {
 	*w = peerWait{}
 }
 
-// primaryProcess is 0 if that is not known, or is this one.
-func (s *Server) primaryProcess() cache.NodeID {
-	o := s.config.Order
-	if o == nil || !o.Follows() {
-		return 0
-	}
-	return o.View().Epoch().Process
-}
-
 // firstClientID gives the clients of each node a range of their own, within the 53 bits of a double.
 func firstClientID(peers *bus.Bus) uint64 {
 	if !peers.Attached() {

@@ -43,7 +43,7 @@
 //   - Every 16 steps the clock is read. A run ends when a time that it was given is over, when
 //     it is cancelled, or when memory is short even after a collection (memory.go).
 //   - Under a memory limit, a Heap says how far the heap and the stacks of the process may grow.
-//     Without one, they may grow by about 384 MiB.
+//     Without one, they keep to the runtime's soft limit, or else may grow by about 384 MiB.
 //     Measuring begins after a run's first millisecond or 256 KiB.
 //   - Long tables grow by pages (paged.go). Other large allocations are checked before they are made.
 //   - A string has at most MaxString bytes. Concatenation and the functions that make long

@@ -3,6 +3,7 @@
 package script
 
 import (
+	"math"
 	"runtime"
 	"runtime/metrics"
 	"slices"
@@ -15,7 +16,7 @@ type Heap interface {
 	Claim(bytes int) error
 }
 
-// maxMemory is by how much a script without a Heap may take the process past the size at which the next collection
+// maxMemory is by how much a script without any limit may take the process past the size at which the next collection
 // starts. What it allocates between two checks adds to that.
 var maxMemory uint64 = 384 << 20
 
@@ -33,14 +34,25 @@ func readMemory() (used, goal uint64) {
 	return n(0) + n(2), n(1) + n(2)
 }
 
+// softLimit returns the memory limit of Go's runtime, which is math.MaxInt64 for none.
+func softLimit() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}
+
 // becomeHeavy sets the size of the heap up to which the run goes on unchecked.
 func (l *state) becomeHeavy(used, goal uint64) {
 	l.tables.stop()
 	l.functions.stop()
 	l.captured.stop()
 	l.meter.heavy, l.meter.heapMost = true, max(used, goal)+maxMemory
-	if l.run.Heap != nil { // a small script must not fail for the memory that others have taken
+	switch limit := softLimit(); {
+	case l.run.Heap != nil: // a small script must not fail for the memory that others have taken
 		l.meter.heapMost = used + largeAllocation
+	case limit < math.MaxInt64: // as for an exact region: the runtime's limit is all that is known of the system's
+		const excessPart, roomPercent = 64, 80
+		l.meter.heapMost = max(max(used, goal)+limit/excessPart, limit/100*roomPercent)
 	}
 }
 

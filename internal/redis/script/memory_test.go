@@ -4,6 +4,7 @@ package script
 
 import (
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -109,5 +110,13 @@ func TestResultCanBeCancelled(t *testing.T) {
 	r.Do(&w, 0)
 	if !strings.HasPrefix(string(w.B), "-ERR") || r.Refusal() != ErrTime {
 		t.Errorf("%.80q, refused for %v", w.B, r.Refusal())
+	}
+}
+
+func TestScriptWithoutAHeapKeepsToTheRuntimeLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(24 << 20))
+	runtime.GC()
+	if got := run(t, `local t = {} for i = 1, 100 do t[i] = ('x'):rep(2^20) end return #t`, ""); !strings.HasPrefix(got, "-OOM") {
+		t.Errorf("100 MiB under a limit of 24: %q", got)
 	}
 }

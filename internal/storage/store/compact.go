@@ -80,7 +80,9 @@ func (t *Table) Shrink(undone int) {
 	for i := range t.shards {
 		s := &t.shards[i]
 		s.mu.Lock()
-		s.compact()
+		if len(s.free) > s.count()/notablePart {
+			s.compact()
+		}
 		for len(s.index) > smallIndex && s.count() < s.indexRoom()/2 {
 			s.resize(len(s.index) / 2)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"lateral/cache"
 )
@@ -92,6 +93,12 @@ func (b *Budget) Instant(now int64) int64 {
 		return min(at, now)
 	}
 	return now
+}
+
+// FrozenFor returns for how long the present Freeze has lasted, or 0 without one.
+func (b *Budget) FrozenFor() time.Duration {
+	now := b.now()
+	return time.Duration(now-b.Instant(now)) * time.Millisecond
 }
 
 // ReaderInstant is Instant for a caller beside the one that freezes. Unless that is the present, to a tick of the clock,

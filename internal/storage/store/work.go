@@ -68,7 +68,7 @@ func (b *Budget) belowBound() int64 {
 
 // WorkRoom returns what one command may take on every host, or math.MaxInt64 if none has a limit. It takes no lock.
 //
-// The result stays the same during a transaction: what that stores is a part of its work, and what it removes is
+// The writes of a transaction do not change the result: what it stores is a part of its work, and what it removes is
 // kept for its undo.
 func (b *Budget) WorkRoom() int64 {
 	room, grown := int64(math.MaxInt64), b.grownInFreeze()
