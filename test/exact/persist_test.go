@@ -219,9 +219,11 @@ func TestDamagedFileIsKeptAndRefilled(t *testing.T) {
 func TestClonedHostIsAThirdMember(t *testing.T) {
 	c := persistentCluster(t, 3, 2)
 	answer(c, 0, "SET", "key", "old")
+	c.Hosts[0].Pause() // a clone is of one moment, and a running host renames its files
 	if err := os.CopyFS(c.Hosts[2].Path("state"), os.DirFS(c.Hosts[0].Path("state"))); err != nil {
 		t.Fatal(err)
 	}
+	c.Hosts[0].Resume()
 	answer(c, 0, "SET", "key", "new")
 	c.Hosts[2].Launch()
 	c.Hosts[2].Proc.WaitLine("joins as a new member", time.Minute)
