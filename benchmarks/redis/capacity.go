@@ -32,6 +32,7 @@ type capacityJob struct {
 	mib    int
 	parts  []string
 	shapes []string
+	floods []string
 
 	peaks  [][]string // rows of the last table
 	misses []error    // figures that are out of their bounds
@@ -46,6 +47,7 @@ func (j *capacityJob) Flags(flags *flag.FlagSet) {
 		ids = append(ids, sh.id)
 	}
 	harness.Choice(flags, &j.shapes, "shapes", ids, "the data")
+	harness.Choice(flags, &j.floods, "floods", []string{"small", "pages", "mixed"}, "the values for eviction")
 }
 
 // Measure goes on after a failure, and returns all errors.
@@ -70,7 +72,9 @@ func (j *capacityJob) Measure(r *harness.Run) error {
 		harness.PrintHead("CPU of a write", "into free memory", "when full", "ratio", "keys", "MiB")
 		for _, p := range j.products() {
 			for _, f := range floods {
-				errs = append(errs, j.with(p, func(t *tank) error { return j.evict(t, f) }))
+				if slices.Contains(j.floods, f.id) {
+					errs = append(errs, j.with(p, func(t *tank) error { return j.evict(t, f) }))
+				}
 			}
 		}
 	}
@@ -247,14 +251,14 @@ func (j *capacityJob) mostMiB() float64 { return 1.1 * float64(j.mib) }
 
 // A flood is writes of strings with a TTL.
 type flood struct {
-	name string
-	size func(i int) int
+	id, name string
+	size     func(i int) int
 }
 
 var floods = []flood{
-	{"100 B", func(int) int { return 100 }},
-	{"4 kB", func(int) int { return 4000 }},
-	{"100 B to 100 kB", func(i int) int { // 70 % up to 1 kB, and 25 % up to 10 kB
+	{"small", "100 B", func(int) int { return 100 }},
+	{"pages", "4 kB", func(int) int { return 4000 }},
+	{"mixed", "100 B to 100 kB", func(i int) int { // 70 % up to 1 kB, and 25 % up to 10 kB
 		size := 100 + scatter(i, 901)
 		switch {
 		case i%20 == 0:

@@ -5,7 +5,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -31,10 +30,7 @@ func (j *capacityJob) checkRestart(t *tank, data string) error {
 	if err := t.launch(h); err != nil {
 		return err
 	}
-	err := t.await("the restart", func() bool {
-		text, _ := os.ReadFile(h.process.Log)
-		return bytes.Contains(text, []byte("msg=started"))
-	})
+	err := t.await("the restart", func() bool { return t.operate(h, "ready") == nil }) // a host serves before it has read its files
 	restarted := harness.Group{h.process}
 	j.checkPeak(fmt.Sprintf("%s: a restart in %s of CPU", data, harness.Time(restarted.CPU())), restarted)
 	return err
