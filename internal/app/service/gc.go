@@ -36,7 +36,10 @@ func (p *heapPlan) softLimit(h heapState, expected int64) int64 {
 	if p.limit == 0 {
 		return math.MaxInt64
 	}
-	needed := h.live + h.tables + h.lastingGaps() + expected
+	needed := h.live + h.tables + expected
+	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
+		needed += h.lastingGaps()
+	}
 	goal := min(needed+p.leastGarbage()+max(needed-p.usual, 0)/2, p.highest())
 	return max(goal/aimedPercent*100, p.usual)
 }
@@ -47,6 +50,9 @@ func (p *heapPlan) softLimit(h heapState, expected int64) int64 {
 func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
 	left, least := p.highest()-p.data-lasting, p.limit/16
 	headroom = max(left, least, 1)
+	if p.mappable > 0 { // the plan leaves a tenth of a resource limit unused, which garbage may take
+		least = 0
+	}
 	insignificant := max(bits.Len64(uint64(headroom))-5, 0) // each change is sent to all hosts
 	return headroom >> insignificant << insignificant, max(least-left, 0)
 }

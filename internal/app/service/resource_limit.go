@@ -43,7 +43,7 @@ type mappedHeap struct {
 	needsRuns        bool // a quarter of the last cycle's bytes went to objects above smallObject
 }
 
-// review follows a collection. The estimate rises only in proportion to what ordinary writes store: the gaps that a
+// review follows a collection. The estimate rises only while ordinary writes store values: the gaps that a
 // deletion leaves, and the buffers of a command, must not cause an eviction. largest is the latest large allocation.
 func (a *addressSpace) review(p *heapPlan, h heapState, b *store.Budget, largest int64) {
 	if p.mappable == 0 {
@@ -53,12 +53,12 @@ func (a *addressSpace) review(p *heapPlan, h heapState, b *store.Budget, largest
 	small := smallBytes()
 	next := nextUnusable(a.unusable, p.limit, mappedHeap{gaps: h.gaps, free: h.free, mapped: h.mapped, mappable: p.mappable,
 		grown: h.mapped >= a.mapped+growthStep, needsRuns: small-a.small < h.cycle/4*3})
+	const storedPart = 16 // of what a cycle has allocated
 	stored := b.Stored()
-	step := strandedPerGap * (stored - a.stored)
-	if p.isLarge(largest) {
-		step = 0
+	if stored-a.stored < h.cycle/storedPart || p.isLarge(largest) {
+		next = min(next, a.unusable)
 	}
-	*a = addressSpace{min(next, a.unusable+step), h.mapped, small, stored}
+	*a = addressSpace{next, h.mapped, small, stored}
 }
 
 // gcPercent lets the garbage of one cycle take only a part of what is free, since large buffers do not fit into the

@@ -62,13 +62,13 @@ func attacks(scale int) []attack {
 			}
 		}},
 		// A transaction may queue a fifteenth of maxmemory. The first 1024 of these commands count 183 bytes, and the others 107.
-		poured("a transaction of 70,000 commands", limits, "4464", 32<<20, 70_001, func(i int) []string {
+		poured("a transaction of 70,000 commands", limits, "1", 32<<20, 70_001, func(i int) []string {
 			if i == 0 {
 				return []string{"MULTI"}
 			}
 			return []string{"GET", wide(100, i)}
 		}, fmt.Sprint("CONFIG SET maxmemory ", 15*(107*65536+(183-107)*1024+10))),
-		poured("a transaction of 80 MiB", limits, "17", 80<<20, 81, func(i int) []string {
+		poured("a transaction of 80 MiB", limits, "1", 80<<20, 81, func(i int) []string {
 			if i == 0 {
 				return []string{"MULTI"}
 			}
