@@ -29,8 +29,8 @@ const (
 	gapsWait   = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
 )
 
-// longestWait is 0 unless the heap is beyond its limit. Each cycle allows a little, so that a heap without any room
-// still serves. tiedUp says that other work is about to release memory which no collection frees.
+// longestWait is 0 unless the heap is beyond its goal or its limit. Each cycle allows a little, so that a heap without
+// any room still serves. tiedUp says that other work is about to release memory which no collection frees.
 func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
 	const leastPart, leastBytes = 256, 512 << 10
 	b.mu.Lock()
@@ -38,10 +38,12 @@ func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration
 	if h.collections != b.began.collections {
 		b.began = h
 	}
+	allocated := h.allocated - b.began.allocated
+	overdue := allocated > h.goal-h.live || h.inUse() > min(h.soft, p.most)
 	switch {
-	case h.inUse() > min(h.soft, p.most) && h.allocated-b.began.allocated > max(h.soft/leastPart, leastBytes):
+	case overdue && allocated > max(p.usual/leastPart, leastBytes):
 		return longBrake
-	case h.inUse() > p.usual && tiedUp:
+	case tiedUp && (h.inUse() > p.usual-p.usual/64 || p.isNearlyMapped(h)):
 		return shortBrake
 	}
 	return 0
@@ -51,6 +53,9 @@ func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration
 func (k *heapKeeper) Brake(size int64, by store.Step) {
 	k.expect(size)
 	p, h := k.plan.Load(), readHeap()
+	if h.resident > p.usual {
+		trimProgramAbove(p.limit + p.limit/toleratedExcess)
+	}
 	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.moving.active.Load()) }
 	for began := time.Now(); time.Since(began) < k.brake.longestWait(h, p, tiedUp()); h = readHeap() {
 		time.Sleep(time.Millisecond)
@@ -110,10 +115,10 @@ func (k *heapKeeper) awaitDefragmentation(patience time.Duration) {
 
 // hasRoom reports whether size bytes fit even if they take no page that the process has at present.
 func (p *heapPlan) hasRoom(h heapState, size int64) bool {
-	return h.resident+size <= p.most && p.hasRun(h, size)
+	return h.resident+size <= p.most && p.hasRun(h, size, p.usual)
 }
 
 // hasRoomWhenClean is the stricter test that follows a collection, so that the next one is not needed at once.
 func (p *heapPlan) hasRoomWhenClean(h heapState, size int64) bool {
-	return h.inUse()+size <= p.highest() && p.hasRun(h, size)
+	return h.inUse()+size <= p.highest() && p.hasRun(h, size, p.mappable-lastReserve)
 }

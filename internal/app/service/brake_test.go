@@ -20,13 +20,14 @@ func TestBrake(t *testing.T) {
 		{1, 5101, 641, 640, false, longBrake},
 		{1, 5101, 800, 900, false, 0},
 		{1, 5101, 1001, 1010, false, longBrake},
+		{1, 5151, 600, 640, false, longBrake},
 		{2, 5300, 700, 640, false, 0},
 		{2, 5302, 700, 640, false, 0},
 		{2, 5303, 700, 640, false, longBrake},
 		{3, 5400, 650, 700, true, shortBrake},
 		{3, 5400, 620, 700, true, 0},
 	} {
-		h := heapState{collections: step.collections, allocated: step.allocated * mib, mapped: step.inUse * mib, soft: step.soft * mib}
+		h := heapState{collections: step.collections, allocated: step.allocated * mib, mapped: step.inUse * mib, soft: step.soft * mib, goal: 150 * mib}
 		if got := b.longestWait(h, p, step.tiedUp); got != step.want {
 			t.Errorf("step %d: %v", i, got)
 		}

@@ -26,20 +26,17 @@ func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
 
 // leastGarbage is the room that the collector always gets. A collection costs the same however little it frees.
-func (p *heapPlan) leastGarbage() int64 { return max(p.limit/32, 6<<20) }
+func (p *heapPlan) leastGarbage() int64 { return max(p.limit/64, 2<<20) }
 
 // softLimit returns the limit of Go's runtime after a collection. It passes the usual size only as far as the live heap
-// and the expected bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes
+// and some further bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes
 // few collections.
-func (p *heapPlan) softLimit(h heapState, expected int64) int64 {
+func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	const aimedPercent = 97 // the runtime ends a collection at this part of its limit
 	if p.limit == 0 {
 		return math.MaxInt64
 	}
-	needed := h.live + h.tables + expected
-	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
-		needed += h.lastingGaps()
-	}
+	needed := h.live + h.tables + further
 	goal := min(needed+p.leastGarbage()+max(needed-p.usual, 0)/2, p.highest())
 	return max(goal/aimedPercent*100, p.usual)
 }
@@ -69,6 +66,7 @@ type heapState struct {
 	gaps     int64 // in the pages that are in use
 	tables   int64 // and stacks: all that is not heap
 	live     int64 // as of the last collection
+	goal     int64 // the size of the heap at which the next collection should end
 	soft     int64 // the runtime's limit
 
 	collections, allocated int64 // since the start
@@ -86,12 +84,12 @@ func readHeap() heapState {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"},
-		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/goal:bytes"},
 	}
 	metrics.Read(samples)
 	n := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	return heapState{
 		mapped: n(0), resident: n(0) - n(1), free: n(1) + n(2), gaps: n(3), tables: n(0) - n(1) - n(2) - n(3) - n(4),
-		live: n(5), soft: n(6), collections: n(7), allocated: n(8),
+		live: n(5), soft: n(6), collections: n(7), allocated: n(8), goal: n(9),
 	}
 }

@@ -72,12 +72,17 @@ func (a *addressSpace) gcPercent(p *heapPlan, live int64) int {
 	return int(min(max(100*free/part/max(live, 1), least), math.MaxInt32))
 }
 
-// hasRun reports whether an object of a size will find its pages, in the heap or by extending it.
-func (p *heapPlan) hasRun(h heapState, size int64) bool {
+// isNearlyMapped reports whether gaps have to be closed at once, since what the heap maps beside them stays mapped.
+func (p *heapPlan) isNearlyMapped(h heapState) bool {
+	return p.mappable > 0 && h.mapped > p.mappable/4*3
+}
+
+// hasRun reports whether an object of a size will find its pages, in the heap or by extending that up to a bound.
+func (p *heapPlan) hasRun(h heapState, size, bound int64) bool {
 	if p.mappable == 0 || size <= store.LeastWork {
 		return true
 	}
-	return h.mapped+size+lastReserve <= p.mappable || longestHole() >= size
+	return h.mapped+size <= bound || longestHole() >= size
 }
 
 // nextUnusable returns what a resource limit keeps from the data, after a collection. Without pressure it fades, so
@@ -106,6 +111,9 @@ func overheadNearBound(overhead, limit, excess int64, h mappedHeap) int64 {
 		return max(next, excess)
 	}
 	stranded := strandedPerGap * max(excess, h.mapped+lastReserve-h.mappable)
+	if h.grown && h.mapped > h.mappable-h.mappable/8 { // the heap has grown past its plan, so no free page was of use
+		stranded = h.free
+	}
 	return max(next, excess+min(h.free, stranded))
 }
 
