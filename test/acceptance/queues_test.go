@@ -370,5 +370,5 @@ func TestQueuesReturnLargeResults(t *testing.T) {
 		}
 		worker.Kill()
 	}
-	checkPeaks(t, c, limitMiB)
+	checkPeaks(t, c, limitMiB, ordinaryExcess)
 }

@@ -43,7 +43,7 @@ func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration
 	switch {
 	case overdue && allocated > max(p.usual/leastPart, leastBytes):
 		return longBrake
-	case tiedUp && (h.inUse() > p.usual-p.usual/64 || p.isNearlyMapped(h)):
+	case tiedUp && (h.inUse() > p.usual || p.isNearlyMapped(h)):
 		return shortBrake
 	}
 	return 0

@@ -41,7 +41,7 @@ func (d *defragmenter) isBlind() bool { return d.budget.Withheld() > minGaps }
 func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.immovable.Store(min(d.immovable.Load(), h.gaps))
 	few := h.lastingGaps()-d.immovable.Load() < max(h.live/gapsPart, minGaps)
-	rests := time.Now().Before(d.restUntil) && h.goal-h.live > 2*p.leastGarbage() && !p.isNearlyMapped(h)
+	rests := time.Now().Before(d.restUntil) && p.softLimit(h, h.lastingGaps()) == p.usual && !p.isNearlyMapped(h)
 	if few || rests || d.isBlind() {
 		return
 	}

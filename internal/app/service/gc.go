@@ -26,7 +26,7 @@ func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
 
 // leastGarbage is the room that the collector always gets. A collection costs the same however little it frees.
-func (p *heapPlan) leastGarbage() int64 { return max(p.limit/64, 2<<20) }
+func (p *heapPlan) leastGarbage() int64 { return max(p.limit/32, 6<<20) }
 
 // softLimit returns the limit of Go's runtime after a collection. It passes the usual size only as far as the live heap
 // and some further bytes demand. The room for garbage grows with that excess, so a command that goes on growing causes

@@ -84,8 +84,10 @@ func (k *heapKeeper) replanLocked() {
 func (k *heapKeeper) applyLocked() {
 	const copies = 3 // a large value exists as a message, as a record and as data
 	p := k.plan.Load()
-	// Other gaps get no room: writes wait while the defragmenter closes them, so the process does not grow beside them.
-	further := copies*k.largest.Load() + min(k.moving.immovable.Load(), k.last.lastingGaps())
+	further := copies * k.largest.Load()
+	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
+		further += k.last.lastingGaps()
+	}
 	if soft := p.softLimit(k.last, further); soft != readHeap().soft && os.Getenv("GOMEMLIMIT") == "" { // a change stops the world
 		debug.SetMemoryLimit(soft)
 	}

@@ -111,7 +111,7 @@ func TestHeapPlan(t *testing.T) {
 
 func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
 	p := heapPlan{limit: 640 * mib, usual: 632 * mib, most: 1280 * mib}
-	for _, c := range []struct{ live, expected, want int64 }{{500, 0, 632}, {632, 0, 661}, {832, 0, 971}, {500, 332, 971}, {5000, 0, 1298}} {
+	for _, c := range []struct{ live, expected, want int64 }{{500, 0, 632}, {632, 0, 672}, {832, 0, 981}, {500, 332, 981}, {5000, 0, 1298}} {
 		if got := p.softLimit(heapState{live: c.live * mib}, c.expected*mib) / mib; got != c.want {
 			t.Errorf("%+v: %d MiB", c, got)
 		}
