@@ -22,7 +22,7 @@ import (
 //
 //   - shapes writes each shape of data until the first refusal, and then replaces it by values of another size. It
 //     fails below 0.8 of the server's writes per resident byte.
-//   - eviction compares the CPU time of a write that evicts with that of one into free memory, for several sizes
+//   - eviction compares the CPU times of a write that evicts and of a write into free memory, for several sizes
 //     of values. Its client is on the host that is not the primary.
 //   - peaks measures a full host during a backup, a snapshot, a fill, an import or a restart.
 //

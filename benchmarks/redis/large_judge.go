@@ -26,8 +26,8 @@ func (r largeRun) evicts() bool { return r.policy != "noeviction" }
 
 var (
 	storesData = regexp.MustCompile(` own | strings\.\.\.|^(COPY|SORT|GETSET|APPEND) `)
-	// clearsCache matches the usual ways to clear a cache, and the reads whose replies are sent in parts.
-	clearsCache = regexp.MustCompile(`^(KEYS|DEL|UNLINK|EVAL (scan|keys)Script|LTRIM|XTRIM|ZREMRANGEBYRANK|GET|HGETALL|SMEMBERS|LRANGE) `)
+	// alwaysFits matches the usual ways to clear a cache, and the reads that send their replies in parts.
+	alwaysFits  = regexp.MustCompile(`^(KEYS|DEL|UNLINK|EVAL (scan|keys)Script|LTRIM|XTRIM|ZREMRANGEBYRANK|GET|HGETALL|SMEMBERS|LRANGE) `)
 	isFull      = regexp.MustCompile(`OOM command not allowed`)
 	namesRemedy = regexp.MustCompile(`OOM .*(raise maxmemory|use SCAN)`)
 )
@@ -62,7 +62,7 @@ func (r largeRun) mayRefuse(c largeCase, refusal string) bool {
 	if r.bound == "ulimit" && strings.HasSuffix(c.request, "...") { // a long request needs one hole of its size
 		return namesRemedy.MatchString(refusal)
 	}
-	mustFit := r.bound == "" || (r.clients == 1 && clearsCache.MatchString(c.request))
+	mustFit := r.bound == "" || (r.clients == 1 && alwaysFits.MatchString(c.request))
 	return !mustFit && namesRemedy.MatchString(refusal)
 }
 

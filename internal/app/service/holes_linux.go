@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// onHeap has an address within Go's heap. Its size keeps the compiler from placing it elsewhere.
+// onHeap has an address within Go's heap. Its size is no constant, so the compiler cannot place it elsewhere.
 var onHeap = make([]byte, os.Getpagesize())
 
 // longestHole returns the longest run of pages that Go's heap has given back to the system, or 0 if that cannot be

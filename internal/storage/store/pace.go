@@ -49,7 +49,7 @@ func (b *Budget) Unpin() { b.pins.Add(-1) }
 // Pace follows a step of a pass, and calls the brake now and then. The caller has locked no shard.
 func (b *Budget) Pace() { b.pace(FreeStep, writeWeight) }
 
-// Brake follows a step of one long write, whose shard is locked. It only waits for the collector.
+// Brake follows a step of one long write, under the lock of its shard. It only waits for the collector.
 func (b *Budget) Brake() { b.pace(LockedStep, writeWeight) }
 
 // paceWrite is Pace for a write.
