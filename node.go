@@ -185,7 +185,7 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 // their sake and strict regions are not served from memory.
 func (n *Node) Silent() []cache.SilentMember { return n.n.Silent() }
 
-// Acknowledge ends the alerts about writes that were given up after a partition, on all hosts, and returns those
+// Acknowledge ends the alerts about writes that were given up after a partition or that the tier has lost, on all hosts, and returns those
 // partitions. It removes no file.
 func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.n.Acknowledge() }
 

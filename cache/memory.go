@@ -33,6 +33,8 @@ type MemoryStatus struct {
 	// Full says that the data has reached its share, here or at a peer, so that writes evict or
 	// are refused.
 	Full bool `json:"full"`
+	// Backed says that a Valkey tier has the keys of all regions, so that an eviction loses none.
+	Backed bool `json:"backed,omitempty"`
 	// Refusing says that nothing can be evicted, so writes that need memory fail with ErrMemory.
 	Refusing bool `json:"refusing"`
 	// RefusedLately says that this held within the last seconds, here or at a peer, and that the memory is still over half full.

@@ -38,6 +38,8 @@ type OrderStatus struct {
 	Resetting bool   `json:"resetting,omitempty"` // its next start is that of a new host
 
 	Partitions []Partition `json:"partitions,omitempty"` // the latest, in order
+	// TierLoss says how the Valkey tier has lost keys. It is "" once that is acknowledged.
+	TierLoss string `json:"tier_loss,omitempty"`
 }
 
 // A LightStatus describes a host that keeps only the keys which its clients read.

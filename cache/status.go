@@ -378,6 +378,8 @@ type RemoteStatus struct {
 	Cause   string        `json:"cause,omitempty"`      // the same in one word: readonly, noreplicas, misconf, noperm, oom, loading, masterdown, clusterdown or other
 	Through bool          `json:"through,omitempty"`    // writes wait for the server (WriteThrough)
 	Stage   string        `json:"stage,omitempty"`      // of a tier that has all keys: copying, on or returning
+	Denied  []string      `json:"denied,omitempty"`     // of such a tier, on the primary: the rules that the ACL of its user lacks
+	Evicts  string        `json:"evicts,omitempty"`     // likewise: which master has a policy that evicts
 
 	Queued int           `json:"queued"`           // changes waiting to be written
 	Lag    time.Duration `json:"lag_ns,omitempty"` // age of the oldest of them

@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Tier away"
-          description: "lateral status has the details. Why it matters: while it is the primary, writes fail, and so do reads of keys outside its memory. What to do: check NAME; it is tried again every second."
+          description: "lateral status has the details. Why it matters: while it is the primary, the keys of that master cannot be written, nor read unless memory has them. What to do: check NAME; it is tried again every second. If it is gone for good, lateral tier off --force goes on without its keys."
 
       - alert: LateralBackupFailed
         expr: lateral_health_problems{code="backup-failed"} > 0
@@ -497,6 +497,27 @@ groups:
         annotations:
           summary: "Strict regions of {{ $labels.instance }} are not served from memory"
           description: "{{ $value }} members grant no lease. lateral mesh names them and the cause."
+
+      - alert: LateralTierAcl
+        expr: lateral_health_problems{code="tier-acl"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier lacks rights"
+          description: "lateral status has the details. Why it matters: without +info evictions go unnoticed, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there. What to do: add these rules with ACL SETUSER on every server of the tier."
+
+      - alert: LateralTierEvicts
+        expr: lateral_health_problems{code="tier-evicts"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier may evict"
+          description: "lateral status has the details. Why it matters: it has the only copy of most keys. What to do: set maxmemory-policy noeviction on every server of the tier."
+
+      - alert: LateralTierLoss
+        expr: lateral_health_problems{code="tier-loss"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: Tier has lost keys"
+          description: "lateral status has the details. Why it matters: the hosts have given it again what their memory holds, but other keys may be missing or have older values. What to do: restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. To end this alert, on any host: lateral acknowledge."
 
       - alert: LateralTooFewCopies
         expr: lateral_health_problems{code="too-few-copies"} > 0

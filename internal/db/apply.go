@@ -81,7 +81,7 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
 		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.Kept
-	} else if mayContinue(c.Depends) && w.db.isRecorded() && !w.logsWhole() {
+	} else if mayContinue(c.Depends) && w.db.isRecorded() && !w.logsWhole {
 		how = w.patchFor(value)
 	}
 	w.storeAny(value, c.Whole, c.Attr, stamp)
@@ -144,7 +144,7 @@ func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 	e := w.at.Entry
 	w.restamp(e.Stamp(), e.AttrIn(new(cache.Attributes)).WithLife(&life))
 	how := cache.Value{Form: changelog.FormLifetime}
-	if fetched || !w.copied() || w.logsWhole() { // other copies may lack the value
+	if fetched || !w.copied() || w.logsWhole { // other copies may lack the value
 		w.change.Replaced, how = cache.Stamp{}, wholeValue(e)
 		w.change.local = !w.copied()
 	}
@@ -154,8 +154,15 @@ func (w *Write) renew(attr *cache.Attributes, fetched bool) {
 // storeFetched stores the element that a command has found in a tier, unless it has ended since.
 func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 	rec := store.Record{Element: cache.Element{Key: w.key, Value: c.Value, Attr: c.SeenAttr, Stamp: c.Stamp, Accessed: c.Accessed}}
-	if c.SeenAttr == nil || c.Stamp.IsZero() || !rec.Live(w.by.Now) || (!w.at.Absent() && !w.at.Entry.Stamp().Before(c.Stamp)) {
+	if c.SeenAttr == nil || c.Stamp.IsZero() || !rec.Live(w.by.Now) {
 		return false
+	}
+	if !w.at.Absent() && !w.at.Entry.Stamp().Before(c.Stamp) {
+		if c.SeenGeneration == 0 {
+			return false
+		}
+		// No write has come since the command's read, so the tombstone is from hideStored, by a reader with a later time.
+		rec.Stamp = w.db.keys.Clock.Next(w.by.Now)
 	}
 	rec.Shared = w.db.keys.Shared
 	w.saveWhole()
@@ -258,6 +265,9 @@ func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (coun
 		}
 		if keep {
 			dropped = append(dropped, *rec)
+		}
+		if op == cache.RemoveTag && rec.Shared && d.table.Stored().Lacks(rec.Key, rec.Stamp.Time) {
+			return store.Tombstone // the tier may have an older version without the tag
 		}
 		d.keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
 		return store.Drop

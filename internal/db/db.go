@@ -73,9 +73,9 @@ type DB struct {
 	sweeps  atomic.Int32            // see Sweeping
 	partial partial
 
-	tiered      atomic.Bool                        // Config.Tiered, until SetTiered changes it
-	wholeUntil  atomic.Int64                       // see LogWholeUntil
-	lostEffects atomic.Pointer[func(*journal.Put)] // see PassLostEffects
+	tiered      atomic.Bool        // Config.Tiered, until SetTiered changes it
+	wholeUpTo   store.HighWater    // see LogWholeUpTo
+	lostEffects func(*journal.Put) // see PassLostEffects
 }
 
 // New returns the engine of a table.

@@ -148,7 +148,7 @@ func (w *Write) putEdit(edit *collection.Edit, attr *cache.Attributes) (stamp ca
 		attr = w.at.Entry.Attr()
 	}
 	stamp = w.begin(saveWhole)
-	if !continues || w.logsWhole() {
+	if !continues || w.logsWhole {
 		w.change.Replaced = cache.Stamp{}
 	}
 	var operations string

@@ -32,9 +32,10 @@ func (w *Write) expire(now int64, fields int) {
 	case !w.at.Live():
 		return
 	case !e.Expired(now):
+	case w.origin != cache.Application && w.db.table.Unwritten(e) && isIdle(e, now): // the primary may know of later reads
 	case !w.isOnlyIdle(now):
 		w.noteExpiry(now)
-		logged := w.db.refills() && e.IsShared() && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
+		logged := w.db.refills() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
 			w.lose(cache.Expired, 0)
 		}
@@ -56,9 +57,11 @@ func (d *DB) refills() bool { return d.config.Log != nil && d.config.Log.Refills
 // isOnlyIdle reports whether a key that has expired is the primary's to remove.
 func (w *Write) isOnlyIdle(now int64) bool {
 	e := w.at.Entry
-	if !e.IsShared() || w.db.table.Role() == store.Independent {
-		return false
-	}
+	return e.IsShared() && w.db.table.Role() != store.Independent && isIdle(e, now)
+}
+
+// isIdle reports whether a read would have kept an entry that has expired.
+func isIdle(e *store.Entry, now int64) bool {
 	element := cache.Element{Attr: e.AttrIn(new(cache.Attributes)), Stamp: e.Stamp()}
 	return element.Attr.MaxIdle > 0 && now <= store.LifeEnd(&element)
 }
@@ -96,6 +99,8 @@ func (w *Write) lose(kind cache.EventKind, op cache.Op) {
 	if hidden := e.Hidden(); hidden != nil && kind == cache.Expired { // the log goes on with the version that it has hidden
 		placeholder := cache.Element{Key: key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
 		w.at.Put(&store.Record{Element: placeholder, Shared: true}, w.by.Now)
+	} else if kind == cache.Expired && w.db.table.Unwritten(e) {
+		w.hideStored()
 	} else {
 		w.at.Drop()
 	}

@@ -16,22 +16,30 @@ import (
 // SetTiered changes Config.Tiered. No write may run meanwhile.
 func (d *DB) SetTiered(tiered bool) { d.tiered.Store(tiered) }
 
-// LogWholeUntil has the log carry values in place of effects until a time, so that a copy learns the result of each
-// write although it lacks the key. It concerns only a database with a tier.
-func (d *DB) LogWholeUntil(end int64) { d.wholeUntil.Store(end) }
+// LogWholeUpTo says that other copies may have evicted the keys which last changed up to a version time. Beside a
+// backing tier the log carries the next change of such a key as a whole value, since every copy has to hold the result.
+func (d *DB) LogWholeUpTo(time uint64) { d.wholeUpTo.Raise(time) }
 
-func (w *Write) logsWhole() bool { return w.by.Now < w.db.wholeUntil.Load() }
-
-// PassLostEffects has keep called, until stop, with each effect of the log whose key this copy lacks. It runs under the
-// lock of the key, and has to copy the strings that it keeps.
-func (d *DB) PassLostEffects(keep func(*journal.Put)) (stop func()) {
-	d.lostEffects.Store(&keep)
-	return func() { d.lostEffects.CompareAndSwap(&keep, nil) }
+// othersMayLack reports whether an effect on the value of the key would be of no use to some copy.
+func (w *Write) othersMayLack() bool {
+	return w.db.table.Stored() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
 }
 
+// hideStored takes the place of dropping an unwritten value that has expired. The tier may have an older version with a
+// longer life, which must not count again.
+func (w *Write) hideStored() {
+	stamp := store.Successor(cache.Stamp{Time: w.at.Entry.ChangedAt(), Node: w.at.Entry.Stamp().Node})
+	tombstone := cache.Element{Key: w.key, Attr: w.db.attrs.Default, Stamp: stamp, Accessed: w.by.Now, State: cache.Tombstone}
+	w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
+}
+
+// PassLostEffects has keep called with each effect of the log whose key this copy lacks. It runs under the lock of the
+// key, and has to copy the strings that it keeps. It may be nil. No write may run meanwhile.
+func (d *DB) PassLostEffects(keep func(*journal.Put)) { d.lostEffects = keep }
+
 func (d *DB) passLost(p *journal.Put) {
-	if keep := d.lostEffects.Load(); keep != nil {
-		(*keep)(new(*p)) // a copy, so that p does not escape
+	if d.lostEffects != nil {
+		d.lostEffects(new(*p)) // a copy, so that p does not escape
 	}
 }
 

@@ -42,6 +42,7 @@ type Write struct {
 
 	change     change   // the last one
 	quiet      bool     // watchers are not to learn of it
+	logsWhole  bool     // the log is to get the value of that change, and not its effect
 	editing    bool     // change is edits, and is not published yet
 	gathers    bool     // see Gather
 	removing   removing // see Tx.prepareRemoval
@@ -164,6 +165,10 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 		return false
 	}
 	w.restamp(w.begin(saved), attr)
+	if w.logsWhole {
+		w.wrote(wholeValue(w.at.Entry))
+		return true
+	}
 	value := w.at.Entry.Bytes()
 	if length < minPatched {
 		w.wrote(cache.Value{Bytes: value})
@@ -211,6 +216,7 @@ func (w *Write) begin(undo saving) cache.Stamp {
 	}
 	c := &w.change
 	*c = change{found: w.at.Live(), caller: w.by.Caller, note: w.by.Note}
+	w.logsWhole = w.othersMayLack()
 	if w.copied() {
 		c.Replaced = w.at.Entry.Stamp()
 	}

@@ -95,6 +95,7 @@ func withAndWithoutSecret(t *testing.T, test func(t *testing.T, secured bool)) {
 // A layout describes a cluster.
 type layout struct {
 	hosts    int
+	backed   bool // a tier has the keys, and memory only some
 	regions  []region
 	secured  bool
 	timeouts string // the lines that follow the configuration of an invited host

@@ -12,7 +12,8 @@
 //	TestDefaultUpgrade  two and three hosts count while they are upgraded, rolled back before the last, and upgraded
 //	TestDefaultFeatures light hosts, long values, comparisons and failovers work with either build as the primary
 //	TestRotatedSecret   either build links by the secret that the other has rotated and stored
-//	TestTierFiles       a write that the release's tier lacked at a crash is completed from its files
+//	TestTierFiles       the writes that the release's tier lacked at a crash are completed from the files of either host
+//	TestTierUpgrade     hosts beside a tier with the released ACL are upgraded in turn, and one is rolled back
 //	TestLateRelease     a host that is rolled back to a release without views serves nothing, and is reported
 //	TestOlderPeer…      a release before the latest exchanges no key of a database, while cache regions work
 //	TestRefused…        beside such a release with views only one side serves; also with a witness and a light host

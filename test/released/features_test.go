@@ -5,13 +5,8 @@
 package released
 
 import (
-	"errors"
 	"strings"
-	"sync"
 	"testing"
-
-	"lateral/internal/testutil/lab"
-	"lateral/internal/testutil/release"
 )
 
 // TestDefaultFeatures uses what a host asks of its peer's build: grants for a light host, values that the log does not
@@ -55,43 +50,5 @@ func TestRotatedSecret(t *testing.T) {
 			c.nodes[1].replace(b)
 			c.awaitView()
 		}
-	})
-}
-
-// TestTierFiles crashes the release while its tier lacks a write. The notes in its files have that write completed.
-func TestTierFiles(t *testing.T) {
-	eachRelease(t, release.ClusterTier, func(t *testing.T, p pair) {
-		c := newDefaultCluster(t, p.old)
-		n := c.nodes[0]
-		n.Start("redis-server", "--bind", "127.0.0.1", "--port", "7000", "--save", "", "--dir", n.Dir).WaitLine("Ready to accept", lab.Patience)
-		tier := func(words ...string) string { return n.Run("redis-cli", append([]string{"-p", "7000"}, words...)...) }
-		n.awaitOutput("the tier is on", "tier", "on", "127.0.0.1:7000")
-		l := newLedger(t, database0, samplesOf(p.Release))
-		l.write(n)
-
-		tier("CONFIG", "SET", "min-replicas-to-write", "1") // it refuses all writes
-		var writing sync.WaitGroup
-		writing.Go(func() { command("SET", "unconfirmed")(n.probe()) }) // the crash ends its wait
-		lab.Eventually(t, lab.Patience, func() error {
-			if !strings.Contains(tier("INFO", "errorstats"), "NOREPLICAS") {
-				return errors.New("the tier has not been offered the write")
-			}
-			return nil
-		})
-		n.awaitDisk()
-		n.Proc.Kill()
-		writing.Wait()
-		tier("CONFIG", "SET", "min-replicas-to-write", "0")
-
-		n.start(p.current)
-		n.AwaitReady()
-		lab.Eventually(t, lab.Patience, func() error {
-			if !strings.Contains(tier("KEYS", "*"), n.probe().key) {
-				return errors.New("the tier lacks the write")
-			}
-			return nil
-		})
-		awaitAnswer(t, n.probe(), "unconfirmed", command("GET"))
-		n.checkFiles([]*ledger{l})
 	})
 }

@@ -191,7 +191,13 @@ func (l *ledger) verify(n *node, entries []entry) (rest []entry, err error) {
 	slices.Sort(listed.Keys)
 	for i, e := range entries {
 		got := gone
-		if _, held := slices.BinarySearch(listed.Keys, e.key); held {
+		_, held := slices.BinarySearch(listed.Keys, e.key)
+		if n.layout.backed {
+			var reply cache.Reply
+			reply, err = target{node: n, region: l.region}.http(cache.Command{Op: cache.Get, Key: e.key})
+			held = reply.Found
+		}
+		if held {
 			got, err = target{n, l.region, e.key}.perform(e.sample.read...)
 		}
 		if err != nil {

@@ -21,6 +21,8 @@ func (*acknowledgeCmd) Help() string {
 and what the other has changed goes to an RDB file. All hosts show an alert
 until this command is run on one of them. It removes no file.
 
+It also ends the alert about keys that the Valkey tier has lost.
+
 Exit status: 0 done or nothing to acknowledge, 2 error.
 
 Examples:
@@ -37,8 +39,12 @@ func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
 	all := []cache.Partition{}
+	var outcomes []string
 	for _, client := range clients {
 		defer client.Close()
+		if st, err := client.Status(ctx); err == nil && st.Order != nil && st.Order.TierLoss != "" {
+			outcomes = append(outcomes, "the tier has lost keys: "+st.Order.TierLoss)
+		}
 		ended, err := client.Acknowledge(ctx)
 		if err != nil {
 			return err
@@ -48,11 +54,14 @@ func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.JSON {
 		return s.Out.JSON(all)
 	}
-	if len(all) == 0 {
+	for _, p := range all {
+		outcomes = append(outcomes, p.Outcome())
+	}
+	if len(outcomes) == 0 {
 		s.Out.Printf("nothing to acknowledge\n")
 	}
-	for _, p := range all {
-		s.Out.Printf("acknowledged: %s\n", console.Printable(p.Outcome()))
+	for _, outcome := range outcomes {
+		s.Out.Printf("acknowledged: %s\n", console.Printable(outcome))
 	}
 	return nil
 }

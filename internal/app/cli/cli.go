@@ -76,7 +76,7 @@ type commands struct {
 	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
 	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
 
-	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"End the alert about writes that were given up after a partition."`
+	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"End the alert about writes that a partition or the tier has lost."`
 
 	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
 	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for the completion script."`

@@ -26,7 +26,7 @@ type tierCmd struct {
 	Prefix  string `placeholder:"TEXT" default:"lateral" help:"Begins the names of the keys in Valkey. Each cluster needs its own."`
 	Merge   bool   `xor:"keys" help:"Make the keys that Valkey has with that prefix the cluster's, as after the loss of all hosts."`
 	Replace bool   `xor:"keys" help:"Delete those keys first."`
-	Force   bool   `xor:"keys" help:"Go on with these servers in place of a tier that is lost, and give up its keys."`
+	Force   bool   `xor:"keys" help:"Give up the keys of a tier that is lost, and go on with these servers or without a tier."`
 
 	User         string `placeholder:"NAME" help:"Valkey's ACL user."`
 	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, which all hosts get; - asks for it."`
@@ -45,8 +45,9 @@ is a setting of the cluster, so new hosts get it too. Give Valkey replicas,
 persistence and maxmemory-policy noeviction: it has the only copy of most keys.
 
 lateral tier off brings the keys back if they fit every host, and leaves those
-in Valkey as they are. To change the address or the password of a tier, turn it
-on again. An interrupted command goes on in the cluster.
+in Valkey as they are. If Valkey is gone, --force keeps what the primary holds.
+To change the address or the password of a tier, turn it on again. An
+interrupted command goes on in the cluster.
 
 Examples:
 
@@ -69,7 +70,9 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	defer context.AfterFunc(ctx, conn.Close)()
 	report, err := askTier(conn, request)
 	if err == nil && request.Action != backing.Show {
+		warning := report.Warning
 		report, err = awaitStage(ctx, conn, s, report)
+		report.Warning = warning
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -82,6 +85,12 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "the tier has been turned off meanwhile"}
 	case c.JSON:
 		return s.Out.JSON(report)
+	}
+	if request.Action == backing.TurnOff && report.Forced {
+		s.Out.Printf("kept %s, from the memory of the primary and from the masters that answer; all other keys are given up\n", console.Count(report.Keys, "key"))
+	}
+	if report.Warning != "" {
+		s.Err.Printf("warning: %s\n", console.Escape(report.Warning))
 	}
 	s.Out.Printf("%s\n", console.Escape(describeTier(report)))
 	if report.Stage != backing.On && report.Stage != backing.Off {
@@ -101,7 +110,7 @@ func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Re
 	case c.Action == "":
 		return backing.Request{Action: backing.Show}, nil
 	case c.Action == "off":
-		return backing.Request{Action: backing.TurnOff}, nil
+		return backing.Request{Action: backing.TurnOff, Force: c.Force}, nil
 	}
 	r = backing.Request{Action: backing.TurnOn, Merge: c.Merge, Replace: c.Replace, Force: c.Force}
 	server := &r.Server

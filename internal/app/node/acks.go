@@ -18,6 +18,9 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 	if m.strict != nil && removes(op) && want != cache.NoAcks {
 		return m.strict.settle(ctx)
 	}
+	if b := m.Backing(); b != nil && want != cache.NoAcks && writes(op) {
+		b.Await(ctx, began)
+	}
 	if m.through() && want != cache.NoAcks && writes(op) {
 		if err := m.written(ctx); err != nil {
 			return err
@@ -89,7 +92,7 @@ func (m *memoryEngine) checkAcks(want cache.Acks) error {
 // Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in
 // a strict region, waited for until nothing serves what they replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.strict != nil || m.through() || m.session
+	return m.strict != nil || m.through() || m.session || m.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {

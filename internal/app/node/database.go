@@ -44,7 +44,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 	ofMirror := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.order.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
-		if m.merges() {
+		if m.merges() && m.Backing() == nil {
 			ofMirror.Expire(now, key, hash, fields)
 		} else {
 			m.db.Expire(now, key, hash, fields)
@@ -153,6 +153,9 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 		return err
 	}
 	e := &c.Element
+	if changelog.IsMark(&c.Change) {
+		return m.followPosition(e.Value.Bytes)
+	}
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofMirror := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
 	if !ofMirror || isNotice || changelog.IsEffect(&c.Change) {

@@ -204,7 +204,13 @@ func (m *memoryEngine) diskReasons(key string) (why []string) {
 func (m *memoryEngine) lookTiers(ctx context.Context, key string) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
-		tiers := m.remoteTiers()
+		var tiers []lookedTier
+		for _, t := range m.tiers {
+			tiers = append(tiers, lookedTier{t.name, t.Status().Servers, t.Look})
+		}
+		if b := m.backing.Load(); b != nil {
+			tiers = append(tiers, lookedTier{b.name, b.Status().Servers, b.Look})
+		}
 		held := make([]cache.TierHolding, len(tiers))
 		var all sync.WaitGroup
 		for i, t := range tiers {
@@ -216,9 +222,15 @@ func (m *memoryEngine) lookTiers(ctx context.Context, key string) <-chan []cache
 	return out
 }
 
-func (t *regionTier) look(ctx context.Context, now int64, key string) cache.TierHolding {
-	h := cache.TierHolding{Name: t.name, Servers: t.Status().Servers}
-	e, state, waits, err := t.Look(ctx, key)
+// A lookedTier is a remote tier of either kind.
+type lookedTier struct {
+	name, servers string
+	read          func(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error)
+}
+
+func (t lookedTier) look(ctx context.Context, now int64, key string) cache.TierHolding {
+	h := cache.TierHolding{Name: t.name, Servers: t.servers}
+	e, state, waits, err := t.read(ctx, key)
 	if err != nil {
 		h.Err = err.Error()
 		return h

@@ -57,8 +57,11 @@ func (n *Node) reportFork(p cache.Partition) {
 	}
 }
 
-// Acknowledge ends the alerts about partitions. See package lateral.
-func (n *Node) Acknowledge() ([]cache.Partition, error) { return n.forks.records.Acknowledge() }
+// Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.
+func (n *Node) Acknowledge() ([]cache.Partition, error) {
+	ended, err := n.forks.records.Acknowledge()
+	return ended, errors.Join(err, n.setTierLoss(n.life, ""))
+}
 
 // forkImages returns the ordered regions as they are at a time, until release.
 func (n *Node) forkImages(now int64) (regions []fork.Region, release func(), err error) {
@@ -70,7 +73,7 @@ func (n *Node) forkImages(now int64) (regions []fork.Region, release func(), err
 		image := m.newImage()
 		image.Take()
 		images, err = append(images, image), errors.Join(err, image.Detach())
-		regions = append(regions, fork.Region{Name: m.Name(), Database: n.databaseOf(m.Name()), Partial: len(m.remoteTiers()) > 0,
+		regions = append(regions, fork.Region{Name: m.Name(), Database: n.databaseOf(m.Name()), Partial: len(m.tiers) > 0 || m.Backing() != nil,
 			Each: func(yield func(*cache.Element) bool) error { return image.Each(now, yield) }})
 	}
 	return regions, func() {

@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/backing"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/storage/store"
@@ -122,6 +123,10 @@ func (m *memoryEngine) CheckMemory() error {
 	if !fits && (m.order == nil || !m.order.Relays()) { // the copy of a host that relays may be outdated
 		m.n.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
+	}
+	if b := m.backing.Load(); b != nil && b.stage == backing.On && !m.n.limiter.budget.OverCeiling(false) {
+		m.n.limiter.budget.Admit() // what it cannot evict yet, it can when Valkey has it
+		return nil
 	}
 	if m.order != nil {
 		return m.n.limiter.checkOrdered(m.Table().Role())
@@ -285,7 +290,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: n.dataLimit(limit), LogLimit: l.logLimit(limit), ClientLimit: ClientLimit(limit),
 		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.refusals.Load(), Overhead: l.overhead.Load(),
-		Full: highest >= store.Full, Refusing: pressure >= store.Refusing,
+		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
 	if peer := l.fullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer

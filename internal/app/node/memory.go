@@ -16,7 +16,6 @@ import (
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/shadow"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/commands"
 	"lateral/internal/regions/exact"
@@ -40,13 +39,12 @@ type memoryEngine struct {
 	gates       []*mesh.Gate     // in a replicated region, gates[i] belongs to endpoints[i]; else empty
 	digest      *converge.Digest // nil unless the region is replicated
 	disks       []*regionDisk
-	tiers       []*regionTier  // the remote ones, without a backing tier
-	ownBacking  namedServer    // a backing tier of the ccf that is not the cluster's
-	files       journal.Sink   // nil unless the region persists
-	replay      *shadow.Replay // while files with notes for a backing tier are read
-	useRemote   bool           // puts may go to the remote tiers
-	observed    string         // the endpoint with ListenOnly through which a cluster writes here, "" if none
-	acks        cache.Acks     // never RegionAcks
+	tiers       []*regionTier // the remote ones, without a backing tier
+	ownBacking  string        // the name of a backing tier of the ccf that is not the cluster's
+	files       journal.Sink  // nil unless the region persists
+	useRemote   bool          // puts may go to the remote tiers
+	observed    string        // the endpoint with ListenOnly through which a cluster writes here, "" if none
+	acks        cache.Acks    // never RegionAcks
 	ackTimeout  time.Duration
 	session     bool    // replicated, and acks is not NoAcks
 	strict      *strict // nil without Strict

@@ -73,7 +73,7 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, importSettle)
 	defer cancel()
 	if t := m.Backing(); t != nil {
-		t.Written(ctx) // after a failure the next write is refused
+		t.Await(ctx, 0) // after a failure the next write is refused
 	}
 	for ctx.Err() == nil {
 		status := m.Status()

@@ -187,7 +187,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Gates = region.Gates{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
 		case server != nil && server.c.Backing && m.order != nil && m.useRemote:
 			if name != n.tier.ofFile.Auxiliary {
-				m.ownBacking = namedServer{name, server}
+				m.ownBacking = name
 			}
 			continue // see followTier
 		case server != nil:

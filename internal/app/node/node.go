@@ -271,6 +271,7 @@ func (n *Node) Close() error {
 	var leaveErr error
 	n.awaitFiles() // its error is that of the node
 	if !n.stopping.Swap(true) {
+		n.drainTiers()
 		leaveErr = errors.Join(n.leaveExact(), n.leaveOrder())
 		left = n.drain()
 		n.stop()

@@ -62,11 +62,12 @@ func (x orderedEngine) do(ctx context.Context, c cache.Command, await bool) (cac
 	if err := x.admit(ctx, &c); err != nil {
 		return cache.Reply{}, err
 	}
+	began := m.n.now()
 	rep, err := m.write(ctx, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)
 	}
-	return rep, m.await(ctx, c.Op, c.Acks, m.n.now())
+	return rep, m.await(ctx, c.Op, c.Acks, began)
 }
 
 // admit returns why this node refuses a write, once the region is loaded.
@@ -148,6 +149,7 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	e := n.orderedEndpoint()
 	st := e.order.Status()
 	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
+	st.TierLoss, _ = n.shared.Get(tierLossSetting)
 	st.Resetting = n.recorder.resetting.Load()
 	if obstacle, problem := e.whyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem

@@ -5,20 +5,19 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
+	"slices"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/backing/shadow"
 	"lateral/internal/regions/region"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/journal"
 )
 
 // A backedRegion is the backing tier of one region in one stage.
 type backedRegion struct {
 	*backing.Database
-	tier  *regionTier
+	name  string // of the auxiliary
 	stage backing.Stage
 	stop  context.CancelFunc
 }
@@ -35,10 +34,10 @@ func (m *memoryEngine) Backing() *backing.Database {
 func (m *memoryEngine) followTier(state *tierState) {
 	switch {
 	case m.order == nil:
-	case m.ownBacking.server != nil:
-		m.setBacking(m.ownBacking.name, m.ownBacking.server, backing.On)
-	case state.server != nil && state.Covers(m.Name()):
-		m.setBacking(cmp.Or(state.Auxiliary, defaultTierName), state.server, state.Stage)
+	case m.ownBacking != "":
+		m.setBacking(m.ownBacking, m.n.remotes.ownTiers[m.ownBacking](), backing.On)
+	case state.tier != nil && state.Covers(m.Name()):
+		m.setBacking(cmp.Or(state.Auxiliary, defaultTierName), state.tier, state.Stage)
 	default:
 		m.setBacking("", nil, backing.Off)
 	}
@@ -47,59 +46,65 @@ func (m *memoryEngine) followTier(state *tierState) {
 // defaultTierName is the one that a ccf file gives the tier without a class.
 const defaultTierName = "VC"
 
-func (m *memoryEngine) setBacking(name string, server *remoteServer, stage backing.Stage) {
+func (m *memoryEngine) setBacking(name string, tier *backing.Tier, stage backing.Stage) {
 	last := m.backing.Load()
 	var next *backedRegion
 	switch {
-	case server == nil && last == nil:
+	case tier == nil && last == nil:
 		return
-	case server == nil:
+	case tier == nil:
 		last.Release()
-	case last != nil && last.tier.s == server:
-		next = new(*last)
+		last.stop()
+	case last == nil:
+		next = m.openBacking(tier, stage)
 	default:
-		next = m.openBacking(name, server, last)
+		next = new(*last)
 	}
 	var bound region.Backing
 	if next != nil {
-		next.stage, bound = stage, next.Database
+		next.name, next.stage, bound = name, stage, next.Database
 	}
 	m.SetBacking(m.n.now(), name, bound, stage == backing.On)
-	if next != nil && next.stop == nil {
-		next.start(&m.n.remotes)
-	}
 	m.backing.Store(next)
 	m.db.SetTiered(m.hasTiers())
-	if last != nil && last.tier.s != server {
-		last.Discard()
-		last.stop()
-	}
 	for _, changed := range m.tierWatchers {
 		changed()
 	}
 }
 
-// openBacking opens the backing tier of a region. last is the one that it replaces, or nil.
-func (m *memoryEngine) openBacking(name string, server *remoteServer, last *backedRegion) *backedRegion {
-	t := &regionTier{name: name, s: server, Tier: server.Tier(remote.TierConfig{Region: m.Name(), ByStamp: true, Attr: m.attr, Hear: tierView{m}, Owner: tierOwner{m}})}
-	b := &backedRegion{tier: t, Database: backing.New(backing.Config{Tier: t.Tier, DB: m.db, Files: m.files, Order: m.order, Generation: m.Generation, Now: m.n.now})}
-	switch {
-	case last != nil:
-		b.Succeed(last.Database)
-	case m.files != nil:
-		shadow.AppendBegin(m.files) // without effect while the files are read; see startFiles
+func (m *memoryEngine) openBacking(tier *backing.Tier, stage backing.Stage) *backedRegion {
+	var stored uint64
+	if stage == backing.Copying { // the policy may go on evicting the earlier keys, and the stage lasts until Valkey has the rest
+		stored = cache.StampAt(m.n.timekeeping.newest.Load(), 0).Time
 	}
-	return b
+	database := tier.Back(m.db, m.files, m.Generation, stored)
+	return &backedRegion{Database: database, stop: m.n.remotes.start(database.Run)}
 }
 
-// start follows SetBacking, since the tier compares memory with the server through that binding.
-func (b *backedRegion) start(rs *remotes) {
-	var life context.Context
-	life, b.stop = context.WithCancel(rs.life)
-	b.tier.s.start()
-	b.Attach()
-	database := b.Database
-	rs.run(func() { database.Run(life) })
+// export passes on the keys for a snapshot or a refill, after the position of a backing tier.
+func (m *memoryEngine) export(to journal.Output, tombstones bool) error {
+	if b := m.Backing(); b != nil {
+		if err := b.Export(to); err != nil {
+			return err
+		}
+	}
+	return m.Dataset().Export(to, tombstones)
+}
+
+// restoreBacking is given each record of the files or of a refill, before the table is.
+func (m *memoryEngine) restoreBacking(kind byte, c *cache.Change) error {
+	if b := m.backing.Load(); b != nil {
+		return b.Restore(kind, c, b.stage)
+	}
+	return nil
+}
+
+// followPosition is given a mark of the log.
+func (m *memoryEngine) followPosition(mark string) error {
+	if b := m.Backing(); b != nil {
+		return b.Follow(mark[1:])
+	}
+	return nil
 }
 
 // mayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
@@ -138,20 +143,16 @@ type Pin = interface {
 // Pin is that of backing.Database.
 func (v BackingView) Pin(key string) Pin {
 	b := v.m.Backing()
-	if b == nil {
+	if b == nil || !v.m.order.Acts() {
 		return nil
 	}
-	pin := b.Pin(key)
-	if pin == nil {
-		return nil
-	}
-	return pin
+	return b.Pins().Pin(key)
 }
 
 // Pinned is that of backing.Database.
 func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
 	if b := v.m.Backing(); b != nil {
-		return b.Pinned(key)
+		return b.Pins().Pinned(key)
 	}
 	return e, false, false
 }
@@ -162,7 +163,10 @@ func (v BackingView) Crowded() bool {
 	return b != nil && b.Crowded()
 }
 
-// Scan is that of remote.Tier.
+// IsOnlyAck reports whether a write waits for no peer and no other tier.
+func (v BackingView) IsOnlyAck() bool { return !v.m.session && !v.m.through() }
+
+// Scan lists a page of the tier's keys.
 func (v BackingView) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {
 	if b := v.m.Backing(); b != nil {
 		return b.Scan(ctx, cursor, n)
@@ -178,38 +182,7 @@ func (v BackingView) Count(ctx context.Context, match func(key string) bool) (in
 	return 0, errTierChanged
 }
 
-// tierOwner is the remote.Owner of a region.
-type tierOwner struct{ *memoryEngine }
-
-func (o tierOwner) Term() context.Context {
-	if term := backing.CurrentTerm(o.order); term != nil {
-		return term.Context()
-	}
-	return nil
-}
-
-var errNoLease = errors.New("this host is no current copy")
-
-func (o tierOwner) AwaitCommit(ctx context.Context) error {
-	err := o.order.AwaitRead(ctx, o.order.UncommittedAny())
-	if err == nil && !o.order.Current() {
-		return errNoLease
-	}
-	return err
-}
-
-func (o tierOwner) Outdate(key string, version cache.Stamp) {
-	entered := o.order.Join()
-	if entered {
-		defer o.order.Leave()
-		o.db.Outdate(o.n.now(), key, version)
-	}
-}
-
-func (o tierOwner) Entries(yield func(cache.Element) bool) { o.Each(yield) }
-
-// removalsKeptFor is how long a copy keeps the tombstones that it would have to write as the next primary. It
-// outlasts a takeover.
+// removalsKeptFor is how long a copy keeps tombstones that Valkey has. They answer for a queue that is often empty.
 const removalsKeptFor = time.Minute
 
 // orderedStable is region.Settings.Stable for an ordered region.
@@ -220,4 +193,13 @@ func (m *memoryEngine) orderedStable() uint64 {
 	}
 	kept := cache.StampAt(removalsKeptFor.Milliseconds(), 0).Time
 	return max(stable, kept) - kept
+}
+
+// isAllBacked is cache.MemoryStatus.Backed.
+func (n *Node) isAllBacked() bool {
+	memories := n.regions.memories()
+	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *memoryEngine) bool {
+		b := m.backing.Load()
+		return b == nil || b.stage != backing.On
+	})
 }

@@ -13,7 +13,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/backing/shadow"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/storage/disk"
@@ -106,8 +105,8 @@ func (c orderedCopy) Restore(kind byte, change *cache.Change) error {
 	if m == nil {
 		return c.checkShared(change.Region)
 	}
-	if b := m.Backing(); b != nil && shadow.IsNote(kind, change) {
-		return b.Import(change.Element.Value.Bytes)
+	if err := m.restoreBacking(kind, change); err != nil {
+		return err
 	}
 	c.n.noteOrdered(&change.Element)
 	c.n.coverage.raise(change.Element.Stamp)
@@ -119,13 +118,10 @@ func (c orderedCopy) Export(to *replica.Refill) error {
 	pass := c.n.copies.Begin()
 	defer pass.Close()
 	for _, m := range c.orderedRegions() {
-		if err := m.Dataset().Export(to, true); err != nil {
+		if err := m.export(to, true); err != nil {
 			return err
 		}
 		if err := m.exportDisks(to); err != nil {
-			return err
-		}
-		if err := m.exportUnconfirmed(to); err != nil {
 			return err
 		}
 	}
@@ -174,7 +170,7 @@ func (c orderedCopy) Clear() {
 		m.wipeDisks()
 		m.diskLoss.Store(noLoss)
 		if t := m.Backing(); t != nil {
-			t.Discard()
+			t.Reset()
 		}
 	}
 	c.n.resetOrderedTime()

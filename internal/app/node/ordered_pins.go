@@ -17,10 +17,10 @@ import (
 // pinFor returns nil unless a write needs a pin on this host.
 func (m *memoryEngine) pinFor(c *cache.Command) *backing.Pin {
 	b := m.Backing()
-	if b == nil || !commands.Depends(c) {
+	if b == nil || !commands.Depends(c) || !m.order.Acts() {
 		return nil
 	}
-	return b.Pin(c.Key)
+	return b.Pins().Pin(c.Key)
 }
 
 func (m *memoryEngine) fillPin(ctx context.Context, pin *backing.Pin, key string) (err error) {
@@ -41,7 +41,7 @@ func (m *memoryEngine) checkPinned(key string) error {
 	if b == nil {
 		return nil
 	}
-	_, _, known := b.Pinned(key)
+	_, _, known := b.Pins().Pinned(key)
 	_, held := m.Peek(m.n.now(), key)
 	if known || held {
 		return nil

@@ -73,3 +73,11 @@ func (r requestCopy) AwaitWrites(ctx context.Context) error {
 	}
 	return r.written(ctx)
 }
+
+func (r requestCopy) Delay() func() {
+	b, began := r.Backing(), r.n.now()
+	if b == nil {
+		return nil
+	}
+	return func() { b.Await(r.n.life, began) }
+}

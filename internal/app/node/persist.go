@@ -86,7 +86,7 @@ func (n *Node) persistent() []*memoryEngine {
 
 // keepsTombstones reports whether any other node may hold what a region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
+	return m.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
@@ -125,10 +125,7 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 		if err := s.Region(n.storedName(m.Name(), m.order != nil)); err != nil {
 			return err
 		}
-		if err := m.Dataset().Export(to, m.keepsTombstones()); err != nil {
-			return err
-		}
-		if err := m.exportUnconfirmed(to); err != nil {
+		if err := m.export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}

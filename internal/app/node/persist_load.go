@@ -13,7 +13,6 @@ import (
 	"lateral/ccf"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
-	"lateral/internal/db/backing/shadow"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/host"
 	"lateral/internal/regions/repair"
@@ -35,8 +34,8 @@ type restoring struct {
 }
 
 func (r restoring) Restore(kind byte, c *cache.Change) error {
-	if shadow.IsNote(kind, c) {
-		return r.m.replayNote(c.Element.Value.Bytes)
+	if err := r.m.restoreBacking(kind, c); err != nil {
+		return err
 	}
 	if r.m.order != nil {
 		r.m.n.noteOrdered(&c.Element)
@@ -49,6 +48,9 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	return r.m.Dataset().Restore(r.now, kind, c, journal.Files)
 }
 func (r restoring) Salvage(kind byte, c *cache.Change) error {
+	if err := r.m.restoreBacking(kind, c); err != nil {
+		return err
+	}
 	return r.m.Dataset().Restore(r.now, kind, c, journal.Damaged)
 }
 func (r restoring) EndBlock(stable uint64) { r.m.LimitRestore(stable) }
@@ -217,4 +219,14 @@ func (n *Node) setFilesAside() {
 		return
 	}
 	n.log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
+}
+
+// startFiles begins to write the files that have been read.
+func (n *Node) startFiles(holes bool) {
+	for _, m := range n.persistent() {
+		if b := m.Backing(); b != nil && holes {
+			b.NoteDamage()
+		}
+	}
+	n.persistence.store.Start()
 }

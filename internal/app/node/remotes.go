@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"slices"
 	"sync"
@@ -29,10 +28,11 @@ import (
 // remotes are the remote tiers of a node, one server for each auxiliary, until
 // the node has left its cluster and what is to be written there is.
 type remotes struct {
-	life    context.Context
-	stop    context.CancelFunc
-	runs    sync.WaitGroup
-	servers map[string]*remoteServer // by auxiliary; not changed after Open
+	life     context.Context
+	stop     context.CancelFunc
+	runs     sync.WaitGroup
+	servers  map[string]*remoteServer        // by auxiliary; not changed after Open
+	ownTiers map[string]func() *backing.Tier // likewise; see memoryEngine.ownBacking
 
 	mu    sync.Mutex // guards what follows
 	ended bool
@@ -42,22 +42,19 @@ type remoteServer struct {
 	*remote.Server
 	c     *ccf.Remote
 	start func() // connects, unless it has been called before
-	stop  func()
 }
 
-type namedServer struct {
-	name   string
-	server *remoteServer
-}
-
-// run starts a goroutine, unless the node has ended.
-func (rs *remotes) run(do func()) (started bool) {
+// start gives each task a goroutine until stop, unless the node has ended.
+func (rs *remotes) start(tasks ...func(context.Context)) (stop context.CancelFunc) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if !rs.ended {
-		rs.runs.Go(do)
+	life, stop := context.WithCancel(rs.life)
+	for _, task := range tasks {
+		if !rs.ended {
+			rs.runs.Go(func() { task(life) })
+		}
 	}
-	return !rs.ended
+	return stop
 }
 
 // A regionTier is one remote tier of one region.
@@ -69,7 +66,7 @@ type regionTier struct {
 
 // openRemotes reads what the ccf's remote tiers need, and begins to connect.
 func (n *Node) openRemotes() error {
-	n.remotes.servers = map[string]*remoteServer{}
+	n.remotes.servers, n.remotes.ownTiers = map[string]*remoteServer{}, map[string]func() *backing.Tier{}
 	for _, a := range n.ccf.Auxiliaries {
 		if a.Remote == nil || len(a.Remote.Servers) == 0 {
 			continue
@@ -78,56 +75,19 @@ func (n *Node) openRemotes() error {
 		if err != nil {
 			return fmt.Errorf("%s: auxiliary %s: %w", a.Where, a.Name, err)
 		}
-		c.Log = n.log.With("auxiliary", a.Name)
-		n.remotes.servers[a.Name] = n.newServer(c, a.Remote, cert)
-		if !a.Remote.Backing { // the cluster's setting may take its place
-			n.remotes.servers[a.Name].start()
+		c.Log, c.Now = n.log.With("auxiliary", a.Name), n.wall
+		s := &remoteServer{Server: remote.Open(c), c: a.Remote}
+		s.start = sync.OnceFunc(func() {
+			n.remotes.start(s.Run, func(ctx context.Context) { keepCertificate(ctx, cert, c.Log) })
+		})
+		n.remotes.servers[a.Name] = s
+		if a.Remote.Backing { // the cluster's setting may take its place
+			n.remotes.ownTiers[a.Name] = sync.OnceValue(func() *backing.Tier { return n.openOwnTier(a.Remote) })
+		} else {
+			s.start()
 		}
 	}
 	return nil
-}
-
-// newServer takes a certificate that may be nil.
-func (n *Node) newServer(c remote.Config, settings *ccf.Remote, cert *secret.Certificate) *remoteServer {
-	c.Now = n.wall
-	life, stop := context.WithCancel(n.remotes.life)
-	s := &remoteServer{Server: remote.Open(c), c: settings, stop: stop}
-	s.start = sync.OnceFunc(func() {
-		n.remotes.run(func() { s.Run(life) })
-		if cert != nil {
-			n.remotes.run(func() { keepCertificate(life, cert, c.Log) })
-		}
-	})
-	return s
-}
-
-// openBackingServer connects with the cluster's tier. If a file is missing here, the status of the tier says so.
-func (n *Node) openBackingServer(server backing.Server) *remoteServer {
-	c, cert, err := n.backingConfig(server)
-	if err != nil {
-		c.Dial = func(context.Context, string) (net.Conn, error) {
-			return nil, fmt.Errorf("%w; mend that, and restart this host", err)
-		}
-	}
-	c.Known = func() ([]string, string) { return n.knownTierNodes(server) }
-	s := n.newServer(c, &server.Remote, cert)
-	s.start()
-	return s
-}
-
-func (n *Node) backingConfig(server backing.Server) (remote.Config, *secret.Certificate, error) {
-	c, cert, err := remoteConfig(&server.Remote)
-	c.Backing, c.Now, c.Log = true, n.wall, n.log
-	if simulated, ok := n.network.(tierNetwork); ok {
-		c.Dial = simulated.TierDialer()
-	}
-	if server.Password != "" {
-		c.Password = func() (string, error) { return server.Password, nil }
-	}
-	if err == nil && server.CA != "" && c.TLS != nil {
-		c.TLS.RootCAs, err = authorities([]byte(server.CA))
-	}
-	return c, cert, err
 }
 
 func authorities(pem []byte) (*x509.CertPool, error) {
@@ -140,6 +100,9 @@ func authorities(pem []byte) (*x509.CertPool, error) {
 }
 
 func keepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Logger) {
+	if cert == nil {
+		return
+	}
 	if err := cert.Run(ctx, log); err != nil && ctx.Err() == nil {
 		log.Error("the certificate is not read again", "error", err)
 	}
@@ -214,14 +177,6 @@ func (m *memoryEngine) openTier(name string, on *remoteServer, s *region.Setting
 	return &regionTier{name: name, s: on, Tier: on.Tier(c)}
 }
 
-// remoteTiers returns them all, the backing tier last.
-func (m *memoryEngine) remoteTiers() []*regionTier {
-	if b := m.backing.Load(); b != nil {
-		return append(slices.Clip(m.tiers), b.tier)
-	}
-	return m.tiers
-}
-
 // hasTiers reports whether a key that memory lacks may be on a disk or a server.
 func (m *memoryEngine) hasTiers() bool { return len(m.disks)+len(m.tiers) > 0 || m.Backing() != nil }
 
@@ -251,7 +206,7 @@ func (n *Node) endRemotes() {
 	n.remotes.mu.Unlock()
 	var all sync.WaitGroup
 	for _, m := range n.regions.memories() {
-		for _, t := range m.remoteTiers() {
+		for _, t := range m.tiers {
 			all.Go(func() {
 				ctx, cancel := context.WithTimeout(n.remotes.life, max(t.s.c.DrainTimeout, time.Millisecond))
 				defer cancel()
@@ -275,9 +230,6 @@ func (m *memoryEngine) written(ctx context.Context) error {
 			errs = append(errs, m.explainUnwritten(t, t.flushInTime(ctx)))
 		}
 	}
-	if b := m.backing.Load(); b != nil {
-		errs = append(errs, m.explainUnwritten(b.tier, b.Written(ctx)))
-	}
 	return errors.Join(errs...)
 }
 
@@ -294,14 +246,9 @@ func (m *memoryEngine) explainUnwritten(t *regionTier, err error) error {
 	return nil
 }
 
-// through reports whether writes wait for a remote tier.
+// through reports whether writes wait for a remote cache.
 func (m *memoryEngine) through() bool {
-	for _, t := range m.tiers {
-		if t.s.c.WriteThrough {
-			return true
-		}
-	}
-	return m.Backing() != nil
+	return slices.ContainsFunc(m.tiers, func(t *regionTier) bool { return t.s.c.WriteThrough })
 }
 
 // askTiers asks the remote tiers alone, and keeps nothing: memory may not be
@@ -348,8 +295,8 @@ func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
 		out = append(out, t.status())
 	}
 	if b := m.backing.Load(); b != nil {
-		st := b.tier.status()
-		st.Stage = string(b.stage)
+		st := b.Status()
+		st.Name, st.Stage = b.name, string(b.stage)
 		out = append(out, st)
 	}
 	return out
@@ -431,5 +378,8 @@ func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err erro
 		return nil, err
 	}
 	rc.Log = slog.New(slog.DiscardHandler)
+	if c.Backing {
+		return probeTier(ctx, rc)
+	}
 	return remote.Probe(ctx, rc)
 }

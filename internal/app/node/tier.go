@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"lateral/ccf"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
 )
 
@@ -31,10 +33,12 @@ type clusterTier struct {
 // A tierState is a setting in force.
 type tierState struct {
 	backing.Setting
-	text     string        // of the shared setting; "" while there is none
-	server   *remoteServer // nil in the stage Off
-	replaced context.Context
-	replace  context.CancelFunc
+	text                 string          // of the shared setting; "" while there is none
+	tier                 *backing.Tier   // nil in the stage Off, and on a host without a copy
+	client               *masters.Client // likewise
+	stopTier, stopClient func()
+	replaced             context.Context
+	replace              context.CancelFunc
 }
 
 // openClusterTier precedes the regions. It fails for a setting that it cannot read, since memory may lack keys.
@@ -46,6 +50,7 @@ func (n *Node) openClusterTier() error {
 		return err
 	}
 	t.state.Store(next)
+	next.use(&n.remotes)
 	n.announceTier()
 	return nil
 }
@@ -91,16 +96,28 @@ func (n *Node) wantedTier(last *tierState) (*tierState, error) {
 	e := n.orderedEndpoint()
 	switch {
 	case next.Stage == backing.Off, e == nil, e.c.Witness, e.c.Light:
-	case last.server != nil && last.Server.Equal(next.Server):
-		next.server = last.server
+	case last.tier != nil && last.Server.Equal(next.Server):
+		next.tier, next.stopTier, next.client, next.stopClient = last.tier, last.stopTier, last.client, last.stopClient
 	default:
-		next.server = n.openBackingServer(n.withOwnFiles(next.Setting))
+		next.tier, next.stopTier = cmp.Or(last.tier, n.newTier()), last.stopTier
+		next.client, next.stopClient = n.connectTier(n.withOwnFiles(next.Setting))
 	}
 	if n.tier.ofFile.Stage != backing.Off && next.Auxiliary == "" {
 		n.log.Warn("the tier in the cache.ccf has no effect, because lateral tier has changed that of the cluster", "auxiliary", n.tier.ofFile.Auxiliary)
 	}
 	next.replaced, next.replace = context.WithCancel(context.Background())
 	return next, nil
+}
+
+// use gives the tier the setting, and starts a new tier.
+func (s *tierState) use(rs *remotes) {
+	if s.tier == nil {
+		return
+	}
+	s.tier.Use(s.Setting, s.client)
+	if s.stopTier == nil {
+		s.stopTier = rs.start(s.tier.Run)
+	}
 }
 
 // withOwnFiles returns the server of a setting. A ccf file names files of its own host, which another may keep elsewhere.
@@ -147,8 +164,11 @@ func (n *Node) applyTier() {
 	}
 	n.switchTier(next)
 	last.replace()
-	if last.server != nil && last.server != next.server {
-		last.server.stop()
+	if last.tier != nil && next.tier == nil {
+		last.stopTier()
+	}
+	if last.client != nil && last.client != next.client {
+		last.stopClient()
 	}
 	n.log.Info("the cluster's tier", "stage", next.Stage, "servers", next.Server.Servers, "prefix", next.Server.KeyPrefix)
 	if store := n.persistence.store; store != nil && last.Stage != backing.Off && next.Stage == backing.Off {
@@ -163,7 +183,8 @@ func (n *Node) switchTier(next *tierState) {
 	n.regions.mu.Lock()
 	defer n.regions.mu.Unlock()
 	last := n.tier.state.Swap(next)
-	if next.server != nil && next.server != last.server { // it may have keys that light hosts know as absent
+	next.use(&n.remotes)
+	if next.client != nil && next.client != last.client { // it may have keys that light hosts know as absent
 		n.Order().RevokeGrants()
 	}
 	for _, m := range n.regions.memories() {
@@ -179,8 +200,8 @@ func (n *Node) announceTier() {
 		return
 	}
 	var t order.Tier
-	if s := n.tier.state.Load(); s.server != nil {
-		t = order.Tier{Name: s.Server.Name(), Evicts: s.Stage == backing.On, Works: s.server.Works()}
+	if s := n.tier.state.Load(); s.tier != nil {
+		t = order.Tier{Name: s.Server.Name(), Evicts: s.Stage == backing.On, Works: s.client.Failure().Err == nil}
 	}
 	o.SetTier(t)
 }
@@ -190,7 +211,7 @@ func (n *Node) Backed() bool {
 	backs := func(a ccf.Auxiliary) bool {
 		return a.Remote != nil && a.Remote.Backing && a.Name != n.tier.ofFile.Auxiliary
 	}
-	return n.tier.state.Load().server != nil || slices.ContainsFunc(n.ccf.Auxiliaries, backs)
+	return n.tier.state.Load().tier != nil || slices.ContainsFunc(n.ccf.Auxiliaries, backs)
 }
 
 // newTierOwner returns a backing.Setting.Owner.

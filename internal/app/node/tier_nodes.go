@@ -25,7 +25,7 @@ type tierNodes struct {
 	Found []string `json:"found"`
 }
 
-// knownTierNodes is remote.Config.Known.
+// knownTierNodes is masters.Known. The owner is published only when Valkey has it.
 func (n *Node) knownTierNodes(server backing.Server) (addrs []string, owner string) {
 	text, _ := n.shared.Get(tierNodesSetting)
 	var nodes tierNodes
@@ -45,8 +45,8 @@ func (w tierWork) followNodes(ctx context.Context) {
 }
 
 func (w tierWork) publishNodes(ctx context.Context) error {
-	nodes := tierNodes{Named: w.state.Server.Servers, Owner: w.state.Owner, Found: w.state.server.Nodes()}
-	if len(nodes.Found) == 0 || nodes.Owner == "" {
+	nodes := tierNodes{Named: w.state.Server.Servers, Owner: w.state.Owner, Found: w.state.client.Layout().Nodes}
+	if w.state.client.Failure().Err != nil || nodes.Owner == "" {
 		return nil
 	}
 	next, _ := json.Marshal(nodes) // it has only texts
@@ -55,6 +55,9 @@ func (w tierWork) publishNodes(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
+	if err := backing.SetOwner(ctx, w.state.client, nodes.Owner); err != nil {
+		return err
+	}
 	return w.n.shared.Change(ctx, func() ([]shared.Entry, error) {
 		return []shared.Entry{{Name: tierNodesSetting, Value: string(next)}}, nil
 	})

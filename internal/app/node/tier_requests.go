@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/remote"
 )
@@ -51,15 +52,14 @@ func (n *Node) serveTier(request *order.Request) {
 		return
 	}
 	var m *memoryEngine
-	if r.Action == backing.Sync || r.Action == backing.Confirm {
+	if r.Region != "" {
 		m = n.orderedEndpoint().orderedRegion(r.Region)
 	}
-	if m != nil && r.Whole && m.Backing() != nil {
-		m.db.LogWholeUntil(n.now() + backing.WholeFor.Milliseconds())
-	}
 	request.AnswerAfter(func() []byte {
-		err := n.carryOutTier(n.life, r, m)
+		var warning string
+		err := n.carryOutTier(n.life, r, m, &warning)
 		report := n.tierReport()
+		report.Warning = warning
 		if err != nil {
 			report.Refusal = err.Error()
 		}
@@ -71,7 +71,7 @@ func (n *Node) serveTier(request *order.Request) {
 	})
 }
 
-func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEngine) error {
+func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEngine, warning *string) error {
 	switch r.Action {
 	case backing.Show:
 		return nil
@@ -79,6 +79,8 @@ func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEng
 		return syncTier(ctx, m, (*backing.Database).Sync)
 	case backing.Confirm:
 		return syncTier(ctx, m, (*backing.Database).Confirm)
+	case backing.Recompare:
+		return syncTier(ctx, m, (*backing.Database).Recompare)
 	}
 	select {
 	case n.tier.changes <- struct{}{}:
@@ -90,9 +92,9 @@ func (n *Node) carryOutTier(ctx context.Context, r backing.Request, m *memoryEng
 	var next backing.Setting
 	var err error
 	if r.Action == backing.TurnOn {
-		next, err = n.turnedOn(ctx, state, r)
+		next, err = n.turnedOn(ctx, state, r, warning)
 	} else {
-		next, err = n.turnedOff(ctx, state)
+		next, err = n.turnedOff(ctx, state, r.Force)
 	}
 	if err != nil || next.Text() == state.Text() {
 		return err
@@ -125,7 +127,10 @@ func (n *Node) awaitTier(ctx context.Context) *tierState {
 
 func (n *Node) tierReport() backing.Report {
 	state := n.tier.state.Load()
-	report := backing.Report{Stage: state.Stage, Servers: state.Server.Servers, Prefix: state.Server.KeyPrefix, Undone: state.Undone}
+	report := backing.Report{Stage: state.Stage, Servers: state.Server.Servers, Prefix: state.Server.KeyPrefix, Undone: state.Undone, Forced: state.Forced}
+	if state.Stage == backing.Off && state.Forced {
+		report.Keys = orderedCopy{n.orderedEndpoint()}.Keys()
+	}
 	if state.Stage == backing.Off || state.Stage == backing.On {
 		return report
 	}
@@ -138,20 +143,19 @@ func (n *Node) tierReport() backing.Report {
 	report.Keys, report.Total = 0, 0
 	for _, m := range n.regions.memories() {
 		if b := m.Backing(); b != nil {
-			_, done, total := b.Compared()
-			report.Keys, report.Total = report.Keys+done, report.Total+cmp.Or(total, m.Len())
+			report.Keys, report.Total = report.Keys+min(b.Compared(), m.Len()), report.Total+m.Len()
 		}
 	}
 	return report
 }
 
 // turnedOn returns the setting after TurnOn. With a tier in use, that only changes how it is reached.
-func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request) (backing.Setting, error) {
+func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
 	const timeout, drain = 5 * time.Second, 5 * time.Second // the former outlasts the transfer of the largest key
 	r.Server.Backing, r.Server.WriteThrough, r.Server.GetOnly = true, true, false
 	r.Server.GetTimeout, r.Server.DrainTimeout = cmp.Or(r.Server.GetTimeout, timeout), drain
 	next := state.Setting
-	next.Undone = ""
+	next.Undone, next.Forced = "", false
 	if next.Stage == backing.Returning {
 		next.Stage = backing.On
 	}
@@ -159,94 +163,108 @@ func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request
 		return next, nil
 	}
 	next.Server, next.Auxiliary, next.Owner = r.Server, "", cmp.Or(next.Owner, newTierOwner())
-	if next.Stage == backing.On {
-		return next, n.visitTier(ctx, r.Server, func(s *remote.Server) error { return moveTier(ctx, s, r, next.Owner) })
+	prepare := moveTier
+	if next.Stage != backing.On {
+		if err := checkKeySizes(n.orderedEndpoint().orderedRegions()); err != nil {
+			return next, tierRefusal{err, "split or remove that key"}
+		}
+		next.Stage, prepare = backing.Copying, n.claimTier
 	}
-	if err := checkKeySizes(n.orderedEndpoint().orderedRegions()); err != nil {
-		return next, tierRefusal{err, "split or remove that key"}
-	}
-	next.Stage = backing.Copying
-	return next, n.visitTier(ctx, r.Server, func(s *remote.Server) error { return claimTier(ctx, s, r, next.Owner) })
+	err := n.visitTier(ctx, r.Server, func(c *masters.Client, owner string) (err error) {
+		*warning, err = c.Examine(ctx)
+		if err != nil || owner == next.Owner { // it is the same tier, by another address
+			return err
+		}
+		next.Owner, next.Since = newTierOwner(), 0
+		if err := prepare(ctx, c, r, &next); err != nil {
+			return err
+		}
+		return backing.SetOwner(ctx, c, next.Owner)
+	})
+	return next, err
 }
 
 // claimTier prepares a server for the keys that memory has.
-func claimTier(ctx context.Context, s *remote.Server, r backing.Request, owner string) error {
-	if err := s.CheckKeepsKeys(); err != nil {
+func (n *Node) claimTier(ctx context.Context, c *masters.Client, r backing.Request, next *backing.Setting) error {
+	regions, err := backing.Regions(ctx, c)
+	if err != nil || r.Merge {
 		return err
 	}
-	present, err := s.Owner(ctx)
-	if err != nil || present == owner { // it is being copied to, by another address
-		return err
-	}
-	regions, err := s.Regions(ctx)
-	switch {
-	case err != nil:
-	case r.Merge:
-	case r.Replace || len(regions) == 0: // a removal of many keys may be left even so
-		err = s.Clear(ctx)
-	default:
+	if len(regions) > 0 && !r.Replace {
 		return tierRefusal{fmt.Errorf("the server has keys with the prefix %s", r.Server.KeyPrefix),
 			"choose another --prefix; or add --replace to delete those keys, or --merge to make them the cluster's"}
 	}
-	if err != nil {
-		return err
+	if r.Replace || n.tier.state.Load().text != "" {
+		next.Since = n.clock.Next(n.now()).UnixMilli() + 1
 	}
-	return s.SetOwner(ctx, owner)
+	return backing.Clear(ctx, c) // a removal of many keys may be left without any key
 }
 
-// moveTier checks a server that is to take the place of the one in use.
-func moveTier(ctx context.Context, s *remote.Server, r backing.Request, owner string) error {
-	present, err := s.Owner(ctx)
-	if err == nil && present != owner && !r.Force {
-		return tierRefusal{errors.New("the cluster has a tier, and this server lacks its keys"),
-			"run lateral tier off first; or if that tier is lost for good, give up its keys with --force"}
+// moveTier decides on a server that is to take the place of the one in use, and lacks its keys.
+func moveTier(_ context.Context, _ *masters.Client, r backing.Request, _ *backing.Setting) error {
+	if r.Force {
+		return nil
 	}
-	if err := cmp.Or(err, s.CheckKeepsKeys()); err != nil {
-		return err
-	}
-	return s.SetOwner(ctx, owner)
+	return tierRefusal{errors.New("the cluster has a tier, and this server lacks its keys"),
+		"run lateral tier off first; or if that tier is lost for good, give up its keys with --force"}
 }
 
 func (n *Node) ownerOfTier(ctx context.Context, server backing.Server) (owner string, err error) {
-	err = n.visitTier(ctx, server, func(s *remote.Server) (err error) {
-		owner, err = s.Owner(ctx)
-		return err
+	err = n.visitTier(ctx, server, func(_ *masters.Client, stored string) error {
+		owner = stored
+		return nil
 	})
 	return owner, err
 }
 
-// visitTier connects with a server for the time of a call.
-func (n *Node) visitTier(ctx context.Context, server backing.Server, use func(*remote.Server) error) error {
+// visitTier connects with a server for the time of a call, which is given the owner of the prefix.
+func (n *Node) visitTier(ctx context.Context, server backing.Server, use func(c *masters.Client, owner string) error) error {
 	c, _, err := n.backingConfig(server)
 	if err != nil {
 		return err
 	}
 	c.Log = slog.New(slog.DiscardHandler)
-	reached := false
-	err = remote.Visit(ctx, c, func(s *remote.Server) error {
-		reached = true
-		return use(s)
-	})
-	if !reached {
-		return tierRefusal{fmt.Errorf("%s does not reach the server: %w", n.host, err), "check the address, the password and the firewall; every host needs to reach every master"}
+	client := masters.New(c, masters.NoneKnown)
+	defer client.Close()
+	var owner string
+	err = client.Discover(ctx)
+	if err == nil {
+		owner, err = backing.Owner(ctx, client)
 	}
-	return err
+	switch {
+	case masters.Is(err, "NOPERM"):
+		return tierRefusal{err, fmt.Sprintf("give Valkey's user these rules: ~%s:* %s", c.Prefix, masters.Permissions())}
+	case errors.Is(err, remote.ErrDown):
+		return tierRefusal{fmt.Errorf("%s does not reach the server: %w", n.host, err), "check the address, the password and the firewall; every host needs to reach every master"}
+	case err != nil:
+		return err
+	}
+	return use(client, owner)
 }
 
-// turnedOff returns the setting after TurnOff.
-func (n *Node) turnedOff(ctx context.Context, state *tierState) (backing.Setting, error) {
+// turnedOff returns the setting after TurnOff. force has no effect while all keys can be read.
+func (n *Node) turnedOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
 	next := state.Setting
-	switch state.Stage {
-	case backing.Off, backing.Returning:
+	switch {
+	case state.Stage == backing.Off, state.Stage == backing.Returning && !force:
 		return next, nil
-	case backing.Copying:
+	case state.Stage == backing.Copying:
 		return backing.Setting{Stage: backing.Off}, nil
 	}
 	if err := n.checkAllCurrent(); err != nil {
 		return next, tierRefusal{err, "start that host, or take it out with lateral remove"}
 	}
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
-	return next, tierWork{n: n, state: state}.checkFit(ctx)
+	err := tierWork{n: n, state: state}.checkFit(ctx)
+	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || errors.Is(err, masters.ErrMoved) {
+		next.Forced = force && err == nil && state.Stage == backing.Returning // Valkey answers, but takes no write
+		return next, err
+	}
+	next.Forced = true
+	if force {
+		return next, nil
+	}
+	return next, tierRefusal{err, "bring Valkey back; or if it is lost for good, give up the keys that only it has with lateral tier off --force"}
 }
 
 // checkFit fails unless the smallest host has room for all keys, with a margin for the writes meanwhile.

@@ -14,6 +14,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
 	"lateral/internal/db/shared"
 	"lateral/internal/storage/store"
@@ -35,10 +36,10 @@ func (n *Node) steerTier(ctx context.Context) {
 	for o != nil && ctx.Err() == nil {
 		state := n.tier.state.Load()
 		var reviewed <-chan struct{}
-		if state.server != nil {
+		if state.tier != nil {
 			reviewed = o.Changed()
 		}
-		if term := backing.CurrentTerm(o); term != nil && state.server != nil {
+		if term := backing.CurrentTerm(o); term != nil && state.tier != nil {
 			tierWork{n, o, term, state}.run(ctx)
 			continue
 		}
@@ -88,7 +89,7 @@ func (w tierWork) step(ctx context.Context) error {
 	case next.Auxiliary == "":
 		return nil
 	}
-	return errors.Join(w.state.server.SetOwner(ctx, next.Owner), w.followFile(ctx))
+	return errors.Join(backing.SetOwner(ctx, w.state.client, next.Owner), w.followFile(ctx))
 }
 
 var errTierChanged = errors.New("the tier has been changed meanwhile")
@@ -140,17 +141,15 @@ func (w tierWork) followFile(ctx context.Context) error {
 func (w tierWork) databases() []*memoryEngine {
 	return slices.DeleteFunc(slices.Clone(w.n.regions.memories()), func(m *memoryEngine) bool {
 		b := m.backing.Load()
-		return b == nil || b.tier.s != w.state.server
+		return b == nil || b.Tier() != w.state.tier
 	})
 }
 
 // openStored opens the regions of which only the tier has keys.
 func (w tierWork) openStored(ctx context.Context) error {
-	names, err := w.state.server.Regions(ctx)
+	names, err := backing.Regions(ctx, w.state.client)
 	for _, name := range names {
-		if w.state.Covers(name) {
-			w.n.orderedEndpoint().orderedRegion(name)
-		}
+		w.n.openBacked(name)
 	}
 	return err
 }
@@ -229,7 +228,7 @@ func (w tierWork) endReturning(ctx context.Context) error {
 		return err
 	}
 	databases := w.databases()
-	if err := w.n.publishTier(ctx, w.state, backing.Setting{Stage: backing.Off}); err != nil {
+	if err := w.n.publishTier(ctx, w.state, backing.Setting{Stage: backing.Off, Forced: next.Forced}); err != nil {
 		return err
 	}
 	for _, m := range databases { // a copy may have a key that the tier has lost
@@ -240,8 +239,14 @@ func (w tierWork) endReturning(ctx context.Context) error {
 
 func (w tierWork) recall(ctx context.Context) error {
 	w.report(func(p *backing.Progress) { p.Keys, p.Waiting = 0, "" })
-	if err := w.openStored(ctx); err != nil {
+	forced := w.state.Forced
+	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
 		return err
+	}
+	if forced { // each host holds other keys, and none may have room for those of two
+		if err := w.term.RefillAll(ctx); err != nil {
+			return err
+		}
 	}
 	progress := func(keys int) { w.report(func(p *backing.Progress) { p.Keys += keys }) }
 	for _, m := range w.databases() {
@@ -250,11 +255,14 @@ func (w tierWork) recall(ctx context.Context) error {
 			return errTierChanged
 		}
 		checkRoom := func() error { return w.n.limiter.checkOrdered(m.Table().Role()) }
-		if err := b.Recall(ctx, w.term, checkRoom, progress); err != nil {
+		if err := b.Recall(ctx, w.term, forced, checkRoom, progress); err != nil {
 			return err
 		}
 	}
-	return nil
+	if forced {
+		return ctx.Err()
+	}
+	return w.state.tier.Verify(ctx)
 }
 
 // awaitDisks keeps the setting from being on a disk before the keys are. A disk that fails is reported by itself.

@@ -40,3 +40,14 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Until waits for a time, until Wake is called with the channel, or until ctx ends.
+func Until(ctx context.Context, wake <-chan struct{}, most time.Duration) {
+	timer := time.NewTimer(most)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-wake:
+	case <-timer.C:
+	}
+}

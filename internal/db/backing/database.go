@@ -3,151 +3,227 @@
 package backing
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/db"
-	"lateral/internal/db/backing/shadow"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
+	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/remote"
+	"lateral/internal/storage/remote/format"
 	"lateral/internal/storage/store"
 )
 
-// Config is what a Database is made from. All fields but Files are required.
-type Config struct {
-	Tier       *remote.Tier
-	DB         *db.DB
-	Files      journal.Sink
-	Order      *order.Order
-	Generation func(key string) uint64 // that of cache.Command.SeenGeneration
-	Now        func() int64
-}
-
 // A Database is one database together with its tier. Its methods may be called concurrently.
 type Database struct {
-	*remote.Tier
-	c     Config
-	table *store.Table
-	limit limit
+	tier       *Tier
+	order      *order.Order
+	db         *db.DB
+	table      *store.Table
+	files      journal.Sink            // may be nil
+	generation func(key string) uint64 // see cache.Command.SeenGeneration
+	name       string
+	escaped    string // the name as keys in Valkey have it
 
-	pins        shadow.Pins
-	unconfirmed *shadow.Unconfirmed
-	refill      *shadow.Replay // belongs to the goroutine that follows the log
-	changed     chan struct{}  // has room for one; see wantConfirmation
-	stopEffects func()
+	limit   limit
+	pins    Pins
+	floors  floors
+	counts  counts
+	old     oldChanges
+	damaged atomic.Bool // see NoteDamage
+
+	// These belong to the primary's writer.
+	scanned, compared atomic.Pointer[pass] // the last pass in which that work has ended
+	comparedKeys      atomic.Int64
+	moved             atomic.Bool   // the next checkpoint is to cover this database
+	complete          atomic.Uint64 // see progress
 
 	recording sync.Mutex                  // held to replace recorders
 	recorders atomic.Pointer[[]*recorder] // of the images that are being made; a list never changes
 }
 
-// New returns a Database. Run must follow.
-func New(c Config) *Database {
-	d := &Database{Tier: c.Tier, c: c, table: c.DB.Dataset().Table}
+// Back gives a database the tier. Memory keeps each key that has changed after the version time stored, until Valkey has
+// it. No write and no other call may run meanwhile, and Run must follow.
+func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
+	name := of.Dataset().Name
+	d := &Database{tier: t, order: t.c.Order, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
-	d.unconfirmed = shadow.NewUnconfirmed()
-	d.refill, d.changed = shadow.NewReplay(d.unconfirmed), make(chan struct{}, 1)
-	d.stopEffects = c.DB.PassLostEffects(d.keepLostEffect)
+	d.table.SetStored(&store.Position{Time: stored})
+	of.PassLostEffects(d.keepLostEffect)
+	t.databases.Store(new(append(slices.Clone(*t.databases.Load()), d)))
+	if w := t.current(); w != nil {
+		sleep.Wake(w.scanDue)
+	}
 	return d
 }
 
-// Run writes the tier and keeps it within the limit, until ctx ends.
-func (d *Database) Run(ctx context.Context) {
-	var loops sync.WaitGroup
-	loops.Go(func() { d.Tier.Run(ctx) })
-	loops.Go(func() { d.confirm(ctx) })
-	d.keepLimit(ctx)
-	d.stopEffects()
-	loops.Wait()
+// Release takes the tier away, under the same conditions as Back.
+func (d *Database) Release() {
+	t := d.tier
+	t.databases.Store(new(slices.DeleteFunc(slices.Clone(*t.databases.Load()), func(other *Database) bool { return other == d })))
+	d.dropReaders()
+	d.table.SetStored(nil)
+	d.db.PassLostEffects(nil)
 }
 
-// Observe is that of region.Backing.
-func (d *Database) Observe(op cache.Op, e cache.Element) {
-	if e.State == cache.Live {
-		d.limit.grow(counted(e.Key, e.Value.Size()))
-	}
-	d.pins.Note(op, &e)
-	d.noteUnconfirmed(op, e)
-	for _, r := range *d.recorders.Load() {
-		r.note(op, e)
-	}
+// Reset precedes a refill.
+func (d *Database) Reset() {
+	d.dropReaders()
+	d.floors.forget(nil)
+	d.old.reset()
+	d.damaged.Store(false)
+	d.table.SetStored(new(store.Position))
+	d.tier.beacons.Store(new(beacons))
 }
 
-// Discard gives up the unwritten changes, the pins and the images under way, when this host no longer sees the changes of the keys.
-func (d *Database) Discard() {
-	d.Tier.Discard()
+// dropReaders ends the pins and the images under way, which would miss changes.
+func (d *Database) dropReaders() {
 	d.pins.Drop()
-	d.unconfirmed.Drop()
 	for _, r := range *d.recorders.Load() {
 		r.fail()
 	}
 }
 
-// Crowded reports whether a writer has to call Written before its next write.
-func (d *Database) Crowded() bool { return d.Tier.Crowded() || d.limit.overrun() }
+// Tier returns the one that backs the database.
+func (d *Database) Tier() *Tier { return d.tier }
 
-// Written returns when the tier has the changes so far. It also holds up a writer that outruns the evictions.
-func (d *Database) Written(ctx context.Context) error {
-	if err := d.FlushInTime(ctx); err != nil {
-		return err
+// Observe is a part of region.Backing.
+func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
+	if e.State == cache.Live {
+		d.limit.grow(counted(e.Key, e.Value.Size()))
 	}
-	if d.limit.overrun() {
-		ctx, cancel := context.WithTimeout(ctx, d.Timeout())
-		defer cancel()
-		d.limit.awaitRoom(ctx)
+	d.pins.Note(op, &e)
+	for _, r := range *d.recorders.Load() {
+		r.note(op, e)
+	}
+	if origin == cache.LocalOnly || origin == cache.FromDisk || e.State == cache.Forgotten {
+		return
+	}
+	time := changelog.TimeOf(&e)
+	d.old.newest.Raise(time)
+	if removesMany(op, e.Key) {
+		d.floors.note(op, &e)
+		e.Key = ""
+	}
+	if w := d.tier.current(); w != nil {
+		w.add(d, e, time, false)
+	}
+}
+
+// Evicting is a part of region.Backing.
+func (d *Database) Evicting(e cache.Element) {
+	if w := d.tier.current(); w != nil && w.writesBack(d, &e) {
+		w.add(d, e, d.tier.now(), false)
+	}
+}
+
+// writesBack reports whether Valkey may lack something of a value that the position has passed: the reads that have
+// prolonged its life, which are not in the log, or after a loss all of it.
+func (w *writer) writesBack(d *Database, e *cache.Element) bool {
+	p := w.pass.Load()
+	return idles(e) || (p.repairs && !d.damaged.Load() && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), false) == nil)
+}
+
+// CheckWrite refuses a write for which Valkey has no room, or whose master has failed for longer than its time limit.
+func (d *Database) CheckWrite(op cache.Op, key string) error {
+	const most = format.MaxFloors / 2
+	k, many := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: key}})
+	if many {
+		all := d.floors.get()
+		if op != cache.RemoveAll && all[k].IsZero() && len(all) >= most {
+			return fmt.Errorf("%w: the remote tier keeps the removals of %d prefixes, groups and tags until the region is cleared", cache.ErrTooLarge, most)
+		}
+		key = ""
+	}
+	if w := d.tier.current(); w != nil {
+		return w.checkWrite(d.nameOf(key), many || op == cache.Remove)
 	}
 	return nil
 }
 
-// Count returns how many live keys match. It reads the names of all keys of the tier.
-func (d *Database) Count(ctx context.Context, match func(key string) bool) (n int, err error) {
-	err = d.eachHead(ctx, false, func(h *remote.Head) {
-		if match(h.Key) {
-			n++
-		}
-	})
-	return n, err
+// Crowded reports whether a client has to call Await before its next write.
+func (d *Database) Crowded() bool {
+	w := d.tier.current()
+	return w != nil && (w.crowded() || d.limit.overrun())
 }
 
-// Size returns about how many keys the tier has, and how much memory they would take.
-func (d *Database) Size(ctx context.Context) (keys int, memory int64, err error) {
-	err = d.eachHead(ctx, true, func(h *remote.Head) {
-		keys++
-		memory += store.EntryWeight(h.Key, &cache.Value{}, store.IsVolatile(h.Attr)) + int64(h.Size)
-	})
-	return keys, memory, err
+// Await delays a reply until Valkey has the changes since a time of Config.Now, and until the evictions of the limit have
+// caught up. It has no error: a write counts once the log has it, and memory keeps it for as long as Valkey fails.
+func (d *Database) Await(ctx context.Context, since int64) {
+	w := d.tier.current()
+	if w == nil {
+		return
+	}
+	w.await(ctx, since)
+	if d.limit.overrun() {
+		ctx, cancel := context.WithTimeout(ctx, w.Timeout)
+		defer cancel()
+		d.limit.awaitRoom(ctx)
+	}
 }
 
-// eachHead may miss keys while the tier moves them.
-func (d *Database) eachHead(ctx context.Context, sized bool, visit func(*remote.Head)) error {
-	err := d.Walk(ctx, func(keys []string) error {
-		heads, err := d.Heads(ctx, keys, sized)
-		for i := range heads {
-			visit(&heads[i])
-		}
+// Confirm returns on the primary when the position has passed all changes so far.
+func (d *Database) Confirm(ctx context.Context) error {
+	goal := d.tier.now()
+	return d.until(ctx, func(w *writer) bool {
+		w.logPosition(d)
+		w.hurry()
+		return d.complete.Load() >= goal
+	})
+}
+
+// Sync is Confirm, after Valkey has been given every key that memory holds.
+func (d *Database) Sync(ctx context.Context) error {
+	var compared *pass
+	isCompared := func(w *writer) bool {
+		compared = d.compared.Load()
+		return compared == w.pass.Load()
+	}
+	if err := d.until(ctx, isCompared); err != nil {
 		return err
-	})
-	if errors.Is(err, remote.ErrMoved) {
-		return nil
+	}
+	err := d.Confirm(ctx)
+	if w := d.tier.current(); err == nil && (w == nil || w.pass.Load() != compared) {
+		return d.Sync(ctx)
 	}
 	return err
 }
 
-// WholeFor is how long Request.Whole lasts.
-const WholeFor = 2 * time.Second
+// until waits on the primary for a condition, unless Valkey fails for longer than its time limit.
+func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
+	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
+		w := d.tier.current()
+		if w == nil && (!d.order.Acts() || d.tier.link.Load().replaced.Err() != nil) {
+			return errDeposed
+		}
+		done := w != nil && holds(w)
+		if done {
+			return nil
+		}
+		if st := d.Status(); max(st.Missing, st.Lag) > d.tier.Client().Timeout && st.Why+st.Refuses != "" {
+			return errors.New(cmp.Or(st.Why, st.Refuses))
+		}
+	}
+	return context.Cause(ctx)
+}
 
 // AskSync returns when the tier has all changes that were answered before the call. It may be called on any host.
 func (d *Database) AskSync(ctx context.Context) error { return d.ask(ctx, Request{Action: Sync}) }
 
 // ask sends the primary a request about this database.
 func (d *Database) ask(ctx context.Context, r Request) error {
-	r.Region = d.c.DB.Dataset().Name
-	report, err := Ask(ctx, d.c.Order, r)
+	r.Region = d.name
+	report, err := Ask(ctx, d.order, r)
 	if err == nil && report.Refusal != "" {
 		return errors.New(report.Refusal)
 	}
@@ -158,39 +234,16 @@ func (d *Database) ask(ctx context.Context, r Request) error {
 func (d *Database) generations(keys []string) map[string]uint64 {
 	all := make(map[string]uint64, len(keys))
 	for _, key := range keys {
-		all[key] = d.c.Generation(key)
+		all[key] = d.generation(key)
 	}
 	return all
 }
 
-// CurrentTerm returns the one in which this host is the primary, or nil.
-func CurrentTerm(o *order.Order) *order.Term {
-	term := o.Enter()
-	if term != nil {
-		o.Leave()
-	}
-	return term
-}
-
-var errDeposed = errors.New("this host is no longer the primary")
-
 // write calls f while no client runs, and returns when its changes are committed.
 func (d *Database) write(ctx context.Context, term *order.Term, f func(by *db.Writer) error) error {
-	if err := d.inGroup(term, f); err != nil {
+	err := d.tier.inGroup(term, func() error { return f(&db.Writer{Now: d.tier.c.Now(), More: true}) })
+	if err != nil {
 		return err
 	}
-	d.wantConfirmation()
 	return term.Await(ctx)
-}
-
-func (d *Database) inGroup(term *order.Term, f func(by *db.Writer) error) error {
-	o := d.c.Order
-	o.Gate().Lock()
-	defer o.Gate().Unlock()
-	o.Begin()
-	defer o.End()
-	if o.Term() != term {
-		return errDeposed
-	}
-	return f(&db.Writer{Now: d.c.Now(), More: true})
 }

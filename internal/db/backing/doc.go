@@ -1,8 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package backing has what a database does beside a remote tier that holds all its keys, such as a Valkey Cluster.
-// Package remote reads and writes single keys there. This one covers them all: it counts them, keeps them within the
-// database's limit, makes an image of them, and brings them back into memory.
+// Package backing keeps all keys of the databases in Valkey, of which the memory of each host is then a cache.
+//
+// # The position
+//
+// Valkey follows the log like a slow copy. A position in the log says up to which version time it has the changes of a
+// database, and no copy evicts a key or a tombstone that has changed after it. So files, refills and failovers carry
+// those keys like any others. The first change of a key after the position is logged as a whole value, since a
+// copy may have evicted the key. Further changes are logged as effects.
+//
+// The primary has a writer for each term (writer.go), with a lane for each master (lane.go). It finds the keys after the
+// position in memory, sends them once the log has committed them, and logs new positions (position.go). A key
+// that waits for a failed master is named as an exception, so that the position can pass it.
+//
+// A write counts when the log has committed it. Its reply is in the log, and is only delayed until Valkey has the write.
+// Valkey may be behind the log, so only the primary reads it for a command (pins.go), and a follower relays what it lacks.
+//
+// # Late commands
+//
+// A Cluster cannot check one fence across its slots, so a deposed primary's commands may still arrive. They commute with
+// all later commands instead (versions.go). For that no key has a TTL in Valkey, and the primary sweeps (sweep.go).
+//
+// # Losses
+//
+// Each batch ends with a beacon on the same master (beacon.go), and each position names the beacons that belong to it.
+// A master that has gone back by less is given the missing writes from memory. One that has gone back further has lost
+// keys. That is reported, and all hosts compare their memory with it (compare.go).
 //
 // # Stages
 //
@@ -21,22 +44,12 @@
 // A host applies the setting some time after it has got it. It announces the result (order.Tier), and does not
 // subscribe to the log before that suits the primary.
 //
-// # Misses and takeovers
-//
-// The tier is written after the commit, so it may be behind the log, and only the primary reads it for a command. That
-// pins the keys, and reads them outside the gate. A follower relays what its memory lacks. It keeps the changes
-// of the log until the primary confirms that the tier has them, and writes them if it takes over (package shadow).
-//
-// # Restarts and refills
-//
-// The tier takes a write key by key, and the files have all of it before. Each host notes in its files how far the tier
-// is confirmed, and a start keeps the later records as a follower would, whatever memory has evicted. A snapshot and a
-// refill end with the unconfirmed changes. So any next primary completes a write of which the tier has a part.
-//
-// A part can remain if every host loses that write from its files, as in a power failure before their sync, or if the
-// unconfirmed changes exceed the 64 MiB that a host is sure to keep.
-//
 // # Formats
 //
 // The setting, and the requests and replies of the service order.Tiers, are JSON: Setting, Request and Report.
+//
+// A position is the byte 4 and the JSON of type note. In the log it is a mark. In the files and in a refill it is the
+// value of a record of the kind journal.Touched without a key. Builds that know no positions skip both.
+//
+// Keys and floors have the format of package remote. A beacon is the hash PREFIX:%{N}, where N is hashed to its slot.
 package backing

@@ -10,7 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote"
+	"lateral/internal/db/backing/masters"
 )
 
 // A Spool keeps the elements of an Image outside memory.
@@ -25,7 +25,7 @@ type Spool interface {
 // An Image is all keys of a database at one moment. Any current host can make one while clients write.
 //
 // The tier has no snapshots, so the moment comes last. The image reads all keys, and then again those that have changed
-// meanwhile, until few are left. For these last ones the log carries whole values, and the image takes them from there.
+// meanwhile, until few are left. The image takes these last ones from the log.
 // The tier gets a change only when every current host has it, so nothing that was read is later than the moment.
 type Image struct {
 	d        *Database
@@ -49,7 +49,7 @@ const maxPasses = 3
 func (d *Database) NewImage(ctx context.Context, to Spool) (*Image, error) {
 	i := &Image{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
 	err := i.readAll()
-	for pass := 1; pass < maxPasses && errors.Is(err, remote.ErrMoved); pass++ {
+	for pass := 1; pass < maxPasses && errors.Is(err, masters.ErrMoved); pass++ {
 		sleep.For(ctx, time.Second)
 		err = i.readAll()
 	}
@@ -84,11 +84,11 @@ func (i *Image) add(elements []cache.Element, changed bool) error {
 	return nil
 }
 
-// Approach catches up with the writers. Take has to follow within WholeFor, or else another call.
+// Approach catches up with the writers. Take has to follow soon, or else another call.
 func (i *Image) Approach() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {
-		if err := i.catchUp(false); err != nil {
+		if err := i.catchUp(); err != nil {
 			return err
 		}
 	}
@@ -96,22 +96,22 @@ func (i *Image) Approach() error {
 		return err
 	}
 	i.recorder.beginValues()
-	return i.catchUp(true)
+	return i.catchUp()
 }
 
 var errMissed = errors.New("this host has lost its copy or its tier meanwhile; try again")
 
-func (i *Image) catchUp(logsWhole bool) error {
+func (i *Image) catchUp() error {
 	c, whole := i.recorder.take()
 	if !whole {
 		return errMissed
 	}
-	_, err := i.apply(c, logsWhole)
+	_, err := i.apply(c)
 	return err
 }
 
 // apply puts changes into the spool, and returns the keys that it has had to read from the tier.
-func (i *Image) apply(c changes, logsWhole bool) (read []string, _ error) {
+func (i *Image) apply(c changes) (read []string, _ error) {
 	const page = 1024
 	i.ranges = append(i.ranges, c.ranges...)
 	var known []cache.Element
@@ -124,7 +124,7 @@ func (i *Image) apply(c changes, logsWhole bool) (read []string, _ error) {
 		}
 	}
 	for keys := range slices.Chunk(read, page) {
-		if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: logsWhole}); err != nil {
+		if err := i.d.ask(i.ctx, Request{Action: Sync, Whole: true}); err != nil {
 			return nil, err
 		}
 		if err := i.d.Load(i.ctx, keys, func(elements []cache.Element) error { return i.add(elements, true) }); err != nil {
@@ -137,7 +137,7 @@ func (i *Image) apply(c changes, logsWhole bool) (read []string, _ error) {
 // Take chooses the moment. The caller holds the gate exclusively.
 func (i *Image) Take() {
 	i.last, i.whole = i.recorder.take()
-	i.whole = i.whole && i.d.c.Order.Current()
+	i.whole = i.whole && i.d.order.Current()
 }
 
 var errOvertaken = errors.New("keys have changed before their values could be read; try again")
@@ -148,7 +148,7 @@ func (i *Image) Detach() error {
 	if !i.whole {
 		return errMissed
 	}
-	read, err := i.apply(i.last, false)
+	read, err := i.apply(i.last)
 	i.last = changes{}
 	if err != nil || len(read) == 0 {
 		return err
@@ -158,7 +158,7 @@ func (i *Image) Detach() error {
 		_, changed := later.keys[key]
 		return changed
 	})
-	if changed || len(later.ranges) > 0 || !whole || !i.d.c.Order.Current() {
+	if changed || len(later.ranges) > 0 || !whole || !i.d.order.Current() {
 		return errOvertaken
 	}
 	return nil

@@ -61,40 +61,6 @@ func TestPipelinesShareRoundTrips(t *testing.T) {
 	})
 }
 
-func TestPipelineNamesTheWritesThatTheTierLacks(t *testing.T) {
-	for host := 1; host <= 2; host++ {
-		run(t, cluster.Options{}, func(r rig) {
-			r.turnOn()
-			conn := r.Client(host)
-			conn.Run("SET a 1", "SET b text")
-			r.Partition(1, tierHost)
-			replies, _ := pipeline(conn, []string{"SET a 2", "INCR b", "GET b", "INCR a", "PING"})
-			for i, want := range []string{"-NOREPLICAS", "-ERR value", "text", "-", "PONG"} {
-				if !strings.HasPrefix(replies[i], want) {
-					t.Errorf("h%d: %s, want %s", host, replies[i], want)
-				}
-			}
-		})
-	}
-}
-
-// The two writes share a version and a millisecond, and reach the tier one after the other.
-func TestTierHasOneLifetimeWhenAWriteIsAnswered(t *testing.T) {
-	run(t, cluster.Options{}, func(r rig) {
-		r.turnOn()
-		r.setTierDelay(1, 20*time.Millisecond)
-		first, second, tier := r.Client(1), r.Client(1), r.Client(tierHost)
-		first.Run("SET k old")
-		time.Sleep(time.Until(time.Now().Truncate(time.Millisecond).Add(time.Second)))
-		first.Send("SET", "k", "v", "EX", "5")
-		time.Sleep(100 * time.Microsecond)
-		second.Expect("#1", "EXPIRE", "k", "900")
-		if fields := tier.Do("HKEYS", "lateral:RespDB0:k"); !strings.Contains(fields, "life=15m") || strings.Contains(fields, "life=5s") {
-			t.Errorf("the tier has %s", fields)
-		}
-	})
-}
-
 // Each transaction moves an amount between two collections, of which the follower holds few.
 func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 	const accounts = 200

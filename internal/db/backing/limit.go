@@ -16,9 +16,9 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/eviction"
-	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
 )
 
@@ -85,7 +85,8 @@ type basis struct {
 	rule eviction.Rule
 }
 
-func (d *Database) keepLimit(ctx context.Context) {
+// Run keeps the keys within the limit of the database, until ctx ends.
+func (d *Database) Run(ctx context.Context) {
 	const leastRest = 100 * time.Millisecond
 	tick := time.NewTicker(time.Second) // for a new term
 	defer tick.Stop()
@@ -107,7 +108,7 @@ func (d *Database) keepLimit(ctx context.Context) {
 }
 
 func (d *Database) reviewLimit(ctx context.Context, last *basis) error {
-	l, now := &d.limit, basis{CurrentTerm(d.c.Order), d.table.ChosenRule()}
+	l, now := &d.limit, basis{CurrentTerm(d.order), d.table.ChosenRule()}
 	most := now.rule.Limit
 	switch {
 	case now.term == nil || most == 0:
@@ -156,7 +157,7 @@ type candidate struct{ order, bytes int64 }
 
 const sampleSize = 4096
 
-func (c *census) add(h *remote.Head) {
+func (c *census) add(h *Head) {
 	bytes := counted(h.Key, h.Size)
 	c.bytes += bytes
 	if !c.takes(h) {
@@ -171,13 +172,13 @@ func (c *census) add(h *remote.Head) {
 	}
 }
 
-func (c *census) takes(h *remote.Head) bool {
+func (c *census) takes(h *Head) bool {
 	return c.policy.Takes(store.IsVolatile(h.Attr)) && h.Key != store.ImportMarker
 }
 
 // orderOf is smallest for the first victim. The tier knows of no read, so recency stands in for frequency, and only keys in
 // memory have it from reads.
-func (c *census) orderOf(h *remote.Head) int64 {
+func (c *census) orderOf(h *Head) int64 {
 	switch c.policy.Order {
 	case eviction.Random:
 		return int64(maphash.String(c.seed, h.Key) >> 1)
@@ -216,14 +217,14 @@ func (d *Database) evict(ctx context.Context, term *order.Term, c *census, bytes
 	err := d.Walk(ctx, func(keys []string) error {
 		generations := d.generations(keys)
 		heads, err := d.Heads(ctx, keys, true)
-		heads = slices.DeleteFunc(heads, func(h remote.Head) bool { return !c.takes(&h) || c.orderOf(&h) > threshold })
+		heads = slices.DeleteFunc(heads, func(h Head) bool { return !c.takes(&h) || c.orderOf(&h) > threshold })
 		if err != nil || len(heads) == 0 {
 			return err
 		}
 		err = d.write(ctx, term, func(by *db.Writer) error {
-			heads = slices.DeleteFunc(heads, func(h remote.Head) bool { return d.c.Generation(h.Key) != generations[h.Key] })
+			heads = slices.DeleteFunc(heads, func(h Head) bool { return d.generation(h.Key) != generations[h.Key] })
 			for i := 0; i < len(heads) && freed < bytes; i++ {
-				_, err := d.c.DB.Apply(by, &cache.Command{Op: cache.Remove, Key: heads[i].Key})
+				_, err := d.db.Apply(by, &cache.Command{Op: cache.Remove, Key: heads[i].Key})
 				if err != nil {
 					return err
 				}
@@ -236,7 +237,7 @@ func (d *Database) evict(ctx context.Context, term *order.Term, c *census, bytes
 		}
 		return err
 	})
-	if err == errEnough || errors.Is(err, remote.ErrMoved) {
+	if err == errEnough || errors.Is(err, masters.ErrMoved) {
 		return freed, nil
 	}
 	return freed, err

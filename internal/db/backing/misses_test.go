@@ -36,6 +36,7 @@ func evictAll(conn *respconn.Conn) {
 	for range 4 {
 		conn.Run(numbered(2*fewKeys, "SET filler%d v")...)
 	}
+	time.Sleep(time.Second) // until the position has passed them
 }
 
 func (r rig) setTierDelay(host int, delay time.Duration) {
@@ -193,7 +194,7 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	})
 }
 
-// The follower lacks the key, and so keeps only the changes, which build on a version that expires before the takeover.
+// The follower lacks the key, whose version in the tier expires before the takeover.
 func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {
@@ -201,7 +202,7 @@ func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
 		primary, reader := r.Client(1), r.Client(2)
 		primary.Run("HSET session user 7", "EXPIRE session 10")
 		evictAll(primary)
-		time.Sleep(9 * time.Second)
+		time.Sleep(8 * time.Second)
 		r.Partition(1, tierHost)
 		fmt.Fprint(primary, "HINCRBY session views 1\r\nEXPIRE session 900\r\nSET renewed yes\r\n")
 		reader.Until("yes", "GET", "renewed")
@@ -225,7 +226,7 @@ func TestExpiredKeyOfTheTierIsGone(t *testing.T) {
 	})
 }
 
-// The follower evicts one key after its write, and lacks the others before.
+// The follower lacks the keys before their writes, and has no room for them afterwards.
 func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {

@@ -10,6 +10,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/db"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/db/order"
 	"lateral/internal/storage/store"
 )
@@ -28,15 +29,37 @@ type recall struct {
 
 // Recall is the work of Returning, on the primary. No host may evict by itself meanwhile, and the primary must keep
 // nothing that it reads from the tier. checkRoom fails if a copy is full, and progress is given the keys of each step.
-func (d *Database) Recall(ctx context.Context, term *order.Term, checkRoom func() error, progress func(keys int)) error {
+//
+// With forced the copies must be equal already, and Recall adds only what Valkey still gives and memory has room for.
+func (d *Database) Recall(ctx context.Context, term *order.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
 	r := recall{d, term, checkRoom, progress, d.evictions()}
+	if forced {
+		return r.logRemains(ctx)
+	}
 	if err := d.Sync(ctx); err != nil {
 		return err
 	}
 	if err := r.logMemory(ctx); err != nil {
 		return err
 	}
-	return d.Walk(ctx, func(keys []string) (err error) {
+	return r.logTier(ctx)
+}
+
+func (r recall) logRemains(ctx context.Context) error {
+	r.readFloors(ctx, false) // their master may be the lost one
+	r.floors.whole.Store(true)
+	err := r.logTier(ctx)
+	if errors.Is(err, ErrNoRoom) || errors.Is(err, masters.ErrSkipped) {
+		return nil
+	}
+	return err
+}
+
+func (r recall) logTier(ctx context.Context) error {
+	if err := r.checkRoom(); err != nil {
+		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+	}
+	return r.Walk(ctx, func(keys []string) (err error) {
 		for len(keys) > 0 && err == nil {
 			keys, err = r.logStored(ctx, keys)
 		}
@@ -53,12 +76,12 @@ func (d *Database) evictions() uint64 {
 // logMemory logs the keys that the primary has, since the others may have evicted them.
 func (r recall) logMemory(ctx context.Context) (err error) {
 	const stepKeys, stepBytes = 512, 1 << 20 // clients wait meanwhile
-	keys := r.table.Keys(r.c.Now(), func(string) bool { return true })
+	keys := r.table.Keys(r.tier.c.Now(), func(string) bool { return true })
 	for len(keys) > 0 && err == nil {
 		err = r.step(ctx, func(by *db.Writer) (done int, err error) {
 			for bytes := 0; done < min(len(keys), stepKeys) && bytes < stepBytes && err == nil; done++ {
 				var logged int
-				logged, err = r.c.DB.Recall(by, keys[done], nil)
+				logged, err = r.db.Recall(by, keys[done], nil)
 				bytes += logged
 			}
 			keys = keys[done:]
@@ -79,11 +102,11 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 		return r.step(ctx, func(by *db.Writer) (done int, _ error) {
 			for i := range elements {
 				e := &elements[i]
-				if r.c.Generation(e.Key) != generations[e.Key] {
+				if r.generation(e.Key) != generations[e.Key] {
 					again = append(again, e.Key)
 					continue
 				}
-				_, err := r.c.DB.Recall(by, e.Key, e)
+				_, err := r.db.Recall(by, e.Key, e)
 				if err != nil {
 					return done, fmt.Errorf("key %.100q: %w", e.Key, err)
 				}
@@ -98,7 +121,7 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 // step is write, and fails as soon as memory cannot keep what has been logged.
 func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
 	err := r.write(ctx, r.term, func(by *db.Writer) error {
-		if r.c.Order.NotesWanted() {
+		if r.order.NotesWanted() {
 			by.Note = db.QuietNote
 		}
 		keys, err := log(by)

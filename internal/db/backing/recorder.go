@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"lateral/cache"
-	"lateral/internal/db/backing/shadow"
 	"lateral/internal/storage/store"
 )
 
@@ -67,7 +66,7 @@ func (r *recorder) note(op cache.Op, e cache.Element) {
 		return
 	}
 	key := strings.Clone(e.Key) // it may share its memory with the value
-	if shadow.RemovesMany(op, key) {
+	if removesMany(op, key) {
 		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
 		return
 	}

@@ -16,11 +16,12 @@ type Action string
 
 // The actions.
 const (
-	Show    Action = "show"
-	TurnOn  Action = "on"
-	TurnOff Action = "off"
-	Sync    Action = "sync"    // it is answered when Database.Sync has returned for a region
-	Confirm Action = "confirm" // the same for Database.Confirm
+	Show      Action = "show"
+	TurnOn    Action = "on"
+	TurnOff   Action = "off"
+	Sync      Action = "sync"      // it is answered when Database.Sync has returned for a region
+	Confirm   Action = "confirm"   // the same for Database.Confirm
+	Recompare Action = "recompare" // a follower has written keys that Valkey had lost
 )
 
 // A Request is that of the service order.Tiers.
@@ -31,11 +32,11 @@ type Request struct {
 	Server  Server `json:"server,omitzero"`
 	Merge   bool   `json:"merge,omitempty"`   // the keys that the prefix has become the cluster's
 	Replace bool   `json:"replace,omitempty"` // they are deleted
-	Force   bool   `json:"force,omitempty"`   // the server takes the place of the present one, although it lacks its keys
+	Force   bool   `json:"force,omitempty"`   // the server takes the place of the present one, although it lacks its keys; for TurnOff see Setting.Forced
 
 	// Of Sync and Confirm.
 	Region string `json:"region,omitempty"`
-	Whole  bool   `json:"whole,omitempty"` // the log is to carry whole values for WholeFor
+	Whole  bool   `json:"whole,omitempty"` // a primary of 173fc03f is to log whole values for two seconds
 }
 
 // ParseRequest decodes and checks one.
@@ -44,7 +45,7 @@ func ParseRequest(text []byte) (r Request, err error) {
 		return r, err
 	}
 	switch {
-	case r.Action == Show, r.Action == TurnOff, r.Action == Sync, r.Action == Confirm:
+	case r.Action == Show, r.Action == TurnOff, r.Action == Sync, r.Action == Confirm, r.Action == Recompare:
 		return r, nil
 	case r.Action != TurnOn:
 		return r, fmt.Errorf("the action %.40q is unknown", r.Action)
@@ -60,7 +61,9 @@ type Report struct {
 	Servers []string `json:"servers,omitempty"`
 	Prefix  string   `json:"prefix,omitempty"`
 	Progress
-	Undone string `json:"undone,omitempty"` // see Setting
+	Undone  string `json:"undone,omitempty"`  // see Setting
+	Forced  bool   `json:"forced,omitempty"`  // likewise; in the stage Off, Keys then counts what is kept
+	Warning string `json:"warning,omitempty"` // what can cost the server of TurnOn its keys
 
 	Refusal string `json:"refusal,omitempty"` // why the request has had no effect
 	Remedy  string `json:"remedy,omitempty"`

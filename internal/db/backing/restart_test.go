@@ -15,8 +15,6 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/shared"
-	"lateral/internal/regions/region"
-	"lateral/internal/storage/journal"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 )
@@ -136,32 +134,10 @@ func TestRestartRepeatsNoConfirmedWrite(t *testing.T) {
 	run(t, cluster.Options{}, func(r rig) {
 		r.turnOn()
 		r.Client(1).Run("SET k v")
-		r.evict(1, "k")
-		r.evict(2, "k")
+		r.leaveToValkey("k")
 		time.Sleep(time.Second)
 		r.Client(tierHost).Expect("#1", "DEL", "lateral:RespDB0:k")
 		r.crashBoth()
 		r.Client(2).Expect("nil", "GET", "k")
-	})
-}
-
-// The tier's queue gets a change before the log does, and is written as soon as the log has nothing uncommitted.
-func TestTierWaitsForTheEndOfAGroup(t *testing.T) {
-	run(t, cluster.Options{}, func(r rig) {
-		r.turnOn()
-		r.Client(1).Run("SET k v")
-		opened, err := r.Nodes[1].Store("RespDB0")
-		r.check(err)
-		reader := region.Mirror{Region: node.OfStore(opened).DirectMemory()}
-		removal := journal.Removal("RespDB0", cache.Remove, "k", cache.StampAt(opened.Now(), 1))
-		o := node.OfNode(r.Nodes[1].Node).Order()
-		o.Gate().Lock()
-		defer o.Gate().Unlock()
-		o.Begin()
-		defer o.End()
-		reader.Changed(opened.Now(), cache.Removed, cache.Application, &removal, nil)
-		if o.UncommittedAny() == 0 {
-			t.Error("the tier may be given the first change of a group that no file has")
-		}
 	})
 }

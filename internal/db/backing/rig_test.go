@@ -19,6 +19,7 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
+	"lateral/internal/testutil/valkeytest"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/restore"
@@ -37,13 +38,19 @@ const (
 type rig struct {
 	*cluster.Cluster
 	server string
+	valkey *valkeytest.Valkey // nil beside real servers
 }
 
 func small(_ int, config *lateral.Config) { config.MaxMemory = smallMemory }
 
-func run(t *testing.T, o cluster.Options, test func(r rig)) {
+func run(t *testing.T, o cluster.Options, test func(r rig)) { runWithMasters(t, 1, o, test) }
+
+func runWithMasters(t *testing.T, masters int, o cluster.Options, test func(r rig)) {
 	o.SimulatesTier, o.ConfigureNode = true, small
-	cluster.Run(t, o, func(c *cluster.Cluster) { test(rig{c, c.StartTier(tierHost)}) })
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		valkey, addr := c.StartTier(tierHost, masters)
+		test(rig{c, addr, valkey})
+	})
 }
 
 func (r rig) ask(host int, request backing.Request) (report backing.Report) {

@@ -38,6 +38,10 @@ type Setting struct {
 	Auxiliary string `json:"auxiliary,omitempty"`
 	// Regions says which regions have the tier, and under "" whether the others do. Without it, all ordered ones do.
 	Regions map[string]bool `json:"regions,omitempty"`
+	// Since is when lateral tier on has emptied the prefix, in ms, or 0. A value that was sent before then may arrive later, and does not count.
+	Since int64 `json:"since,omitempty"`
+	// Forced says that Returning gives up the keys of the masters that fail, and those for which memory has no room.
+	Forced bool `json:"forced,omitempty"`
 	// Undone says why Returning has gone back to On.
 	Undone string `json:"undone,omitempty"`
 }

@@ -7,12 +7,16 @@ package backing_test
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
@@ -22,11 +26,11 @@ import (
 func TestValkeyCluster(t *testing.T) {
 	const count = 10 * smallMemory / pageSize
 	servers := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "5000")
-	r := rig{cluster.New(t, cluster.Options{ConfigureNode: small}), servers[0].Addr()}
+	r := rig{cluster.New(t, cluster.Options{ConfigureNode: small}), servers[0].Addr(), nil}
 	r.Boot(1)
 	r.Boot(2)
 	r.Client(2).Run(everyType...)
-	r.turnOn()
+	r.turn(asManualUser(servers), backing.On)
 	writePages(r.Client(2), count)
 	expectAll := func(host int) {
 		t.Helper()
@@ -36,6 +40,7 @@ func TestValkeyCluster(t *testing.T) {
 		expectEveryType(conn)
 	}
 
+	r.disturbQueue(servers)
 	r.Boot(3)
 	r.Stop(1)
 	r.Restart(2)
@@ -46,6 +51,9 @@ func TestValkeyCluster(t *testing.T) {
 	servers[3].Until("it is a master", func() bool { return strings.Contains(servers[3].CLI("ROLE"), "master") })
 	expectAll(2)
 
+	if loss := r.Nodes[2].Status().Order.TierLoss; loss != "" {
+		t.Error(loss)
+	}
 	file, _ := r.backUp(3)
 	r.Client(2).Run("FLUSHALL")
 	r.restore(2, file)
@@ -67,11 +75,88 @@ func TestValkeyCluster(t *testing.T) {
 	expectAll(1)
 }
 
+// asManualUser creates the user of the manual, and returns the request that names it.
+func asManualUser(servers []*redistest.Server) backing.Request {
+	for _, s := range servers {
+		s.CLI(strings.Fields("ACL SETUSER lateral on >secret ~lateral:* -@all " + masters.Permissions())...)
+	}
+	request := onRequest(servers[0].Addr())
+	request.Server.UserName, request.Server.Password = "lateral", "secret"
+	return request
+}
+
+// disturbQueue reshards Valkey, fails it over, kills a master and moves the primary, while both hosts work on queues that
+// leave memory between their turns. Each job has to come once and in order.
+func (r rig) disturbQueue(servers []*redistest.Server) {
+	const queues = 500
+	for host := range r.Nodes {
+		conn := r.Client(host)
+		persist := func(request ...string) string {
+			for {
+				conn.SetDeadline(time.Now().Add(lab.Patience))
+				if reply := conn.Do(request...); !strings.Contains(reply, "remote tier") { // such a refusal has had no effect
+					return reply
+				}
+			}
+		}
+		queue := func(i int) string { return fmt.Sprint("jobs", host, "-", i%queues) }
+		pop := func(i int) {
+			if job := persist("LPOP", queue(i)); job != fmt.Sprint(i) {
+				r.T.Errorf("h%d: job %s, want %d", host, job, i)
+			}
+		}
+		stop := meanwhile(func(i int) {
+			r.evict(1, queue(i))
+			r.evict(2, queue(i))
+			persist("RPUSH", queue(i), fmt.Sprint(i))
+			if i >= queues {
+				pop(i - queues)
+			}
+		})
+		defer func() {
+			pushed := stop()
+			for i := max(pushed-queues, 0); i < pushed; i++ {
+				pop(i)
+			}
+		}()
+	}
+	promoted := func(s *redistest.Server) {
+		s.Until("it is a master", func() bool { return strings.HasPrefix(s.CLI("ROLE"), "master") })
+	}
+	for _, step := range []func(){
+		func() {
+			servers[1].CLI("--cluster", "reshard", servers[1].Addr(), "--cluster-from", servers[1].CLI("CLUSTER", "MYID"),
+				"--cluster-to", servers[2].CLI("CLUSTER", "MYID"), "--cluster-slots", "1000", "--cluster-yes")
+		},
+		func() {
+			servers[4].CLI("CLUSTER", "FAILOVER")
+			promoted(servers[4])
+		},
+		func() {
+			servers[2].Kill()
+			promoted(servers[5])
+		},
+	} {
+		var moving sync.WaitGroup
+		moving.Go(func() {
+			lab.Eventually(r.T, time.Minute, func() error {
+				_, err := node.OfNode(r.Nodes[1].Node).Order().Failover(r.T.Context(), 0)
+				return err
+			})
+		})
+		step()
+		moving.Wait()
+	}
+	if stats := servers[1].CLI("INFO", "commandstats"); !strings.Contains(stats, "cmdstat_migrate") {
+		r.T.Error("no key has moved")
+	}
+}
+
 // It needs real servers, because the cursors of a node have more bits than Valkey's.
 func TestScanOutlastsTheTier(t *testing.T) {
 	const count = 500
 	servers := redistest.Valkey9.Cluster(t, 3, false)
-	r := rig{cluster.New(t, cluster.Options{}), servers[0].Addr()}
+	r := rig{cluster.New(t, cluster.Options{}), servers[0].Addr(), nil}
 	r.Boot(1)
 	r.Boot(2)
 	conn := r.Client(2)
@@ -101,7 +186,7 @@ func TestScanOutlastsTheTier(t *testing.T) {
 func TestHostsStartWithoutTheNamedServer(t *testing.T) {
 	servers := redistest.Valkey9.Cluster(t, 3, true, "--cluster-node-timeout", "5000")
 	named := servers[3] // a replica, so that no failover is needed
-	r := rig{cluster.New(t, cluster.Options{}), named.Addr()}
+	r := rig{cluster.New(t, cluster.Options{}), named.Addr(), nil}
 	r.Boot(1)
 	r.Boot(2)
 	r.turnOn()

@@ -29,10 +29,18 @@ func (s *State) headroom() int64 { return cmp.Or(s.Headroom, s.Limit/7) }
 
 // compatTier is part of a Tier. Without Known, a primary of 173fc03f that has a tier refuses the subscription.
 type compatTier struct {
-	Known bool `json:"known,omitempty"`
+	Known     bool `json:"known,omitempty"`
+	Positions bool `json:"positions,omitempty"` // it calls LogPosition as the primary, which 173fc03f does not
 }
 
-var ownCompatTier = compatTier{Known: true}
+var ownCompatTier = compatTier{Known: true, Positions: true}
+
+// PrimaryLogsNoPosition reports whether this member follows a primary of 173fc03f.
+func (r *roster) PrimaryLogsNoPosition() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.primary != nil && !r.leading.Load() && !r.primary.state.Tier.Positions
+}
 
 // compatSubscribe is part of a subscription. Without Echoes, a primary of 173fc03f sends a follower's values back to it.
 type compatSubscribe struct {

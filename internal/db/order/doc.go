@@ -68,7 +68,7 @@
 // A request of a Redis client waits for that as long as it takes. It stays in doubt only in these cases:
 //
 //   - Its origin is refilled, and the primary has restarted or been refilled too.
-//   - No mark has its reply: that exceeds 8 MiB, or depends on a tier, on other regions or on a minimum of replicas.
+//   - No mark has its reply: that exceeds 8 MiB, or depends on a remote cache, on other regions or on a minimum of replicas.
 //   - It ran on its own host, which was deposed, and a takeover has followed, or it has used more than
 //     ordered regions, or the successor's log ends among the writes that ran beside it.
 //
@@ -120,8 +120,9 @@
 // up to the index. Its reply has for each a byte (0 unknown, 1 not run, 2 answered, 3 reply lost) and a text.
 //
 // A mark in the log is 1 (begin), or 2 (end) and for each request: uint64 node of the origin, id, byte
-// 1 if the reply is included, text reply; or 3 (note), text key, and the note up to the end (notes.go); or
-// 4 (compare), uint64 process of the primary, id, its time, and the region up to the end (compare.go).
+// 1 if the reply is included or 2 if it is also delayed, text reply; or 3 (note), text key, and the note up to the end (notes.go); or
+// 4 (compare), uint64 process of the primary, id, its time, and the region up to the end (compare.go); or 5 (position)
+// and a note of package backing, which 173fc03f ignores.
 //
 // # Locks
 //

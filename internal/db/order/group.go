@@ -153,7 +153,7 @@ func (e *executor) recordAnswers() string {
 		}
 		mark = binary.BigEndian.AppendUint64(mark, uint64(a.request.node))
 		mark = binary.AppendUvarint(mark, a.request.id)
-		mark = valuecodec.AppendText(append(mark, byte(bit(included))), reply)
+		mark = valuecodec.AppendText(append(mark, byte(bit(included)+bit(included && a.request.delayed))), reply)
 		if !a.request.Local() {
 			e.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
 		}

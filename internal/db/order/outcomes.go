@@ -243,7 +243,8 @@ func (cs *calls) recordOutcomes(outcomes string) {
 	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
 		node := cache.NodeID(r.Uint64())
 		id := r.Uvarint64()
-		included := r.Byte() == 1
+		how := r.Byte()
+		included, delayed := how != 0, how == 2
 		reply := r.Text()
 		cs.following.noteOrigin(node)
 		if r.Bad != "" {
@@ -263,7 +264,7 @@ func (cs *calls) recordOutcomes(outcomes string) {
 			continue
 		}
 		c.reply, c.hasReply = strings.Clone(reply), true
-		if cs.following.whole && c.service != barrier {
+		if cs.following.whole && c.service != barrier && !delayed {
 			cs.logged = append(cs.logged, loggedCall{c.id, cs.log.Index()})
 		}
 	}

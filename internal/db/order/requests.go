@@ -85,6 +85,7 @@ type Request struct {
 	forbidden bool                  // to the role of its origin
 	withdraw  func()                // of a request that is parked
 	after     func() ([]byte, bool) // see ReadAfter
+	delayed   bool                  // see AnswerDelayed
 
 	recalls            partial.Wait
 	postponed, resumed bool
@@ -157,7 +158,7 @@ func (r *Request) ReadAfter(read func() (reply []byte, final bool)) {
 // recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
 // replica that has it.
 func (r *Request) recordsReply() bool {
-	return !r.Local() && r.after == nil && (!r.NeedsReplicas || r.executor.MinReplicas() <= 1)
+	return !r.Local() && (r.after == nil || r.delayed) && (!r.NeedsReplicas || r.executor.MinReplicas() <= 1)
 }
 
 func (r *Request) committed(err error, position uint64, reply []byte) {

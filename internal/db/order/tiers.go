@@ -2,7 +2,17 @@
 
 package order
 
-import "time"
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/order/replica"
+)
 
 // A Tier is what a member announces of its backing tier. A copy beside a tier lacks keys, and is refilled with a part of
 // them. So a member subscribes only if its tier suits the primary's, and relays its commands until then.
@@ -61,4 +71,40 @@ func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 func (r *Request) Repeat() {
 	delete(r.executor.queue.parked, r.requestKey)
 	r.Defer()
+}
+
+// LogPosition tells the other copies what the backing tier has of a region. The caller is within a group that has a Term.
+func (e *executor) LogPosition(region, position string) {
+	change := cache.Change{Op: cache.Remove, Region: region}
+	change.Element.Value.Bytes = string(rune(replica.PositionMark)) + position
+	e.log.Append(&change, "")
+}
+
+// AnswerDelayed is Answer with a reply that leaves only when wait has returned after the commit. The log has the reply
+// all the same, so its origin finds it there if the primary changes meanwhile. wait may be nil.
+func (r *Request) AnswerDelayed(reply []byte, wait func()) {
+	if wait != nil {
+		r.delayed, r.after = true, func() ([]byte, bool) {
+			wait()
+			return reply, true
+		}
+	}
+	r.Answer(reply)
+}
+
+var errEqualize = errors.New("it holds other keys than the primary")
+
+// RefillAll makes the other copies equal to the primary's, and returns when they are current again.
+func (t *Term) RefillAll(ctx context.Context) error {
+	l := t.lead
+	l.update(func() {
+		for _, f := range l.followers {
+			if f.feed != nil {
+				l.loseFeed(f, errEqualize)
+			}
+		}
+	})
+	return l.awaitView(ctx, math.MaxInt64, func() bool {
+		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.followers)), func(f *follower) bool { return !f.whole })
+	})
 }

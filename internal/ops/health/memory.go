@@ -109,11 +109,13 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 }
 
 // isCache reports whether a full memory is the normal state.
-func isCache(m *cache.MemoryStatus) bool { return strings.HasPrefix(m.Policy, "allkeys-") }
+func isCache(m *cache.MemoryStatus) bool { return m.Backed || strings.HasPrefix(m.Policy, "allkeys-") }
 
 // WhenFull says what the policy does at the limit.
 func WhenFull(m *cache.MemoryStatus) string {
 	switch {
+	case m.Backed:
+		return "the coldest keys are left to the tier"
 	case isCache(m):
 		return "keys are evicted by " + m.Policy
 	case m.Policy == "noeviction":

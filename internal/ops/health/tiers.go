@@ -4,6 +4,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"lateral/cache"
@@ -32,9 +33,30 @@ var tierConditions = []*Condition{
 	{
 		Code: "backing-tier", Level: Failure, Topic: TopicLoss, Headline: "Tier away", Delay: time.Minute,
 		Sentence: "{node} cannot use the tier that has the keys: {value}",
-		Why:      "while it is the primary, writes fail, and so do reads of keys outside its memory",
-		Remedy:   "check {subject}; it is tried again every second",
-		Find:     EachNode(findBackingAway),
+		Why:      "while it is the primary, the keys of that master cannot be written, nor read unless memory has them",
+		Remedy:   "check {subject}; it is tried again every second. If it is gone for good, lateral tier off --force goes on without its keys",
+		Find:     findInBacking(whyBackingFails),
+	},
+	{
+		Code: "tier-loss", Level: Failure, Topic: TopicLoss, Headline: "Tier has lost keys",
+		Sentence: "Valkey has lost keys: {value}",
+		Why:      "the hosts have given it again what their memory holds, but other keys may be missing or have older values",
+		Remedy:   "restore a backup unless the keys are a cache, and give Valkey appendonly yes and maxmemory-policy noeviction. " + acknowledgeRemedy,
+		Find:     EachNode(findTierLoss),
+	},
+	{
+		Code: "tier-evicts", Level: Warning, Topic: TopicLoss, Headline: "Tier may evict",
+		Sentence: "the Valkey at {value}",
+		Why:      "it has the only copy of most keys",
+		Remedy:   "set maxmemory-policy noeviction on every server of the tier",
+		Find:     findInBacking(func(t *cache.RemoteStatus) string { return t.Evicts }),
+	},
+	{
+		Code: "tier-acl", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks rights",
+		Sentence: "the user of the Valkey tier lacks {value}",
+		Why:      "without +info evictions go unnoticed, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there",
+		Remedy:   "add these rules with ACL SETUSER on every server of the tier",
+		Find:     findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.Denied, " ") }),
 	},
 	{
 		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier away", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,
@@ -43,7 +65,7 @@ var tierConditions = []*Condition{
 		Remedy:   "check {subject}; it is tried again every second",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			for _, d := range r.Remotes {
-				if !d.Works {
+				if !d.Works && d.Stage == "" {
 					report(Problem{Subject: d.Servers, Value: fmt.Sprintf("%s for %s: %s", d.Name, d.Missing.Round(time.Second), d.Why)})
 				}
 			}
@@ -59,7 +81,7 @@ var tierConditions = []*Condition{
 		Remedy:   "check the role, memory and ACL of {subject}",
 		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
 			for _, d := range r.Remotes {
-				if d.Refuses != "" {
+				if d.Refuses != "" && d.Stage == "" {
 					report(Problem{Subject: d.Servers, Value: d.Refuses})
 				}
 			}
@@ -82,19 +104,31 @@ var tierConditions = []*Condition{
 	},
 }
 
-// findBackingAway reports once for all regions. A short gap is a change of Valkey's masters.
-func findBackingAway(n *cache.Status, report func(Problem)) {
-	const usualGap = 3 * time.Second
-	for _, r := range n.Regions {
-		for _, t := range r.Remotes {
-			if t.Stage != "" && !t.Works && t.Missing > usualGap {
-				report(Problem{Subject: t.Servers, Value: t.Why})
-				return
-			}
-			if t.Stage != "" && t.Refuses != "" {
-				report(Problem{Subject: t.Servers, Value: t.Refuses})
-				return
+// findInBacking reports the first text that is not "", once for all databases of a node.
+func findInBacking(describe func(*cache.RemoteStatus) string) Finder {
+	return EachNode(func(n *cache.Status, report func(Problem)) {
+		for _, r := range n.Regions {
+			for _, t := range r.Remotes {
+				if text := describe(&t); t.Stage != "" && text != "" {
+					report(Problem{Subject: t.Servers, Value: text})
+					return
+				}
 			}
 		}
+	})
+}
+
+// whyBackingFails ignores a short gap, which is a change of Valkey's masters.
+func whyBackingFails(t *cache.RemoteStatus) string {
+	const usualGap = 3 * time.Second
+	if !t.Works && t.Missing > usualGap {
+		return t.Why
+	}
+	return t.Refuses
+}
+
+func findTierLoss(n *cache.Status, report func(Problem)) {
+	if n.Order != nil && n.Order.TierLoss != "" {
+		report(Problem{Subject: "tier", Value: n.Order.TierLoss})
 	}
 }

@@ -57,6 +57,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
 		r.requireKeys(cmd, args)
 	}
+	if writes && cmd.ReadsSeveral(args) && r.Session.MayFetch() {
+		r.requireWritable(cmd, args)
+	}
 	r.Session.BeginClaims()
 	var err error
 	if cmd.Run != nil {
@@ -93,6 +96,12 @@ func (r *Runner) requireKeys(cmd *Command, args [][]byte) {
 		keyspace.Require(r.Session, key)
 		return true
 	})
+}
+
+func (r *Runner) requireWritable(cmd *Command, args [][]byte) {
+	for key := range cmd.Keys.In(args) {
+		keyspace.RequireWritable(r.Session, key)
+	}
 }
 
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {

@@ -222,18 +222,6 @@ func ReplyOf(text []byte) []byte {
 // AppendReturned adds the outcome of a unit that goes to Client.Returned.
 func AppendReturned(reply []byte) []byte { return new(outcome).append(reply) }
 
-// ReplaceAnswers returns a reply in which some units, whose indexes ascend, have another answer.
-func ReplaceAnswers(reply []byte, units []int, answer string) (b []byte) {
-	for index, in := 0, (valuecodec.Reader{Rest: borrow.String(reply)}); in.Rest != ""; index++ {
-		o := readOutcome(&in)
-		if len(units) > 0 && units[0] == index {
-			o.reply, units = answer, units[1:]
-		}
-		b = o.append(b)
-	}
-	return b
-}
-
 // ReplaceLast returns a reply in which the last unit has another answer.
 func ReplaceLast(reply []byte, replace func(old string) string) (b []byte) {
 	for in := (valuecodec.Reader{Rest: borrow.String(reply)}); in.Rest != ""; {

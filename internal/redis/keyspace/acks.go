@@ -95,31 +95,31 @@ func TakeAcks(s *Session) (await func() error) {
 	return func() error { return unacked.awaitAcks(s.ctx, since) }
 }
 
-// DeferAcks may precede Finish or TakeAcks. It reports whether the request has written only beside backing tiers that have
-// room for more. Its reply then has to wait for TakeDeferred, so that a pipeline costs one round trip to the tier.
-func DeferAcks(s *Session) (deferred bool) {
+// DeferAcks may precede Finish or TakeAcks. If the request waits only for backing tiers, it leaves that to TakeDeferred, so
+// that a pipeline costs one round trip to the tier. With crowded that wait has to come before the next request.
+func DeferAcks(s *Session) (crowded bool) {
 	w := &s.writes
-	if len(w.unacked) == 0 || !w.unacked.All(func(r *Region) bool { return r.Backed() && !r.backing.Crowded() }) {
+	if len(w.unacked) == 0 || !w.unacked.All(func(r *Region) bool { return r.Backed() && r.backing.IsOnlyAck() }) {
 		return false
 	}
 	if len(w.deferred) == 0 {
 		w.deferredSince = w.unackedSince
 	}
 	w.deferred, w.unacked = w.deferred.With(w.unacked...), w.unacked[:0]
-	return true
+	return slices.ContainsFunc(w.deferred, func(r *Region) bool { return r.backing.Crowded() })
 }
 
 // HasDeferred reports whether TakeDeferred would return a wait.
 func HasDeferred(s *Session) bool { return len(s.writes.deferred) > 0 }
 
-// TakeDeferred is TakeAcks for the requests that DeferAcks has taken. Its error is the reply of them all.
-func TakeDeferred(s *Session) (await func() error) {
+// TakeDeferred is TakeAcks for the requests that DeferAcks has taken.
+func TakeDeferred(s *Session) (await func()) {
 	if !HasDeferred(s) {
 		return nil
 	}
 	deferred, since := s.writes.deferred, s.writes.deferredSince
 	s.writes.deferred = nil
-	return func() error { return deferred.awaitAcks(s.ctx, since) }
+	return func() { deferred.awaitAcks(s.ctx, since) }
 }
 
 func (rs Regions) awaitAcks(ctx context.Context, since int64) error {

@@ -27,6 +27,8 @@ type Backing interface {
 	Pin(key string) Pin
 	// Pinned returns what a pin knows of a key. The element may have expired.
 	Pinned(key string) (e cache.Element, found, known bool)
+	// IsOnlyAck reports whether a write waits for nothing but the tier. Such a wait cannot fail.
+	IsOnlyAck() bool
 	// Crowded reports whether a writer has to wait for the tier before its next write.
 	Crowded() bool
 	// Count returns how many keys match.

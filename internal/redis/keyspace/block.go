@@ -250,8 +250,11 @@ func (w *Waiter) Delegate(term *order.Term, deliver func(reply []byte, err error
 // Cancel withdraws a read that nothing waits for. The caller holds the gate.
 func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
 
-// TakeAcks is the function of that name for a read that has been served.
-func (w *Waiter) TakeAcks() (await func() error) { return TakeAcks(w.session) }
+// TakeWaits returns the results of TakeDeferred and TakeAcks for a read that has been served.
+func (w *Waiter) TakeWaits() (delay func(), await func() error) {
+	DeferAcks(w.session)
+	return TakeDeferred(w.session), TakeAcks(w.session)
+}
 
 func (k *Keyspace) serveWaiters() {
 	k.lock()

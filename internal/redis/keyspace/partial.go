@@ -107,6 +107,13 @@ func Require(s *Session, key []byte) {
 	}
 }
 
+// RequireWritable precedes a command that writes several keys, and fails it if the backing tier refuses one of them.
+func RequireWritable(s *Session, key []byte) {
+	if k := s.Key(key); s.draft == nil && s.unread == nil && k.Region.Backed() {
+		s.unread = k.Region.Check(cache.Command{Op: cache.Remove, Key: k.Name})
+	}
+}
+
 // maxRounds is how often a transaction starts again for keys. A script may name other keys each time, as one does that
 // makes them from a counter.
 const maxRounds = 3

@@ -218,14 +218,15 @@ func (c *client) attempt(cmd *command.Command, args [][]byte) {
 	if !ofPrimary && c.session.Turn.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
 	}
-	if c.replyMode == replyOn && (cmd.TouchesData() || cmd.Has(command.Executes)) {
-		held.deferred = keyspace.DeferAcks(c.session)
+	crowded := keyspace.DeferAcks(c.session)
+	if crowded {
+		c.commit.awaitTier()
 	}
 	if err := c.session.Finish(); err != nil {
 		c.out.Truncate(from)
 		c.fail(err)
 	}
-	if held.deferred || c.session.Turn.Uncommitted() {
+	if c.session.Turn.Uncommitted() {
 		held.from, held.requests = from, int32(1+pending-len(c.batch.pending))
 		c.commit.hold(cmd, held)
 	}

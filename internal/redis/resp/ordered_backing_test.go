@@ -5,11 +5,13 @@
 package resp_test
 
 import (
+	"math"
 	"strings"
 	"testing"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/app/node"
 	"lateral/internal/testutil/redistest"
 )
 
@@ -37,11 +39,12 @@ func TestBackingTierHasAllKeys(t *testing.T) {
 func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
-	follower := backedSite(t, server).client(1, "0")
+	s := backedSite(t, server)
+	follower := s.client(1, "0")
 	writeLists(follower, 10, "a")
 
 	server.CLI("CONFIG", "SET", "maxmemory", "1")
-	expectPrefix(t, follower.Words("RPUSH l0 b"), "-NOREPLICAS")
+	follower.Expect("#2", "RPUSH", "l0", "b") // the hosts keep it
 	expectPrefix(t, follower.Words("RPUSH l1 b"), "-OOM")
 	server.CLI("CONFIG", "SET", "maxmemory", "0")
 	follower.Until("OK", "SET", "k", "v")
@@ -50,6 +53,15 @@ func TestBackingTierLosesNothingWhileItFails(t *testing.T) {
 	expectLists(follower, 1, 10, "[a c]")
 
 	follower.Run("SET k last")
+	for _, n := range s.nodes {
+		server.Until("memory has evicted the first list", func() bool {
+			opened, _ := n.Store("O")
+			table := node.OfStore(opened).DirectMemory().Table()
+			table.EvictOlder(opened.Now(), "l0", cache.Stamp{Time: math.MaxUint64}, math.MaxInt64/2)
+			_, held := table.Lookup("l0")
+			return !held
+		})
+	}
 	server.Kill()
 	for _, request := range []string{"LLEN l0", "EXISTS l0", "DEL l0", "SUNIONSTORE k l0", "SCAN 0", "KEYS *"} {
 		expectPrefix(t, follower.Words(request), "-ERR cannot read from the remote tier")
@@ -76,7 +88,9 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	s := backedSite(t, server)
 	s.client(1, "0").Run("SET k old")
 	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
-	server.CLI("CLIENT", "KILL", "TYPE", "normal") // the primary compares after a gap
+	if _, err := node.OfNode(s.nodes[0]).Order().Failover(t.Context(), 0); err != nil { // each new primary compares
+		t.Fatal(err)
+	}
 	for host := range 2 {
 		s.client(host, "0").Until("new", "GET", "k")
 	}

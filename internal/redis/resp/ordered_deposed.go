@@ -22,7 +22,6 @@ type heldReply struct {
 	from, to int
 	requests int32 // that it answers
 	kind     heldKind
-	deferred bool               // it also waits for a backing tier
 	database *keyspace.Database // nil if the request may have used others too
 	span     order.Span
 }

@@ -50,7 +50,7 @@ func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch
 		key = strings.Clone(key)
 		r.tiers.dropFromDisks(cache.Remove, key, stamp)
 		if b := r.tiers.backing(); b != nil && kind == cache.Evicted {
-			b.Backing.Observe(cache.Put, cache.Element{Key: key, Stamp: stamp, State: cache.Forgotten})
+			b.Backing.Observe(cache.Put, cache.Element{Key: key, Stamp: stamp, State: cache.Forgotten}, origin)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	if rec.State == cache.Live {
 		r.journal.removed(rec.Key, rec.Stamp)
 	}
-	r.aux.writeBack(&rec)
+	r.aux.tellEvicting(&rec)
 	if rec.Stamp.Time > r.aux.doubted.Load() && !r.merge.MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}

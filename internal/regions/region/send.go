@@ -40,12 +40,10 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			op = cache.Remove // an emptied collection; only replicas take it as a value
 		}
 		if b.Backing != nil && c.Origin != cache.FromRemote {
-			b.Backing.Observe(cache.Put, rec.Element)
+			b.Backing.Observe(cache.Put, rec.Element, c.Origin)
+			continue
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Gates)
-		if what == Nothing && b.Backing != nil && c.Origin == cache.Application {
-			what = TheValue // also a key that has its attributes from before the tier
-		}
 		switch what {
 		case TheValue:
 			x.sendValue(b, c, rec, replaced, delta)
@@ -115,7 +113,8 @@ func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.De
 func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s cache.Stamp) {
 	for _, b := range x.bindings() {
 		if b.Backing != nil {
-			b.Backing.Observe(op, cache.Element{Key: key, Stamp: s, State: cache.Tombstone})
+			b.Backing.Observe(op, cache.Element{Key: key, Stamp: s, State: cache.Tombstone}, c.Origin)
+			continue
 		}
 		switch {
 		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Gates) == TheRemoval:

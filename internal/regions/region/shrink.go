@@ -20,6 +20,9 @@ func (r *Region) Shrink(now int64) int {
 	r.noteExpiry(expiry)
 	var again, over, purgeable []string
 	needsVerdict := func(e *store.Entry) bool {
+		if r.mem.Unwritten(e) {
+			return false
+		}
 		return idle || !e.HasValue() || e.Hidden() != nil || e.Expired(expiry) || e.HasRemovedMembers() || pass.MayRenew(e.Stamp())
 	}
 	n := r.mem.SweepSome(needsVerdict, func(rec *store.Record) store.Verdict {

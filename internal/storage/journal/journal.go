@@ -32,7 +32,7 @@ const (
 	Refilled            // a delta of an emptied collection, which may have been purged
 	Range               // a removal of many keys
 	Dropped             // the key holds nothing; with a stamp, no version up to that
-	Touched             // an access, at the time of the stamp; without a key, a note of package shadow
+	Touched             // an access, at the time of the stamp; without a key, a note of package backing
 	Effect              // see changelog.IsEffect
 )
 
@@ -50,9 +50,6 @@ type Dataset struct {
 	Kept    bool // it has a journal
 	Copies  *Copies
 	History History
-	// Restored may be set while files are read. It gets the result of each write, whose strings it may keep, or else the
-	// effect or removal of many keys. It may run under the lock of a shard.
-	Restored func(cache.Change)
 
 	joining  sync.Mutex
 	joiner   changelog.Joiner

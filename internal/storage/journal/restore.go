@@ -40,9 +40,6 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	d.Observe(e)
 	if kind == Range {
 		d.History.RestoreRange(now, c.Op, strings.Clone(e.Key), e.Stamp)
-		if d.Restored != nil {
-			d.Restored(*c)
-		}
 		return nil
 	}
 	isEffect := kind == Effect && changelog.IsEffect(c)
@@ -70,22 +67,10 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	before := at.Entry.SharedVersion()
 	defer at.EvictIfOversized()
 	defer func() { d.History.Replaced(e.Key, before, at.Entry.SharedVersion()) }()
-	if d.Restored != nil && kind != Dropped {
-		defer d.passRestored(&at, &p)
-	}
 	if isEffect {
 		return d.restoreEffect(&at, &p, now, from)
 	}
 	return d.restoreResult(&at, kind, e, now, from)
-}
-
-func (d *Dataset) passRestored(at *store.Cursor, p *Put) {
-	switch {
-	case !at.Absent():
-		d.Restored(ChangeOf(at.Entry.Record().Element))
-	case !p.Base().IsZero():
-		d.Restored(p.Change)
-	}
 }
 
 // EndRestore follows the last record of the files.

@@ -133,10 +133,7 @@ func (s *Store) Supersede() (dir string) {
 	return dir
 }
 
-// Accept makes the store queue records from now on. Unlike Start, it does not wait for the disk.
-func (s *Store) Accept() { s.queue.accept() }
-
-// Start begins to write. It includes Accept.
+// Start begins to write.
 func (s *Store) Start() {
 	s.queue.accept()
 	s.writer.beginStream()

@@ -9,6 +9,8 @@
 // then asks the server. Writes by other nodes are reported by invalidations (CLIENT TRACKING
 // in broadcasting mode), which are passed to the Region.
 //
+// A database whose keys are all on the server has the same format there, and none of these rules: see package backing.
+//
 // # Keys
 //
 // With the prefix lateral, of region User:
@@ -59,13 +61,6 @@
 // master has a tracking connection, which is checked every second. If one is lost, or the
 // set of masters changes, invalidations may have been missed: Since reports it, and when all
 // masters are tracked again every Region gets a Gap before anything is kept.
-//
-// # A backing tier
-//
-// With an Owner the server has the only copy of most keys, and one log decides on them (backing.go). The queue then
-// drops nothing, and is written only when the log has committed it. Nothing is merged, and no invalidation changes
-// memory. The primary compares its memory with the server at the start of its term and after a gap, and the later version wins.
-// No key is tracked, so each host reads the range tombstones every second. Package backing has what concerns all keys.
 //
 // # Not protected against
 //

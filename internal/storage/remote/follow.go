@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 // connect returns a client. Several addresses without the name of a master are some nodes of a
@@ -153,7 +154,7 @@ func (s *Server) distrust(upTo cache.Stamp) {
 	for _, t := range s.tiers {
 		t.mu.Lock()
 		t.stale = upTo
-		t.strings = floors{floor{op: cache.RemoveAll}: upTo}
+		t.strings = format.Floors{format.Floor{Op: cache.RemoveAll}: upTo}
 		t.mu.Unlock()
 		sleep.Wake(t.sweeps)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/remote/format"
 )
 
 var seedFields = []string{"", " ", "-", "removed", "2026-11-28T23:15:04.123Z+0@00000000000000a7", "2026-11-28T23:15:04.123Z+0@00000000000000a7 removed",
@@ -27,23 +28,23 @@ func FuzzField(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, field string) {
-		if e, err := readField(field); err == nil {
-			again, err := readField(fieldOf(&e))
+		if e, err := format.ParseField(field); err == nil {
+			again, err := format.ParseField(format.Field(&e))
 			if err != nil || again.Stamp != e.Stamp || again.State != e.State || e.State == cache.Live && *again.Attr != *e.Attr {
 				t.Errorf("%q is %+v, then %+v, %v", field, e, again, err)
 			}
-			if text := string(appendStamp(nil, e.Stamp)); text != e.Stamp.String() {
+			if text, _, _ := strings.Cut(format.Field(&e), " "); text != e.Stamp.String() {
 				t.Errorf("%s is written as %s", e.Stamp, text)
 			}
 			ends(&e, time.Now().UnixMilli(), time.Hour)
 		}
-		if k, s, ok := readFloor(field); ok {
-			if k2, s2, ok := readFloor(k.field(s)); !ok || k2 != k || s2 != s {
+		if k, s, ok := format.ParseFloor(field); ok {
+			if k2, s2, ok := format.ParseFloor(k.Field(s)); !ok || k2 != k || s2 != s {
 				t.Errorf("%q is %v at %s, then %v at %s, %t", field, k, s, k2, s2, ok)
 			}
 		}
-		newest([]string{field, seedFields[4], field})
-		readFloors([]string{field, seedFields[8]})
+		format.Newest([]string{field, seedFields[4], field})
+		format.ParseFloors([]string{field, seedFields[8]})
 		splitKey("lateral", "lateral:"+field)
 	})
 }
@@ -53,19 +54,19 @@ func FuzzVersions(f *testing.F) {
 	const later = "2026-11-28T23:15:04.124Z+0@00000000000000a8"
 	members := collection.Empty(collection.Set).Edit()
 	members.Put("member", "")
-	value := encodeValue(&cache.Element{Value: members.Commit(members.Base(), cache.StampAt(1, 1), 0).Value()})
+	value := format.Value(&cache.Element{Value: members.Commit(members.Base(), cache.StampAt(1, 1), 0).Value()})
 	for _, field := range seedFields[:len(seedFields)-1] {
 		f.Add(field, "v", later, "w")
 		f.Add(field+" form=4", value, later+" form=4", value)
 	}
 	f.Fuzz(func(t *testing.T, a, ofA, b, ofB string) {
-		kept, top, _ := newest([]string{a, b})
+		kept, top, _ := format.Newest([]string{a, b})
 		read := resolve(versionsOf("k", map[string]string{a: ofA, b: ofB}))
 		if read.Stamp.Before(top.Stamp) {
 			t.Errorf("%s is read, and %q is kept", read.Stamp, kept)
 		}
-		own, err := readField(b)
-		if err == nil && isEarlier(a, fieldOf(&own)) && a != b && kept != b {
+		own, err := format.ParseField(b)
+		if err == nil && format.IsEarlier(a, format.Field(&own)) && a != b && kept != b {
 			t.Errorf("%q passes for earlier than %q", a, b)
 		}
 	})
@@ -105,18 +106,18 @@ func TestFields(t *testing.T) {
 			e := cache.Element{Stamp: cache.StampAt(rapid.Int64Range(0, 4e12).Draw(rt, "ms"), cache.NodeID(i+1)), Attr: &a, Value: cache.Value{Form: cache.Form(rapid.IntRange(0, 255).Draw(rt, "form"))}}
 			e.Stamp.Time |= rapid.Uint64Range(0, 65535).Draw(rt, "counter")
 			e.Accessed = e.Stamp.UnixMilli() + rapid.Int64Range(0, 1e9).Draw(rt, "accessed")
-			got, err := readField(fieldOf(&e))
+			got, err := format.ParseField(format.Field(&e))
 			if err != nil || *got.Attr != a || got.Stamp != e.Stamp || got.Accessed != e.Accessed || got.Value.Form != e.Value.Form {
-				rt.Fatalf("%q: %+v, %v; want %+v %+v", fieldOf(&e), got, err, e, a)
+				rt.Fatalf("%q: %+v, %v; want %+v %+v", format.Field(&e), got, err, e, a)
 			}
 			if e.Stamp.Compare(want) > 0 {
 				want = e.Stamp
 			}
-			fields = append(fields, fieldOf(&e))
+			fields = append(fields, format.Field(&e))
 		}
 		for range 3 {
 			perm := rapid.Permutation(fields).Draw(rt, "order")
-			field, e, older := newest(perm)
+			field, e, older := format.Newest(perm)
 			if e.Stamp != want || len(older) != len(fields)-1 || slices.Contains(older, field) {
 				rt.Fatalf("of %q the newest is %q, older %q", perm, field, older)
 			}
@@ -129,13 +130,13 @@ func TestNames(t *testing.T) {
 	seen := map[string]string{}
 	for _, region := range []string{"a", "a:b", "a%3Ab", "a%", "ü", "", " "} {
 		for _, key := range []string{"", "c", "b:c", "\x00g\x01gk"} {
-			k := "p:" + regionName(region) + ":" + key
+			k := "p:" + format.RegionName(region) + ":" + key
 			if other, twice := seen[k]; twice {
 				t.Errorf("%q is %q and %q of %q", k, other, key, region)
 			}
 			seen[k] = key
 			r, name, many, ok := splitKey("p", k)
-			if region != "" && (!ok || many || r != regionName(region) || name != key) {
+			if region != "" && (!ok || many || r != format.RegionName(region) || name != key) {
 				t.Errorf("%q: %q %q %t %t", k, r, name, many, ok)
 			}
 		}

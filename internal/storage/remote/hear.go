@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 // maxChecks limits the keys that wait to be verified.
@@ -19,7 +20,7 @@ const maxChecks = 1 << 16
 // invalidated is called when a key has changed on the server, by this node or another. It runs
 // in the goroutine that reads the connection.
 func (t *Tier) invalidated(key string) {
-	if t.Backs() || !elementKey(key) {
+	if !elementKey(key) {
 		return
 	}
 	here, ok := t.c.Hear.Look(key)
@@ -75,7 +76,6 @@ func (t *Tier) gap() {
 	t.mu.Lock()
 	t.known = false
 	t.asked++
-	t.backing.compared = nil
 	if t.c.ByStamp {
 		t.checkAll = true
 	} else {
@@ -119,17 +119,13 @@ func (t *Tier) verify(ctx context.Context) bool {
 		delete(t.check, k)
 	}
 	t.mu.Unlock()
-	if (!known || t.s.c.Backing) && t.s.tracking() { // no invalidation reports those of a backing tier
+	if !known && t.s.tracking() {
 		ctx, cancel := t.s.within(ctx, t.s.c.Silent)
 		err := t.readFloors(ctx)
 		cancel()
 		if err != nil && !t.c.ByStamp {
 			t.c.Hear.Gap()
 		}
-	}
-	if t.Backs() {
-		t.catchUp(ctx)
-		return false
 	}
 	if all {
 		return t.verifyAll(ctx)
@@ -173,7 +169,7 @@ func (t *Tier) verifyKeys(ctx context.Context, keys []string) bool {
 		if err == nil {
 			names, ierr = res[i].AsStrSlice()
 		}
-		_, there, _ := newest(names)
+		_, there, _ := format.Newest(names)
 		switch {
 		case isKind(ierr, "WRONGTYPE"):
 			t.differs(ctx, key)

@@ -3,24 +3,10 @@
 package remote
 
 import (
-	"fmt"
 	"strings"
 
 	"lateral/cache"
 )
-
-// regionName returns a region's name as it is written in keys: without ':'.
-func regionName(region string) string {
-	var b strings.Builder
-	for i := range len(region) {
-		if c := region[i]; c == '%' || c == ':' || c <= ' ' || c > '~' {
-			fmt.Fprintf(&b, "%%%02X", c)
-		} else {
-			b.WriteByte(c)
-		}
-	}
-	return b.String()
-}
 
 // splitKey splits a key of the server: the name of the region as it is written in keys, and
 // the key within the region; many reports whether it is the hash of range tombstones.

@@ -12,6 +12,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/remote/format"
 )
 
 // hasMembers reports whether a version is a hash or a collection, which may have been emptied.
@@ -21,19 +22,11 @@ func hasMembers(e *cache.Element) bool {
 
 func liveWithMembers(e *cache.Element) bool { return e.State == cache.Live && hasMembers(e) }
 
-// encodeValue returns the value of the field of a version.
-func encodeValue(e *cache.Element) string {
-	if c, ok := e.Value.Held.(*collection.Collection); ok {
-		return c.Shared(e.Stamp).Encode()
-	}
-	return e.Value.Encoded().Bytes
-}
-
 // versionsOf returns the versions among the fields of a hash, with their values. An emptied
 // collection is a removal that has its tombstones as the value.
 func versionsOf(key string, hash map[string]string) (versions []cache.Element) {
 	for _, field := range slices.Sorted(maps.Keys(hash)) {
-		e, err := readField(field)
+		e, err := format.ParseField(field)
 		if err != nil {
 			continue // a field of another program
 		}
@@ -191,7 +184,7 @@ func above(s cache.Stamp, checksum uint64) cache.Stamp {
 func needsJoin(written *cache.Element, names []string) bool {
 	var versions []cache.Element
 	for _, name := range names {
-		if e, err := readField(name); err == nil && e.Stamp != written.Stamp {
+		if e, err := format.ParseField(name); err == nil && e.Stamp != written.Stamp {
 			versions = append(versions, e)
 		}
 	}
@@ -221,9 +214,9 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 			continue
 		}
 		joins, replaced = append(joins, joined), append(replaced, fields)
-		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(fieldOf(&joined)).Build() // only keeps the replies in step
-		if _, stored := hash[fieldOf(&joined)]; !stored {
-			add = cl.B().Hset().Key(t.key(joined.Key)).FieldValue().FieldValue(fieldOf(&joined), encodeValue(&joined)).Build()
+		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(format.Field(&joined)).Build() // only keeps the replies in step
+		if _, stored := hash[format.Field(&joined)]; !stored {
+			add = cl.B().Hset().Key(t.key(joined.Key)).FieldValue().FieldValue(format.Field(&joined), format.Value(&joined)).Build()
 		}
 		adds = append(adds, add)
 	}
@@ -251,9 +244,9 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 // joinFields returns the join of the versions in a hash, and the fields that it replaces.
 func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joined cache.Element, replaced []string) {
 	versions := versionsOf(written.Key, hash)
-	own := fieldOf(written)
+	own := format.Field(written)
 	for i := range versions {
-		if fieldOf(&versions[i]) == own { // last, since it has the latest lifetime of its stamp
+		if format.Field(&versions[i]) == own { // last, since it has the latest lifetime of its stamp
 			versions = append(versions, versions[i])
 		}
 	}
@@ -261,9 +254,9 @@ func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joine
 	if joined.Stamp.IsZero() {
 		return joined, nil
 	}
-	kept := fieldOf(&joined)
+	kept := format.Field(&joined)
 	for field := range hash {
-		if _, err := readField(field); err == nil && field != kept {
+		if _, err := format.ParseField(field); err == nil && field != kept {
 			replaced = append(replaced, field)
 		}
 	}
@@ -278,7 +271,7 @@ func (t *Tier) resolve(versions []cache.Element) cache.Element {
 	}
 	newest := slices.MaxFunc(versions, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) }).Stamp
 	t.mu.Lock()
-	versions = slices.DeleteFunc(versions, func(e cache.Element) bool { return e.Stamp != newest && (t.Backs() || t.coveredLocked(&e)) })
+	versions = slices.DeleteFunc(versions, func(e cache.Element) bool { return e.Stamp != newest && t.coveredLocked(&e) })
 	t.mu.Unlock()
 	return resolve(versions)
 }

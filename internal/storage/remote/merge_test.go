@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/remote/format"
 	"lateral/internal/testutil/redistest"
 )
 
@@ -48,7 +49,7 @@ func deleted(node cache.NodeID, ms int64) cache.Element {
 func stored(versions ...cache.Element) cache.Element {
 	hash := map[string]string{}
 	for _, e := range versions {
-		hash[fieldOf(&e)] = encodeValue(&e)
+		hash[format.Field(&e)] = format.Value(&e)
 	}
 	return resolve(versionsOf("k", hash))
 }
@@ -129,7 +130,7 @@ func TestOwnLifetimeWinsWithinAMillisecond(t *testing.T) {
 	t.Run("written", func(t *testing.T) {
 		hash := map[string]string{}
 		for _, e := range []cache.Element{end, created, own} {
-			hash[fieldOf(&e)] = encodeValue(&e)
+			hash[format.Field(&e)] = format.Value(&e)
 		}
 		got, _ := away(t, Config{}).joinFields(&own, hash)
 		check(t, got)

@@ -14,15 +14,6 @@ import (
 // Probe connects with a server and returns the masters whose invalidations arrive or, as soon
 // as it is known, the reason why they do not. It blocks until then or until ctx ends.
 func Probe(ctx context.Context, c Config) (masters []string, err error) {
-	err = Visit(ctx, c, func(s *Server) error {
-		masters = s.trackedMasters()
-		return nil
-	})
-	return masters, err
-}
-
-// Visit is Probe for a caller that uses the server. The connections end when use returns.
-func Visit(ctx context.Context, c Config, use func(*Server) error) error {
 	s := Open(c)
 	t := s.Tier(TierConfig{Region: "probe"})
 	life, stop := context.WithCancel(ctx)
@@ -33,9 +24,9 @@ func Visit(ctx context.Context, c Config, use func(*Server) error) error {
 		st := t.Status()
 		switch {
 		case st.Works:
-			return use(s)
+			return st.Tracked, nil
 		case ctx.Err() != nil, st.Why != notYet && st.Why != "":
-			return errors.New(st.Why)
+			return nil, errors.New(st.Why)
 		}
 		sleep.For(ctx, 10*time.Millisecond)
 	}

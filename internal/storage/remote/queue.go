@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 func (t *Tier) Note(c cache.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	k, many := floorOf(&c)
+	k, many := format.FloorOf(&c)
 	switch {
 	case c.Op == cache.Put && c.Element.State == cache.Forgotten: // a value that must not be written there
 		if !t.s.c.GetOnly {
@@ -46,9 +47,9 @@ func (t *Tier) Note(c cache.Change) {
 		return
 	case many:
 		t.beginLocked()
-		t.queue.floors.raise(k, c.Element.Stamp)
-		t.strings.raise(k, c.Element.Stamp)
-		if len(t.queue.floors) > maxFloors {
+		t.queue.floors.Raise(k, c.Element.Stamp)
+		t.strings.Raise(k, c.Element.Stamp)
+		if len(t.queue.floors) > format.MaxFloors {
 			t.wipeLocked(c.Element.Stamp)
 		}
 	default:
@@ -61,8 +62,8 @@ func (t *Tier) Note(c cache.Change) {
 // peersLocked remembers a range tombstone of a peer. If there are too many, those that are on
 // the server by now are dropped, and the older half of the others is replaced by the removal
 // of everything.
-func (t *Tier) peersLocked(k floor, s cache.Stamp) {
-	if t.peers.raise(k, s); len(t.peers) <= maxFloors {
+func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
+	if t.peers.Raise(k, s); len(t.peers) <= format.MaxFloors {
 		return
 	}
 	for k, s := range t.peers {
@@ -70,16 +71,16 @@ func (t *Tier) peersLocked(k floor, s cache.Stamp) {
 			delete(t.peers, k)
 		}
 	}
-	if len(t.peers) <= maxFloors {
+	if len(t.peers) <= format.MaxFloors {
 		return
 	}
-	all, middle := floor{op: cache.RemoveAll}, t.peers.median()
+	all, middle := format.Floor{Op: cache.RemoveAll}, t.peers.Median()
 	for k, s := range t.peers {
 		if s.Compare(middle) <= 0 {
 			delete(t.peers, k)
 		}
 	}
-	t.peers.raise(all, middle)
+	t.peers.Raise(all, middle)
 }
 
 // beginLocked numbers a change.
@@ -106,11 +107,11 @@ func (t *Tier) noteLocked(e cache.Element) {
 		return
 	}
 	t.weighLocked(&old, -1)
-	if !t.Backs() && e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
+	if e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
 		t.count.lost++
 		e = void(e)
 	}
-	if !t.Backs() && !there && len(t.queue.notes) >= t.s.c.MaxQueued+maxMore {
+	if !there && len(t.queue.notes) >= t.s.c.MaxQueued+maxMore {
 		t.wipeLocked(e.Stamp)
 		return
 	}
@@ -129,7 +130,7 @@ func (t *Tier) noteLocked(e cache.Element) {
 // the members that the key had before.
 func (t *Tier) keepEndLocked(old cache.Element) {
 	note := t.queue.notes[old.Key]
-	if t.Backs() || !hasMembers(&note) {
+	if !hasMembers(&note) {
 		delete(t.queue.ends, old.Key)
 		return
 	}
@@ -177,8 +178,8 @@ func (t *Tier) wipeLocked(s cache.Stamp) {
 	seq := t.queue.seq
 	t.queue, t.bytes, t.values = newBatch(), 0, 0
 	t.queue.seq = seq
-	t.queue.floors.raise(floor{op: cache.RemoveAll}, s)
-	t.strings = floors{floor{op: cache.RemoveAll}: s}
+	t.queue.floors.Raise(format.Floor{Op: cache.RemoveAll}, s)
+	t.strings = format.Floors{format.Floor{Op: cache.RemoveAll}: s}
 }
 
 func later(a, b cache.Stamp) cache.Stamp {
@@ -190,9 +191,6 @@ func later(a, b cache.Stamp) cache.Stamp {
 
 // ownLocked records that this node is changing a key on the server.
 func (t *Tier) ownLocked(key string) {
-	if t.Backs() {
-		return
-	}
 	if len(t.own) >= maxGone {
 		clear(t.own) // their invalidations then cost a verification, or a further read
 	}
@@ -207,7 +205,6 @@ func (t *Tier) take() bool {
 		t.settleLocked(t.seq)
 		return false
 	}
-	t.queue.evicted = t.queuedEvictedLocked()
 	t.writing, t.queue, t.bytes, t.values = t.queue, newBatch(), 0, 0
 	t.queue.notes = make(map[string]cache.Element, min(len(t.writing.notes), writeChunk)) // growing it would hold up the writers
 	return true
@@ -218,15 +215,15 @@ func (t *Tier) take() bool {
 func (t *Tier) finish(left batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	seq, ends, evicted := t.writing.seq, t.writing.ends, t.writing.evicted
+	seq, ends := t.writing.seq, t.writing.ends
 	t.writing = newBatch()
-	if left.size() == 0 || seq <= t.backing.dropped {
+	if left.size() == 0 {
 		t.settleLocked(seq)
 		t.oldest = t.s.c.Now() // approximately, for what was queued meanwhile
 		return
 	}
 	for k, s := range left.floors {
-		t.queue.floors.raise(k, s)
+		t.queue.floors.Raise(k, s)
 	}
 	now := t.s.c.Now().UnixMilli()
 	for key, e := range left.notes {
@@ -234,7 +231,7 @@ func (t *Tier) finish(left batch) {
 			t.keepEndLocked(e)
 			continue
 		}
-		if !t.Backs() && e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
+		if e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
 			t.count.lost++
 			e = void(e)
 		}
@@ -246,7 +243,6 @@ func (t *Tier) finish(left batch) {
 		}
 	}
 	t.queue.seq = max(t.queue.seq, seq)
-	t.queue.evicted += evicted
 }
 
 func (t *Tier) settleLocked(seq uint64) {
@@ -261,14 +257,7 @@ func (t *Tier) settleLocked(seq uint64) {
 // Flush returns when everything that was queued before is written, or ctx ends.
 func (t *Tier) Flush(ctx context.Context) error {
 	t.mu.Lock()
-	seq, done := t.seq, t.done
-	t.mu.Unlock()
-	return t.flushUpTo(ctx, seq, done)
-}
-
-// flushUpTo is given the values of the fields with these names, from when the wait began.
-func (t *Tier) flushUpTo(ctx context.Context, seq, done uint64) error {
-	t.mu.Lock()
+	seq := t.seq
 	for t.done < seq {
 		settled := t.settled
 		t.mu.Unlock()
@@ -282,9 +271,6 @@ func (t *Tier) flushUpTo(ctx context.Context, seq, done uint64) error {
 		}
 		t.mu.Lock()
 	}
-	defer t.mu.Unlock()
-	if t.backing.discarded > done && !t.backing.released {
-		return errDiscarded
-	}
+	t.mu.Unlock()
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/remote/format"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
@@ -71,18 +72,18 @@ func TestTooManyRemovals(t *testing.T) {
 		removed(tier, cache.Remove, fmt.Sprint("r", i), at(1+i), cache.Tombstone)
 	}
 	st := tier.Status()
-	if s := tier.queue.floors[floor{op: cache.RemoveAll}]; st.Wiped != 1 || st.Lost != 1 || s != at(200_000) || st.Queued > 20 {
+	if s := tier.queue.floors[format.Floor{Op: cache.RemoveAll}]; st.Wiped != 1 || st.Lost != 1 || s != at(200_000) || st.Queued > 20 {
 		t.Errorf("%+v, everything up to %v", st, s)
 	}
 	old := cache.Element{Key: "last", Attr: &cache.DefaultAttributes, Stamp: at(199_999)}
 	if _, ok, _ := tier.judge(old); ok {
 		t.Error("what was removed is believed")
 	}
-	for i := range maxFloors + 10 { // the same for range tombstones
+	for i := range format.MaxFloors + 10 { // the same for range tombstones
 		removed(tier, cache.RemoveGroup, fmt.Sprint("g", i), at(300_000-i), cache.Tombstone)
 	}
-	if st := tier.Status(); st.Wiped != 2 || tier.queue.floors[floor{op: cache.RemoveAll}] != at(300_000) {
-		t.Errorf("%+v, everything up to %v", st, tier.queue.floors[floor{op: cache.RemoveAll}])
+	if st := tier.Status(); st.Wiped != 2 || tier.queue.floors[format.Floor{Op: cache.RemoveAll}] != at(300_000) {
+		t.Errorf("%+v, everything up to %v", st, tier.queue.floors[format.Floor{Op: cache.RemoveAll}])
 	}
 }
 
@@ -93,10 +94,10 @@ func TestManyOfPeers(t *testing.T) {
 	now := time.Now().UnixMilli()
 	at := func(ms int) cache.Stamp { return cache.StampAt(now+int64(ms), 1) }
 	tier := away(t, Config{})
-	const n = 5 * maxFloors
+	const n = 5 * format.MaxFloors
 	for i := range n {
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
-		if len(tier.peers) > maxFloors {
+		if len(tier.peers) > format.MaxFloors {
 			t.Fatalf("%d are remembered", len(tier.peers))
 		}
 	}
@@ -112,15 +113,15 @@ func TestManyOfPeers(t *testing.T) {
 	tier = away(t, Config{})
 	for i := range n { // they are on the server a moment later
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
-		tier.floors = floors{}
+		tier.floors = format.Floors{}
 		for j := range i + 1 {
-			tier.floors[floor{cache.Remove, fmt.Sprint("p", j, ":")}] = at(j)
+			tier.floors[format.Floor{cache.Remove, fmt.Sprint("p", j, ":")}] = at(j)
 		}
-		if i > 2*maxFloors {
+		if i > 2*format.MaxFloors {
 			break
 		}
 	}
-	if _, ok := tier.peers[floor{op: cache.RemoveAll}]; ok {
+	if _, ok := tier.peers[format.Floor{Op: cache.RemoveAll}]; ok {
 		t.Error("everything is taken for removed, though the server has all of it")
 	}
 	if st := tier.Status(); st.Queued != 0 {

@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/valkey-io/valkey-go"
@@ -32,12 +33,7 @@ func (s *Server) judge(err error) {
 	if !answered {
 		return // a network error: see failed
 	}
-	now := &refusal{"other", re.Error()}
-	for _, word := range refusals {
-		if strings.HasPrefix(now.text, word) {
-			now.cause = strings.ToLower(word)
-		}
-	}
+	now := &refusal{CauseOf(re.Error()), re.Error()}
 	if now.cause == "readonly" {
 		s.replica.Store(true)
 		sleep.Wake(s.wake)
@@ -48,4 +44,14 @@ func (s *Server) judge(err error) {
 	if s.refused.CompareAndSwap(old, now) {
 		s.c.Log.Warn("remote tier: writes refused and queued", "servers", strings.Join(s.c.Addrs, ","), "error", now.text)
 	}
+}
+
+// CauseOf returns cache.RemoteStatus.Cause for an error of a server.
+func CauseOf(text string) string {
+	for _, word := range refusals {
+		if slices.Contains(strings.Fields(text), word) {
+			return strings.ToLower(word)
+		}
+	}
+	return "other"
 }

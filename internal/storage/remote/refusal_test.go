@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/remote/format"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
@@ -123,7 +124,7 @@ func TestGlob(t *testing.T) {
 		srv.CLI("SET", n+"1", "v")
 	}
 	for _, n := range names {
-		if got := strings.TrimSpace(srv.CLI("KEYS", glob(n)+"*")); got != n+"1" {
+		if got := strings.TrimSpace(srv.CLI("KEYS", format.Glob(n)+"*")); got != n+"1" {
 			t.Errorf("%s: the server finds %q", n, got)
 		}
 	}
@@ -269,7 +270,7 @@ func TestSwapDB(t *testing.T) {
 		r.put("k", "1")
 		r.flush()
 		newer := cache.Element{Key: "k", Value: cache.Value{Bytes: "2"}, Attr: &cache.DefaultAttributes, Stamp: r.m.Stamp()}
-		srv.Pipe("SELECT 1", fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, fieldOf(&newer)), "SWAPDB 0 1")
+		srv.Pipe("SELECT 1", fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, format.Field(&newer)), "SWAPDB 0 1")
 		r.until("the other value is served", func() bool {
 			if e, ok := r.m.Look("k"); ok {
 				return e.Value.Bytes == "2"
@@ -289,7 +290,7 @@ func TestSingleServers(t *testing.T) {
 			t.Parallel()
 			first, second := redistest.Start(t), redistest.Start(t)
 			old := cache.Element{Key: "k", Value: cache.Value{Bytes: "old"}, Attr: &cache.DefaultAttributes, Stamp: cache.StampAt(time.Now().Add(-time.Minute).UnixMilli(), 3)}
-			second.CLI("HSET", "lateral:aux:k", fieldOf(&old), "old")
+			second.CLI("HSET", "lateral:aux:k", format.Field(&old), "old")
 			if replica {
 				second.CLI("REPLICAOF", "127.0.0.1", fmt.Sprint(first.Port))
 				second.Until("it is in step", func() bool { return strings.Contains(second.CLI("INFO", "replication"), "master_link_status:up") })

@@ -20,18 +20,15 @@ import (
 	"github.com/valkey-io/valkey-go"
 
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 // Config configures a Server.
 type Config struct {
 	// Addrs are host:port of the server, of some nodes of a Cluster, or, with Master, of
 	// Sentinels, which are asked for the master with that name.
-	Addrs  []string
-	Master string
-	// Known may be nil. It returns further nodes of the Cluster, for when none of Addrs answers, and the name that
-	// SetOwner has stored there.
-	Known func() (addrs []string, owner string)
-
+	Addrs    []string
+	Master   string
 	Username string
 	// Password is called for every connection; nil is none.
 	Password func() (string, error)
@@ -48,7 +45,6 @@ type Config struct {
 	// Dial may be nil. It takes the place of the machine's network, and of TLS.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	Backing        bool  // every tier has an Owner, so no change of a key is tracked
 	GetOnly        bool  // write nothing
 	MaxQueued      int   // elements of a region that may be queued; 0 is DefaultQueued
 	MaxQueuedBytes int64 // of keys and values; 0 is DefaultQueuedBytes
@@ -87,17 +83,13 @@ func (c *Config) fill() {
 // A Server has the connections with one server, one Cluster, or the master of some Sentinels.
 // Its methods may be called concurrently.
 type Server struct {
-	c      Config
-	wake   chan struct{}
-	tried  chan struct{} // is closed when the first attempt to reach all masters has ended
-	client atomic.Pointer[valkey.Client]
-	down   atomic.Pointer[time.Time] // since when invalidations may be missing; nil: none are
-	losses atomic.Uint64
-	// sentinels are the addresses of the Sentinels that were dialled: they must not get the
-	// credentials for the servers.
-	sentinels sync.Map
-	broken    atomic.Int64  // until when (ns since 1970) no requests are sent, after one was not answered
-	resumed   atomic.Uint64 // how often the server came back; changes only under mu
+	*Dialer
+	wake    chan struct{}
+	client  atomic.Pointer[valkey.Client]
+	down    atomic.Pointer[time.Time] // since when invalidations may be missing; nil: none are
+	losses  atomic.Uint64
+	broken  atomic.Int64  // until when (ns since 1970) no requests are sent, after one was not answered
+	resumed atomic.Uint64 // how often the server came back; changes only under mu
 
 	refused   atomic.Pointer[refusal] // nil: writes are accepted
 	replica   atomic.Bool             // the server at a single address has become a replica
@@ -117,8 +109,7 @@ const notYet = "not connected yet"
 
 // Open returns a Server. Run connects it.
 func Open(c Config) *Server {
-	c.fill()
-	s := &Server{c: c, wake: make(chan struct{}, 1), tried: make(chan struct{}), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
+	s := &Server{Dialer: NewDialer(c), wake: make(chan struct{}, 1), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
 	now := time.Now()
 	s.down.Store(&now)
 	return s
@@ -126,15 +117,15 @@ func Open(c Config) *Server {
 
 // Tier returns a region of the server. It receives no events before Attach.
 func (s *Server) Tier(c TierConfig) *Tier {
-	return &Tier{s: s, c: c, hash: s.c.Prefix + ":" + regionName(c.Region), wake: make(chan struct{}, 1), checks: make(chan struct{}, 1), sweeps: make(chan struct{}, 1),
-		queue: newBatch(), writing: newBatch(), settled: make(chan struct{}), floors: floors{}, peers: floors{}, strings: floors{}, swept: floors{}, own: map[string]time.Time{}, check: map[string]struct{}{}}
+	return &Tier{s: s, c: c, hash: s.c.Prefix + ":" + format.RegionName(c.Region), wake: make(chan struct{}, 1), checks: make(chan struct{}, 1), sweeps: make(chan struct{}, 1),
+		queue: newBatch(), writing: newBatch(), settled: make(chan struct{}), floors: format.Floors{}, peers: format.Floors{}, strings: format.Floors{}, swept: format.Floors{}, own: map[string]time.Time{}, check: map[string]struct{}{}}
 }
 
 // Attach starts to deliver events to the region. What the region already holds from a previous
 // run is compared with the server if the region is replicated; otherwise it must be empty.
 func (t *Tier) Attach() {
 	t.s.mu.Lock()
-	t.s.tiers[regionName(t.c.Region)] = t
+	t.s.tiers[format.RegionName(t.c.Region)] = t
 	t.s.mu.Unlock()
 	if t.c.ByStamp {
 		t.mu.Lock()
@@ -153,7 +144,7 @@ func (t *Tier) Run(ctx context.Context) {
 	loops.Go(func() { t.sweepsUp(ctx) })
 	loops.Wait()
 	t.s.mu.Lock()
-	delete(t.s.tiers, regionName(t.c.Region))
+	delete(t.s.tiers, format.RegionName(t.c.Region))
 	t.s.mu.Unlock()
 }
 
@@ -184,9 +175,6 @@ func (s *Server) Run(ctx context.Context) {
 func (s *Server) look(ctx context.Context) {
 	if s.client.Load() == nil {
 		cl, err := s.connect()
-		if err != nil {
-			cl, err = s.connectKnown(ctx, err)
-		}
 		if err != nil {
 			s.say(err)
 			return
@@ -270,28 +258,7 @@ func (s *Server) settle(masters []string) {
 	if s.why != "" {
 		s.c.Log.Info("remote tier: all masters tracked", "servers", strings.Join(masters, ","), "missing_for", time.Since(*since).Round(time.Millisecond))
 	}
-	s.noteLocked("")
-}
-
-// noteLocked changes why.
-func (s *Server) noteLocked(why string) {
-	if s.why == notYet {
-		close(s.tried)
-	}
-	s.why = why
-}
-
-// awaitTried keeps the first reads of a backing tier from failing, after a start or lateral tier on.
-func (s *Server) awaitTried(ctx context.Context) {
-	if !s.c.Backing || s.tracking() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.c.Timeout)
-	defer cancel()
-	select {
-	case <-s.tried:
-	case <-ctx.Done():
-	}
+	s.why = ""
 }
 
 // lost is called when invalidations may have been missed, or will be.
@@ -307,15 +274,12 @@ func (s *Server) lost() {
 func (s *Server) say(err error) {
 	s.mu.Lock()
 	news := s.why != err.Error()
-	s.noteLocked(err.Error())
+	s.why = err.Error()
 	s.mu.Unlock()
 	if news {
 		s.c.Log.Warn("remote tier: invalidations may be missing", "servers", strings.Join(s.c.Addrs, ","), "error", err)
 	}
 }
-
-// Works reports whether all masters answer.
-func (s *Server) Works() bool { return s.tracking() }
 
 func (s *Server) tracking() bool { return s.down.Load() == nil }
 

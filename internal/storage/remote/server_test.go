@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/remote/format"
 	"lateral/internal/testutil/auxtest"
 	"lateral/internal/testutil/redistest"
 )
@@ -270,7 +271,7 @@ func TestTrackingLost(t *testing.T) {
 		gaps, losses := at(r.m, func(m *memory) int { return m.gaps }), r.s.Losses()
 		newer := cache.Element{Key: "k", Value: cache.Value{Bytes: "2"}, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: s.Time + 1, Node: 3}}
 		// In one transaction: the change is made while there is no connection to report it.
-		srv.Pipe(append(append([]string{"MULTI"}, trackers(srv)...), fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, fieldOf(&newer)), "EXEC")...)
+		srv.Pipe(append(append([]string{"MULTI"}, trackers(srv)...), fmt.Sprintf("HSET %s:aux:k %q 2", c.Prefix, format.Field(&newer)), "EXEC")...)
 		r.until("the loss is noticed", func() bool { return r.s.Losses() > losses })
 		if byStamp { // compared: the newer version is merged
 			r.until("the newer version is here", func() bool { e, _ := r.m.Look("k"); return e.Value.Bytes == "2" })
@@ -384,14 +385,14 @@ func TestMany(t *testing.T) {
 	r.put("old:k", "v")
 	r.put("other", "v")
 	r.flush()
-	for i := range maxFloors + 10 {
+	for i := range format.MaxFloors + 10 {
 		r.Note(cache.Change{Op: cache.Remove, Region: auxtest.Region, Element: cache.Element{Key: fmt.Sprint("p", i, ":"), Stamp: r.m.Stamp(), State: cache.Tombstone}})
 		if i%100 == 0 {
 			r.flush()
 		}
 	}
 	r.flush()
-	r.until("they are few", func() bool { return len(strings.Split(srv.CLI("HKEYS", "lateral:aux"), "\n")) <= maxFloors+1 })
+	r.until("they are few", func() bool { return len(strings.Split(srv.CLI("HKEYS", "lateral:aux"), "\n")) <= format.MaxFloors+1 })
 	r.put("fresh", "v")
 	r.flush()
 	if r.get("fresh") != "v" || r.get("other") != "" {

@@ -11,6 +11,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 // sweepsUp deletes what range tombstones cover, until ctx ends. Such versions are not served
@@ -34,7 +35,7 @@ func (t *Tier) sweepsUp(ctx context.Context) {
 func (t *Tier) awaitsSweep(key string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.strings.means(key)
+	return t.strings.Means(key)
 }
 
 // sweepAll scans the keys of all masters, and reports whether it has completed.
@@ -58,16 +59,16 @@ func (t *Tier) sweepAll(ctx context.Context) bool {
 	}
 	if done {
 		t.mu.Lock()
-		maps.DeleteFunc(t.strings, func(k floor, s cache.Stamp) bool { return removed[k] == s })
+		maps.DeleteFunc(t.strings, func(k format.Floor, s cache.Stamp) bool { return removed[k] == s })
 		t.mu.Unlock()
 	}
 	return done
 }
 
 // sweep scans the keys of one master.
-func (t *Tier) sweep(ctx context.Context, cl, node valkey.Client, removed floors) bool {
+func (t *Tier) sweep(ctx context.Context, cl, node valkey.Client, removed format.Floors) bool {
 	for cursor := uint64(0); ctx.Err() == nil; {
-		scan, err := node.Do(ctx, node.B().Scan().Cursor(cursor).Match(glob(t.hash)+":*").Count(chunk).Build()).AsScanEntry()
+		scan, err := node.Do(ctx, node.B().Scan().Cursor(cursor).Match(format.Glob(t.hash)+":*").Count(chunk).Build()).AsScanEntry()
 		if err != nil {
 			return false
 		}
@@ -81,7 +82,7 @@ func (t *Tier) sweep(ctx context.Context, cl, node valkey.Client, removed floors
 	return false
 }
 
-func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, removed floors) bool {
+func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, removed format.Floors) bool {
 	var ask, clean []valkey.Completed
 	for _, k := range keys {
 		ask = append(ask, cl.B().Hkeys().Key(k).Build())
@@ -90,7 +91,7 @@ func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, r
 		names, err := r.AsStrSlice()
 		name := strings.TrimPrefix(keys[i], t.hash+":")
 		if isKind(err, "WRONGTYPE") { // it has no version; it existed at the time of the removal, or was made a moment later
-			if removed.means(name) {
+			if removed.Means(name) {
 				clean = append(clean, cl.B().Del().Key(keys[i]).Build())
 			}
 			continue
@@ -115,16 +116,11 @@ func (t *Tier) voidFields(key string, names []string) (void []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range names {
-		if e, err := readField(f); err == nil {
-			if e.Key = key; t.floors.covers(&e) || t.writing.floors.covers(&e) || e.Stamp.Compare(t.stale) <= 0 {
+		if e, err := format.ParseField(f); err == nil {
+			if e.Key = key; t.floors.Covers(&e) || t.writing.floors.Covers(&e) || e.Stamp.Compare(t.stale) <= 0 {
 				void = append(void, f)
 			}
 		}
 	}
 	return void
-}
-
-// glob returns a pattern that matches only a given text.
-func glob(text string) string {
-	return strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`, `\`, `\\`).Replace(text)
 }

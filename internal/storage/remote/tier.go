@@ -9,9 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/valkey-io/valkey-go"
-
 	"lateral/cache"
+	"lateral/internal/storage/remote/format"
 )
 
 // A Region receives events of the server. Its methods may be called concurrently, also by the
@@ -44,7 +43,6 @@ type TierConfig struct {
 	Retention time.Duration     // ByStamp: how long the removal of a key is kept
 	Attr      *cache.Attributes // of strings that other programs write
 	Hear      Region
-	Owner     Owner // nil unless it is a backing tier
 }
 
 // A Tier is one region on a Server. Its methods may be called concurrently.
@@ -58,8 +56,6 @@ type Tier struct {
 	checks chan struct{} // wakes verifies
 	sweeps chan struct{}
 
-	replaced []valkey.Completed // deletions of older versions; used by the goroutine of writes only
-
 	mu       sync.Mutex // guards the fields below
 	queue    batch
 	writing  batch
@@ -68,18 +64,17 @@ type Tier struct {
 	seq      uint64 // of the last queued change
 	done     uint64 // up to which change everything is written or given up
 	settled  chan struct{}
-	floors   floors                    // on the server
+	floors   format.Floors             // on the server
 	known    bool                      // floors are those that the server has
 	asked    uint64                    // counts the events after which they had to be read again
-	peers    floors                    // range tombstones of peers, which may not be on the server yet
-	strings  floors                    // range tombstones of this node: strings that they cover must be deleted
-	swept    floors                    // range tombstones that were carried out, and for which the server has no room
+	peers    format.Floors             // range tombstones of peers, which may not be on the server yet
+	strings  format.Floors             // range tombstones of this node: strings that they cover must be deleted
+	swept    format.Floors             // range tombstones that were carried out, and for which the server has no room
 	stale    cache.Stamp               // see Server.distrust
 	gone     [2]map[string]cache.Stamp // by key: versions up to the stamp are ignored
 	own      map[string]time.Time      // keys that this node wrote a moment ago
 	check    map[string]struct{}       // keys to verify
 	checkAll bool
-	backing  backing
 	count    counters
 	oldest   time.Time // when the oldest queued change was made
 }
@@ -93,14 +88,13 @@ type batch struct {
 	notes map[string]cache.Element
 	// ends has the removal that a note with members has replaced. It is written too, since the
 	// server may have older members, which the note would be merged with.
-	ends    map[string]cache.Element
-	floors  floors
-	seq     uint64
-	evicted int64 // bytes of notes that memory no longer has, and that no budget counts
+	ends   map[string]cache.Element
+	floors format.Floors
+	seq    uint64
 }
 
 func newBatch() batch {
-	return batch{notes: map[string]cache.Element{}, ends: map[string]cache.Element{}, floors: floors{}}
+	return batch{notes: map[string]cache.Element{}, ends: map[string]cache.Element{}, floors: format.Floors{}}
 }
 
 func (b *batch) size() int { return len(b.notes) + len(b.floors) }
@@ -119,15 +113,11 @@ func (t *Tier) key(key string) string { return t.hash + ":" + key }
 var ErrDown = errors.New("the remote tier does not answer")
 
 // Fetch looks a key up, first in the queue. It waits for the server for Config.Timeout at
-// most, after awaitWriteBack.
+// most.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	own, queued := t.waiting(key)
-	if queued && (t.Backs() || !hasMembers(&own)) {
+	if queued && !hasMembers(&own) {
 		return t.judge(own)
-	}
-	t.s.awaitTried(ctx)
-	if err := t.awaitWriteBack(ctx); err != nil {
-		return cache.Element{}, false, err
 	}
 	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
 	defer cancel()
@@ -149,7 +139,7 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, b := range t.pendingLocked() {
+	for _, b := range []*batch{&t.writing, &t.queue} {
 		for _, of := range []map[string]cache.Element{b.ends, b.notes} {
 			if e, ok := of[key]; ok {
 				versions = append(versions, e)
@@ -159,11 +149,10 @@ func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	return versions
 }
 
-// Look is Fetch for diagnosis and takeovers: it counts nothing, and also returns what is not served:
+// Look is Fetch for diagnosis: it counts nothing, and also returns what is not served:
 // KnownExpired, and KnownTombstone for a removal. waits reports whether the element is in the
 // queue, and not on the server yet.
 func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error) {
-	t.s.awaitTried(ctx)
 	ctx, cancel := context.WithTimeout(ctx, t.s.c.Timeout)
 	defer cancel()
 	if e, waits = t.waiting(key); !waits {
@@ -204,7 +193,7 @@ func (t *Tier) waiting(key string) (e cache.Element, ok bool) {
 
 func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
 	e, ok = t.queue.notes[key]
-	if !ok && t.writing.seq > t.backing.dropped {
+	if !ok {
 		e, ok = t.writing.notes[key]
 	}
 	return e, ok
@@ -238,7 +227,7 @@ func (t *Tier) coveredLocked(e *cache.Element) bool {
 	if e.Stamp.Compare(t.stale) <= 0 {
 		return true
 	}
-	return t.floors.covers(e) || t.queue.floors.covers(e) || t.writing.floors.covers(e) || t.peers.covers(e)
+	return t.floors.Covers(e) || t.queue.floors.Covers(e) || t.writing.floors.Covers(e) || t.peers.Covers(e)
 }
 
 // goneByLocked reports whether a newer version or removal of the key is known.
@@ -272,7 +261,7 @@ func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element)
 		e = withOwnLife(e, &unwritten[len(unwritten)-1])
 	}
 	e.Key = key
-	tooLarge := len(e.Value.Bytes) > cache.MaxValue && !t.Backs()
+	tooLarge := len(e.Value.Bytes) > cache.MaxValue
 	if foreign || tooLarge {
 		t.mu.Lock()
 		t.count.odd++
@@ -341,25 +330,25 @@ func (t *Tier) readFloors(ctx context.Context) error {
 	if err != nil {
 		return t.s.failed(fmt.Errorf("range tombstones: %w", err))
 	}
-	f, _ := readFloors(names)
+	f, _ := format.ParseFloors(names)
 	t.adopt(f, asked)
 	return nil
 }
 
 // adopt stores the range tombstones of the server, and passes new ones to the region. asked is
 // the value of t.asked before the request.
-func (t *Tier) adopt(f floors, asked uint64) {
+func (t *Tier) adopt(f format.Floors, asked uint64) {
 	t.mu.Lock()
 	var news []cache.Element
 	for k, s := range f {
 		if s.Compare(t.floors[k]) > 0 && s.Compare(t.peers[k]) > 0 && s != t.queue.floors[k] && s != t.writing.floors[k] {
-			news = append(news, cache.Element{Key: cache.FloorKey(k.op, k.name), Stamp: s, State: cache.Floor})
+			news = append(news, cache.Element{Key: cache.FloorKey(k.Op, k.Name), Stamp: s, State: cache.Floor})
 		}
 	}
 	for k, s := range t.floors { // two answers may arrive in the wrong order
-		f.raise(k, s)
+		f.Raise(k, s)
 	}
-	for len(f) > 2*maxFloors {
+	for len(f) > 2*format.MaxFloors {
 		for k := range f {
 			delete(f, k)
 			break

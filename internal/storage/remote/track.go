@@ -56,9 +56,6 @@ func (t *tracker) run(ctx context.Context) {
 		// forgets tracked keys beyond tracking-table-max-keys. No NOLOOP: with it Redis 7 omits a key
 		// that this and then another connection changed in one turn of its event loop.
 		o.ClientTrackingOptions = []string{"BCAST", "PREFIX", t.s.c.Prefix + ":"}
-		if t.s.c.Backing { // the connection then reports only that the server was emptied
-			o.ClientTrackingOptions[2] = t.s.ownKey()
-		}
 		var over atomic.Bool
 		o.OnInvalidations = func(keys []valkey.ValkeyMessage) {
 			if over.Load() {

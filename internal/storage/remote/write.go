@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote/format"
 )
 
 const (
@@ -24,19 +25,14 @@ const (
 	// minExpiry gives the writer of a short-lived version the time to find a newer one by another node, and to restore
 	// its expiry. Readers judge lifetimes themselves.
 	minExpiry = time.Second
-	// expiryGrace is for how long a backing tier keeps an expired version, which no reader returns. A write that renews a
-	// key in its last moment may be logged as a change of that version, and the next primary needs it after a takeover.
-	expiryGrace = time.Minute
 )
 
 // writes writes the queue until ctx ends.
 func (t *Tier) writes(ctx context.Context) {
 	pause := retry
-	t.s.awaitTried(ctx)
 	for ctx.Err() == nil {
 		taken := t.take()
 		if !taken {
-			t.deleteReplaced(ctx)
 			select {
 			case <-ctx.Done():
 			case <-t.wake:
@@ -59,10 +55,6 @@ func (t *Tier) writes(ctx context.Context) {
 func (t *Tier) write(ctx context.Context) (left batch) {
 	left = newBatch()
 	b := t.writing
-	committed := t.awaitCommit(ctx)
-	if !committed {
-		return b
-	}
 	if len(b.floors) > 0 && t.writeFloors(ctx, b.floors) != nil {
 		left.floors = b.floors
 	}
@@ -92,8 +84,6 @@ const perElement = 3
 
 // writePart adds the versions, and deletes those that they, or later ones, replace.
 func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cache.Element) {
-	cmds := t.replaced
-	t.replaced = nil // after a failure the server may no longer have the versions that replace them
 	cl, err := t.s.data()
 	if err != nil {
 		return slices.Clone(part)
@@ -101,26 +91,23 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
 	defer cancel()
 	now := t.s.c.Now().UnixMilli()
-	deletions, fields := len(cmds), make([]string, len(part))
-	cmds = slices.Grow(cmds, perElement*len(part))
+	fields := make([]string, len(part))
+	cmds := make([]valkey.Completed, 0, perElement*len(part))
 	for i := range part {
-		fields[i] = fieldOf(&part[i])
+		fields[i] = format.Field(&part[i])
 		cmds = t.appendAdding(cmds, cl, &part[i], fields[i], now)
 	}
-	res := cl.DoMulti(ctx, cmds...)[deletions:]
+	res := cl.DoMulti(ctx, cmds...)
 	var written []*cache.Element
 	var clean []valkey.Completed
-	var cleaned int // keys
-	var diverged, tied []cache.Element
-	var untie []valkey.Completed
+	var diverged []cache.Element
 	var refused error
 	for i := range part {
 		e := &part[i]
 		r := res[perElement*i : perElement*(i+1)]
 		err := cmp.Or(r[0].Error(), r[1].Error())
 		added := err == nil
-		dispensable := !t.Backs() || e.State != cache.Live
-		if isKind(err, "WRONGTYPE") || (isKind(err, "OOM") && dispensable) {
+		if isKind(err, "WRONGTYPE") || isKind(err, "OOM") {
 			if isKind(err, "OOM") {
 				refused = err
 			}
@@ -141,27 +128,16 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		names, err := r[2].AsStrSlice()
 		switch {
 		case err != nil || len(names) <= 1:
-		case !t.Backs() && needsJoin(e, names):
+		case needsJoin(e, names):
 			diverged = append(diverged, *e)
-		case t.Backs() && hasTie(e, fields[i], names):
-			tied, untie = append(tied, *e), append(untie, t.cleaning(cl, e, fields[i], names, now)...)
 		default:
-			more := t.cleaning(cl, e, fields[i], names, now)
-			clean, cleaned = append(clean, more...), cleaned+min(len(more), 1)
+			clean = append(clean, t.cleaning(cl, e, fields[i], names, now)...)
 		}
 	}
 	t.wrote(written)
-	// Readers cannot tell which of two tied fields is the later, so such a write is complete only when the other is gone.
-	if len(tied) > 0 && anyFailed(cl.DoMulti(ctx, untie...)) {
-		left = append(left, tied...)
-	}
 	t.s.judge(refused)
 	t.countLeft(len(left))
-	switch {
-	case len(clean) == 0:
-	case t.Backs() && len(clean) == cleaned: // they only delete, and so can go with the next request
-		t.replaced = append(t.replaced, clean...)
-	default:
+	if len(clean) > 0 {
 		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
 		t.touched(part)
 	}
@@ -171,29 +147,12 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	return left
 }
 
-func anyFailed(results []valkey.ValkeyResult) bool {
-	return slices.ContainsFunc(results, func(r valkey.ValkeyResult) bool { return r.Error() != nil })
-}
-
-// deleteReplaced follows the last batch of a backing tier. What it fails to delete, the next write of the key does.
-func (t *Tier) deleteReplaced(ctx context.Context) {
-	requests := t.replaced
-	t.replaced = nil
-	cl, err := t.s.data()
-	if err != nil || len(requests) == 0 {
-		return
-	}
-	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
-	defer cancel()
-	cl.DoMulti(ctx, requests...)
-}
-
 // appendAdding appends perElement commands. field is that of the element.
 func (t *Tier) appendAdding(cmds []valkey.Completed, cl valkey.Client, e *cache.Element, field string, now int64) []valkey.Completed {
 	k := t.key(e.Key)
-	set := cl.B().Hset().Key(k).FieldValue().FieldValue(field, encodeValue(e))
+	set := cl.B().Hset().Key(k).FieldValue().FieldValue(field, format.Value(e))
 	if end, ok := t.writing.ends[e.Key]; ok {
-		set = set.FieldValue(fieldOf(&end), encodeValue(&end))
+		set = set.FieldValue(format.Field(&end), format.Value(&end))
 	}
 	return append(cmds, set.Build(), t.expiring(cl, k, e, now), cl.B().Hkeys().Key(k).Build())
 }
@@ -212,7 +171,7 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 		}
 		return nil
 	}
-	return cl.DoMulti(ctx, t.appendAdding(nil, cl, e, fieldOf(e), now)...)[0].Error()
+	return cl.DoMulti(ctx, t.appendAdding(nil, cl, e, format.Field(e), now)...)[0].Error()
 }
 
 // cleaning returns commands that delete the versions of a key other than the newest.
@@ -221,10 +180,10 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []
 	if i := slices.Index(names, own); i > 0 {
 		names[0], names[i] = names[i], names[0]
 	}
-	if len(names) == 2 && names[0] == own && isEarlier(names[1], own) { // the usual case
+	if len(names) == 2 && names[0] == own && format.IsEarlier(names[1], own) { // the usual case
 		return append(cmds, cl.B().Hdel().Key(t.key(e.Key)).Field(names[1]).Build())
 	}
-	field, top, older := newest(names)
+	field, top, older := format.Newest(names)
 	if len(older) == 0 {
 		return nil
 	}
@@ -240,9 +199,6 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []
 // expiring sets the expiry of a key relative to now: the server's clock may differ.
 func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
 	left := ends(e, now, t.forget()) - now
-	if t.Backs() {
-		left += expiryGrace.Milliseconds()
-	}
 	return cl.B().Pexpire().Key(k).Milliseconds(max(left, minExpiry.Milliseconds())).Build()
 }
 
@@ -254,7 +210,6 @@ func (t *Tier) wrote(written []*cache.Element) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.backing.lastWrite = t.s.c.Now()
 	for _, e := range written {
 		if e.State == cache.Live {
 			t.count.written++
@@ -281,7 +236,7 @@ func (t *Tier) countLeft(n int) {
 
 // writeFloors adds range tombstones, and has deleted what they cover: at once if the server is
 // full.
-func (t *Tier) writeFloors(ctx context.Context, fs floors) error {
+func (t *Tier) writeFloors(ctx context.Context, fs format.Floors) error {
 	err := t.addFloors(ctx, fs)
 	if isKind(err, "OOM") {
 		t.makeRoom(ctx, fs)
@@ -290,7 +245,7 @@ func (t *Tier) writeFloors(ctx context.Context, fs floors) error {
 	return err
 }
 
-func (t *Tier) addFloors(ctx context.Context, fs floors) error {
+func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
 	cl, err := t.s.data()
 	if err != nil {
 		return err
@@ -302,7 +257,7 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 	t.mu.Unlock()
 	set := cl.B().Hset().Key(t.hash).FieldValue()
 	for k, s := range fs {
-		set = set.FieldValue(k.field(s), "")
+		set = set.FieldValue(k.Field(s), "")
 	}
 	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(never.Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
 	for _, r := range res[:2] {
@@ -315,13 +270,13 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 	if err != nil {
 		return t.s.failed(err)
 	}
-	all, idle := readFloors(names)
-	if len(all) > maxFloors {
-		everything := floor{op: cache.RemoveAll}.field(all.median())
+	all, idle := format.ParseFloors(names)
+	if len(all) > format.MaxFloors {
+		everything := format.Floor{Op: cache.RemoveAll}.Field(all.Median())
 		if err := cl.Do(ctx, cl.B().Hset().Key(t.hash).FieldValue().FieldValue(everything, "").Build()).Error(); err != nil {
 			return t.s.failed(err)
 		}
-		all, idle = readFloors(append(names, everything))
+		all, idle = format.ParseFloors(append(names, everything))
 	}
 	if len(idle) > 0 {
 		cl.Do(ctx, cl.B().Hdel().Key(t.hash).Field(idle...).Build())
@@ -329,7 +284,7 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 	t.adopt(all, asked)
 	t.mu.Lock()
 	t.count.removed += uint64(len(fs))
-	t.swept = floors{}
+	t.swept = format.Floors{}
 	t.mu.Unlock()
 	sleep.Wake(t.sweeps)
 	return nil
@@ -338,7 +293,7 @@ func (t *Tier) addFloors(ctx context.Context, fs floors) error {
 // makeRoom carries out removals at once, as a full server cannot store range tombstones. They
 // are stored when there is room, for the sake of nodes whose memory still has what the server
 // lacks.
-func (t *Tier) makeRoom(ctx context.Context, fs floors) {
+func (t *Tier) makeRoom(ctx context.Context, fs format.Floors) {
 	t.mu.Lock()
 	done := true
 	for k, s := range fs {
@@ -350,4 +305,30 @@ func (t *Tier) makeRoom(ctx context.Context, fs floors) {
 		maps.Copy(t.swept, fs)
 		t.mu.Unlock()
 	}
+}
+
+// late is for how long a write may wait for the server. An older one is given up, which limits
+// how long removals must be remembered to recognise outdated writes.
+const late = 30 * time.Minute
+
+// never is the expiry of a key without an end: about 292 years. Unlike PERSIST it needs no further
+// permission, and lets a server with a volatile-* policy evict the key.
+const never = time.Duration(1<<63 - 1)
+
+// ends returns when (ms) a version may be deleted. Removals are remembered for forget.
+func ends(e *cache.Element, now int64, forget time.Duration) int64 {
+	at := e.Stamp.UnixMilli()
+	if e.State == cache.Tombstone {
+		return max(at, now) + forget.Milliseconds()
+	}
+	end := at + never.Milliseconds()
+	if a := e.Attr; a != nil && !a.Eternal {
+		if a.MaxLife > 0 {
+			end = min(end, at+a.MaxLife.Milliseconds())
+		}
+		if a.MaxIdle > 0 {
+			end = min(end, max(now, e.Accessed)+a.MaxIdle.Milliseconds())
+		}
+	}
+	return end + 1 // an element expires when more than its lifetime has passed
 }

@@ -55,6 +55,10 @@ func (t *Table) evictTombstone() bool {
 	if g := &s.purgeQueue; g.next < len(g.list) {
 		x := g.list[g.next]
 		g.next++
+		postponed := t.postponePurge(s, x, x.until)
+		if postponed {
+			return false
+		}
 		if s.holdsTombstone(x) {
 			t.evictSlot(s, x.slot)
 		}
@@ -71,9 +75,16 @@ func (t *Table) evictFrom(state cache.State) bool {
 	if s == nil {
 		return false
 	}
-	defer s.mu.Unlock()
-	t.evictForBounds(s, s.heapOf(state).slots[0])
-	return true
+	slot := s.heapOf(state).slots[0]
+	unwritten := t.Unwritten(s.at(slot))
+	if !unwritten {
+		t.evictForBounds(s, slot)
+	}
+	s.mu.Unlock()
+	if unwritten && isLive(state) { // an old value may get a new lifetime again and again
+		return t.evictSampled()
+	}
+	return !unwritten
 }
 
 // evictForBounds is evictSlot for the table's own bounds, which may take any element.
@@ -130,7 +141,8 @@ func (t *Table) reapShard(s *shard, upTo uint64, dropped func(rec *Record)) (n i
 	for step := 1; g.next < len(g.list) && g.list[g.next].until <= upTo; step++ {
 		x := g.list[g.next]
 		g.next++
-		if s.holdsTombstone(x) {
+		postponed := t.postponePurge(s, x, upTo)
+		if !postponed && s.holdsTombstone(x) {
 			e := s.at(x.slot)
 			if e.state != evictedMarker {
 				rec := e.Record()

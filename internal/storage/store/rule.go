@@ -69,16 +69,25 @@ func (t *Table) Refuses() bool { return t.exceedsRule() && t.evictableBytes() <=
 
 // evictByRule is called with evicting held.
 func (t *Table) evictByRule() {
-	for t.exceedsRule() && t.Role() != Follower {
-		now := t.budget.now()
-		if len(t.pool.victims) == 0 || now-t.pool.at > poolLife {
-			t.pool.fill(t.candidates(t.pool.victims[:0], now, sampleSize), now)
-		}
-		if len(t.pool.victims) == 0 {
-			return
-		}
-		t.evictCandidate(now, t.pool.take())
+	for more := true; more && t.exceedsRule(); {
+		more = t.evictSampled()
 	}
+}
+
+// evictSampled tries the coldest element of a sample, and reports whether there was one.
+func (t *Table) evictSampled() (found bool) {
+	if t.Role() == Follower {
+		return false
+	}
+	now := t.budget.now()
+	if len(t.pool.victims) == 0 || now-t.pool.at > poolLife {
+		t.pool.fill(t.candidates(t.pool.victims[:0], now, sampleSize), now)
+	}
+	if len(t.pool.victims) == 0 {
+		return false
+	}
+	t.evictCandidate(now, t.pool.take())
+	return true
 }
 
 // victimOrder is positive, and the smallest is evicted first. It compares among tables with one policy.

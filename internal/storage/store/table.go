@@ -39,13 +39,14 @@ type Table struct {
 	marker       string
 	sampler      Sampler // beside the fields that Get reads anyway
 	writeSampler Sampler
-	budget       *Budget              // never nil
-	hasCopies    atomic.Bool          // what is evicted is still on a disk, in a remote tier, or at its source
-	rule         atomic.Pointer[rule] // never nil
-	hadVolatile  atomic.Bool          // an element has had a lifetime
-	marked       atomic.Bool          // see Marked
-	shards       []shard              // a power of two of them
-	traits       traitCache           // also keeps what every read needs out of the cache line of the counters
+	budget       *Budget                  // never nil
+	hasCopies    atomic.Bool              // what is evicted is still on a disk, in a remote tier, or at its source
+	rule         atomic.Pointer[rule]     // never nil
+	stored       atomic.Pointer[Position] // nil without a backing tier
+	hadVolatile  atomic.Bool              // an element has had a lifetime
+	marked       atomic.Bool              // see Marked
+	shards       []shard                  // a power of two of them
+	traits       traitCache               // also keeps what every read needs out of the cache line of the counters
 
 	evicting  sync.Mutex // one at a time, else two that see one too many take two; taken before a shard's lock
 	nextShard int        // of evictCold; guarded by evicting
@@ -279,7 +280,7 @@ func (t *Table) Store(rec Record, hash uint64, now int64) {
 
 func (t *Table) neverFits(size int64, attr *cache.Attributes) bool {
 	exceeds := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
-	return exceeds && t.Role() != Follower && t.mayDrop(attr)
+	return exceeds && t.Role() != Follower && t.mayDrop(attr) && t.Stored() == nil
 }
 
 // storeAt is Store for an element that fits, with the result of find.

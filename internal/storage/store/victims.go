@@ -69,7 +69,7 @@ func isHot(heat, now int64) bool { return heat > now+readBonus/2 }
 
 // evictable reports whether a Budget may evict an entry.
 func (t *Table) evictable(e *Entry) bool {
-	if e.free() || !isLive(e.state) {
+	if e.free() || !isLive(e.state) || t.Unwritten(e) {
 		return false
 	}
 	if t.Marked() && e.LentKey() == t.marker {

@@ -5,24 +5,17 @@ package cluster
 import (
 	"net/netip"
 
-	"lateral"
-	"lateral/ccf"
-	"lateral/internal/app/service/databases"
+	"lateral/internal/testutil/valkeytest"
 )
 
-// StartTier starts a server for the cluster's tier on a host that has no node, and returns its address. The server
-// is a node with a local database, which speaks Valkey's protocol. Client reaches it too.
-func (c *Cluster) StartTier(host int) (addr string) {
+// StartTier starts a stand-in for Valkey with so many masters, on a host that has no node, and returns the address of the
+// first. Client reaches that too.
+func (c *Cluster) StartTier(host, masters int) (_ *valkeytest.Valkey, addr string) {
 	c.T.Helper()
 	c.wire(host)
-	settings, err := ccf.Options{}.Parse(ccf.Source{Name: "tier.ccf", Data: []byte("jcs.default=\n")})
+	process := c.Net.Host(Addr(host)).Process()
+	servers, err := valkeytest.Start(Addr(host), RedisPort, masters, process.Listen)
 	c.check(err)
-	plan, err := databases.NewPlan(settings, "")
-	c.check(err)
-	n, err := c.Open(Machine{Addr: Addr(host)}, lateral.Config{Host: "tier", CCF: settings})
-	c.check(err)
-	listener, err := n.Edge.Listen("", RedisPort)
-	c.check(err)
-	n.Serve(n.ServerConfig(plan), listener)
-	return netip.AddrPortFrom(Addr(host), RedisPort).String()
+	c.T.Cleanup(servers.Close)
+	return servers, netip.AddrPortFrom(Addr(host), RedisPort).String()
 }

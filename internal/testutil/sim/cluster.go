@@ -391,8 +391,8 @@ func (c *cluster) close() {
 		c.end(l.host, "exit")
 	}
 	c.working.Wait()
-	if c.tier.stop != nil {
-		c.tier.stop()
+	if c.tier.valkey != nil {
+		c.tier.valkey.Close()
 	}
 	if c.dir != "" {
 		os.RemoveAll(c.dir)

@@ -100,7 +100,8 @@
 // paused, delayed and ended, also while the primary changes. Half of them evict all the time, and clients remove keys by prefix.
 //
 // Flavour tier turns a backing tier on and off beside such a cluster (tier.go). Every host evicts at random, the tier is
-// cut off or slow, and the primary changes while the tier lacks its last writes.
+// cut off or slow, and the primary changes while the tier lacks its last writes. Valkey runs commands late or twice,
+// reshards, fails over and loses data. Only a loss that the hosts report excuses a wrong answer.
 //
 // Of invited clusters whose circumstances are drawn independently of each other (flavour survival, survival.go): the
 // order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss, hosts that join, leave

@@ -19,6 +19,10 @@ import (
 
 // judgeOrdered is called when the cluster has settled, and no application runs.
 func (c *cluster) judgeOrdered() {
+	lost := c.p.hasTier() && c.judgeTierLoss()
+	if lost {
+		return
+	}
 	final := map[string]cache.Element{}
 	for _, e := range c.contents(c.copies()[0], c.p.Set.Regions[0]) {
 		final[e.Key] = e

@@ -115,5 +115,5 @@ func (c *respConn) pipeline(requests ...string) (replies []string, err error) {
 		}
 		replies = append(replies, reply.Plain())
 	}
-	return tierFailure(replies)
+	return tierFailure(replies), nil
 }

@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,6 +26,13 @@ import (
 //	tier cut ROLE HOW FOR     the ways between the tier and the primary, a follower or all drop or reject packets
 //	tier lag ROLE TIME FOR    the way from that host to the tier has such a delay
 //	tier break ROLE           its connections with the tier break
+//	tier late TIME FOR        each write loses its connection, and arrives after that time
+//	tier twice TIME FOR       each write arrives once more after that time
+//	tier reshard KEY PAUSE    the slots around a key move to another master, with a pause before each key
+//	tier failover N           the replica of a master takes its place
+//	tier down N FOR           a master is down, and returns with all its keys
+//	tier lose N TIME          a master restarts without its last writes
+//	tier evict N              a master evicts the keys of database 0
 //
 // Each host evicts keys at random for as long as it may. In the end the tier is turned off, so that the copies must be equal.
 
@@ -44,10 +52,59 @@ func (m *maker) tierCluster() {
 	m.span += 300 * time.Millisecond
 	m.await()
 	for range 1 + m.IntN(3) {
-		draw := []func() time.Duration{m.tierTrouble, m.tierTakeover, m.tierSwitch, m.hostTrouble, m.cutTrouble}[m.pick(20, 25, 20, 20, 15)]
-		m.span += draw() + aftermath
+		draw := []func() time.Duration{m.tierTrouble, m.tierTakeover, m.tierSwitch, m.hostTrouble, m.cutTrouble, m.tierHandover}[m.pick(15, 25, 15, 15, 10, 20)]
+		var lasts time.Duration
+		if m.chance(70) {
+			lasts = m.valkeyTrouble()
+			m.span += m.between(0, 100*time.Millisecond)
+		}
+		m.span += max(draw(), lasts) + aftermath
 		m.await()
 	}
+	if m.chance(20) {
+		m.tierLoss()
+	}
+}
+
+// valkeyTrouble loses nothing. Another trouble follows at once.
+func (m *maker) valkeyTrouble() (lasts time.Duration) {
+	lasts, after := m.roughly(20*time.Millisecond, 500*time.Millisecond), m.roughly(20*time.Millisecond, 2*time.Second)
+	switch m.pick(25, 25, 25, 10, 15) {
+	case 0:
+		m.add(m.span, "tier", "late", after, lasts)
+	case 1:
+		m.add(m.span, "tier", "twice", after, lasts)
+	case 2:
+		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log", fmt.Sprint(m.IntN(100))), lasts/20)
+	case 3:
+		m.add(m.span, "tier", "failover", m.IntN(3))
+	default:
+		m.add(m.span, "tier", "down", m.IntN(3), 3*lasts)
+	}
+	return lasts
+}
+
+// tierHandover is planned, while replies wait for a slow tier.
+func (m *maker) tierHandover() (lasts time.Duration) {
+	lasts = 300 * time.Millisecond
+	m.add(m.span, "tier", "lag", "all", m.roughly(2*time.Millisecond, 30*time.Millisecond), lasts)
+	m.add(m.span+m.between(0, lasts/2), "failover", m.role())
+	return lasts
+}
+
+// tierLoss comes last, since no answer after a reported loss can be judged. The primary may end before it has noticed.
+func (m *maker) tierLoss() {
+	m.span += 2 * time.Second // a beacon covers the keys that have moved to its master only from its next write on
+	if m.chance(20) {
+		m.add(m.span, "tier", "evict", m.IntN(3))
+	} else {
+		m.add(m.span, "tier", "lose", m.IntN(3), []time.Duration{m.roughly(time.Millisecond, 200*time.Millisecond), m.roughly(0, 3*time.Second), time.Hour}[m.pick(60, 25, 15)])
+	}
+	if m.chance(50) {
+		m.span += m.hostTrouble()
+	}
+	m.span += aftermath
+	m.await()
 }
 
 func (m *maker) tierTrouble() (lasts time.Duration) {
@@ -99,14 +156,73 @@ func (c *cluster) tierStep(s Step) {
 		c.askTier(s, tierOnRequest(c.p))
 	case "off":
 		c.askTier(s, backing.Request{Action: backing.TurnOff})
-	default:
+	case "cut", "lag", "break":
 		c.strikeTier(s)
+	default:
+		c.strikeValkey(s)
 	}
 	c.excite()
 }
 
 // tierAftermath is for how long after a fault of the tier its errors may last: a host first has to connect again.
-const tierAftermath = 7 * time.Second
+const tierAftermath = 2 * time.Second
+
+// beginTierFault excuses waits and refusals until some time after end.
+func (c *cluster) beginTierFault() (end func()) {
+	fault := &period{c.now(), never}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tier.faults = append(c.tier.faults, fault)
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		fault.to = c.now() + tierAftermath
+	}
+}
+
+// strikeValkey excuses nothing for a repetition, a resharding or a failover.
+func (c *cluster) strikeValkey(s Step) {
+	v := c.tier.valkey
+	master, _ := strconv.Atoi(s.Args[1])
+	prefix := "lateral:" + c.p.Set.Regions[0] + ":"
+	switch s.Args[0] {
+	case "late":
+		defer c.beginTierFault()()
+		v.Delay(s.time(1))
+		time.Sleep(s.time(2))
+		v.Delay(0)
+	case "twice":
+		v.Repeat(s.time(1))
+		time.Sleep(s.time(2))
+		v.Repeat(0)
+	case "reshard":
+		v.Reshard(prefix+s.Args[1], func() { time.Sleep(s.time(2)) })
+	case "failover":
+		if c.p.tierMasters() > 1 {
+			v.Failover(master)
+		}
+	case "down":
+		defer c.beginTierFault()()
+		v.SetDown(master, true)
+		time.Sleep(s.time(2))
+		v.SetDown(master, false)
+	case "lose":
+		defer c.beginTierFault()()
+		c.rush()
+		c.noteTierLoss()
+		v.Restart(master, s.time(2))
+	case "evict":
+		c.noteTierLoss()
+		v.SetPolicy("allkeys-lru")
+		v.Evict(master, prefix)
+	}
+}
+
+func (c *cluster) noteTierLoss() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tier.lostAt, c.tier.brokenBefore = c.now(), len(c.broken)
+}
 
 func (c *cluster) strikeTier(s Step) {
 	struck := c.copies()
@@ -114,11 +230,7 @@ func (c *cluster) strikeTier(s Step) {
 		l, _ := c.playing(Step{At: s.At, Args: []string{role}})
 		struck = slices.DeleteFunc(struck, func(other *life) bool { return other != l })
 	}
-	fault := &period{c.now(), never}
-	c.mu.Lock()
-	c.tier.faults = append(c.tier.faults, fault)
-	c.mu.Unlock()
-	end := c.begin(trouble{sick: c.alive()})
+	defer c.beginTierFault()()
 	server := c.hosts[tierHost].addr
 	for _, l := range struck {
 		switch addr := c.hosts[l.host].addr; {
@@ -139,19 +251,36 @@ func (c *cluster) strikeTier(s Step) {
 		c.net.Heal(c.hosts[l.host].addr, server)
 		c.net.SetDelay(c.hosts[l.host].addr, server, time.Millisecond)
 	}
-	end()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	fault.to = c.now() + tierAftermath
 }
 
-// tierExcuses reports whether a call may have waited for the tier, or failed by it. The log has no reply that depends on
-// the tier, so a write is also in doubt if its host loses the primary.
+// tierExcuses reports whether a fault of the tier may have delayed a call, or have had it refused. It leaves no write in doubt.
 func (c *cluster) tierExcuses(o *call) bool {
 	overlaps := func(p *period) bool { return o.ended >= p.from && o.began <= p.to }
-	troubled := slices.ContainsFunc(c.ordered.episodes, func(e *episode) bool { return overlaps(&e.period) })
-	inDoubt := c.p.hasTier() && o.err != nil && o.kind != read
-	return (inDoubt && troubled) || slices.ContainsFunc(c.tier.faults, overlaps)
+	return (o.err == nil || refusedByTier(o.err)) && slices.ContainsFunc(c.tier.faults, overlaps)
+}
+
+// judgeTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
+// Without such a report the usual judges apply, so a loss that goes unreported shows as a wrong answer.
+func (c *cluster) judgeTierLoss() (reported bool) {
+	lostAt := c.tier.lostAt
+	status := c.copies()[0].node.Status().Order
+	if status == nil || status.TierLoss == "" {
+		return false
+	}
+	if lostAt == 0 {
+		c.breaks("tier: nothing was lost, but: %s", status.TierLoss)
+	}
+	c.count("tier loss reported")
+	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool { return strings.HasPrefix(why, "keys: ") })
+	c.broken = c.broken[:c.tier.brokenBefore+len(later)]
+	c.ordered.calls = slices.DeleteFunc(c.ordered.calls, func(o *call) bool { return o.began >= lostAt || o.object == "session" })
+	for _, o := range c.ordered.calls {
+		if o.ended >= lostAt {
+			o.err = cache.ErrInDoubt
+		}
+	}
+	c.judgeLinearizable(nil)
+	return true
 }
 
 // refusedByTier reports whether a call of the Go API has had no effect.
@@ -159,30 +288,31 @@ func refusedByTier(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote tier") && !errors.Is(err, cache.ErrNotReplicated)
 }
 
-// tierFailure returns the replies of a pipeline as its client has to take them. A write that the tier has not got may
-// count or not, and a transaction with an error of the tier has written nothing.
-func tierFailure(replies []string) ([]string, error) {
+// tierFailure returns the replies of a pipeline as its client has to take them. A transaction
+// with an error of the tier has written nothing.
+func tierFailure(replies []string) []string {
 	for i, reply := range replies {
-		if strings.HasPrefix(reply, "-NOREPLICAS") {
-			return nil, fmt.Errorf("%.200s", reply)
-		}
 		if at := strings.Index(reply, "-ERR "); at > 0 && strings.Contains(reply, "remote tier") {
 			replies[i] = reply[at:]
 		}
 	}
-	return replies, nil
+	return replies
 }
 
 // evictAtRandom has each host drop some of its keys again and again, more often while clients hurry.
 func (c *cluster) evictAtRandom() {
 	random := rand.New(rand.NewPCG(c.p.Seed, tierHost))
 	percent := []int{5, 30, 100}[random.IntN(3)]
+	hurries := random.IntN(2) == 0 // the position, as a flood does; keys in use would else never leave memory
 	for !c.ordered.over.Load() {
 		pause := 100 * time.Millisecond
 		if c.now() < time.Duration(c.ordered.excited.Load()) {
 			pause = 4 * time.Millisecond
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(pause))))
+		if hurries && random.IntN(4) == 0 {
+			c.acting.Go(func() { c.askTier(Step{}, backing.Request{Action: backing.Confirm, Region: c.p.Set.Regions[0]}) })
+		}
 		for _, l := range c.copies() {
 			for _, region := range c.p.Set.Regions {
 				l.evict(region, func() bool { return random.IntN(100) < percent })

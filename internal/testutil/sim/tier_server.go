@@ -7,85 +7,52 @@ package sim
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"net"
 	"net/netip"
-	"sync"
 	"time"
 
-	"lateral"
 	"lateral/ccf"
 	"lateral/internal/app/node"
 	"lateral/internal/db/backing"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/valkeytest"
 )
 
-// Valkey's stand-in is a node with a local database, on a host that has no other. It never loses a key.
+// Valkey's stand-in runs on a host that has no node.
 
 const tierHost = MaxNodes
 
 // tierRun is the state of a plan with a tier.
 type tierRun struct {
-	stop   func()
-	faults []*period // guarded by cluster.mu
+	valkey *valkeytest.Valkey
+
+	// cluster.mu guards these.
+	faults       []*period
+	lostAt       time.Duration // when Valkey has lost data, or 0
+	brokenBefore int           // what the clients had found wrong by then
 }
 
 // TierDialer lets a node reach that host.
 func (o *outlet) TierDialer() func(context.Context, string) (net.Conn, error) { return o.Dial }
 
-var tierConfig = sync.OnceValues(func() (*ccf.Config, error) {
-	return ccf.Parse(ccf.Source{Name: "tier.ccf", Data: []byte("jcs.default=\njcs.region.RespDB0=\n")})
-})
-
 func (c *cluster) beginTier() {
-	if err := c.startTier(); err != nil {
+	addr := c.hosts[tierHost].addr
+	process := c.net.Host(addr).Process()
+	valkey, err := valkeytest.Start(addr, respPort, c.p.tierMasters(), process.Listen)
+	if err != nil {
 		c.breaks("tier: %v", err)
+		return
 	}
-}
-
-func (c *cluster) startTier() error {
-	settings, err := tierConfig()
-	if err != nil {
-		return err
-	}
-	h, silent := &c.hosts[tierHost], slog.New(slog.DiscardHandler)
-	out := &outlet{Resolver: c.net, host: c.net.Host(h.addr).Process(), slow: &h.slow}
-	n, err := lateral.Open(context.Background(), lateral.Config{Host: "tier", CCF: settings, Network: out, Logger: silent})
-	if err != nil {
-		return err
-	}
-	c.tier.stop = func() { n.Close() }
-	databases, _ := keyspace.ParseMap("0=RespDB0")
-	open := func(name string) (keyspace.Store, error) {
-		store, err := n.Store(name)
-		if err != nil {
-			return nil, err
-		}
-		return store.Unencoded(), nil
-	}
-	server, err := resp.New(resp.Config{Map: databases, Open: open, Mesh: n.Channels(), Bus: node.OfNode(n).Bus(), Version: lateral.Version, Logger: silent})
-	if err != nil {
-		return err
-	}
-	listener, err := out.host.Listen(respPort)
-	if err != nil {
-		return err
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { server.Run(ctx, listener) })
-	c.tier.stop = func() {
-		stop()
-		running.Wait()
-		n.Close()
-	}
+	c.tier.valkey = valkey
 	for host := 1; host <= c.p.Nodes; host++ {
-		c.net.SetDelay(c.hosts[host].addr, h.addr, time.Duration(1+(c.p.Seed+uint64(host))%4)*time.Millisecond/2)
+		c.net.SetDelay(c.hosts[host].addr, addr, time.Duration(1+(c.p.Seed+uint64(host))%4)*time.Millisecond/2)
 	}
 	c.acting.Go(c.evictAtRandom)
-	return nil
 }
+
+// tierMasters is 1 for a plain server.
+func (p *Plan) tierMasters() int { return 1 + int(p.Seed/2%3) }
 
 // flushedDatabase is number 2, which only these plans have.
 const flushedDatabase = ccf.DatabasePrefix + "2"

@@ -104,6 +104,9 @@ func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Fi
 	if err != nil {
 		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "its regions continue without it, and serve from memory only for StaleMax", Do: remedyOf(err.Error(), a)}
 	}
+	if c.Backing {
+		return doctor.Finding{Saw: what + ": its masters are " + strings.Join(masters, ", ")}
+	}
 	return doctor.Finding{Saw: what + ": it sends invalidations, " + strings.Join(masters, ", ")}
 }
 

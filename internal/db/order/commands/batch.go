@@ -67,14 +67,7 @@ func ServeBatch(request *order.Request, write BatchWriter) {
 	}
 	receipt, pace := write(b)
 	reply := keptErrors.Join(binary.AppendUvarint(nil, receipt.Time), receipt.Err)
-	if pace == nil {
-		request.Answer(reply)
-		return
-	}
-	request.AnswerAfter(func() []byte {
-		pace()
-		return reply
-	})
+	request.AnswerDelayed(reply, pace)
 }
 
 func (b Batch) encode() (request []byte) {

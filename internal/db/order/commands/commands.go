@@ -27,6 +27,8 @@ type Region interface {
 	// is that wait.
 	Awaits() bool
 	AwaitWrites(ctx context.Context) error
+	// Delay precedes a forwarded write. It returns the wait for a backing tier, or nil.
+	Delay() func()
 	// Generation is that of cache.Command.SeenGeneration.
 	Generation(key string) uint64
 	// Prepare precedes a forwarded write. It postpones one that would wait for a tier under the gate.
@@ -186,6 +188,7 @@ func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.C
 	if postponed {
 		return
 	}
+	delay := r.Delay()
 	var rep cache.Reply
 	if err == nil {
 		rep, err = run(ctx, r, c)
@@ -196,7 +199,7 @@ func serveWrite(ctx context.Context, request *order.Request, r Region, c cache.C
 	}
 	request.NeedsReplicas = err == nil
 	if err != nil || !r.Awaits() {
-		request.Answer(outcome(rep, err))
+		request.AnswerDelayed(outcome(rep, err), delay)
 		return
 	}
 	request.AnswerAfter(func() []byte { return outcome(rep, r.AwaitWrites(ctx)) })

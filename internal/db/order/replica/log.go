@@ -16,9 +16,10 @@ import (
 
 // The first byte of a mark. The first two enclose changes that are applied together.
 const (
-	BeginMark   = 1
-	EndMark     = 2
-	CompareMark = 4 // outside a group; see Target.Compare
+	BeginMark    = 1
+	EndMark      = 2
+	CompareMark  = 4 // outside a group; see Target.Compare
+	PositionMark = 5 // the rest says what a backing tier has of the mark's region; Target.Apply gets it among the changes
 )
 
 // A Log is the position of this host's copy, and the latest records before it. Its methods may be called concurrently.

@@ -319,13 +319,13 @@ func (s *Subscription) applyStaged(endMark string) error {
 	return s.target.Apply(s.logStaged(), s.more, endMark)
 }
 
-// logStaged appends the staged records to the log, and returns those that are no marks.
+// logStaged appends the staged records to the log, and returns those for Target.Apply.
 func (s *Subscription) logStaged() []Change {
 	changes := s.staged[:0]
 	for i := range s.staged {
 		c := &s.staged[i]
 		s.log.Append(&c.Change, c.Head)
-		if !changelog.IsMark(&c.Change) {
+		if !changelog.IsMark(&c.Change) || isMark(c.Element.Value.Bytes, PositionMark) {
 			changes = append(changes, *c)
 		}
 	}

@@ -78,7 +78,6 @@ type scope struct {
 	origin   keyspace.OriginHost
 	bound    *boundRun    // nil unless it is a BoundRequest
 	await    func() error // what its last unit waits for after the commit, or nil
-	deferred []int        // the units that wait for a backing tier together
 
 	// For light hosts (light.go).
 	prepared  bool // it has had its first units
@@ -95,7 +94,7 @@ func (s *scope) release() {
 	if s.bound != nil && s.bound.guest != nil {
 		s.bound.guest.EndRequest()
 	}
-	s.request, s.bound, s.await, s.deferred = nil, nil, nil, nil
+	s.request, s.bound, s.await = nil, nil, nil
 	keyspace.EndBatch(s.session)
 	s.lacking, s.listing = false, command.Request{}
 	clear(s.offers)
@@ -132,34 +131,25 @@ func (s *scope) finish(reply []byte, err error) {
 }
 
 func (s *scope) answer(reply []byte) {
-	awaitTier := keyspace.TakeDeferred(s.session)
-	if awaitTier == nil {
-		answerAfter(s.request, reply, s.await, s.bound != nil)
+	answerAfter(s.request, reply, keyspace.TakeDeferred(s.session), s.await, s.bound != nil)
+}
+
+// answerAfter answers a request when delay and await have returned. Either may be nil.
+func answerAfter(r *order.Request, reply []byte, delay func(), await func() error, bound bool) {
+	if await == nil {
+		r.AnswerDelayed(reply, delay)
 		return
 	}
-	units, await := s.deferred, s.await
-	s.request.AnswerAfter(func() []byte {
-		if err := awaitTier(); err != nil {
-			reply = forward.ReplaceAnswers(reply, units, errorReply(err))
+	r.AnswerAfter(func() []byte {
+		if delay != nil {
+			delay()
 		}
-		return acknowledged(reply, await, false)
+		return acknowledged(reply, await, bound)
 	})
 }
 
-// answerAfter answers a request when await has returned, if that is not nil.
-func answerAfter(r *order.Request, reply []byte, await func() error, bound bool) {
-	if await == nil {
-		r.Answer(reply)
-		return
-	}
-	r.AnswerAfter(func() []byte { return acknowledged(reply, await, bound) })
-}
-
-// acknowledged calls await unless that is nil. Its error becomes the reply of the last unit.
+// acknowledged calls await. Its error becomes the reply of the last unit.
 func acknowledged(reply []byte, await func() error, bound bool) []byte {
-	if await == nil {
-		return reply
-	}
 	err := await()
 	if err == nil {
 		return reply
@@ -235,15 +225,12 @@ func (s *scope) Run(u *forward.Unit, wellFormed bool) error {
 func (s *scope) EndUnit() (written int) {
 	s.session.ServeWaiters()
 	s.session.Preempt = 1 // a slow script sends the group so far, which must have the answer for these writes
-	deferred := s.bound == nil && keyspace.DeferAcks(s.session)
-	if deferred {
-		s.deferred = append(s.deferred, s.Answered-1)
-	}
+	crowded := keyspace.DeferAcks(s.session)
 	s.await = keyspace.TakeAcks(s.session)
 	if s.bound != nil {
 		s.await = s.bound.withBarrier(s.await, s.config.Barrier)
 	}
-	if s.await != nil { // it ends the request, so that a failure is that of the last unit
+	if s.await != nil || crowded { // it ends the request, so that a failure is that of the last unit
 		return cache.MaxValue
 	}
 	return 0
@@ -260,7 +247,8 @@ func (s *scope) park(w *keyspace.Waiter) {
 		if err != nil {
 			reply = []byte(errorReply(err))
 		}
-		answerAfter(r, forward.ReplyOf(reply), w.TakeAcks(), false)
+		delay, await := w.TakeWaits()
+		answerAfter(r, forward.ReplyOf(reply), delay, await, false)
 	}))
 }
 

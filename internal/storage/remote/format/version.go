@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package remote
+// Package format encodes versions and range tombstones as fields of hashes on a Valkey server. The remote tier of cache
+// regions and the backing tier of databases share it. The comment of package remote describes the keys.
+package format
 
 import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/storage/collection"
 )
 
 // maxField limits the name of a field: a stamp, and attributes with all tags escaped.
@@ -20,8 +22,8 @@ const maxField = 256 + 3*cache.MaxTagsBytes
 
 const removedWord = "removed"
 
-// fieldOf returns the name of the field for a version of an element.
-func fieldOf(e *cache.Element) string {
+// Field returns the name of the field for a version of an element.
+func Field(e *cache.Element) string {
 	const usualField = 128
 	b := appendStamp(make([]byte, 0, usualField), e.Stamp)
 	if e.State == cache.Tombstone {
@@ -85,14 +87,14 @@ func appendStamp(b []byte, s cache.Stamp) []byte {
 	return hex.AppendEncode(append(b, '@'), node[:])
 }
 
-// isEarlier reports whether a field is a version of an earlier millisecond than another, without decoding them.
-func isEarlier(field, than string) bool {
+// IsEarlier reports whether a field is a version of an earlier millisecond than another, without decoding them.
+func IsEarlier(field, than string) bool {
 	hasTime := func(f string) bool { return len(f) > timeLength && f[timeLength-1:timeLength+1] == "Z+" }
 	return hasTime(field) && hasTime(than) && field[:timeLength] < than[:timeLength]
 }
 
-// readField is the inverse of fieldOf: the version without key and value.
-func readField(field string) (e cache.Element, err error) {
+// ParseField is the inverse of Field: the version without key and value.
+func ParseField(field string) (e cache.Element, err error) {
 	if len(field) > maxField {
 		return e, fmt.Errorf("the name of a field has %d bytes, at most %d are allowed", len(field), maxField)
 	}
@@ -145,23 +147,11 @@ func readWord(word string, a *cache.Attributes, e *cache.Element) (err error) {
 	return err
 }
 
-// hasTie reports whether another field than an element's own is of the same version and millisecond, as after a write
-// and an EXPIRE at once. The two differ only in their lifetimes.
-func hasTie(e *cache.Element, own string, fields []string) bool {
-	return slices.ContainsFunc(fields, func(field string) bool {
-		if field == own || isEarlier(field, own) {
-			return false
-		}
-		other, err := readField(field)
-		return err == nil && other.Stamp == e.Stamp && other.Accessed == max(e.Accessed, e.Stamp.UnixMilli())
-	})
-}
-
-// newest returns the version with the largest stamp among the fields of a hash, and the names
+// Newest returns the version with the largest stamp among the fields of a hash, and the names
 // of all other versions.
-func newest(fields []string) (field string, e cache.Element, older []string) {
+func Newest(fields []string) (field string, e cache.Element, older []string) {
 	for _, f := range fields {
-		v, err := readField(f)
+		v, err := ParseField(f)
 		switch {
 		case err != nil: // a field of another program, which may need it
 		case v.Stamp.Compare(e.Stamp) > 0 || v.Stamp == e.Stamp && v.Accessed > e.Accessed:
@@ -176,28 +166,28 @@ func newest(fields []string) (field string, e cache.Element, older []string) {
 	return field, e, older
 }
 
-// late is for how long a write may wait for the server. An older one is given up, which limits
-// how long removals must be remembered to recognise outdated writes.
-const late = 30 * time.Minute
-
-// never is the expiry of a key without an end: about 292 years. Unlike PERSIST it needs no further
-// permission, and lets a server with a volatile-* policy evict the key.
-const never = time.Duration(1<<63 - 1)
-
-// ends returns when (ms) a version may be deleted. Removals are remembered for forget.
-func ends(e *cache.Element, now int64, forget time.Duration) int64 {
-	at := e.Stamp.UnixMilli()
-	if e.State == cache.Tombstone {
-		return max(at, now) + forget.Milliseconds()
-	}
-	end := at + never.Milliseconds()
-	if a := e.Attr; a != nil && !a.Eternal {
-		if a.MaxLife > 0 {
-			end = min(end, at+a.MaxLife.Milliseconds())
-		}
-		if a.MaxIdle > 0 {
-			end = min(end, max(now, e.Accessed)+a.MaxIdle.Milliseconds())
+// RegionName returns a region's name as it is written in keys: without ':'.
+func RegionName(region string) string {
+	var b strings.Builder
+	for i := range len(region) {
+		if c := region[i]; c == '%' || c == ':' || c <= ' ' || c > '~' {
+			fmt.Fprintf(&b, "%%%02X", c)
+		} else {
+			b.WriteByte(c)
 		}
 	}
-	return end + 1 // an element expires when more than its lifetime has passed
+	return b.String()
+}
+
+// Value returns the value of the field of a version.
+func Value(e *cache.Element) string {
+	if c, ok := e.Value.Held.(*collection.Collection); ok {
+		return c.Shared(e.Stamp).Encode()
+	}
+	return e.Value.Encoded().Bytes
+}
+
+// Glob returns a pattern that matches only a given text.
+func Glob(text string) string {
+	return strings.NewReplacer("*", `\*`, "?", `\?`, "[", `\[`, `\`, `\\`).Replace(text)
 }

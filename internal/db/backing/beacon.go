@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote"
+)
+
+// A beacon shows how far a master has come. It is a hash that gets a field after each batch, so a snapshot, a replica
+// or an append-only file that has the field has the batch too.
+//
+// The name of a field is a time, and its value names the field before it, which the writer has seen there. A field
+// counts only beside that predecessor. So a write that arrives after a loss cannot hide the loss.
+type beacon struct {
+	Slot int    `json:"slot"`
+	Time uint64 `json:"time"`
+
+	Run     string `json:"run,omitempty"`     // run_id of the master's process
+	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
+}
+
+// beacons are those of all masters at one checkpoint.
+type beacons struct {
+	Owner  string   `json:"owner,omitempty"` // of the Setting; the beacons say nothing of another tier
+	At     uint64   `json:"at"`              // a version time, which orders the notes of different databases in the files
+	All    []beacon `json:"all"`
+	Losses uint64   `json:"losses,omitempty"` // grows with each loss, and has the followers write what they hold
+}
+
+// appendBeacon ends a request. next is the time of the field that it writes, or 0.
+func (w *writer) appendBeacon(commands []masters.Command, l *lane, writes bool) (_ []masters.Command, next uint64) {
+	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
+	if writes {
+		next = max(w.tier.now(), last+1)
+		commands = append(commands, masters.Command{"HSET", key, strconv.FormatUint(next, 10), strconv.FormatUint(last, 10)})
+	}
+	return append(commands, masters.Command{"HGETALL", key}), next
+}
+
+// headOf returns the latest field of a beacon that counts, and the fields before its predecessor.
+func headOf(fields map[string]string) (head uint64, useless []string) {
+	var before uint64
+	for field, predecessor := range fields {
+		time, _ := strconv.ParseUint(field, 10, 64)
+		if _, follows := fields[predecessor]; time > head && (follows || predecessor == "0") {
+			head = time
+			before, _ = strconv.ParseUint(predecessor, 10, 64)
+		}
+	}
+	for field := range fields {
+		if time, _ := strconv.ParseUint(field, 10, 64); time < min(before, head) {
+			useless = append(useless, field)
+		}
+	}
+	return head, useless
+}
+
+var errOtherBeacon = errors.New("another primary or a loss has changed the master meanwhile")
+
+// testBeacon is given the replies to the commands of appendBeacon. After nil the batch is stored.
+func (w *writer) testBeacon(ctx context.Context, l *lane, addr string, written uint64, replies []masters.Reply) error {
+	read := &replies[len(replies)-1]
+	fields, err := read.AsStrMap()
+	if err != nil || read.Err != nil {
+		return cmp.Or(read.Err, err)
+	}
+	head, useless := headOf(fields)
+	w.mu.Lock()
+	lost := head < l.logged
+	if head < l.confirmed.Time {
+		w.rewindLocked()
+	}
+	w.mu.Unlock()
+	if lost { // the report precedes the checkpoint that accepts this state, so no failover can drop it
+		if err := w.tier.c.ReportLoss(ctx, describeLoss(addr, head)); err != nil {
+			return err
+		}
+		w.repair()
+	}
+	l.garbage = appendDeletion(l.garbage, w.KeyInSlot(l.confirmed.Slot), useless)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	l.confirmed.Time, l.logged = head, min(l.logged, head)
+	if replies[0].Err == nil && (lost || (written != 0 && head != written)) {
+		return errOtherBeacon
+	}
+	return replies[0].Err
+}
+
+func describeLoss(addr string, head uint64) string {
+	if head == 0 {
+		return addr + " was found empty"
+	}
+	at := time.UnixMilli(cache.Stamp{Time: head}.UnixMilli())
+	return addr + " has gone back to its data of " + at.UTC().Format(time.DateTime) + " UTC"
+}
+
+// rewindLocked has Valkey given all that memory holds and it lacks. That includes every write after the position.
+func (w *writer) rewindLocked() {
+	w.prepared = nil
+	w.pass.Store(&pass{repairs: true})
+	sleep.Wake(w.scanDue)
+}
+
+// repair follows a loss, and has every host give Valkey what it holds.
+func (w *writer) repair() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.losses++
+	w.rewindLocked()
+}
+
+// examine looks for what a beacon does not show, after one that was tested at a time. It reports whether the lane has ended.
+func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
+	denied, next := l.denied, l.confirmed
+	if withTrial {
+		denied = w.Denied(ctx, addr)
+		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
+	}
+	info := w.Info(ctx, addr)
+	evicts := info.CheckPolicy(addr)
+	if info != "" {
+		next.Run = info.Field("run_id")
+		next.Evicted, _ = strconv.ParseUint(info.Field("evicted_keys"), 10, 64)
+	}
+	before := l.confirmed.Evicted
+	if next.Run != l.confirmed.Run { // its evictions may be from before it had keys of this cluster
+		before = next.Evicted
+	}
+	if next.Run != l.confirmed.Run && evicts != nil {
+		before = 0
+	}
+	if next.Evicted > before {
+		if err := w.tier.c.ReportLoss(ctx, addr+" has evicted keys"); err != nil {
+			return false
+		}
+		l.hasEvicted = true
+	}
+	if l.hasEvicted && evicts == nil { // until then, each key that is written again would evict another
+		l.hasEvicted = false
+		w.repair()
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if next != l.confirmed || next.Time != l.logged {
+		w.logBeacons()
+	}
+	l.confirmed, l.checked, l.denied, l.evicts = next, tested, denied, evicts
+	retired = l.addr == addr && w.byMaster[addr] != l
+	if retired {
+		delete(w.lanes, next.Slot)
+	}
+	return retired
+}
+
+// Verify returns on the primary when each master has been tested for a loss since the call.
+func (t *Tier) Verify(ctx context.Context) error {
+	w, began := t.current(), time.Now()
+	for tested := false; !tested; {
+		if w == nil || w != t.current() {
+			return errDeposed
+		}
+		if ctx.Err() != nil || time.Since(began) > w.Timeout+2*w.Heartbeat {
+			return remote.ErrDown
+		}
+		sleep.For(ctx, 5*poll)
+		w.mu.Lock()
+		tested = len(w.lanes) > 0
+		for _, l := range w.lanes {
+			if l.checked.Before(began) {
+				tested, l.outdated = false, true
+				sleep.Wake(l.wake)
+			}
+		}
+		w.mu.Unlock()
+	}
+	return nil
+}

@@ -1,0 +1,222 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/store"
+)
+
+// The passes over memory, at the start of a term and after a loss. The scan finds the keys that have changed after the
+// position. The comparison covers the others: the keys from before the tier, and those that Valkey has lost.
+
+// scan runs until ctx ends.
+func (w *writer) scan(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep.Until(ctx, w.scanDue, time.Hour) {
+		for _, d := range *w.tier.databases.Load() {
+			if p := w.pass.Load(); d.scanned.Load() != p {
+				if err := w.scanDatabase(ctx, d); err != nil {
+					return
+				}
+				d.scanned.Store(p)
+				w.logPosition(d)
+			}
+		}
+		sleep.Wake(w.compareDue)
+	}
+}
+
+func (w *writer) scanDatabase(ctx context.Context, d *Database) error {
+	now := w.tier.now()
+	d.db.LogWholeUpTo(now)
+	if len(d.floors.get()) > 0 {
+		w.add(d, cache.Element{State: cache.Tombstone}, now, true)
+	}
+	w.addOrphans(d)
+	visit := func(e *store.Entry) {
+		if d.table.Unwritten(e) && (e.Form() != cache.FormCollection || !d.damaged.Load()) {
+			w.add(d, e.Record().Element, e.ChangedAt(), true)
+		}
+	}
+	return d.table.Walk(visit, func() error { return w.awaitBacklog(ctx, 2*w.MaxQueued) }) // the position waits for its end
+}
+
+// awaitBacklog keeps a pass from delaying the writes of clients, and from indexing all of memory at once.
+func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
+	const most = 1024
+	for ; ctx.Err() == nil; sleep.For(ctx, poll) {
+		w.mu.Lock()
+		hasRoom := w.backlog < most && w.found < most+mayFail
+		w.mu.Unlock()
+		if hasRoom {
+			break
+		}
+	}
+	return ctx.Err()
+}
+
+// compare runs until ctx ends.
+func (w *writer) compare(ctx context.Context) {
+	var signed *pass
+	for ; ctx.Err() == nil; sleep.Until(ctx, w.compareDue, w.Heartbeat) {
+		p := w.pass.Load()
+		if signed != p && w.owner != "" {
+			err := SetOwner(ctx, w.Client, w.owner)
+			if err == nil {
+				signed = p
+			}
+		}
+		for _, d := range *w.tier.databases.Load() {
+			if d.compared.Load() == p || d.scanned.Load() != p || w.Failure().Exceeds(w.Timeout) {
+				continue
+			}
+			if err := w.compareDatabase(ctx, d); err == nil { // the status shows a master that fails
+				d.compared.Store(p)
+				d.damaged.Store(false)
+				w.logPosition(d) // it carries the floors
+			}
+		}
+	}
+}
+
+func (w *writer) compareDatabase(ctx context.Context, d *Database) error {
+	var outdated []cache.Element
+	return d.compare(ctx, func(here cache.Element, isOlder bool) {
+		if isOlder {
+			outdated = append(outdated, here)
+		} else {
+			w.add(d, here, w.tier.now(), true)
+		}
+	}, func() error {
+		if len(outdated) == 0 {
+			return w.awaitBacklog(ctx, 0)
+		}
+		return d.write(ctx, w.term, func(by *db.Writer) error { // the log has lost answered writes, as in a power failure
+			for _, e := range outdated {
+				w.outdate(d.nameOf(e.Key), e.Stamp)
+				d.db.Outdate(by.Now, e.Key, e.Stamp)
+			}
+			outdated = nil
+			return nil
+		})
+	})
+}
+
+// compare calls differs, under the lock of its key, with each element of memory of which Valkey has another version.
+// endPage follows a few hundred keys.
+func (d *Database) compare(ctx context.Context, differs func(here cache.Element, isOlder bool), endPage func() error) error {
+	const page = 256
+	if err := d.readFloors(ctx, true); err != nil {
+		return err
+	}
+	d.comparedKeys.Store(0)
+	var keys []string
+	comparePage := func() error {
+		replies := d.askEach(ctx, "HKEYS", keys)
+		if err := masters.FirstError(replies); err != nil {
+			return err
+		}
+		for i, key := range keys {
+			d.compareKey(key, replies[i].Strings(), differs)
+		}
+		d.comparedKeys.Add(int64(len(keys)))
+		keys = keys[:0]
+		d.table.PaceWalk()
+		return endPage()
+	}
+	err := d.table.Walk(func(e *store.Entry) { keys = append(keys, e.CopyOfKey()) }, func() error {
+		if len(keys) < page {
+			return nil
+		}
+		return comparePage()
+	})
+	if err != nil {
+		return err
+	}
+	return comparePage()
+}
+
+func (d *Database) compareKey(key string, fields []string, differs func(here cache.Element, isOlder bool)) {
+	there, _ := d.tier.link.Load().newest(fields)
+	hash := d.table.Hash(key)
+	d.table.Lock(hash)
+	defer d.table.Unlock(hash)
+	rec, _ := d.table.Peek(key, hash)
+	switch here := &rec.Element; {
+	case !rec.Shared, here.State == cache.Forgotten:
+	case here.Stamp.Before(there.Stamp), d.floors.get().Covers(here):
+		differs(*here, true)
+	case !sameVersion(here, &there.Element):
+		differs(*here, false)
+	}
+}
+
+func sameVersion(here, there *cache.Element) bool {
+	if here.State != cache.Live {
+		return there.Attr == nil
+	}
+	if here.Stamp != there.Stamp || there.Attr == nil {
+		return false
+	}
+	life := here.PlainAttr()
+	return life.Eternal == there.Attr.Eternal && life.MaxLife == there.Attr.MaxLife
+}
+
+// Recompare has the primary compare its memory with Valkey again.
+func (d *Database) Recompare(context.Context) error {
+	if w := d.tier.current(); w != nil { // else the next primary does so anyway
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.rewindLocked()
+	}
+	return nil
+}
+
+// repairAsFollower runs until ctx ends. After a loss a follower may hold the only copy of a key, which it would serve while
+// the other hosts miss it. So it writes such keys, and the primary then drops the older versions that it has read.
+func (t *Tier) repairAsFollower(ctx context.Context) {
+	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
+		due := t.c.Order.Current() && t.repairDue.Swap(false)
+		for _, d := range *t.databases.Load() {
+			if !due {
+				break
+			}
+			if err := d.repair(ctx); err != nil {
+				t.repairDue.Store(true)
+			}
+		}
+	}
+}
+
+func (d *Database) repair(ctx context.Context) error {
+	l, written := d.tier.link.Load(), 0
+	var lost []cache.Element
+	err := d.compare(ctx, func(here cache.Element, isOlder bool) {
+		if !isOlder && !d.table.Stored().Lacks(here.Key, changelog.TimeOf(&here)) { // a later change may not be committed
+			lost = append(lost, here)
+		}
+	}, func() error {
+		if !d.order.Current() {
+			return errMissed
+		}
+		var commands []masters.Command
+		for _, e := range lost {
+			commands = append(commands, masters.Command{"HSET", d.nameOf(e.Key), l.fieldOf(&e), format.Value(&e)})
+		}
+		lost, written = nil, written+len(lost)
+		return masters.FirstError(l.Do(ctx, commands...))
+	})
+	if written == 0 {
+		return err
+	}
+	return errors.Join(err, d.ask(ctx, Request{Action: Recompare}))
+}

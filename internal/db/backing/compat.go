@@ -1,0 +1,281 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/store"
+)
+
+// What the files, the primaries and the ACL of 173fc03f need.
+//
+// That build logs no position. It evicts keys that Valkey lacks, and logs effects on keys that a follower lacks. Such
+// a change is an orphan here: it is kept beside memory until the position has passed it, and a primary applies it to the
+// version in Valkey. The files and refills of that build have these notes:
+const (
+	beginNote      = iota + 1 // Valkey may lack the records from here on
+	checkpointNote            // Valkey has all records before the previous checkpoint
+	changeNote                // uvarint length of the whole, uvarint offset, and a part of: a record without its value, the value
+)
+
+type oldChanges struct {
+	newest store.HighWater // the time of the latest change from the log or the files
+
+	// These belong to the goroutine that reads the files or the log.
+	begun                    bool
+	sinceBegin, atCheckpoint uint64 // the time of the latest record after the note begin: now, and at the last checkpoint
+	parts                    []byte
+
+	mu      sync.Mutex // guards orphans
+	orphans map[string][]cache.Change
+}
+
+func (o *oldChanges) reset() {
+	o.newest.Store(0)
+	o.begun = false
+	o.dropStored(nil)
+}
+
+func (o *oldChanges) keep(c cache.Change) {
+	e := &c.Element
+	e.Key, e.Value.Bytes = strings.Clone(e.Key), strings.Clone(e.Value.Bytes)
+	o.newest.Raise(changelog.TimeOf(e))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.orphans == nil {
+		o.orphans = map[string][]cache.Change{}
+	}
+	o.orphans[e.Key] = append(o.orphans[e.Key], c)
+}
+
+func (o *oldChanges) orphansOf(key string) []cache.Change {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.orphans[key]
+}
+
+func (o *oldChanges) all() map[string][]cache.Change {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return maps.Clone(o.orphans)
+}
+
+func (o *oldChanges) dropStored(p *store.Position) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for key, changes := range o.orphans {
+		o.orphans[key] = slices.DeleteFunc(slices.Clone(changes), func(c cache.Change) bool { return !p.Lacks(key, orphanTime(&c)) })
+		if len(o.orphans[key]) == 0 {
+			delete(o.orphans, key)
+		}
+	}
+}
+
+// orphanTime is no earlier than the change. The queue of 173fc03f has the time of a renewal only as the last access.
+func orphanTime(c *cache.Change) uint64 {
+	if changelog.IsEffect(c) || c.Element.Accessed <= c.Element.Stamp.UnixMilli() {
+		return changelog.TimeOf(&c.Element)
+	}
+	return max(changelog.TimeOf(&c.Element), cache.StampAt(c.Element.Accessed+1, 0).Time)
+}
+
+// applyOrphans skips the changes that the version of Valkey has had.
+func applyOrphans(e cache.Element, orphans []cache.Change) cache.Element {
+	for _, c := range orphans {
+		next, err := c.Element, error(nil)
+		if changelog.IsEffect(&c) {
+			next, err = (&journal.Put{Change: c}).Onto(&e)
+		} else if next.Stamp == e.Stamp && e.Attr != nil { // only the lifetime can be new
+			next.Value, next.Attr = e.Value, renewedAtAccess(&next)
+		}
+		if err == nil && !next.Stamp.Before(e.Stamp) {
+			e = next
+		}
+	}
+	return e
+}
+
+// renewedAtAccess returns the same deadline, as a lifetime that sorts after the earlier lifetimes of the value.
+func renewedAtAccess(e *cache.Element) *cache.Attributes {
+	later := time.Duration(e.Accessed-e.LifeBegan()) * time.Millisecond
+	if e.Attr == nil || later <= 0 || (e.Attr.MaxLife > 0 && e.Attr.MaxLife <= later) {
+		return e.Attr
+	}
+	attr := *e.Attr
+	attr.LifeFrom = cache.StampAt(e.Accessed, 0).Time
+	if attr.MaxLife > 0 {
+		attr.MaxLife -= later
+	}
+	return &attr
+}
+
+// addOrphans leaves out the keys of which memory has an unwritten version, since that is no older.
+func (w *writer) addOrphans(d *Database) {
+	for key, changes := range d.old.all() {
+		hash := d.table.Hash(key)
+		d.table.Lock(hash)
+		rec, held := d.table.Peek(key, hash)
+		if !held || !d.table.Stored().Lacks(key, changelog.TimeOf(&rec.Element)) {
+			w.add(d, cache.Element{Key: key, Stamp: changes[0].Element.Stamp, State: cache.Forgotten}, orphanTime(&changes[0]), true)
+		}
+		d.table.Unlock(hash)
+	}
+}
+
+// resolveOrphans returns the element to write for a change that addOrphans has made.
+func (d *Database) resolveOrphans(ctx context.Context, e cache.Element) (cache.Element, error) {
+	stored, err := d.read(ctx, e.Key)
+	result := applyOrphans(stored[0], d.old.orphansOf(e.Key))
+	if result.Stamp.IsZero() { // the key has expired
+		return asStored(e), err
+	}
+	return result, err
+}
+
+func (d *Database) keepLostEffect(p *journal.Put) {
+	d.old.keep(p.Change)
+	appendOrphan(d.files, p.Change)
+}
+
+func (o *oldChanges) export(to journal.Sink) {
+	for _, changes := range o.all() {
+		for _, c := range changes {
+			appendOrphan(to, c)
+		}
+	}
+}
+
+func appendOrphan(to journal.Sink, c cache.Change) {
+	const part = 128 << 10
+	value := format.Value(&c.Element)
+	c.Element.Value = cache.Value{Form: c.Element.Value.Form}
+	whole := append(changelog.Append(nil, &c, 0, changelog.NoOwner), value...)
+	for at := 0; at < len(whole); at += part {
+		head := binary.AppendUvarint(binary.AppendUvarint([]byte{changeNote}, uint64(len(whole))), uint64(at))
+		appendNote(to, string(append(head, whole[at:min(at+part, len(whole))]...)))
+	}
+}
+
+// readOldNote skips a note of an unknown kind.
+func (d *Database) readOldNote(text string) error {
+	o, in := &d.old, valuecodec.Reader{Rest: text}
+	switch in.Byte() {
+	case beginNote:
+		o.begun, o.sinceBegin, o.atCheckpoint = true, 0, 0
+	case checkpointNote:
+		d.setPosition(&store.Position{Time: o.atCheckpoint})
+		o.atCheckpoint = o.sinceBegin
+	case changeNote:
+		c, err := o.readPart(&in)
+		if c == nil {
+			return err
+		}
+		d.tier.c.Observe(changelog.TimeOf(&c.Element))
+		if removesMany(c.Op, c.Element.Key) {
+			d.floors.note(c.Op, &c.Element)
+		} else {
+			o.keep(*c)
+		}
+	}
+	return nil
+}
+
+// readPart returns a change after its last part.
+func (o *oldChanges) readPart(in *valuecodec.Reader) (*cache.Change, error) {
+	const maxChange = 16 * cache.MaxValue // the members of a collection are encoded with their versions
+	length, at := in.Uvarint64(), in.Uvarint64()
+	if in.Bad != "" || length > maxChange {
+		return nil, fmt.Errorf("%w: a note for the tier has no valid length", changelog.ErrRecord)
+	}
+	if at == 0 {
+		o.parts = nil
+	}
+	if at != uint64(len(o.parts)) {
+		return nil, nil // the log has begun amid the parts, so the snapshot has the change
+	}
+	o.parts = append(o.parts, in.Rest...)
+	if uint64(len(o.parts)) < length {
+		return nil, nil
+	}
+	c, _, value, err := changelog.Decode(string(o.parts), changelog.NoOwner, nil)
+	o.parts, c.Element.Value.Bytes = nil, value
+	if err != nil {
+		return nil, err
+	}
+	return &c, nil
+}
+
+// restoreOld keeps a value that the files are about to evict although Valkey may lack it.
+func (d *Database) restoreOld(kind byte, c *cache.Change) {
+	o, e := &d.old, &c.Element
+	if kind != journal.Dropped && kind != journal.Touched {
+		o.newest.Raise(changelog.TimeOf(e))
+		o.sinceBegin = max(o.sinceBegin, changelog.TimeOf(e))
+	}
+	if kind != journal.Dropped || !o.begun {
+		return
+	}
+	rec, held := d.table.Lookup(e.Key)
+	if held && rec.Stamp == e.Stamp && d.table.Stored().Lacks(e.Key, changelog.TimeOf(&rec.Element)) {
+		o.keep(journal.ChangeOf(rec.Element))
+	}
+}
+
+// followOldPrimary asks such a primary how far Valkey is, until ctx ends.
+func (t *Tier) followOldPrimary(ctx context.Context) {
+	for ctx.Err() == nil {
+		pause := t.Client().Heartbeat / 4
+		for _, d := range *t.databases.Load() {
+			newest := d.old.newest.Load() // first, so that it is not from a later primary
+			if !t.c.Order.PrimaryLogsNoPosition() {
+				break
+			}
+			pause = 10 * poll
+			if d.table.Stored().Lacks("", newest) {
+				d.confirmAtOldPrimary(ctx, newest)
+			}
+		}
+		sleep.For(ctx, pause)
+	}
+}
+
+func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
+	err := d.ask(ctx, Request{Action: Confirm})
+	d.order.Gate().Lock()
+	defer d.order.Gate().Unlock()
+	if err == nil && d.old.newest.Load() >= newest && d.table.Stored().Lacks("", newest) {
+		d.setPosition(&store.Position{Time: newest})
+		appendNote(d.files, d.note())
+	}
+}
+
+// keepForever takes away the TTL that released builds give every hash. Their ACL lacks PERSIST, so a TTL of 292 years may
+// have to stand for it. Either does no harm when it arrives late.
+func (w *writer) keepForever(name string) masters.Command {
+	if w.lacksPersist.Load() {
+		return masters.Command{"PEXPIRE", name, "9223372036854"}
+	}
+	return masters.Command{"PERSIST", name}
+}
+
+// noteKept is given the error of that command, and changes to the other one if the ACL refuses it.
+func (w *writer) noteKept(sent masters.Command, err error) {
+	if masters.Is(err, "NOPERM") {
+		w.lacksPersist.Store(sent[0] == "PERSIST")
+	}
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package backing_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/db/backing"
+	"lateral/internal/ops/health"
+	"lateral/internal/testutil/cluster"
+)
+
+// expectProblems wants the problems of a host that concern the tier to have some texts.
+func (r rig) expectProblems(host int, want ...string) {
+	r.T.Helper()
+	var got []string
+	for _, p := range (&health.Cluster{Nodes: []cache.Status{r.Nodes[host].Status()}}).Problems() {
+		if strings.Contains(p.Code, "tier") || strings.Contains(p.Code, "remote") {
+			got = append(got, p.Text)
+		}
+	}
+	if !slices.EqualFunc(got, want, strings.Contains) {
+		r.T.Errorf("h%d has the problems %q, want %q", host, got, want)
+	}
+}
+
+func TestLossIsReportedUntilAcknowledged(t *testing.T) {
+	losses := map[string]func(r rig){
+		"has gone back":    func(r rig) { r.valkey.Restart(1, 3*time.Second) },
+		"was found empty":  func(r rig) { r.valkey.Restart(1, time.Hour) },
+		"has evicted keys": func(r rig) { r.valkey.Evict(1, inValkey) },
+	}
+	for want, lose := range losses {
+		for _, unattended := range []bool{false, true} {
+			runOnCluster(t, func(r rig) {
+				keys := r.keysAt(1, 2)
+				time.Sleep(5 * time.Second)
+				r.Client(2).Do("MSET", keys[0], "v", keys[1], "v")
+				time.Sleep(time.Second)
+				r.evict(1, keys[0])
+				r.evict(2, keys[1])
+				time.Sleep(time.Second)
+				lose(r)
+				if unattended {
+					r.crashBoth()
+				}
+				time.Sleep(5 * time.Second)
+				if !unattended { // each host gives what it holds, unless it is refilled
+					r.expectValues(keys[0], "v")
+					r.expectValues(keys[1], "v")
+				}
+				r.crashBoth()
+				r.expectProblems(1, want)
+				r.expectProblems(2, want)
+				_, err := r.Nodes[2].Acknowledge()
+				r.check(err)
+				time.Sleep(5 * time.Second)
+				r.expectProblems(1)
+			})
+		}
+	}
+}
+
+// A replica lacks the last writes of its master, which memory still has.
+func TestFailoverOfValkeyIsNoLoss(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(1, 1)[0]
+		time.Sleep(time.Second)
+		r.Client(2).Do("SET", key, "v")
+		r.valkey.Restart(1, 20*time.Millisecond)
+		r.valkey.Failover(1)
+		r.Client(2).Do("SET", r.keysAt(1, 2)[1], "v")
+		time.Sleep(5 * time.Second)
+		r.expectValues(key, "v")
+		r.expectProblems(1)
+	})
+}
+
+func TestTierOnTriesWhatItNeeds(t *testing.T) {
+	runWithMasters(t, 3, cluster.Options{}, func(r rig) {
+		request := onRequest(r.server)
+		r.valkey.Deny("info", "asking")
+		r.expectRefusal(request, "add +info +asking to the ACL")
+		r.valkey.Deny()
+		r.valkey.SetPolicy("volatile-lru")
+		r.expectRefusal(request, "has maxmemory-policy volatile-lru")
+		r.valkey.SetPolicy("noeviction")
+		_, plain := r.StartTier(tierHost+1, 1)
+		_, foreign := r.StartTier(tierHost+2, 2)
+		request.Server.Servers = []string{plain, r.server}
+		r.expectRefusal(request, "no Cluster")
+		request.Server.Servers = []string{r.server, foreign}
+		r.expectRefusal(request, "is not in the Cluster")
+		r.turnOn()
+		r.Client(1).Run("SET k v")
+		r.valkey.SetPolicy("allkeys-lru")
+		time.Sleep(2 * time.Second)
+		r.expectProblems(1, "has maxmemory-policy allkeys-lru")
+	})
+}
+
+// A ccf file, or a setting of a released build, may name a master and its replica.
+func TestPairOfPlainServersKeepsItsKeys(t *testing.T) {
+	file := invitation.Regions + strings.Replace(tierLine, "\n", ",198.51.100.10:6379,198.51.100.9:6380\n", 1)
+	run(t, cluster.Options{File: cluster.Same(file)}, func(r rig) {
+		time.Sleep(3 * time.Second)
+		r.StartTier(tierHost+1, 1) // it has none of the keys
+		conn := r.Client(2)
+		conn.Run("SET a 1")
+		r.leaveToValkey("a")
+		r.valkey.Failover(0)
+		conn.Run("SET b 2")
+		time.Sleep(time.Minute)
+		r.expectValues("b", "2")
+		conn.Expect("1", "GET", "a")
+		r.expectProblems(1)
+	})
+}
+
+func TestForceLeadsOutOfALostTier(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		runOnCluster(t, func(r rig) {
+			conn, lost, spared := r.Client(2), r.keysAt(0, 2), r.keysAt(1, 1)[0]
+			if full {
+				writePages(conn, pages)
+			}
+			conn.Do("MSET", lost[0], "v", lost[1], "v", spared, "v")
+			r.leaveToValkey(spared)
+			r.evict(1, lost[0])
+			r.evict(2, lost[1])
+			r.valkey.SetDown(0, true)
+			time.Sleep(10 * time.Second)
+			r.expectProblems(1, "cannot use the tier")
+			if report := r.ask(2, offRequest); !strings.Contains(report.Remedy, "--force") {
+				t.Errorf("without force: %+v", report)
+			}
+			r.turn(backing.Request{Action: backing.TurnOff, Force: true}, backing.Off)
+			report := r.ask(2, backing.Request{Action: backing.Show})
+			for host := range r.Nodes {
+				r.Client(host).Expect("[nil v]", "MGET", lost[0], lost[1])
+				r.Client(host).Expect(fmt.Sprint("#", report.Keys), "DBSIZE")
+			}
+			if !full {
+				conn.Expect("v", "GETDEL", spared)
+			}
+			r.expectProblems(1)
+		})
+	}
+}

@@ -1,0 +1,206 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package masters reaches the masters of a backing tier: one server, the master that Sentinels name, or a Cluster.
+//
+// It routes by itself, on one connection for each master, for two reasons. The writer has to know that one process
+// has taken a whole pipeline, which a client that follows MOVED would hide. And a master that is down must hold up
+// no request for another master.
+package masters
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote"
+)
+
+// Known returns the nodes of the Cluster that were found earlier, for when no named node answers, and the name that
+// the cluster has stored under OwnerKey, or "".
+type Known func() (nodes []string, owner string)
+
+// NoneKnown is for a server that is not the tier yet.
+func NoneKnown() (nodes []string, owner string) { return nil, "" }
+
+// A Client follows the masters while Run runs. Its methods may be called concurrently.
+type Client struct {
+	*remote.Config
+	dialer *remote.Dialer
+	known  Known
+	wake   chan struct{}          // the layout may be outdated
+	layout atomic.Pointer[Layout] // never nil
+	tasks  sync.WaitGroup
+
+	mu       sync.Mutex         // guards what follows
+	nodes    map[string]*node   // nil after Run
+	source   string             // the node to ask first for the layout
+	failures map[string]Failure // by the address of a master; under "" while no layout is known
+	gaps     uint64
+}
+
+// A Failure says since when requests have failed, and why. The zero value is none.
+type Failure struct {
+	Since time.Time
+	Err   error
+}
+
+// After returns the Failure after an attempt that began at a time.
+func (f Failure) After(began time.Time, err error) Failure {
+	if err == nil {
+		return Failure{}
+	}
+	return Failure{cmp.Or(f.Since, began), err}
+}
+
+// Exceeds reports whether requests have failed for a time.
+func (f Failure) Exceeds(limit time.Duration) bool {
+	return f.Err != nil && time.Since(f.Since) >= limit
+}
+
+type node struct {
+	dialled chan struct{} // is closed when client is set
+	client  valkey.Client
+	pinging atomic.Bool
+}
+
+// New returns a Client that is not connected yet.
+func New(config remote.Config, known Known) *Client {
+	dialer := remote.NewDialer(config)
+	c := &Client{Config: dialer.Config(), dialer: dialer, known: known, wake: make(chan struct{}, 1), nodes: map[string]*node{},
+		failures: map[string]Failure{"": {time.Now(), errors.New("not connected yet")}}}
+	c.layout.Store(new(Layout))
+	return c
+}
+
+// Run follows the masters until ctx ends, and then closes the connections.
+func (c *Client) Run(ctx context.Context) {
+	defer c.Close()
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := c.Discover(ctx)
+		if c.Layout().Mode == "" {
+			c.note("", began, err)
+		}
+		for _, addr := range c.Layout().Masters {
+			c.tasks.Go(func() { c.ping(ctx, addr) })
+		}
+		pause := leastPause
+		if c.Failure().Err != nil {
+			pause = mostPause
+			c.Refresh()
+		}
+		sleep.For(ctx, pause)
+		sleep.Until(ctx, c.wake, c.Heartbeat)
+	}
+}
+
+// Refresh has Run read the layout and test the masters at once.
+func (c *Client) Refresh() { sleep.Wake(c.wake) }
+
+// Close ends the connections. Run calls it.
+func (c *Client) Close() {
+	c.mu.Lock()
+	for addr := range c.nodes {
+		c.dropLocked(addr)
+	}
+	c.nodes = nil
+	c.mu.Unlock()
+	c.tasks.Wait()
+}
+
+func (c *Client) dropLocked(addr string) {
+	if n := c.nodes[addr]; n != nil {
+		delete(c.nodes, addr)
+		c.tasks.Go(func() {
+			<-n.dialled
+			n.client.Close()
+		})
+	}
+}
+
+// nodeAt returns nil after Close.
+func (c *Client) nodeAt(addr string) *node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.nodes != nil && c.nodes[addr] == nil {
+		n := &node{dialled: make(chan struct{})}
+		c.nodes[addr] = n
+		c.tasks.Go(func() {
+			n.client, _ = c.dialer.Dial(addr) // the next request has the same error
+			close(n.dialled)
+		})
+	}
+	return c.nodes[addr]
+}
+
+// ping reads a key, because a Cluster that is down still answers PING.
+func (c *Client) ping(ctx context.Context, addr string) {
+	n, began := c.nodeAt(addr), time.Now()
+	first := n != nil && n.pinging.CompareAndSwap(false, true)
+	if !first {
+		return
+	}
+	defer n.pinging.Store(false)
+	err := c.pipeline(ctx, addr, Command{"HKEYS", c.KeyInSlot(c.Layout().LastSlot(addr))})[0].Err
+	if Is(err, "MOVED", "ASK") {
+		err = nil
+	}
+	if ctx.Err() == nil {
+		c.note(addr, began, err)
+	}
+}
+
+func (c *Client) note(addr string, began time.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := c.failures[addr]
+	c.failures[addr] = last.After(began, err)
+	if err != nil && last.Err == nil {
+		c.Log.Warn("a master of the tier fails", "error", err)
+		c.Refresh()
+	}
+	if err == nil && last.Err != nil {
+		c.Log.Info("a master of the tier works again", "master", addr)
+		c.gaps++
+	}
+}
+
+// Failure returns the failure of some master, or why no master is known.
+func (c *Client) Failure() (f Failure) {
+	layout := c.Layout()
+	if layout.Mode == "" {
+		return c.failureOf("")
+	}
+	for _, addr := range layout.Masters {
+		f = cmp.Or(f, c.failureOf(addr))
+	}
+	return f
+}
+
+func (c *Client) failureOf(addr string) Failure {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failures[addr]
+}
+
+// Status describes the connections.
+func (c *Client) Status() cache.RemoteStatus {
+	st := cache.RemoteStatus{Servers: strings.Join(c.Addrs, ","), Mode: c.Layout().Mode, Works: true, Through: true}
+	if f := c.Failure(); f.Err != nil {
+		st.Works, st.Why, st.Missing = false, f.Err.Error(), time.Since(f.Since)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	st.Gaps = c.gaps
+	st.Tracked = slices.DeleteFunc(slices.Clone(c.Layout().Masters), func(addr string) bool { return c.failures[addr].Err != nil })
+	return st
+}

@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sort"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"lateral/internal/storage/remote"
+)
+
+// Slots is the number of hash slots of a Cluster. A single server counts as the master of them all.
+const Slots = 16384
+
+// maxNodes limits how many connections the answer of a server can cause.
+const maxNodes = 1000
+
+// A Layout says which master has which slots. It never changes.
+type Layout struct {
+	Mode    string      // standalone, sentinel or cluster; "" before the first answer
+	Masters []string    // sorted
+	Nodes   []string    // the masters and replicas of a Cluster, sorted
+	ranges  []slotRange // sorted
+}
+
+type slotRange struct {
+	first, last int
+	master      string
+}
+
+// Layout returns the last one that a server has given. The pointer stays the same while the layout does.
+func (c *Client) Layout() *Layout { return c.layout.Load() }
+
+// Master returns "" for a slot that has none.
+func (l *Layout) Master(slot int) string {
+	i := sort.Search(len(l.ranges), func(i int) bool { return l.ranges[i].last >= slot })
+	if i == len(l.ranges) || l.ranges[i].first > slot {
+		return ""
+	}
+	return l.ranges[i].master
+}
+
+// MasterOf is Master for the slot of a key.
+func (l *Layout) MasterOf(key string) string { return l.Master(Slot(key)) }
+
+// LastSlot returns the highest slot of a master, which valkey-cli moves last.
+func (l *Layout) LastSlot(master string) (slot int) {
+	for _, r := range l.ranges {
+		if r.master == master {
+			slot = r.last
+		}
+	}
+	return slot
+}
+
+// Slot follows Valkey's Cluster specification: CRC-16/XMODEM of the key, or of its first text in braces if that is not empty.
+func Slot(key string) int {
+	_, rest, _ := strings.Cut(key, "{")
+	if end := strings.IndexByte(rest, '}'); end > 0 {
+		key = rest[:end]
+	}
+	var sum uint16
+	for i := range len(key) {
+		x := sum>>8 ^ uint16(key[i])
+		x ^= x >> 4
+		sum = sum<<8 ^ x<<12 ^ x<<5 ^ x
+	}
+	return int(sum % Slots)
+}
+
+// tags has for each slot the smallest number that is hashed to it.
+var tags = sync.OnceValue(func() *[Slots]int32 {
+	var all [Slots]int32
+	for n, left := 1, Slots; left > 0; n++ {
+		if slot := Slot(strconv.Itoa(n)); all[slot] == 0 {
+			all[slot], left = int32(n), left-1
+		}
+	}
+	return &all
+})
+
+// OwnerField is the field of OwnerKey that names the cluster to which the prefix belongs.
+const OwnerField = "owner"
+
+// OwnerKey begins the names of all keys that belong to no database.
+func (c *Client) OwnerKey() string { return c.Prefix + ":%" }
+
+// KeyInSlot returns such a key for a slot.
+func (c *Client) KeyInSlot(slot int) string { return fmt.Sprintf("%s{%d}", c.OwnerKey(), tags()[slot]) }
+
+func (c *Client) setSource(addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.source = addr
+}
+
+// Discover reads the layout from the first server that has one. One goroutine at a time calls it.
+func (c *Client) Discover(ctx context.Context) (first error) {
+	sources := c.sources()
+	if c.Master != "" {
+		sources, first = c.dialer.SentinelMaster(ctx)
+	}
+	for _, addr := range sources {
+		next, err := c.layoutAt(ctx, addr)
+		if err == nil {
+			err = c.checkOwner(ctx, addr, next)
+		}
+		if err == nil {
+			c.adopt(addr, next)
+			return nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+// sources begins with the node that has answered last. While a master of a Cluster fails it begins with the next,
+// since that node may be cut off from the others, and know nothing of a failover.
+func (c *Client) sources() []string {
+	all := slices.Clone(c.Addrs)
+	known, _ := c.known()
+	for _, addr := range slices.Concat(c.Layout().Nodes, known) {
+		if !slices.Contains(all, addr) {
+			all = append(all, addr)
+		}
+	}
+	c.mu.Lock()
+	first := max(slices.Index(all, c.source), 0)
+	c.mu.Unlock()
+	if c.Layout().Mode == "cluster" && c.Failure().Err != nil {
+		first++
+	}
+	return slices.Concat(all[first:], all[:first])
+}
+
+func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Silent/2)
+	defer cancel()
+	about, err := c.hello(ctx, addr)
+	switch {
+	case err != nil:
+		return nil, err
+	case about["mode"] == "cluster":
+		return parseSlots(&c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"})[0], addr)
+	case about["role"] == "replica": // the name of a managed server leads to its new master, but an open connection does not
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.dropLocked(addr)
+		return nil, fmt.Errorf("%s is a replica", addr)
+	}
+	l := &Layout{Mode: "standalone", Masters: []string{addr}, ranges: []slotRange{{0, Slots - 1, addr}}}
+	if c.Master != "" {
+		l.Mode = "sentinel"
+	}
+	return l, nil
+}
+
+func (c *Client) hello(ctx context.Context, addr string) (map[string]string, error) {
+	reply := c.pipeline(ctx, addr, Command{"HELLO", "3"})[0]
+	fields, _ := reply.AsMap()
+	about := map[string]string{}
+	for name, field := range fields {
+		value, _ := field.ToAny()
+		about[name] = fmt.Sprint(value)
+	}
+	return about, reply.Err
+}
+
+// parseSlots reads rows that have a first and a last slot, the master, and its replicas.
+func parseSlots(reply *Reply, asked string) (*Layout, error) {
+	l := &Layout{Mode: "cluster"}
+	rows, _ := reply.ToArray()
+	for i := range rows {
+		row, _ := rows[i].ToArray()
+		nodes := remote.NodesOf(&rows[i], asked)
+		if len(nodes) == 0 {
+			continue
+		}
+		first, _ := row[0].AsInt64()
+		last, _ := row[1].AsInt64()
+		l.ranges = append(l.ranges, slotRange{int(first), int(last) & (Slots - 1), nodes[0]})
+		l.Masters, l.Nodes = append(l.Masters, nodes[0]), append(l.Nodes, nodes...)
+	}
+	slices.SortFunc(l.ranges, func(a, b slotRange) int { return cmp.Compare(a.first, b.first) })
+	slices.Sort(l.Masters)
+	slices.Sort(l.Nodes)
+	l.Masters, l.Nodes = slices.Compact(l.Masters), slices.Compact(l.Nodes)
+	if len(l.Nodes) == 0 || len(l.Nodes) > maxNodes {
+		return nil, cmp.Or(reply.Err, fmt.Errorf("the Cluster of %s has %d nodes with slots", asked, len(l.Nodes)))
+	}
+	return l, nil
+}
+
+// checkOwner guards against a server on which every key would seem to be absent. That may be one of several plain
+// servers that a ccf file names, or a remembered address that has passed to another Cluster.
+func (c *Client) checkOwner(ctx context.Context, addr string, next *Layout) error {
+	last := c.Layout()
+	_, owner := c.known()
+	continues := slices.ContainsFunc(next.Masters, func(m string) bool { return slices.Contains(last.Masters, m) })
+	named := slices.Contains(c.Addrs, addr) && (len(c.Addrs) == 1 || next.Mode == "cluster")
+	if continues || named || c.Master != "" || owner == "" {
+		return nil
+	}
+	reply := c.Send(ctx, next.MasterOf(c.OwnerKey()), Command{"HGETALL", c.OwnerKey()})[0]
+	if fields, _ := reply.AsStrMap(); fields[OwnerField] != owner {
+		return cmp.Or(reply.Err, fmt.Errorf("%s lacks the keys of this cluster", addr))
+	}
+	return nil
+}
+
+func (c *Client) adopt(source string, next *Layout) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	last := c.Layout()
+	c.source = source
+	if reflect.DeepEqual(last, next) {
+		return
+	}
+	c.layout.Store(next)
+	c.failures[""] = Failure{time.Now(), errors.New("no master has the slot of the key")}
+	for _, addr := range last.Masters {
+		if !slices.Contains(next.Masters, addr) { // that ends the requests which wait for it
+			c.dropLocked(addr)
+			delete(c.failures, addr)
+		}
+	}
+	if !slices.Equal(last.Masters, next.Masters) {
+		c.Log.Info("the masters of the tier", "masters", strings.Join(next.Masters, ","))
+	}
+}

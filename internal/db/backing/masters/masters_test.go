@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+)
+
+// The values are those of CLUSTER KEYSLOT.
+func TestSlot(t *testing.T) {
+	for key, want := range map[string]int{"123456789": 12739, "foo": 12182, "a{foo}{b}": 12182, "{}foo": 9500, "": 0} {
+		if got := Slot(key); got != want {
+			t.Errorf("%q: %d, want %d", key, got, want)
+		}
+	}
+}
+
+func TestRedirection(t *testing.T) {
+	for text, want := range map[string]string{"MOVED 1 10.0.0.2:7": "10.0.0.2:7", "ASK 1 ::2:7": "[::2]:7", "MOVED 1 :7": "sender:7", "MOVED 1 ?:7": "sender:7"} {
+		if got := redirectedTo(errors.New(text), "sender:1"); got != want {
+			t.Errorf("%s: %s, want %s", text, got, want)
+		}
+	}
+}
+
+func FuzzAnswers(f *testing.F) {
+	f.Add("MOVED 1 [::2]:7")
+	f.Add("#\r\nmaxmemory:1\r\nmaxmemory_policy:volatile-lru\r\n")
+	f.Add("")
+	f.Fuzz(func(t *testing.T, text string) {
+		if to := redirectedTo(errors.New(text), "sender:1"); !strings.Contains(to, ":") {
+			t.Errorf("%q has no port", to)
+		}
+		if policy := Info(text).Field("maxmemory_policy"); strings.Contains(policy, "\r") || !strings.Contains(text, policy) {
+			t.Errorf("the policy is %q", policy)
+		}
+	})
+}
+
+func TestManualHasThePermissions(t *testing.T) {
+	manual, err := os.ReadFile("../../../../docs/jcs/disk.md")
+	if err != nil || !strings.Contains(strings.ReplaceAll(string(manual), "'", ""), "~lateral:* -@all "+Permissions()+"\n") {
+		t.Errorf("the manual lacks a user with the rules %s: %v", Permissions(), err)
+	}
+}

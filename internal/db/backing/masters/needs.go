@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"lateral/internal/storage/remote"
+)
+
+// needs has each command that a backing tier sends, with the arguments of a trial that leaves nothing behind. K stands
+// for a key of the prefix. Connecting takes HELLO, and SELECT for another database than 0.
+var needs = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hkeys K", "hgetall K", "hstrlen K f", "persist K", "hdel K f", "del K"}
+
+// clusterNeeds are those that only a Cluster gets. ASKING is not last, since it changes the command after it.
+var clusterNeeds = []string{"asking", "cluster|slots", "cluster|nodes"}
+
+// Permissions returns the rules of an ACL that allow what a backing tier sends.
+func Permissions() string {
+	rules := "+hello +select"
+	for _, trial := range slices.Concat(needs, clusterNeeds) {
+		rules += " +" + strings.Fields(trial)[0]
+	}
+	return rules
+}
+
+// Denied tries each command on a master, and returns the rules of an ACL that would allow the refused ones.
+func (c *Client) Denied(ctx context.Context, addr string) (rules []string) {
+	trials := needs
+	if c.Layout().Mode == "cluster" {
+		trials = slices.Concat(needs, clusterNeeds)
+	}
+	fill := strings.NewReplacer("K", c.KeyInSlot(c.Layout().LastSlot(addr))+"trial", "|", " ")
+	var commands []Command
+	for _, trial := range trials {
+		commands = append(commands, strings.Fields(fill.Replace(trial)))
+	}
+	for i, reply := range c.pipeline(ctx, addr, commands...) {
+		switch text := fmt.Sprint(reply.Err); {
+		case Is(reply.Err, "NOPERM") && strings.Contains(text, "to access"):
+			rules = append(rules, "~"+c.Prefix+":*")
+		case Is(reply.Err, "NOPERM"), strings.Contains(text, "unknown command"):
+			rules = append(rules, "+"+strings.Fields(trials[i])[0])
+		}
+	}
+	return slices.Compact(rules)
+}
+
+// Info is the text of INFO. It is "" if the server has refused that command.
+type Info string
+
+// Info asks one master.
+func (c *Client) Info(ctx context.Context, addr string) Info {
+	text, _ := c.pipeline(ctx, addr, Command{"INFO"})[0].ToString()
+	return Info(text)
+}
+
+// Field returns "" for a field that the text lacks.
+func (i Info) Field(name string) string {
+	_, value, _ := strings.Cut(string(i), "\n"+name+":")
+	value, _, _ = strings.Cut(value, "\r")
+	return strings.Clone(value)
+}
+
+// CheckPolicy fails if the master at an address evicts keys when it is full.
+func (i Info) CheckPolicy(addr string) error {
+	policy := i.Field("maxmemory_policy")
+	if policy == "" || policy == "noeviction" || i.Field("maxmemory") == "0" {
+		return nil
+	}
+	return fmt.Errorf("%s has maxmemory-policy %s, and would drop keys", addr, policy)
+}
+
+// Examine follows Discover. It fails unless the servers can be a backing tier, and warns of what can cost them keys.
+func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
+	layout := c.Layout()
+	for _, addr := range c.Addrs {
+		if err := c.checkBelongs(ctx, addr, layout); err != nil {
+			return "", err
+		}
+	}
+	var volatile []string
+	for _, addr := range layout.Masters {
+		if rules := c.Denied(ctx, addr); len(rules) > 0 {
+			return "", fmt.Errorf("%s refuses commands that the tier needs; add %s to the ACL of its user", addr, strings.Join(rules, " "))
+		}
+		info, key := c.Info(ctx, addr), c.KeyInSlot(layout.LastSlot(addr))+"trial"
+		if err := info.CheckPolicy(addr); err != nil {
+			return "", fmt.Errorf("%w; set it to noeviction", err)
+		}
+		err := FirstError(c.Send(ctx, addr, Command{"HSET", key, "f", "v"}, Command{"HDEL", key, "f"}))
+		if err != nil && !Is(err, "OOM") { // --replace may make room
+			return "", fmt.Errorf("a master takes no write: %w", err)
+		}
+		if info.Field("aof_enabled") == "0" {
+			volatile = append(volatile, addr)
+		}
+	}
+	if len(volatile) > 0 {
+		warning = "appendonly is off on " + strings.Join(volatile, ", ") + ", so a crash there loses the keys since the last snapshot"
+	}
+	return warning, nil
+}
+
+// checkBelongs accepts a node of a Cluster that is down, since nothing can be said of it.
+func (c *Client) checkBelongs(ctx context.Context, addr string, layout *Layout) error {
+	if addr != c.Addrs[0] && layout.Mode == "standalone" {
+		return errors.New("the addresses are several servers, and no Cluster; name only the master, by an address that follows its failovers")
+	}
+	if layout.Mode != "cluster" {
+		return nil
+	}
+	own, err := c.layoutAt(ctx, addr)
+	if errors.Is(err, remote.ErrDown) {
+		return nil
+	}
+	if err != nil || !slices.ContainsFunc(own.Nodes, func(node string) bool { return slices.Contains(layout.Nodes, node) }) {
+		return fmt.Errorf("%s is not in the Cluster of %s; name the nodes of one Cluster", addr, layout.Masters[0])
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/valkey-io/valkey-go"
+
+	"lateral/internal/base/sleep"
+	"lateral/internal/storage/remote"
+)
+
+// A Command is a name and its arguments. Do takes the first argument for the key.
+type Command []string
+
+// A Reply has a message or an error. An error of the network wraps remote.ErrDown.
+type Reply struct {
+	valkey.ValkeyMessage
+	Err error
+}
+
+// Strings returns the items of an array, or none after an error.
+func (r *Reply) Strings() []string {
+	items, _ := r.AsStrSlice()
+	return items
+}
+
+// FirstError returns nil if all commands have succeeded.
+func FirstError(replies []Reply) (err error) {
+	for i := range replies {
+		err = cmp.Or(err, replies[i].Err)
+	}
+	return err
+}
+
+// Is reports whether a server has answered with one of some error codes.
+func Is(err error, codes ...string) bool {
+	answer, answered := errors.AsType[*valkey.ValkeyError](err)
+	if !answered {
+		return false
+	}
+	code, _, _ := strings.Cut(answer.Error(), " ")
+	return slices.Contains(codes, code)
+}
+
+// IsPassing reports whether an error is usual during a failover, a restart or a resharding.
+func IsPassing(err error) bool {
+	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
+}
+
+// pipeline sends commands on one connection, and follows no redirection.
+func (c *Client) pipeline(ctx context.Context, addr string, commands ...Command) []Reply {
+	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, c.Silent))
+	defer cancel()
+	n := c.nodeAt(addr)
+	if n == nil {
+		return unanswered(len(commands), net.ErrClosed)
+	}
+	select {
+	case <-n.dialled:
+	case <-ctx.Done():
+		return unanswered(len(commands), fmt.Errorf("%s: %w", addr, ctx.Err()))
+	}
+	built, replies := make([]valkey.Completed, len(commands)), make([]Reply, len(commands))
+	for i, command := range commands {
+		built[i] = n.client.B().Arbitrary(command...).Build()
+	}
+	for i, result := range n.client.DoMulti(ctx, built...) {
+		message, err := result.ToMessage()
+		if result.NonValkeyError() != nil {
+			err = fmt.Errorf("%w: %s: %v", remote.ErrDown, addr, err)
+		} else if err != nil {
+			err = fmt.Errorf("%s: %w", addr, err)
+		}
+		replies[i] = Reply{message, err}
+	}
+	return replies
+}
+
+func unanswered(commands int, why error) []Reply {
+	if !errors.Is(why, remote.ErrDown) {
+		why = fmt.Errorf("%w: %v", remote.ErrDown, why)
+	}
+	return slices.Repeat([]Reply{{Err: why}}, commands)
+}
+
+// Send gives a master a pipeline. It follows ASK once, for the keys of a slot that is moving, and no other redirection.
+func (c *Client) Send(ctx context.Context, addr string, commands ...Command) []Reply {
+	replies := c.pipeline(ctx, addr, commands...)
+	asked := map[string][]int{}
+	for i := range replies {
+		switch err := replies[i].Err; {
+		case err == nil:
+		case Is(err, "ASK"):
+			to := redirectedTo(err, addr)
+			asked[to] = append(asked[to], i)
+		case Is(err, "MOVED"): // the new master is the first to know its slots
+			c.setSource(redirectedTo(err, addr))
+			c.Refresh()
+		case IsPassing(err):
+			c.Refresh()
+		}
+	}
+	for to, indexes := range asked {
+		var again []Command
+		for _, i := range indexes {
+			again = append(again, Command{"ASKING"}, commands[i])
+		}
+		answers := c.pipeline(ctx, to, again...)
+		for n, i := range indexes {
+			replies[i] = Reply{answers[2*n+1].ValkeyMessage, FirstError(answers[2*n : 2*n+2])}
+		}
+	}
+	return replies
+}
+
+// redirectedTo reads "MOVED SLOT HOST:PORT". An IPv6 host has no brackets there, and an empty one is the sender's.
+func redirectedTo(err error, from string) string {
+	to := err.Error()[strings.LastIndex(err.Error(), " ")+1:]
+	colon := strings.LastIndex(to, ":")
+	sender, _, _ := net.SplitHostPort(from)
+	return net.JoinHostPort(cmp.Or(strings.Trim(to[:max(colon, 0)], "[]?"), sender), to[colon+1:])
+}
+
+// The pause before a request is repeated grows between these.
+const leastPause, mostPause = 5 * time.Millisecond, 200 * time.Millisecond
+
+// Pause returns how long to wait before a request is repeated that was first made at a time.
+func Pause(since time.Time) time.Duration {
+	return min(max(time.Since(since)/2, leastPause), mostPause)
+}
+
+// Do sends each command to the master of its key. It repeats those that meet a passing error, for Config.Timeout at
+// most. A master that has failed for so long is not asked, so its keys fail at once.
+func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
+	for ctx.Err() == nil {
+		open := map[string][]int{}
+		for i, command := range commands {
+			if IsPassing(replies[i].Err) {
+				addr := c.Layout().MasterOf(command[1])
+				open[addr] = append(open[addr], i)
+			}
+		}
+		again := false
+		for addr, indexes := range open {
+			answers, final := c.attempt(ctx, addr, commands, indexes)
+			for n, i := range indexes {
+				replies[i] = answers[n]
+				again = again || (!final && IsPassing(answers[n].Err))
+			}
+		}
+		if !again {
+			break
+		}
+		sleep.For(ctx, Pause(began))
+	}
+	return replies
+}
+
+func (c *Client) attempt(ctx context.Context, addr string, commands []Command, indexes []int) (_ []Reply, final bool) {
+	if f := c.failureOf(addr); addr == "" || f.Exceeds(c.Timeout) {
+		return unanswered(len(indexes), f.Err), f.Exceeds(c.Timeout)
+	}
+	own := make([]Command, len(indexes))
+	for n, i := range indexes {
+		own[n] = commands[i]
+	}
+	return c.Send(ctx, addr, own...), c.nodeAt(addr) == nil
+}

@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/internal/storage/remote/format"
+)
+
+// A cursor has the cursor of one master in its upper bits. Below it is the index of that master, plus a checksum of the
+// list of masters, so that a scan starts again if the list has changed.
+const (
+	masterBits = 13
+	masterMask = 1<<masterBits - 1
+	cursorBits = 32
+	maxScanned = 4096 // keys of one request
+	walkPage   = 1024
+)
+
+// Scan returns about n keys that begin with a prefix, without that, and the next cursor, which is 0 at the end. A
+// cursor has 45 bits, and is valid on every host. A key may come twice.
+func (c *Client) Scan(ctx context.Context, prefix string, cursor uint64, n int) (keys []string, next uint64, err error) {
+	masters, err := c.awaitMasters(ctx)
+	if err != nil {
+		return nil, 0, err
+	}
+	sum := uint64(crc32.ChecksumIEEE([]byte(strings.Join(masters, ","))))%(masterMask-maxNodes) + 1
+	index, at := cursor&masterMask-sum, cursor>>masterBits
+	if index >= uint64(len(masters)) {
+		index, at = 0, 0
+	}
+	keys, at, err = c.scanMaster(ctx, masters[index], prefix, at, min(max(n, 1), maxScanned))
+	if at>>cursorBits != 0 {
+		return nil, 0, fmt.Errorf("the cursor of %s has more than %d bits", masters[index], cursorBits)
+	}
+	if at == 0 {
+		index++
+	}
+	if err != nil || index == uint64(len(masters)) {
+		return keys, 0, err
+	}
+	return keys, at<<masterBits | (index + sum), nil
+}
+
+// awaitMasters keeps the first listing after a start from failing.
+func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error) {
+	if c.Layout().Mode == "" {
+		err = c.Do(ctx, Command{"HKEYS", c.OwnerKey()})[0].Err
+	}
+	return c.Layout().Masters, err
+}
+
+func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64, n int) (keys []string, next uint64, err error) {
+	scan := Command{"SCAN", strconv.FormatUint(at, 10), "MATCH", format.Glob(prefix) + "*", "COUNT", strconv.Itoa(n)}
+	replies, _ := c.attempt(ctx, addr, []Command{scan}, []int{0})
+	page, err := replies[0].AsScanEntry()
+	for i, key := range page.Elements {
+		page.Elements[i] = strings.TrimPrefix(key, prefix)
+	}
+	return page.Elements, page.Cursor, cmp.Or(replies[0].Err, err)
+}
+
+// ErrMoved ends a walk that has gone over all masters, and may have missed keys all the same.
+var ErrMoved = errors.New("the remote tier has changed a master or is moving slots")
+
+// ErrSkipped ends a walk that has covered all masters but those which have failed for Config.Timeout.
+var ErrSkipped = errors.New("not all keys can be read")
+
+// Walk passes on each key that begins with a prefix once, without that. It goes on after a master that fails, and
+// returns the error in the end.
+func (c *Client) Walk(ctx context.Context, prefix string, page func(keys []string) error) error {
+	var failure, skipped error
+	masters, err := c.awaitMasters(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrSkipped, err)
+	}
+	before, settled := c.placement(ctx)
+	for _, addr := range masters {
+		if f := c.failureOf(addr); f.Exceeds(c.Timeout) {
+			skipped = fmt.Errorf("%w: %w", ErrSkipped, f.Err)
+			continue
+		}
+		var seen recentKeys
+		for at, first := uint64(0), true; first || at != 0; first = false {
+			keys, next, err := c.scanMaster(ctx, addr, prefix, at, walkPage)
+			at, failure = next, cmp.Or(failure, err)
+			if err := page(slices.DeleteFunc(keys, seen.repeats)); err != nil {
+				return err
+			}
+		}
+	}
+	failure = cmp.Or(failure, skipped)
+	after, stillSettled := c.placement(ctx)
+	if failure == nil && (before != after || !settled || !stillSettled || !slices.Equal(masters, c.Layout().Masters)) {
+		return ErrMoved
+	}
+	return failure
+}
+
+// placement returns a text that changes when keys move, or a master restarts. Each master is asked, since it is the first
+// to know its own slots. settled says that they agree, and that no slot is moving.
+func (c *Client) placement(ctx context.Context) (text string, settled bool) {
+	layout := c.Layout()
+	text, settled = fmt.Sprint(layout.ranges), c.Failure().Err == nil
+	for i := 0; i < len(layout.Masters) && settled; i++ {
+		addr := layout.Masters[i]
+		about, _ := c.hello(ctx, addr)
+		text += " " + about["id"] // of the connection
+		if layout.Mode != "cluster" {
+			break
+		}
+		replies := c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"}, Command{"CLUSTER", "NODES"})
+		own, err := parseSlots(&replies[0], addr)
+		nodes, _ := replies[1].ToString()
+		moving := strings.Contains(nodes, "->-") || strings.Contains(nodes, "-<-")
+		settled = err == nil && slices.Equal(own.ranges, layout.ranges) && !moving
+	}
+	return text, settled
+}
+
+// recentKeys has the last keys of a scan. SCAN repeats keys when the server's table shrinks, and then only those of the
+// buckets that have been merged with the one at its cursor. These are the last that it has visited.
+type recentKeys struct{ newer, older map[string]bool }
+
+// repeats adds a key, and reports whether it has come before.
+func (r *recentKeys) repeats(key string) bool {
+	const generation = 8 * walkPage
+	if r.newer[key] || r.older[key] {
+		return true
+	}
+	if r.newer == nil || len(r.newer) >= generation {
+		r.newer, r.older = map[string]bool{}, r.newer
+	}
+	r.newer[key] = true
+	return false
+}

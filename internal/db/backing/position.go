@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/journal"
+	"lateral/internal/storage/remote/format"
+	"lateral/internal/storage/store"
+)
+
+const (
+	// checkpointEvery is the time between two checkpoints while keys change. The log gets each one only at the time
+	// of the next. So memory still has the last writes that a replica of Valkey lacks at a failover, and a busy
+	// collection stays on all copies, whose log then needs only its effects.
+	checkpointEvery = 100 * time.Millisecond
+	// checkpointBytes of changes cause one earlier, since memory cannot evict them.
+	checkpointBytes = 512 << 10
+	// maxExceptions bounds the keys that a position passes although Valkey lacks them.
+	maxExceptions = 1 << 14
+)
+
+// A note carries the position of one database through the log, the files and a refill.
+type note struct {
+	Stored    uint64   `json:"stored"`
+	Except    []uint32 `json:"except,omitempty"` // see store.Position
+	Beacons   beacons  `json:"beacons"`
+	Floors    [][]byte `json:"floors,omitempty"` // as fields; a name need not be UTF-8
+	AllFloors bool     `json:"all_floors,omitempty"`
+}
+
+// positionNote is the first byte of a note, before its JSON. It is stored. The smaller ones are in compat.go.
+const positionNote = 4
+
+// A checkpoint is what Valkey had at one moment.
+type checkpoint struct {
+	beacons   beacons
+	databases map[*Database]*progress
+}
+
+type progress struct {
+	store.Position
+	complete uint64 // Valkey has all changes up to this time, without an exception
+}
+
+// now returns a version time after those of all changes so far.
+func (t *Tier) now() uint64 { return t.c.Clock.Next(t.c.Now()).Time }
+
+func (w *writer) hurry() {
+	sleep.Wake(w.checkpointDue)
+	sleep.Wake(w.checkpointUrgent)
+}
+
+// logPosition has the next checkpoint cover a database, although none of its keys may have been written.
+func (w *writer) logPosition(d *Database) {
+	d.moved.Store(true)
+	sleep.Wake(w.checkpointDue)
+}
+
+// logBeacons has a checkpoint follow. The note of any database carries the beacons.
+func (w *writer) logBeacons() {
+	if all := *w.tier.databases.Load(); len(all) > 0 {
+		w.logPosition(all[0])
+	}
+}
+
+// logCheckpoints runs until ctx ends.
+func (w *writer) logCheckpoints(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.checkpointDue:
+		}
+		w.tier.inGroup(w.term, w.logCheckpoint) // it fails only with the term
+		w.tier.c.Order.Flush()
+		pause := checkpointEvery
+		for _, d := range *w.tier.databases.Load() {
+			d.table.Evict()
+			if d.table.Overfull() { // MaxObjects or MaxBytes may be less than a few writes
+				pause = poll
+			}
+		}
+		sleep.Until(ctx, w.checkpointUrgent, pause)
+	}
+}
+
+// logCheckpoint logs the prepared checkpoint, and prepares the next. No write runs meanwhile.
+func (w *writer) logCheckpoint() error {
+	w.mu.Lock()
+	defer w.mu.Unlock() // a rewind must find the positions that belong to the logged beacons
+	due := w.prepared
+	w.prepared, w.unlogged = w.prepareLocked(), 0
+	if w.prepared != nil {
+		sleep.Wake(w.checkpointDue)
+	}
+	if due == nil || w != w.tier.current() {
+		return nil
+	}
+	for _, b := range due.beacons.All {
+		if l := w.lanes[b.Slot]; l != nil {
+			l.logged = b.Time
+		}
+	}
+	w.tier.beacons.Store(&due.beacons)
+	for _, d := range *w.tier.databases.Load() {
+		p := due.databases[d]
+		if p == nil {
+			continue
+		}
+		d.setPosition(&p.Position)
+		d.complete.Store(p.complete)
+		text := d.note()
+		d.order.LogPosition(d.name, text)
+		appendNote(d.files, text)
+	}
+	return nil
+}
+
+// prepareLocked returns nil if no position has moved. A key that has waited for long becomes an exception. Otherwise one
+// master that is down would keep the keys of all others in memory.
+func (w *writer) prepareLocked() *checkpoint {
+	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
+	next := &checkpoint{beacons{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
+	for _, d := range *w.tier.databases.Load() {
+		moved := d.scanned.Load() == w.pass.Load() && d.moved.Swap(false)
+		if moved {
+			next.databases[d] = &progress{store.Position{Time: now, Except: map[uint32]bool{}}, now}
+		}
+	}
+	if len(next.databases) == 0 {
+		return nil
+	}
+	for _, c := range w.changes {
+		p, oldest := next.databases[c.db], min(c.first.time, cmp.Or(c.later.time, now))
+		if p == nil {
+			continue
+		}
+		p.complete = min(p.complete, oldest-1)
+		if young := c.first.round.began.After(overdue); young || len(p.Except) == maxExceptions {
+			p.Time = min(p.Time, oldest-1)
+			c.db.moved.CompareAndSwap(false, young)
+		} else {
+			p.Except[store.ExceptionOf(c.element.Key)] = true
+		}
+	}
+	for _, l := range w.lanes {
+		next.beacons.All = append(next.beacons.All, l.confirmed)
+	}
+	return next
+}
+
+func (d *Database) setPosition(p *store.Position) {
+	d.tier.c.Observe(p.Time)
+	d.db.LogWholeUpTo(p.Time)
+	d.table.MoveStored(p)
+	d.old.dropStored(p)
+}
+
+// note returns the position in force as a text.
+func (d *Database) note() string {
+	p := d.table.Stored()
+	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Beacons: *d.tier.beacons.Load(), AllFloors: d.floors.whole.Load()}
+	for _, field := range d.floors.fields() {
+		n.Floors = append(n.Floors, []byte(field))
+	}
+	text, _ := json.Marshal(n) // it has only texts and numbers
+	return string(rune(positionNote)) + string(text)
+}
+
+func parseNote(text string) (n note, err error) {
+	err = json.Unmarshal([]byte(text), &n)
+	if err != nil || slices.ContainsFunc(n.Beacons.All, func(b beacon) bool { return b.Slot < 0 || b.Slot >= masters.Slots }) {
+		return n, fmt.Errorf("%w: the position of the tier", changelog.ErrRecord)
+	}
+	return n, nil
+}
+
+func (d *Database) readNote(text string) error {
+	body, isPosition := strings.CutPrefix(text, string(rune(positionNote)))
+	if !isPosition {
+		return d.readOldNote(text)
+	}
+	n, err := parseNote(body)
+	if err != nil {
+		return err
+	}
+	p := &store.Position{Time: n.Stored, Except: map[uint32]bool{}}
+	for _, key := range n.Except {
+		p.Except[key] = true
+	}
+	d.setPosition(p)
+	d.old.begun = false
+	if n.Beacons.At >= d.tier.beacons.Load().At {
+		d.tier.beacons.Store(&n.Beacons)
+	}
+	sameTier := n.Beacons.Owner == d.tier.link.Load().owner
+	for _, field := range n.Floors {
+		if k, stamp, ok := format.ParseFloor(string(field)); ok && (sameTier || p.Lacks("", stamp.Time)) {
+			d.floors.raise(k, stamp)
+		}
+	}
+	d.floors.whole.CompareAndSwap(false, sameTier && n.AllFloors)
+	return nil
+}
+
+// appendNote writes a record that builds without notes ignore. The sink may be nil.
+func appendNote(to journal.Sink, text string) {
+	if to != nil {
+		to.Append(journal.Touched, cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: text}}})
+	}
+}
+
+// Follow is given each position of the primary's log, and does not keep the text.
+func (d *Database) Follow(text string) error {
+	losses := d.tier.beacons.Load().Losses
+	if err := d.readNote(text); err != nil {
+		return err
+	}
+	if d.tier.beacons.Load().Losses != losses {
+		d.tier.repairDue.Store(true)
+	}
+	appendNote(d.files, strings.Clone(text))
+	d.table.Evict()
+	return nil
+}
+
+// Export precedes the keys of a snapshot or a refill, so that its reader can evict while it takes them.
+func (d *Database) Export(to journal.Output) error {
+	to.Begin(d.name)
+	if d.table.Stored() != nil { // else the tier has just ended
+		appendNote(to, d.note())
+	}
+	to.End()
+	d.old.export(to)
+	return to.Flush()
+}
+
+// Restore is given each record of the files or of a refill, before the table is.
+func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
+	switch e := &c.Element; {
+	case stage == Copying && e.Key == "" && strings.HasPrefix(e.Value.Bytes, string(rune(changeNote))): // it may be from an earlier tier
+		return nil
+	case kind == journal.Touched && e.Key == "":
+		return d.readNote(e.Value.Bytes)
+	case kind == journal.Range:
+		d.floors.note(c.Op, e)
+	}
+	d.old.begun = d.old.begun && stage != Copying
+	d.restoreOld(kind, c)
+	return nil
+}
+
+// NoteDamage follows files that have lost records. They may lack a floor, and may have a part of a collection under the
+// stamp of the whole. So collections are left to the comparison, which replaces no version that Valkey has.
+func (d *Database) NoteDamage() {
+	d.floors.whole.Store(false)
+	d.damaged.Store(true)
+}

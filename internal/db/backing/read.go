@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"lateral/cache"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/store"
+)
+
+// Fetch reads a key that memory lacks. Only the primary may call it, since Valkey may be behind the log.
+func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
+	if e, found, known := d.pins.Pinned(key); known {
+		return e, found, nil
+	}
+	e, state, _, err := d.Look(ctx, key)
+	if err != nil {
+		return cache.Element{}, false, err
+	}
+	d.counts.noteRead(state)
+	if state != cache.KnownLive {
+		return cache.Element{}, false, nil
+	}
+	d.db.LogWholeUpTo(e.Stamp.Time)
+	w := d.tier.current()
+	if w != nil && d.table.Stored().Lacks(key, e.Stamp.Time) { // memory could not evict it again
+		w.logPosition(d)
+	}
+	if w != nil && w.writesBack(d, &e) && w.crowded() { // each such read evicts a key that has to be written; see Evicting
+		ctx, cancel := context.WithTimeout(ctx, checkpointEvery)
+		defer cancel()
+		w.await(ctx, 0)
+	}
+	if w != nil && idles(&e) && w.checkWrite("", false) == errBehind {
+		return cache.Element{}, false, errBehind
+	}
+	return e, true, nil
+}
+
+// Look returns the newest version of a key, also if that is not served. unwritten says that Valkey may lack it.
+func (d *Database) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, unwritten bool, err error) {
+	orphans := d.old.orphansOf(key)
+	e, unwritten = d.tier.current().lookUp(d.nameOf(key))
+	if unwritten {
+		return e, d.stateOf(&e), true, nil
+	}
+	if err := d.readFloors(ctx, false); err != nil {
+		return e, "", false, err
+	}
+	stored, err := d.read(ctx, key)
+	e = asStored(applyOrphans(stored[0], orphans))
+	return e, d.stateOf(&e), false, err
+}
+
+func (d *Database) stateOf(e *cache.Element) cache.KnownState {
+	switch {
+	case e.Stamp.IsZero():
+		return cache.KnownAbsent
+	case e.State != cache.Live || d.floors.get().Covers(e):
+		return cache.KnownTombstone
+	case e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, d.tier.c.Now()):
+		return cache.KnownExpired
+	}
+	return cache.KnownLive
+}
+
+// Heads returns the newest versions of some keys, as far as they are live.
+func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head, error) {
+	if err := d.readFloors(ctx, false); err != nil {
+		return nil, err
+	}
+	heads, l := make([]Head, 0, len(keys)), d.tier.link.Load()
+	var asked []string
+	for _, key := range keys {
+		if e, unwritten := d.tier.current().lookUp(d.nameOf(key)); unwritten {
+			heads = append(heads, Head{Element: e, Size: e.Value.Size()})
+		} else {
+			asked = append(asked, key)
+		}
+	}
+	replies := d.askEach(ctx, "HKEYS", asked)
+	for i, key := range asked {
+		top, _ := l.newest(replies[i].Strings())
+		top.Key = key
+		heads = append(heads, top)
+	}
+	heads = slices.DeleteFunc(heads, func(h Head) bool { return d.stateOf(&h.Element) != cache.KnownLive })
+	if err := masters.FirstError(replies); err != nil || !sized {
+		return heads, err
+	}
+	var commands []masters.Command
+	for _, h := range heads {
+		if h.field != "" {
+			commands = append(commands, masters.Command{"HSTRLEN", d.nameOf(h.Key), h.field})
+		}
+	}
+	replies = l.Do(ctx, commands...)
+	for i := range replies {
+		size, _ := replies[i].AsInt64() // 0 if the version has been replaced meanwhile
+		heads[len(heads)-len(replies)+i].Size = int(size)
+	}
+	return heads, masters.FirstError(replies)
+}
+
+// Load passes on the live elements of some keys, in parts of a bounded size.
+func (d *Database) Load(ctx context.Context, keys []string, part func([]cache.Element) error) error {
+	const partBytes = 1 << 20
+	heads, err := d.Heads(ctx, keys, true)
+	for len(heads) > 0 && err == nil {
+		var unwritten, stored []cache.Element
+		var asked []string
+		for size := 0; len(heads) > 0 && size < partBytes; heads = heads[1:] {
+			size += heads[0].Size
+			if heads[0].field == "" {
+				unwritten = append(unwritten, heads[0].Element)
+			} else {
+				asked = append(asked, heads[0].Key)
+			}
+		}
+		stored, err = d.read(ctx, asked...)
+		if err == nil {
+			err = part(slices.DeleteFunc(append(stored, unwritten...), func(e cache.Element) bool { return d.stateOf(&e) != cache.KnownLive }))
+		}
+	}
+	return err
+}
+
+// unwrittenKeys returns the keys that Valkey may lack, sorted. A follower knows none.
+func (d *Database) unwrittenKeys(ctx context.Context) (keys []string, err error) {
+	w, err := d.awaitWriter(ctx)
+	w.each(d, func(c *change) {
+		if c.element.Key != "" {
+			keys = append(keys, c.element.Key)
+		}
+	})
+	slices.Sort(keys)
+	return keys, err
+}
+
+// Walk passes on each key that exists from its start to its end, once. It includes keys that have been removed.
+func (d *Database) Walk(ctx context.Context, page func(keys []string) error) error {
+	unwritten, err := d.unwrittenKeys(ctx)
+	if err == nil {
+		err = page(slices.Clone(unwritten))
+	}
+	if err != nil {
+		return err
+	}
+	return d.tier.Client().Walk(ctx, d.nameOf("")+":", func(keys []string) error {
+		return page(slices.DeleteFunc(keys, func(key string) bool {
+			_, listed := slices.BinarySearch(unwritten, key)
+			return listed
+		}))
+	})
+}
+
+// Scan returns about n live keys, and the next cursor; see masters.Client.Scan.
+func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []string, next uint64, err error) {
+	if cursor == 0 {
+		keys, err = d.unwrittenKeys(ctx)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	page, next, err := d.tier.Client().Scan(ctx, d.nameOf("")+":", cursor, n)
+	if err != nil {
+		return nil, 0, err
+	}
+	heads, err := d.Heads(ctx, append(keys, page...), false)
+	if err != nil {
+		return nil, 0, err
+	}
+	keys = keys[:0]
+	for i := range heads {
+		keys = append(keys, heads[i].Key)
+	}
+	return keys, next, nil
+}
+
+// Count returns how many live keys match. It reads the names of all keys of the tier.
+func (d *Database) Count(ctx context.Context, match func(key string) bool) (n int, err error) {
+	err = d.eachHead(ctx, false, func(h *Head) {
+		if match(h.Key) {
+			n++
+		}
+	})
+	return n, err
+}
+
+// Size returns about how many keys the tier has, and how much memory they would take.
+func (d *Database) Size(ctx context.Context) (keys int, memory int64, err error) {
+	err = d.eachHead(ctx, true, func(h *Head) {
+		keys++
+		memory += store.EntryWeight(h.Key, &cache.Value{}, store.IsVolatile(h.Attr)) + int64(h.Size)
+	})
+	return keys, memory, err
+}
+
+// eachHead may miss keys while the tier moves them.
+func (d *Database) eachHead(ctx context.Context, sized bool, visit func(*Head)) error {
+	err := d.Walk(ctx, func(keys []string) error {
+		heads, err := d.Heads(ctx, keys, sized)
+		for i := range heads {
+			visit(&heads[i])
+		}
+		return err
+	})
+	if errors.Is(err, masters.ErrMoved) {
+		return nil
+	}
+	return err
+}

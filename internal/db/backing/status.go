@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package backing
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote"
+)
+
+type counts struct {
+	hits, misses, expired, written, removed, failures atomic.Uint64
+}
+
+func (c *counts) noteRead(state cache.KnownState) {
+	if state == cache.KnownExpired {
+		c.expired.Add(1)
+	}
+	if state == cache.KnownLive {
+		c.hits.Add(1)
+	} else {
+		c.misses.Add(1)
+	}
+}
+
+func (c *counts) noteWritten(e *cache.Element) {
+	if e.State == cache.Live {
+		c.written.Add(1)
+	} else {
+		c.removed.Add(1)
+	}
+}
+
+// Status describes the tier, without its name and stage.
+func (d *Database) Status() cache.RemoteStatus {
+	st, c, w := d.tier.Client().Status(), &d.counts, d.tier.current()
+	st.Hits, st.Misses, st.Expired = c.hits.Load(), c.misses.Load(), c.expired.Load()
+	st.Written, st.Removed, st.Failures = c.written.Load(), c.removed.Load(), c.failures.Load()
+	if w == nil {
+		return st
+	}
+	noteRefusal := func(f masters.Failure) {
+		lasts := f.Exceeds(w.Timeout) || masters.Is(f.Err, "OOM")
+		if lasts && st.Refuses == "" && st.Works {
+			st.Refuses, st.Cause = f.Err.Error(), remote.CauseOf(f.Err.Error())
+		}
+	}
+	now := time.Now()
+	w.each(d, func(c *change) {
+		st.Queued, st.Lag = st.Queued+1, max(st.Lag, now.Sub(c.first.round.began))
+		noteRefusal(masters.Failure{Since: c.first.round.began, Err: c.err})
+	})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, l := range w.lanes {
+		noteRefusal(l.failure)
+		st.Denied = append(st.Denied, l.denied...)
+		if l.evicts != nil {
+			st.Evicts = max(st.Evicts, l.evicts.Error())
+		}
+	}
+	slices.Sort(st.Denied)
+	st.Denied = slices.Compact(st.Denied)
+	return st
+}
+
+// Compared returns how many keys of memory the primary has compared with Valkey so far.
+func (d *Database) Compared() int { return int(d.comparedKeys.Load()) }

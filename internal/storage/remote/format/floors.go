@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package format
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/cache"
+)
+
+// Floors are range tombstones by operation and name, with the newest stamp of each.
+type Floors map[Floor]cache.Stamp
+
+// A Floor names what a range tombstone removes.
+type Floor struct {
+	Op   cache.Op
+	Name string
+}
+
+// MaxFloors limits how many range tombstones a region has on the server, as every node reads
+// all of them. Beyond it the older half is replaced by the removal of everything, which a
+// cache may always do.
+const MaxFloors = 512
+
+// FloorOf returns the range tombstone of a change.
+func FloorOf(c *cache.Change) (Floor, bool) {
+	switch {
+	case c.Op == cache.RemoveAll:
+		return Floor{Op: cache.RemoveAll}, true
+	case c.Op == cache.RemoveGroup, c.Op == cache.RemoveTag, c.Op == cache.Remove && cache.IsPrefix(c.Element.Key):
+		return Floor{c.Op, c.Element.Key}, true
+	}
+	return Floor{}, false
+}
+
+var floorWords = map[cache.Op]string{cache.RemoveAll: "all", cache.RemoveGroup: "group", cache.Remove: "prefix", cache.RemoveTag: "tag"}
+
+// Field returns the name of the field that represents a range tombstone.
+func (k Floor) Field(s cache.Stamp) string {
+	if k.Op == cache.RemoveAll {
+		return floorWords[k.Op] + " " + s.String()
+	}
+	return floorWords[k.Op] + " " + s.String() + " " + k.Name
+}
+
+// ParseFloor is the inverse of Floor.Field.
+func ParseFloor(field string) (k Floor, s cache.Stamp, ok bool) {
+	word, rest, _ := strings.Cut(field, " ")
+	stamp, name, _ := strings.Cut(rest, " ")
+	for op, w := range floorWords {
+		if w == word && len(name) <= cache.MaxKey {
+			s, err := cache.ParseStamp(stamp)
+			return Floor{op, name}, s, err == nil && !s.IsZero() && (name == "") == (op == cache.RemoveAll)
+		}
+	}
+	return Floor{}, s, false
+}
+
+// ParseFloors merges the fields of the region's hash, and returns the names of those that are
+// superseded.
+func ParseFloors(fields []string) (f Floors, idle []string) {
+	f = Floors{}
+	for _, field := range fields {
+		if k, s, ok := ParseFloor(field); ok {
+			f.Raise(k, s)
+		}
+	}
+	for _, field := range fields {
+		if k, s, ok := ParseFloor(field); ok && (s.Before(f[k]) || k.Op != cache.RemoveAll && s.Compare(f[Floor{Op: cache.RemoveAll}]) <= 0) {
+			idle = append(idle, field)
+		}
+	}
+	return f, idle
+}
+
+// Raise merges a range tombstone and reports whether it is new.
+func (f Floors) Raise(k Floor, s cache.Stamp) bool {
+	old := f[k]
+	if s.Compare(old) > 0 {
+		f[k] = s
+		return true
+	}
+	return false
+}
+
+// Median returns the median stamp.
+func (f Floors) Median() cache.Stamp {
+	all := slices.SortedFunc(maps.Values(f), cache.Stamp.Compare)
+	return all[len(all)/2]
+}
+
+// Covers reports whether an element is removed by a range tombstone.
+func (f Floors) Covers(e *cache.Element) bool {
+	for k, s := range f {
+		if e.Stamp.Compare(s) <= 0 && k.Means(e.Key, e.Attr) {
+			return true
+		}
+	}
+	return false
+}
+
+// Means reports whether a range tombstone covers a key that has neither a version nor tags.
+func (f Floors) Means(key string) bool {
+	for k := range f {
+		if k.Means(key, nil) {
+			return true
+		}
+	}
+	return false
+}
+
+// Means reports whether a key with some attributes, which may be nil, is in the range.
+func (k Floor) Means(key string, a *cache.Attributes) bool {
+	switch k.Op {
+	case cache.RemoveGroup:
+		g, _, ok := cache.SplitGroup(key)
+		return ok && g == k.Name
+	case cache.Remove:
+		return strings.HasPrefix(key, k.Name)
+	case cache.RemoveTag:
+		return a != nil && a.Tagged(k.Name)
+	}
+	return true
+}

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package valkeytest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"lateral/internal/db/backing/masters"
+)
+
+func bulk(text string) string { return "$" + strconv.Itoa(len(text)) + "\r\n" + text + "\r\n" }
+
+func number(n int) string { return ":" + strconv.Itoa(n) + "\r\n" }
+
+func array(items ...string) string {
+	return "*" + strconv.Itoa(len(items)) + "\r\n" + strings.Join(items, "")
+}
+
+func pairs(items ...string) string {
+	return "%" + strconv.Itoa(len(items)/2) + "\r\n" + strings.Join(items, "")
+}
+
+func bulks(texts ...string) (items []string) {
+	for _, text := range texts {
+		items = append(items, bulk(text))
+	}
+	return items
+}
+
+func (v *Valkey) run(c *client, command []string) string {
+	s, name, asking := c.shard, command[0], c.asking
+	c.asking = false
+	if slices.Contains(v.denied, name) {
+		return "-NOPERM User lateral has no permissions to run the '" + name + "' command\r\n"
+	}
+	switch name {
+	case "ping":
+		return "+PONG\r\n"
+	case "asking":
+		c.asking = true
+		return "+OK\r\n"
+	case "hello":
+		mode := map[bool]string{true: "cluster", false: "standalone"}[v.isCluster]
+		role := map[bool]string{true: "master", false: "replica"}[c.port == s.ports[0]]
+		return pairs(append(bulks("version", "9.0.0", "mode", mode, "role", role, "proto"), number(3), bulk("id"), number(c.id))...)
+	case "info":
+		return bulk(fmt.Sprintf("#\r\nrun_id:%d-%d\r\nmaxmemory:1\r\nmaxmemory_policy:%s\r\naof_enabled:1\r\nevicted_keys:%d\r\n", c.port, s.run, v.policy, s.evicted))
+	case "cluster":
+		return v.describe(strings.ToLower(command[1]))
+	case "scan":
+		return s.scan(command)
+	case "hset", "hdel", "hkeys", "hgetall", "hstrlen", "del", "persist", "pexpire":
+		if refusal := v.refusal(c, command, asking); refusal != "" {
+			return "-" + refusal + "\r\n"
+		}
+		return v.runOnKey(s, command)
+	}
+	return "-ERR unknown command '" + name + "'\r\n"
+}
+
+func (v *Valkey) describe(what string) string {
+	if what == "nodes" {
+		return bulk(strings.Repeat("[0->-target]", len(v.moving)))
+	}
+	var rows []string
+	for block, s := range v.owners {
+		node := func(i int) string { return array(bulk(v.host.String()), number(s.ports[i])) }
+		rows = append(rows, array(number(block*blockSlots), number((block+1)*blockSlots-1), node(0), node(1)))
+	}
+	return array(rows...)
+}
+
+func blockOf(key string) int { return masters.Slot(key) / blockSlots }
+
+// refusal follows the section on redirection and resharding of Valkey's Cluster specification.
+func (v *Valkey) refusal(c *client, command []string, asking bool) string {
+	key, isMaster := command[1], c.port == c.shard.ports[0]
+	owner, target := v.owners[blockOf(key)], v.moving[blockOf(key)]
+	switch {
+	case !v.isCluster && !isMaster && (command[0] == "hset" || command[0] == "hdel"):
+		return "READONLY You can't write against a read only replica."
+	case !v.isCluster, isMaster && asking && c.shard == target:
+	case !isMaster || c.shard != owner:
+		return fmt.Sprintf("MOVED %d %s:%d", masters.Slot(key), v.host, owner.ports[0])
+	case target != nil && owner.hashes[key] == nil:
+		return fmt.Sprintf("ASK %d %s:%d", masters.Slot(key), v.host, target.ports[0])
+	}
+	if v.full && command[0] == "hset" {
+		return "OOM command not allowed when used memory > 'maxmemory'."
+	}
+	return ""
+}
+
+// runOnKey does not count what a command has changed, since no tier reads that.
+func (v *Valkey) runOnKey(s *shard, command []string) string {
+	key, args := command[1], command[2:]
+	fields := slices.Sorted(maps.Keys(s.hashes[key]))
+	switch command[0] {
+	case "hkeys":
+		return array(bulks(fields...)...)
+	case "hgetall":
+		var items []string
+		for _, field := range fields {
+			items = append(items, bulks(field, s.hashes[key][field])...)
+		}
+		return pairs(items...)
+	case "hstrlen":
+		return number(len(s.hashes[key][args[0]]))
+	case "hset":
+		for pair := range slices.Chunk(args, 2) {
+			s.change(key, pair[0], &pair[1])
+		}
+	case "hdel":
+		for _, field := range args {
+			s.change(key, field, nil)
+		}
+	case "del":
+		s.remove(key)
+	case "pexpire":
+		if ms, _ := strconv.ParseInt(args[0], 10, 64); ms < 1<<40 {
+			return "-ERR this stand-in has no TTLs\r\n"
+		}
+	}
+	return number(1)
+}
+
+// scan goes by slot, so that a cursor stays valid while keys come and go.
+func (s *shard) scan(command []string) string {
+	from, _ := strconv.Atoi(command[1])
+	count, _ := strconv.Atoi(command[len(command)-1])
+	prefix := strings.TrimSuffix(command[3], "*")
+	to := from + max(masters.Slots*count/(len(s.hashes)+1), 1)
+	var keys []string
+	for key := range s.hashes {
+		if slot := masters.Slot(key); slot >= from && slot < to && strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return array(bulk(strconv.Itoa(min(to, masters.Slots)%masters.Slots)), array(bulks(keys...)...))
+}
+
+// change sets a field, or with nil deletes it.
+func (s *shard) change(key, field string, value *string) {
+	u := undo{at: time.Now(), key: key, field: field}
+	if old, found := s.hashes[key][field]; found {
+		u.value = &old
+	}
+	s.undos = append(s.undos, u)
+	s.set(key, field, value)
+}
+
+func (s *shard) set(key, field string, value *string) {
+	if s.hashes[key] == nil {
+		s.hashes[key] = map[string]string{}
+	}
+	if value == nil {
+		delete(s.hashes[key], field)
+	} else {
+		s.hashes[key][field] = *value
+	}
+	if len(s.hashes[key]) == 0 {
+		delete(s.hashes, key)
+	}
+}
+
+func (s *shard) remove(key string) {
+	for field := range s.hashes[key] {
+		s.change(key, field, nil)
+	}
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package released
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"lateral/internal/testutil/lab"
+	"lateral/internal/testutil/release"
+)
+
+// releasedACL is the user of the releases' manual.
+const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
+	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
+
+// newTierPair returns two hosts of a release whose memory holds so many keys, and the client of their tier.
+func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words string) string) {
+	c = newCluster(t, layout{hosts: 2, regions: databases, invited: true, backed: true})
+	first := c.nodes[0]
+	first.Start("redis-server", "--protected-mode", "no", "--port", "7000", "--save", "", "--dir", first.Dir).WaitLine("Ready to accept", lab.Patience)
+	tier = func(words string) string { return first.Run("redis-cli", strings.Fields("-p 7000 "+words)...) }
+	tier("ACL SETUSER lateral " + releasedACL)
+	first.Write("password", "secret\n")
+	const attribute = "\njcs.auxiliary.VC.attributes."
+	for _, n := range c.nodes {
+		n.layout.timeouts = patient + fmt.Sprint(attribute, "FailoverServers=", first.Addr, ":7000", attribute, "UserName=lateral", attribute, "GetTimeoutMillis=60000",
+			attribute, "PasswordFile=", first.Path("password"), "\njcs.default.cacheattributes.MaxObjects=", keys, "\n")
+		c.add(n, p.old)
+		n.AwaitReady()
+	}
+	c.awaitView()
+	return c, tier
+}
+
+func TestTierFiles(t *testing.T) {
+	eachRelease(t, release.Views, func(t *testing.T, p pair) {
+		for survivor := range 2 {
+			t.Run(fmt.Sprint(survivor), func(t *testing.T) { completeFromFiles(t, p, survivor) })
+		}
+	})
+}
+
+func completeFromFiles(t *testing.T, p pair, survivor int) {
+	t.Parallel()
+	keys := 8
+	if !p.Has(release.ClusterTier) { // its files have only what its memory has
+		keys = 1000
+	}
+	c, tier := newTierPair(t, p, keys)
+	primary, n := c.nodes[0], c.nodes[survivor]
+	at := func(key string) target { return target{n, database0.name, key} }
+	const crowdOut = " for i = 1, 30 do redis.call('SET', 'filler' .. i, i) end return 1"
+	must(t, at("list"), script("redis.call('RPUSH', 'list', 'a') redis.call('MSET', 'gone', 1, 'timed', 1)"+crowdOut))
+	l := newLedger(t, database0, samplesOf(p.Release))
+	l.write(primary)
+
+	tier("CONFIG SET min-replicas-to-write 1") // it refuses all writes
+	var writing sync.WaitGroup
+	writing.Go(func() { // the crash ends its wait
+		script("redis.call('RPUSH', 'list', 'b') redis.call('DEL', 'gone') redis.call('EXPIRE', 'timed', 9000) redis.call('SET', 'new', 'v')" + crowdOut)(primary.probe())
+	})
+	awaitAnswer(t, target{primary, database0.name, "new"}, "v", command("GET"))
+	n.awaitDisk()
+	n.Proc.Kill()
+	c.nodes[1-survivor].Proc.Kill()
+	writing.Wait()
+
+	n.start(p.current)
+	n.replace(p.current) // its own files have to keep them too
+	n.awaitOutput("", "takeover", "--force")
+	n.AwaitReady()
+	check := func() {
+		awaitAnswer(t, at("list"), "2", command("LLEN"))
+		awaitAnswer(t, at("gone"), "0", command("EXISTS"))
+		awaitAnswer(t, at("timed"), "0", command("EXPIRE", 1, "NX"))
+		awaitAnswer(t, at("new"), "v", command("GET"))
+	}
+	check()
+	tier("CONFIG SET min-replicas-to-write 0")
+	n.awaitOutput("", "backup", n.Path("dump.rdb")) // it waits until the tier has all
+	must(t, at("list"), script(crowdOut))
+	check()
+	l.check(n)
+	if stored := tier("HVALS lateral:" + database0.name + ":new"); strings.TrimSpace(stored) != "v" {
+		t.Errorf("the tier has %q", stored)
+	}
+}
+
+func TestTierUpgrade(t *testing.T) {
+	latestRelease(t, func(t *testing.T, p pair) {
+		c, _ := newTierPair(t, p, 8)
+		l := newLedger(t, database0, samplesOf(p.Release))
+		l.write(c.nodes[1])
+		for _, turn := range []struct {
+			host int
+			to   build
+		}{{1, p.current}, {0, p.old}, {1, p.old}, {1, p.current}, {0, p.current}} {
+			c.nodes[turn.host].replace(turn.to)
+			c.awaitView()
+			for _, n := range c.nodes {
+				l.write(n)
+			}
+			l.check(c.nodes[0])
+			l.check(c.nodes[1])
+		}
+		c.nodes[0].awaitOutput("lacks +info +persist", "status")
+	})
+}
