@@ -370,5 +370,5 @@ func TestQueuesReturnLargeResults(t *testing.T) {
 		}
 		worker.Kill()
 	}
-	checkPeaks(t, c, limitMiB, ordinaryExcess)
+	checkPeaks(t, c, limitMiB)
 }

@@ -199,3 +199,19 @@ func TestHostsStartWithoutTheNamedServer(t *testing.T) {
 		r.Client(host).Until("#1", "DBSIZE")
 	}
 }
+
+func TestTierFollowsSentinel(t *testing.T) {
+	master, replica, sentinels := redistest.Sentinel(t, 1, "secret", "")
+	r := rig{cluster.New(t, cluster.Options{}), sentinels[0].Addr(), nil}
+	r.Boot(1)
+	request := onRequest(r.server)
+	request.Server.MasterName, request.Server.Password = "mymaster", "wrong"
+	r.expectRefusal(request, "WRONGPASS")
+	request.Server.Password = "secret"
+	r.turn(request, backing.On)
+	conn := r.Client(1)
+	conn.Run("SET k old")
+	master.Kill()
+	conn.Until("OK", "SET", "k", "new")
+	replica.Until("it has the write", func() bool { return replica.CLI("HVALS", "lateral:RespDB0:k") == "new" })
+}
