@@ -142,7 +142,7 @@ func TestEvictingServer(t *testing.T) {
 	}{{"0", "allkeys-lru", false}, {"100mb", "noeviction", false}, {"100mb", "volatile-ttl", true}, {"100mb", "allkeys-lru", true}} {
 		srv.CLI("CONFIG", "SET", "maxmemory", x.limit, "maxmemory-policy", x.policy)
 		var log strings.Builder
-		s := Server{c: Config{Addrs: []string{srv.Addr()}, Timeout: 10 * time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))}}
+		s := Open(Config{Addrs: []string{srv.Addr()}, Timeout: 10 * time.Second, Log: slog.New(slog.NewTextHandler(&log, nil))})
 		s.warnEvicts(*r.s.client.Load())
 		if got := strings.Contains(log.String(), "policy="+x.policy); got != x.warns {
 			t.Errorf("maxmemory %s, %s: %q", x.limit, x.policy, log.String())
