@@ -53,7 +53,8 @@ func (b *brake) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration
 func (k *heapKeeper) Brake(size int64, by store.Step) {
 	k.expect(size)
 	p, h := k.plan.Load(), readHeap()
-	if h.resident > p.usual {
+	const startPages = 24 << 20 // of the program, beyond its reserve; a refill can fill the heap while they are still resident
+	if h.resident > p.usual-startPages {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
 	}
 	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.moving.active.Load()) }
