@@ -95,7 +95,7 @@ func TestReplyWaitsForValkeyButNeverFailsByIt(t *testing.T) {
 func TestHandoverLosesNoReply(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		for host := range r.Nodes {
-			r.setTierDelay(host, 20*time.Millisecond)
+			r.setTierDelay(host, 300*time.Millisecond) // longer than a handover
 			counter, mover, watcher, name := r.Client(host), r.Client(host), r.Client(host), fmt.Sprint("h", host)
 			mover.Run("RPUSH ring" + name + " job")
 			defer meanwhile(func(i int) { counter.Expect(fmt.Sprint("#", i+1), "INCR", name) })()
@@ -107,6 +107,22 @@ func TestHandoverLosesNoReply(t *testing.T) {
 			_, err := node.OfNode(r.Nodes[1].Node).Order().Failover(r.T.Context(), 0)
 			r.check(err)
 		}
+	})
+}
+
+func TestDelayedReplyOutlastsThePrimary(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		worker := r.Client(2)
+		worker.Run("RPUSH jobs a b")
+		r.Partition(1, tierHost)
+		worker.Send("LPOP", "jobs")
+		time.Sleep(100 * time.Millisecond)
+		r.losePrimary()
+		if job := worker.Receive(); job != "a" {
+			t.Errorf("the worker gets %s", job)
+		}
+		worker.Expect("b", "LPOP", "jobs")
 	})
 }
 

@@ -73,6 +73,7 @@ func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 func TestFailoverOfValkeyIsNoLoss(t *testing.T) {
 	runOnCluster(t, func(r rig) {
 		key := r.keysAt(1, 1)[0]
+		r.Client(2).Do("SET", key, "old")
 		time.Sleep(time.Second)
 		r.Client(2).Do("SET", key, "v")
 		r.valkey.Restart(1, 20*time.Millisecond)
