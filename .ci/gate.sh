@@ -75,7 +75,7 @@ step_race() {
     ./internal/regions/{exact,exact/consensus,fetch,lease,region,repair} ./internal/db ./internal/db/{order,order/replica,shared} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
   gotest -cpu 1 -run "$clients|$nodes" ./internal/redis/resp ./internal/app/node || status=1
-  named internal/db/backing Test{HandoverLosesNoReply,LossIsReportedUntilAcknowledged,KeysOfOtherClustersNeedAChoice} || status=1
+  named internal/db/backing Test{HandoverLosesNoReply,LossIsReportedUntilAcknowledged,KeysOfOtherClustersNeedAChoice} -cpu 1 || status=1
   named internal/storage/collection TestKeptValuesAreOverwritten || status=1 # only this build overwrites what was lent
   return $status
 }

@@ -87,7 +87,7 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 		return s.Out.JSON(report)
 	}
 	if request.Action == backing.TurnOff && report.Forced {
-		s.Out.Printf("kept %s, from the memory of the primary and from the masters that answer; all other keys are given up\n", console.Count(report.Keys, "key"))
+		s.Out.Printf("kept %s, from the memory of the primary and, as far as there was room, from the masters that answer; all other keys are given up\n", console.Count(report.Keys, "key"))
 	}
 	if report.Warning != "" {
 		s.Err.Printf("warning: %s\n", console.Escape(report.Warning))

@@ -94,7 +94,11 @@ func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
 
 // drainTiers precedes a stop. The last host may have no files, which would keep the writes that no client has waited for.
 func (n *Node) drainTiers() {
-	ctx, cancel := context.WithTimeout(n.life, n.tier.state.Load().Server.DrainTimeout)
+	limit := n.tier.state.Load().Server.DrainTimeout
+	for name := range n.remotes.ownTiers {
+		limit = max(limit, n.remotes.servers[name].c.DrainTimeout)
+	}
+	ctx, cancel := context.WithTimeout(n.life, limit)
 	defer cancel()
 	for _, m := range n.regions.memories() {
 		if b := m.Backing(); b != nil && m.order.Replicas() == 0 {

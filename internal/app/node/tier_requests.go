@@ -186,6 +186,7 @@ func (n *Node) turnedOn(ctx context.Context, state *tierState, r backing.Request
 
 // claimTier prepares a server for the keys that memory has.
 func (n *Node) claimTier(ctx context.Context, c *masters.Client, r backing.Request, next *backing.Setting) error {
+	next.Began = n.clock.Next(n.now()).Time
 	regions, err := backing.Regions(ctx, c)
 	if err != nil || r.Merge {
 		return err
@@ -242,7 +243,7 @@ func (n *Node) visitTier(ctx context.Context, server backing.Server, use func(c 
 	return use(client, owner)
 }
 
-// turnedOff returns the setting after TurnOff. force has no effect while all keys can be read.
+// turnedOff returns the setting after TurnOff. force counts only beside a master that fails, or for a return that is stuck.
 func (n *Node) turnedOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
 	next := state.Setting
 	switch {
@@ -256,7 +257,7 @@ func (n *Node) turnedOff(ctx context.Context, state *tierState, force bool) (bac
 	}
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
 	err := tierWork{n: n, state: state}.checkFit(ctx)
-	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || errors.Is(err, masters.ErrMoved) {
+	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || (force && state.client.Failure().Err == nil) || errors.Is(err, masters.ErrMoved) {
 		next.Forced = force && err == nil && state.Stage == backing.Returning // Valkey answers, but takes no write
 		return next, err
 	}

@@ -54,8 +54,9 @@ func (w *writer) scanDatabase(ctx context.Context, d *Database) error {
 func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	const most = 1024
 	for ; ctx.Err() == nil; sleep.For(ctx, poll) {
+		fails := w.Failure().Exceeds(w.Timeout) // a key without a master is never tried
 		w.mu.Lock()
-		hasRoom := w.backlog < most && w.found < most+mayFail
+		hasRoom := (w.backlog < most || fails) && w.found < most+mayFail
 		w.mu.Unlock()
 		if hasRoom {
 			break

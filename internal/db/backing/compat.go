@@ -177,6 +177,7 @@ func (d *Database) readOldNote(text string) error {
 	switch in.Byte() {
 	case beginNote:
 		o.begun, o.sinceBegin, o.atCheckpoint = true, 0, 0
+		d.floors.forget(nil)
 	case checkpointNote:
 		d.setPosition(&store.Position{Time: o.atCheckpoint})
 		o.atCheckpoint = o.sinceBegin
@@ -187,7 +188,7 @@ func (d *Database) readOldNote(text string) error {
 		}
 		d.tier.c.Observe(changelog.TimeOf(&c.Element))
 		if removesMany(c.Op, c.Element.Key) {
-			d.floors.note(c.Op, &c.Element)
+			d.noteFloor(c.Op, &c.Element)
 		} else {
 			o.keep(*c)
 		}

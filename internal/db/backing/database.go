@@ -112,7 +112,7 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	time := changelog.TimeOf(&e)
 	d.old.newest.Raise(time)
 	if removesMany(op, e.Key) {
-		d.floors.note(op, &e)
+		d.noteFloor(op, &e)
 		e.Key = ""
 	}
 	if w := d.tier.current(); w != nil {
@@ -131,7 +131,7 @@ func (d *Database) Evicting(e cache.Element) {
 // prolonged its life, which are not in the log, or after a loss all of it.
 func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	p := w.pass.Load()
-	return idles(e) || (p.repairs && !d.damaged.Load() && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), false) == nil)
+	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), false) == nil)
 }
 
 // CheckWrite refuses a write for which Valkey has no room, or whose master has failed for longer than its time limit.

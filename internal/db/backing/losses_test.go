@@ -156,3 +156,16 @@ func TestForceLeadsOutOfALostTier(t *testing.T) {
 		})
 	}
 }
+
+func TestForceKeepsUnwrittenKeysAfterARestart(t *testing.T) {
+	const count = 3000
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.valkey.SetDown(0, true)
+		r.Client(1).Run("MSET " + strings.Join(numbered(count, "k%d v"), " "))
+		r.crashBoth()
+		r.AwaitPrimary()
+		r.turn(backing.Request{Action: backing.TurnOff, Force: true}, backing.Off)
+		r.Client(2).Expect(fmt.Sprint("#", count), "DBSIZE")
+	})
+}

@@ -135,7 +135,7 @@ func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
 	next := &checkpoint{beacons{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
 	for _, d := range *w.tier.databases.Load() {
-		moved := d.scanned.Load() == w.pass.Load() && d.moved.Swap(false)
+		moved := d.scanned.Load() == w.pass.Load() && !d.damaged.Load() && d.moved.Swap(false)
 		if moved {
 			next.databases[d] = &progress{store.Position{Time: now, Except: map[uint32]bool{}}, now}
 		}
@@ -256,7 +256,7 @@ func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	case kind == journal.Touched && e.Key == "":
 		return d.readNote(e.Value.Bytes)
 	case kind == journal.Range:
-		d.floors.note(c.Op, e)
+		d.noteFloor(c.Op, e)
 	}
 	d.old.begun = d.old.begun && stage != Copying
 	d.restoreOld(kind, c)

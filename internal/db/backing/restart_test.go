@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/node"
+	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/shared"
 	"lateral/internal/testutil/cluster"
@@ -139,5 +140,42 @@ func TestRestartRepeatsNoConfirmedWrite(t *testing.T) {
 		r.Client(tierHost).Expect("#1", "DEL", "lateral:RespDB0:k")
 		r.crashBoth()
 		r.Client(2).Expect("nil", "GET", "k")
+	})
+}
+
+func TestFlushBeforeTheTierSparesMergedKeys(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(1).Run("SET k v")
+		r.turn(offRequest, backing.Off)
+		time.Sleep(time.Minute)
+		r.Client(1).Run("FLUSHALL")
+		request := onRequest(r.server)
+		request.Merge = true
+		r.turn(request, backing.On)
+		r.crashBoth()
+		r.Client(2).Expect("v", "GET", "k")
+		time.Sleep(time.Minute)
+		r.expectValues("k", "v")
+	})
+}
+
+// Beside such a peer the log carries deltas of collections, in place of effects.
+func TestUnwrittenCollectionBesideAPeerThatMerges(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.File = cluster.Same(strings.Replace(invitation.Regions, "ordered", "replicate", 1))
+		r.Start(3)
+		time.Sleep(5 * time.Second)
+		r.Client(3).Run("GET held")
+		r.Client(1).Run("RPUSH held a b", "RPUSH evicted a b")
+		time.Sleep(time.Second)
+		r.evict(2, "evicted")
+		r.sendUnanswered("RPUSH held c", "LPOP held", "RPUSH evicted c", "LPOP evicted")
+		r.Kill(3)
+		r.losePrimary()
+		for _, key := range []string{"held", "evicted"} {
+			r.Client(2).Expect("[b c]", "LRANGE", key, "0", "-1")
+		}
 	})
 }

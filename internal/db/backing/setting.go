@@ -40,6 +40,8 @@ type Setting struct {
 	Regions map[string]bool `json:"regions,omitempty"`
 	// Since is when lateral tier on has emptied the prefix, in ms, or 0. A value that was sent before then may arrive later, and does not count.
 	Since int64 `json:"since,omitempty"`
+	// Began is the version time of lateral tier on, or 0. An earlier flush, which files may still have, does not cover the keys of --merge.
+	Began uint64 `json:"began,omitempty"`
 	// Forced says that Returning gives up the keys of the masters that fail, and those for which memory has no room.
 	Forced bool `json:"forced,omitempty"`
 	// Undone says why Returning has gone back to On.

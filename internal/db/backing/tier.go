@@ -45,6 +45,7 @@ type Tier struct {
 type link struct {
 	*masters.Client
 	owner    string // see Setting
+	began    uint64
 	since    int64
 	replaced context.Context
 	replace  context.CancelFunc
@@ -64,7 +65,8 @@ func (t *Tier) Use(s Setting, client *masters.Client) {
 	if last != nil && last.Client == client && last.owner == s.Owner && last.since == s.Since {
 		return
 	}
-	next := &link{Client: client, owner: s.Owner, since: s.Since}
+	next := &link{Client: client, owner: s.Owner, since: s.Since, began: s.Began}
+	t.c.Observe(s.Began)
 	next.replaced, next.replace = context.WithCancel(context.Background())
 	if last != nil && last.owner != s.Owner && last.owner != "" {
 		t.repairDue.Store(s.Stage == On)

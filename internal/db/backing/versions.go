@@ -93,7 +93,13 @@ func (d *Database) askEach(ctx context.Context, command string, keys []string) [
 	for i, key := range keys {
 		commands[i] = masters.Command{command, d.nameOf(key)}
 	}
-	return d.tier.Client().Do(ctx, commands...)
+	replies := d.tier.Client().Do(ctx, commands...)
+	for i := range replies {
+		if command == "HKEYS" && masters.Is(replies[i].Err, "WRONGTYPE") { // the key of another program must not fail every listing
+			replies[i].Err = nil
+		}
+	}
+	return replies
 }
 
 // read returns the newest version of each key in Valkey, which may be zero.
@@ -116,9 +122,12 @@ type floors struct {
 	all   format.Floors
 }
 
-func (f *floors) note(op cache.Op, e *cache.Element) {
-	k, _ := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: strings.Clone(e.Key)}})
-	f.raise(k, e.Stamp)
+// noteFloor is given each removal of many keys from the log or the files.
+func (d *Database) noteFloor(op cache.Op, e *cache.Element) {
+	if e.Stamp.Time > d.tier.link.Load().began {
+		k, _ := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: strings.Clone(e.Key)}})
+		d.floors.raise(k, e.Stamp)
+	}
 }
 
 func (f *floors) raise(k format.Floor, stamp cache.Stamp) {

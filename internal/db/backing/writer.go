@@ -255,7 +255,8 @@ func (w *writer) crowded() bool {
 
 var errBehind = errors.New("the remote tier lacks too many writes (MaxQueuedBytes, ZombieQueueMaxSize)")
 
-// checkWrite bounds what memory has to hold while Valkey fails. A full Valkey still takes removals.
+// checkWrite bounds what memory has to hold while Valkey fails. A full Valkey still takes removals. Writes under way
+// count by half, so that the largest key refuses no other.
 func (w *writer) checkWrite(name string, removes bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -266,7 +267,7 @@ func (w *writer) checkWrite(name string, removes bool) error {
 		stalled = time.Since(w.began) >= w.Timeout
 	}
 	switch full := masters.Is(failure, "OOM"); {
-	case int64(w.bytes) >= w.MaxQueuedBytes, len(w.changes)-w.found >= w.MaxQueued:
+	case int64(w.bytes-w.flowing/2) >= w.MaxQueuedBytes, len(w.changes)-w.found >= w.MaxQueued:
 		return errBehind
 	case full && !removes:
 		return fmt.Errorf("%w: the remote tier has no memory left", cache.ErrFull)

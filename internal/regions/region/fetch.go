@@ -48,6 +48,11 @@ func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Ele
 		}
 		e, ok, err := b.Aux.Fetch(ctx, r.settings.Name, key)
 		switch {
+		case ok && b.Backing != nil: // it knows itself which removals of many keys concern it
+			rec, _ := r.mem.Lookup(key)
+			if !e.Stamp.Before(rec.Stamp) {
+				return e, cache.FromRemote, true, nil
+			}
 		case ok && (isPeer || r.isCurrent(&e)):
 			return e, originOf[b.Kind], true, nil
 		case err == nil:

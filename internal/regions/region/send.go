@@ -69,6 +69,9 @@ func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record,
 		ch.Element.Accessed = max(rec.Accessed, rec.LifeBegan())
 	}
 	if b.Kind == cache.Lateral && store.IsCollection(&rec.Value) {
+		if delta != nil && !delta.IsWhole() && x.backing() != nil { // each copy has to hold the result, and may have evicted the key
+			sendCollection(b.Aux, ch, nil)
+		}
 		sendCollection(b.Aux, ch, delta)
 		return
 	}

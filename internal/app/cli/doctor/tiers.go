@@ -101,8 +101,12 @@ func checkRemote(ctx context.Context, service string, a ccf.Auxiliary) doctor.Fi
 	c := a.Remote
 	what := fmt.Sprintf("server of %s in %s, %s", a.Name, service, strings.Join(c.Servers, ","))
 	masters, err := lateral.ProbeRemote(ctx, c)
+	why := "its regions continue without it, and serve from memory only for StaleMax"
+	if c.Backing {
+		why = "writes fail, and so do reads of keys outside memory"
+	}
 	if err != nil {
-		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "its regions continue without it, and serve from memory only for StaleMax", Do: remedyOf(err.Error(), a)}
+		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: why, Do: remedyOf(err.Error(), a)}
 	}
 	if c.Backing {
 		return doctor.Finding{Saw: what + ": its masters are " + strings.Join(masters, ", ")}
