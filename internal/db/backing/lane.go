@@ -243,6 +243,9 @@ func (w *writer) setOf(ctx context.Context, c *change, e *cache.Element) (set ma
 // deletes what that would replace, and so gets room.
 func (w *writer) replacedBy(e *cache.Element, set masters.Command, err error, fields []string) (useless []string) {
 	own := set[2]
+	if len(fields) == 2 && fields[0] == own { // a hash with long values has no order
+		slices.Reverse(fields)
+	}
 	switch {
 	case e.Key == "":
 		sleep.Wake(w.sweepDue)
