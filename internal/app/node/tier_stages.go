@@ -243,7 +243,7 @@ func (w tierWork) recall(ctx context.Context) error {
 	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
 		return err
 	}
-	if forced { // each host holds other keys, and none may have room for those of two
+	if forced { // each host holds other keys, and may lack the room for the primary's keys beside its own
 		if err := w.term.RefillAll(ctx); err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ type beacon struct {
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
 }
 
-// beacons are those of all masters at one checkpoint.
+// beacons has the beacon of each master at one checkpoint.
 type beacons struct {
 	Owner  string   `json:"owner,omitempty"` // of the Setting; the beacons say nothing of another tier
 	At     uint64   `json:"at"`              // a version time, which orders the notes of different databases in the files

@@ -24,7 +24,7 @@ import (
 const (
 	// checkpointEvery is the time between two checkpoints while keys change. The log gets each one only at the time
 	// of the next. So memory still has the last writes that a replica of Valkey lacks at a failover, and a busy
-	// collection stays on all copies, whose log then needs only its effects.
+	// collection stays on all copies, so that the log needs only its effects.
 	checkpointEvery = 100 * time.Millisecond
 	// checkpointBytes of changes cause one earlier, since memory cannot evict them.
 	checkpointBytes = 512 << 10
@@ -55,7 +55,7 @@ type progress struct {
 	complete uint64 // Valkey has all changes up to this time, without an exception
 }
 
-// now returns a version time after those of all changes so far.
+// now returns a version time that is later than all changes so far.
 func (t *Tier) now() uint64 { return t.c.Clock.Next(t.c.Now()).Time }
 
 func (w *writer) hurry() {

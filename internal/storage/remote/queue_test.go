@@ -115,7 +115,7 @@ func TestManyOfPeers(t *testing.T) {
 		removed(tier, cache.Remove, fmt.Sprint("p", i, ":"), at(i), cache.Forgotten)
 		tier.floors = format.Floors{}
 		for j := range i + 1 {
-			tier.floors[format.Floor{cache.Remove, fmt.Sprint("p", j, ":")}] = at(j)
+			tier.floors[format.Floor{Op: cache.Remove, Name: fmt.Sprint("p", j, ":")}] = at(j)
 		}
 		if i > 2*format.MaxFloors {
 			break

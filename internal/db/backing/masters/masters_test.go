@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The values are those of CLUSTER KEYSLOT.
+// CLUSTER KEYSLOT gives the same values.
 func TestSlot(t *testing.T) {
 	for key, want := range map[string]int{"123456789": 12739, "foo": 12182, "a{foo}{b}": 12182, "{}foo": 9500, "": 0} {
 		if got := Slot(key); got != want {
