@@ -25,7 +25,7 @@ type lane struct {
 	outdated  bool      // the beacon is to be written although no key has changed
 	checked   time.Time // when the last test of the beacon began
 	failure   masters.Failure
-	stalled   bool     // its attempts have failed for the time limit; a wait for the commit does not count
+	stalled   bool     // its attempts have failed for the time limit
 	denied    []string // see masters.Client.Denied
 	evicts    error    // see masters.Info.CheckPolicy
 
@@ -157,7 +157,7 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 		}
 		began := time.Now()
 		errs, err := w.send(ctx, l, &b)
-		w.finish(l, &b, errs, err)
+		w.finish(l, &b, began, errs, err)
 		failure = failure.After(began, err)
 		if err != nil {
 			sleep.For(ctx, masters.Pause(failure.Since))
@@ -260,7 +260,7 @@ func (w *writer) replacedBy(e *cache.Element, set masters.Command, err error, fi
 	return useless
 }
 
-func (w *writer) finish(l *lane, b *batch, errs []error, err error) {
+func (w *writer) finish(l *lane, b *batch, began time.Time, errs []error, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i, c := range b.changes {
@@ -272,10 +272,22 @@ func (w *writer) finish(l *lane, b *batch, errs []error, err error) {
 	}
 	l.outdated = l.outdated || err != nil
 	if !b.sent.IsZero() {
-		l.failure = l.failure.After(b.sent, err)
-		l.stalled = l.failure.Exceeds(w.Timeout)
+		l.noteAttempt(b.sent, b.sent.Sub(began), err, w.Timeout)
 	}
 	if len(b.changes) > 0 {
 		sleep.Wake(w.checkpointDue)
 	}
+}
+
+// noteAttempt counts only the time in which the master has failed. The wait for the commit is a follower's fault, and a
+// master that shows another beacon works.
+func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limit time.Duration) {
+	if err == errOtherBeacon {
+		err = nil
+	}
+	if l.failure.Err != nil {
+		l.failure.Since = l.failure.Since.Add(waited)
+	}
+	l.failure = l.failure.After(sent, err)
+	l.stalled = l.failure.Exceeds(limit)
 }
