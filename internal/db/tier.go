@@ -33,7 +33,7 @@ func (w *Write) hideStored() {
 	w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 }
 
-// PassLostEffects has keep called with each effect of the log whose key this copy lacks. It runs under the lock of the
+// PassLostEffects has keep called with each effect of the log on a key that this copy lacks. It runs under the lock of the
 // key, and has to copy the strings that it keeps. It may be nil. No write may run meanwhile.
 func (d *DB) PassLostEffects(keep func(*journal.Put)) { d.lostEffects = keep }
 

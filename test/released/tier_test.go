@@ -18,7 +18,7 @@ import (
 const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
 	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
 
-// newTierPair returns two hosts of a release whose memory holds so many keys, and the client of their tier.
+// newTierPair returns two hosts of a release that hold so many keys in memory, and the client of their tier.
 func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words string) string) {
 	c = newCluster(t, layout{hosts: 2, regions: databases, invited: true, backed: true})
 	first := c.nodes[0]

@@ -134,7 +134,7 @@ func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), false) == nil)
 }
 
-// CheckWrite refuses a write for which Valkey has no room, or whose master has failed for longer than its time limit.
+// CheckWrite refuses a write if the master of its key is full, or has failed for longer than the time limit.
 func (d *Database) CheckWrite(op cache.Op, key string) error {
 	const most = format.MaxFloors / 2
 	k, many := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: key}})

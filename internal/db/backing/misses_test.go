@@ -194,7 +194,7 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	})
 }
 
-// The follower lacks the key, whose version in the tier expires before the takeover.
+// The follower lacks the key, and its version in the tier expires before the takeover.
 func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {

@@ -18,7 +18,7 @@ import (
 // Pins returns the pins of the database. Only the primary may pin a key, since Valkey may be behind the log.
 func (d *Database) Pins() *Pins { return &d.pins }
 
-// Pins are those of one database. The zero value has none.
+// Pins has the pinned keys of one database. The zero value has none.
 type Pins struct {
 	count atomic.Int64 // of byKey, so that writers pay one load while there are none
 
@@ -36,7 +36,7 @@ type Pin struct {
 	element      cache.Element // as the tier has it
 }
 
-// Pin precedes a read of the key, whose result is given to Fill.
+// Pin precedes a read of the key. The caller gives the result to Fill.
 func (ps *Pins) Pin(key string) *Pin {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -9,7 +9,7 @@
 // then asks the server. Writes by other nodes are reported by invalidations (CLIENT TRACKING
 // in broadcasting mode), which are passed to the Region.
 //
-// A database whose keys are all on the server has the same format there, and none of these rules: see package backing.
+// The backing tier of a database has the same format, and none of these rules: see package backing.
 //
 // # Keys
 //

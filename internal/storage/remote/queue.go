@@ -63,7 +63,8 @@ func (t *Tier) Note(c cache.Change) {
 // the server by now are dropped, and the older half of the others is replaced by the removal
 // of everything.
 func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
-	if t.peers.Raise(k, s); len(t.peers) <= format.MaxFloors {
+	t.peers.Raise(k, s)
+	if len(t.peers) <= format.MaxFloors {
 		return
 	}
 	for k, s := range t.peers {

@@ -126,7 +126,7 @@ func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 	return text, settled
 }
 
-// recentKeys has the last keys of a scan. SCAN repeats keys when the server's table shrinks, and then only those of the
+// recentKeys has the last keys of a scan. SCAN repeats keys when the server's table shrinks, and then only the keys of the
 // buckets that have been merged with the one at its cursor. These are the last that it has visited.
 type recentKeys struct{ newer, older map[string]bool }
 
