@@ -47,11 +47,10 @@ func (w *writer) resumeLanes(ctx context.Context) {
 	}
 }
 
-func (w *writer) startLaneLocked(ctx context.Context, b beacon) *lane {
+func (w *writer) startLaneLocked(ctx context.Context, b beacon) {
 	l := &lane{wake: make(chan struct{}, 1), confirmed: b, logged: b.Time}
 	w.lanes[b.Slot] = l
 	w.tasks.Go(func() { w.serve(ctx, l) })
-	return l
 }
 
 func (w *writer) routeLocked(c *change) {
