@@ -27,6 +27,10 @@ type beacon struct {
 
 	Run     string `json:"run,omitempty"`     // run_id of the master's process
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
+
+	// Valkey moves the keys of a slot by itself, so only a field that is written after the move covers them.
+	Share masters.Share `json:"share,omitzero"`
+	Moved uint64        `json:"moved,omitempty"` // the last Time that does not cover a move; 0 once the log has a later one
 }
 
 // beacons has the beacon of each master at one checkpoint.
@@ -127,11 +131,23 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 		denied = w.Denied(ctx, addr)
 		w.lacksPersist.Store(slices.Contains(denied, "+persist"))
 	}
+	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
 	evicts := info.CheckPolicy(addr)
 	if info != "" {
 		next.Run = info.Field("run_id")
 		next.Evicted, _ = strconv.ParseUint(info.Field("evicted_keys"), 10, 64)
+	}
+	next.Share = cmp.Or(nodes.Own(), next.Share)
+	if next.Share.Moving || (l.confirmed.Share.Node != "" && next.Share.Slots != l.confirmed.Share.Slots) {
+		next.Moved = next.Time
+	}
+	ended := l.confirmed.Run != "" && next.Run != l.confirmed.Run && nodes.IsOwnOrFailed(l.confirmed.Share.Node)
+	if ended && next.Moved != 0 {
+		if err := w.tier.c.ReportLoss(ctx, addr+" has failed while slots were moving, and may lack their keys"); err != nil {
+			return false
+		}
+		w.repair()
 	}
 	before := l.confirmed.Evicted
 	if next.Run != l.confirmed.Run { // its evictions may be from before it had keys of this cluster
@@ -152,6 +168,10 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if l.logged > next.Moved {
+		next.Moved = 0
+	}
+	l.outdated = l.outdated || (next.Moved == next.Time && !next.Share.Moving)
 	if next != l.confirmed || next.Time != l.logged {
 		w.logBeacons()
 	}

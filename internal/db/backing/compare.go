@@ -154,7 +154,7 @@ func (d *Database) compareKey(key string, fields []string, differs func(here cac
 	rec, _ := d.table.Peek(key, hash)
 	switch here := &rec.Element; {
 	case !rec.Shared, here.State == cache.Forgotten:
-	case here.Stamp.Before(there.Stamp), d.floors.get().Covers(here):
+	case here.Stamp.Before(there.Stamp), d.floors.get().Covers(here), outlives(there.field, here.Stamp):
 		differs(*here, true)
 	case !sameVersion(here, &there.Element):
 		differs(*here, false)

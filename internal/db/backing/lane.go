@@ -251,7 +251,7 @@ func (w *writer) replacedBy(e *cache.Element, set masters.Command, err error, fi
 		_, useless = format.ParseFloors(fields)
 	case e.State == cache.Tombstone && masters.Is(err, "OOM") && !slices.Contains(fields, own):
 		_, useless = w.newest(append(fields, own))
-	case len(fields) == 2 && fields[1] == own && format.IsEarlier(fields[0], own): // the usual case needs no decoding
+	case e.State == cache.Live && len(fields) == 2 && fields[1] == own && format.IsEarlier(fields[0], own): // the usual case needs no decoding
 		useless = fields[:1]
 	case len(fields) > 1:
 		_, useless = w.newest(fields)

@@ -169,3 +169,43 @@ func TestForceKeepsUnwrittenKeysAfterARestart(t *testing.T) {
 		r.Client(2).Expect(fmt.Sprint("#", count), "DBSIZE")
 	})
 }
+
+// No write of Lateral reaches the target, so its beacon is as it should be.
+func TestLossOfMovedKeysIsReported(t *testing.T) {
+	for _, slotStaysOpen := range []bool{false, true} {
+		runOnCluster(t, func(r rig) {
+			key := r.keysAt(0, 1)[0]
+			r.Client(2).Do("SET", key, "v")
+			r.leaveToValkey(key)
+			time.Sleep(time.Minute)
+			lose := func() {
+				r.valkey.Restart(1, time.Second)
+				time.Sleep(5 * time.Second)
+			}
+			r.valkey.Reshard(inValkey+key, func() {
+				if slotStaysOpen {
+					lose()
+				}
+			})
+			if !slotStaysOpen {
+				lose()
+			}
+			r.expectProblems(1, "while slots were moving")
+		})
+	}
+}
+
+func TestRestartAfterAMoveIsNoLoss(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(0, 1)[0]
+		r.Client(2).Do("SET", key, "v")
+		r.valkey.Reshard(inValkey+key, func() {
+			r.valkey.Failover(1)
+			time.Sleep(3 * time.Second)
+		})
+		time.Sleep(10 * time.Second)
+		r.valkey.Restart(1, time.Second)
+		time.Sleep(5 * time.Second)
+		r.expectProblems(1)
+	})
+}

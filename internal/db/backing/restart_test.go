@@ -179,3 +179,27 @@ func TestUnwrittenCollectionBesideAPeerThatMerges(t *testing.T) {
 		}
 	})
 }
+
+// A power failure takes the last writes from the files of all hosts, and not from Valkey.
+func TestLostRenewalRemovesNoKey(t *testing.T) {
+	run(t, cluster.Options{}, func(r rig) {
+		r.turnOn()
+		r.Client(1).Run("SET kept v EX 60", "SET renewed v", "EXPIRE renewed 60", "SET ended v EX 60")
+		first, second := r.Disks[1].Clone(), r.Disks[2].Clone()
+		r.Client(1).Run("PERSIST kept", "EXPIRE renewed 9000")
+		r.Kill(1)
+		r.Kill(2)
+		r.Disks[1], r.Disks[2] = first, second
+		r.valkey.SetDown(0, true)
+		r.Heal()
+		r.Boot(1, 2)
+		time.Sleep(2 * time.Minute)
+		r.Restart(1) // the next writer finds the keys expired
+		r.valkey.SetDown(0, false)
+		time.Sleep(5 * time.Second)
+		for range 2 {
+			r.Client(2).Expect("[v v nil]", "MGET", "kept", "renewed", "ended")
+			r.forgetRemovals()
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,8 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 		case err != nil: // a field of another program
 		case e.State == cache.Live && e.Accessed < l.since: // see Setting.Since
 			others = append(others, field)
+		case e.State == cache.Tombstone && slices.ContainsFunc(fields, func(f string) bool { return outlives(f, e.Stamp) }):
+			others = append(others, field)
 		case top.field == "":
 			top = Head{Element: e, field: field}
 		case cmp.Or(e.Stamp.Compare(top.Stamp), cmp.Compare(e.Accessed, top.Accessed), cmp.Compare(field, top.field)) > 0:
@@ -69,6 +72,19 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 		}
 	}
 	return top, others
+}
+
+// outlives reports whether a tombstone stands for the end of a TTL that the value of a field has replaced. Files that
+// have lost a renewal in a power failure cause such a tombstone. Its stamp is the successor of the TTL's version.
+func outlives(field string, tombstone cache.Stamp) bool {
+	_, words, _ := strings.Cut(field, " used=")
+	word, _, _ := strings.Cut(words, " ")
+	renewed, _ := strconv.ParseUint(word, 10, 64)
+	if renewed <= tombstone.Time {
+		return false
+	}
+	e, err := format.ParseField(field)
+	return err == nil && store.Successor(e.Stamp).Node == tombstone.Node
 }
 
 func appendDeletion(commands []masters.Command, name string, fields []string) []masters.Command {

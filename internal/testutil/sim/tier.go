@@ -94,7 +94,10 @@ func (m *maker) tierHandover() (lasts time.Duration) {
 
 // tierLoss comes last, since no answer after a reported loss can be judged. The primary may end before it has noticed.
 func (m *maker) tierLoss() {
-	m.span += 2 * time.Second // a beacon covers the keys that have moved to its master only from its next write on
+	if m.chance(40) {
+		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log"), m.roughly(time.Millisecond, 50*time.Millisecond))
+		m.span += m.roughly(time.Millisecond, time.Second)
+	}
 	if m.chance(20) {
 		m.add(m.span, "tier", "evict", m.IntN(3))
 	} else {
@@ -271,7 +274,9 @@ func (c *cluster) judgeTierLoss() (reported bool) {
 		c.breaks("tier: nothing was lost, but: %s", status.TierLoss)
 	}
 	c.count("tier loss reported")
-	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool { return strings.HasPrefix(why, "keys: ") })
+	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool {
+		return strings.HasPrefix(why, "keys: ") || strings.HasPrefix(why, "TTL: ") // the answers that clients judge themselves
+	})
 	c.broken = c.broken[:c.tier.brokenBefore+len(later)]
 	c.ordered.calls = slices.DeleteFunc(c.ordered.calls, func(o *call) bool { return o.began >= lostAt || o.object == "session" })
 	for _, o := range c.ordered.calls {

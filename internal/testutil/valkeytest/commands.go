@@ -51,7 +51,7 @@ func (v *Valkey) run(c *client, command []string) string {
 	case "info":
 		return bulk(fmt.Sprintf("#\r\nrun_id:%d-%d\r\nmaxmemory:1\r\nmaxmemory_policy:%s\r\naof_enabled:1\r\nevicted_keys:%d\r\n", c.port, s.run, v.policy, s.evicted))
 	case "cluster":
-		return v.describe(strings.ToLower(command[1]))
+		return v.describe(c, strings.ToLower(command[1]))
 	case "scan":
 		return s.scan(command)
 	case "hset", "hdel", "hkeys", "hgetall", "hstrlen", "del", "persist", "pexpire":
@@ -63,9 +63,17 @@ func (v *Valkey) run(c *client, command []string) string {
 	return "-ERR unknown command '" + name + "'\r\n"
 }
 
-func (v *Valkey) describe(what string) string {
+func (v *Valkey) describe(c *client, what string) string {
 	if what == "nodes" {
-		return bulk(strings.Repeat("[0->-target]", len(v.moving)))
+		line := fmt.Sprint(c.port, " addr myself,master - 0 0 0 connected")
+		for block, s := range v.owners {
+			if target := v.moving[block]; target != nil && (c.shard == s || c.shard == target) {
+				line += fmt.Sprintf(" [%d->-target]", block)
+			} else if s == c.shard {
+				line += fmt.Sprint(" ", block)
+			}
+		}
+		return bulk(line)
 	}
 	var rows []string
 	for block, s := range v.owners {

@@ -30,9 +30,13 @@ func FuzzAnswers(f *testing.F) {
 	f.Add("MOVED 1 [::2]:7")
 	f.Add("#\r\nmaxmemory:1\r\nmaxmemory_policy:volatile-lru\r\n")
 	f.Add("")
+	f.Add(someNodes)
 	f.Fuzz(func(t *testing.T, text string) {
 		if to := redirectedTo(errors.New(text), "sender:1"); !strings.Contains(to, ":") {
 			t.Errorf("%q has no port", to)
+		}
+		if id := Nodes(text).Own().Node; Nodes(text).IsOwnOrFailed(id) != (id != "") {
+			t.Errorf("the node %q is not found again", id)
 		}
 		if policy := Info(text).Field("maxmemory_policy"); strings.Contains(policy, "\r") || !strings.Contains(text, policy) {
 			t.Errorf("the policy is %q", policy)
@@ -44,5 +48,22 @@ func TestManualHasThePermissions(t *testing.T) {
 	manual, err := os.ReadFile("../../../../docs/jcs/disk.md")
 	if err != nil || !strings.Contains(strings.ReplaceAll(string(manual), "'", ""), "~lateral:* -@all "+Permissions()+"\n") {
 		t.Errorf("the manual lacks a user with the rules %s: %v", Permissions(), err)
+	}
+}
+
+const someNodes = `a 192.0.2.1:7@10007 master,fail - 0 1 1 disconnected
+b 192.0.2.2:7@10007,name myself,master - 0 0 2 connected 0-99 [100-<-c]
+c 192.0.2.3:7@10007 master,fail?,nofailover - 0 1 3 connected 100-16383
+`
+
+func TestNodes(t *testing.T) {
+	moving, still := Nodes(someNodes).Own(), Nodes(strings.Replace(someNodes, " [100-<-c]", "", 1)).Own()
+	if moving.Node != "b" || !moving.Moving || still.Moving || still.Slots == moving.Slots {
+		t.Errorf("%+v while a slot moves, and %+v otherwise", moving, still)
+	}
+	for id, want := range map[string]bool{"a": true, "b": true, "c": false, "removed": false} {
+		if Nodes(someNodes).IsOwnOrFailed(id) != want {
+			t.Errorf("want %v for the node %s", want, id)
+		}
 	}
 }

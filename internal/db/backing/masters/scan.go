@@ -120,8 +120,7 @@ func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 		replies := c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"}, Command{"CLUSTER", "NODES"})
 		own, err := parseSlots(&replies[0], addr)
 		nodes, _ := replies[1].ToString()
-		moving := strings.Contains(nodes, "->-") || strings.Contains(nodes, "-<-")
-		settled = err == nil && slices.Equal(own.ranges, layout.ranges) && !moving
+		settled = err == nil && slices.Equal(own.ranges, layout.ranges) && !Nodes(nodes).Own().Moving
 	}
 	return text, settled
 }

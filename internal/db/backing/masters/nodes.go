@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package masters
+
+import (
+	"cmp"
+	"context"
+	"hash/crc32"
+	"slices"
+	"strings"
+)
+
+// Nodes is the text of CLUSTER NODES. A line has the ID of a node, its address, its flags, five further fields, and its
+// slots. Only the line with the flag myself shows moving slots, in brackets.
+type Nodes string
+
+// Nodes asks one master. It returns "" without a Cluster, or after an error.
+func (c *Client) Nodes(ctx context.Context, addr string) Nodes {
+	if c.Layout().Mode != "cluster" {
+		return ""
+	}
+	text, _ := c.pipeline(ctx, addr, Command{"CLUSTER", "NODES"})[0].ToString()
+	return Nodes(text)
+}
+
+// A Share describes the slots of one master.
+type Share struct {
+	Node   string `json:"node"`  // its ID, which a restart keeps
+	Slots  uint32 `json:"slots"` // a checksum
+	Moving bool   `json:"moving,omitempty"`
+}
+
+func (n Nodes) withFlag(flag string) (shares []Share) {
+	const slotsAt = 8
+	for line := range strings.Lines(string(n)) {
+		fields := strings.Fields(line)
+		if len(fields) >= slotsAt && slices.Contains(strings.Split(fields[2], ","), flag) {
+			slots := strings.Join(fields[slotsAt:], " ")
+			shares = append(shares, Share{strings.Clone(fields[0]), crc32.ChecksumIEEE([]byte(slots)), strings.Contains(slots, "[")})
+		}
+	}
+	return shares
+}
+
+// Own returns the Share of the node that has answered, or zero.
+func (n Nodes) Own() Share { return cmp.Or(n.withFlag("myself")...) }
+
+// IsOwnOrFailed is false for another node that runs or was removed, as after a planned failover.
+func (n Nodes) IsOwnOrFailed(id string) bool {
+	return slices.ContainsFunc(append(n.withFlag("myself"), n.withFlag("fail")...), func(s Share) bool { return s.Node == id })
+}
