@@ -25,6 +25,7 @@ type Call struct {
 
 	since     time.Time // from when it counts as waiting for a primary
 	withdrawn bool
+	expires   time.Time // from when on it is not sent, and ends with ErrWithdrawn; may be zero
 
 	attempt
 }
@@ -85,16 +86,22 @@ var (
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
 func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
-	return cs.submit(&Call{service: s, payload: payload, done: done})
+	return cs.submit(&Call{service: s, payload: payload, done: done, since: time.Now()})
 }
 
-// SubmitPooled is Submit for a payload of borrow.Take, which the caller gives up.
-func (cs *calls) SubmitPooled(s Service, payload []byte, done func(reply []byte, err error)) {
-	cs.submit(&Call{service: s, payload: payload, pooled: true, done: done})
+// Try is Submit for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
+// after maxUnwatched, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
+func (cs *calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
+	now := time.Now()
+	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxUnwatched)})
 }
+
+// maxUnwatched outlasts a planned handover, and is less than the time after which a client gives up.
+const maxUnwatched = 100 * time.Millisecond
+
+func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
 
 func (cs *calls) submit(c *Call) *Call {
-	c.since = time.Now()
 	cs.mu.Lock()
 	closed := cs.closed
 	if !closed {
@@ -208,7 +215,7 @@ func (cs *calls) sendWaiting(now time.Time) {
 	kept := cs.waiting[:0]
 	for i, c := range cs.waiting {
 		tooSoon := c.claim == claim && now.Sub(c.at) < retryAfter
-		if vacant || tooSoon {
+		if vacant || tooSoon || c.isExpired(now) {
 			kept = append(kept, c)
 			continue
 		}
@@ -398,8 +405,10 @@ func (cs *calls) review(now time.Time, then *callbacks) {
 		overdue := now.Sub(c.since) > patience
 		if overdue {
 			cs.finish(c, nil, why, then)
+		} else if c.isExpired(now) {
+			cs.finish(c, nil, ErrWithdrawn, then)
 		}
-		return overdue
+		return overdue || c.isExpired(now)
 	})
 	for _, c := range cs.sent {
 		if c.withdrawn && len(c.payload) > maxOvertaken { // the first may have overtaken the request

@@ -321,3 +321,5 @@ func FuzzRequest(f *testing.F) {
 }
 
 func (*origin) Reserve(int64, func()) bool { return false }
+
+func (o *origin) Watch() (context.Context, func()) { return context.Background(), func() {} }

@@ -3,6 +3,7 @@
 package forward
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 
@@ -144,3 +145,8 @@ func (s *Sender) accumulates(u Unit) bool {
 }
 
 func (*leader) SharesScripts() bool { return false }
+
+// Repeat needs no withdrawal, since a call waits only briefly for a leader.
+func (l *leader) Repeat(ctx, _ context.Context, request []byte, slow bool) ([]byte, error) {
+	return l.Call(ctx, request, slow)
+}

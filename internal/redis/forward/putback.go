@@ -23,7 +23,9 @@ func (s *Sender) putBack(target Target, push [][]byte) {
 	if push == nil {
 		return
 	}
-	reply, err := s.callOne(target, push)
+	ctx := s.runner.Session.Context()
+	request, slow := s.encode(target, []Unit{{Commands: [][][]byte{push}}}, newBuffer)
+	reply, err := target.Repeat(ctx, ctx, request, slow)
 	if answer := firstOutcome(reply).reply; !strings.HasPrefix(answer, ":") {
 		s.runner.Logger.Warn("an item that was popped for a client that has gone could not be put back",
 			"key", wire.Excerpt(string(push[1])), "reply", answer, "error", err)

@@ -50,7 +50,9 @@ type Client interface {
 	// client is to stop waiting, and GiveUp then answers it.
 	Suspend(args [][]byte, timeout time.Duration) (_ context.Context, resume func())
 	GiveUp(cause error)
-	// Abandoned ends the connection if the client has hung up during that wait, and reports whether it has.
+	// Watch returns a context that ends when the client hangs up, until stop is called.
+	Watch() (_ context.Context, stop func())
+	// Abandoned ends the connection if the client has hung up during such a wait, and reports whether it has.
 	Abandoned() bool
 	// Unlocked calls wait, and lets the client be sent messages and invalidations meanwhile.
 	Unlocked(wait func())
@@ -72,6 +74,7 @@ type Sender struct {
 
 	refused  Target // see RefuseRest
 	settings []byte // a buffer for encode
+	notRun   bool   // the pending commands have been submitted in vain
 	executed bool   // the last reply that was delivered is an array, as that of a transaction that has run
 }
 
@@ -103,7 +106,7 @@ func (s *Sender) reset() {
 	clear(s.units)
 	s.units = s.units[:0]
 	s.target = nil
-	s.bytes = 0
+	s.bytes, s.notRun = 0, false
 }
 
 // Add adds a request to the pending ones. It is answered by Flush at the latest.
@@ -271,7 +274,21 @@ func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	s.client.AwaitPublished()
 	target.NoteWrite(ks)
 	request, slow := s.encode(target, units, newBuffer)
-	return target.Call(ks.Context(), request, slow)
+	if !s.notRun {
+		reply, err = target.Call(ks.Context(), request, slow)
+		if err != ErrNotRun {
+			return reply, err
+		}
+	}
+	// A client that has hung up may repeat its command on another connection, so this one must not run any more.
+	wanted, stop := s.client.Watch()
+	reply, err = target.Repeat(ks.Context(), wanted, request, slow)
+	stop()
+	s.notRun = false
+	if err == ErrNotRun {
+		s.client.Abandoned()
+	}
+	return reply, err
 }
 
 func (s *Sender) callOne(target Target, args [][]byte) (reply []byte, err error) {

@@ -59,7 +59,8 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 func (s *Sender) Answer(reply []byte, err error) {
 	s.NoteWrite()
 	rest := s.units
-	if !errors.Is(err, ErrNotRun) {
+	s.notRun = errors.Is(err, ErrNotRun)
+	if !s.notRun {
 		rest = s.answer(s.target, s.units, reply, err)
 	}
 	s.send(s.target, rest)

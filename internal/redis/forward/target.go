@@ -17,7 +17,7 @@ import (
 // A call that fails with cache.ErrNoMajority has had no effect; after cache.ErrInDoubt that is not known.
 type Path interface {
 	// Call has that member's executor handle a request, which it keeps. With slow, that does not happen
-	// in a goroutine that others depend on. The reply must not be changed.
+	// in a goroutine that others depend on. The reply must not be changed. It may fail with ErrNotRun.
 	Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error)
 	// Submit is one attempt of Call without waiting. The request is of borrow.Take, may be returned there, and
 	// leaves with the next Flush. done is called once, by any goroutine, with the arguments for Result.
@@ -27,7 +27,7 @@ type Path interface {
 	Result(raw []byte, err error) ([]byte, error)
 }
 
-// ErrNotRun is the result of an attempt that has had no effect, and that Call would repeat.
+// ErrNotRun is the result of an attempt that has had no effect.
 var ErrNotRun = errors.New("the request was not run")
 
 // A Target is where a Sender sends commands, with the rules of its mode. Targets are comparable, and
@@ -48,6 +48,9 @@ type Target interface {
 	// Count adds to the counters of reads.
 	Count(hits, misses uint64)
 
+	// Repeat follows a Call or a Result with ErrNotRun, and waits until the request can run. It may fail with ErrNotRun
+	// once wanted has ended.
+	Repeat(ctx, wanted context.Context, request []byte, slow bool) (reply []byte, err error)
 	// BlocksAtOnce reports whether a command with the flag Blocking goes to Block, and not into a batch.
 	BlocksAtOnce(s *Sender, cmd *command.Command, args [][]byte) (timeout time.Duration, blocks bool)
 	// Block waits until a blocking command has an outcome or is given up, and answers it.

@@ -5,12 +5,15 @@ package resp
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"os"
 	"slices"
 	"sync"
 	"time"
 
+	"lateral/internal/base/sleep"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 )
@@ -190,15 +193,42 @@ func (c *client) readEarly() error {
 // was taken for it would be lost. Requests that arrive meanwhile are kept in early.
 func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	var reading sync.WaitGroup
+	connected, hangUp := context.WithCancel(c.session.Context())
+	c.connected = connected
 	reading.Go(func() {
 		if err := c.readEarly(); err != nil {
 			c.hungUp = !errors.Is(err, os.ErrDeadlineExceeded)
 			cancel(errHungUp)
 		}
+		if c.hungUp {
+			hangUp()
+		}
 	})
 	return func() {
 		c.conn.SetReadDeadline(longAgo)
 		reading.Wait()
+		hangUp()
+		c.connected = nil
 		c.conn.SetReadDeadline(time.Time{})
 	}
+}
+
+// watchForHangUp is forward.Client.Watch. Its command has waited already, so the client may be gone by now.
+func (c *client) watchForHangUp() (_ context.Context, stop func()) {
+	if c.connected != nil { // as for a pop that polls
+		return c.connected, func() {}
+	}
+	conn := c.conn
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	c.hungUp = c.hungUp || rawsock.HungUp(conn)
+	if c.hungUp {
+		gone, cancel := context.WithCancel(context.Background())
+		cancel()
+		return gone, cancel
+	}
+	stop = c.watchConnection(func(error) {})
+	sleep.For(c.connected, 5*time.Millisecond) // on other systems than Linux, only a read shows the end
+	return c.connected, stop
 }

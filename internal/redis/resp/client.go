@@ -64,12 +64,13 @@ type client struct {
 
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
-	in     wire.Reader
-	early  bytes.Buffer // requests that arrived while it was blocked; they come before those of conn
-	hungUp bool         // the connection has ended while it was blocked; valid after the wait
-	batch  batch
-	out    wire.Writer  // replies that have not been handed to output
-	held   *[]heldReply // the parts of out that wait for a commit; nil if there are none
+	in        wire.Reader
+	early     bytes.Buffer    // requests that arrived while it was blocked; they come before those of conn
+	connected context.Context // ends when the client hangs up; nil unless the connection is watched
+	hungUp    bool            // the connection has ended while it was blocked; valid after the wait
+	batch     batch
+	out       wire.Writer  // replies that have not been handed to output
+	held      *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
 	reading     readState
 	mostRead    int  // see runRead; 0 at other times

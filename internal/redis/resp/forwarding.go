@@ -123,6 +123,8 @@ func (f forwardClient) Suspend(args [][]byte, timeout time.Duration) (context.Co
 	return f.c.suspend(args, timeout)
 }
 
+func (f forwardClient) Watch() (context.Context, func()) { return f.c.watchForHangUp() }
+
 func (f forwardClient) Abandoned() bool {
 	f.c.closing = f.c.closing || f.c.hungUp
 	return f.c.hungUp

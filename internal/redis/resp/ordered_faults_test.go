@@ -339,3 +339,27 @@ func TestHostWithoutARegionIsNoCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandOfAClientThatHasGoneDoesNotRun(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+		patient := c.Client(2)
+		patient.Run("RPUSH waiting a")
+		c.Isolate(1)
+		c.Kill(1)
+		patient.Send("RPUSH", "jobs", "once")
+		for _, request := range []string{"RPUSH jobs x", "LPOP waiting", "BLPOP waiting 0", "MULTI\r\nLPOP waiting\r\nEXEC",
+			"MULTI\r\nCLIENT ID\r\nLPOP waiting\r\nEXEC", "LPOP waiting\r\nSELECT 0\r\nRPUSH jobs x"} {
+			for _, host := range c.Running() {
+				impatient := c.Client(host)
+				fmt.Fprint(impatient, request, "\r\n")
+				time.AfterFunc(5*time.Second, func() { impatient.Close() })
+			}
+		}
+		time.Sleep(35 * time.Second)
+		if reply := patient.Receive(); reply != "#1" {
+			t.Errorf("the client that has waited gets %s", reply)
+		}
+		patient.Expect("[once]", "LRANGE", "jobs", "0", "-1")
+		patient.Expect("[a]", "LRANGE", "waiting", "0", "-1")
+	})
+}

@@ -78,6 +78,7 @@ func (o *origin) String() string                         { return "test" }
 func (o *origin) Restrictions() (*acl.User, acl.Renames) { return new(acl.User), nil }
 
 func (o *origin) Track(*command.Command, [][]byte) {}
+func (o *origin) Watch() (context.Context, func()) { return context.Background(), func() {} }
 func (o *origin) Returned(forward.Unit)            { o.returned++ }
 func (o *origin) NotePublished(cache.NodeID)       {}
 func (o *origin) AwaitPublished()                  {}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"time"
 
 	"lateral/cache"
@@ -24,15 +25,40 @@ func NewTarget(o *order.Order) forward.Target { return primary{o} }
 type primary struct{ order *order.Order }
 
 func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, error) {
-	return p.order.Do(ctx, order.RESP, request)
+	type result struct {
+		reply []byte
+		err   error
+	}
+	results := make(chan result, 1)
+	p.order.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
+	p.order.Flush()
+	select {
+	case r := <-results:
+		return p.Result(r.reply, r.err)
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", cache.ErrInDoubt, context.Cause(ctx))
+	}
+}
+
+func (p primary) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]byte, error) {
+	if wanted.Err() != nil {
+		return nil, forward.ErrNotRun
+	}
+	return p.Result(p.order.Block(ctx, wanted, order.RESP, request))
 }
 
 func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
-	p.order.SubmitPooled(order.RESP, request, done)
+	p.order.Try(order.RESP, request, true, done)
 }
 
-func (p primary) Flush()                                       { p.order.Flush() }
-func (primary) Result(reply []byte, err error) ([]byte, error) { return reply, err }
+func (p primary) Flush() { p.order.Flush() }
+
+func (primary) Result(reply []byte, err error) ([]byte, error) {
+	if errors.Is(err, order.ErrWithdrawn) {
+		return nil, forward.ErrNotRun
+	}
+	return reply, err
+}
 
 // Count does nothing: the primary's regions have counted the reads.
 func (primary) Count(hits, misses uint64) {}
@@ -84,10 +110,7 @@ func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, t
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
 			reply, err = p.order.Block(ctx, wait, order.RESP, request)
 		}
-		if errors.Is(err, order.ErrWithdrawn) {
-			return nil, forward.ErrNotRun
-		}
-		return reply, err
+		return p.Result(reply, err)
 	})
 }
 
