@@ -189,7 +189,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host outdated"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
 
       - alert: LateralHostRefused
         expr: lateral_health_problems{code="host-refused"} > 0
@@ -276,7 +276,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: No local reads"
-          description: "lateral status has the details. Why it matters: a light host keeps no key beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: upgrade all hosts, witnesses too, or remove those that are gone."
+          description: "lateral status has the details. Why it matters: a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: upgrade all hosts, witnesses too, or remove those that are gone."
 
       - alert: LateralMemoryFull
         expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}

@@ -90,6 +90,9 @@ func (d *DB) publish(c *change) {
 	if d.isRecorded() && !c.local {
 		d.record(c)
 	}
+	if !c.quiet {
+		d.announce(key, c.note)
+	}
 	if c.Op != cache.Put {
 		d.watchers.NotifyRemoved(&cache.Command{Origin: c.origin, Caller: c.caller}, c.Op, key, c.Element.Stamp, c.found)
 		return
@@ -105,6 +108,12 @@ func (d *DB) publish(c *change) {
 	event.Element.Value = c.written
 	event.Element.Key = strings.Clone(key)
 	d.watchers.SendUpTo(c.offers, &event)
+}
+
+func (d *DB) announce(key, note string) {
+	if d.config.Log != nil {
+		d.config.Log.Announce(d.keys.Name, key, note)
+	}
 }
 
 func (d *DB) isRecorded() bool { return d.config.Log != nil || d.config.Files != nil }

@@ -35,6 +35,8 @@ type Log interface {
 	Append(c *cache.Change, head string)
 	// Note precedes a change whose Writer has a note.
 	Note(key, note string)
+	// Announce follows each change of a key that clients can see, also an expiry or an eviction.
+	Announce(region, key, note string)
 	// Refills reports whether another copy is being refilled from this one.
 	Refills() bool
 	// CopiesAreEqual reports whether every host holds only what the log has given it.

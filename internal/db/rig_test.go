@@ -532,3 +532,5 @@ func lasting(d time.Duration) *cache.Attributes {
 }
 
 func (logOf) CopiesAreEqual() bool { return true }
+
+func (logOf) Announce(_, _, _ string) {}

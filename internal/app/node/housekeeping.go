@@ -42,7 +42,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	if m.isRestoring() {
 		return
 	}
-	if timed, _ := m.FieldStats(); timed > 0 || m.Watchers().Want(store.Losses) {
+	if timed, _ := m.FieldStats(); timed > 0 || m.reportsExpiry() {
 		select {
 		case m.n.regions.watched <- struct{}{}:
 		default:
@@ -61,6 +61,11 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	m.logFlush()
 	m.checkMode()
 	m.shrinkIfDue(now)
+}
+
+// reportsExpiry reports whether a watcher, or the client of a light host, may wait to hear that a key has expired.
+func (m *memoryEngine) reportsExpiry() bool {
+	return m.Watchers().Want(store.Losses) || (m.order != nil && m.order.HasGrants())
 }
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
@@ -110,7 +115,7 @@ func (rs *regions) expire(ctx context.Context) error {
 			}
 			began := time.Now()
 			for _, m := range rs.memories() {
-				if m.Watchers().Want(store.Losses) { // otherwise reads and shrink are soon enough
+				if m.reportsExpiry() { // otherwise reads and shrink are soon enough
 					m.Table().ExpireDue(rs.n.now())
 					watched = true
 				}

@@ -45,14 +45,13 @@
 //
 // # Slow hosts and lost packets
 //
-// Each host measures how late its own timers fire (stalls.go), and the primary how long the log waits for each follower.
-// A host is slow when either has averaged over 20 ms for two seconds, and stays so for a probation that grows with each
-// relapse (pace.go). Roles change only in favour of a host that is not slow and four times as fast: a slow copy is left
-// out (slow_copies.go), and a slow primary hands over (failover.go). Both are ordinary changes of the view, so a wrong
-// measurement costs time, and never a write.
+// Each host measures how late its own timers fire, and counts a failing disk and failing links as such a delay (stalls.go).
+// The primary measures how long it waits for each follower and light host. A host is slow when either has averaged over
+// 20 ms for two seconds, and stays so for a probation that grows with each relapse (pace.go). It then gives way to a host
+// that is not slow and four times as fast: a primary hands over (failover.go), a copy is left out (slow_copies.go), and a
+// light host gets no lease (grants.go). Each of them relays. A wrong measurement costs time, and never a write.
 //
-// A probation lasts 2 s, and the successor of a slow primary keeps its role for 30 s. Each repetition makes either four
-// times as long. The last copy is reported as slow only if it lacks CPU: its waits do not show which end is at fault.
+// The last copy is reported as slow only if it says so itself: its waits do not show which end is at fault.
 //
 // An answer that is 3 ms late is followed by probes, which make the kernel repeat a lost packet at once instead of
 // after 200 ms (probes.go). At 1 % loss, about one lost packet in fifty still takes that long.
@@ -65,7 +64,8 @@
 // marks, so every copy keeps the outcomes until their origin confirms them, and the reply to the barrier has
 // them too (outcomes.go). A deposed primary learns from the view which of its own writes count (deposed.go).
 //
-// A request of a Redis client waits for that as long as it takes. It stays in doubt only in these cases:
+// A request that has had no effect belongs to its caller, which withdraws it when its client has gone (Try and Block).
+// One of a Redis client that may have run waits as long as it takes. It stays in doubt only in these cases:
 //
 //   - Its origin is refilled, and the primary has restarted or been refilled too.
 //   - No mark has its reply: that exceeds 8 MiB, or depends on a remote cache, on other regions or on a minimum of replicas.
@@ -90,8 +90,7 @@
 //     come in any order.
 //   - A primary without a Redis listener hands over only to a host that has one and a vote.
 //   - The same holds for the handover after a comparison has found the primary to differ from most copies.
-//   - A primary finds that it is slow only by its own timers. If its disk or its network delays all writes by less
-//     than Host.AckTimeout, it keeps the role until a Failover.
+//   - If the disk or the network of a primary delays all writes by less than Host.AckTimeout, it keeps the role until a Failover.
 //   - All ordered regions of a node share one endpoint, which must send and receive.
 //   - A node with Mode=replicate replicates the region but writes on its own, as does a Java node. For the
 //     first, lateral mesh reports that there is no single order.

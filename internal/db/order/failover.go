@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
@@ -23,12 +22,7 @@ type failovers struct {
 	stalls *stalls
 
 	request view.Failover // of the operator, while Failover waits for it
-	// hold keeps a slow primary in its role for a while after another has been replaced. If the role itself makes a host
-	// slow, as under equal CPU quotas, it would otherwise go round every few seconds.
-	hold backoff
 }
-
-const firstHold, maxHold = 30 * time.Second, time.Hour
 
 // Failover has the primary hand over to a host, or with 0 to the fastest that can take over. It returns the new primary
 // when that runs writes. Naming the present primary changes nothing, and neither does a request that fails with
@@ -152,9 +146,10 @@ func (fo *failovers) fastestSuccessor() (view.HostID, error) {
 	return slices.MinFunc(able, faster).ID, nil
 }
 
-// due returns view.Input.Failover: the operator's request, or else that of this primary if it is slow.
-func (fo *failovers) due(now time.Time) view.Failover {
-	resigns := fo.leading.Load() && fo.state.Slow && fo.hold.isOver(now)
+// due returns view.Input.Failover: the operator's request, or else the request of this primary if it is slow. If the role itself
+// makes a host slow, as under equal CPU quotas, the growing probation of its predecessor has it move ever more rarely.
+func (fo *failovers) due() view.Failover {
+	resigns := fo.leading.Load() && fo.state.Slow
 	if fo.request != (view.Failover{}) || !resigns {
 		return fo.request
 	}
@@ -164,11 +159,4 @@ func (fo *failovers) due(now time.Time) view.Failover {
 		return view.Failover{}
 	}
 	return view.Failover{From: v.Epoch(), To: to}
-}
-
-// noteEpochEnd is given the last view of a primary. Every host keeps the hold, since any may be the next primary.
-func (fo *failovers) noteEpochEnd(last *view.View) {
-	if fo.roster.isSlow(last.Epoch().Process) {
-		fo.hold.grow(time.Now(), firstHold, maxHold)
-	}
 }

@@ -17,25 +17,38 @@ type grants struct {
 	*core
 	roster *roster
 	views  *views
+	stalls *stalls
 
 	directory partial.Directory
 	terms     partial.Terms
 	linked    []cache.NodeID // the light hosts that the last step was told of
+	prompt    []cache.NodeID // the same without the slow ones, which get no lease
 }
 
 func (g *grants) begin() {
-	g.terms, g.linked = partial.Terms{}, nil
-	g.directory.Begin(g.views.clock.last, g.config.Silence, g.View().Lights)
+	g.terms, g.linked, g.prompt = partial.Terms{}, nil, nil
+	inherited := g.View().Lights
+	if g.views.out.LeasesEnded {
+		inherited = nil
+	}
+	g.directory.Begin(g.now, g.config.Silence, inherited)
 }
+
+func (g *grants) now() view.Time { return time.Since(g.views.clock.began) }
 
 // describeLights completes the input of a step. A primary that has just been elected has no directory yet.
 func (g *grants) describeLights(in *view.Input) {
 	if !g.leading.Load() {
 		return
 	}
+	g.prompt = g.prompt[:0]
 	for _, m := range g.roster.members {
 		if m.link != nil && m.state.Light && !m.received.Stopping {
 			in.LinkedLights = append(in.LinkedLights, m.process)
+			g.reviewPace(m)
+			if !m.outpaced {
+				g.prompt = append(g.prompt, m.process)
+			}
 		}
 	}
 	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
@@ -43,20 +56,32 @@ func (g *grants) describeLights(in *view.Input) {
 	g.linked = in.LinkedLights
 }
 
+// reviewPace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
+func (g *grants) reviewPace(m *member) {
+	waited, measured := g.directory.TakeWait(m.process)
+	if g.stalls.own.delay > slowDelay {
+		waited = 0
+	}
+	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
+		m.waits.add(now, waited)
+	}
+	m.outpaced = m.pace().slow && (m.outpaced || g.stalls.own.outpaces(m.pace()))
+}
+
 // enforce follows a step on the primary.
 func (g *grants) enforce(out view.Output) {
 	g.terms = partial.Terms{Lease: g.config.Silence, Entries: directoryEntries(g.host.Room().Bytes)}
-	if out.Writes && (g.host.MayGrant == nil || g.host.MayGrant()) {
+	g.state.Announces = g.host.MayGrant == nil || g.host.MayGrant()
+	if out.Writes && g.state.Announces {
 		g.terms.Until = out.Lease
-		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.linked, p) })
+		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.prompt, p) })
 	}
 	g.reviewDirectory(g.linked)
 }
 
 func (g *grants) reviewDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
-	now, _ := g.views.clock.read()
 	isLinked := func(p cache.NodeID) bool { return slices.Contains(linked, p) }
-	return g.directory.Review(now, g.terms, isLinked, g.views.machine.HasEnded)
+	return g.directory.Review(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
 }
 
 // directoryEntries bounds the directory to about a thirty-second of the room for data.
@@ -70,9 +95,8 @@ func directoryEntries(room int64) int {
 
 // receive reports whether commits may have become possible.
 func (g *grants) receive(from *member, message string) (advanced bool, err error) {
-	now, _ := g.views.clock.read()
 	before := g.directory.Barrier()
-	err = g.directory.Receive(now, g.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
+	err = g.directory.Receive(g.now(), g.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
 	return g.directory.Barrier() != before, err
 }
 
@@ -86,6 +110,9 @@ func (g *grants) changing(c *cache.Change) {
 		g.directory.ChangingMany(g.log.Index())
 	}
 }
+
+// Announce follows each change of a key, also one that the log does not show. note may be "".
+func (g *grants) Announce(region, key, note string) { g.directory.Announce(region, key, note) }
 
 // RevokeGrants follows a change of the keys that the log does not show. The caller holds the exclusive gate.
 func (g *grants) RevokeGrants() {
@@ -180,9 +207,11 @@ func (g *grants) lightHosts() (list []cache.HostStatus) {
 	if g.IsLight() {
 		hosts = append(hosts, view.Host{Identity: g.views.identity(g.Self())})
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, h := range hosts {
 		h.Ephemeral, h.Current = true, true
-		st := (&HostState{Host: h, Linked: true, Self: h.Process == g.config.Node}).Status()
+		st := (&HostState{Host: h, Linked: true, Slow: g.roster.isSlow(h.Process), Self: h.Process == g.config.Node}).Status()
 		st.Light = true
 		list = append(list, st)
 	}

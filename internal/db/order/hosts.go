@@ -28,7 +28,7 @@ type HostState struct {
 	Silent     bool          // see view.Machine.Misses; the link of a follower takes longer to time out
 	Restarted  bool          // the view lists an earlier process of it
 	CannotVote bool          // see view.Output
-	Slow       bool          // it lacks a processor, or the primary leaves it out for its delays
+	Slow       bool          // it says so, or the primary leaves it out for its delays
 	Refused    string        // why it takes no copy
 	Position   view.Position // as it has last announced it
 }
@@ -119,7 +119,7 @@ func (v *views) Takeover(ctx context.Context) error {
 func (v *views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
 	settled := func() bool {
 		m := v.roster.find(func(m *member) bool {
-			return m.stays() && !m.received.Witness && m.state.Refused == "" && !v.roster.isOutsider(m)
+			return m.stays() && !m.received.Witness && !m.received.CannotVote && m.state.Refused == "" && !v.roster.isOutsider(m)
 		})
 		if m == nil || !v.leading.Load() || v.Replicas() > 0 {
 			return true
@@ -150,7 +150,9 @@ func (v *views) Stop(ctx context.Context) {
 	v.update(func() { v.stopping = true })
 	v.awaitView(ctx, v.config.Silence*5/4, func() bool {
 		inForce := v.View()
-		heir := v.roster.find(func(m *member) bool { return m.stays() && inForce.IsCurrent(m.process) })
+		heir := v.roster.find(func(m *member) bool {
+			return m.stays() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
+		})
 		return heir == nil || inForce.Host(v.self).ID == 0 || v.out.Spared
 	})
 }
@@ -223,6 +225,8 @@ func (o *Order) Status() cache.OrderStatus {
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
 	case o.reads.Current(), st.Primary != "" && !st.IsPrimary:
+	case out.AwaitsTakeover:
+		st.Obstacle, st.Problem = cache.ObstacleLacksWrites, awaitsTakeoverText
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
 		st.Obstacle = cache.ObstacleLacksWrites
 	case !votersMissing:
@@ -292,6 +296,8 @@ func (o *Order) Unready() string {
 		return "reading the data on its disk"
 	case o.views.out.Apart:
 		return apartText
+	case o.views.out.AwaitsTakeover:
+		return awaitsTakeoverText
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
 	case o.roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
@@ -329,6 +335,8 @@ func (o *Order) Unready() string {
 	}
 	return waiting + ", which may have gone on without this host"
 }
+
+const awaitsTakeoverText = "only an ephemeral host has the latest writes; lateral takeover goes on with its data"
 
 const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
 

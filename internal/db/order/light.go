@@ -25,6 +25,8 @@ type light struct {
 	renewedAt time.Time
 	changes   atomic.Uint64 // see PrimaryChanges
 
+	announced atomic.Bool // see HearsChanges
+
 	local, relayed atomic.Uint64 // reads
 }
 
@@ -46,10 +48,12 @@ func (l *light) review(then *callbacks) {
 	if serves && !l.views.stopping {
 		link = l.roster.primary.link
 	}
+	announced := link != nil && l.roster.primary.state.Announces
+	was := l.announced.Swap(announced)
 	switch {
 	case link == nil:
 		l.endSession()
-	case link != l.session || l.epoch != l.View().Epoch():
+	case link != l.session || l.epoch != l.View().Epoch() || announced != was:
 		l.endSession()
 		l.session, l.epoch, l.renewedAt = link, l.View().Epoch(), time.Now()
 		l.holder.Begin(now, partialLink{link}.Send)
@@ -117,6 +121,15 @@ func (l *light) receive(from *member, message string, then *callbacks) {
 
 // PrimaryChanges returns a number that grows when a light host loses its primary, or the link with that.
 func (l *light) PrimaryChanges() uint64 { return l.changes.Load() }
+
+// Track is partial.Holder.Track, on a light host.
+func (l *light) Track(changed partial.Changed) {
+	now, _ := l.views.clock.read()
+	l.holder.Track(now, changed)
+}
+
+// HearsChanges reports whether this host is light, and Track tells it of every change. A primary of 173fc03f tells none.
+func (l *light) HearsChanges() bool { return l.announced.Load() }
 
 // FindGrant returns that of a key on a light host, or nil. A read of this host's memory counts if Granted holds afterwards.
 func (l *light) FindGrant(region, key string) *Grant { return l.holder.Find(region, key) }

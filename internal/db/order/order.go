@@ -37,7 +37,7 @@ type Order struct {
 	ticks       // the primary's time in the log
 	scripts     // long scripts, and SCRIPT KILL
 	notes       // which client has made a change
-	stalls      // how long this process waits for a processor
+	stalls      // how promptly this host works
 	failovers   // the handover on request, and that of a slow primary
 	probes      // the messages that make the kernel repeat a lost packet early
 	grants      // the primary's side of the light hosts
@@ -67,7 +67,7 @@ func New(c Config) *Order {
 	o.stalls = stalls{core: &o.core, roster: &o.roster}
 	o.failovers = failovers{core: &o.core, roster: &o.roster, views: &o.views, stalls: &o.stalls}
 	o.probes = probes{core: &o.core, roster: &o.roster, lead: &o.lead, calls: &o.calls, reads: &o.reads, began: time.Now()}
-	o.grants = grants{core: &o.core, roster: &o.roster, views: &o.views}
+	o.grants = grants{core: &o.core, stalls: &o.stalls, roster: &o.roster, views: &o.views}
 	o.light = light{core: &o.core, roster: &o.roster, views: &o.views, reads: &o.reads}
 	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.calls.sent = map[uint64]*Call{}
@@ -333,7 +333,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	if rules == nil {
 		return nil
 	}
-	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || cmp.Or(rules.View.Check(), rules.Proposal.Check()) != nil {
+	if rules.Process != m.process || rules.ID == 0 || rules.ID > view.MaxHostID || rules.View.Check() != nil {
 		return errMessage
 	}
 	rules.View = cmp.Or(rules.View, m.received.View)

@@ -30,7 +30,8 @@ type gauge struct {
 	pace
 	windows   int // that have ended, up to maxStrikes
 	strikes   int // slow windows less prompt ones, from 0 to maxStrikes
-	probation backoff
+	probation time.Duration
+	slowAt    time.Time // when it last had maxStrikes
 
 	began   time.Time // the present window; zero before the first sample
 	sum     time.Duration
@@ -41,7 +42,7 @@ const (
 	paceWindow = 500 * time.Millisecond
 	maxStrikes = 4
 
-	// A slow host must be prompt for its probation before writes depend on it again.
+	// A slow host must be prompt for its probation before writes depend on it again. Each relapse makes that four times as long.
 	firstProbation, maxProbation = 2 * time.Second, 5 * time.Minute
 )
 
@@ -67,32 +68,16 @@ func (g *gauge) endWindow(now time.Time) {
 	} else {
 		g.strikes = max(g.strikes-1, 0)
 	}
+	calm := now.Sub(g.slowAt)
+	if calm > 3*maxProbation {
+		g.probation = 0
+	}
 	switch {
 	case g.strikes == maxStrikes && g.slow:
-		g.probation.restart(now)
+		g.slowAt = now
 	case g.strikes == maxStrikes:
-		g.slow = true
-		g.probation.grow(now, firstProbation, maxProbation)
-	case g.strikes == 0 && g.probation.isOver(now):
+		g.slow, g.slowAt, g.probation = true, now, min(max(4*g.probation, firstProbation), maxProbation)
+	case g.strikes == 0 && calm >= g.probation:
 		g.slow = false
 	}
 }
-
-// A backoff is a waiting time that grows fourfold whenever its cause returns.
-type backoff struct {
-	length time.Duration
-	end    time.Time
-}
-
-// grow begins the next wait. After a calm of twice the longest wait, that is the first again.
-func (b *backoff) grow(now time.Time, first, longest time.Duration) {
-	if now.Sub(b.end) > 2*longest {
-		b.length = 0
-	}
-	b.length = min(max(4*b.length, first), longest)
-	b.restart(now)
-}
-
-func (b *backoff) restart(now time.Time) { b.end = now.Add(b.length) }
-
-func (b *backoff) isOver(now time.Time) bool { return !now.Before(b.end) }

@@ -118,7 +118,7 @@ func (o *Order) stepViews() view.Output {
 func (o *Order) input() view.Input {
 	v := &o.views
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
-	in.Failover = o.failovers.due(time.Now())
+	in.Failover = o.failovers.due()
 	in.Moved, in.Vacated = v.reviewAddresses()
 	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
 	if in.Behind && !o.syncs.lagging { // only a write shows whether this disk still stores a vote
@@ -154,6 +154,7 @@ func (o *Order) enforce(out view.Output) {
 		o.config.Logger.Error(apartText)
 	}
 	o.self, v.out = v.machine.Host, out
+	o.stalls.ailing = out.Unsteady || o.syncs.lagging
 	if out.Leads && !o.leading.Load() {
 		o.lead.begin()
 	}
@@ -193,7 +194,6 @@ func (o *Order) adopt(next *view.View) {
 		o.config.ViewsBegin()
 	}
 	if was.Epoch() != next.Epoch() {
-		o.failovers.noteEpochEnd(was)
 		o.lead.end()
 		o.following.unsubscribe()
 		o.log.Rename(was)

@@ -224,7 +224,7 @@ type State struct {
 
 	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that the log does not have
 
-	Slow  bool `json:"slow,omitempty"`  // it lacks a processor, or is on probation after that (stalls.go)
+	Slow  bool `json:"slow,omitempty"`  // see stalls.go
 	Light bool `json:"light,omitempty"` // see light.go
 
 	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
@@ -235,6 +235,8 @@ type State struct {
 	// Of the primary; else zero.
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
 	Acting bool   `json:"acting,omitempty"` // it runs writes
+
+	Announces bool `json:"announces,omitempty"` // see partial.Holder.Track
 
 	// Of long scripts (scripts.go), by gate.Hold.ID.
 	Script uint64 `json:"script,omitempty"` // the one that runs on it
@@ -249,7 +251,7 @@ type heartbeat struct {
 	Tick        // only of a primary that acts
 	Clock int64 `json:"clock,omitempty"` // of a primary: ms since 1970
 
-	Stall     time.Duration  `json:"stall,omitempty"`      // its average wait for a processor
+	Stall     time.Duration  `json:"stall,omitempty"`      // the delay of its own pace
 	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // of a primary: the processes that are too slow to be current
 
 	// Rules leaves out a view that the link has carried already.

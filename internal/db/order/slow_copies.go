@@ -18,17 +18,20 @@ const MaxLastCopyDelay = time.Second
 // SetLastCopyDelay sets the average delay above which a slow copy is left out although no other could take over.
 func (l *lead) SetLastCopyDelay(d time.Duration) { l.update(func() { l.lastCopyDelay = d }) }
 
-// pace joins what a member says about its processor, and how long this primary's writes have waited for it. The latter
-// also covers its disk and its network.
+// pace joins what a member says about itself, and how long this primary's writes have waited for it. The latter
+// also covers a disk or a link that is only slow.
 func (m *member) pace() pace {
 	return pace{slow: m.state.Slow || m.waits.slow, delay: max(m.stall, m.waits.delay)}
 }
 
 // noteWait takes a sample of how long a follower has held the log up. Catching up is no sign of slowness, and
-// neither is a wait in which this process has not run.
+// neither is a wait while this host is slow itself.
 func (l *lead) noteWait(f *follower, now time.Time, waited time.Duration) {
-	if f.member == nil || l.stalls.own.delay > slowDelay {
+	if f.member == nil {
 		return
+	}
+	if l.stalls.own.delay > slowDelay {
+		waited = 0
 	}
 	waits := &f.member.waits
 	if f.awaited() || waits.slow || waits.strikes > 0 { // strikes that stood still would count again at its return

@@ -9,18 +9,23 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// stalls measures for how long this process has to wait for a processor. A round trip cannot tell which of its two ends
-// is slow, but a timer that fires late can, and it does so without any writes.
+// stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
+// late can, and so can files that are behind, and heartbeats that are late on most links.
 type stalls struct {
 	*core
 	roster *roster
 
-	own gauge
+	own    gauge
+	late   time.Duration // by how much its timers have lately been, on average
+	ailing bool          // its disk or its links fail, as of the last review
 }
 
-// run samples until ctx ends. A witness, a light host and a host without peers delay no writes, and count as prompt.
+// ailingDelay is what a failing disk or failing links count as. Any host that is not slow outpaces it.
+const ailingDelay = 2 * paceFactor * slowDelay
+
+// run samples until ctx ends. A witness and a host without peers delay no writes, and count as prompt.
 func (s *stalls) run(ctx context.Context) {
-	for turn := 0; !s.host.Witness && !s.IsLight() && ctx.Err() == nil; turn++ {
+	for turn := 0; !s.host.Witness && ctx.Err() == nil; turn++ {
 		alone := !s.roster.company.Load()
 		pause := stallPause(turn)
 		if alone {
@@ -42,7 +47,8 @@ func stallPause(turn int) time.Duration { return time.Duration(50+turn%100*61%10
 func (s *stalls) note(late time.Duration, alone bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own.add(time.Now(), late)
+	s.late += (late - s.late) / 8
+	s.own.add(time.Now(), max(late, ailingDelay*time.Duration(bit(s.ailing))))
 	if alone {
 		s.own = gauge{}
 	}
@@ -52,7 +58,7 @@ func (s *stalls) note(late time.Duration, alone bool) {
 	s.state.Slow = s.own.slow
 	s.wake()
 	if s.own.slow {
-		s.config.Logger.Warn("this host is slow: its process waits for a processor", "delay", s.own.delay.Round(time.Millisecond))
+		s.config.Logger.Warn("this host is slow", "wait_for_processor", s.late.Round(time.Millisecond), "disk_or_links_fail", s.ailing)
 	} else {
 		s.config.Logger.Info("this host is no longer slow")
 	}
@@ -62,5 +68,5 @@ func (s *stalls) note(late time.Duration, alone bool) {
 func (s *stalls) Stalls() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.own.delay > slowDelay
+	return s.late > slowDelay
 }

@@ -3,6 +3,7 @@
 package health
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -44,7 +45,7 @@ var hostConditions = []*Condition{
 	{
 		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
 		Sentence: "{node} sends all its reads to the primary",
-		Why:      "a light host keeps no key beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts",
+		Why:      "a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts",
 		Remedy:   "upgrade all hosts, witnesses too, or remove those that are gone",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if o := n.Order; o != nil && o.Light != nil && !o.Light.Leased && o.Primary != "" {
@@ -77,7 +78,7 @@ var hostConditions = []*Condition{
 		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is outdated, and waits for the hosts that went on without it",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
+		Remedy:   "start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleOutdated), obstacle: true,
 	},
 	{
@@ -138,7 +139,7 @@ func hostsThat(match func(cache.HostStatus) bool) Finder {
 			if n.Order == nil {
 				continue
 			}
-			for _, h := range n.Order.Hosts {
+			for _, h := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
 				explained := h.Self && n.Order.Obstacle != ""
 				if match(h) && !seen[h.ID] && !explained {
 					seen[h.ID] = true

@@ -109,15 +109,18 @@ func primaryOf(o *cache.OrderStatus) string {
 // orderSurvives follows the rules of package order/view.
 func orderSurvives(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
-	copies, primary := 0, primaryOf(o)
+	copies, heirs, primary := 0, 0, primaryOf(o)
 	for _, h := range o.Hosts {
 		if h.State == cache.HostCurrent && !h.Witness {
 			copies++
+			if !h.Primary && (h.Votes || !h.Ephemeral) {
+				heirs++
+			}
 		}
 	}
 	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0} // without a list, it does not know the time
 	var text string
-	switch spare := min(copies-1, votes.spare()); {
+	switch spare := min(heirs, votes.spare()); {
 	case primary == "":
 		text = "This host follows no primary, so it cannot tell which failures the others survive."
 	case len(o.Hosts) == 1:
@@ -126,9 +129,9 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 		text = "It does not survive the loss of " + primary + ", which has the only current copy."
 	case spare > 0:
 		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
-	case votes.all > 2:
+	case votes.all > 2 && heirs > 0:
 		text = "The data survives the loss of a host, but the majority does not: clients would wait for lateral takeover."
-	case o.TakeoverAfter > 0 && votes.all-votes.missing > 1: // an ephemeral copy has no vote, and does not take over
+	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1: // an ephemeral copy has no vote, and does not take over
 		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."

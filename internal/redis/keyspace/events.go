@@ -94,8 +94,8 @@ func (s *Session) note(caller uint64) string {
 // maxEventName is longer than any of Redis.
 const maxEventName = 32
 
-// readNote returns the Caller that a write would have had on this member.
-func (k *Keyspace) readNote(note string) (caller uint64) {
+// ReadNote returns the Caller that a write would have had on this member.
+func (k *Keyspace) ReadNote(note string) (caller uint64) {
 	const head = 8 + 1
 	if note == db.QuietNote {
 		return db.QuietCaller

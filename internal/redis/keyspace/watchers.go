@@ -69,7 +69,7 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	}
 	k.events.enabled.Store(i.Names)
 	if o := k.config.Order; o != nil && (i.Names || i.Callers) {
-		o.ReadNotes(home.readNote)
+		o.ReadNotes(home.ReadNote)
 	} else if o != nil {
 		o.ReadNotes(nil)
 	}

@@ -127,7 +127,7 @@ func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 					"FLUSHALL": "nil", "MULTI|SET k 1|INCR k|EXEC": "2", `EVAL "redis.call('SET', 'k', 'hidden')" 0`: "hidden", "MOVE k 1": "nil",
 				} {
 					conn.Run("SET k old", "SELECT 1", "DEL k", "SELECT 0")
-					time.Sleep(4 * slowHop)
+					time.Sleep(4*slowHop + 2*time.Second) // a host that delays writes all the time would lose its lease
 					reader.Expect("old", "GET", "k")
 					if _, took := timed(reader, "GET k"); took > 0 {
 						t.Fatalf("before %s on h%d the key is not held", requests, writer)
@@ -377,4 +377,18 @@ func TestManyLightHosts(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 	})
+}
+
+func TestLightHostThatDiesWithThePrimaryAddsNoPause(t *testing.T) {
+	for hosts, most := range map[int]time.Duration{3: 31 * time.Second, 4: 2500 * time.Millisecond} {
+		cluster.Run(t, cluster.Options{Hosts: hosts, Light: hosts}, func(c *cluster.Cluster) {
+			awaitLeases(c)
+			expectLocal(c, c.Client(hosts), "nil", "GET k")
+			c.Isolate(1)
+			c.Isolate(hosts)
+			if reply, took := timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
+				t.Errorf("of %d hosts: %s after %v", hosts, reply, took)
+			}
+		})
+	}
 }

@@ -27,6 +27,7 @@ func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	b, tx := c.newRequest(), c.tx
 	if c.track.on || !command.Repeatable(tx.queued) { // the transaction may turn tracking on
 		b.Read = c.trackPastRead
+		c.partial.announced = c.server.tracking.announced.count.Load()
 	}
 	if !cmd.Has(command.Executes) {
 		b.Requests = []command.Request{{Command: cmd, Args: args}}

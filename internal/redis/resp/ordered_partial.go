@@ -15,8 +15,9 @@ import (
 // answers a read if it holds all its keys. Otherwise all of the read goes to the primary, so that it sees one instant.
 type partialPath struct {
 	*client
-	grants []*order.Grant // of the current read
-	missed bool           // the current request has found that it needs the primary
+	grants    []*order.Grant // of the current read
+	announced uint64         // announcements.count when the current bound request was sent
+	missed    bool           // the current request has found that it needs the primary
 }
 
 func (s *Server) isLight() bool { return s.config.Order != nil && s.config.Order.IsLight() }
@@ -83,6 +84,7 @@ func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bo
 	if !cmd.Has(command.Executes) {
 		c.session.Share()
 	}
+	c.trackReads(cmd, args)
 	c.runner.Run(cmd, &c.out, args)
 	c.session.Finish() // it has written nothing that could fail
 	if !o.Granted(c.grants) {

@@ -79,7 +79,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	if c.publishes(cmd) {
 		awaitOwnMessages(c.client)
 	}
-	if c.suits(cmd, args) {
+	if c.suits(cmd, args) && !(c.track.on && c.cachesScript(cmd)) {
 		c.forwardToPrimary(cmd, args)
 		return
 	}
@@ -96,7 +96,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 // cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
 // that is outdated. A client with prefixes may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
-	if !c.track.on || c.server.config.Order.Current() {
+	if o := c.server.config.Order; !c.track.on || o.Current() || o.HearsChanges() {
 		return false
 	}
 	return c.track.broadcast || c.track.cachesNextRead()

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/db/shared"
@@ -64,6 +65,7 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 		row := setting.Lookup(name)
 		switch own, hasFlag := s.config.Directives[name]; {
 		case row == nil:
+		case s.isLight() && strings.HasPrefix(name, "maxmemory"): // its memory is meant to differ
 		case row.Published && hasFlag && inForce.Where != shared.Source:
 			compared[name] = own // it counts once this host is the primary
 		case isApplied(row), row == setting.MaxMemory, row == setting.Databases, row == setting.ProtectedMode:
@@ -83,7 +85,7 @@ func (s *Server) settingsChanged() {
 
 // reportSettings runs until ctx ends.
 func (s *Server) reportSettings(ctx context.Context) {
-	for s.config.Report != nil && !s.isWitness() && !s.isLight() && ctx.Err() == nil {
+	for s.config.Report != nil && !s.isWitness() && ctx.Err() == nil {
 		s.config.Report(s.comparedSettings(), s.users.overridden())
 		select {
 		case <-ctx.Done():

@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/memfs"
 )
 
 // starve lets a host run for a tenth of the time.
@@ -196,7 +197,7 @@ func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 				primary, moves = other, moves+1
 			}
 		}
-		if moves != 2 {
+		if moves != 7 { // the first move, and one after each host's probations of 2, 8 and 32 s
 			t.Errorf("the role has moved %d times", moves)
 		}
 	})
@@ -258,4 +259,65 @@ func TestFailoverOnRequest(t *testing.T) {
 		operator.Run("FAILOVER")
 		expectRoles(c, 2, "mPcc")
 	})
+}
+
+func TestHostWithAFailingDiskGivesWay(t *testing.T) {
+	faults := map[string]func(*memfs.Disk){"full": func(d *memfs.Disk) { d.SetCapacity(1) }, "hanging": (*memfs.Disk).Hang}
+	for name, fault := range faults {
+		for during, after := range map[string]string{"c!P": "cP", "b!Pc": "cPc"} {
+			t.Run(name+" "+after, func(t *testing.T) {
+				cluster.Run(t, cluster.Options{Hosts: len(after)}, func(c *cluster.Cluster) {
+					fault(c.Disks[1])
+					c.Client(1).Run("SET page " + strings.Repeat("x", 50_000))
+					meanWrite(c, 1, 8*time.Second)
+					expectRoles(c, 2, during)
+					c.Client(1).Expect("v", "GET", "k")
+					c.Disks[1].Repair()
+					meanWrite(c, 1, 20*time.Second)
+					expectRoles(c, 2, after)
+				})
+			})
+		}
+	}
+}
+
+// No write is under way, so only its heartbeats show it.
+func TestPrimaryWithBadLinksGivesWay(t *testing.T) {
+	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.Delay(1, 2, 600*time.Millisecond)
+		c.Delay(1, 3, 600*time.Millisecond)
+		time.Sleep(15 * time.Second)
+		expectRoles(c, 2, "b!Pc")
+	})
+}
+
+func TestSlowLightHostLosesItsLease(t *testing.T) {
+	faults := map[string]func(*cluster.Cluster){
+		"processor": func(c *cluster.Cluster) { starve(c, 3) },
+		"link":      func(c *cluster.Cluster) { c.Delay(3, 1, 100*time.Millisecond) },
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			withLights(t, 1, func(c *cluster.Cluster) {
+				writer, reader, delayed := c.Client(2), c.Client(3), 0
+				fault(c)
+				for began := time.Now(); time.Since(began) < 40*time.Second; {
+					count, took := timed(writer, "INCR n")
+					reader.Expect(count[1:], "GET", "n")
+					if took > 2*roundTrip && time.Since(began) > 30*time.Second {
+						delayed++
+					}
+					time.Sleep(23 * time.Millisecond)
+				}
+				st := c.Nodes[2].Status()
+				if verdict := health.Judge(&st, health.ReportOf(&st, nil)); delayed > 0 || verdict.Summary != "unhealthy: host h3 is slow" {
+					t.Errorf("%d writes were delayed, and the cluster is %s", delayed, verdict.Summary)
+				}
+				c.Throttle(3, 0, 0)
+				c.Delay(3, 1, cluster.Hop)
+				time.Sleep(40 * time.Second)
+				expectLocal(c, reader, "nil", "GET other")
+			})
+		})
+	}
 }

@@ -33,12 +33,13 @@ type tracking struct {
 
 	mu sync.Mutex // guards the fields below
 	// readers has ids and not clients, so that the keys of a client that has gone do not keep it in memory.
-	readers  map[keyspace.Key][]uint64
-	pairs    int                         // the sum of the lengths in readers
-	bytes    int                         // of the names in readers
-	clients  map[uint64]trackedClient    // those that track, by id
-	noLoops  int                         // of these, those with NOLOOP
-	prefixes map[string]map[*client]bool // of BCAST; "" is every key
+	readers   map[keyspace.Key][]uint64
+	pairs     int                         // the sum of the lengths in readers
+	bytes     int                         // of the names in readers
+	clients   map[uint64]trackedClient    // those that track, by id
+	noLoops   int                         // of these, those with NOLOOP
+	prefixes  map[string]map[*client]bool // of BCAST; "" is every key
+	announced announcements
 }
 
 type trackedClient struct {
@@ -87,6 +88,9 @@ func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
 	t := &c.server.tracking
 	c.server.space.Settle(key.Region)
 	t.addReader(key, c.id)
+	if c.server.isLight() && key.Region.Ordered {
+		changed = func() bool { return t.announcedSince(c.partial.announced, key, c.client) }
+	}
 	if changed() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -111,6 +115,10 @@ func (t *tracking) addReader(key keyspace.Key, id uint64) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.addReaderLocked(key, id)
+}
+
+func (t *tracking) addReaderLocked(key keyspace.Key, id uint64) {
 	if slices.Contains(t.readers[key], id) {
 		return
 	}
@@ -173,6 +181,9 @@ func (t *tracking) countPrefixes() int {
 
 // add sends invalidations to a client from now on.
 func (t *tracking) add(c *client, mode trackMode, prefixes []string) error {
+	if t.server.isLight() {
+		t.server.config.Order.Track(t.announce)
+	}
 	t.record(c, mode, prefixes)
 	return t.server.reviewEvents()
 }
@@ -333,7 +344,7 @@ const invalidationChannel = "__redis__:invalidate"
 // invalidate sends a client, or the one that it redirects to, the invalidation of some keys; nil is all.
 // caller is that of the change, or 0.
 func (c trackedClient) invalidate(keys []string, caller uint64) {
-	if c.mode.noLoop && caller != 0 && c.session.Caused(caller) {
+	if c.ignores(caller) {
 		return
 	}
 	receiver := c.client
@@ -353,6 +364,11 @@ func (c trackedClient) invalidate(keys []string, caller uint64) {
 			writeInvalidated(w, keys)
 		})
 	}
+}
+
+// ignores reports whether NOLOOP hides the changes of a caller. The trackedClient may be zero.
+func (c trackedClient) ignores(caller uint64) bool {
+	return c.mode.noLoop && caller != 0 && c.session.Caused(caller)
 }
 
 func (c trackedClient) reportBrokenRedirect() {

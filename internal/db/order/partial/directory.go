@@ -16,11 +16,13 @@ import (
 // A Directory is what the primary knows of the keys that light hosts hold. Its methods may be called concurrently.
 // The zero value is ready for Begin.
 type Directory struct {
-	active  atomic.Bool   // there is a session that may have a lease
+	active  atomic.Bool   // there is a session that may have a lease, or that tracks
 	blocked atomic.Uint64 // one more than Barrier; 0 without one
 
 	mu       sync.Mutex // guards what follows; Send and Wait.Done are called under it
+	clock    func() Time
 	terms    Terms
+	tracking []*session // see Holder.Track
 	sessions map[cache.NodeID]*session
 	seated   map[seat]*session
 	table    table
@@ -78,10 +80,14 @@ func (d *Directory) wants(s *session, f fingerprint) bool {
 	if s == nil || s.seat == noSeat || s.revoked || d.recalls[f] != nil || d.table.has(f, s.seat) {
 		return false
 	}
+	return s.backlog() < maxQueued
+}
+
+func (s *session) backlog() int {
 	if s.link.Idle() {
 		s.queued = 0
 	}
-	return s.queued < maxQueued
+	return s.queued
 }
 
 // Grant sends a light host a key, unless it has that or there is no room. The value must be committed, and no change of
@@ -139,6 +145,9 @@ func (d *Directory) recall(f fingerprint) *recall {
 	}
 	for at := range d.table.seatsOf(f) {
 		s := d.seated[at]
+		if s.recalledAt == 0 {
+			s.timed, s.recalledAt = f, d.clock()
+		}
 		d.buffer = appendKeyMessage(d.buffer[:0], recallMessage, s.id, f)
 		s.link.Send(d.buffer)
 	}
@@ -180,6 +189,32 @@ func (d *Directory) ChangingMany(end uint64) {
 		if s.barrier == nil {
 			s.barrier = d.raise(end)
 			d.revoke(s)
+		}
+	}
+	for _, s := range d.tracking {
+		d.revoke(s)
+	}
+}
+
+// Announce tells the sessions that track of a changed key. The recall comes first, so that no client reads the old value
+// again. A session is revoked in place of a message that its link cannot take.
+func (d *Directory) Announce(region, key, note string) {
+	if !d.Active() {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range d.tracking {
+		d.recall(fingerprintOf(region, key))
+		switch {
+		case s.revoked:
+		case len(key) > partSize || s.backlog() > 2*maxQueued:
+			d.revoke(s)
+		default:
+			d.buffer = valuecodec.AppendText(appendHead(d.buffer[:0], changedMessage, s.id), region)
+			d.buffer = append(valuecodec.AppendText(d.buffer, key), note...)
+			s.queued += len(d.buffer)
+			s.link.Send(d.buffer)
 		}
 	}
 }

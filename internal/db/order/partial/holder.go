@@ -33,8 +33,9 @@ type Holder struct {
 
 	// changing is held while the store is changed, so that no drop removes the value of a later grant.
 	changing sync.Mutex
-	cleared  uint64 // the session for which the store was last emptied
-	parts    []byte // of the next grant
+	cleared  uint64  // the session for which the store was last emptied
+	parts    []byte  // of the next grant
+	changed  Changed // nil before Track; it is set under both locks
 
 	mu      sync.RWMutex // guards what follows, and may be taken under a lock of the store
 	session *tenancy
@@ -86,6 +87,27 @@ func (h *Holder) begin(now Time, send Send) {
 	h.renew(now)
 }
 
+// A Changed is given a key that has changed, and the note of its writer. Without a region, any key may have. It must not
+// block, or keep the texts.
+type Changed func(region, key, note string)
+
+// Track has the primary announce every change from now on, for the caches of clients. Grants cannot serve for that: a
+// script or a large value gets none, and a write that changes nothing ends them. Only the first call counts.
+func (h *Holder) Track(now Time, changed Changed) {
+	h.changing.Lock()
+	defer h.changing.Unlock()
+	defer h.tidy()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.changed != nil {
+		return
+	}
+	h.changed = changed
+	if h.session != nil {
+		h.begin(now, h.session.send)
+	}
+}
+
 // End gives all keys up, and tells the primary. Tidy should follow.
 func (h *Holder) End() {
 	h.mu.Lock()
@@ -119,6 +141,9 @@ func (h *Holder) renew(now Time) {
 	s := h.session
 	message := binary.AppendUvarint(appendHead(h.buffer[:0], renewMessage, s.id), uint64(now))
 	h.buffer = binary.AppendUvarint(message, uint64(s.asked))
+	if h.changed != nil {
+		h.buffer = append(h.buffer, 1)
+	}
 	s.send(h.buffer)
 }
 
@@ -230,6 +255,9 @@ func (h *Holder) tidy() *tenancy {
 	if id != h.cleared {
 		h.store.Clear()
 		h.cleared, h.parts = id, nil
+		if h.changed != nil {
+			h.changed("", "", "")
+		}
 	}
 	return s
 }
@@ -249,6 +277,9 @@ func (h *Holder) Receive(now Time, message string) error {
 		h.restart(s, now)
 	case kind == recallMessage:
 		h.giveBack(s, fingerprint(in.Uint64()))
+	case kind == changedMessage && h.changed != nil:
+		region, key := in.Text(), in.Text()
+		h.changed(region, key, in.Rest)
 	case len(h.parts)+len(in.Rest) > maxGrant:
 		return ErrMessage
 	case kind == partMessage:

@@ -25,6 +25,7 @@ const (
 	recallMessage
 	partMessage
 	grantMessage
+	changedMessage
 )
 
 const (

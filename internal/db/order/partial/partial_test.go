@@ -94,7 +94,7 @@ func TestRecallGoesOnlyToHolders(t *testing.T) {
 	review := func(now Time) {
 		d.Review(now, Terms{lease, now + lease, listed, 1000}, func(cache.NodeID) bool { return true }, func(cache.NodeID) bool { return false })
 	}
-	d.Begin(1, lease, nil)
+	d.Begin(func() Time { return 1 }, lease, nil)
 	review(1)
 	for host, p := range pipes {
 		must(d.Receive(1, 0, host, p, string([]byte{renewMessage, 1, 1, 0})))

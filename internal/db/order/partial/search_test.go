@@ -70,7 +70,7 @@ type world struct {
 func newWorld(entries int) *world {
 	w := &world{now: time.Second, store: mapStore{}, entries: entries, log: []map[string]value{{"a": {text: "0"}}}}
 	w.holder = NewHolder(w.store)
-	w.directory.Begin(w.now, lease, nil)
+	w.directory.Begin(w.clock, lease, nil)
 	w.review()
 	w.link()
 	w.deliverAll()
@@ -166,7 +166,7 @@ var steps = []struct {
 		leased := w.review()
 		w.cut()
 		w.directory.End()
-		w.directory.Begin(w.now, lease, leased)
+		w.directory.Begin(w.clock, lease, leased)
 		w.review()
 	}},
 }
@@ -254,3 +254,5 @@ func describe(path []int) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+func (w *world) clock() Time { return w.now }

@@ -36,16 +36,22 @@ type session struct {
 	asked   Time // the holder's time in the request for that
 	revoked bool // it gets neither a lease nor a key any more
 	barrier *barrier
-	queued  int // bytes of grants since the link was last idle
+	queued  int // bytes of grants and changed keys since the link was last idle
+
+	// One recall at a time is timed.
+	timed      fingerprint
+	recalledAt Time          // 0 if none is under way
+	waited     time.Duration // for the last one; see TakeWait
 }
 
 // Begin starts the time of a primary. inherited has the processes that may have a lease of an earlier one.
-func (d *Directory) Begin(now Time, lease time.Duration, inherited []cache.NodeID) {
+func (d *Directory) Begin(clock func() Time, lease time.Duration, inherited []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sessions, d.seated, d.recalls = map[cache.NodeID]*session{}, map[seat]*session{}, map[fingerprint]*recall{}
+	d.clock = clock
 	for _, process := range inherited {
-		d.sessions[process] = &session{seat: noSeat, until: now + padded(lease), revoked: true, barrier: d.raise(0)}
+		d.sessions[process] = &session{seat: noSeat, until: clock() + padded(lease), revoked: true, barrier: d.raise(0)}
 	}
 }
 
@@ -54,7 +60,7 @@ func (d *Directory) End() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.terms, d.table, d.barriers = Terms{}, table{}, nil
-	d.sessions, d.seated, d.recalls = nil, nil, nil
+	d.sessions, d.seated, d.recalls, d.tracking = nil, nil, nil, nil
 	d.active.Store(false)
 	d.publishBarrier()
 }
@@ -73,6 +79,7 @@ func (d *Directory) Review(now Time, t Terms, linked, ended func(cache.NodeID) b
 		if s.until != 0 {
 			leased = append(leased, process)
 		} else if !linked(process) {
+			d.close(s)
 			delete(d.sessions, process)
 		}
 	}
@@ -80,15 +87,26 @@ func (d *Directory) Review(now Time, t Terms, linked, ended func(cache.NodeID) b
 	return leased
 }
 
+// TakeWait returns how long a recall has taken that a light host has answered since the last call.
+func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measured bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if s := d.sessions[process]; s != nil {
+		waited, s.waited = s.waited, 0
+	}
+	return waited, waited > 0
+}
+
 // close follows the proof that the holder answers no further read in a session.
 func (d *Directory) close(s *session) {
 	s.until, s.revoked = 0, true
 	d.lift(s.barrier)
+	d.tracking = slices.DeleteFunc(d.tracking, func(other *session) bool { return other == s })
+	delete(d.seated, s.seat)
+	d.active.Store(len(d.seated)+len(d.tracking) > 0)
 	if s.seat == noSeat {
 		return
 	}
-	delete(d.seated, s.seat)
-	d.active.Store(len(d.seated) > 0)
 	d.table.vacate(s.seat)
 	s.seat = noSeat
 	for f := range d.recalls {
@@ -112,11 +130,14 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 	case renewMessage:
 		asked, echo := Time(in.Uvarint()), Time(in.Uvarint())
 		if in.Bad == "" && d.sessions != nil {
-			d.renew(now, clock, from, d.sessionOf(from, id, link), asked, echo)
+			d.renew(now, clock, from, d.sessionOf(from, id, link, in.Rest != ""), asked, echo)
 		}
 	case releaseMessage:
 		f := fingerprint(in.Uint64())
 		if s := d.sessions[from]; in.Bad == "" && s != nil && s.id == id && s.seat != noSeat {
+			if s.timed == f && s.recalledAt != 0 {
+				s.waited, s.recalledAt = now-s.recalledAt, 0
+			}
 			d.table.remove(f, s.seat)
 			d.settle(f)
 		}
@@ -130,7 +151,7 @@ func (d *Directory) Receive(now Time, clock int64, from cache.NodeID, link Link,
 }
 
 // sessionOf returns the session that a request names, or nil if that is over. A later one ends the earlier.
-func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link) *session {
+func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks bool) *session {
 	s := d.sessions[process]
 	if s != nil && (id == 0 || id > s.id) {
 		d.close(s)
@@ -140,6 +161,10 @@ func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link) *sessi
 		return nil
 	case s == nil || id > s.id:
 		d.sessions[process] = &session{id: id, link: link, seat: noSeat}
+		if tracks {
+			d.tracking = append(d.tracking, d.sessions[process])
+			d.active.Store(true)
+		}
 	case id < s.id:
 		return nil
 	}

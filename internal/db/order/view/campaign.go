@@ -87,7 +87,7 @@ func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed boo
 		return m.Voted
 	case m.cannotVote():
 		return false
-	case m.renews(p):
+	case from == m.View.Epoch().Process && !p.Over && !m.over: // its campaign can only keep the primary, so no lease has to end
 	case m.free && m.isReleased():
 		m.sealed = true
 		m.retryAt = max(m.retryAt, now+m.config.Lease/8)

@@ -18,3 +18,8 @@ func (m *Machine) RefusedHost(now Time, id HostID) {
 		m.refusedAt = now
 	}
 }
+
+// compatRecord has what 173fc03f stores beside a Record. The checksum of its file covers that.
+type compatRecord struct {
+	Lagging [3]Process `json:"lagging,omitzero"`
+}

@@ -18,10 +18,9 @@
 // Of two hosts, both decide together; or the primary alone, once the other has no lease; or the other alone, if the
 // primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
 //
-// A primary with bad links could use its majority to drop every other copy, and then fail. So it hands over rather than drop
-// a copy with which the other voters have better links, if that is the last one or most of its own links are unsteady
-// (handover.go). It also does so if its own lease keeps running short.
-// Beside two lasting hosts, an ephemeral one leads only until one of them is current.
+// A primary drops a copy that others hear only while its own links with a majority are steady, and only if it can store
+// its vote. Otherwise it resigns, and the others elect (handover.go). Beside two lasting hosts, an ephemeral one is never
+// elected. If a takeover or a change of the list has left it with the role, it hands over.
 //
 // On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
 // successor, which the voters prefer among copies with equal logs.
@@ -51,10 +50,9 @@
 //
 // A view names processes. A restarted host keeps its vote, but its files may lack the last writes. It
 // becomes the primary only if no current copy has more, or after Config.Patience without the others. If its files
-// are known to be behind, by its own note, another voter's, or views that it has led and not stored, it waits for the others
+// are known to be behind, by its own note or by views that it has led and not stored, it waits for the others
 // without a limit, and for an ephemeral copy until that counts as lost. A copy that turns up later with more writes still
 // becomes the primary, unless a write has been made without them (restart.go).
-// A copy whose links stay bad, beside a majority whose links are good, counts as missing (unsteady.go).
 //
 // A process with another name or address may be a clone, and counts only if the original cannot (peers.go).
 //

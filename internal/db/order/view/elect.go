@@ -57,6 +57,10 @@ func (m *Machine) elect(out *Output) {
 	if !quorum {
 		m.quorumSince = m.now
 	}
+	if m.free && m.hasData() {
+		p := m.fullerCopy()
+		out.AwaitsTakeover = p != nil && !m.View.MayLead(p.Identity)
+	}
 	m.awaitDisks()
 	m.reviewClaim(quorum)
 	switch {
@@ -87,23 +91,23 @@ func (m *Machine) hasData() bool {
 }
 
 // isCandidate reports whether this host could propose a primary. One that has resigned with bad links first lets
-// another try. Other hosts do not, since one that has the longest log would then need a refill.
+// another try.
 func (m *Machine) isCandidate() bool {
-	if m.View.Primary == m.Host && m.now-m.quorumSince < 2*m.config.Lease && m.hasWorseLinks() {
+	if m.hasBadLinks() && m.now-m.quorumSince < 2*m.config.Lease {
 		return false
 	}
-	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy() && !m.standsBack())
+	return m.nominee() != nil || (m.isEligible() && !m.awaitsFullerCopy())
 }
 
 // nominee returns a current copy that cannot campaign for itself, unless one is there that can and stays.
 func (m *Machine) nominee() (found *peer) {
-	if m.hasData() && !m.isLeaving() {
+	if (m.hasData() && !m.isLeaving()) || slices.ContainsFunc(m.View.Hosts, m.hasFinalLog) {
 		return nil
 	}
 	for _, h := range m.View.Hosts {
 		p := m.occupant(h.ID)
 		switch {
-		case !h.Current || p == nil || p.Stopping:
+		case !h.Current || p == nil || p.Stopping || !m.View.MayLead(h.Identity):
 		case h.Votes && !p.CannotVote:
 			return nil
 		case p.Process == h.Process && m.agrees(p) && p.Free:
@@ -113,15 +117,28 @@ func (m *Machine) nominee() (found *peer) {
 	return found
 }
 
+// hasFinalLog reports whether a voter has caught up with a primary that has resigned. The disk of that primary has kept it
+// from listing the voter as current.
+func (m *Machine) hasFinalLog(h Host) bool {
+	primary, position, stays := m.peer(m.View.Epoch().Process), m.position(), !m.isLeaving() && !m.in.Partial
+	if h.Current || !h.Votes || !m.canVote(h) || !m.agrees(primary) || !primary.Over || !primary.Free || !primary.CannotVote {
+		return false
+	}
+	if p := m.occupant(h.ID); p != nil {
+		position, stays = p.Position, !p.Stopping
+	}
+	return stays && !position.Inexact && m.View.comparePositions(position, primary.Position) == 0
+}
+
 // isEligible reports whether this host has all answered writes, or as many as can still be had.
 func (m *Machine) isEligible() bool {
 	if !m.hasData() || m.View.IsCurrent(m.self.Process) {
-		return m.hasData()
+		return m.hasData() || m.hasFinalLog(m.View.Host(m.Host))
 	}
 	return !slices.ContainsFunc(m.View.Hosts, func(h Host) bool {
 		p := m.occupant(h.ID)
 		switch {
-		case !h.Current || h.ID == m.Host || m.passesOver(h.ID):
+		case !h.Current || h.ID == m.Host:
 			return false
 		case p != nil:
 			return h.Votes && !p.CannotVote && m.compareData(p) > 0

@@ -14,18 +14,18 @@ func (m *Machine) lead(out *Output) {
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || !sameMembers(next, m.View)
-	m.noteShortLease()
-	unfit := (due && m.isUnfit(next)) || m.lacksLease()
+	unfit := m.mayWrongCopy(next)
 	if !unfit {
 		m.fitAt = m.now
 	}
-	// The ballot may be one that only a rival or a former delegate can complete.
-	m.delegated = m.delegated || m.delegate() != 0
+	m.heldUp = m.now - m.fitAt
 	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
-	blocked := (sealed && hopeless) || ((sealed || m.delegated) && m.attempts > 2)
+	blocked := sealed && (hopeless || m.attempts > 2)
+	dropped := func(p Process) bool { return !next.IsCurrent(p) }
+	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
-	case blocked, m.resigns():
+	case blocked, needsOthers, m.resigns():
 		m.over = true
 	case !due:
 		m.Voted = m.Voted && len(m.View.Voters()) > 1 // see decideAlone
@@ -141,16 +141,19 @@ func (m *Machine) hasFailed(h Host) bool {
 	return m.hasEnded(h) || (!m.hears(m.peer(h.Process)) && m.now-m.awake >= m.config.Lease)
 }
 
-// isStopping reports whether a peer is to be left out because it stops. Hosts that stop together all stay
+// leaves reports whether a host is to be left out because it is removed or stops. Hosts that stop together all stay
 // current, so that none of them is indispensable at the next start.
-func (m *Machine) isStopping(p *peer) bool {
-	return p != nil && p.Stopping && (!m.in.Stopping || p.Ephemeral)
+func (m *Machine) leaves(h Host) bool {
+	p := m.peer(h.Process)
+	return m.isRemoving(h.ID) || (p != nil && p.Stopping && (!m.in.Stopping || p.Ephemeral))
 }
 
 // keeps reports whether another host is current, and is to stay so.
 func (m *Machine) keeps(h Host) bool {
-	leaves := m.isRemoving(h.ID) || m.isStopping(m.peer(h.Process))
-	return h.Current && !leaves && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
+	p := m.peer(h.Process)
+	// A host that cannot note that its files are behind would take them for whole after a restart.
+	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote)
+	return h.Current && !m.leaves(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
 }
 
 // mayRead reports whether a follower may still have a lease.
@@ -243,7 +246,7 @@ func (m *Machine) follower(h Host) Host {
 		return h
 	}
 	h.Identity, h.Addrs = p.Identity, p.addrs
-	h.Current = !p.Stopping && !p.Witness && slices.Contains(m.in.InSync, p.Process)
+	h.Current = !p.Stopping && !p.Witness && !p.CannotVote && slices.Contains(m.in.InSync, p.Process)
 	return h
 }
 

@@ -36,6 +36,9 @@ func (w *world) describeLights(h *host, in *Input) {
 // inheritLights begins the time of a primary.
 func (w *world) inheritLights(h *host) {
 	h.waitsUntil = [maxLights]Time{}
+	if h.out.LeasesEnded {
+		return
+	}
 	for _, process := range h.machine.View.Lights {
 		h.waitsUntil[process-firstLight] = w.now + lease
 	}

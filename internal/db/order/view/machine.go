@@ -36,9 +36,7 @@ type Record struct {
 	Fork  *Fork  `json:"fork,omitempty"`  // its copy is that of a branch that has given way
 	// Behind says that its files lack writes for which the view counts on it.
 	Behind bool `json:"behind,omitempty"`
-	// Lagging lists the peers that have reported Behind and cannot store it on disk. With more such peers than
-	// this array holds, no majority can store a vote.
-	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
+	compatRecord
 }
 
 // An Input is the state of a host apart from its Machine.
@@ -84,12 +82,17 @@ type Output struct {
 	Lease   Time      // until when it may answer reads
 	Awaited []Process // the other copies that a write must reach
 	Lights  []Process // the light hosts that may be given a lease
+	// LeasesEnded says that the leases of all earlier primaries had run out when this one was elected.
+	LeasesEnded bool
 
 	Spared      bool // the others no longer need this host, which stops
 	CannotVote  bool // its disk does not take its vote
 	Apart       bool // it serves nothing, because a larger unrelated cluster is there
 	Refused     bool // a listed host has lately answered with a refusal
 	LacksWrites bool // its files were behind, so it waits for the hosts that may have more
+	Unsteady    bool // its heartbeats with most voters have just been late
+	// AwaitsTakeover says that only an ephemeral host has the latest writes, and so the operator has to choose.
+	AwaitsTakeover bool
 
 	// Campaign starts or repeats the ballot. Without a Proposal it completes that of another host.
 	Campaign bool
@@ -125,23 +128,23 @@ type epochState struct {
 	heir  bool // and the primary has decided no view alone that this host lacks
 	lease Time
 
-	successor HostID // the host that the primary hands over to on request, or 0
+	leasesEnded bool   // see Output
+	successor   HostID // the host that the primary hands over to on request, or 0
 
-	shortSince, shortAt Time // see noteShortLease
 }
 
 // viewState is dropped with each new view.
 type viewState struct {
 	installed   Time
-	fitAt       Time  // when the primary was last fit for its role
-	quorumSince Time  // from when on a majority has been free to elect
-	promised    Time  // until when this host elects no other primary
-	sealed      bool  // it has voted for another, and takes no further log
-	free        bool  // as of the last step: it may do so
-	claim       claim // as of the last step
+	fitAt       Time          // when the primary was last free to decide the next view
+	heldUp      time.Duration // the time since fitAt, as of its last step as the primary
+	quorumSince Time          // from when on a majority has been free to elect
+	promised    Time          // until when this host elects no other primary
+	sealed      bool          // it has voted for another, and takes no further log
+	free        bool          // as of the last step: it may do so
+	claim       claim         // as of the last step
 	claimSince  Time
 	proposal    *View // of this process; it may be decided at any later time
-	delegated   bool  // another host has been asked to campaign for that
 	attempts    int
 	retryAt     Time
 }
@@ -193,16 +196,15 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		return out
 	}
 	m.noticeEnd()
-	m.noteLagging()
 	m.noteFiles()
 	if m.leads() {
 		m.lead(&out)
 	}
-	m.campaignForPrimary(&out)
 	m.elect(&out)
 	m.noteFiles()
 	out.Leads, out.Apart = m.leads(), m.standsApart()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
+	out.Unsteady, out.LeasesEnded = m.isUnsteady(m.config.Lease/2), m.leasesEnded
 	out.Refused = m.refusedAt != 0 && now-m.refusedAt < m.takeoverAfter()
 	if out.Leads {
 		m.lease = m.primaryLease()
@@ -241,7 +243,7 @@ func (m *Machine) Decided(now Time, v *View) {
 // install counts as a promise, since the primary may still have a lease from the earlier voters.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
-		m.epochState = epochState{over: v.Epoch() == m.abandoned}
+		m.epochState = epochState{over: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
 		if m.View.Epoch().Process == m.self.Process {
 			m.abandoned = m.View.Epoch()
 		}

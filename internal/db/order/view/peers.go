@@ -13,10 +13,9 @@ import (
 // A Heartbeat is all that one host sends another, apart from ballots. Each replaces the earlier ones.
 type Heartbeat struct {
 	Status
-	Position Position     `json:"position,omitzero"`
-	Remove   []HostID     `json:"remove,omitempty"`
-	Proposal *View        `json:"proposal,omitempty"` // of a primary, for its Delegate
-	Steady   []SteadyLink `json:"steady,omitempty"`
+	Position Position  `json:"position,omitzero"`
+	Remove   []HostID  `json:"remove,omitempty"`
+	Hears    []Process `json:"hears,omitempty"` // for the primary: the other voters with which the sender has a good link
 
 	Sent Time `json:"sent"`
 	Ack  Time `json:"ack,omitempty"` // the last Sent of the receiver
@@ -45,19 +44,15 @@ type Status struct {
 	Preferred bool `json:"preferred,omitempty"`
 	Clone     bool `json:"clone,omitempty"` // the receiver has the HostID of another running process
 
-	Spared     bool   `json:"spared,omitempty"` // by a primary: the receiver, which stops, may end
-	Delegate   HostID `json:"delegate,omitempty"`
-	Storing    bool   `json:"storing,omitempty"` // see Machine.Abstains
-	CannotVote bool   `json:"cannot_vote,omitempty"`
-	Behind     bool   `json:"behind,omitempty"` // see Record
-	Apart      bool   `json:"apart,omitempty"`  // see Output
+	Spared     bool `json:"spared,omitempty"`  // by a primary: the receiver, which stops, may end
+	Storing    bool `json:"storing,omitempty"` // see Machine.Abstains
+	CannotVote bool `json:"cannot_vote,omitempty"`
+	Behind     bool `json:"behind,omitempty"` // see Record
+	Apart      bool `json:"apart,omitempty"`  // see Output
 
 	// Predecessor is the listed process of a receiver that has moved, if the sender has proof of its end. Without that
 	// the receiver would withhold a vote on which the sender counts.
 	Predecessor Process `json:"predecessor,omitempty"`
-
-	// Lagging is that of the Record. It names processes, as the first heartbeat of a link leaves before the receiver's host is known.
-	Lagging [maxVoters / 2]Process `json:"lagging,omitzero"`
 
 	Failover  Failover `json:"failover,omitzero"`
 	Successor HostID   `json:"successor,omitempty"` // see epochState
@@ -76,8 +71,7 @@ type peer struct {
 	echo  Time
 
 	arrived       Time // its last heartbeat
-	steadySince   Time // when a heartbeat last came late
-	provenAt      Time // when its link had last been steady for a lease
+	lateAt        Time // when a heartbeat last came late, or 0
 	stoppingSince Time
 
 	// While this host is the primary.
@@ -123,11 +117,8 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	stale := p.heard == 0 || now-p.heard > gap
 	renews := h.Ack > p.Ack || p.heard == 0
 	answer = stale || (renews && (p.Echo == 0 || now-p.Echo > m.config.Lease/2 || h.Sent-p.echo > gap))
-	if p.heard == 0 || now-min(p.arrived, h.Ack) > m.config.Prompt {
-		p.steadySince = now
-	}
-	if now-p.steadySince >= m.config.Lease {
-		p.provenAt = now
+	if p.Ack != 0 && now-min(p.arrived, h.Ack) > m.config.Prompt {
+		p.lateAt = now
 	}
 	p.arrived = now
 	if !p.Stopping {
@@ -190,15 +181,15 @@ func (m *Machine) Heartbeat(to Process) Heartbeat {
 	if m.free {
 		h.Ballot = m.in.Ballot
 	}
-	if h.Delegate != 0 && h.Delegate == p.ID {
-		h.Proposal = m.proposal
-	}
 	receiver := m.View.Host(p.ID)
 	if earlier := m.peer(receiver.Process); p.Moved && earlier != nil && earlier.ended {
 		h.Predecessor = receiver.Process
 	}
-	if receiver.Current && receiver.Votes && len(m.View.Hosts) > 2 {
-		h.Steady = m.steadyLinks()
+	for _, other := range m.View.hosts() {
+		q := m.peer(other.Process)
+		if p.ID == m.View.Primary && other.Votes && q != p && m.wasPrompt(q, m.config.Lease/2) && m.now-q.arrived <= m.config.Prompt {
+			h.Hears = append(h.Hears, q.Process)
+		}
 	}
 	if len(p.addrs) > 0 {
 		h.Addr = p.addrs[0]
@@ -214,8 +205,8 @@ func (m *Machine) OwnStatus() Status {
 	return Status{
 		Identity: m.self, View: m.View, Grants: m.grants(), Leased: m.now < m.lease, Over: m.over, Sealed: m.sealed, Free: m.free,
 		Able: m.claim == toPropose, Founder: m.in.Founder, Moved: m.in.Moved, Stopping: m.isLeaving(), Preferred: m.in.Preferred,
-		Delegate: m.delegate(), Storing: m.Abstains(), CannotVote: m.cannotVote(),
-		Behind: m.Behind, Lagging: m.Lagging, Apart: m.standsApart(), Completes: m.claim == toComplete,
+		Storing: m.Abstains(), CannotVote: m.cannotVote(),
+		Behind: m.Behind, Apart: m.standsApart(), Completes: m.claim == toComplete,
 		Failover: m.in.Failover, Successor: m.successor,
 	}
 }

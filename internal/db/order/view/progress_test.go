@@ -34,6 +34,7 @@ func (w *world) comesToServe(set uint) bool {
 	answered := len(w.answered)
 	for range 10 * lease / beat {
 		w.run(beat)
+		w.obeyStatus()
 		if w.serves() && (len(w.answered) > answered || w.forked) {
 			return true
 		}
@@ -79,6 +80,9 @@ func (w *world) mustServe(listed int) bool {
 			newest = h.record.View
 		}
 	}
+	if slices.ContainsFunc(w.hosts, func(h host) bool { return h.out.AwaitsTakeover }) {
+		return false
+	}
 	stopped := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" })
 	ephemeralVotes := slices.ContainsFunc(newest.hosts(), func(h Host) bool { return h.Ephemeral && h.Votes })
 	if stopped && (len(newest.Voters()) < listed-1 || ephemeralVotes) { // the hosts that stayed have been handed the votes
@@ -89,7 +93,7 @@ func (w *world) mustServe(listed int) bool {
 			return false
 		}
 		own := newest.Host(h.record.Host)
-		return own.Current && (own.Process == h.machine.self.Process || !h.record.Behind)
+		return own.Current && !own.Ephemeral && (own.Process == h.machine.self.Process || !h.record.Behind)
 	})
 }
 
@@ -98,5 +102,16 @@ func (w *world) checkVotes(v *View) {
 	handed := slices.ContainsFunc(w.story, func(e event) bool { return e.what == "stop" || e.what == "takeover" })
 	if v != nil && v.durableHosts() > 2 && len(v.Voters()) < 3 && !handed {
 		w.fail("%d hosts have %d votes", len(v.Hosts), len(v.Voters()))
+	}
+}
+
+// obeyStatus is an operator that runs lateral takeover when all hosts run, and the lasting copies all ask for it.
+func (w *world) obeyStatus() {
+	asking := slices.IndexFunc(w.hosts, func(h host) bool { return h.out.AwaitsTakeover })
+	undecided := slices.ContainsFunc(w.hosts, func(h host) bool {
+		return h.machine == nil || !h.machine.free || (!h.ephemeral && h.machine.hasData() && !h.out.AwaitsTakeover)
+	})
+	if asking >= 0 && !undecided {
+		w.apply(event{what: "takeover", host: asking})
 	}
 }

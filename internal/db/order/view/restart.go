@@ -2,7 +2,10 @@
 
 package view
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // A view says whose memory has all answered writes. After a restart only the files are left, which may have fewer.
 
@@ -15,9 +18,7 @@ func (m *Machine) isRestarted() bool {
 // noteFiles keeps Record.Behind. What an earlier process has noted holds until this one is listed.
 func (m *Machine) noteFiles() {
 	if m.isRestarted() {
-		earlier := m.View.Host(m.Host).Process
-		told := slices.ContainsFunc(m.peers, func(p peer) bool { return m.agrees(&p) && slices.Contains(p.Lagging[:], earlier) })
-		m.Behind = m.Behind || m.in.Damaged || told || m.hasOldDisk()
+		m.Behind = m.Behind || m.in.Damaged || m.hasOldDisk()
 	} else {
 		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
 	}
@@ -27,22 +28,6 @@ func (m *Machine) noteFiles() {
 // One view proves nothing, since the others may complete the ballot of a primary that has ended.
 func (m *Machine) hasOldDisk() bool {
 	return m.View.Primary == m.Host && m.storedView != 0 && m.View.Number > m.storedView+1
-}
-
-// noteLagging keeps Record.Lagging. After a restart, such a peer receives its entry in the heartbeats of the voters.
-func (m *Machine) noteLagging() {
-	var lagging []Process
-	for _, h := range m.View.Hosts {
-		lags := slices.Contains(m.Lagging[:], h.Process)
-		if p := m.peer(h.Process); m.hears(p) {
-			lags = p.Behind && (lags || p.CannotVote)
-		}
-		if lags && h.Current {
-			lagging = append(lagging, h.Process)
-		}
-	}
-	clear(m.Lagging[:])
-	copy(m.Lagging[:], lagging)
 }
 
 // lacksWrites reports whether this host has restarted from files that were behind, and no whole copy is here.
@@ -60,7 +45,7 @@ func (m *Machine) awaitsFullerCopy() bool {
 	lostTail := m.isRestarted() && m.in.Position.Writes < m.View.start().Writes
 	expected := func(h Host) bool {
 		switch {
-		case h.Witness, m.givesUp(h), m.passesOver(h.ID):
+		case h.Witness, m.givesUp(h):
 			return false
 		case m.isPresent(h):
 			return m.stopsWithMore(h)
@@ -73,7 +58,7 @@ func (m *Machine) awaitsFullerCopy() bool {
 		return true
 	}
 	p := m.fullerCopy()
-	return p != nil && (!m.agrees(p) || !p.Free)
+	return p != nil && (!m.agrees(p) || !p.Free || !m.View.MayLead(p.Identity))
 }
 
 // stopsWithMore reports whether a lasting host has more writes than this one, and cannot lead until its next start.
@@ -86,7 +71,10 @@ func (m *Machine) stopsWithMore(h Host) bool {
 func (m *Machine) fullerCopy() (best *peer) {
 	for _, h := range m.View.Hosts {
 		p := m.occupant(h.ID)
-		if p != nil && !p.Stopping && m.isFuller(p) && (best == nil || m.View.comparePositions(p.Position, best.Position) > 0) {
+		if p == nil || p.Stopping || !m.isFuller(p) {
+			continue
+		}
+		if best == nil || cmp.Or(m.View.comparePositions(p.Position, best.Position), prefer(best.Ephemeral, p.Ephemeral)) > 0 {
 			best = p
 		}
 	}
@@ -95,10 +83,7 @@ func (m *Machine) fullerCopy() (best *peer) {
 
 func (m *Machine) isFuller(p *peer) bool {
 	v, own := m.View, m.position()
-	switch {
-	case m.passesOver(p.ID):
-		return false
-	case !v.IsCurrent(m.self.Process) && v.Contains(p.Position):
+	if !v.IsCurrent(m.self.Process) && v.Contains(p.Position) {
 		return v.comparePositions(p.Position, own) > 0
 	}
 	return m.hasData() && !p.Position.Lacking && v.restores(p.Position, own, m.isRestarted())

@@ -93,8 +93,8 @@ func TestRandomWalks(t *testing.T) {
 	}
 }
 
-// The disk of the primary returns at any moment of the ballot that it has left to another voter.
-func TestSearchWhileADelegateCampaigns(t *testing.T) {
+// The disk of the primary returns at any moment of the ballot that it has left to the others.
+func TestSearchWhileThePrimaryCannotVote(t *testing.T) {
 	lab.Slow(t)
 	lab.Sequential(t)
 	w := newWorld("ddde")

@@ -159,6 +159,9 @@ func (v *View) durableHosts() (n int) {
 	return n
 }
 
+// MayLead is false for an ephemeral host beside two lasting ones. As their primary it would be left with the only copy when they stop.
+func (v *View) MayLead(host Identity) bool { return !host.Ephemeral || v.durableHosts() < 2 }
+
 // IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
 func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.durableHosts() == 2 }
 

@@ -19,12 +19,11 @@ func (m *Machine) assignVotes(next *View) {
 		*Host
 		stays bool
 	}
-	lasting := next.durableHosts()
 	var candidates []candidate
 	staying := 0
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
-		if h.Ephemeral && lasting > 1 && h.ID != next.Primary { // they often end together, or share another host's machine
+		if !next.MayLead(h.Identity) && h.ID != next.Primary { // they often end together, or share another host's machine
 			h.Votes = false
 			continue
 		}
@@ -42,7 +41,7 @@ func (m *Machine) assignVotes(next *View) {
 		)
 	})
 	seats := min(len(candidates), 2*staying-1, maxVoters)
-	if lasting == 1 {
+	if next.durableHosts() == 1 {
 		seats = min(seats, 3)
 	}
 	// The last of an even number of votes makes no further majority possible, so it is not left with an absent host.
@@ -92,44 +91,4 @@ func (m *Machine) canVote(h Host) bool {
 	}
 	p := m.occupant(h.ID)
 	return m.agrees(p) && !p.CannotVote
-}
-
-// delegate returns the voter that campaigns for the proposal of a primary that cannot vote, or 0. The others then
-// decide the view among themselves.
-func (m *Machine) delegate() HostID {
-	if !m.leads() || m.proposal == nil || !m.cannotVote() {
-		return 0
-	}
-	for _, h := range m.View.Hosts {
-		if h.Votes && m.canVote(h) && !m.occupant(h.ID).Sealed {
-			return h.ID
-		}
-	}
-	return 0
-}
-
-// delegation returns the heartbeat of a primary that has a delegate in this view, or nil.
-func (m *Machine) delegation() *Heartbeat {
-	primary := m.peer(m.View.Epoch().Process)
-	if m.over || !m.agrees(primary) || primary.Delegate == 0 {
-		return nil
-	}
-	return &primary.Heartbeat
-}
-
-// campaignForPrimary is the step of a delegate. One that has voted for another primary could carry that value along.
-func (m *Machine) campaignForPrimary(out *Output) {
-	d := m.delegation()
-	if d != nil && d.Delegate == m.Host && !m.sealed {
-		m.campaign(out, d.Proposal)
-	}
-}
-
-// renews reports whether the campaign of a peer can only keep the primary, so that it needs no lease to end.
-func (m *Machine) renews(p *peer) bool {
-	if p.Process == m.View.Epoch().Process {
-		return !p.Over && !m.over
-	}
-	d := m.delegation()
-	return d != nil && d.Delegate == p.ID && m.agrees(p) && !p.Sealed
 }

@@ -397,10 +397,11 @@ func (w *world) beginEpoch(i int) {
 	case h.out.Leads:
 		h.epoch = v.Epoch()
 		w.forked = w.forked || timed || h.takeover || w.cannotKnowGap(i)
-		h.takeover, h.unaware = false, false
+		h.unaware = false
 	case h.stopping: // it may have taken over for another copy
 		w.forked = w.forked || timed
 	}
+	h.takeover = false
 }
 
 func (w *world) announce(from, to int, due bool) (news bool) {
