@@ -95,6 +95,7 @@ type life struct {
 
 	// With ordered regions.
 	stopRESP func()
+	pauses   atomic.Int32 // that are under way
 	leaving  atomic.Bool  // a step has begun to end it
 	closing  atomic.Int64 // stop: when it began to hang up on its clients
 
@@ -248,6 +249,7 @@ func (c *cluster) start(n int) error {
 		c.power.disks[n].SetLoadDelay(c.p.Set.Load)
 		ctx = node.WithLinkFirst(node.WithHeap(ctx, serviceHeap{}), func() {})
 	}
+	defer enterProcess(enterProcess(l.process()))
 	l.node, err = lateral.Open(node.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
 		stop()
@@ -259,6 +261,7 @@ func (c *cluster) start(n int) error {
 			return errors.Join(err, l.node.Close())
 		}
 	}
+	enterProcess(0)
 	if c.p.isOrdered() && !c.p.isWitness(n) {
 		defer c.race(l)
 	}
@@ -308,6 +311,7 @@ func (c *cluster) end(n int, how string) {
 		l.out.host.Exit()
 		l.stop()
 	}
+	l.addPauses(0)
 	if l.stopRESP != nil {
 		c.working.Go(l.stopRESP)
 	}

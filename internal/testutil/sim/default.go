@@ -114,14 +114,16 @@ func (m *maker) loadTime() time.Duration {
 
 func (m *maker) defaultSettings() Settings {
 	return Settings{
-		Regions:   []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},
-		Sync:      []time.Duration{0, 2 * time.Millisecond, 20 * time.Millisecond}[m.IntN(3)],
-		Tick:      []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
-		Multicast: m.chance(50),
-		Sweeps:    m.chance(10),
-		Always:    m.chance(25),
-		Compares:  m.chance(30),
-		Load:      m.loadTime(),
+		Regions:    []string{ccf.DatabasePrefix + "0", ccf.DatabasePrefix + "1"},
+		Sync:       []time.Duration{0, 2 * time.Millisecond, 20 * time.Millisecond}[m.IntN(3)],
+		Tick:       []time.Duration{0, 20 * time.Microsecond, 200 * time.Microsecond}[m.IntN(3)],
+		Multicast:  m.chance(50),
+		Sweeps:     m.chance(10),
+		Always:     m.chance(25),
+		Compares:   m.chance(30),
+		Load:       m.loadTime(),
+		FullMemory: m.chance(20),
+		Timeout:    []time.Duration{0, 300 * time.Millisecond, time.Second}[m.pick(50, 25, 25)],
 	}
 }
 
@@ -131,7 +133,7 @@ func (m *maker) defaultCluster() {
 		m.add(0, "skew", m.node(), m.roughly(0, maxSkew))
 	}
 	m.troubles(m.pick(15, 50, 27, 8), 25)
-	if m.chance(10) {
+	if m.chance(10) && !m.p.Set.FullMemory {
 		m.add(m.time(), "ballast")
 	}
 	if m.chance(35) {

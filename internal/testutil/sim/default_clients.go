@@ -5,9 +5,14 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"time"
+
+	"lateral/cache"
 )
 
 // What the applications of a default cluster use beside the objects of ordered_clients.go:
@@ -61,7 +66,11 @@ func (a *application) work() {
 	case 4, 5:
 		a.send(&call{object: "events", kind: push, arg: id}, "XADD events * job "+id)
 	default:
-		a.rename(id)
+		if a.c.p.Set.FullMemory {
+			a.usePage()
+		} else {
+			a.rename(id)
+		}
 	}
 }
 
@@ -126,4 +135,35 @@ func (o *call) claimed() string {
 		return ""
 	}
 	return o.reply[strings.LastIndex(o.reply, " ")+1:]
+}
+
+// writeImpatiently hangs up after its timeout, and repeats the write on a new connection, as client libraries do.
+func (a *application) writeImpatiently() {
+	const attempts = 3
+	a.timeout = a.c.p.Set.Timeout
+	for range attempts {
+		id, vacant := a.unique(), a.c.endedPrimary()
+		o := a.send(&call{object: "ledger", kind: increment, arg: id}, ledgerTransaction(id)...)
+		o.abandoned = errors.Is(o.err, os.ErrDeadlineExceeded)
+		if !o.abandoned {
+			return
+		}
+		// A process that stands still finds the command before it finds the end of the connection, as Redis would.
+		o.unreachable = vacant != 0 && a.c.endedPrimary() == vacant && a.life.pauses.Load() == 0
+	}
+}
+
+// endedPrimary returns the process that all nodes take for the primary, if none of them acts, and otherwise 0.
+func (c *cluster) endedPrimary() (ended cache.NodeID) {
+	c.mu.Lock()
+	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.out.dead.Load() }) // also those that stop
+	c.mu.Unlock()
+	for _, l := range running {
+		process, leads := l.primary()
+		if leads || (ended != 0 && process != ended) {
+			return 0
+		}
+		ended = process
+	}
+	return ended
 }

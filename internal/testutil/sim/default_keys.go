@@ -95,6 +95,10 @@ func (a *application) rename(id string) {
 }
 
 func (a *application) useTTL() {
+	if a.c.p.Set.FullMemory { // any key with a TTL may be evicted
+		a.usePage()
+		return
+	}
 	if a.IntN(3) > 0 && !a.c.p.does("clock") { // to aim at the end of a TTL, it has to know the time
 		a.renew("brief" + a.unique())
 		return

@@ -23,6 +23,9 @@ func (c *cluster) judgeDefault() {
 		c.judgeJobs(l, "events", a.streamStages())
 		a.hangUp()
 	}
+	if c.p.Set.FullMemory {
+		c.readPages()
+	}
 	c.judgeStreamOrder(push)
 	c.judgeStreamOrder(claim)
 }

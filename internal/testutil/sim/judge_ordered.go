@@ -5,6 +5,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -120,13 +121,13 @@ func (c *cluster) poorService(o *call) string {
 		}
 		more, excused := e.excuses(o)
 		pause += more
-		if excused {
-			from, sick = e.to, true
+		if due := min(e.to, e.calm+recovered); excused && o.began <= due {
+			from, sick = due, true
 		}
 	}
 	took, limit := o.ended-from-o.waits-o.retries, max(pause, usualWrite)
 	switch {
-	case !o.answered() && !sick:
+	case !o.answered() && !o.abandoned && !sick:
 		return "no answer on a healthy host"
 	case o.refused() && !isLoading(o.reply) && !strings.HasPrefix(o.reply, "-EXECABORT"):
 		return "an error that clients do not retry"
@@ -150,6 +151,9 @@ func (c *cluster) judgeLedger(log []string) {
 		if o.object != "ledger" || o.kind == read {
 			continue
 		}
+		if o.abandoned {
+			c.judgeAbandoned(o, len(places[o.arg]) > 0)
+		}
 		var want []int
 		if o.answered() && o.reply != "nil" && !o.discarded {
 			want = o.counts()[:1]
@@ -160,6 +164,29 @@ func (c *cluster) judgeLedger(log []string) {
 	}
 }
 
+// judgeAbandoned takes a write that has not run out of the history, which would otherwise be too open to decide.
+func (c *cluster) judgeAbandoned(o *call, ran bool) {
+	o.discarded = !ran
+	if !o.unreachable {
+		return
+	}
+	c.count("hang-up, no primary")
+	if ran {
+		c.breaks("once: a command has run although its client had hung up before there was a primary: %s", o)
+	}
+}
+
+// mayGiveUp reports whether a blocking pop or a watched transaction may answer nil in any state. A fault allows that. So does
+// a write that may have come between WATCH and the read after it.
+func (c *cluster) mayGiveUp(o *call) bool {
+	span := &call{began: cmp.Or(o.watched, o).began, ended: o.ended}
+	overlaps := func(e *episode) bool { return e.from <= span.ended && span.began <= e.to }
+	competes := func(w *call) bool {
+		return w.object == o.object && w.kind != read && w.reply != "nil" && w.began <= o.watched.ended && span.began <= w.ended
+	}
+	return c.tierExcuses(span) || slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
+}
+
 // judgeLinearizable wants all calls of each object to have one order. Each session is an object.
 func (c *cluster) judgeLinearizable(final map[string]cache.Element) {
 	histories := map[string][]porcupine.Operation{}
@@ -167,6 +194,7 @@ func (c *cluster) judgeLinearizable(final map[string]cache.Element) {
 		if !o.isModelled() {
 			continue
 		}
+		o.mayGiveUp = o.reply == "nil" && c.mayGiveUp(o)
 		object := o.object
 		if object == "session" {
 			object += " " + o.arg

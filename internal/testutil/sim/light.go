@@ -45,15 +45,18 @@ func (m *maker) lightCluster() {
 
 func (m *maker) lightTrouble() (lasts time.Duration) {
 	lasts = m.roughly(100*time.Millisecond, 4*time.Second)
-	switch m.pick(25, 35, 20, 15, 5) {
+	switch m.pick(25, 30, 20, 15, 10, 5) {
 	case 0:
 		m.add(m.span, "end", "light", m.oneOf("stop", "exit", "silence"), lasts)
 	case 1:
 		m.add(m.span, "cut", "light", m.extent(), m.ways(), m.cutKind(), lasts)
 	case 2:
-		m.add(m.span, "pause", "light", lasts)
+		m.standStill("light", lasts)
 	case 3:
 		m.add(m.span, "lag", "light", m.ways(), m.roughly(20*time.Millisecond, 700*time.Millisecond), lasts/2)
+	case 4:
+		lasts += 2 * time.Second
+		m.add(m.span, "throttle", "light", m.roughly(80*time.Millisecond, 400*time.Millisecond), lasts)
 	default:
 		m.add(m.span, "break", "light")
 	}
@@ -95,6 +98,10 @@ func (c *cluster) strikeLight(s Step) {
 		c.net.Cut(c.hosts[l.host].addr, c.hosts[primary.host].addr)
 	case "pause":
 		c.pause(l, nil, s.time(1))
+	case "freeze":
+		c.freeze(l, nil, s)
+	case "throttle":
+		c.throttle(l, nil, s.time(1), s.time(2))
 	case "lag":
 		defer c.begin(t)()
 		c.delayWays(l, others, s)

@@ -29,9 +29,6 @@ type outlet struct {
 // Addr lets a node tell its own disk from a clone.
 func (o *outlet) Addr() netip.Addr { return o.host.Addr() }
 
-// Stall lets a node measure a CPU quota, under which its timers would be late.
-func (o *outlet) Stall() time.Duration { return o.host.Stall() }
-
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {
 	l, err := o.host.Listen(port)
 	if err != nil {

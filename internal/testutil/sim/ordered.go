@@ -124,11 +124,7 @@ func (m *maker) cutKind() string { return m.oneOf("drop", "drop", "reject", "fla
 func (m *maker) hostTrouble() (lasts time.Duration) {
 	at, gap := m.span, m.roughly(0, 1500*time.Millisecond)
 	kill := m.oneOf("crash", "exit", "exit")
-	throttles := 12
-	if m.p.does("throttle") { // the probation after a relapse is longer than a recovery may take
-		throttles = 0
-	}
-	switch m.pick(18, 22, 15, 8, 15, 14, 14, throttles, 8) {
+	switch m.pick(18, 22, 15, 8, 15, 14, 14, 12, 8) {
 	case 0:
 		m.add(at, "end", m.role(), "stop", gap)
 	case 1:
@@ -161,14 +157,22 @@ func (m *maker) hostTrouble() (lasts time.Duration) {
 func (m *maker) cutTrouble() (lasts time.Duration) {
 	lasts = m.roughly(100*time.Millisecond, 5*time.Second)
 	switch {
-	case m.chance(25):
-		m.add(m.span, "pause", m.role(), lasts)
+	case m.chance(35):
+		m.standStill(m.role(), lasts)
 	case m.p.fullHosts() == 5 && m.chance(40):
 		m.add(m.span, "cut", m.role(), "most", m.ways(), m.cutKind(), lasts)
 	default:
 		m.add(m.span, "cut", m.role(), m.extent(), m.ways(), m.cutKind(), lasts)
 	}
 	return lasts
+}
+
+func (m *maker) standStill(role string, lasts time.Duration) {
+	if m.chance(20) {
+		m.add(m.span, "pause", role, lasts)
+	} else {
+		m.add(m.span, "freeze", role, m.oneOf("process", "machine"), lasts)
+	}
 }
 
 // await has the next step begin in a whole cluster.

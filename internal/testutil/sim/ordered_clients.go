@@ -48,8 +48,9 @@ const (
 	read
 	claim // of a job
 	finish
-	withdraw // the amount arg from the cash of the bank
-	update   // any other write
+	cachePage // a write of a key that may be evicted
+	withdraw  // the amount arg from the cash of the bank
+	update    // any other write
 )
 
 // A call is a request of an application to ordered regions, and its outcome.
@@ -59,6 +60,7 @@ type call struct {
 	kind         kind
 	arg          string // what it adds, or its key
 	seen         string // of incrementFrom
+	watched      *call  // likewise: its WATCH
 	request      string
 	began, ended time.Duration
 	waits        time.Duration // that it asks for
@@ -68,6 +70,10 @@ type call struct {
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
 	continues    bool          // its node cannot tell it from the rest of a pipeline that has waited in vain
+
+	mayGiveUp   bool // see cluster.mayGiveUp
+	abandoned   bool // its client has hung up after its timeout
+	unreachable bool // the primary's process had ended before it began, and had no successor when it ended
 
 	reply string
 	err   error // with one, the call may or may not have had an effect
@@ -99,12 +105,13 @@ func (o *call) String() string {
 // An application is one client on a host, which sends one call at a time.
 type application struct {
 	*rand.Rand
-	c      *cluster
-	life   *life
-	name   string
-	serial int
-	conn   *respConn // nil until it is needed, and after it has failed
-	holds  string    // its last token for the lock
+	c       *cluster
+	life    *life
+	name    string
+	serial  int
+	conn    *respConn     // nil until it is needed, and after it has failed
+	timeout time.Duration // 0 if it waits for every reply
+	holds   string        // its last token for the lock
 
 	hasGroup     bool          // it knows that the consumer group exists
 	refusedUntil time.Duration // see call.continues
@@ -118,6 +125,9 @@ func (c *cluster) race(l *life) {
 	}
 	if c.p.isLight(l.host) {
 		jobs = append(jobs, (*application).read, (*application).inspect)
+	}
+	if c.p.Set.Timeout > 0 {
+		jobs = append(jobs, (*application).writeImpatiently)
 	}
 	for i, job := range jobs {
 		draw := rand.New(rand.NewPCG(c.p.Seed, uint64(l.number*len(jobs)+i)))
@@ -217,12 +227,14 @@ func (a *application) pipeline(requests []string) (replies []string, err error) 
 	if err != nil {
 		return nil, err
 	}
+	a.conn.timeout = a.timeout
 	return a.conn.pipeline(requests...)
 }
 
 // embedded records a call of the Go API in the first database.
 func (a *application) embedded(o *call, do func(*lateral.Region[string]) (string, error)) *call {
 	return a.record(o, func() (string, error) {
+		defer enterProcess(enterProcess(a.life.process()))
 		region, err := lateral.In(a.life.node, a.c.p.Set.Regions[0], lateral.Text)
 		if err != nil {
 			return "", err
@@ -304,7 +316,7 @@ func (a *application) compareAndSet(id string) {
 		return
 	}
 	seen := countOf(strings.TrimPrefix(watched.reply, "OK "))
-	o := &call{object: "ledger", kind: incrementFrom, arg: id, seen: strconv.Itoa(seen)}
+	o := &call{object: "ledger", kind: incrementFrom, arg: id, seen: strconv.Itoa(seen), watched: watched}
 	a.send(o, ledgerTransaction(id)...)
 }
 
@@ -334,6 +346,9 @@ func (a *application) useSession(id string) {
 	o := &call{object: "session", kind: create, arg: cmp.Or(old, "s"+id)}
 	c.ordered.session.Store(&o.arg)
 	value := strings.Repeat("x", []int{1, 1, 1, 20_000}[a.IntN(4)])
+	if c.p.Set.FullMemory { // no session is evicted
+		value = "x"
+	}
 	switch inGo := a.IntN(2) == 0; {
 	case old != "" && inGo:
 		o.kind, o.request = remove, "Take "+old

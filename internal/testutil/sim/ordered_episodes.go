@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/internal/db/order"
+	"lateral/cache"
 	"lateral/internal/testutil/memfs"
 )
 
@@ -34,6 +34,7 @@ type trouble struct {
 	pause time.Duration // that it may add to a command on any host
 	sick  []*life       // whose commands may wait, be refused or end in doubt
 	until time.Duration // from when on these have to serve although the fault lasts; 0 if they need not
+	at    time.Duration // when it began
 	ends  bool          // a process
 
 	lightsSick bool // the light hosts may have no primary
@@ -50,10 +51,12 @@ type episode struct {
 
 // orderedRun is the state of a plan with ordered regions. cluster.mu guards what is not atomic.
 type orderedRun struct {
+	fills      atomic.Int64 // see usePage
 	clockSteps atomic.Int64 // numbers their keys: a random name would now and then share its slot in the log with the idle key
 
 	episodes []*episode
-	open     *episode // the last one, unless it is over
+	slowAt   time.Duration // when supervise has last seen a host on probation
+	open     *episode      // the last one, unless it is over
 	calls    []*call
 	sessions []string // keys that have been written, and that no client has tried to remove
 	facts    []fact
@@ -79,6 +82,7 @@ func (c *cluster) begin(t trouble) (end func()) {
 		e = &episode{period: period{c.now(), never}, hosts: hosts}
 		c.ordered.open, c.ordered.episodes = e, append(c.ordered.episodes, e)
 	}
+	t.at = c.now()
 	e.troubles = append(e.troubles, t)
 	e.active++
 	return func() {
@@ -99,18 +103,20 @@ func (c *cluster) openEpisode() (e episode, open bool) {
 	return *c.ordered.open, true
 }
 
-// excuses returns how long an episode may hold a call up, or that its host need not serve at all.
+// excuses returns how long an episode may hold a call up, or that its host need not serve before the recovery.
 func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
-	if len(e.troubles) > 1 && !e.leavesMajority() {
+	begun := episode{hosts: e.hosts, troubles: slices.DeleteFunc(slices.Clone(e.troubles), func(t trouble) bool { return t.at > o.ended })}
+	hasFault := slices.ContainsFunc(begun.troubles, func(t trouble) bool { return t.pause > 0 }) // the start of a host is none
+	if len(begun.troubles) > 1 && hasFault && !begun.leavesMajority() {
 		return 0, true
 	}
-	for _, t := range e.troubles {
+	for _, t := range begun.troubles {
 		pause += t.pause
 		if t.until == 0 || o.began < t.until {
 			sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.order().IsLight())
 		}
 	}
-	return pause, sick || !o.ready
+	return max(pause, usualWrite), sick || !o.ready
 }
 
 // leavesMajority reports whether nothing has happened but the ends of a minority.
@@ -136,7 +142,10 @@ func (c *cluster) closeEpisode() {
 		return
 	}
 	why := c.degraded()
-	if why != "" && c.now() < e.calm+recovered {
+	if slices.ContainsFunc(c.alive(), (*life).knowsSlowHost) {
+		c.ordered.slowAt = min(c.now(), e.calm+c.longestProbation())
+	}
+	if why != "" && c.now() < max(e.calm, c.ordered.slowAt)+recovered {
 		return
 	}
 	lives := c.alive()
@@ -155,6 +164,24 @@ func (c *cluster) closeEpisode() {
 			c.ordered.backups[l.host] = c.power.disks[l.host].Clone()
 		}
 	}
+}
+
+func (l *life) knowsSlowHost() bool {
+	st := l.order().Status()
+	return slices.ContainsFunc(slices.Concat(st.Hosts, st.LightHosts), func(h cache.HostStatus) bool { return h.Slow })
+}
+
+// longestProbation allows for a relapse in every four seconds of faults so far.
+func (c *cluster) longestProbation() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	probation := time.Second / 2
+	for _, e := range c.ordered.episodes {
+		for at := e.from; at+time.Second < e.calm; at += 4 * time.Second {
+			probation = min(4*probation, 5*time.Minute)
+		}
+	}
+	return probation
 }
 
 // degraded says why the hosts that run are not one cluster of current copies, or returns "".
@@ -183,7 +210,7 @@ func (c *cluster) degraded() string {
 		if why := l.order().Unready(); why != "" { // a witness that is not listed yet
 			return fmt.Sprint(l, " says: ", why)
 		}
-		if slices.ContainsFunc(l.order().Hosts(), func(h order.HostState) bool { return h.Slow }) {
+		if l.knowsSlowHost() {
 			return fmt.Sprint(l, " takes a host for slow")
 		}
 		if links := len(l.node.Status().Endpoints[0].Links); links != len(c.peersOf(l)) {

@@ -26,7 +26,7 @@ func (c *cluster) orderedStep(s Step) error {
 		c.ordered.striking.Wait()
 		c.awaitRecovery()
 		c.rush()
-	case "end", "swap", "break", "lag", "cut", "pause", "clock", "diverge", "throttle", "failover":
+	case "end", "swap", "break", "lag", "cut", "pause", "freeze", "clock", "diverge", "throttle", "failover":
 		c.ordered.striking.Go(func() { c.strike(s) })
 	case "tier":
 		c.ordered.striking.Go(func() { c.tierStep(s) })
@@ -98,6 +98,8 @@ func (c *cluster) strike(s Step) {
 		c.cut(l, others, s)
 	case "pause":
 		c.pause(l, others, s.time(1))
+	case "freeze":
+		c.freeze(l, others, s)
 	case "throttle":
 		c.throttle(l, others, s.time(1), s.time(2))
 	case "failover":
@@ -123,7 +125,7 @@ func (c *cluster) canBear(verb string) bool {
 	case verb == "end":
 		e.troubles = append(slices.Clone(e.troubles), trouble{ends: true})
 		return e.leavesMajority()
-	case verb == "cut", verb == "pause": // a node without state or invitation would found a cluster behind it
+	case verb == "cut", verb == "pause", verb == "freeze": // a node without state or invitation would found a cluster behind it
 		return !slices.ContainsFunc(e.troubles, func(t trouble) bool { return t.ends })
 	}
 	return true
@@ -258,10 +260,36 @@ func (c *cluster) flap(each func(func(from, to netip.Addr)), s Step) {
 	}
 }
 
-// pause imitates a machine that stands still: nothing passes, and its clients send nothing until just before
-// its network is back. Its timers go on, as the bubble has only one time.
+// process numbers a life for the runtime, where 0 is the simulator.
+func (l *life) process() uint8 { return uint8(1 + l.number%255) }
+
+// addPauses begins or ends a pause of the process. One that was killed runs on, so that its goroutines end.
+func (l *life) addPauses(n int32) {
+	pauseProcess(l.process(), l.pauses.Add(n) > 0 && !l.out.dead.Load())
+}
+
+// freeze stops a process, and with the word machine its kernel too, which otherwise still takes connections and bytes.
+func (c *cluster) freeze(l *life, others []*life, s Step) {
+	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
+	if s.Args[1] == "machine" {
+		c.blockHost(l.host, true)
+		defer c.blockHost(l.host, false)
+	}
+	l.addPauses(1)
+	time.Sleep(s.time(2))
+	l.addPauses(-1)
+	for _, other := range others {
+		c.noteHarm(l.host, other.host)
+	}
+	c.excite()
+}
+
+// stoppedWith returns the nodes that need not serve while one stands still.
+func stoppedWith(l *life, others []*life) []*life { return append(losers([]*life{l}, others), l) }
+
+// pause cuts a host off while its clients send nothing, until just before its network is back.
 func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
-	defer c.begin(trouble{pause: pauseForSilence, sick: append(losers([]*life{l}, others), l)})()
+	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	h := &c.hosts[l.host]
 	h.idle.Store(int64(c.now() + lasts - 10*time.Millisecond))
 	c.blockHost(l.host, true)
@@ -270,14 +298,14 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	c.excite()
 }
 
-// throttle imitates a CPU quota. All hosts have to serve meanwhile, the slow one through the primary.
+// throttle is a CPU quota. All hosts have to serve meanwhile, the slow one through the primary.
 func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration) {
 	defer c.begin(trouble{pause: pauseForSilence})()
-	addr := c.hosts[l.host].addr
-	c.net.Throttle(addr, period/10, period)
-	time.Sleep(lasts)
-	c.net.Throttle(addr, 0, 0)
-	time.Sleep(period) // for what is under way
+	for end := c.now() + lasts; c.now() < end; time.Sleep(period / 10) {
+		l.addPauses(1)
+		time.Sleep(period - period/10)
+		l.addPauses(-1)
+	}
 	for _, other := range others {
 		c.noteHarm(l.host, other.host)
 	}

@@ -17,10 +17,10 @@ import (
 // isModelled reports whether a call belongs in the history that redisObject judges.
 func (o *call) isModelled() bool {
 	switch {
-	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && o.err == nil:
+	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && (o.err == nil || o.abandoned):
 		return false
 	}
-	return slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)
+	return o.isPage() || slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)
 }
 
 // operation lets a call without an answer take effect at any later time, which includes after all others.
@@ -56,7 +56,7 @@ func (o *call) result() string {
 
 // applyTo returns what a server would answer, and its next state.
 func (o *call) applyTo(state string) (reply, next string) {
-	gaveUp := o.reply == "nil" // WATCH may fail for a write that was lost, and a wait may end in a pause
+	gaveUp := o.reply == "nil" && o.mayGiveUp
 	switch o.kind {
 	case increment, incrementFrom:
 		if o.kind == incrementFrom && (gaveUp || countOf(state) != countOf(o.seen)) {
@@ -67,6 +67,12 @@ func (o *call) applyTo(state string) (reply, next string) {
 	case withdraw:
 		next = strconv.Itoa(countOf(state) - countOf(o.arg))
 		return next, next
+	case cachePage:
+		return strconv.Itoa(pageSize + 1), o.arg
+	case read:
+		if o.isPage() && o.reply == "" {
+			return "", ""
+		}
 	case create:
 		return "OK", "1"
 	case remove:

@@ -6,6 +6,7 @@ package sim
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -87,7 +88,8 @@ func (c *cluster) serveRESP(l *life) error {
 // A respConn is the connection of an application with the node on its host.
 type respConn struct {
 	net.Conn
-	in *bufio.Reader
+	in      *bufio.Reader
+	timeout time.Duration // 0 is answerWithin
 }
 
 func (c *cluster) dialRESP(l *life) (*respConn, error) {
@@ -96,7 +98,7 @@ func (c *cluster) dialRESP(l *life) (*respConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &respConn{conn, bufio.NewReader(conn)}, nil
+	return &respConn{Conn: conn, in: bufio.NewReader(conn)}, nil
 }
 
 // answerWithin is longer than any wait that the server allows itself.
@@ -104,7 +106,7 @@ const answerWithin = 2 * time.Minute
 
 // pipeline sends inline requests at once, and returns their replies.
 func (c *respConn) pipeline(requests ...string) (replies []string, err error) {
-	c.SetDeadline(time.Now().Add(answerWithin))
+	c.SetDeadline(time.Now().Add(cmp.Or(c.timeout, answerWithin)))
 	if _, err := io.WriteString(c, strings.Join(requests, "\r\n")+"\r\n"); err != nil {
 		return nil, err
 	}

@@ -55,6 +55,60 @@ var seeding = []edit{
 	{"runtime/mgcscavenge.go", "\tif s.parked {\n\t\t// Unset sysmonWake", "\tif false {\n\t\t// Unset sysmonWake"},
 }
 
+// pausing lets a simulated process stand still, as after SIGSTOP. A goroutine belongs to the process of its creator. While
+// that is paused, the goroutine is not woken from a durable wait, in which it holds no mutex that another could need.
+var pausing = []edit{
+	{"runtime/runtime2.go", "\tcoroarg *coro", "\tsimProcess uint8\n\tcoroarg *coro"},
+	{"runtime/proc.go", "\tgp.labels = nil\n", "\tgp.labels, gp.simProcess = nil, 0\n"},
+	{"runtime/proc.go", "newg.labels = mp.curg.labels", "newg.labels, newg.simProcess = mp.curg.labels, mp.curg.simProcess"},
+	{"runtime/proc.go", "func goready(gp *g, traceskip int) {\n", `var simPaused [256]bool
+var simHeld [256]gQueue
+
+//go:linkname simEnter lateral/internal/testutil/sim.enterProcess
+func simEnter(process uint8) (left uint8) {
+	gp := getg()
+	left, gp.simProcess = gp.simProcess, process
+	if simPaused[process] {
+		simHeld[process].pushBack(gp)
+		gopark(nil, nil, waitReasonSleep, traceBlockSleep, 1)
+	}
+	return left
+}
+
+//go:linkname simBind time.simBind
+func simBind(enter bool, process uint8) uint8 {
+	if enter {
+		simEnter(process)
+	}
+	return getg().simProcess
+}
+
+//go:linkname simPause lateral/internal/testutil/sim.pauseProcess
+func simPause(process uint8, paused bool) {
+	simPaused[process] = paused
+	for !paused && !simHeld[process].empty() {
+		goready(simHeld[process].pop(), 1)
+	}
+}
+
+func goready(gp *g, traceskip int) {
+	if simPaused[gp.simProcess] && gp.waitreason.isIdleInSynctest() {
+		simHeld[gp.simProcess].pushBack(gp)
+		return
+	}
+`},
+	{"time/sleep.go", "func AfterFunc(d Duration, f func()) *Timer {\n", `//go:linkname simBind
+func simBind(enter bool, process uint8) uint8
+
+func AfterFunc(d Duration, unbound func()) *Timer {
+	process := simBind(false, 0)
+	f := func() {
+		simBind(true, process)
+		unbound()
+	}
+`},
+}
+
 // cheapCurves replaces the elliptic curves of TLS, which would take a quarter of an invited cluster's time. Both
 // sides still arrive at one key, and a signature still fits only its message and its signer. Nothing is secret.
 var cheapCurves = []edit{
@@ -232,7 +286,7 @@ func buildIn(t testing.TB, dir string, more map[string]string, tags ...string) (
 	if err != nil {
 		t.Fatal(err)
 	}
-	texts := edited(t, root, slices.Concat(seeding, cheapCurves))
+	texts := edited(t, root, slices.Concat(seeding, pausing, cheapCurves))
 	maps.Copy(texts, more)
 	binary = filepath.Join(dir, "sim.test")
 	cmd := exec.Command(filepath.Join(root, "bin", "go"), "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", strings.Join(append(tags, "ci", "simseed"), ","), "-overlay", lab.Overlay(t, dir, texts), "-o", binary, ".")

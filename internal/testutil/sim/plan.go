@@ -62,6 +62,9 @@ type Settings struct {
 	Tick      time.Duration // by which each reading advances a wall clock
 	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
 
+	// Timeout is after how long one client of each host hangs up and repeats its write; 0 if there is no such client.
+	Timeout time.Duration `json:",omitempty"`
+
 	// Lights is the number of light hosts, which hold up to Bound keys of a database.
 	Lights int `json:",omitempty"`
 
@@ -98,13 +101,14 @@ func DefaultSettings() Settings {
 //	                        WAIT is the time until the next, or "ready"
 //	client R K TIME         increments K at some node with such pauses, to the end of the plan
 //	end ROLE HOW GAP        the primary or a follower of the ordered regions ends by stop, exit, crash or silence,
-//	                        and is started GAP later. Here and in break, lag, cut and pause, the role may be light
+//	                        and is started GAP later. Here and in break, lag, cut, pause, freeze and throttle, the role may be light
 //	swap ROLE HOW DISK GAP  the same, with an old, empty or cloned disk
 //	break ROLE              its connection with one other node breaks
 //	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while
 //	cut ROLE WITH WAYS HOW FOR  they drop, reject or flap: with one other host, with all, or (most) with all but
 //	                        one, which is cut off too
-//	pause ROLE FOR          it stands still
+//	pause ROLE FOR          it is cut off while its clients are idle
+//	freeze ROLE WHAT FOR    its process or its machine stands still
 //	throttle ROLE PERIOD FOR  it runs only for a tenth of each period
 //	failover ROLE           it asks for a failover: the primary to any host, and a follower to itself
 //	clock ROLE TIME         its wall clock is off by so much
@@ -173,7 +177,7 @@ var arity = map[string][2]int{"start": {1, 1}, "crash": {1, 1}, "exit": {1, 1}, 
 	"rate": {3, 3}, "hole": {3, 3}, "roll": {4, 64}, "client": {3, 3},
 	"end": {3, 3}, "break": {1, 1}, "lag": {4, 4}, "cut": {5, 5}, "pause": {2, 2}, "outage": {3, 3}, "throttle": {3, 3}, "failover": {1, 1},
 	"clock": {2, 2}, "swap": {4, 4}, "diverge": {2, 2}, "dwindle": {1, 1}, "await": {0, 0}, "tier": {1, 4},
-	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
+	"misfire": {2, 2}, "strand": {2, 2}, "ballast": {0, 0}, "freeze": {3, 3}, "sicken": {2, 2}, "cure": {1, 1}, "damage": {1, 1}, "erase": {1, 1}, "clone": {2, 2},
 	"assemble": {0, 0}, "down": {2, 2}, "up": {3, 3}, "spoil": {2, 2}, "mend": {0, 0}, "lossy": {2, 2}, "isolate": {1, 1}, "join": {0, 0}, "leave": {1, 1},
 	"expel": {1, 1}, "probe": {1, 1}, "progress": {0, 0}, "lose": {2, 2}, "split": {2, 2}, "restart": {3, 3}}
 

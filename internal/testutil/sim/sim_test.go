@@ -26,6 +26,7 @@ var (
 	flavourFlag  = flag.String("flavour", "", "with -rounds or -seed: skip the seeds of other flavours than this, such as survival")
 	fromFlag     = flag.String("from", "1", "with -rounds: the first seed, or new to draw one")
 	saveFlag     = flag.String("save", "", "with one -seed: save its plan under this name, for TestRegressions")
+	goOnFlag     = flag.Bool("go-on", false, "with -rounds: go on after a schedule that fails")
 	durationFlag = flag.Duration("duration", 0, "the time of TestNewSeeds and TestPlansWithNewSeeds; with -rounds: stop after this time")
 )
 
@@ -123,7 +124,7 @@ func manySchedules(t *testing.T, count uint64) {
 	binary := build(t)
 	began, last := time.Now(), time.Now()
 	sum := report{Faults: map[string]int{}}
-	o := orders{From: firstSeed(t), Count: count, Stop: true, Flavour: *flavourFlag}
+	o := orders{From: firstSeed(t), Count: count, Stop: !*goOnFlag, Flavour: *flavourFlag}
 	progress("seeds from %d on", o.From)
 	if *durationFlag > 0 {
 		o.Until = began.Add(*durationFlag)

@@ -42,8 +42,9 @@ func (p *Plan) hasTier() bool { return p.Flavour == tierFlavour }
 
 func (m *maker) tierCluster() {
 	s := m.defaultSettings()
-	s.Compares = false // the copies hold different keys
-	if s.Always {      // the first flush reads a directory, for which such writes would wait as long as for a load
+	s.FullMemory = false // its hosts evict all the time anyway
+	s.Compares = false   // the copies hold different keys
+	if s.Always {        // the first flush reads a directory, for which such writes would wait as long as for a load
 		s.Load = 0
 	}
 	s.Lights, s.Bound = m.pick(80, 20), 1000
@@ -134,7 +135,7 @@ func (m *maker) tierTakeover() (lasts time.Duration) {
 	case 1:
 		m.add(m.span+lasts, "failover", m.role())
 	default:
-		m.add(m.span+lasts, "pause", "primary", m.roughly(time.Second, 4*time.Second))
+		m.add(m.span+lasts, "freeze", "primary", "machine", m.roughly(time.Second, 4*time.Second))
 	}
 	return lasts + time.Second
 }
@@ -259,7 +260,7 @@ func (c *cluster) strikeTier(s Step) {
 // tierExcuses reports whether a fault of the tier may have delayed a call, or have had it refused. It leaves no write in doubt.
 func (c *cluster) tierExcuses(o *call) bool {
 	overlaps := func(p *period) bool { return o.ended >= p.from && o.began <= p.to }
-	return (o.err == nil || refusedByTier(o.err)) && slices.ContainsFunc(c.tier.faults, overlaps)
+	return (o.err == nil || o.abandoned || refusedByTier(o.err)) && slices.ContainsFunc(c.tier.faults, overlaps)
 }
 
 // judgeTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
