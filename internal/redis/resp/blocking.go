@@ -196,18 +196,23 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	connected, hangUp := context.WithCancel(c.session.Context())
 	c.connected = connected
 	reading.Go(func() {
-		if err := c.readEarly(); err != nil {
+		for again := true; again; again = connected.Err() == nil {
+			err := c.readEarly()
+			if err == nil {
+				return
+			}
 			c.hungUp = !errors.Is(err, os.ErrDeadlineExceeded)
 			cancel(errHungUp)
-		}
-		if c.hungUp {
-			hangUp()
+			if c.hungUp {
+				hangUp()
+			}
+			c.conn.SetReadDeadline(time.Time{}) // a stop of the server interrupts the read, but still waits for a command
 		}
 	})
 	return func() {
+		hangUp()
 		c.conn.SetReadDeadline(longAgo)
 		reading.Wait()
-		hangUp()
 		c.connected = nil
 		c.conn.SetReadDeadline(time.Time{})
 	}

@@ -33,7 +33,7 @@ func (c *cluster) judgeHistory() {
 // have all others. After kill -9 a good disk lacks nothing.
 func (c *cluster) losses() (all []period) {
 	for _, l := range c.lives {
-		stands := func(o *life) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l.ended) }
+		stands := func(o *life) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l) }
 		switch {
 		case l.power.serves == 0, c.keeps(l, l.ended), slices.ContainsFunc(l.power.current, stands):
 		case l.power.damaged:
@@ -45,10 +45,12 @@ func (c *cluster) losses() (all []period) {
 	return all
 }
 
-// staysAway reports whether the cluster may have gone on without the files of a life, which has ended with all others
-// soon after a time: its host has returned later than PersistWait after the first.
-func (c *cluster) staysAway(l *life, at time.Duration) bool {
-	if l.ended == 0 || cmp.Or(l.power.stopping, l.ended) > at+pauseForSilence {
+// staysAway reports whether the cluster may have gone on without the files of a life, which has ended before it could
+// leave a failed one out: its host has returned later than PersistWait after the first.
+func (c *cluster) staysAway(l, failed *life) bool {
+	at, listed := failed.ended, l.order().View().Host(failed.order().Self()).Current
+	rebooted := slices.ContainsFunc(c.lives, func(o *life) bool { return o.began > at && o.power.serves != 0 && o.power.serves < l.ended })
+	if l.ended == 0 || (cmp.Or(l.power.stopping, l.ended) > at+pauseForSilence && (!listed || rebooted)) {
 		return false
 	}
 	first := never
@@ -74,6 +76,14 @@ func (ch *change) binds(v *dataView, losses []period) bool {
 	return ch != nil && ch.effective && ch.ended < v.began && !ch.mayBeLost(v, losses)
 }
 
+// hasWrittenSince reports whether a process that began after a time has answered a write before a view. Until then, a copy
+// that returns with lost writes brings them back.
+func (c *cluster) hasWrittenSince(at time.Duration, v *dataView) bool {
+	return slices.ContainsFunc(c.power.items, func(it *item) bool {
+		return it.written.effective && it.written.life.began > at && it.written.ended < v.began
+	})
+}
+
 func (c *cluster) judgeItemOrder(it *item, losses []period) {
 	shown, missed := never, never // the ends of the first views with it, and without it for good
 	for _, v := range c.power.views {
@@ -95,7 +105,7 @@ func (c *cluster) judgeItemOrder(it *item, losses []period) {
 			why = "has gone on without, and now has"
 		case found > 0:
 			shown = min(shown, v.ended)
-		case stays && it.written.ended < v.began-spreadTime:
+		case stays && it.written.ended < v.began-spreadTime && (!it.written.mayBeLost(v, losses) || c.hasWrittenSince(it.written.ended, v)):
 			missed = min(missed, v.ended)
 		}
 		if why != "" {

@@ -154,6 +154,9 @@ func (c *cluster) judgeLedger(log []string) {
 		if o.abandoned {
 			c.judgeAbandoned(o, len(places[o.arg]) > 0)
 		}
+		if o.err != nil && len(places[o.arg]) > 0 {
+			o.place = places[o.arg][0]
+		}
 		var want []int
 		if o.answered() && o.reply != "nil" && !o.discarded {
 			want = o.counts()[:1]

@@ -5,6 +5,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -132,8 +133,24 @@ func (c *cluster) supervise() {
 		if len(serving) > 1 && !c.ordered.diverged.Load() {
 			c.breaks("one primary: %v serve at %v", serving, c.now())
 		}
+		c.reopenEpisode()
 		c.closeEpisode()
 	}
+}
+
+// reopenEpisode allows for a host that is found slow just after its fault, since its pace covers the last two seconds.
+func (c *cluster) reopenEpisode() {
+	c.mu.Lock()
+	all := c.ordered.episodes
+	recent := c.ordered.open == nil && len(all) > 0 && c.now() < all[len(all)-1].calm+2*time.Second
+	c.mu.Unlock()
+	if !recent || !slices.ContainsFunc(c.alive(), (*life).knowsSlowHost) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ordered.open = cmp.Or(c.ordered.open, all[len(all)-1])
+	c.ordered.open.to = never
 }
 
 func (c *cluster) closeEpisode() {

@@ -38,6 +38,9 @@ var redisObject = porcupine.Model{
 	Step: func(state, input, _ any) (bool, any) {
 		o := input.(*call)
 		reply, next := o.applyTo(state.(string))
+		if o.place > 0 {
+			return countOf(reply) == o.place, next
+		}
 		return o.err != nil || o.result() == reply, next
 	},
 }

@@ -95,6 +95,7 @@ func (m *maker) tierHandover() (lasts time.Duration) {
 
 // tierLoss comes last, since no answer after a reported loss can be judged. The primary may end before it has noticed.
 func (m *maker) tierLoss() {
+	m.p.Set.Timeout = 0 // only a whole ledger shows which abandoned writes have run
 	if m.chance(40) {
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log"), m.roughly(time.Millisecond, 50*time.Millisecond))
 		m.span += m.roughly(time.Millisecond, time.Second)
