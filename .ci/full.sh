@@ -55,7 +55,7 @@ step_queues() {
   local status=0
   real_processes
   named test/exact TestQueues TestMemoryOfAJoin || status=1
-  named test/acceptance TestJobQueues TestQueuesThroughUpgrade TestQueuesThroughBlips TestQueuesReturnLargeResults TestQueuesAreClearedOnFullHosts || status=1
+  named test/acceptance TestJobQueues TestQueuesThroughUpgrade TestQueuesThroughBlips TestQueuesOfClientsThatRetry TestQueuesReturnLargeResults TestQueuesAreClearedOnFullHosts || status=1
   return $status
 }
 

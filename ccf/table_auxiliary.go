@@ -78,7 +78,7 @@ var lateralKeys = []*key{
 	mine(scopeLateral, "TakeoverAfter", tTime, "30s", "Of two hosts, how long the other waits for a silent primary before it takes over; or never. If set, it also limits the wait of a host that starts alone.").least(1000).of(never),
 	mine(scopeLateral, "Witness", tBool, "false", "This host only votes, and has no copy of the ordered and exact regions."),
 	mine(scopeLateral, "Light", tBool, "false", "This host keeps only the keys of ordered regions that its clients read. It has no vote, and keeps none on disk."),
-	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster by stopping, as one without Persist does. For autoscaling."),
+	mine(scopeLateral, "Ephemeral", tBool, "false", "This host leaves the cluster by stopping, as one without Persist does."),
 	mine(scopeLateral, "LogBytes", tSize, "64M", "Buffer for unsent changes; a peer that falls behind it is resynced.").least(64 << 10),
 	mine(scopeLateral, "HeartbeatInterval", tTime, "1s", "Heartbeat period of a link.").least(10),
 	mine(scopeLateral, "MaxClockSkew", tTime, "500ms", "A peer whose clock is further ahead is refused, as its writes would always win, unless both have ordered regions; 0 is off.").least(0),

@@ -165,7 +165,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Files behind"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
 
       - alert: LateralHostLeft
         expr: lateral_health_problems{code="host-left"} > 0
@@ -189,7 +189,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Host outdated"
-          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes: lateral takeover."
+          description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts. If their data is gone for good: lateral takeover."
 
       - alert: LateralHostRefused
         expr: lateral_health_problems{code="host-refused"} > 0
@@ -276,7 +276,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: No local reads"
-          description: "lateral status has the details. Why it matters: a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: upgrade all hosts, witnesses too, or remove those that are gone."
+          description: "lateral status has the details. Why it matters: a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts. What to do: unless it is slow, upgrade all hosts, witnesses too, or remove those that are gone."
 
       - alert: LateralMemoryFull
         expr: (lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}
@@ -371,6 +371,13 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} fell behind the start of the change log"
           description: "It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."
+
+      - alert: LateralPersistBesideSmall
+        expr: lateral_health_problems{code="persist-beside-small"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Partial copy"
+          description: "lateral status has the details. Why it matters: a host that restarts may take that partial copy for the whole, so removed keys can return and writes can be lost. What to do: give it Persist and the limits of the other hosts, or give the region Mode=ordered."
 
       - alert: LateralPropagationSlow
         expr: histogram_quantile(0.99, sum by (instance, endpoint, peer, le) (rate(lateral_link_propagation_seconds_bucket[5m]))) > 1

@@ -91,7 +91,7 @@ func (d *DB) publish(c *change) {
 		d.record(c)
 	}
 	if !c.quiet {
-		d.announce(key, c.note)
+		d.tellLights(key, c.note)
 	}
 	if c.Op != cache.Put {
 		d.watchers.NotifyRemoved(&cache.Command{Origin: c.origin, Caller: c.caller}, c.Op, key, c.Element.Stamp, c.found)
@@ -110,7 +110,7 @@ func (d *DB) publish(c *change) {
 	d.watchers.SendUpTo(c.offers, &event)
 }
 
-func (d *DB) announce(key, note string) {
+func (d *DB) tellLights(key, note string) {
 	if d.config.Log != nil {
 		d.config.Log.Announce(d.keys.Name, key, note)
 	}

@@ -84,7 +84,7 @@ func (w *Write) expireFields(now int64, limit int) {
 	w.at.OwnCollection().Apply(expiry, 0)
 	w.at.CollectionChanged()
 	w.noteVersion()
-	w.db.announce(w.key, "")
+	w.db.tellLights(w.key, "")
 	event := cache.Event{Kind: cache.Written, Op: cache.Expire, Element: cache.Element{Key: e.Key(), Stamp: e.Stamp()}, Found: true, Origin: cache.LocalOnly}
 	offers := store.Keys
 	if w.db.watchers.Want(store.Values) {
@@ -107,7 +107,7 @@ func (w *Write) lose(kind cache.EventKind, op cache.Op) {
 	}
 	w.change.Change = journal.Removal("", cache.Remove, key, stamp)
 	w.tellReader(kind)
-	w.db.announce(key, "")
+	w.db.tellLights(key, "")
 	if op == cache.Expire {
 		w.db.watchers.Send(&cache.Event{Kind: kind, Op: op, Element: cache.Element{Key: key, Stamp: stamp}})
 	} else {
@@ -141,7 +141,7 @@ func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
 	}
 	logs := d.table.Role() == store.Primary && !rec.SharedStamp().IsZero()
 	d.recordNotice(rec.Key, rec.OrderStamp(), max(rec.Accessed, rec.LifeBegan()), logs)
-	d.announce(rec.Key, "")
+	d.tellLights(rec.Key, "")
 	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
 }
 

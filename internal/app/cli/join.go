@@ -22,7 +22,7 @@ type joinCmd struct {
 	Invitation string `arg:"" optional:"" help:"What lateral invite has printed; @FILE; or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
 	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With it, two hosts never have two primaries."`
 	Light      bool   `xor:"role" help:"Keep only the keys that this host's clients read, with no disk and no vote."`
-	Ephemeral  bool   `xor:"role" help:"Leave the cluster by stopping, as under autoscaling."`
+	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster by stopping."`
 	Force      bool   `help:"Set this host's keys aside even if the cluster has none. On a host of the cluster: take a changed secret."`
 	Again      bool   `help:"Without an invitation: bring a removed host, or one with unrelated data, back into its cluster as a new one."`
 	memberFlags

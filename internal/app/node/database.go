@@ -50,6 +50,12 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 			m.db.Expire(now, key, hash, fields)
 		}
 	}
+	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
+		if rec.State == cache.Live { // in a tier it would expire without a word to the clients that have cached it
+			m.order.Announce(name, rec.Key, "")
+		}
+		return ofMirror.Evicted(rec)
+	}
 	c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { m.db.Evicted(rec, version) }
 }
 

@@ -134,7 +134,7 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
 	evicts := info.CheckPolicy(addr)
-	if info != "" {
+	if info != "" && (nodes != "" || next.Share.Node == "") { // a new process is judged by both texts together
 		next.Run = info.Field("run_id")
 		next.Evicted, _ = strconv.ParseUint(info.Field("evicted_keys"), 10, 64)
 	}

@@ -234,3 +234,15 @@ func TestLightHostLearnsOfMergedKeys(t *testing.T) {
 		light.Expect("v", "GET", "gone")
 	})
 }
+
+func TestLightHostInvalidatesAKeyThatExpiresInTheTier(t *testing.T) {
+	runWithFewKeys(t, func(r rig) {
+		r.Boot(3)
+		r.Client(1).Run("SET k v EX 30")
+		reader := r.Client(3)
+		reader.Run("HELLO 3", "CLIENT TRACKING ON", "GET k")
+		evictAll(r.Client(1))
+		time.Sleep(time.Minute)
+		reader.Expect(">invalidate [k]<", "PING")
+	})
+}

@@ -89,7 +89,7 @@ func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err e
 	return cs.submit(&Call{service: s, payload: payload, done: done, since: time.Now()})
 }
 
-// Try is Submit for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
+// Try submits a request for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
 // after maxUnwatched, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
 func (cs *calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
 	now := time.Now()

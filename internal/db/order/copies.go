@@ -69,7 +69,6 @@ type follower struct {
 	sampledAt time.Time     // zero if none is under way
 	transfer  time.Duration // the extra time that it gets for the bytes up to sample
 	late      bool          // it has missed a sample, and has acknowledged none in time since
-	slowSince time.Time     // from when on its heartbeats have been slow; zero if the last was not
 }
 
 func (f *follower) awaited() bool { return f.listed || f.joined }
@@ -154,17 +153,6 @@ func (l *lead) transferTime(f *follower) time.Duration {
 	return min(time.Duration(l.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
 }
 
-// noteRoundTrip records from when on a follower's heartbeats have been slow.
-func (l *lead) noteRoundTrip(m *member, took time.Duration) {
-	switch f := l.followers[m.process]; {
-	case f == nil:
-	case took <= l.promptTime():
-		f.slowSince = time.Time{}
-	case f.slowSince.IsZero():
-		f.slowSince = time.Now()
-	}
-}
-
 // reviewCopies returns view.Input.InSync and Late.
 func (l *lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 	l.reviewPaces()
@@ -189,11 +177,11 @@ func (l *lead) judge(f *follower, now time.Time) {
 		return
 	}
 	waited := now.Sub(f.sampledAt) - f.transfer
-	slow := !f.slowSince.IsZero() && (f.late || (waited > l.host.AckTimeout && now.Sub(f.slowSince) > l.maxDelay()))
-	overdue := slow || waited > l.maxDelay()
-	if overdue {
-		f.late = true
+	overdue := waited > l.maxDelay()
+	if m := f.member; m != nil && !m.lateSince.IsZero() { // not even the last copy may delay every write by that much
+		overdue = overdue || f.late || (waited > l.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
 	}
+	f.late = f.late || overdue
 	barred := overdue || f.isLeftOut()
 	f.joined = f.joined && !barred
 	if !f.whole || f.acked < f.sample {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/db/gate"
 	"lateral/internal/db/order/replica"
 	"lateral/internal/db/order/view"
@@ -48,12 +49,7 @@ type core struct {
 	resumed  time.Time     // the end of the last pause of this process
 }
 
-func (c *core) wake() {
-	select {
-	case c.poke <- struct{}{}:
-	default:
-	}
-}
+func (c *core) wake() { sleep.Wake(c.poke) }
 
 // callbacks are collected under core.mu, and called after it is released.
 type callbacks []func()

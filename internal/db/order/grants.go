@@ -22,11 +22,10 @@ type grants struct {
 	directory partial.Directory
 	terms     partial.Terms
 	linked    []cache.NodeID // the light hosts that the last step was told of
-	prompt    []cache.NodeID // the same without the slow ones, which get no lease
 }
 
 func (g *grants) begin() {
-	g.terms, g.linked, g.prompt = partial.Terms{}, nil, nil
+	g.terms, g.linked = partial.Terms{}, nil
 	inherited := g.View().Lights
 	if g.views.out.LeasesEnded {
 		inherited = nil
@@ -41,14 +40,10 @@ func (g *grants) describeLights(in *view.Input) {
 	if !g.leading.Load() {
 		return
 	}
-	g.prompt = g.prompt[:0]
 	for _, m := range g.roster.members {
 		if m.link != nil && m.state.Light && !m.received.Stopping {
 			in.LinkedLights = append(in.LinkedLights, m.process)
 			g.reviewPace(m)
-			if !m.outpaced {
-				g.prompt = append(g.prompt, m.process)
-			}
 		}
 	}
 	g.terms.Listed = slices.DeleteFunc(g.terms.Listed, func(p cache.NodeID) bool { return !slices.Contains(in.LinkedLights, p) })
@@ -59,13 +54,10 @@ func (g *grants) describeLights(in *view.Input) {
 // reviewPace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
 func (g *grants) reviewPace(m *member) {
 	waited, measured := g.directory.TakeWait(m.process)
-	if g.stalls.own.delay > slowDelay {
-		waited = 0
-	}
 	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
-		m.waits.add(now, waited)
+		m.waits.add(now, max(waited-g.stalls.late, 0))
 	}
-	m.outpaced = m.pace().slow && (m.outpaced || g.stalls.own.outpaces(m.pace()))
+	m.outpaced = m.pace().slow && (m.outpaced || pace{delay: g.stalls.late}.outpaces(m.pace()))
 }
 
 // enforce follows a step on the primary.
@@ -74,7 +66,8 @@ func (g *grants) enforce(out view.Output) {
 	g.state.Announces = g.host.MayGrant == nil || g.host.MayGrant()
 	if out.Writes && g.state.Announces {
 		g.terms.Until = out.Lease
-		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.prompt, p) })
+		slow := g.roster.leftOut()
+		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.linked, p) || slices.Contains(slow, p) })
 	}
 	g.reviewDirectory(g.linked)
 }
@@ -115,13 +108,9 @@ func (g *grants) changing(c *cache.Change) {
 func (g *grants) Announce(region, key, note string) { g.directory.Announce(region, key, note) }
 
 // RevokeGrants follows a change of the keys that the log does not show. The caller holds the exclusive gate.
-func (g *grants) RevokeGrants() {
-	if g.directory.Active() {
-		g.directory.ChangingMany(g.log.Index())
-	}
-}
+func (g *grants) RevokeGrants() { g.directory.ChangingMany(g.log.Index()) }
 
-// HasGrants reports whether this member is the primary, and a light host may hold a key.
+// HasGrants reports whether this member is the primary, and a light host may hold or track a key.
 func (g *grants) HasGrants() bool { return g.directory.Active() }
 
 // IsGranted reports whether a light host may hold a key.

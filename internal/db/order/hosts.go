@@ -86,7 +86,7 @@ var (
 
 // Remove takes a listed host off the list for good.
 func (v *views) Remove(ctx context.Context, id view.HostID) error {
-	if v.View().Host(id).Current && v.Replicas() == 0 {
+	if v.View().Host(id).Current && !v.View().HasHeir(id) {
 		return ErrLastCopy
 	}
 	v.update(func() { v.removals = append(slices.Clip(v.removals), id) })
@@ -119,9 +119,10 @@ func (v *views) Takeover(ctx context.Context) error {
 func (v *views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
 	settled := func() bool {
 		m := v.roster.find(func(m *member) bool {
-			return m.stays() && !m.received.Witness && !m.received.CannotVote && m.state.Refused == "" && !v.roster.isOutsider(m)
+			mayLead := !m.received.Witness && !m.received.CannotVote && v.View().MayLead(m.received.Identity)
+			return m.stays() && mayLead && m.state.Refused == "" && !v.roster.isOutsider(m)
 		})
-		if m == nil || !v.leading.Load() || v.Replicas() > 0 {
+		if m == nil || !v.leading.Load() || v.View().HasHeir(v.self) {
 			return true
 		}
 		lacking = m.peer.Name()

@@ -122,7 +122,7 @@ func (l *light) receive(from *member, message string, then *callbacks) {
 // PrimaryChanges returns a number that grows when a light host loses its primary, or the link with that.
 func (l *light) PrimaryChanges() uint64 { return l.changes.Load() }
 
-// Track is partial.Holder.Track, on a light host.
+// Track has a light host call changed for each key that changes from now on, for as long as it runs.
 func (l *light) Track(changed partial.Changed) {
 	now, _ := l.views.clock.read()
 	l.holder.Track(now, changed)

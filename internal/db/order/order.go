@@ -347,6 +347,9 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	}
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)
-	o.lead.noteRoundTrip(m, v.clock.last-rules.Ack)
+	m.lateSince = cmp.Or(m.lateSince, time.Now())
+	if v.clock.last-rules.Ack <= o.promptTime() {
+		m.lateSince = time.Time{}
+	}
 	return nil
 }

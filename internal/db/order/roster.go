@@ -60,11 +60,12 @@ type member struct {
 	outpaced bool  // it is slow, and a prompt copy stands in for it
 	tooSlow  bool  // it is slower than even the last copy may be
 
-	lostAt  time.Time // when its last link ended
-	heardAt time.Time // when that link had last delivered something
-	gone    bool      // it has no link, and nothing waits for it any more
-	watched time.Time // since when it has to send heartbeats; zero if it has not
-	beaten  time.Time // when it was last sent the state
+	lateSince time.Time // from when on its heartbeats have been late; zero if the last was not
+	lostAt    time.Time // when its last link ended
+	heardAt   time.Time // when that link had last delivered something
+	gone      bool      // it has no link, and nothing waits for it any more
+	watched   time.Time // since when it has to send heartbeats; zero if it has not
+	beaten    time.Time // when it was last sent the state
 }
 
 func (m *member) votes() bool { return m.link != nil && m.ordered }
@@ -224,7 +225,7 @@ type State struct {
 
 	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that the log does not have
 
-	Slow  bool `json:"slow,omitempty"`  // see stalls.go
+	Slow  bool `json:"slow,omitempty"`  // it lacks CPU, its disk or its links fail, or it is on probation after that
 	Light bool `json:"light,omitempty"` // see light.go
 
 	Syncs    bool      `json:"syncs,omitempty"`    // it counts only what its disk has synced
@@ -236,7 +237,7 @@ type State struct {
 	Claim  uint64 `json:"claim,omitempty"`  // the first view of its epoch
 	Acting bool   `json:"acting,omitempty"` // it runs writes
 
-	Announces bool `json:"announces,omitempty"` // see partial.Holder.Track
+	Announces bool `json:"announces,omitempty"` // as the primary, it tells light hosts of changed keys on request
 
 	// Of long scripts (scripts.go), by gate.Hold.ID.
 	Script uint64 `json:"script,omitempty"` // the one that runs on it

@@ -16,7 +16,7 @@ type stalls struct {
 	roster *roster
 
 	own    gauge
-	late   time.Duration // by how much its timers have lately been, on average
+	late   time.Duration // the moving average of how late its timers fire
 	ailing bool          // its disk or its links fail, as of the last review
 }
 

@@ -47,6 +47,14 @@ func differing(key, effect string) cache.Status {
 		Here: cache.Setting{Value: "1"}, There: cache.Setting{Value: "2"}}}})
 }
 
+func smallPeer() cache.Status {
+	st := differing(PersistKey, "")
+	st.Endpoints[0].Links[0].Differences[0].There.Value = "true"
+	st.Regions = []cache.RegionStatus{{}}
+	st.Regions[0].Region, st.Regions[0].Mode, st.Regions[0].Stats.Evictions = "R", "replicate", 1
+	return st
+}
+
 func unlinked(reason string) cache.Status {
 	return ofEndpoint(cache.EndpointStatus{Members: []cache.Member{{ID: "1", Addr: "a", Receive: true}, {ID: "2", Addr: "b", Receive: true}},
 		Matrix: []cache.Row{{ID: "1", Down: map[string]string{"2": reason}}}})
@@ -71,11 +79,12 @@ var examples = map[string]struct {
 	"config-differs": {differingConfig("timeout"), "timeout is 1 on a/s (--flag), but 2 on b/s"},
 	"config-overridden": {cache.Status{Overridden: []cache.Override{{Name: "timeout", Own: cache.Setting{Value: "1", Where: "--timeout"}, InForce: cache.Setting{Value: "2", Where: "cluster"}}}},
 		"a/s: timeout 1 of --timeout has no effect; it is 2 (cluster)"},
-	"config-remark":   {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
-	"persist-differs": {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},
-	"disk":            {cache.Status{Persistence: &cache.PersistenceStatus{Problems: []string{"x", "y"}}}, "a/s: x; y"},
-	"unrestored":      {warned("of a newer service"), "a/s: x"},
-	"open-http":       {cache.Status{Access: cache.ClientAccess{Password: true, OpenHTTP: []string{"127.0.0.1:80"}}}, "a/s serves keys without the password at --http 127.0.0.1:80"},
+	"config-remark":        {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
+	"persist-beside-small": {smallPeer(), "a/s evicts keys of region R and has no files, while a peer has Persist"},
+	"persist-differs":      {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},
+	"disk":                 {cache.Status{Persistence: &cache.PersistenceStatus{Problems: []string{"x", "y"}}}, "a/s: x; y"},
+	"unrestored":           {warned("of a newer service"), "a/s: x"},
+	"open-http":            {cache.Status{Access: cache.ClientAccess{Password: true, OpenHTTP: []string{"127.0.0.1:80"}}}, "a/s serves keys without the password at --http 127.0.0.1:80"},
 	"open-beside-password": {cache.Status{Access: cache.ClientAccess{Password: true}, Endpoints: []cache.EndpointStatus{{Security: cache.Security{Open: "x"}}}},
 		"a/s has a password for clients, but admits peers without a secret"},
 	"rotation-waits": {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Rotation: &cache.Rotation{Pending: true, Awaited: []cache.AwaitedHost{{Name: "b/s", Why: "x"}}}}}),

@@ -46,7 +46,7 @@ var hostConditions = []*Condition{
 		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
 		Sentence: "{node} sends all its reads to the primary",
 		Why:      "a light host keeps no key while it is slow, or beside a host of an earlier release, a node that merges, or a primary that cannot write the list of hosts",
-		Remedy:   "upgrade all hosts, witnesses too, or remove those that are gone",
+		Remedy:   "unless it is slow, upgrade all hosts, witnesses too, or remove those that are gone",
 		Find: EachNode(func(n *cache.Status, report func(Problem)) {
 			if o := n.Order; o != nil && o.Light != nil && !o.Light.Leased && o.Primary != "" {
 				report(Problem{})
@@ -78,14 +78,14 @@ var hostConditions = []*Condition{
 		Code: "host-outdated", Level: Failure, Topic: TopicMesh, Headline: "Host outdated", Fault: true, Delay: time.Minute,
 		Sentence: "{node} is outdated, and waits for the hosts that went on without it",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
+		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleOutdated), obstacle: true,
 	},
 	{
 		Code: "host-lacks-writes", Level: Failure, Topic: TopicMesh, Headline: "Files behind", Fault: true, Delay: time.Minute,
 		Sentence: "{node} has started from files that lack writes, and waits for the hosts that may have them",
 		Why:      obstacleWhy,
-		Remedy:   "start the missing hosts. If their data is gone for good:\n    lateral takeover",
+		Remedy:   "start the missing hosts. If their data is gone for good, or only an ephemeral host has the writes:\n    lateral takeover",
 		Find:     obstacleIs(cache.ObstacleLacksWrites), obstacle: true,
 	},
 	{

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 )
 
@@ -41,6 +42,13 @@ var settingConditions = []*Condition{
 		Why:      "after a stop of all hosts, the one without it serves no data if it starts first, and what only it has received is lost",
 		Remedy:   "give all hosts the same value, in the ccf or with --persist, and restart those that changed one at a time",
 		Find:     EachNode(findUnequalPersist),
+	},
+	{
+		Code: "persist-beside-small", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Partial copy",
+		Sentence: "{node} evicts keys of {value} and has no files, while a peer has Persist",
+		Why:      "a host that restarts may take that partial copy for the whole, so removed keys can return and writes can be lost",
+		Remedy:   "give it Persist and the limits of the other hosts, or give the region Mode=ordered",
+		Find:     EachNode(findSmallPeer),
 	},
 }
 
@@ -163,6 +171,24 @@ func findUnequalPersist(st *cache.Status, report func(Problem)) {
 	}
 	for _, text := range slices.Sorted(maps.Keys(regions)) {
 		report(Problem{Value: text, Details: []string{nouns.Region() + "s: " + strings.Join(regions[text], ", ")}})
+	}
+}
+
+// findSmallPeer finds the replicated regions that a node evicts from and does not keep on disk, as a peer does.
+func findSmallPeer(st *cache.Status, report func(Problem)) {
+	keptElsewhere := map[string]bool{}
+	for _, e := range st.Endpoints {
+		for _, l := range e.Links {
+			for _, d := range l.Differences {
+				keptElsewhere[d.Region] = keptElsewhere[d.Region] || (d.Key == PersistKey && d.There.Value == "true")
+			}
+		}
+	}
+	for i := range st.Regions {
+		r := &st.Regions[i]
+		if keptElsewhere[r.Region] && coherence.Mode(r.Mode) == coherence.Replicate && r.Stats.Evictions > 0 {
+			report(Problem{Value: textfmt.Region(r.Region)})
+		}
 	}
 }
 

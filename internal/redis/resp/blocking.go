@@ -218,7 +218,7 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// watchForHangUp is forward.Client.Watch. Its command has waited already, so the client may be gone by now.
+// watchForHangUp returns a context that ends when the client hangs up. Its command has waited, so it may be gone already.
 func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	if c.connected != nil { // as for a pop that polls
 		return c.connected, func() {}

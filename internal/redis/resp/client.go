@@ -65,7 +65,7 @@ type client struct {
 	mu sync.Mutex // held from the first request read to the last reply written; guards the fields below
 
 	in        wire.Reader
-	early     bytes.Buffer    // requests that arrived while it was blocked; they come before those of conn
+	early     bytes.Buffer    // requests that arrived during a wait; they come before those of conn
 	connected context.Context // ends when the client hangs up; nil unless the connection is watched
 	hungUp    bool            // the connection has ended while it was blocked; valid after the wait
 	batch     batch

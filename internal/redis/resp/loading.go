@@ -246,7 +246,7 @@ func (s *Server) logLoading(why error) {
 func (s *Server) followLoading() {
 	for _, r := range s.space.Regions() {
 		unloaded := r.BecameUnloaded()
-		if unloaded && !(r.Ordered && s.isLight()) { // there, the end of a session does that
+		if unloaded && !(r.Ordered && s.isLight()) { // a light host clears the caches when it loses its primary
 			s.tracking.invalidateRegion(r)
 		}
 	}

@@ -101,9 +101,9 @@ func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
 }
 
 // cachesScript reports whether the client may cache the result of a script in a request. Which keys that
-// reads shows only where it runs.
+// reads shows only where it runs, as it does for a transaction with SELECT.
 func (c *client) cachesScript(cmd *command.Command) bool {
-	isScript := func(q command.Request) bool { return q.Command.Has(command.Script) }
+	isScript := func(q command.Request) bool { return q.Command.Has(command.Script | command.Selects) }
 	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
 }
 

@@ -124,3 +124,17 @@ func TestConfigKnowsEachRow(t *testing.T) {
 		}
 	})
 }
+
+func TestLightHostWithoutThePasswordIsReported(t *testing.T) {
+	flags := func(host int, c *resp.Config) {
+		if host < 3 {
+			withSetting("maxmemory-policy", "allkeys-lru")(c)
+			c.Logins.Default = new(sha256.Sum256([]byte("own")))
+		}
+	}
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3, ConfigureServer: flags}, func(c *cluster.Cluster) {
+		if got := differingSettings(c, 2); got != "access " {
+			t.Errorf("the flags differ in %q", got)
+		}
+	})
+}

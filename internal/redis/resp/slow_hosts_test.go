@@ -281,12 +281,13 @@ func TestHostWithAFailingDiskGivesWay(t *testing.T) {
 	}
 }
 
-// No write is under way, so only its heartbeats show it.
+// No write is under way at first, so only its heartbeats show it.
 func TestPrimaryWithBadLinksGivesWay(t *testing.T) {
-	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Delay(1, 2, 600*time.Millisecond)
 		c.Delay(1, 3, 600*time.Millisecond)
 		time.Sleep(15 * time.Second)
+		meanWrite(c, 2, 5*time.Second)
 		expectRoles(c, 2, "b!Pc")
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // A light host follows no log, so its regions have no events. The primary announces the changed keys instead.
 
-// announcements remembers the latest ones. The keys that a script has read are known only from its reply, which the
+// announcements remembers the keys that the primary has announced last. The keys that a script has read are known only from its reply, which the
 // announcement of a later change may overtake.
 type announcements struct {
 	count  atomic.Uint64
@@ -25,7 +25,7 @@ type announcement struct {
 	caller uint64
 }
 
-// recentAnnouncements covers the round trip of a script at any rate of writes. After more, its keys count as changed.
+// recentAnnouncements is more than the writes during the usual round trip of a script. After more, its keys count as changed.
 const recentAnnouncements = 1 << 12
 
 func (a *announcements) add(next announcement) {
@@ -35,7 +35,7 @@ func (a *announcements) add(next announcement) {
 	a.recent[a.count.Add(1)%recentAnnouncements] = next
 }
 
-// announce is a partial.Changed.
+// announce invalidates a key that has changed on the primary, or without a region all keys.
 func (t *tracking) announce(region, name, note string) {
 	space := t.server.space
 	key, caller := keyspace.Key{Name: name}, space.ReadNote(note)

@@ -37,7 +37,7 @@ func expectWakings(conn *respconn.Conn, want int, after string) {
 func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 	withLights(t, 1, func(c *cluster.Cluster) {
 		writer, reader := c.Client(2), lightTracker(c, 3, "")
-		for _, read := range []string{"STRLEN k", "MULTI|STRLEN k|EXEC", `EVAL "return redis.call('STRLEN', 'k')" 0`,
+		for _, read := range []string{"STRLEN k", "MULTI|STRLEN k|EXEC", "SELECT 1|MULTI|SELECT 0|STRLEN k|EXEC", `EVAL "return redis.call('STRLEN', 'k')" 0`,
 			`EVAL_RO "return redis.call('STRLEN', KEYS[1])" 1 k`} {
 			for _, change := range []string{"APPEND k x", "DEL k", "FLUSHDB", "PING"} {
 				for _, size := range []int{1, 100_000} { // a long value gets no grant

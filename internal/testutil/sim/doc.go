@@ -79,9 +79,8 @@
 //     transaction is seen in part, a refused command has no effect, and no two nodes serve as the primary.
 //   - The majority, or the primary of two hosts, answers every command: within a second of a stop or kill -9, and
 //     within three of any other fault. Without a fault, a read of a key that is not being written takes no time.
-//   - The other hosts hold their commands. So may all while the primary's own links are slow or flap, or while
-//     faults overlap, unless these are the ends of a minority (ordered_episodes.go).
-//   - Four seconds after the last fault all copies are current, and no operator has helped.
+//   - The other hosts hold their commands, and serve within five seconds of the last fault. By then all copies are
+//     current, unless one is on probation, and no operator has helped.
 //   - If two hosts are cut for longer than TakeoverAfter, the history with more writes stays linearizable, and of
 //     the other only the log-outs remain (ordered_diverge.go).
 //
@@ -95,9 +94,11 @@
 //   - A transaction or script sees one instant, so a rate limiter never lacks its TTL.
 //   - A key ends when its TTL does. One that is renewed in its last moments, or renamed, has its value and its
 //     TTL on every host as soon as that is answered, and at the end.
+//   - In a full cache, a page may vanish, but then for all hosts, and no earlier value returns (default_pages.go).
+//   - A client that times out hangs up and repeats. What it has sent while there was no primary never runs.
 //
 // Flavour light adds one or two light hosts to such a cluster (light.go), with the same clients and judges. They are cut off,
-// paused, delayed and ended, also while the primary changes. Half of them evict all the time, and clients remove keys by prefix.
+// paused, throttled, delayed and ended, also while the primary changes. Half of them evict all the time, and clients remove keys by prefix.
 //
 // Flavour tier turns a backing tier on and off beside such a cluster (tier.go). Every host evicts at random, the tier is
 // cut off or slow, and the primary changes while the tier lacks its last writes. Valkey runs commands late or twice,
@@ -136,6 +137,37 @@
 //
 // The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
 //
+// # Exceptions
+//
+// For databases the judges allow no wrong answer, and no wait beyond the table of docs/guide/guarantees.md, but for these
+// cases. Each has the sentence of the manual that allows it, which TestExceptionsAreInTheManual looks up.
+//
+//   - Commands wait or are refused on the host that has the fault (trouble.sick): "A host that is paused or cut off from
+//     the primary serves again within five seconds of the end of that fault."
+//   - They do so on all hosts (episode.excuses): "So do all hosts after faults that overlap, and after links of the primary
+//     were slow or came and went."
+//   - A call of such a host stays in doubt (poorService): "If the outcome of a write cannot be learned after a failure, the
+//     connection is closed".
+//   - A copy is current later than that (closeEpisode): "It counts again once it has been prompt for 2 s, or after relapses
+//     for up to 5 minutes."
+//   - Nil is answered during a fault (mayGiveUp): "A `WATCH` may fail meanwhile, and a blocking pop may time out although an
+//     item waits."
+//   - Two hosts fork (diverge, excuseNewPrimary): "Without a witness, both hosts accept writes once they have been apart
+//     for 30 seconds."
+//   - No host has a write any more (excuseUnheld, losses): "If all lose their power at once, at most the last second is
+//     lost." And: "Against the loss of all disks you need a".
+//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway): "Writes are also lost if the hosts that have
+//     them stay off, while the others start from files that lack them without a sign".
+//   - Such writes return (hasWrittenSince): "A host that returns with more writes brings them back, unless the others have
+//     written meanwhile."
+//   - No progress is demanded of a host with packet loss (isAble): "A host that lacks CPU, or has bad links or a failing
+//     disk, harms only its own clients". The others may take ten minutes (judgeProgress): "While a host loses more than a fifth
+//     of its packets, commands on all hosts may wait for longer."
+//   - Nor while a host that was handed votes is away (canGoOn): "Hosts that you stop hand their votes over".
+//   - Nor of a host with an old disk or a new address (isAble): "A host that cannot know that it has the newest data".
+//   - Calls wait or are refused during a fault of the tier and for two seconds after it (tierExcuses): "A write also waits
+//     for Valkey". No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
+//
 // # What a seed repeats
 //
 // The plan is a function of the seed alone. The order of goroutines, of select
@@ -149,7 +181,7 @@
 //
 // # Not imitated
 //
-// Peers of older versions, the event loops of the RESP server, and processes that stop without their host.
+// Peers of older versions, and the event loops of the RESP server. Only the seeded build can pause or throttle a process.
 // Only the flavours default and survival have TLS and multicast; in the others every node lists its peers. The seeded
 // build has cheap stand-ins for the elliptic curves of TLS (overlay_test.go).
 //
@@ -164,7 +196,8 @@
 //	LATERAL_FULL=1 go test -tags ci -run TestMutants/VoteBinds               # or one
 //	go test -tags ci -run TestStories -update                                # rewrite testdata/*.story
 //
-// The flag -flavour skips the seeds of all kinds of schedules but one (make.go), and -duration ends -rounds early.
+// The flag -flavour skips the seeds of all kinds of schedules but one (make.go), -duration ends -rounds early, and -go-on
+// passes over failures.
 // Without -from the seeds begin at 1.
 //
 // A change of Make changes what each seed means. So no test names a seed: a schedule that has failed is saved

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"lateral/internal/db/order/view"
 )
@@ -17,6 +18,9 @@ import (
 
 // progressTime allows for the wait for missing copies, for a failover, and for links that have to be found anew.
 const progressTime = shortPersistWait + pauseForSilence + 2*recovered
+
+// Beside a host that loses more than maxBorneLoss of its packets, the others have lossyProgressTime.
+const maxBorneLoss, lossyProgressTime = 0.2, 10 * time.Minute
 
 // isAble reports whether a host can be asked to vote. A backup has forgotten its votes, and a host with a new
 // address that no name confirms may be a clone.
@@ -87,7 +91,11 @@ func (s *survivalRun) judgeProgress() {
 	s.note(fmt.Sprint(hosts, " must serve"))
 	if len(hosts) > 0 {
 		s.count("judged progress")
-		s.demandService("progress", hosts, progressTime)
+		limit := progressTime
+		if len(s.where(func(h *site) bool { return h.runs() && h.loss > maxBorneLoss })) > 0 {
+			limit = lossyProgressTime
+		}
+		s.demandService("progress", hosts, limit)
 	}
 }
 

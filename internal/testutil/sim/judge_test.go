@@ -7,6 +7,8 @@ package sim
 import (
 	"errors"
 	"math"
+	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -110,6 +112,30 @@ func TestJobsAreJudged(t *testing.T) {
 		c.judgeJobs(&life{}, "", map[string][]stage{"j": x.at})
 		if (len(c.broken) == 0) != x.right {
 			t.Errorf("%s: the verdict is %q", name, c.broken)
+		}
+	}
+}
+
+func TestExceptionsAreInTheManual(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Join(strings.Fields(strings.ReplaceAll(string(text), "\n//", " ")), " ")
+	}
+	var manual string
+	for _, page := range []string{"guide/guarantees", "guide/growing", "reference/cluster", "reference/redis"} {
+		manual += read("../../../docs/" + page + ".md")
+	}
+	_, list, _ := strings.Cut(read("doc.go"), "# Exceptions")
+	parts := strings.Split(list, `"`)
+	if len(parts) < 3 {
+		t.Fatal("the package's comment quotes no sentence")
+	}
+	for i := 1; i < len(parts); i += 2 {
+		if !strings.Contains(manual, parts[i]) {
+			t.Errorf("the manual lacks %q", parts[i])
 		}
 	}
 }

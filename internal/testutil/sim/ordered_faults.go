@@ -276,7 +276,16 @@ func (c *cluster) freeze(l *life, others []*life, s Step) {
 		defer c.blockHost(l.host, false)
 	}
 	l.addPauses(1)
+	time.Sleep(time.Microsecond) // its goroutines reach their next wait
+	reviewed := l.order().Changed()
 	time.Sleep(s.time(2))
+	select {
+	case <-reviewed:
+		if seeded && !l.leaving.Load() {
+			c.breaks("simulator: %s has run while it stood still", l)
+		}
+	default:
+	}
 	l.addPauses(-1)
 	for _, other := range others {
 		c.noteHarm(l.host, other.host)

@@ -53,7 +53,7 @@ type Wait struct {
 // Pending reports whether a recall is still under way.
 func (w *Wait) Pending() bool { return w.pending.Load() > 0 }
 
-// Active reports whether a light host may hold a key.
+// Active reports whether a light host may hold or track a key.
 func (d *Directory) Active() bool { return d.active.Load() }
 
 // Barrier returns the index up to which the log may be committed.

@@ -41,7 +41,7 @@ type session struct {
 	// One recall at a time is timed.
 	timed      fingerprint
 	recalledAt Time          // 0 if none is under way
-	waited     time.Duration // for the last one; see TakeWait
+	waited     time.Duration // how long the last timed recall has taken; 0 once that is reported
 }
 
 // Begin starts the time of a primary. inherited has the processes that may have a lease of an earlier one.

@@ -64,12 +64,7 @@ func (m *Machine) hasBestClaim() bool {
 		}
 		return h.Current && ((patient && !p.Free) || (m.outranks(p) && (patient || p.Able)))
 	}
-	before := 0
-	for _, h := range m.View.Hosts {
-		if precedes(h) {
-			before++
-		}
-	}
+	before := m.View.countHosts(precedes)
 	turn := m.config.Lease + m.config.Lease/8*time.Duration(before-1)
 	return m.claim != noClaim && (before == 0 || waited >= turn)
 }

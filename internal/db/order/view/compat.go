@@ -19,7 +19,7 @@ func (m *Machine) RefusedHost(now Time, id HostID) {
 	}
 }
 
-// compatRecord has what 173fc03f stores beside a Record. The checksum of its file covers that.
+// compatRecord has what 173fc03f stores beside a Record. No rule reads it, but the checksum of the file includes it.
 type compatRecord struct {
 	Lagging [3]Process `json:"lagging,omitzero"`
 }

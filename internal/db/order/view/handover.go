@@ -43,16 +43,16 @@ func (m *Machine) resigns() bool {
 
 // handsOver reports whether the primary is to end its writes, in order to resign.
 func (m *Machine) handsOver() bool {
-	diskFails := m.Abstains() && m.now-m.savedAt >= m.config.Lease
+	interim := m.self.Ephemeral && m.View.durableHosts() > 1
 	wanted := func(h Host) bool {
-		if diskFails && h.Votes && m.canVote(h) && slices.Contains(m.in.InSync, m.occupant(h.ID).Process) {
-			return true // see hasFinalLog
-		}
-		if !m.isHeir(h) {
+		p := m.occupant(h.ID)
+		if p == nil {
 			return false
 		}
-		better := cmp.Or(prefer(m.peer(h.Process).Preferred, m.in.Preferred), count(!m.View.MayLead(m.self))) > 0
-		return better || m.isLeaving() || h.ID == m.successor || (diskFails && m.canVote(h))
+		// A primary that cannot store a view cannot list a copy that has caught up. The voters accept that copy all the same.
+		caughtUp := m.diskFails() && h.Votes && slices.Contains(m.in.InSync, p.Process)
+		better := m.canVote(h) && cmp.Or(prefer(p.Preferred, m.in.Preferred), count(m.diskFails() || interim)) > 0
+		return (m.isHeir(h) || caughtUp) && (better || m.isLeaving() || h.ID == m.successor)
 	}
 	return slices.ContainsFunc(m.View.Hosts, wanted) && m.View.hasMajority(m.canVote)
 }
@@ -78,7 +78,7 @@ func (m *Machine) mayWrongCopy(next *View) bool {
 	return slices.ContainsFunc(m.View.Hosts, wronged) && m.isUnsteady(memory)
 }
 
-// hasBadLinks reports whether mayWrongCopy has held for so long that another host should try to lead.
+// hasBadLinks reports whether the links of the primary have held a view up for so long that another host should try to lead.
 func (m *Machine) hasBadLinks() bool { return m.heldUp >= m.config.Lease/2 }
 
 // isUnsteady reports whether this host hears a majority only with voters that have sent a late heartbeat within some time.

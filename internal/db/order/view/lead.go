@@ -22,7 +22,8 @@ func (m *Machine) lead(out *Output) {
 	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
-	dropped := func(p Process) bool { return !next.IsCurrent(p) }
+	// Writes wait for a copy that this host cannot drop, but an election can. That would keep a copy that is only late.
+	dropped := func(p Process) bool { return !next.IsCurrent(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
 	case blocked, needsOthers, m.resigns():

@@ -204,7 +204,11 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	m.noteFiles()
 	out.Leads, out.Apart = m.leads(), m.standsApart()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
-	out.Unsteady, out.LeasesEnded = m.isUnsteady(m.config.Lease/2), m.leasesEnded
+	lateLinks := 0 // a single one does not show which end is at fault
+	for i := range m.peers {
+		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
+	}
+	out.Unsteady, out.LeasesEnded = lateLinks > 1 && m.isUnsteady(m.config.Lease/2), m.leasesEnded
 	out.Refused = m.refusedAt != 0 && now-m.refusedAt < m.takeoverAfter()
 	if out.Leads {
 		m.lease = m.primaryLease()

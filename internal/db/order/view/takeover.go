@@ -82,9 +82,6 @@ func (m *Machine) hasReplacements() bool {
 		p := &m.peers[i]
 		newcomers += count(m.agrees(p) && m.View.Host(p.ID).ID == 0 && !m.View.HasRemoved(p.ID))
 	}
-	voters := 0
-	for _, h := range m.View.Hosts {
-		voters += count(h.Votes && m.isPresent(h))
-	}
+	voters := m.View.countHosts(func(h Host) bool { return h.Votes && m.isPresent(h) })
 	return newcomers > 0 && newcomers+voters > len(m.View.Voters())/2
 }

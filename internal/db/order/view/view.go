@@ -109,17 +109,8 @@ func (v *View) Voters() (ids []HostID) {
 
 // hasMajority reports whether more than half of the voters pass a test.
 func (v *View) hasMajority(test func(Host) bool) bool {
-	balance := 0
-	for _, h := range v.Hosts {
-		switch {
-		case !h.Votes:
-		case test(h):
-			balance++
-		default:
-			balance--
-		}
-	}
-	return balance > 0
+	passing := v.countHosts(func(h Host) bool { return h.Votes && test(h) })
+	return 2*passing > v.countHosts(func(h Host) bool { return h.Votes })
 }
 
 // Check returns an error if a view from a file or a peer lacks what the rules rely on.
@@ -152,15 +143,24 @@ func (v *View) next() *View {
 	return &next
 }
 
-func (v *View) durableHosts() (n int) {
-	for i := range v.Hosts {
-		n += count(!v.Hosts[i].Ephemeral)
+func (v *View) durableHosts() int { return v.countHosts(func(h Host) bool { return !h.Ephemeral }) }
+
+func (v *View) countHosts(test func(Host) bool) (n int) {
+	for _, h := range v.hosts() {
+		n += count(test(h))
 	}
 	return n
 }
 
-// MayLead is false for an ephemeral host beside two lasting ones. As their primary it would be left with the only copy when they stop.
-func (v *View) MayLead(host Identity) bool { return !host.Ephemeral || v.durableHosts() < 2 }
+// MayLead is false for an ephemeral host beside two ordinary ones. As their primary it would be left with the only copy when they stop.
+func (v *View) MayLead(host Identity) bool {
+	return !host.Ephemeral || v.countHosts(func(h Host) bool { return !h.Ephemeral && !h.Witness }) < 2
+}
+
+// HasHeir reports whether a current copy other than one host may lead.
+func (v *View) HasHeir(of HostID) bool {
+	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != of && v.MayLead(h.Identity) })
+}
 
 // IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
 func (v *View) IsPair() bool { return len(v.Hosts) == 2 || v.durableHosts() == 2 }

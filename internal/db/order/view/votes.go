@@ -19,11 +19,12 @@ func (m *Machine) assignVotes(next *View) {
 		*Host
 		stays bool
 	}
+	lasting := next.durableHosts()
 	var candidates []candidate
 	staying := 0
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
-		if !next.MayLead(h.Identity) && h.ID != next.Primary { // they often end together, or share another host's machine
+		if h.Ephemeral && lasting > 1 && h.ID != next.Primary { // they often end together, or share another host's machine
 			h.Votes = false
 			continue
 		}
@@ -41,7 +42,7 @@ func (m *Machine) assignVotes(next *View) {
 		)
 	})
 	seats := min(len(candidates), 2*staying-1, maxVoters)
-	if next.durableHosts() == 1 {
+	if lasting == 1 {
 		seats = min(seats, 3)
 	}
 	// The last of an even number of votes makes no further majority possible, so it is not left with an absent host.
@@ -83,6 +84,9 @@ func (m *Machine) Abstains() bool { return m.in.Unsaved && len(m.View.Voters()) 
 
 // cannotVote reports whether this host has abstained for longer than a slow disk explains.
 func (m *Machine) cannotVote() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease/4 }
+
+// diskFails reports whether this host has abstained for so long that another should lead.
+func (m *Machine) diskFails() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease }
 
 // canVote reports whether a host could take part in the ballot now.
 func (m *Machine) canVote(h Host) bool {
