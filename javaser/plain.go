@@ -201,14 +201,16 @@ const maxWraps = 16
 
 // items returns the elements of the JDK's collections; of a map key, value,
 // key, value, ….
-func items(o *Object) (kind string, list []Value, ok bool) {
-	for range maxWraps {
+func items(o *Object) (kind string, list []Value, ok bool) { return unwrap(o, maxWraps) }
+
+func unwrap(o *Object, wraps int) (kind string, list []Value, ok bool) {
+	for ; wraps > 0; wraps-- {
 		in, keys := wrapped(o)
 		if in == nil {
 			return held(o)
 		}
 		if keys {
-			kind, list, ok := items(in)
+			kind, list, ok := unwrap(in, wraps-1)
 			return "set", everySecond(list), ok && kind == "map"
 		}
 		o = in

@@ -169,3 +169,25 @@ func TestOf(t *testing.T) {
 		}
 	}
 }
+
+func TestSetThatIsItsOwnMap(t *testing.T) {
+	class := &Class{Name: "java.util.Collections$SetFromMap", Flags: Serializable, Fields: []Field{{Type: 'L', Name: "m", Sig: ObjectSig}}}
+	set := &Object{Class: class}
+	set.Parts = []Part{{Class: class, Refs: []Value{set}}}
+	if list, ok := Elements(set); ok {
+		t.Errorf("it has the elements %v", list)
+	}
+}
+
+func TestExternalizableWithFields(t *testing.T) {
+	for _, field := range []Field{{Type: 'I', Name: "value"}, {Type: 'L', Name: "value", Sig: ObjectSig}} {
+		stream, err := Encode(custom(&Class{Name: "java.lang.Integer", Flags: Externalizable | BlockData, Fields: []Field{field}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		v, err := Decode(stream, Limits{})
+		if p, ok := Scalar(v); ok || err != nil {
+			t.Errorf("it reads as %v: %v", p, err)
+		}
+	}
+}

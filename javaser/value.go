@@ -160,10 +160,13 @@ func (p *Part) Field(name string) (v Value, ok bool) {
 		f := &p.Class.Fields[i]
 		w := width(f.Type)
 		if f.Name == name {
-			if w > 0 {
+			switch {
+			case w > 0 && prim+w <= len(p.Prim):
 				return primitive(f.Type, p.Prim[prim:]), true
+			case w == 0 && refs < len(p.Refs):
+				return p.Refs[refs], true
 			}
-			return p.Refs[refs], true
+			return nil, false // a stream may declare fields for an Externalizable class, which writes none
 		}
 		if w > 0 {
 			prim += w
