@@ -53,6 +53,9 @@ type InterfaceStatus struct {
 	// Reason is why it was chosen in place of another, or why it can't send or receive; "" if
 	// neither applies.
 	Reason string
+	// MissingRoute is the command that adds a route to the group. It is set if loopback was chosen for lack of
+	// a route, although another interface could reach other hosts.
+	MissingRoute string
 
 	Sent    uint64 // packets
 	Failed  uint64 // packets that could not be sent

@@ -20,6 +20,8 @@ type choice struct {
 	ifi    *net.Interface // nil if it does not exist
 	reason string
 	remedy string // what to do about the reason
+
+	missingRoute string // see InterfaceStatus
 }
 
 // choose selects from the interfaces of the host. It has no side effects: route looks up the
@@ -59,16 +61,28 @@ func choose(group netip.Addr, names []string, all []net.Interface, route func(ne
 			if group.Is4() && forbidden(err) {
 				how = fmt.Sprintf("ip route add %v dev IFACE", group) // because the usual route may be the very one that refuses
 			}
-			if group.Is4() && len(every(all, sends)) == 0 && len(every(all, func(*net.Interface) bool { return true })) > 0 {
+			usable := every(all, sends)
+			if group.Is4() && len(usable) == 0 && len(every(all, func(*net.Interface) bool { return true })) > 0 {
 				how = sixGroup // there is no address to which a route could lead
 			}
 			for _, f := range loopbacks(all) {
 				add(f, noRoute(group, err, how), how)
 			}
+			if len(usable) > 0 && len(list) > 0 {
+				list[0].missingRoute = withInterface(how, usable)
+			}
 		}
 	}
 	slices.SortFunc(list, func(a, b choice) int { return strings.Compare(a.name, b.name) })
 	return list
+}
+
+// withInterface completes a command if there is only one interface to choose.
+func withInterface(command string, usable []string) string {
+	if len(usable) > 1 {
+		return command
+	}
+	return strings.Replace(command, "IFACE", usable[0], 1)
 }
 
 // every returns the interfaces that are up and support multicast, without loopback, and that

@@ -71,6 +71,18 @@ func TestChoose(t *testing.T) {
 	}
 }
 
+func TestMissingRoute(t *testing.T) {
+	const up = net.FlagUp | net.FlagMulticast
+	all := []net.Interface{{Name: "lo", Flags: net.FlagUp | net.FlagLoopback}, {Name: "eth0", Flags: up}, {Name: "eth1", Flags: up}}
+	noRoute := func(netip.Addr) (string, error) { return "", syscall.ENETUNREACH }
+	for i, want := range []string{"", "ip route add 224.0.0.0/8 dev eth0", "ip route add 224.0.0.0/8 dev IFACE"} {
+		list := choose(netip.MustParseAddr("224.0.0.1"), nil, all[:i+1], noRoute, func(*net.Interface) bool { return true })
+		if got := list[0].missingRoute; got != want {
+			t.Errorf("with %d interfaces beside loopback: %q, want %q", i, got, want)
+		}
+	}
+}
+
 func TestPickSource(t *testing.T) {
 	for _, c := range []struct {
 		name, group, asked string

@@ -91,7 +91,7 @@ func (b *Beacon) adjustLocked(p *port, c choice) {
 		p.mute("")
 		p.life = l
 	}
-	s.Index, s.MTU = p.life.index, 0
+	s.Index, s.MTU, s.MissingRoute = p.life.index, 0, c.missingRoute
 	if c.ifi != nil {
 		s.MTU = c.ifi.MTU
 	}

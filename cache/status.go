@@ -75,6 +75,8 @@ type EndpointStatus struct {
 	Served bool   `json:"apart_but_served,omitempty"`
 	// Others are clusters with other names that were seen in the group: address → name.
 	Others map[string]string `json:"others,omitempty"`
+	// MissingRoute is the command that adds a route to Group, if discovery cannot reach other hosts without one.
+	MissingRoute string `json:"missing_route,omitempty"`
 }
 
 // Security says how an endpoint authenticates members.
@@ -281,6 +283,9 @@ type MeshStatus struct {
 	Missing  []MissingLink `json:"missing"`
 	Faults   []Fault       `json:"faults,omitempty"`
 	Notes    []string      `json:"notes,omitempty"`
+
+	// JavaNodes is the number of connected Java processes. Nodes does not include them.
+	JavaNodes int `json:"java_nodes,omitempty"`
 }
 
 // LogStatus is the state of a change log.

@@ -310,6 +310,14 @@ groups:
           summary: "{{ $labels.instance }}: No majority"
           description: "lateral status has the details. Why it matters: it is not ready, and serves no data. What to do: start the missing hosts, or restore the network. If they have ended, on one host with data: lateral takeover."
 
+      - alert: LateralNoMulticastRoute
+        expr: lateral_health_problems{code="no-multicast-route"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: No multicast route"
+          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor names, or set Interface in the ccf."
+
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1
         for: 1m

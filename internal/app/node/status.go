@@ -87,7 +87,7 @@ func (m *memoryEngine) describeReplica(st *cache.RegionStatus) {
 // status adds what discovery knows to what the mesh says.
 func (e *endpoint) status() cache.EndpointStatus {
 	st := e.mesh.Status()
-	st.Discovery, st.Standalone = e.discovery(), e.c.Standalone
+	st.Discovery, st.Standalone, st.MissingRoute = e.discovery(), e.c.Standalone, e.missingRoute()
 	if e.java != nil {
 		e.java.status(&st)
 	}
@@ -106,6 +106,18 @@ func (e *endpoint) status() cache.EndpointStatus {
 		st.Others[addr.Unmap().String()] = cluster
 	}
 	return st
+}
+
+// missingRoute is cache.EndpointStatus.MissingRoute. Invited hosts and the hosts of a database keep each other's
+// addresses, so they need no route.
+func (e *endpoint) missingRoute() (command string) {
+	if e.conn == nil || e.order != nil || len(e.c.InvitedBy) > 0 {
+		return ""
+	}
+	for _, s := range e.conn.Status() {
+		command = cmp.Or(command, s.MissingRoute)
+	}
+	return command
 }
 
 // discovery says in words how members are found, and what is in the way.

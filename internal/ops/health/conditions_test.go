@@ -69,9 +69,11 @@ var examples = map[string]struct {
 	status cache.Status
 	text   string
 }{
-	"open":           {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Open: "x"}}), "endpoint E: x"},
-	"certificate":    {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Ends: "x"}}), "a/s: x"},
-	"strangers":      {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Strangers: []cache.Stranger{{Addr: "b", Why: "x", Count: 2}}}}), "refused: neighbour b: x (2 times)"},
+	"open":        {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Open: "x"}}), "endpoint E: x"},
+	"certificate": {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Ends: "x"}}), "a/s: x"},
+	"strangers":   {ofEndpoint(cache.EndpointStatus{Security: cache.Security{Strangers: []cache.Stranger{{Addr: "b", Why: "x", Count: 2}}}}), "refused: neighbour b: x (2 times)"},
+	"no-multicast-route": {ofEndpoint(cache.EndpointStatus{Group: "224.0.0.1:6780", MissingRoute: "ip route add 224.0.0.0/8 dev eth0"}),
+		"a/s has no multicast route to 224.0.0.1:6780"},
 	"java-down":      {ofEndpoint(cache.EndpointStatus{JavaDown: map[string]string{"b": "x"}}), "Java node at b: x"},
 	"java-disagree":  {ofEndpoint(cache.EndpointStatus{Observed: &cache.Observed{Crossed: 2}}), "the Java nodes that a/s observes disagree on 2 keys"},
 	"settings":       {differing("K", "x"), "region R: K is 1 on a/s, but 2 on b/s: x"},

@@ -45,6 +45,13 @@ var linkConditions = []*Condition{
 		Find:     findMissingLinks, Sampled: true,
 	},
 	{
+		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Only: InMesh | InOverview | InAlerts, // doctor reads the routes itself
+		Sentence: "{node} has no multicast route to {value}",
+		Why:      "discovery finds only the nodes of that host, so the other hosts miss its changes",
+		Remedy:   "add the route that lateral doctor names, or set Interface in the ccf",
+		Find:     EachNode(findMissingRoute), Delay: time.Minute,
+	},
+	{
 		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview,
 		Sentence: "no heartbeat from {subject}",
 		Why:      "the host is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
@@ -92,6 +99,16 @@ var linkConditions = []*Condition{
 			"A peer of {{ $labels.instance }} fell behind the start of the change log",
 			"It was resynced, and its invalidated regions were cleared. A larger LogBytes covers longer outages."},
 	},
+}
+
+// findMissingRoute reports only the first endpoint of a node, because one route usually serves all its groups.
+func findMissingRoute(n *cache.Status, report func(Problem)) {
+	for _, e := range n.Endpoints {
+		if e.MissingRoute != "" {
+			report(Problem{Value: e.Group, Remedy: "add the route on " + n.Host + ", or set Interface in the ccf:\n    " + e.MissingRoute})
+			return
+		}
+	}
 }
 
 // maxMissing bounds the missing links that are listed.
