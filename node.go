@@ -180,6 +180,19 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 	return n.n.AskJava(ctx, c)
 }
 
+// Resolve returns the keys that the key of a command stands for if a person has typed it: the text itself, the Java
+// objects that are listed under that name (cache.KeyText), and Open-Xchange's key for CONTEXT:ID. It changes nothing.
+// The name of an object costs a pass over the region, and the first removal by CONTEXT:ID may query the Java nodes.
+func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
+	return n.n.Resolve(ctx, c)
+}
+
+// JavaRemovals returns the latest removals that Java nodes have sent for a region, the oldest first. The pattern is
+// a regular expression that the whole key must match; "" matches every key. An endpoint remembers 4 MiB of removals.
+func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error) {
+	return n.n.JavaRemovals(region, pattern)
+}
+
 // Silent returns the members of this node's meshes that count though no link
 // leads to them. Until they are back, or Forget, removals are remembered for
 // their sake and strict regions are not served from memory.

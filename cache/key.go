@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"lateral/internal/base/javakey"
 )
 
 // Limits of names. They also limit the lengths in a frame, before memory is allocated for it.
@@ -107,7 +109,8 @@ func IsPrefix(key string) bool {
 // TextKey is the inverse of PlainKey.
 func TextKey(key string) string { return strings.TrimPrefix(key, plainMark) }
 
-// KeyText returns a key in readable form: groups as "group/name".
+// KeyText returns a key in readable form: groups as "group/name", and a Java object by its class and fields, as in
+// java:com.example.Key{id=3}.
 func KeyText(key string) string {
 	if g, n, ok := SplitGroup(key); ok {
 		return g + "/" + KeyText(n)
@@ -116,14 +119,15 @@ func KeyText(key string) string {
 		if name := javaKinds[kind]; name != "" {
 			return text + " (" + name + ")"
 		}
-		return fmt.Sprintf("Java object of %d bytes", len(text))
+		return javakey.Name(text)
 	}
 	return TextKey(key)
 }
 
-// KeysOfText returns all keys for which KeyText returns text, nil if there are too many.
+// KeysOfText returns all keys for which KeyText returns text, nil if there are too many, or if one may be a Java
+// object, which cannot be rebuilt from its name.
 func KeysOfText(text string) (keys []string) {
-	if strings.HasPrefix(text, "Java object of ") {
+	if javakey.IsName(text) {
 		return nil
 	}
 	keys = []string{text, plainMark + text}

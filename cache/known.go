@@ -96,6 +96,9 @@ func NameKey(key string) KeyName {
 		k = KeyName{Key: name, Removal: FloorName(op)}
 	} else if g, name, ok := SplitGroup(key); ok {
 		k = KeyName{Key: name, Group: g}
+		if strings.HasPrefix(name, javaMark) {
+			k.Key = KeyText(name)
+		}
 	} else {
 		k = KeyName{Key: KeyText(key)}
 	}

@@ -239,7 +239,7 @@ func (b *board) why(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := b.front.Explain(r.Context(), region, key)
+	e, err := b.front.explain(r.Context(), region, key)
 	return struct {
 		cache.Explanation
 		Do string `json:"do"`

@@ -110,19 +110,10 @@ func (c *Client) AskJava(ctx context.Context, region, pattern string, values boo
 // of the service are *Failure and unwrap to the original error. Of the attributes only tags
 // and lifetimes are sent: of these 0 is the region's own, < 0 is unlimited.
 func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, err error) {
-	q := url.Values{}
-	if cmd.Origin == cache.LocalOnly {
-		q.Set("local", "")
-	}
-	if cmd.Acks != cache.RegionAcks {
-		q.Set("acks", cmd.Acks.String())
-	}
-	region := "/v1/regions/" + escape(cmd.Region)
-	key := element(cmd.Key, q)
-	element := region + "/elements/" + key
+	region, key, q := address(&cmd)
 	switch cmd.Op {
 	case cache.Get:
-		return c.get(ctx, http.MethodGet, cmd.Key, element+query(q), cmd.Token)
+		return c.get(ctx, http.MethodGet, cmd.Key, region+"/elements/"+key+query(q), cmd.Token)
 	case cache.Take:
 		return c.get(ctx, http.MethodPost, cmd.Key, region+"/take/"+key+query(q), cache.Token{})
 	case cache.Keys:
@@ -130,28 +121,62 @@ func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, er
 			q.Set("pattern", cmd.Pattern)
 		}
 		return c.keys(ctx, region+"/keys"+query(q))
-	case cache.Touch:
-		rep, err = c.change(ctx, http.MethodPost, region+"/touch/"+key+query(q), nil)
-		if errors.Is(err, errMiss) {
-			return cache.Reply{}, nil
-		}
+	}
+	d, err := c.Change(ctx, cmd)
+	if cmd.Op == cache.Touch && errors.Is(err, errMiss) {
+		return rep, nil
+	}
+	if err != nil {
 		return rep, err
+	}
+	rep.Found, rep.Count = d.Found, d.Count
+	rep.Stamp, err = cache.ParseStamp(d.Stamp)
+	return rep, err
+}
+
+// Change carries out a put, a removal or a touch at the service. Its answer also tells about the Java nodes.
+func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err error) {
+	region, key, q := address(&cmd)
+	method, path := http.MethodDelete, "/elements/"+key
+	var body io.Reader
+	switch cmd.Op {
+	case cache.Touch:
+		method, path = http.MethodPost, "/touch/"+key
 	case cache.Put, cache.PutIfAbsent, cache.Update:
 		putOptions(&cmd, q)
-		return c.change(ctx, http.MethodPut, element+query(q), strings.NewReader(cmd.Value.Bytes))
+		method, body = http.MethodPut, strings.NewReader(cmd.Value.Bytes)
 	case cache.Remove:
-		return c.change(ctx, http.MethodDelete, element+query(q), nil)
-	}
-	q.Del("group")
-	switch cmd.Op {
 	case cache.RemoveAll:
-		return c.change(ctx, http.MethodDelete, region+"/elements"+query(q), nil)
+		path = "/elements"
 	case cache.RemoveGroup:
-		return c.change(ctx, http.MethodDelete, region+"/groups/"+escape(cmd.Key)+query(q), nil)
+		path = "/groups/" + escape(cmd.Key)
 	case cache.RemoveTag:
-		return c.change(ctx, http.MethodDelete, region+"/tags/"+escape(cmd.Key)+query(q), nil)
+		path = "/tags/" + escape(cmd.Key)
+	default:
+		return d, fmt.Errorf("%w: operation %s is not offered over HTTP", ErrRequest, cmd.Op)
 	}
-	return rep, fmt.Errorf("%w: operation %s is not offered over HTTP", ErrRequest, cmd.Op)
+	if method == http.MethodDelete && cmd.Op != cache.Remove {
+		q.Del("group")
+	}
+	err = c.ask(ctx, method, region+path+query(q), body, &d)
+	return d, err
+}
+
+// address returns the path of a command's region, its key as a segment of a path, and the common options.
+func address(cmd *cache.Command) (region, key string, q url.Values) {
+	q = url.Values{}
+	if cmd.Origin == cache.LocalOnly {
+		q.Set("local", "")
+	}
+	if cmd.Acks != cache.RegionAcks {
+		q.Set("acks", cmd.Acks.String())
+	}
+	return "/v1/regions/" + escape(cmd.Region), element(cmd.Key, q), q
+}
+
+// JavaRemovals returns the latest removals that Java nodes have sent for a region.
+func (c *Client) JavaRemovals(ctx context.Context, region, pattern string) (all []cache.JavaRemoval, err error) {
+	return all, c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/removals"+query(url.Values{"pattern": {pattern}}), nil, &all)
 }
 
 // element encodes a key as part of a path; its group becomes an option.
@@ -247,16 +272,6 @@ func (c *Client) keys(ctx context.Context, target string) (rep cache.Reply, err 
 		}
 	}
 	return rep, nil
-}
-
-func (c *Client) change(ctx context.Context, method, target string, body io.Reader) (rep cache.Reply, err error) {
-	var d Done
-	if err := c.ask(ctx, method, target, body, &d); err != nil {
-		return rep, err
-	}
-	rep.Found, rep.Count = d.Found, d.Count
-	rep.Stamp, err = cache.ParseStamp(d.Stamp)
-	return rep, err
 }
 
 // ask sends a request and decodes its JSON answer.

@@ -5,7 +5,7 @@
 
 interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean, tree?: boolean }
 interface View {
-  now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number
+  now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number, java_nodes?: number
   warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[], order?: OrderStatus
   settings_differ?: boolean, standalone?: boolean, redis?: boolean

@@ -39,6 +39,7 @@
 //	POST   /v1/verify                              cache.Verification; region=NAME (else all replicated ones), repair
 //	POST   /v1/survey                              []cache.Survey: tests the connections of all members, for some seconds
 //	GET    /v1/regions/{region}/java               []JavaHeld: what each Java node holds; pattern=RE, values
+//	GET    /v1/regions/{region}/removals           []cache.JavaRemoval: the latest that Java nodes have sent; pattern=RE
 //	GET    /v1/regions/{region}/why/{key…}         cache.Explanation
 //	GET    /dashboard/                             the web page for people, if there is one
 //	GET    /dashboard/events                       server-sent events: hello (Hello), view (View) each second, feed (Batch)

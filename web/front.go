@@ -37,6 +37,10 @@ type Front struct {
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)
 	// AskJava asks Java nodes what they hold; nil: there are none. See lateral.Node.
 	AskJava func(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
+	// Resolve is lateral.Node.Resolve; nil: the key of a request is only text.
+	Resolve func(ctx context.Context, c cache.Command) (cache.Resolution, error)
+	// JavaRemovals is lateral.Node.JavaRemovals; nil: there are none.
+	JavaRemovals func(region, pattern string) ([]cache.JavaRemoval, error)
 	// Read returns a Java value as text; nil: it is not converted. See Reading.
 	Read func(v cache.Value) Reading
 	// Reasons returns why the node is not ready; nil: the reasons follow from its Status.
@@ -119,7 +123,7 @@ func (f *Front) value(op cache.Op) http.HandlerFunc {
 		}
 		var rep cache.Reply
 		if err == nil {
-			rep, err = f.Do(r.Context(), c)
+			rep, err = f.find(r.Context(), c)
 		}
 		if err == nil && !rep.Found {
 			err = missed(c)
@@ -181,7 +185,7 @@ func (f *Front) touch(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	rep, err := f.Do(r.Context(), c)
+	rep, err := f.find(r.Context(), c)
 	if err == nil && !rep.Found {
 		err = missed(c)
 	}
@@ -221,12 +225,11 @@ func (f *Front) remove(op cache.Op) http.HandlerFunc {
 }
 
 func (f *Front) change(w http.ResponseWriter, r *http.Request, c cache.Command) {
-	rep, err := f.Do(r.Context(), c)
+	d, err := f.write(r.Context(), c)
 	if err != nil {
 		fail(w, err)
 		return
 	}
-	d := DoneOf(c.Op, &rep)
 	w.Header().Set(tokenHeader, d.Token)
 	answer(w, http.StatusOK, d)
 }

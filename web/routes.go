@@ -55,6 +55,7 @@ func (f *Front) dataRoutes() []route {
 		{"GET /v1/regions/{region}/elements/{key...}", reads, f.value(cache.Get)},
 		{"GET /v1/regions/{region}/why/{key...}", reads, jsonRoute(f.why)},
 		{"GET /v1/regions/{region}/java", reads, jsonRoute(f.java)},
+		{"GET /v1/regions/{region}/removals", reads, jsonRoute(f.removals)},
 		{"PUT /v1/regions/{region}/elements/{key...}", writes, http.HandlerFunc(f.put)},
 		{"POST /v1/regions/{region}/touch/{key...}", writes, jsonRoute(f.touch)},
 		{"POST /v1/regions/{region}/take/{key...}", writes, f.value(cache.Take)},

@@ -77,5 +77,5 @@ func (f *Front) why(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return f.Explain(r.Context(), c.Region, c.Key)
+	return f.explain(r.Context(), c.Region, c.Key)
 }

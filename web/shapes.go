@@ -76,6 +76,11 @@ type Done struct {
 	Stamp string `json:"stamp"` // of the change; "-" is none
 	// Token lets gets on other nodes wait for the change (X-Mesh-Stamp).
 	Token string `json:"token,omitempty"`
+
+	// These are set for a removal or an update, as in cache.Resolution.
+	Java      int    `json:"java_nodes,omitempty"`
+	JavaDown  int    `json:"java_down,omitempty"`
+	Unmatched string `json:"unmatched,omitempty"`
 }
 
 // DoneOf converts the reply to an operation.
@@ -120,6 +125,8 @@ func KeyOf(key string) Key {
 	g, name, ok := cache.SplitGroup(key)
 	if !ok {
 		name = cache.KeyText(key)
+	} else if _, _, typed := cache.SplitJavaKey(name); typed {
+		name = cache.KeyText(name)
 	}
 	k := Key{Key: name, Group: g}
 	if !utf8.ValidString(g) || !utf8.ValidString(name) {

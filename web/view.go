@@ -37,6 +37,7 @@ type View struct {
 	Order *cache.OrderStatus `json:"order,omitempty"` // of the service that answers; nil without ordered regions
 
 	SettingsDiffer bool `json:"settings_differ,omitempty"` // one of the faults is a setting that changes answers
+	JavaNodes      int  `json:"java_nodes,omitempty"`      // connected Java processes, in addition to Nodes
 	Standalone     bool `json:"standalone,omitempty"`      // all nodes that were asked take no peers
 	Redis          bool `json:"redis,omitempty"`           // they have only Redis databases, and the page uses the words of Redis
 }

@@ -18,6 +18,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/cluster/jcs"
+	"lateral/javaser"
 )
 
 var listenerHost = regexp.MustCompile(`(?m)^(jcs\.auxiliary\.\w+\.attributes\.)TcpListenerHost=.*$`)
@@ -163,6 +164,15 @@ func hostileKeys(t *testing.T, l *live, p *tab, d *door) {
 			p.wait(fmt.Sprintf(`document.querySelector("#element pre")?.textContent === %q`, want))
 		}
 	}
+	object, _, err := jcs.KeyOf(javaser.List([]javaser.Value{&javaser.String{S: hostile[0] + hostile[4]}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.put(l.Procs[0], "Context", cache.GroupKey("g", object), cache.Value{Bytes: "of an object"}) // in a group, HTTP takes a key's bytes
+	list(p, "Context", "has", "ArrayList{size=1")
+	p.wait(fmt.Sprintf(`document.querySelector("#keys-list").textContent.includes(%q)`, hostile[0]+`%E2%80%AEgnp.exe")}`))
+	p.run(`document.querySelector("#keys-list button").click()`)
+	p.wait(`document.querySelector("#element pre")?.textContent === "of an object" && !document.querySelector("img")`)
 	list(p, "SessionCache", "has", "�")
 	p.run(`location.hash = "#memory"`)
 	p.wait(`document.querySelector("#top-largest").textContent.includes("<svg onload")`)

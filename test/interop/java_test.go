@@ -189,15 +189,21 @@ func (n node) ccf() string {
 // start starts a Java node and opens its regions, which makes it dial.
 func start(t *testing.T, n node, wrap ...string) *jvm {
 	t.Helper()
+	return listening(t, func() *jvm { return launch(t, n, wrap...) })
+}
+
+// listening launches a Java node again if it has come up deaf.
+func listening(t *testing.T, launch func() *jvm) *jvm {
+	t.Helper()
 	for range 3 {
-		j := launch(t, n, wrap...).open()
+		j := launch().open()
 		if !j.deaf() {
 			return j
 		}
-		t.Logf("JCS %s was dialled while it opened its port, and is deaf (docs/jcs/migration.md): started anew", n.g.name)
+		t.Logf("JCS %s was dialled while it opened its port, and is deaf (docs/jcs/migration.md): started anew", j.g.name)
 		j.kill()
 	}
-	t.Fatalf("JCS %s came up deaf three times", n.g.name)
+	t.Fatal("JCS 1.3 came up deaf three times")
 	return nil
 }
 

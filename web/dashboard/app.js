@@ -127,7 +127,8 @@ const remark = s => line(s.summary.replace(/^(un)?healthy[:,]? ?/, ''))
 
 /** @param {View} v */
 function judgeLinks(v) {
-  const nodes = v.nodes + (v.nodes === 1 ? ' node' : ' nodes')
+  const known = v.nodes + (v.java_nodes ?? 0)
+  const nodes = known + (known === 1 ? ' node' : ' nodes') + (v.java_nodes ? ` (${v.java_nodes} Java)` : '')
   if (!v.complete) {
     const n = v.expected - v.present
     verdict('bad', 'Mesh incomplete', `${v.present} of ${v.expected} links, ${nodes}` + (n > 0 ? `, ${n} missing` : '; see the notes'))

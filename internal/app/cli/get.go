@@ -32,15 +32,17 @@ dates, lists, sets and maps are printed in the form that lateral put --as
 accepts, other Java objects as bytes or, with --tree, as a tree.
 A hash, set, list or stream is printed one member per line, with tabs between
 field and value. On a terminal, control characters are escaped.
+Keys that are Java objects are named as for lateral rm.
 Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
 
-  lateral get User 424242:3
-  lateral get SessionCache 4c1f --service groupware --json
-  lateral get ConfigJump www --group hosts
-  lateral get User 424242:3 --tree
-  lateral get SessionCache 4c1f --token pAYyzE5FgAABZ9rWqmuRlJw`
+  lateral get SessionCache 424242:3
+  lateral get SessionCache 1:4c1f --service groupware --json
+  lateral get Pages index --group news
+  lateral get Orders 'java:com.example.OrderKey{id=7}'
+  lateral get SessionCache 1:4c1f --tree
+  lateral get Sessions 4c1f --token pAYyzE5FgAABZ9rWqmuRlJw`
 }
 
 func (c *getCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -150,8 +152,8 @@ Exit status: 0 taken, 1 not found or taken by another caller, 2 no majority
 
 Examples:
 
-  lateral take SessionCache 4c1f
-  lateral take SessionCache 4c1f --service groupware --json`
+  lateral take SessionCache 1:4c1f
+  lateral take SessionCache 1:4c1f --service groupware --json`
 }
 
 func (c *takeCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -176,8 +178,8 @@ eighth of that time. Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
 
-  lateral touch SessionCache 4c1f
-  lateral touch SessionCache 4c1f --service groupware --json`
+  lateral touch SessionCache 1:4c1f
+  lateral touch SessionCache 1:4c1f --service groupware --json`
 }
 
 func (c *touchCmd) Run(ctx context.Context, s *console.Streams) error {

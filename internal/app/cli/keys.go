@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
@@ -22,6 +23,7 @@ type keysCmd struct {
 	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
 	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
 	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
+	Removed bool   `help:"Show the latest removals that Java nodes have sent, oldest first." xor:"what"`
 	Values  bool   `help:"With --java: the values, too."`
 	Raw     bool   `help:"Do not escape control characters on a terminal."`
 	inspect.Selector
@@ -29,8 +31,11 @@ type keysCmd struct {
 
 func (*keysCmd) Help() string {
 	return `Prints the keys that this service has in memory or on disk, sorted, one per line;
-keys of a group as group/key. A pattern without a literal prefix reads the whole
-disk file.
+keys of a group as group/key, and Java objects by their class and fields. A pattern
+without a literal prefix reads the whole disk file.
+
+In an invalidated region, such as Open-Xchange's User, Java nodes send no values.
+--removed shows the keys that they invalidate.
 
 --java also queries the Java nodes that share the region. Their answers are not
 cached; with --values the query counts as an access there. If a node does not
@@ -38,11 +43,11 @@ answer, it is named and the exit status is 2. JCS before 1.3.3 cannot list keys.
 
 Examples:
 
-  lateral keys User
-  lateral keys User --pattern '424242:.*'
-  lateral keys ConfigJump --group hosts
-  lateral keys User --java
-  lateral keys User --pattern 'user:.*' --java --values --json`
+  lateral keys SessionCache
+  lateral keys User --removed --pattern '.*contextId=424242,.*'
+  lateral keys Pages --group news
+  lateral keys Pages --java
+  lateral keys Names --pattern 'user:.*' --java --values --json`
 }
 
 func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -51,6 +56,9 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	if c.Values {
 		return &console.Problem{Saw: "--values without --java", Do: "lateral get REGION KEY prints the value of one key; of Java nodes: lateral keys REGION --java --values"}
+	}
+	if c.Removed {
+		return c.removals(ctx, s)
 	}
 	rep, err := c.Do(ctx, cache.Command{Op: cache.Keys, Region: c.Region, Pattern: c.Pattern})
 	if err != nil {
@@ -82,6 +90,22 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 		w.WriteString(l + "\n")
 	}
 	return w.Flush()
+}
+
+// removals prints the keys that Java nodes have invalidated.
+func (c *keysCmd) removals(ctx context.Context, s *console.Streams) error {
+	list, err := inspect.Send(ctx, &c.Selector, cache.Command{Region: c.Region},
+		func(client *web.Client, ctx context.Context, cmd cache.Command) ([]cache.JavaRemoval, error) {
+			return client.JavaRemovals(ctx, cmd.Region, c.Pattern)
+		})
+	if err != nil {
+		return err
+	}
+	t := &console.Table{Head: []string{"time", "from", "key"}}
+	for _, r := range list {
+		t.Add(r.At.Local().Format(time.DateTime), r.From, r.KeyName.String())
+	}
+	return s.Out.Result(c.JSON, list, func() { s.Out.Table("", t) })
 }
 
 // heldEverywhere is the JSON of lateral keys --java.

@@ -14,7 +14,7 @@ import (
 
 type meshCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
-	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes."`
+	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes, connected Java nodes included."`
 	Service string        `placeholder:"NAME" help:"Ask this node only."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator

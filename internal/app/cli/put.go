@@ -45,13 +45,13 @@ Write -- before a value that begins with a dash.
 
 Examples:
 
-  lateral put User 424242:3 anna
-  lateral put User 424242:3 anna --update
-  lateral put SessionCache 4c1f --max-life 1h < session.bin
+  lateral put Names user:3 anna
+  lateral put Names user:3 anna --update
+  lateral put Sessions 4c1f --max-life 1h < session.bin
   lateral put Pages /news/7 '<p>' --tag news --tag author:3
-  lateral put SessionCache 4c1f anna --acks 1
+  lateral put Sessions 4c1f anna --acks 1
   lateral put Counters logins 42 --as int
-  lateral put User 424242:roles '["admin", "mail"]' --as set`
+  lateral put Roles user:3 '["admin", "mail"]' --as set`
 }
 
 func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -80,14 +80,15 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 			return err
 		}
 	}
-	rep, err := c.Do(ctx, cmd)
+	done, err := inspect.Send(ctx, &c.Selector, cmd, (*web.Client).Change)
 	if err != nil {
 		return err
 	}
+	warnOfJava(s.Err, &done)
 	if c.JSON {
-		err = s.Out.JSON(web.DoneOf(cmd.Op, &rep))
+		err = s.Out.JSON(done)
 	}
-	if err == nil && c.IfAbsent && rep.Found {
+	if err == nil && c.IfAbsent && done.Found {
 		return console.No
 	}
 	return err

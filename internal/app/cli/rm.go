@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"lateral/cache"
@@ -51,13 +52,19 @@ type rmCmd struct {
 
 func (*rmCmd) Help() string {
 	return `The removal is sent to peers even if this service does not have the key.
-Exit status: 0 unless there is an error.
+A key that is a Java object is named as lateral keys lists it, in single quotes.
+Open-Xchange's keys can also be written as CONTEXT:ID, even if this service has
+never seen them. A prefix matches only keys that are text.
+
+Exit status: 0 removed or sent; 1 the removal cannot match in Java; 2 error.
 
 Examples:
 
-  lateral rm User 424242:3
-  lateral rm User 424242:              every key of context 424242
-  lateral rm ConfigJump --group hosts`
+  lateral rm User 424242:3                       user 3 of context 424242
+  lateral rm MailAccount 424242:0:3              mail account 0 of that user
+  lateral rm Context 424242                      the context's own record
+  lateral rm GlobalFolderCache --group 424242    the folders of the context
+  lateral rm Pages news:                         every key that starts with news:`
 }
 
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -79,17 +86,29 @@ func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 
 // remove carries out a removal and prints the number of removed elements.
 func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd cache.Command) error {
-	rep, err := o.Do(ctx, cmd)
+	done, err := inspect.Send(ctx, o, cmd, (*web.Client).Change)
 	if err != nil {
 		return err
 	}
-	if o.JSON {
-		return s.Out.JSON(web.DoneOf(cmd.Op, &rep))
-	}
-	n := rep.Count
-	if rep.Found && n == 0 {
+	n := done.Count
+	if done.Found && n == 0 {
 		n = 1
 	}
-	s.Out.Printf("removed %d here\n", n)
-	return nil
+	err = s.Out.Result(o.JSON, done, func() {
+		s.Out.Printf("removed %d here\n", n)
+		if done.Java > 0 && done.Unmatched == "" {
+			s.Out.Printf("the removal goes to %s\n", console.Count(done.Java, "Java node"))
+		}
+	})
+	warnOfJava(s.Err, &done)
+	return cmp.Or(err, console.NoUnless(done.Unmatched == ""))
+}
+
+// warnOfJava says why Java nodes may keep the value that a change was meant to invalidate.
+func warnOfJava(s *console.Screen, done *web.Done) {
+	if done.Unmatched != "" {
+		s.Printf("%s\n", s.Paint(console.Red, "the removal cannot match in Java: "+console.Escape(done.Unmatched)))
+	} else if done.JavaDown > 0 {
+		s.Printf("%s\n", s.Paint(console.Yellow, "the removal waits for "+console.Count(done.JavaDown, "unconnected Java node")+"; see lateral mesh"))
+	}
 }

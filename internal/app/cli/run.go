@@ -38,7 +38,8 @@ Examples:
   lateral run
   lateral run --port 6380 --maxmemory 256mb --dir /srv/lateral
   lateral run /etc/redis/redis.conf
-  lateral run --service groupware --config /opt/open-xchange/etc/groupware
+  lateral run --service groupware --config ccf/stock/groupware
+  lateral run --beside /opt/open-xchange/etc/groupware
   lateral run --service web --config cache.ccf --resp 127.0.0.1:6379`
 }
 

@@ -28,7 +28,7 @@ access. Exit status: 0 success, 2 error.
 Examples:
 
   lateral why 0 session:4c1f
-  lateral why SessionCache 4c1f
+  lateral why SessionCache 1:4c1f
   lateral why User 424242:3 --service groupware --json`
 }
 

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/db/backing"
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
+	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
@@ -180,6 +181,8 @@ type inspector interface {
 	explain(ctx context.Context, key string, out *cache.Explanation) error
 	verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
 	askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
+	// javaLinks returns the connections with Java nodes of the endpoints that the region is bound to.
+	javaLinks() []*link.Links
 }
 
 // A participant is the region as the node's endpoints and goroutines use it.

@@ -21,6 +21,7 @@ import (
 	"lateral/internal/db/order"
 	"lateral/internal/regions/exact"
 	"lateral/internal/regions/exact/consensus"
+	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/merge"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/store"
@@ -390,3 +391,5 @@ func (x *exactEngine) housekeep(now time.Time) {
 func (x *exactEngine) ordering() *order.Order { return nil }
 
 func (x *exactEngine) Backing() *backing.Database { return nil }
+
+func (x *exactEngine) javaLinks() []*link.Links { return nil }

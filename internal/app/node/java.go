@@ -36,6 +36,8 @@ type javaSide struct {
 	seen  map[int64]*cache.JavaNode // by requester, see java_nodes.go
 	port  int                       // announced to JCS 2 and later
 	fresh net.Listener              // of that port, if it is not the endpoint's
+
+	heardOwnFamily bool // a datagram of the family of gen has arrived
 }
 
 // A javaNode is what was heard of one that shares a region with us.
@@ -250,11 +252,8 @@ func (m *memoryEngine) askJava(ctx context.Context, c cache.Command) ([]cache.Ja
 			cache.ErrObserved, m.observed, c.Region)
 	}
 	out := []cache.JavaHeld{}
-	for _, e := range m.endpoints {
-		if e.java == nil {
-			continue
-		}
-		held, err := e.java.links.Held(ctx, c)
+	for _, links := range m.javaLinks() {
+		held, err := links.Held(ctx, c)
 		if err != nil {
 			return nil, fmt.Errorf("%s in region %s: %w", c.Op, c.Region, err)
 		}

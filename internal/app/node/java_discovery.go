@@ -141,10 +141,15 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
 }
 
-// speak has a generation announced to from now on.
+// speak has a generation announced to from now on. A ccf does not tell JCS 1.3 from 1.3.3, and each logs an error
+// for every datagram of the other. So once one of them is heard, the other is left out until it is heard too.
 func (j *javaSide) speak(g *jcs.Generation) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if g.Family == j.gen.Family && !j.heardOwnFamily {
+		j.heardOwnFamily = true
+		j.gens = slices.DeleteFunc(j.gens, func(other *jcs.Generation) bool { return other.Family == g.Family })
+	}
 	if !slices.Contains(j.gens, g) {
 		j.gens = append(j.gens, g)
 	}

@@ -61,6 +61,7 @@ func newView(answers []inspect.Answer) web.View {
 	v.SettingsDiffer = health.SettingsDiffer(r.Faults)
 	v.Redis = r.Nouns == textfmt.Redis
 	v.Standalone = inspect.AllStandalone(nodes)
+	v.JavaNodes = r.JavaNodes
 	v.AddOrder(&own)
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {

@@ -120,5 +120,5 @@ func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activat
 func (v *service) api() *web.Front {
 	return &web.Front{Do: v.recordHTTP(v.calls.Do("http", v.node.Do)), Status: v.node.Status, Attributes: v.node.Attributes, Verify: v.node.Verify,
 		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.reasons, Probe: func() { v.probe() }, Members: v.node, Hosts: v.node, Failover: v.node.Failover, Recover: v.node.Recover, Acknowledge: v.node.Acknowledge, Level: loggedLevel{&v.level, v.log},
-		Secrets: secrets{v}, Dashboard: v.dashboard()}
+		Resolve: v.resolve, JavaRemovals: v.node.JavaRemovals, Secrets: secrets{v}, Dashboard: v.dashboard()}
 }

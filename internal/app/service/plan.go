@@ -58,6 +58,9 @@ func (o *Options) clone() Options {
 // Resolve reads the files, and changes o to the flags that take effect. It listens nowhere and
 // writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
 func (o *Options) Resolve() (*Plan, error) {
+	if err := o.prepareBeside(); err != nil {
+		return nil, err
+	}
 	if err := o.applyHabits(); err != nil {
 		return nil, err
 	}
@@ -110,6 +113,9 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 	overrides, err := o.joinKeys()
 	if err != nil {
 		return nil, err
+	}
+	if o.Beside {
+		maps.Copy(overrides, besideKeys(files))
 	}
 	maps.Copy(overrides, o.Define)
 	if len(files) > 0 {

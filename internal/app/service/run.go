@@ -231,6 +231,9 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		}
 		close(v.heap.stopped)
 	}()
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return nil, v.takenPortProblem(err)
+	}
 	if errors.Is(err, node.ErrStateDir) {
 		return nil, stateDirProblem(err)
 	}

@@ -23,6 +23,7 @@ type Options struct {
 	File      string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
 	Service   string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
 	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Beside    bool           `help:"Join the cluster of a Java process that runs on this host with the same files: listen 100 ports above each TcpListenerPort. The default of --service is then beside."`
 	Join      string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
 	JoinForce bool           `help:"With --join: set this host's keys aside even if the cluster has none."`
 	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`

@@ -60,7 +60,7 @@
 // A String is stored as its text in UTF-8, so that it is the same key, or value, from Go, RESP
 // and Java. A byte[] is stored as its bytes (cache.FormByteArray). Keys that are numbers,
 // booleans or elements of a group have forms of their own (cache.JavaKey, cache.GroupKey);
-// every other key is stored as its stream. Values of all other classes remain streams
+// every other key is stored as its canonical stream (package javakey). Values of all other classes remain streams
 // (cache.FormJava): Read converts the JDK's numbers, dates, lists, sets and maps to Go values,
 // and Make converts back; Text and Parse do the same for texts; Tree prints any value for
 // people.

@@ -28,6 +28,15 @@ func Foreign(key string, v cache.Value) []string {
 	return f.names
 }
 
+// IsTyped reports whether a key, or its name within its group, is anything but a String to Java.
+func IsTyped(key string) bool {
+	_, _, typed := cache.SplitJavaKey(elementName(key))
+	return typed
+}
+
+// ObjectOf returns the Java value of a key, without its group.
+func ObjectOf(key string) (javaser.Value, error) { return javaSimpleKey(elementName(key)) }
+
 // elementName returns a key without its group.
 func elementName(key string) string {
 	if _, name, ok := cache.SplitGroup(key); ok {

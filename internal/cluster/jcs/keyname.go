@@ -79,7 +79,7 @@ func isName(text string) bool {
 }
 
 // objectNamed returns the key for a name that is not a String's. It accepts only the canonical
-// text of a number and the canonical stream of an object, as returned by KeyOf.
+// text of a number and a stream that Java could have written.
 func objectNamed(name string) (key string, ok bool) {
 	rest, ok := strings.CutPrefix(name, KeyMark)
 	i := strings.LastIndexByte(rest, ':')
@@ -102,7 +102,7 @@ func objectNamed(name string) (key string, ok bool) {
 	if err != nil {
 		return "", false
 	}
-	key, whole, err := KeyOf(v)
+	key, whole, err := KeyAsWritten(v)
 	return key, err == nil && !whole && key == cache.JavaKey(kindObject, string(b))
 }
 

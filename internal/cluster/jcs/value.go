@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"lateral/cache"
+	"lateral/internal/base/javakey"
 	"lateral/javaser"
 )
 
@@ -108,7 +109,7 @@ func Hash(v cache.Value) (int32, bool) {
 }
 
 // Kinds of cache.JavaKey. All other objects are kindObject, with their stream as text.
-const kindObject = 'O'
+const kindObject = javakey.Kind
 
 var boxKinds = map[string]byte{"java.lang.Byte": 'B', "java.lang.Character": 'C', "java.lang.Double": 'D', "java.lang.Float": 'F',
 	"java.lang.Integer": 'I', "java.lang.Long": 'J', "java.lang.Short": 'S', "java.lang.Boolean": 'Z'}
@@ -116,15 +117,20 @@ var boxKinds = map[string]byte{"java.lang.Byte": 'B', "java.lang.Character": 'C'
 // KeyOf returns the canonical form of a Java key: a String is its text, so that it is the same
 // key from Go and RESP; an element of a group is a cache.GroupKey. whole means that key is the
 // name of a group, and that the whole group is meant.
-func KeyOf(v javaser.Value) (key string, whole bool, err error) {
+func KeyOf(v javaser.Value) (key string, whole bool, err error) { return keyOf(v, javakey.Canonical) }
+
+// A keyEncoder returns the stream under which a key that is an object is stored.
+type keyEncoder func(javaser.Value) (string, error)
+
+func keyOf(v javaser.Value, encode keyEncoder) (key string, whole bool, err error) {
 	if o, ok := v.(*javaser.Object); ok && GenerationOf(o.Class.Name) != nil {
-		return groupKey(o)
+		return groupKey(o, encode)
 	}
-	key, err = simpleKey(v)
+	key, err = simpleKey(v, encode)
 	return key, false, err
 }
 
-func groupKey(o *javaser.Object) (key string, whole bool, err error) {
+func groupKey(o *javaser.Object, encode keyEncoder) (key string, whole bool, err error) {
 	f := fields{o}
 	switch o.Class.Name[len(GenerationOf(o.Class.Name).Root)+1:] {
 	case tGroup:
@@ -138,7 +144,7 @@ func groupKey(o *javaser.Object) (key string, whole bool, err error) {
 		if err != nil {
 			return "", false, err
 		}
-		group, _, err := groupKey(id)
+		group, _, err := groupKey(id, encode)
 		if err != nil {
 			return "", false, err
 		}
@@ -146,13 +152,13 @@ func groupKey(o *javaser.Object) (key string, whole bool, err error) {
 		if attr == nil {
 			return group, true, nil
 		}
-		name, err := simpleKey(attr)
+		name, err := simpleKey(attr, encode)
 		return cache.GroupKey(group, name), false, err
 	}
 	return "", false, fmt.Errorf("%w: a key of class %.100q", ErrProtocol, o.Class.Name)
 }
 
-func simpleKey(v javaser.Value) (string, error) {
+func simpleKey(v javaser.Value, encode keyEncoder) (string, error) {
 	switch v := v.(type) {
 	case nil:
 		return "", fmt.Errorf("%w: a key that is null", ErrProtocol)
@@ -165,8 +171,8 @@ func simpleKey(v javaser.Value) (string, error) {
 			}
 		}
 	}
-	b, err := javaser.Encode(v)
-	return cache.JavaKey(kindObject, string(b)), err
+	stream, err := encode(v)
+	return cache.JavaKey(kindObject, stream), err
 }
 
 func boxText(p any) string {

@@ -98,7 +98,7 @@ func TestKeys(t *testing.T) {
 			cache.JavaKey('Z', "true"):                     "true (Boolean)",
 			cache.JavaKey('D', "NaN"):                      "NaN (Double)",
 			cache.JavaKey('F', "0.1"):                      "0.1 (Float)",
-			cache.JavaKey('O', string(object)):             "Java object of 62 bytes",
+			cache.JavaKey('O', string(object)):             `java:java.util.ArrayList{size=1,(0x00000001,"k")}`,
 			cache.GroupKey("grp", "user"):                  "grp/user",
 			cache.GroupKey("", "user"):                     "/user",
 			cache.GroupKey("grp", cache.JavaKey('I', "3")): "grp/3 (Integer)",

@@ -47,3 +47,36 @@ var javaConditions = []*Condition{
 			"They keep their old values of these keys. lateral stats says why, and names region, class and the last key."},
 	},
 }
+
+// countJava returns the number of connected Java processes. A process has several connections, which cannot always be
+// matched: JCS 1.3 has one id in its datagrams and another in its messages, and a listed peer has none. So each way to
+// count gives a lower bound, and the highest is returned.
+func countJava(nodes []cache.Status) (most int) {
+	announced, writers := map[string]bool{}, map[string]bool{}
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			notJava := map[string]bool{}
+			for _, j := range e.JavaNodes {
+				notJava[j.ID] = j.Lateral || j.Observer
+				if e.ListenOnly && !notJava[j.ID] && e.JavaDown[j.Addr] == "" { // an observer dials no node
+					announced[j.ID] = true
+				}
+			}
+			dialled := 0
+			for _, l := range e.Links {
+				switch {
+				case l.Protocol == "mesh" || l.To.Service != "Java" || notJava[l.PeerID]:
+				case l.Direction == "out":
+					announced[l.PeerID] = true
+					dialled++
+				default:
+					writers[l.PeerID] = true
+				}
+			}
+			most = max(most, dialled)
+		}
+	}
+	delete(announced, "")
+	delete(writers, "")
+	return max(most, len(announced), len(writers))
+}

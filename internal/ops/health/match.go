@@ -34,6 +34,7 @@ func matchLinks(nodes []cache.Status) cache.MeshStatus {
 		}
 	}
 	v.expectSiblings()
+	v.st.JavaNodes = countJava(nodes)
 	return v.judge()
 }
 

@@ -98,6 +98,7 @@ func reasonsNamed(name string) Finder {
 
 func findTooFew(c *Cluster, report func(Problem)) {
 	links, node := c.Links(), NounsOf(c.Nodes...).Node()
+	links.Nodes += links.JavaNodes
 	switch {
 	case links.Nodes < c.Wanted:
 		report(Problem{Value: fmt.Sprintf("%d of %d %ss", links.Nodes, c.Wanted, node)})

@@ -5,6 +5,7 @@ package health
 import (
 	"fmt"
 	"math"
+	"net"
 	"slices"
 
 	"lateral/cache"
@@ -166,7 +167,9 @@ func otherHostsWith(n *cache.Status, region string) int {
 	for _, e := range n.Endpoints {
 		for _, l := range e.Links {
 			shares := region == "" || slices.Contains(l.Regions, region)
-			if shares && l.To.Host != n.Host && l.Trouble == "" {
+			local, _, _ := net.SplitHostPort(l.Local)
+			here := l.To.Host == n.Host || (l.Protocol != "mesh" && l.To.Host == local) // a Java node has its address as its host
+			if shares && !here && l.Trouble == "" {
 				hosts[l.To.Host] = true
 			}
 		}

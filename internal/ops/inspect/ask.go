@@ -233,14 +233,19 @@ func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
 
 // Do runs a command in the service that has its region.
 func (o *Selector) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
+	return Send(ctx, o, c, (*web.Client).Do)
+}
+
+// Send hands a command to a method of the client of the service that has its region.
+func Send[T any](ctx context.Context, o *Selector, c cache.Command, method func(*web.Client, context.Context, cache.Command) (T, error)) (answer T, err error) {
 	node, region, err := o.Pick(ctx, c.Region)
 	if err != nil {
-		return cache.Reply{}, err
+		return answer, err
 	}
 	defer node.Client.Close()
 	c.Region = region
 	// Long enough for a miss that peers are asked for, and for a large value.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return node.Client.Do(ctx, c)
+	return method(node.Client, ctx, c)
 }

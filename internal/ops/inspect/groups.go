@@ -21,7 +21,8 @@ type Group struct {
 	Members  []cache.Member     `json:"members"`
 	Missing  map[[2]string]bool `json:"-"` // links, by the keys of their ends, in both directions
 
-	Standalone bool `json:"-"` // it is one endpoint that takes no peers
+	Standalone bool `json:"-"`                    // it is one endpoint that takes no peers
+	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
 // groups counts the links of each group separately.
@@ -60,7 +61,7 @@ func groups(nodes []cache.Status) []Group {
 			}
 		}
 		v := health.Of(part...).Links()
-		mg.Expected, mg.Present = v.Expected, v.Present
+		mg.Expected, mg.Present, mg.JavaNodes = v.Expected, v.Present, v.JavaNodes
 		for _, m := range v.Missing {
 			a, b := PartyKey(m.From), PartyKey(m.To)
 			mg.Missing[[2]string{a, b}], mg.Missing[[2]string{b, a}] = true, true

@@ -113,7 +113,14 @@ func printGroup(s *console.Screen, g Group) {
 	if g.Present < g.Expected {
 		c = console.Red
 	}
-	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, fmt.Sprintf("%d of %d links", g.Present, g.Expected)))
+	links := fmt.Sprintf("%d of %d links", g.Present, g.Expected)
+	switch java := console.Count(g.JavaNodes, "Java node"); {
+	case g.JavaNodes > 0 && g.Expected == 0:
+		links = java
+	case g.JavaNodes > 0:
+		links += ", and " + java
+	}
+	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, links))
 	if len(g.Members) > widest {
 		s.Printf("  %s\n", console.Count(len(g.Members), s.Nouns.Node()))
 		return

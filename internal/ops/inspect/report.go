@@ -129,6 +129,9 @@ func (r *Report) Summary() string {
 	if r.Complete {
 		word = "complete"
 	}
+	if r.Expected == 0 && r.JavaNodes > 0 { // only links between Lateral's nodes are counted
+		return fmt.Sprintf("mesh %s: %s%s", word, r.nodesText(), r.faultsText())
+	}
 	return fmt.Sprintf("mesh %s: %d of %d links, %s%s", word, r.Present, r.Expected, r.nodesText(), r.faultsText())
 }
 
@@ -139,7 +142,7 @@ func (r *Report) hint() string {
 		return ""
 	case r.Complete && r.refusing:
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"
-	case r.Complete && r.Nodes == 1 && r.Expected == 0:
+	case r.Complete && r.Nodes+r.JavaNodes == 1 && r.Expected == 0:
 		return "only this " + r.Nouns.Node() + " is known. If there should be others: lateral doctor"
 	case r.Complete && r.oneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
@@ -184,10 +187,15 @@ func refusesNeighbours(nodes []cache.Status) bool {
 
 // nodesText is the number of nodes that are known.
 func (r *Report) nodesText() string {
-	if r.Nodes < r.Wanted {
-		return fmt.Sprintf("%d of %s", r.Nodes, console.Count(r.Wanted, r.Nouns.Node()))
+	known := r.Nodes + r.JavaNodes
+	text := console.Count(known, r.Nouns.Node())
+	if known < r.Wanted {
+		text = fmt.Sprintf("%d of %s", known, console.Count(r.Wanted, r.Nouns.Node()))
 	}
-	return console.Count(r.Nodes, r.Nouns.Node())
+	if r.JavaNodes > 0 {
+		text += fmt.Sprintf(" (%d Java)", r.JavaNodes)
+	}
+	return text
 }
 
 // Replicated says up to which time all members have all changes, as an endpoint

@@ -38,6 +38,9 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		if err := r.checkCeiling(c); err != nil {
 			return cache.Reply{}, r.commandError(c, err)
 		}
+		if !isText(c.Key) {
+			return r.writeWithVariants(now, c), nil
+		}
 		return r.put(now, c), nil
 	case cache.Remove:
 		if isNotice(c) {
@@ -46,6 +49,9 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		}
 		if cache.IsPrefix(c.Key) {
 			return r.removeMany(now, c, cache.Remove, c.Key), nil
+		}
+		if !isText(c.Key) {
+			return r.writeWithVariants(now, c), nil
 		}
 		return r.remove(now, c), nil
 	case cache.RemoveAll:

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
@@ -14,7 +15,13 @@ import (
 )
 
 // Get returns a live element from memory.
-func (r *Region) Get(now int64, key string) (cache.Element, bool) { return r.mem.Get(now, key) }
+func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
+	e, found = r.mem.Get(now, key)
+	if found || isText(key) {
+		return e, found
+	}
+	return r.getVariant(now, strings.Clone(key)) // without the copy, the key of every caller would escape to the heap
+}
 
 // Len counts the elements in memory; see store.Table.Len.
 func (r *Region) Len() int { return r.mem.Len() }

@@ -17,7 +17,8 @@ import java.util.stream.Collectors;
  * are found below the package named by the one argument. Words are separated by blanks; values are
  * literals: s:text (percent-encoded), i: l: d: b: numbers and booleans, t: milliseconds of a Date,
  * x: hexadecimal bytes, n: N times "x", list:, set: and map: of strings, nulls: a list in which an empty
- * word is null, null: itself, person: a class of ours.
+ * word is null, null: itself, person: a class of ours, key: a context and IDs for the class that the property
+ * key.class names.
  */
 public final class Driver {
     private final String root;
@@ -242,6 +243,7 @@ public final class Driver {
             return m;
         }
         case "person": return new Person(text);
+        case "key": return Class.forName(System.getProperty("key.class")).getConstructor(String.class).newInstance(text);
         default: throw new IllegalArgumentException("literal " + literal);
         }
     }

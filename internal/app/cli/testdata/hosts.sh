@@ -73,12 +73,12 @@ cluster() {
   settle
 }
 
-# beside makes this machine oxgw01, with Open-Xchange's files and no route for multicast, beside an oxgw02 that runs them.
+# beside makes this machine oxgw01, with the stock files of a clone and no route for multicast, beside an oxgw02 that runs them.
 beside() {
   local n service
   hostname oxgw01
-  mkdir -p /opt/open-xchange /run/oxgw02/home
-  cp -r $CHECKOUT/ccf/stock /opt/open-xchange/etc
+  mkdir -p ccf /run/oxgw02/home
+  cp -r $CHECKOUT/ccf/stock ccf
   ip netns add oxgw02
   ip link add eth0 type veth peer name eth0 netns oxgw02
   ip addr add 10.0.0.1/24 dev eth0; ip -n oxgw02 addr add 10.0.0.2/24 dev eth0

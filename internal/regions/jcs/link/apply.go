@@ -11,7 +11,8 @@ import (
 
 // apply applies a change from a Java node. A refused change is counted and does not end the
 // connection.
-func (l *Links) apply(m *jcs.Message) {
+func (in *inbound) apply(m *jcs.Message) {
+	l := in.l
 	if !l.c.Receive {
 		l.counters.unapplied.Add(1)
 		return
@@ -31,6 +32,10 @@ func (l *Links) apply(m *jcs.Message) {
 	}
 	if err == nil {
 		_, err = r.Apply(l.c.Now().UnixMilli(), c)
+	}
+	if err == nil {
+		in.remember(&c)
+		err = l.applyAsWritten(r, m, c)
 	}
 	if err != nil {
 		l.counters.unapplied.Add(1)

@@ -97,7 +97,7 @@ func (p *peer) connect(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	p.l.counters.dialled.Add(1)
 	p.mu.Lock()
-	p.gen = g
+	p.gen, p.readable = g, map[string]bool{}
 	p.conn, p.since, p.why, p.at = conn, time.Now(), "", netconn.RemoteIP(conn)
 	p.mu.Unlock()
 	p.l.c.Logger.Info("jcs: connected to a Java node", "addr", p.addr, "generation", g.Family)

@@ -40,7 +40,7 @@ func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, er
 	left := &budget{left: maxHeld}
 	room := make(chan struct{}, heldAtOnce)
 	var all sync.WaitGroup
-	peers := slices.DeleteFunc(l.list(), func(p *peer) bool { return !p.shares(c.Region) || jcs.IsObserver(p.id()) })
+	peers := l.receivers(c.Region)
 	out := make([]cache.JavaHeld, len(peers))
 	for i, p := range peers {
 		h := &out[i]
@@ -84,6 +84,7 @@ func (p *peer) held(ctx context.Context, c *cache.Command, match func(string) bo
 	if err := p.hold(ctx, c, match, left, h); err != nil {
 		h.Keys, h.Elements, h.Err = nil, nil, err.Error()
 	}
+	p.l.rememberListed(c.Region, h)
 }
 
 func (p *peer) hold(ctx context.Context, c *cache.Command, match func(string) bool, left *budget, h *cache.JavaHeld) error {

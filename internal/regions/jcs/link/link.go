@@ -81,6 +81,8 @@ type Links struct {
 
 	counters counters
 	ledger   ledger
+	removed  recentKeys    // by Java nodes
+	listed   recentKeys    // by Held; only those that are not Strings
 	ahead    atomic.Int64  // bytes read ahead of all connections
 	often    *rate.Limiter // of log lines that unauthenticated clients can cause
 	tagged   sync.Once     // for the log line about removals of tags

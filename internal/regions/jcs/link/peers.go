@@ -54,6 +54,7 @@ type peer struct {
 	kept       []*asking // see ask.go
 	identified bool      // a connection has shown that it is not a Lateral node
 	over       bool
+	readable   map[string]bool // by key, during the present connection; see Reads
 }
 
 // Announced records that a Java node listens at addr and shares these regions. It returns true

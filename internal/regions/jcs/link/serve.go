@@ -34,6 +34,7 @@ type inbound struct {
 	requester int64
 	regions   map[string]bool
 	behind    time.Duration
+	samples   map[string]Sample // by region; they end with the connection, as the next process may have other classes
 }
 
 // Serve reads a connection whose first bytes are not the mesh's until it or ctx ends, and
@@ -41,7 +42,7 @@ type inbound struct {
 // nothing before its first message.
 func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	defer conn.Close()
-	in := &inbound{l: l, conn: conn, since: time.Now(), ser: l.c.Serializer, regions: map[string]bool{}}
+	in := &inbound{l: l, conn: conn, since: time.Now(), ser: l.c.Serializer, regions: map[string]bool{}, samples: map[string]Sample{}}
 	if !l.admit(in) {
 		l.counters.refused.Add(1)
 		l.warn("connection refused", "from", conn.RemoteAddr().String(), "error", fmt.Sprintf("%d Java connections are open", maxInbound))
@@ -198,7 +199,7 @@ func (in *inbound) take(m *jcs.Message, framed bool) error {
 	case m.Op.Asks():
 		return in.answer(m, framed)
 	}
-	l.apply(m)
+	in.apply(m)
 	return nil
 }
 

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cache
+
+import "time"
+
+// A Resolution has the keys that a typed text stands for in a region.
+type Resolution struct {
+	// Keys is never empty. A read tries them in order, a put writes the first, and a removal removes all.
+	// An update writes the first and removes the others.
+	Keys []string
+	// Java is the number of connected Java nodes that share the region, and JavaDown the number of unconnected ones.
+	Java, JavaDown int
+	// Unmatched says why a removal of Keys cannot have the intended effect; "" if nothing speaks against it.
+	Unmatched string
+}
+
+// A JavaRemoval is a removal that a Java node has sent.
+type JavaRemoval struct {
+	KeyName
+	From string    `json:"from"` // the IP address of the node
+	At   time.Time `json:"at"`
+}

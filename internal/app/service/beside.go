@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"lateral/cache"
+	"lateral/ccf"
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/base/textfmt"
+)
+
+// besideOffset is what --beside adds to each port. The ports are fixed, so that a firewall can allow them, and so that
+// restarts leave no dead addresses in JCS 1.3, which never forgets a peer.
+const besideOffset = 100
+
+// prepareBeside names the service, which keeps it from becoming a Redis server with data on disk.
+func (o *Options) prepareBeside() error {
+	if !o.Beside {
+		return nil
+	}
+	if o.File == "" && len(o.Config) == 0 {
+		return &console.Problem{Saw: "--beside without the files of the Java process", Do: "name them: lateral run --beside /opt/open-xchange/etc/groupware"}
+	}
+	o.Service = cmp.Or(o.Service, "beside")
+	return nil
+}
+
+// besideKeys returns the overrides that move each endpoint off the port of the Java process.
+func besideKeys(files []string) map[string]string {
+	c, _ := ccf.Load(files...) // the caller reads the files again, and reports their errors
+	if c == nil {
+		return nil
+	}
+	keys := map[string]string{}
+	for _, a := range ccffiles.Linking(c) {
+		l, prefix := a.Lateral, "jcs.auxiliary."+a.Name+".attributes."
+		if l.TcpListenerPort == 0 || !l.Receive {
+			continue
+		}
+		keys[prefix+"TcpListenerPort"] = strconv.Itoa(l.TcpListenerPort + besideOffset)
+		if !l.UdpDiscoveryEnabled { // the file lists every process but its own
+			own := net.JoinHostPort(cmp.Or(l.TcpListenerHost, "127.0.0.1"), strconv.Itoa(l.TcpListenerPort))
+			keys[prefix+"TcpServers"] = strings.Join(append(l.TcpServers, own), ",")
+		}
+	}
+	return keys
+}
+
+// takenPortProblem adds the command that avoids the port, if the files may be those of a Java process.
+func (v *service) takenPortProblem(err error) error {
+	if v.options.Beside {
+		return &console.Problem{Saw: err.Error(), Err: err, Do: "choose another port with -D jcs.auxiliary.NAME.attributes.TcpListenerPort=PORT"}
+	}
+	if len(v.plan.Files) == 0 || isAuthenticated(v.config) { // JCS has no secret
+		return err
+	}
+	paths := slices.Clone(v.options.Config)
+	if len(paths) == 0 {
+		paths = slices.Clone(v.plan.Files)
+	}
+	for i, path := range paths {
+		paths[i] = textfmt.Quoted(path)
+	}
+	return &console.Problem{Saw: err.Error(), Err: err,
+		Do: "if a Java process runs with these files, join its cluster on other ports: lateral run --beside " + strings.Join(paths, " --config ")}
+}
+
+// resolve is lateral.Node.Resolve. A service beside Java processes is there to reach them, so it also reports a removal that reaches none.
+func (v *service) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
+	res, err := v.node.Resolve(ctx, c)
+	if v.options.Beside && res.Java == 0 && c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag {
+		res.Unmatched = "no Java node that shares " + c.Region + " is connected; see lateral mesh"
+	}
+	return res, err
+}

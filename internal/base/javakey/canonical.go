@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package javakey gives an identity and a name to a cache key that is a Java object.
+//
+// Java compares keys by their fields, but an object stream also records which fields refer to the same instance.
+// So equal keys can have different streams. The canonical stream writes every reference out in full. It has back
+// references only where Java always has them: to a class, to an enum constant, and to an enclosing object.
+//
+// A name shows the class and the fields, and is not parsed: it lacks the class descriptions that Java needs.
+// Package resolve finds the key for a name among the keys that a node knows.
+package javakey
+
+import (
+	"slices"
+
+	"lateral/javaser"
+)
+
+// Kind marks a cache.JavaKey that has an object's stream as its text.
+const Kind = 'O'
+
+// Limits of a key in which every reference is written out. Sharing lets a short stream describe an exponentially
+// large tree, so a key beyond them keeps the stream that Java wrote.
+const (
+	MaxBytes = 16 << 10 // with the longest group name, or in base64, it still fits into a key
+	MaxDepth = 64       // real keys have a few levels
+
+	maxMemory = 8 << 20 // of a decoded key, which has at most 64 KiB as a stream
+)
+
+// Canonical returns the stream that all keys of one class with equal fields have in common.
+func Canonical(key javaser.Value) (stream string, err error) {
+	if stream, ok := rewrite(key, false); ok {
+		return stream, nil
+	}
+	b, err := javaser.Encode(key)
+	return string(b), err
+}
+
+func decode(stream string) (javaser.Value, error) {
+	return javaser.Decode([]byte(stream), javaser.Limits{Memory: maxMemory})
+}
+
+// rewrite encodes a copy of a key. It fails beyond the limits.
+func rewrite(key javaser.Value, shareScalars bool) (stream string, ok bool) {
+	c := copier{budget: MaxBytes, shareScalars: shareScalars}
+	tree := c.value(key)
+	if c.budget < 0 {
+		return "", false
+	}
+	b, err := javaser.Encode(tree)
+	return string(b), err == nil && len(b) <= MaxBytes
+}
+
+// A copier turns a graph of values into a tree.
+type copier struct {
+	budget       int  // bytes that may still be copied; negative once a limit is passed
+	shareScalars bool // equal strings and boxed primitives become one instance; see Variants
+
+	// enclosing are the objects and arrays around the current value, and copies has the copy of each.
+	enclosing, copies []javaser.Value
+	interned          map[constant]javaser.Value
+}
+
+// A constant identifies a value of which the copy has only one instance.
+type constant struct{ kind, class, text string }
+
+func (c *copier) intern(id constant, v javaser.Value) javaser.Value {
+	if first, ok := c.interned[id]; ok {
+		return first
+	}
+	if c.interned == nil {
+		c.interned = map[constant]javaser.Value{}
+	}
+	c.interned[id] = v
+	return v
+}
+
+func (c *copier) value(v javaser.Value) javaser.Value {
+	if c.budget < 0 {
+		return nil
+	}
+	switch v := v.(type) {
+	case *javaser.String:
+		c.budget -= len(v.S)
+		text := &javaser.String{S: v.S}
+		if c.shareScalars {
+			return c.intern(constant{"string", "", v.S}, text)
+		}
+		return text
+	case *javaser.Enum:
+		c.budget -= len(v.Const.S)
+		return c.intern(constant{"enum", v.Class.Name, v.Const.S}, &javaser.Enum{Class: v.Class, Const: &javaser.String{S: v.Const.S}})
+	case javaser.Block:
+		c.budget -= len(v)
+	case *javaser.Object, *javaser.Array:
+		return c.container(v)
+	}
+	return v
+}
+
+func (c *copier) container(v javaser.Value) javaser.Value {
+	if i := slices.Index(c.enclosing, v); i >= 0 {
+		return c.copies[i]
+	}
+	depth := len(c.enclosing)
+	if depth == MaxDepth {
+		c.budget = -1
+		return nil
+	}
+	c.enclosing = append(c.enclosing, v)
+	defer func() { c.enclosing, c.copies = c.enclosing[:depth], c.copies[:depth] }()
+	if a, ok := v.(*javaser.Array); ok {
+		return c.array(a)
+	}
+	return c.object(v.(*javaser.Object))
+}
+
+func (c *copier) array(a *javaser.Array) javaser.Value {
+	out := &javaser.Array{Class: a.Class, Prim: a.Prim}
+	c.copies = append(c.copies, out)
+	c.budget -= len(a.Prim)
+	out.Refs = c.list(a.Refs)
+	return out
+}
+
+func (c *copier) object(o *javaser.Object) javaser.Value {
+	out := &javaser.Object{Class: o.Class, Parts: slices.Clone(o.Parts)}
+	c.copies = append(c.copies, out)
+	for i := range out.Parts {
+		p := &out.Parts[i]
+		c.budget -= 1 + len(p.Prim)
+		p.Refs, p.Custom = c.list(p.Refs), c.list(p.Custom)
+	}
+	if !c.shareScalars {
+		return out
+	}
+	if text, ok := boxed(o); ok {
+		return c.intern(constant{"box", o.Class.Name, text}, out)
+	}
+	return out
+}
+
+func (c *copier) list(values []javaser.Value) []javaser.Value {
+	c.budget -= len(values)
+	if c.budget < 0 {
+		return nil
+	}
+	out := make([]javaser.Value, len(values))
+	for i, v := range values {
+		out[i] = c.value(v)
+	}
+	return out
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"syscall"
+
+	"lateral/internal/cluster/jcs"
+)
+
+// receivers returns the Java nodes to which the changes of a region are sent.
+func (l *Links) receivers(region string) []*peer {
+	if l.c.ListenOnly {
+		return nil
+	}
+	return slices.DeleteFunc(l.list(), func(p *peer) bool { return !p.shares(region) || jcs.IsObserver(p.id()) })
+}
+
+// Receivers counts the Java nodes to which the changes of a region are sent.
+func (l *Links) Receivers(region string) (connected, down int) {
+	for _, p := range l.receivers(region) {
+		if p.connected() {
+			connected++
+		} else {
+			down++
+		}
+	}
+	return connected, down
+}
+
+// Reads reports whether all connected JCS 1.3 nodes of a region can deserialize a key. A node that cannot closes the
+// connection, and loses the messages behind that key. So the key is tried in a get, which has a connection of its own.
+// Later generations do not answer a miss, and count as unable.
+//
+// A node logs each failure, so the answers are kept while it stays connected. Callers must use only a few keys.
+func (l *Links) Reads(ctx context.Context, region, key string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, heldTime)
+	defer cancel()
+	for _, p := range l.receivers(region) {
+		if !p.connected() {
+			continue
+		}
+		reads, err := p.reads(ctx, region, key)
+		if err != nil {
+			return false, fmt.Errorf("the Java node at %s: %w", p.addr, err)
+		}
+		if !reads {
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+func (p *peer) reads(ctx context.Context, region, key string) (bool, error) {
+	p.mu.Lock()
+	g, answers := p.gen, p.readable
+	reads, known := answers[key]
+	p.mu.Unlock()
+	if known || g.Family != jcs.JCS13.Family {
+		return reads, nil
+	}
+	object, err := g.JavaKey(region, key)
+	if err != nil {
+		return false, err
+	}
+	_, err = p.ask(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: object}})
+	closed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
+	if err != nil && !closed {
+		return false, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	answers[key] = !closed
+	return !closed, nil
+}

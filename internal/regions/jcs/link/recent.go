@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/base/javakey"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/cluster/netconn"
+)
+
+// In an invalidated region, Java nodes send only removals, and the region keeps nothing of them. This file remembers
+// their keys, so that an operator can see them and name them.
+
+const (
+	maxRecentBytes = 4 << 20 // of one recentKeys: over 10,000 of Open-Xchange's keys
+	costRecent     = 128     // per key, in addition to its bytes
+	maxSamples     = 256     // regions of one connection
+	maxSampleBytes = 1 << 10 // of a key that is kept as a sample
+)
+
+type recentKey struct {
+	region, key string // a range removal has its cache.FloorKey
+	from        netip.Addr
+	at          time.Time
+}
+
+func (k *recentKey) size() int { return len(k.region) + len(k.key) + costRecent }
+
+// recentKeys is a queue that drops its oldest keys. Its methods may be called by several goroutines.
+type recentKeys struct {
+	mu    sync.Mutex
+	keys  []recentKey
+	bytes int
+}
+
+func (q *recentKeys) add(k recentKey) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.keys = append(q.keys, k)
+	q.bytes += k.size()
+	for q.bytes > maxRecentBytes {
+		q.bytes -= q.keys[0].size()
+		q.keys[0] = recentKey{}
+		q.keys = q.keys[1:]
+	}
+}
+
+func (q *recentKeys) of(region string) []recentKey {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(q.keys), func(k recentKey) bool { return k.region != region })
+}
+
+// A Sample shows which kinds of keys a Java node has sent for a region.
+type Sample struct {
+	Region string
+	Text   bool   // a key was a String
+	Object string // the latest key that was an object; "" if there was none
+	Boxed  string // the latest key that was a boxed primitive
+}
+
+// remember notes a change that a region has accepted.
+func (in *inbound) remember(c *cache.Command) {
+	key := c.Key
+	if c.Op == cache.RemoveAll || c.Op == cache.RemoveGroup || cache.IsPrefix(key) {
+		key = cache.FloorKey(c.Op, key)
+	} else {
+		in.sample(c.Region, key)
+	}
+	if c.Op != cache.Put {
+		in.l.removed.add(recentKey{c.Region, key, netconn.RemoteIP(in.conn), in.l.c.Now()})
+	}
+}
+
+func (in *inbound) sample(region, key string) {
+	if _, name, grouped := cache.SplitGroup(key); grouped {
+		key = name
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	s, known := in.samples[region]
+	s.Region = region
+	switch kind, _, typed := cache.SplitJavaKey(key); {
+	case !typed:
+		s.Text = true
+	case kind != javakey.Kind:
+		s.Boxed = key
+	case len(key) <= maxSampleBytes:
+		s.Object = key
+	}
+	if known || len(in.samples) < maxSamples {
+		in.samples[region] = s
+	}
+}
+
+// Samples returns a Sample for each region of each open connection.
+func (l *Links) Samples() (all []Sample) {
+	l.mu.Lock()
+	open := slices.Collect(maps.Keys(l.inbound))
+	l.mu.Unlock()
+	for _, in := range open {
+		in.mu.Lock()
+		all = slices.AppendSeq(all, maps.Values(in.samples))
+		in.mu.Unlock()
+	}
+	return all
+}
+
+func (l *Links) rememberListed(region string, h *cache.JavaHeld) {
+	add := func(key string) {
+		if jcs.IsTyped(key) {
+			l.listed.add(recentKey{region: region, key: key})
+		}
+	}
+	for _, key := range h.Keys {
+		add(key)
+	}
+	for i := range h.Elements {
+		add(h.Elements[i].Key)
+	}
+}
+
+// Recent returns the keys of a region that Java nodes have lately removed or listed, except Strings.
+func (l *Links) Recent(region string) (keys []string) {
+	for _, k := range slices.Concat(l.removed.of(region), l.listed.of(region)) {
+		if jcs.IsTyped(k.key) {
+			keys = append(keys, k.key)
+		}
+	}
+	return keys
+}
+
+// Removals returns the latest removals that Java nodes have sent for a region, the oldest first. A range removal
+// is always included, since it may cover a key that matches.
+func (l *Links) Removals(region string, matches func(key string) bool) (list []cache.JavaRemoval) {
+	for _, k := range l.removed.of(region) {
+		if _, _, isRange := cache.SplitFloor(k.key); isRange || matches(k.key) {
+			list = append(list, cache.JavaRemoval{KeyName: cache.NameKey(k.key), From: k.from.String(), At: k.at})
+		}
+	}
+	return list
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/javaser"
+)
+
+// equalKeys returns three equal lists, of which the streams share no, all and some references.
+func equalKeys() []javaser.Value {
+	a, b, c := &javaser.String{S: "7"}, &javaser.String{S: "7"}, &javaser.String{S: "7"}
+	return []javaser.Value{javaser.List([]javaser.Value{a, b, c}), javaser.List([]javaser.Value{a, a, a}), javaser.List([]javaser.Value{a, a, c})}
+}
+
+func (d *dialler) putObject(key javaser.Value, value string) {
+	m := update("", value, time.Now().UnixMilli()-origins+1)
+	m.Key = key
+	d.send(m)
+	d.fence()
+}
+
+func TestEqualObjectsAreOneKey(t *testing.T) {
+	r := newRig(t, nil)
+	d := r.dialler(jcs.JCS13)
+	for i, removed := range equalKeys() {
+		for _, key := range equalKeys() {
+			d.putObject(key, "v")
+		}
+		before := r.alpha.Len()
+		d.send(remove(removed))
+		d.fence()
+		if before != 1 || r.alpha.Len() != 0 {
+			t.Errorf("%d keys before the removal of form %d, and %d after it", before, i, r.alpha.Len())
+		}
+	}
+}
+
+func TestKeysOfEarlierBuildsFollowJava(t *testing.T) {
+	keys := equalKeys()
+	for _, c := range []struct{ stored, sent int }{{1, 0}, {1, 1}, {1, 2}, {2, 2}} {
+		r := newRig(t, nil)
+		d := r.dialler(jcs.JCS13)
+		old, _, _ := jcs.KeyAsWritten(keys[c.stored])
+		r.put(old, "old")
+		d.putObject(keys[c.sent], "new")
+		after := r.value(old)
+		d.send(remove(keys[c.sent]))
+		d.fence()
+		if after != "new" || r.alpha.Len() != 0 {
+			t.Errorf("%+v: %q after the put, and %d keys after the removal", c, after, r.alpha.Len())
+		}
+	}
+}
+
+func TestRemovalsAreRemembered(t *testing.T) {
+	r := newRig(t, nil)
+	d := r.dialler(jcs.JCS13)
+	d.send(update("put", "v", 0))
+	d.send(remove(equalKeys()[1]))
+	d.send(remove(&javaser.String{S: "unwanted"}))
+	d.send(remove(&javaser.String{S: "a:"}))
+	d.fence()
+	var got []string
+	for _, removal := range r.Removals("alpha", func(key string) bool { return key != "unwanted" }) {
+		got = append(got, removal.From+" "+removal.String())
+	}
+	key, _, _ := jcs.KeyOf(equalKeys()[0])
+	if !slices.Equal(got, []string{"127.0.0.1 " + cache.KeyText(key), "127.0.0.1 (removal of prefix a:)"}) {
+		t.Errorf("removals: %q", got)
+	}
+	boxed := cache.JavaKey('I', "1")
+	r.rememberListed("alpha", &cache.JavaHeld{Keys: []string{"text", boxed}})
+	if !slices.Equal(r.Recent("alpha"), []string{key, boxed}) || r.Recent("beta") != nil || !slices.Equal(r.Samples(), []Sample{{Region: "alpha", Text: true, Object: key}}) {
+		t.Errorf("recent keys %q, samples %v", r.Recent("alpha"), r.Samples())
+	}
+	for range maxRecentBytes / costRecent {
+		r.removed.add(recentKey{region: "beta"})
+	}
+	if left := r.removed.of("alpha"); len(left) > 0 || r.removed.bytes > maxRecentBytes {
+		t.Errorf("%d old removals are kept, in %d bytes", len(left), r.removed.bytes)
+	}
+}

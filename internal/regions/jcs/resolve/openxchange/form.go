@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package openxchange builds the cache keys of Open-Xchange 6 and 7 from a context and IDs.
+//
+// Most of its keys are objects of one class, with a context number, one or more IDs and a hash. The hash is a
+// serialized field, so a key matches only if its sender has computed it. Over the versions, the class has kept its
+// serialVersionUID, but has changed its package, the type of the IDs and the hash.
+package openxchange
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strconv"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/javaser"
+)
+
+// A Form is one version of the key class.
+type Form struct {
+	class string
+	ids   string // the type of the field for the IDs
+}
+
+const (
+	serialVersionUID = -3144968305668671430
+	usualClass       = "com.openexchange.caching.internal.CacheKeyImpl"
+
+	oneObject   = "Ljava/io/Serializable;"  // a number is an Integer
+	objectArray = "[Ljava/io/Serializable;" // a number is an Integer or a String, as the region's code chooses
+	stringArray = "[Ljava/lang/String;"
+)
+
+var arrayClasses = map[string]*javaser.Class{
+	objectArray: {Name: "[Ljava.io.Serializable;", UID: -5850165280208589495, Flags: javaser.Serializable},
+	stringArray: {Name: "[Ljava.lang.String;", UID: -5921575005990323385, Flags: javaser.Serializable},
+}
+
+// Families lists the known forms in the order in which to try them. Java skips fields that its class lacks, so a node
+// that can read the first form of a family reads all of them, and may have any. It cannot store a Serializable[] in
+// a String[], which tells the first two families apart.
+var Families = [][]Form{
+	{{usualClass, objectArray}, {usualClass, oneObject}},
+	{{usualClass, stringArray}},
+	{{"com.openexchange.caching.CacheKeyImpl", objectArray}},
+	{{"com.openexchange.cache.CacheKey", oneObject}},
+}
+
+// ErrUnknownForm is returned for a key of Open-Xchange's class that this package would not have built in the same way.
+var ErrUnknownForm = errors.New("this version of Open-Xchange's key class is unknown")
+
+// FormOf returns the form of a key that a Java node has sent; ok is false for a key of an unrelated class.
+func FormOf(key string) (f Form, ok bool, err error) {
+	v, _ := jcs.ObjectOf(key)
+	o, isObject := v.(*javaser.Object)
+	if !isObject || o.Class.UID != serialVersionUID {
+		return f, false, nil
+	}
+	fields := o.Class.Fields
+	if len(fields) != 3 || fields[2].Sig == nil {
+		return f, false, ErrUnknownForm
+	}
+	f = Form{o.Class.Name, fields[2].Sig.S}
+	field, known := o.Field(f.field())
+	ids := []javaser.Value{field}
+	if a, isArray := field.(*javaser.Array); isArray {
+		ids = a.Refs
+	}
+	context, _ := o.Field("contextId")
+	number, _ := context.(int32)
+	stored, _ := o.Field("hash")
+	hash, computable := f.hash(number, ids)
+	known = known && (f.ids == oneObject || arrayClasses[f.ids] != nil)
+	if !known || (computable && stored != hash) {
+		return f, false, ErrUnknownForm
+	}
+	return f, true, nil
+}
+
+func (f Form) field() string {
+	if f.ids == oneObject {
+		return "keyObj"
+	}
+	return "keyObjs"
+}
+
+// hash fails for an ID of a class with a hashCode that only Java knows.
+func (f Form) hash(context int32, ids []javaser.Value) (hash int32, ok bool) {
+	hash = 31 + context
+	for _, id := range ids {
+		h, ok := javaser.Hash(id, cache.MaxKey)
+		if !ok || f.ids == oneObject {
+			return h ^ context, ok
+		}
+		hash = 31*hash + h
+	}
+	return hash, true
+}
+
+// Probe returns a key of the form that no cache holds.
+func (f Form) Probe() string { return f.keys(-1, []string{"lateral"})[0] }
+
+// keys returns a key for each combination of the types that the IDs may have, Integers first.
+func (f Form) keys(context int32, ids []string) (keys []string) {
+	if f.ids == oneObject && len(ids) > 1 {
+		return nil
+	}
+	combinations := [][]javaser.Value{nil}
+	for _, id := range ids {
+		var longer [][]javaser.Value
+		for _, head := range combinations {
+			for _, v := range f.values(id) {
+				longer = append(longer, append(slices.Clip(head), v))
+			}
+		}
+		combinations = longer
+	}
+	for _, values := range combinations {
+		key, _, err := jcs.KeyOf(f.object(context, values))
+		if err == nil { // otherwise an ID is not a valid String, and Java has no such key
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func (f Form) values(id string) []javaser.Value {
+	text := &javaser.String{S: id}
+	n, isNumber := parseInt(id)
+	if !isNumber || f.ids == stringArray {
+		return []javaser.Value{text}
+	}
+	boxed, _ := javaser.Of(n) // every int32 has a Java value
+	return []javaser.Value{boxed, text}
+}
+
+// parseInt accepts only what Java prints for an int, so that a login such as 007 stays text.
+func parseInt(text string) (int32, bool) {
+	n, err := strconv.ParseInt(text, 10, 32)
+	return int32(n), err == nil && strconv.FormatInt(n, 10) == text
+}
+
+func (f Form) object(context int32, ids []javaser.Value) *javaser.Object {
+	class := &javaser.Class{Name: f.class, UID: serialVersionUID, Flags: javaser.Serializable, Fields: []javaser.Field{
+		{Type: 'I', Name: "contextId"}, {Type: 'I', Name: "hash"}, {Type: f.ids[0], Name: f.field(), Sig: &javaser.String{S: f.ids}}}}
+	hash, _ := f.hash(context, ids)
+	numbers := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(context)), uint32(hash))
+	if f.ids != oneObject {
+		ids = []javaser.Value{&javaser.Array{Class: arrayClasses[f.ids], Refs: ids}}
+	}
+	return &javaser.Object{Class: class, Parts: []javaser.Part{{Class: class, Prim: numbers, Refs: ids}}}
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resolve
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/cache"
+	"lateral/internal/cluster/jcs"
+	"lateral/internal/regions/jcs/link"
+	"lateral/internal/regions/jcs/resolve/openxchange"
+	"lateral/javaser"
+)
+
+// peers stands for one Java node, and the memory of this node.
+type peers struct {
+	held, recent []string
+	samples      []link.Sample
+	reads        string // the only probe that it can read
+	err          error
+}
+
+func (p *peers) Receivers(string) (connected, down int) { return 1, 0 }
+func (p *peers) Recent(string) []string                 { return p.recent }
+
+func (p *peers) Reads(_ context.Context, _, key string) (bool, error) { return key == p.reads, p.err }
+
+func (p *peers) resolve(t *testing.T, op cache.Op, region, key string) cache.Resolution {
+	t.Helper()
+	r := Region{Name: region, OpenXchange: true, Java: []Java{p},
+		Samples: func() []link.Sample { return p.samples },
+		Holds:   func(key string) bool { return slices.Contains(p.held, key) },
+		Do: func(context.Context, cache.Command) (cache.Reply, error) {
+			return cache.Reply{Keys: slices.Clone(p.held)}, nil
+		}}
+	res, err := r.Resolve(t.Context(), cache.Command{Op: op, Region: region, Key: key})
+	if err != nil || !slices.Contains(res.Keys, key) {
+		t.Fatalf("%q does not stand for itself: %q, %v", key, res.Keys, err)
+	}
+	return res
+}
+
+var (
+	stringForm = openxchange.Families[1]
+	user       = openxchange.Other.Keys("1:3", stringForm)[0]
+)
+
+func TestListedNamesAreResolved(t *testing.T) {
+	number := cache.JavaKey('I', "42")
+	for _, key := range []string{user, cache.GroupKey("a/b", user), number, cache.GroupKey("g", number)} {
+		typed := []string{cache.KeyText(key)}
+		if name := cache.NameKey(key); name.Group != "" {
+			typed = append(typed, cache.GroupKey(name.Group, name.Key))
+		}
+		known := []string{stringForm[0].Probe(), key}
+		for _, p := range []peers{{held: known}, {recent: known}} {
+			for _, text := range typed {
+				if res := p.resolve(t, cache.Remove, "Any", text); !slices.Contains(res.Keys, key) || slices.Contains(res.Keys, known[0]) || res.Unmatched != "" {
+					t.Errorf("%q: %+v", text, res)
+				}
+			}
+		}
+	}
+}
+
+func TestRemovals(t *testing.T) {
+	const asStrings = `hash=1043,keyObjs=String["3"]}` // 31 × (31 + 1) + '3'
+	seen := func(region, key string) []link.Sample { return []link.Sample{{Region: region, Object: key}} }
+	list, _, _ := jcs.KeyOf(javaser.List(nil))
+	otherHash := strings.Replace(user, "\x04\x13", "\x04\x14", 1)
+	for name, c := range map[string]struct {
+		peers
+		region, key string
+		want        []string // the ends of the names of the other keys
+		unmatched   string
+	}{
+		"form seen elsewhere": {peers{samples: seen("SessionCache", user)}, "User", "1:3", []string{asStrings}, ""},
+		"unlisted region":     {peers{samples: seen("Own", user)}, "Own", "1:3", []string{asStrings}, ""},
+		"form probed":         {peers{reads: stringForm[0].Probe()}, "User", "1:3", []string{asStrings}, ""},
+		"version 6": {peers{reads: openxchange.Families[0][0].Probe()}, "User", "1:3",
+			[]string{"hash=995,keyObjs=java.io.Serializable[3]}", `Serializable["3"]}`, "hash=2,keyObj=3}", `hash=50,keyObj="3"}`}, ""},
+		"context":        {peers{}, "Context", "7", []string{"7 (Integer)"}, ""},
+		"context's name": {peers{}, "Context", "example.com", nil, ""},
+		"in a group":     {peers{}, "Capabilities", cache.GroupKey("1", "3"), []string{"1/3 (Integer)"}, ""},
+		"texts":          {peers{samples: []link.Sample{{Region: "User", Text: true}}}, "User", "1:", nil, ""},
+		"nothing known":  {peers{}, "Own", "1:3", nil, ""},
+		"group missing":  {peers{}, "Capabilities", "3", nil, "--group CONTEXT"},
+		"too many IDs":   {peers{}, "User", "1:2:3", nil, "CONTEXT:USER"},
+		"prefix":         {peers{}, "User", "1:", nil, "prefix"},
+		"no form":        {peers{}, "User", "1:3", nil, "no known version"},
+		"no answer":      {peers{err: errors.New("silent")}, "User", "1:3", nil, "silent"},
+		"another hash":   {peers{samples: seen("User", otherHash)}, "User", "1:3", nil, "is unknown"},
+		"another class":  {peers{samples: seen("Own", list)}, "Own", "1:3", nil, "only keys like java:java.util.ArrayList"},
+		"unknown name":   {peers{}, "Own", "java:Key{id=1}", nil, "no key of that name"},
+	} {
+		res := c.resolve(t, cache.Remove, c.region, c.key)
+		var names []string
+		for _, key := range res.Keys {
+			if key != c.key {
+				names = append(names, cache.KeyText(key))
+			}
+		}
+		if !slices.EqualFunc(names, c.want, strings.HasSuffix) || !strings.Contains(res.Unmatched, c.unmatched) || (c.unmatched == "") != (res.Unmatched == "") {
+			t.Errorf("%s: %q, unmatched %q", name, names, res.Unmatched)
+		}
+	}
+}
+
+func TestTextKeysKeepTheirMeaning(t *testing.T) {
+	p := peers{held: []string{"1:3", "42 (Integer)"}, samples: []link.Sample{{Region: "User", Object: user}}}
+	for _, op := range []cache.Op{cache.Get, cache.Put, cache.Update, cache.Remove} {
+		for _, key := range p.held {
+			if res := p.resolve(t, op, "User", key); res.Keys[0] != key {
+				t.Errorf("%s of %s begins with %q", op, key, res.Keys[0])
+			}
+		}
+	}
+	if res := p.resolve(t, cache.Put, "User", "1:4"); len(res.Keys) != 1 {
+		t.Errorf("a put may store its text under a key of Open-Xchange: %q", res.Keys)
+	}
+}
+
+func FuzzResolve(f *testing.F) {
+	for _, text := range []string{"1:3", "1:0:0:0:0", "-1:\xff", "g/42 (Integer)", cache.KeyText(user), cache.GroupKey("g", "1:2:3")} {
+		f.Add(text, user)
+		f.Add(text, openxchange.Families[0][0].Probe())
+	}
+	f.Fuzz(func(t *testing.T, text, sent string) {
+		for _, region := range []string{"Own", "GlobalFolderCache", "Context"} {
+			p := peers{recent: []string{sent}, samples: []link.Sample{{Region: region, Object: sent}}, reads: stringForm[0].Probe()}
+			if res := p.resolve(t, cache.Remove, region, text); len(res.Keys) > 64 {
+				t.Errorf("%q stands for %d keys", text, len(res.Keys))
+			}
+		}
+	})
+}

@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"lateral/cache"
+)
+
+// resolve returns the keys that the key of a request stands for.
+func (f *Front) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
+	if f.Resolve == nil {
+		return cache.Resolution{Keys: []string{c.Key}}, nil
+	}
+	return f.Resolve(ctx, c)
+}
+
+// find carries out a get, a touch or a take for each key that the request stands for, until one is found.
+func (f *Front) find(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
+	res, err := f.resolve(ctx, c)
+	for _, key := range res.Keys {
+		if err != nil || rep.Found {
+			break
+		}
+		c.Key = key
+		rep, err = f.Do(ctx, c)
+	}
+	return rep, err
+}
+
+// explain describes the likeliest key that a request stands for.
+func (f *Front) explain(ctx context.Context, region, key string) (cache.Explanation, error) {
+	if f.known(region) != nil { // resolving would create the region
+		return f.Explain(ctx, region, key)
+	}
+	res, err := f.resolve(ctx, cache.Command{Op: cache.Get, Region: region, Key: key})
+	if err != nil {
+		return cache.Explanation{}, err
+	}
+	return f.Explain(ctx, region, res.Keys[0])
+}
+
+// write carries out a change for the first key that the request stands for. A removal and an update also remove the others.
+func (f *Front) write(ctx context.Context, c cache.Command) (Done, error) {
+	res, err := f.resolve(ctx, c)
+	if err != nil {
+		return Done{}, err
+	}
+	c.Key = res.Keys[0]
+	rep, err := f.Do(ctx, c)
+	d := DoneOf(c.Op, &rep)
+	if err != nil || c.Op == cache.Put || c.Op == cache.PutIfAbsent {
+		return d, err
+	}
+	d.Java, d.JavaDown, d.Unmatched = res.Java, res.JavaDown, res.Unmatched
+	for _, key := range res.Keys[1:] {
+		rep, err = f.Do(ctx, cache.Command{Op: cache.Remove, Origin: c.Origin, Region: c.Region, Key: key, Acks: c.Acks})
+		if err != nil {
+			return d, err
+		}
+		d.Found = d.Found || rep.Found
+	}
+	return d, nil
+}
+
+func (f *Front) removals(r *http.Request) (any, error) {
+	c, err := command(r, cache.Keys)
+	if err == nil {
+		err = f.mayName(r, c.Region)
+	}
+	if err != nil || f.JavaRemovals == nil {
+		return []cache.JavaRemoval{}, err
+	}
+	return f.JavaRemovals(c.Region, c.Pattern)
+}
