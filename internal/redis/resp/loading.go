@@ -245,8 +245,11 @@ func (s *Server) logLoading(why error) {
 // what clients have cached of it gets no invalidations and has to go.
 func (s *Server) followLoading() {
 	for _, r := range s.space.Regions() {
+		if r.Ordered && s.isLight() { // a light host clears the caches when it loses its primary
+			continue
+		}
 		unloaded := r.BecameUnloaded()
-		if unloaded && !(r.Ordered && s.isLight()) { // a light host clears the caches when it loses its primary
+		if unloaded {
 			s.tracking.invalidateRegion(r)
 		}
 	}

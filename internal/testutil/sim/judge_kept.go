@@ -107,7 +107,13 @@ func (s *survivalRun) endForks() {
 // backup that nothing exposes, by TakeoverAfter, and by files whose gap their host cannot know of.
 func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 	near := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
-	reached := s.whereLocked(func(h *site) bool { return h == primary || (slices.Contains(near, h) && h.loss+primary.loss == 0) })
+	reached := s.whereLocked(func(h *site) bool {
+		if !slices.Contains(near, h) {
+			return false
+		}
+		isLate := h.life.began > primary.life.began+shortPersistWait && s.now() < h.life.began+s.p.Set.Load+pauseForExit
+		return h == primary || (h.loss+primary.loss == 0 && !isLate) // a late host has stayed off, and has not been heard yet
+	})
 	age := s.now() - primary.life.began
 	switch best := mostHeld(reached); {
 	case len(reached) == len(s.whereLocked(func(h *site) bool { return !h.left })):

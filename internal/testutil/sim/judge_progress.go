@@ -108,6 +108,7 @@ func (s *survivalRun) judgeRecovery() {
 		s.up(h, "own", "same")
 	}
 	s.observe()
+	s.incomplete() // a removed host ends, although a disk may have forgotten its removal
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
 	if why != "" && !due {

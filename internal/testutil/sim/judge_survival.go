@@ -136,8 +136,10 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 		return
 	}
 	s.count("judged split")
-	s.holdTo(s.now())
 	hosts := s.running()
+	if slices.ContainsFunc(hosts, func(h *site) bool { return len(h.seen) > 0 }) { // else a loss may be due to the outage before it
+		s.holdTo(s.now())
+	}
 	s.rewire(func() {
 		for _, h := range hosts {
 			if h == first || s.random.IntN(len(hosts)) == 0 {
