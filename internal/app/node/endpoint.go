@@ -129,6 +129,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e.mesh.On.LinkUp.Add(e.auth.forgetLinked)
 	if e.java != nil {
 		e.java.links.Follow(mc.Log)
+		e.mesh.On.LinkUp.Add(func(l *mesh.Link) { e.java.links.Recheck(l.Addrs()) })
 	}
 	e.registerProtocols()
 	return e, nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -217,6 +218,18 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	}
 	l.configure(addr, &answer{conn, closed, time.Now()})
 	return ErrJava
+}
+
+// Recheck has some addresses probed again, at which a Lateral node says that it listens. A stopped process is as silent
+// as JCS 1.3, and its late answer may have been lost with a connection that was reset at one end only.
+func (l *Links) Recheck(addrs []string) {
+	for _, p := range l.list() {
+		p.mu.Lock()
+		if p.conn != nil && p.heard.IsZero() && slices.Contains(addrs, p.conn.RemoteAddr().String()) {
+			p.conn.Close()
+		}
+		p.mu.Unlock()
+	}
 }
 
 // Unidentified returns a configured address that counts as a Java node's only because it has not
