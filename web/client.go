@@ -40,7 +40,8 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // Status returns the status of the service.
 func (c *Client) Status(ctx context.Context) (cache.Status, error) {
 	var st cache.Status
-	return st, c.ask(ctx, http.MethodGet, "/v1/status", nil, &st)
+	err := c.ask(ctx, http.MethodGet, "/v1/status", nil, &st)
+	return st, err
 }
 
 // Alive returns nil if the service answers and its node does not hang.
@@ -77,20 +78,23 @@ func (c *Client) Verify(ctx context.Context, region string, repair bool) (v cach
 	if repair {
 		q.Set("repair", "")
 	}
-	return v, c.ask(ctx, http.MethodPost, "/v1/verify"+query(q), nil, &v)
+	err = c.ask(ctx, http.MethodPost, "/v1/verify"+query(q), nil, &v)
+	return v, err
 }
 
 // Survey tests the connections between the service and all members of its groups. It takes
 // some seconds.
 func (c *Client) Survey(ctx context.Context) (all []cache.Survey, err error) {
-	return all, c.ask(ctx, http.MethodPost, "/v1/survey", nil, &all)
+	err = c.ask(ctx, http.MethodPost, "/v1/survey", nil, &all)
+	return all, err
 }
 
 // Explain returns what all members have under a key.
 func (c *Client) Explain(ctx context.Context, region, key string) (e cache.Explanation, err error) {
 	q := url.Values{}
 	name := element(key, q)
-	return e, c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/why/"+name+query(q), nil, &e)
+	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/why/"+name+query(q), nil, &e)
+	return e, err
 }
 
 // AskJava asks Java nodes what they hold of a region: keys, or with values complete elements.
@@ -102,7 +106,8 @@ func (c *Client) AskJava(ctx context.Context, region, pattern string, values boo
 	if values {
 		q.Set("values", "")
 	}
-	return all, c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/java"+query(q), nil, &all)
+	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/java"+query(q), nil, &all)
+	return all, err
 }
 
 // Do carries out a command at the service: it is a remote cache.Do. It supports Get, Touch,
@@ -176,7 +181,8 @@ func address(cmd *cache.Command) (region, key string, q url.Values) {
 
 // JavaRemovals returns the latest removals that Java nodes have sent for a region.
 func (c *Client) JavaRemovals(ctx context.Context, region, pattern string) (all []cache.JavaRemoval, err error) {
-	return all, c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/removals"+query(url.Values{"pattern": {pattern}}), nil, &all)
+	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/removals"+query(url.Values{"pattern": {pattern}}), nil, &all)
+	return all, err
 }
 
 // element encodes a key as part of a path; its group becomes an option.

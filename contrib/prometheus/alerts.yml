@@ -316,7 +316,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: No multicast route"
-          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor names, or set Interface in the ccf."
+          description: "lateral status has the details. Why it matters: discovery finds only the nodes of that host, so the other hosts miss its changes. What to do: add the route that lateral doctor names, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false."
 
       - alert: LateralNotPersisting
         expr: lateral_persist_problem == 1

@@ -186,9 +186,9 @@ func TestOpenXchange(t *testing.T) {
 			t.Errorf("Java process %d has lost another user", i)
 		}
 	}
-	doctor, _ := x.shell("lateral doctor")
-	if strings.Contains(doctor, "✗") {
-		t.Errorf("the doctor finds a failure:\n%s", doctor)
+	doctor, status := x.shell("lateral doctor")
+	if status != 1 || strings.Contains(doctor, "✗") { // it warns that the stock files have no secret
+		t.Errorf("the doctor finds a failure, or exits with %d:\n%s", status, doctor)
 	}
 	x.Hosts[0].DropRoute(lab.PageRoute)
 	x.await("lateral status", 1, "no multicast route…ip route add 224.0.0.0/8 dev eth0")

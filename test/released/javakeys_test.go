@@ -47,6 +47,26 @@ func TestObjectKeysInMesh(t *testing.T) {
 		for _, n := range c.nodes {
 			awaitAnswer(t, at(n, shared), "0", command("EXISTS", canonical))
 		}
+
+		shared, canonical, _ = objectKey(t, "8")
+		must(t, at(current, canonical), command("SET", "41"))
+		must(t, at(current, shared), command("INCR"))
+		awaitAnswer(t, at(old, canonical), "42", command("GET"))
+		current.awaitOutput("42", "get", plain.name, shared)
+
+		for _, verb := range []string{"DEL", "take"} {
+			shared, canonical, _ = objectKey(t, verb)
+			must(t, at(old, shared), command("SET", "1"))
+			awaitAnswer(t, at(current, canonical), "1", command("GET"))
+			must(t, at(current, canonical), command("INCR"))
+			awaitAnswer(t, at(old, shared), "2", command("GET"))
+			if verb == "DEL" {
+				must(t, at(current, canonical), command(verb))
+			} else {
+				current.awaitOutput("2", verb, plain.name, canonical)
+			}
+			awaitAnswer(t, at(old, shared), "0", command("EXISTS"))
+		}
 		lab.Eventually(t, lab.Patience, func() error {
 			_, err := current.run(p.current, "verify", plain.name, "--repair") // as the periodic sync would
 			return err
@@ -62,7 +82,7 @@ func TestObjectKeysInFiles(t *testing.T) {
 			regions = append(regions, region{"Persisted", "LTCP", []string{persist}})
 		}
 		n := newCluster(t, layout{hosts: 1, regions: regions}).nodes[0]
-		shared, _, readable := objectKey(t, "7")
+		shared, canonical, readable := objectKey(t, "7")
 		n.start(p.old)
 		n.AwaitReady()
 		for _, r := range regions {
@@ -72,6 +92,7 @@ func TestObjectKeysInFiles(t *testing.T) {
 		n.start(p.current)
 		n.AwaitReady()
 		for _, r := range regions {
+			awaitAnswer(t, target{n, r.name, canonical}, "stored", command("GET"))
 			n.awaitOutput(readable, "keys", r.name)
 			n.awaitOutput("stored", "get", r.name, readable)
 			awaitAnswer(t, target{n, r.name, shared}, "stored", command("GET"))

@@ -183,6 +183,9 @@ type inspector interface {
 	askJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
 	// javaLinks returns the connections with Java nodes of the endpoints that the region is bound to.
 	javaLinks() []*link.Links
+	// hasKey reports whether a key is in memory or on disk. It notes no access.
+	hasKey(key string) bool
+	isDatabase() bool
 }
 
 // A participant is the region as the node's endpoints and goroutines use it.

@@ -393,3 +393,10 @@ func (x *exactEngine) ordering() *order.Order { return nil }
 func (x *exactEngine) Backing() *backing.Database { return nil }
 
 func (x *exactEngine) javaLinks() []*link.Links { return nil }
+
+func (x *exactEngine) hasKey(key string) bool {
+	_, held := x.Peek(x.n.now(), key)
+	return held
+}
+
+func (x *exactEngine) isDatabase() bool { return false }

@@ -21,6 +21,16 @@ func (m *memoryEngine) javaLinks() (all []*link.Links) {
 	return all
 }
 
+func (m *memoryEngine) hasKey(key string) bool {
+	_, held := m.Peek(m.n.now(), key)
+	if !held && len(m.disks) > 0 {
+		_, held = m.Stored(key)
+	}
+	return held
+}
+
+func (m *memoryEngine) isDatabase() bool { return m.db != nil }
+
 func (n *Node) javaSamples() (all []link.Sample) {
 	for _, e := range n.endpoints {
 		if e.java != nil {
@@ -40,10 +50,7 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 		return cache.Resolution{}, err
 	}
 	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(openxchange.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
-		Holds: func(key string) bool {
-			_, held := r.Peek(n.now(), key)
-			return held
-		}}
+		Holds: r.hasKey, Database: r.isDatabase()}
 	for _, links := range r.javaLinks() {
 		known.Java = append(known.Java, links)
 	}

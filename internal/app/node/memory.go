@@ -105,6 +105,9 @@ func (m *memoryEngine) do(ctx context.Context, c cache.Command, await bool) (rep
 	if err := m.refuses(&c); err != nil {
 		return rep, err
 	}
+	if c.Stamp.IsZero() || c.Op == cache.Expire {
+		c.Key = m.StoredKey(c.Key)
+	}
 	if stores(c.Op) && !c.Checked {
 		if err := m.checkRoom(&c, await); err != nil {
 			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Name()), err)

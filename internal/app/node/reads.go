@@ -60,6 +60,7 @@ const maxFinds = 16
 
 // find is Find. Without peers it asks only disks and remote tiers.
 func (m *memoryEngine) find(ctx context.Context, key string, peers bool) (e cache.Element, found bool, err error) {
+	key = m.StoredKey(key)
 	if !m.Asks() || m.removed(key) {
 		return e, false, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -108,10 +109,21 @@ func (e *endpoint) status() cache.EndpointStatus {
 	return st
 }
 
-// missingRoute is cache.EndpointStatus.MissingRoute. Invited hosts and the hosts of a database keep each other's
-// addresses, so they need no route.
+// needsMulticast reports whether only discovery can find the other hosts of some region. Invited hosts and the hosts
+// of a database keep each other's addresses.
+func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
+	if len(e.c.TcpServers) > 0 || len(e.c.DnsPeers) > 0 || len(e.c.InvitedBy) > 0 {
+		return false
+	}
+	if e.order != nil && e.c.Secured() { // the host that has invited the others has no other mark in its file
+		return false
+	}
+	return e.order == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.order == nil })
+}
+
+// missingRoute is cache.EndpointStatus.MissingRoute.
 func (e *endpoint) missingRoute() (command string) {
-	if e.conn == nil || e.order != nil || len(e.c.InvitedBy) > 0 {
+	if e.conn == nil || !e.needsMulticast(e.bound()) {
 		return ""
 	}
 	for _, s := range e.conn.Status() {

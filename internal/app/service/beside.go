@@ -54,7 +54,7 @@ func besideKeys(files []string) map[string]string {
 	return keys
 }
 
-// takenPortProblem adds the command that avoids the port, if the files may be those of a Java process.
+// takenPortProblem adds the command that avoids the port, if a Java process may run with the same files.
 func (v *service) takenPortProblem(err error) error {
 	if v.options.Beside {
 		return &console.Problem{Saw: err.Error(), Err: err, Do: "choose another port with -D jcs.auxiliary.NAME.attributes.TcpListenerPort=PORT"}

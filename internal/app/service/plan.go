@@ -58,10 +58,12 @@ func (o *Options) clone() Options {
 // Resolve reads the files, and changes o to the flags that take effect. It listens nowhere and
 // writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
 func (o *Options) Resolve() (*Plan, error) {
-	if err := o.prepareBeside(); err != nil {
+	err := o.prepareBeside()
+	if err != nil {
 		return nil, err
 	}
-	if err := o.applyHabits(); err != nil {
+	err = o.applyHabits()
+	if err != nil {
 		return nil, err
 	}
 	p := &Plan{Server: o.Service == "" || len(o.Config) == 0, Stored: o.stored}
@@ -69,7 +71,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
 		o.Resp = []string{DefaultAddress}
 	}
-	err := o.checkListeners()
+	err = o.checkListeners()
 	if err != nil {
 		return nil, err
 	}

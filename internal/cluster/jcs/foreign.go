@@ -34,6 +34,12 @@ func IsTyped(key string) bool {
 	return typed
 }
 
+// IsObject reports whether a key, or its name within its group, is neither a String nor a boxed primitive.
+func IsObject(key string) bool {
+	kind, _, _ := cache.SplitJavaKey(elementName(key))
+	return kind == kindObject
+}
+
 // ObjectOf returns the Java value of a key, without its group.
 func ObjectOf(key string) (javaser.Value, error) { return javaSimpleKey(elementName(key)) }
 

@@ -48,7 +48,7 @@ var linkConditions = []*Condition{
 		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Only: InMesh | InOverview | InAlerts, // doctor reads the routes itself
 		Sentence: "{node} has no multicast route to {value}",
 		Why:      "discovery finds only the nodes of that host, so the other hosts miss its changes",
-		Remedy:   "add the route that lateral doctor names, or set Interface in the ccf",
+		Remedy:   "add the route that lateral doctor names, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
 		Find:     EachNode(findMissingRoute), Delay: time.Minute,
 	},
 	{
@@ -105,7 +105,8 @@ var linkConditions = []*Condition{
 func findMissingRoute(n *cache.Status, report func(Problem)) {
 	for _, e := range n.Endpoints {
 		if e.MissingRoute != "" {
-			report(Problem{Value: e.Group, Remedy: "add the route on " + n.Host + ", or set Interface in the ccf:\n    " + e.MissingRoute})
+			report(Problem{Value: e.Group, Remedy: "in the ccf set Interface or turn discovery off with UdpDiscoveryEnabled=false, or add the route on " +
+				n.Host + ":\n    " + e.MissingRoute})
 			return
 		}
 	}

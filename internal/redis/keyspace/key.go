@@ -27,7 +27,16 @@ func (s *Session) Key(arg []byte) Key {
 	if len(s.space.prefixes) > 0 {
 		r = s.space.RegionOf(s.selected.db, key)
 	}
-	return Key{r, nameOf(key)}
+	return r.key(key)
+}
+
+// key resolves a client's key in the region. A Store without direct memory finds the variant of a Java object itself.
+func (r *Region) key(key string) Key {
+	name := nameOf(key)
+	if name[0] == 0 && r.memory != nil {
+		name = r.memory.StoredKey(name)
+	}
+	return Key{r, name}
 }
 
 const escape = jcs.KeyEscape

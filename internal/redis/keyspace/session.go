@@ -175,7 +175,7 @@ func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 	if r.Forwarded {
 		return Key{}, ErrCrossRegion
 	}
-	return Key{r, nameOf(key)}, nil
+	return r.key(key), nil
 }
 
 // BeginBatch is called before the requests that have arrived together.

@@ -38,7 +38,7 @@ func (k *Keyspace) Resolve(database int, key string) (Key, error) {
 	if d == nil {
 		return Key{}, ErrDatabase
 	}
-	return Key{k.RegionOf(d, key), nameOf(key)}, nil
+	return k.RegionOf(d, key).key(key), nil
 }
 
 // Changed returns the version time at which a value that was found was last written or given a lifetime.

@@ -27,6 +27,14 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
+	if r.mayVary(c.Key) && c.Op != cache.Get && c.Op != cache.Touch { // Get finds the variant itself
+		return r.applyToObject(now, c)
+	}
+	return r.apply(now, c)
+}
+
+// apply carries out a command that is within the limits.
+func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 	switch c.Op {
 	case cache.Get:
 		e, ok := r.Get(now, c.Key)
@@ -38,9 +46,6 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		if err := r.checkCeiling(c); err != nil {
 			return cache.Reply{}, r.commandError(c, err)
 		}
-		if !isText(c.Key) {
-			return r.writeWithVariants(now, c), nil
-		}
 		return r.put(now, c), nil
 	case cache.Remove:
 		if isNotice(c) {
@@ -49,9 +54,6 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 		}
 		if cache.IsPrefix(c.Key) {
 			return r.removeMany(now, c, cache.Remove, c.Key), nil
-		}
-		if !isText(c.Key) {
-			return r.writeWithVariants(now, c), nil
 		}
 		return r.remove(now, c), nil
 	case cache.RemoveAll:

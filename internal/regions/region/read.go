@@ -16,11 +16,24 @@ import (
 
 // Get returns a live element from memory.
 func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
-	e, found = r.mem.Get(now, key)
-	if found || isText(key) {
-		return e, found
+	if !r.mayVary(key) {
+		return r.mem.Get(now, key)
 	}
-	return r.getVariant(now, strings.Clone(key)) // without the copy, the key of every caller would escape to the heap
+	e, found = r.mem.Get(now, r.StoredKey(key))
+	if found && e.Key != key {
+		e.Key = strings.Clone(key) // without the copy, the key of every caller would escape to the heap
+	}
+	return e, found
+}
+
+// Stored returns the element that memory or a disk has under exactly this key. It may have expired. No access is noted.
+func (r *Region) Stored(key string) (cache.Element, bool) {
+	rec, known := r.mem.Lookup(key)
+	if known && rec.State == cache.Live {
+		return rec.Element, true
+	}
+	e, found := r.diskCopy(key)
+	return e, found && r.isCurrent(&e)
 }
 
 // Len counts the elements in memory; see store.Table.Len.
@@ -32,6 +45,9 @@ func (r *Region) Timeless() bool { return r.timeless }
 
 // Read is Get for a value of cache.FormBytes, which it returns in registers.
 func (r *Region) Read(now int64, key string) (bytes string, held any, result store.Lookup) {
+	if r.mayVary(key) {
+		return "", nil, store.UseGet
+	}
 	return r.mem.Borrow(now, key, nil)
 }
 
@@ -74,7 +90,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 	var rep cache.Reply
 	r.mem.Each(func(rec store.Record) bool {
 		switch {
-		case !rec.Live(now) || !matches(rec.Key) || collection.Over(&rec.Value, now):
+		case !rec.Live(now) || (!isObject(rec.Key) && !matches(rec.Key)) || collection.Over(&rec.Value, now):
 		case op == cache.GetMatching:
 			collection.DropExpired(&rec.Element, now)
 			rep.Elements = append(rep.Elements, rec.Element)
@@ -83,6 +99,10 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 		}
 		return true
 	})
+	// An object is decoded for its name, which takes too long under the lock of a shard.
+	unwanted := func(key string) bool { return isObject(key) && !matches(key) }
+	rep.Keys = slices.DeleteFunc(rep.Keys, unwanted)
+	rep.Elements = slices.DeleteFunc(rep.Elements, func(e cache.Element) bool { return unwanted(e.Key) })
 	slices.Sort(rep.Keys)
 	slices.SortFunc(rep.Elements, func(a, b cache.Element) int { return cmp.Compare(a.Key, b.Key) })
 	rep.Keys = slices.Compact(rep.Keys) // a pass may yield a key twice

@@ -110,7 +110,6 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 		s.rlock()
 	}
 	switch e, _ := s.find(key, uint32(hash)); {
-	case e == nil && key != "" && key[0] == 0: // the key may be a Java object, which the region's Get finds in another form
 	case e == nil || e.state != cache.Live:
 		s.misses.Add(1)
 		result = Miss

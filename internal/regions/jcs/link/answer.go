@@ -61,6 +61,8 @@ func (l *Links) find(m *jcs.Message) javaser.Value {
 			l.warn("a Java node's pattern can't be evaluated; answering with no elements", "region", m.Region, "pattern", pattern.S, "error", err)
 			return javaser.HashMap(nil)
 		}
+		// The name of an object exists only in Lateral, so no pattern of Java's means it.
+		list = slices.DeleteFunc(list, func(e cache.Element) bool { return jcs.IsObject(e.Key) })
 		return l.matches(m.Gen, m.Region, list)
 	case jcs.GetKeySet:
 		if r == nil {

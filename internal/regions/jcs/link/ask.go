@@ -80,9 +80,14 @@ func (p *peer) get(ctx context.Context, region, key string) *cache.Element {
 		return nil
 	}
 	e, err := p.element(v)
-	if err != nil || e.Key != key {
+	if err != nil {
 		return nil
 	}
+	canonical, _, err := jcs.KeyOf(k)
+	if err != nil || e.Key != canonical {
+		return nil
+	}
+	e.Key = key
 	return e
 }
 

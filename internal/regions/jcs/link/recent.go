@@ -113,9 +113,15 @@ func (l *Links) Samples() (all []Sample) {
 	return all
 }
 
+// needsName reports whether a key differs from the text under which it is listed.
+func needsName(key string) bool {
+	_, _, grouped := cache.SplitGroup(key)
+	return grouped || jcs.IsTyped(key)
+}
+
 func (l *Links) rememberListed(region string, h *cache.JavaHeld) {
 	add := func(key string) {
-		if jcs.IsTyped(key) {
+		if needsName(key) {
 			l.listed.add(recentKey{region: region, key: key})
 		}
 	}
@@ -127,10 +133,10 @@ func (l *Links) rememberListed(region string, h *cache.JavaHeld) {
 	}
 }
 
-// Recent returns the keys of a region that Java nodes have lately removed or listed, except Strings.
+// Recent returns the keys of a region that Java nodes have lately removed or listed, except Strings outside groups.
 func (l *Links) Recent(region string) (keys []string) {
 	for _, k := range slices.Concat(l.removed.of(region), l.listed.of(region)) {
-		if jcs.IsTyped(k.key) {
+		if needsName(k.key) {
 			keys = append(keys, k.key)
 		}
 	}

@@ -86,3 +86,46 @@ func TestRemovalsAreRemembered(t *testing.T) {
 		t.Errorf("%d old removals are kept, in %d bytes", len(left), r.removed.bytes)
 	}
 }
+
+func TestFetchByEarlierKey(t *testing.T) {
+	r, l := newRig(t, nil), newListener(t)
+	r.meet(l, jcs.JCS13, 7)
+	key, _, _ := jcs.KeyAsWritten(equalKeys()[1])
+	got := r.fetch(key)
+	q, in := l.accept()
+	m := update("", "v", 0)
+	m.Region, m.Key = "alpha", read(t, q, &in).Key
+	reply(t, q, jcs.JCS13, m.Element.Object(jcs.JCS13))
+	if e := <-got; e == nil || e.Key != key {
+		t.Errorf("fetched %+v", e)
+	}
+}
+
+func TestJavaPatternsSkipObjects(t *testing.T) {
+	r := newRig(t, nil)
+	r.dialler(jcs.JCS13).putObject(equalKeys()[0], "v")
+	got := r.find(&jcs.Message{Gen: jcs.JCS3, Op: jcs.GetMatching, Element: jcs.Element{Region: "alpha", Key: text(".*7.*")}})
+	if tree(got) != tree(javaser.HashMap(nil)) {
+		t.Error("the pattern matches the name of an object")
+	}
+}
+
+func TestOneResetIsNoRefusal(t *testing.T) {
+	r, l := newRig(t, nil), newListener(t)
+	r.meet(l, jcs.JCS13, 7)
+	readable := make(chan bool, 1)
+	go func() {
+		reads, _ := r.Reads(t.Context(), "alpha", "probe")
+		l.down() // so that the test does not wait for a second try in vain
+		readable <- reads
+	}()
+	q, in := l.accept()
+	read(t, q, &in)
+	q.Close()
+	q, in = l.accept()
+	read(t, q, &in)
+	reply(t, q, jcs.JCS13, nil)
+	if !<-readable {
+		t.Error("the key counts as unreadable")
+	}
+}

@@ -19,6 +19,7 @@ type evidence struct {
 	example string // another key that they have sent
 
 	openXchange bool // the region is one of Open-Xchange, and layout describes it
+	listed      bool // the layout is known from the source of Open-Xchange, and not guessed from the traffic
 	layout      openxchange.Region
 	forms       []openxchange.Form // seen in any region
 	formErr     error
@@ -40,7 +41,7 @@ func (r *Region) evidence() (e evidence) {
 	layout, listed := openxchange.Regions[r.Name]
 	switch {
 	case listed && (r.OpenXchange || len(e.forms) > 0):
-		e.openXchange, e.layout = true, layout
+		e.openXchange, e.listed, e.layout = true, true, layout
 	case usesKeyClass:
 		e.openXchange, e.layout = true, openxchange.Other
 	}
@@ -71,6 +72,10 @@ func (r *Region) forJava(ctx context.Context, typed string) (keys []string, unma
 		return keys, ""
 	case e.texts && e.example == "": // the region has a name of Open-Xchange, but Strings as its keys
 		return nil, ""
+	case e.texts && len(e.layout.Keys(typed, allForms)) == 0: // the keys are mixed, and this one can only be a String
+		return nil, ""
+	case !e.listed && (r.Holds(typed) || len(openxchange.Other.Keys(typed, allForms)) == 0):
+		return nil, "" // the keys that Java has sent do not show that it holds no Strings
 	case cache.IsPrefix(typed):
 		return nil, "JCS applies a prefix only to Strings, and the keys of " + r.Name + " are other objects"
 	}

@@ -32,10 +32,11 @@ type Java interface {
 type Region struct {
 	Name        string
 	OpenXchange bool // the node runs with Open-Xchange's files
+	Database    bool // it is never searched for a name, unless Java nodes share it
 	Java        []Java
 	Samples     func() []link.Sample // of all endpoints, since one key class serves all regions
 	Do          cache.Do
-	Holds       func(key string) bool // in memory; it does not count as an access
+	Holds       func(key string) bool // in memory or on disk; it does not count as an access
 }
 
 // Resolve returns the keys for a command with a typed key. For a range removal it only counts the Java nodes.
@@ -48,17 +49,31 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 		return res, nil
 	}
 	hasJava := res.Java+res.JavaDown > 0
-	stores := c.Op == cache.Put || c.Op == cache.PutIfAbsent || c.Op == cache.Update
-	objects, isName, err := r.named(ctx, cache.KeyText(c.Key))
+	if c.Op == cache.Put || c.Op == cache.PutIfAbsent {
+		return res, nil
+	}
+	stores, holdsText := c.Op == cache.Update, r.Holds(c.Key)
+	invalidatesJava := hasJava && (stores || c.Op == cache.Remove)
+	if (stores || holdsText) && !invalidatesJava {
+		return res, nil
+	}
+	objects, isName, err := r.named(ctx, cache.KeyText(c.Key), hasJava)
 	if err != nil {
 		return res, err
+	}
+	if !isName && !stores && !holdsText {
+		objects = r.listedAs(c.Key)
+		isName = len(objects) > 0
 	}
 	if !isName && !stores && len(r.Java) > 0 {
 		objects = r.forMemory(c.Key)
 	}
-	if hasJava && c.Token.IsZero() { // a get with a token would wait in vain for a key that was not written
+	switch {
+	case stores || holdsText:
+		res.Keys = append(res.Keys, objects...)
+	case hasJava && c.Token.IsZero(): // a get with a token would wait in vain for a key that was not written
 		res.Keys = r.heldFirst(append(objects, c.Key))
-	} else {
+	default:
 		res.Keys = r.heldFirst(append(res.Keys, objects...))
 	}
 	if c.Op != cache.Remove && c.Op != cache.Update {
@@ -66,12 +81,12 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	}
 	var built []string
 	switch {
-	case isName && len(objects) == 0:
+	case isName && len(objects) == 0 && hasJava && !holdsText:
 		res.Unmatched = "this node knows no key of that name, and cannot build a Java object from a name"
 	case !isName && hasJava:
 		built, res.Unmatched = r.forJava(ctx, c.Key)
 	}
-	res.Keys = withVariants(c.Op, append(res.Keys, built...))
+	res.Keys = distinct(append(res.Keys, built...))
 	return res, nil
 }
 
@@ -85,8 +100,31 @@ func (r *Region) receivers() (connected, down int) {
 
 var boxedName = regexp.MustCompile(` \((Byte|Character|Double|Float|Integer|Long|Short|Boolean)\)$`)
 
+// likelyName matches what a name has and an application's text key hardly has: a package, a built-in type, or fields.
+var likelyName = regexp.MustCompile(`java:([^:{[]+\.[^:{[]+[{[]|(String|Object|Class|byte|char|double|float|int|long|short|boolean)[{[]|[^:{[]+[{[].*[=(#])`)
+
+// listedAs returns the key that has a text as its Redis name, or else the known Strings in groups that are listed as the text.
+func (r *Region) listedAs(text string) (keys []string) {
+	if key := jcs.NamedKey(text); key != text {
+		return []string{key}
+	}
+	if cache.IsPrefix(text) || len(text) > javakey.MaxName || !strings.Contains(text, "/") {
+		return nil
+	}
+	for i := range text {
+		if text[i] == '/' {
+			keys = append(keys, cache.GroupKey(text[:i], text[i+1:]))
+		}
+	}
+	var recent []string
+	for _, j := range r.Java {
+		recent = append(recent, j.Recent(r.Name)...)
+	}
+	return slices.DeleteFunc(keys, func(key string) bool { return !r.Holds(key) && !slices.Contains(recent, key) })
+}
+
 // named returns the keys other than Strings that are listed as text, and whether text looks like the name of one.
-func (r *Region) named(ctx context.Context, text string) (keys []string, isName bool, err error) {
+func (r *Region) named(ctx context.Context, text string, hasJava bool) (keys []string, isName bool, err error) {
 	short := len(text) <= javakey.MaxName // KeysOfText copies the text for each of its slashes
 	if short && strings.HasSuffix(text, ")") && boxedName.MatchString(text) {
 		keys = slices.DeleteFunc(cache.KeysOfText(text), func(key string) bool {
@@ -100,6 +138,9 @@ func (r *Region) named(ctx context.Context, text string) (keys []string, isName 
 	if !isName || !utf8.ValidString(text) {
 		return nil, false, nil
 	}
+	if !hasJava && (r.Database || !likelyName.MatchString(text)) {
+		return nil, false, nil
+	}
 	held, err := r.Do(ctx, cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: r.Name, Pattern: regexp.QuoteMeta(text)})
 	if errors.Is(err, cache.ErrLight) { // it cannot list its keys, but can look up the text
 		return nil, false, nil
@@ -111,7 +152,7 @@ func (r *Region) named(ctx context.Context, text string) (keys []string, isName 
 	return slices.DeleteFunc(distinct(keys), func(key string) bool { return cache.KeyText(key) != text }), true, err
 }
 
-// heldFirst moves the keys that are in memory to the front, so that a read asks no peer for another candidate.
+// heldFirst moves the keys that this node holds to the front, so that a read asks no peer for another candidate.
 func (r *Region) heldFirst(keys []string) []string {
 	if len(keys) == 1 {
 		return keys

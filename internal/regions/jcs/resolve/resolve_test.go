@@ -51,7 +51,7 @@ var (
 
 func TestListedNamesAreResolved(t *testing.T) {
 	number := cache.JavaKey('I', "42")
-	for _, key := range []string{user, cache.GroupKey("a/b", user), number, cache.GroupKey("g", number)} {
+	for _, key := range []string{user, cache.GroupKey("a/b", user), number, cache.GroupKey("g", number), cache.GroupKey("news", "index")} {
 		typed := []string{cache.KeyText(key)}
 		if name := cache.NameKey(key); name.Group != "" {
 			typed = append(typed, cache.GroupKey(name.Group, name.Key))
@@ -83,19 +83,24 @@ func TestRemovals(t *testing.T) {
 		"form probed":         {peers{reads: stringForm[0].Probe()}, "User", "1:3", []string{asStrings}, ""},
 		"version 6": {peers{reads: openxchange.Families[0][0].Probe()}, "User", "1:3",
 			[]string{"hash=995,keyObjs=java.io.Serializable[3]}", `Serializable["3"]}`, "hash=2,keyObj=3}", `hash=50,keyObj="3"}`}, ""},
-		"context":        {peers{}, "Context", "7", []string{"7 (Integer)"}, ""},
-		"context's name": {peers{}, "Context", "example.com", nil, ""},
-		"in a group":     {peers{}, "Capabilities", cache.GroupKey("1", "3"), []string{"1/3 (Integer)"}, ""},
-		"texts":          {peers{samples: []link.Sample{{Region: "User", Text: true}}}, "User", "1:", nil, ""},
-		"nothing known":  {peers{}, "Own", "1:3", nil, ""},
-		"group missing":  {peers{}, "Capabilities", "3", nil, "--group CONTEXT"},
-		"too many IDs":   {peers{}, "User", "1:2:3", nil, "CONTEXT:USER"},
-		"prefix":         {peers{}, "User", "1:", nil, "prefix"},
-		"no form":        {peers{}, "User", "1:3", nil, "no known version"},
-		"no answer":      {peers{err: errors.New("silent")}, "User", "1:3", nil, "silent"},
-		"another hash":   {peers{samples: seen("User", otherHash)}, "User", "1:3", nil, "is unknown"},
-		"another class":  {peers{samples: seen("Own", list)}, "Own", "1:3", nil, "only keys like java:java.util.ArrayList"},
-		"unknown name":   {peers{}, "Own", "java:Key{id=1}", nil, "no key of that name"},
+		"context":            {peers{}, "Context", "7", []string{"7 (Integer)"}, ""},
+		"context's name":     {peers{}, "Context", "example.com", nil, ""},
+		"in a group":         {peers{}, "Capabilities", cache.GroupKey("1", "3"), []string{"1/3 (Integer)"}, ""},
+		"texts":              {peers{samples: []link.Sample{{Region: "User", Text: true}}}, "User", "1:", nil, ""},
+		"nothing known":      {peers{}, "Own", "1:3", nil, ""},
+		"group missing":      {peers{}, "Capabilities", "3", nil, "--group CONTEXT"},
+		"too many IDs":       {peers{}, "User", "1:2:3", nil, "CONTEXT:USER"},
+		"prefix":             {peers{}, "User", "1:", nil, "prefix"},
+		"no form":            {peers{}, "User", "1:3", nil, "no known version"},
+		"no answer":          {peers{err: errors.New("silent")}, "User", "1:3", nil, "silent"},
+		"another hash":       {peers{samples: seen("User", otherHash)}, "User", "1:3", nil, "is unknown"},
+		"another class":      {peers{samples: seen("Own", list)}, "Own", "1:3", nil, "only keys like java:java.util.ArrayList"},
+		"unseen String":      {peers{samples: seen("Own", list)}, "Own", "index", nil, ""},
+		"held String":        {peers{samples: seen("Own", list), held: []string{"1:3"}}, "Own", "1:3", nil, ""},
+		"mixed keys":         {peers{samples: []link.Sample{{Region: "User", Text: true, Object: user}}}, "User", "a:", nil, ""},
+		"Redis name":         {peers{}, "User", "java:Integer:42", []string{"42 (Integer)"}, ""},
+		"text beside member": {peers{held: []string{"a/b", cache.GroupKey("a", "b")}}, "Own", "a/b", nil, ""},
+		"unknown name":       {peers{}, "Own", "java:Key{id=1}", nil, "no key of that name"},
 	} {
 		res := c.resolve(t, cache.Remove, c.region, c.key)
 		var names []string
@@ -121,6 +126,32 @@ func TestTextKeysKeepTheirMeaning(t *testing.T) {
 	}
 	if res := p.resolve(t, cache.Put, "User", "1:4"); len(res.Keys) != 1 {
 		t.Errorf("a put may store its text under a key of Open-Xchange: %q", res.Keys)
+	}
+}
+
+func TestPutsWriteText(t *testing.T) {
+	for _, op := range []cache.Op{cache.Put, cache.PutIfAbsent, cache.Update} {
+		if res := new(peers).resolve(t, op, "Own", "42 (Integer)"); res.Keys[0] != "42 (Integer)" {
+			t.Errorf("%s writes %q", op, res.Keys[0])
+		}
+	}
+}
+
+func TestTextNeedsNoSearchWithoutJava(t *testing.T) {
+	r := Region{Holds: func(string) bool { return false },
+		Do: func(context.Context, cache.Command) (cache.Reply, error) {
+			return cache.Reply{}, errors.New("searched")
+		}}
+	for _, op := range []cache.Op{cache.Get, cache.Put, cache.Update, cache.Remove} {
+		res, err := r.Resolve(t.Context(), cache.Command{Op: op, Key: "java:list[0]"})
+		if err != nil || res.Unmatched != "" {
+			t.Errorf("%s: %+v, %v", op, res, err)
+		}
+	}
+	r.Database = true
+	_, err := r.Resolve(t.Context(), cache.Command{Op: cache.Get, Key: cache.KeyText(user)})
+	if err != nil {
+		t.Errorf("a database: %v", err)
 	}
 }
 
