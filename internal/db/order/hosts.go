@@ -61,6 +61,7 @@ func (v *views) Hosts() (list []HostState) {
 		m := v.roster.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.roster.isOutsider(m):
+		case v.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.config.Silence*3/2: // its link takes longer to time out
 		case !m.isLoading() || v.IsLight(): // no heartbeat for a light host has a time
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		case i >= 0: // the rules do not hear it yet, so only its link shows that it runs

@@ -164,7 +164,8 @@
 //     disk, harms only its own clients". The others may take ten minutes (judgeProgress): "While a host loses more than a fifth
 //     of its packets, commands on all hosts may wait for longer."
 //   - Nor while a host that was handed votes is away (canGoOn): "Hosts that you stop hand their votes over".
-//   - Nor of a host with an old disk or a new address (isAble): "A host that cannot know that it has the newest data".
+//   - Nor of a host with an old disk or a new address (isAble), or one that was killed as it gave votes back
+//     (mayHaveSharedVote): "A host that cannot know that it has the newest data".
 //   - Calls wait or are refused during a fault of the tier and for two seconds after it (tierExcuses): "A write also waits
 //     for Valkey". No answer is judged after a reported loss (judgeTierLoss): "If it loses keys, `lateral status` says so."
 //

@@ -7,10 +7,14 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"lateral/internal/app/node"
+	"lateral/internal/db/order"
 	"lateral/internal/db/order/view"
+	"lateral/internal/storage/vfs"
 )
 
 // A connected majority of the listed hosts that has a current copy comes to serve without an operator. Of a view
@@ -75,7 +79,18 @@ func (s *survivalRun) canGoOn(v *view.View) bool {
 	if s.handedOver && slices.ContainsFunc(v.Voters(), isAway) {
 		return false
 	}
+	if len(able) < len(v.Hosts) && slices.ContainsFunc(able, s.mayHaveSharedVote) {
+		return false
+	}
 	return 2*len(able) > len(v.Hosts) && slices.ContainsFunc(able, hasData)
+}
+
+// mayHaveSharedVote reports whether the only voter has ended between its note that it gives the votes back and that view.
+func (s *survivalRun) mayHaveSharedVote(h *site) bool {
+	disk := s.power.disks[h.number].Clone()
+	text, _ := vfs.ReadFile(disk.Mount(), filepath.Join(node.DataDir(stateDir, "sim"), "view.json")) // without it, the record is empty
+	r, _ := order.ReadRecord(text)
+	return len(h.seen) == 0 && r.Voted && len(r.View.Voters()) == 1
 }
 
 func (s *survivalRun) awaitStops() {
