@@ -25,6 +25,7 @@ type beacon struct {
 	Slot int    `json:"slot"`
 	Time uint64 `json:"time"`
 
+	Addr    string `json:"addr,omitempty"`    // of the master that the following fields describe
 	Run     string `json:"run,omitempty"`     // run_id of the master's process
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
 
@@ -135,7 +136,7 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	info := w.Info(ctx, addr)
 	evicts := info.CheckPolicy(addr)
 	if info != "" && (nodes != "" || next.Share.Node == "") { // a new process is judged by both texts together
-		next.Run = info.Field("run_id")
+		next.Addr, next.Run = addr, info.Field("run_id")
 		next.Evicted, _ = strconv.ParseUint(info.Field("evicted_keys"), 10, 64)
 	}
 	next.Share = cmp.Or(nodes.Own(), next.Share)

@@ -97,7 +97,7 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	for _, addr := range layout.Masters {
 		served := slices.ContainsFunc(slices.Collect(maps.Keys(w.lanes)), func(slot int) bool { return layout.Master(slot) == addr })
 		if !served {
-			w.startLaneLocked(ctx, beacon{Slot: layout.LastSlot(addr)})
+			w.startLaneLocked(ctx, w.firstBeaconLocked(addr))
 		}
 	}
 	for _, slot := range slices.Sorted(maps.Keys(w.lanes)) {
@@ -111,6 +111,18 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 		sleep.Wake(l.wake)
 	}
 	delete(w.byMaster, "")
+}
+
+// firstBeaconLocked returns the beacon of a master that has none. Its last one may have moved away with a slot. What was
+// known of its process then goes to the new one, so that a failure in between is reported.
+func (w *writer) firstBeaconLocked(addr string) (first beacon) {
+	for slot, l := range w.lanes {
+		if b := l.confirmed; b.Addr != w.layout.Master(slot) && first.Addr != addr {
+			first = b // with another address, it may be from before a failover
+		}
+	}
+	first.Slot, first.Time = w.layout.LastSlot(addr), 0
+	return first
 }
 
 // A batch is one request of a lane.

@@ -14,6 +14,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
+	"lateral/internal/db/backing/masters"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
 )
@@ -208,4 +209,21 @@ func TestRestartAfterAMoveIsNoLoss(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r.expectProblems(1)
 	})
+}
+
+func TestLossAfterTheBeaconHasMovedIsReported(t *testing.T) {
+	for _, unattended := range []bool{false, true} {
+		runOnCluster(t, func(r rig) {
+			r.Client(2).Do("SET", "k", "v")
+			time.Sleep(time.Minute)
+			last := slices.MaxFunc(r.keysAt(0, 50), func(a, b string) int { return masters.Slot(inValkey+a) - masters.Slot(inValkey+b) })
+			r.valkey.Reshard(inValkey+last, func() {})
+			r.valkey.Restart(0, time.Hour)
+			if unattended {
+				r.crashBoth()
+			}
+			time.Sleep(5 * time.Second)
+			r.expectProblems(1, "while slots were moving")
+		})
+	}
 }
