@@ -55,8 +55,7 @@ type Info string
 
 // Info asks one master.
 func (c *Client) Info(ctx context.Context, addr string) Info {
-	text, _ := c.pipeline(ctx, addr, Command{"INFO"})[0].ToString()
-	return Info(text)
+	return Info(c.pipeline(ctx, addr, Command{"INFO"})[0].text())
 }
 
 // Field returns "" for a field that the text lacks.

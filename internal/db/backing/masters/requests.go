@@ -33,6 +33,15 @@ func (r *Reply) Strings() []string {
 	return items
 }
 
+// text returns a string, or "" after an error.
+func (r *Reply) text() string {
+	if r.Err != nil {
+		return ""
+	}
+	text, _ := r.ToString()
+	return text
+}
+
 // FirstError returns nil if all commands have succeeded.
 func FirstError(replies []Reply) (err error) {
 	for i := range replies {
@@ -141,10 +150,19 @@ func Pause(since time.Time) time.Duration {
 // Do sends each command to the master of its key. It repeats those that meet a passing error, for Config.Timeout at
 // most. A master that has failed for so long is not asked, so its keys fail at once.
 func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
+	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
+	c.complete(ctx, commands, replies)
+	if time.Since(began) > c.Timeout+leastPause { // this process has stood still, so the time limit says nothing of Valkey
+		c.complete(ctx, commands, replies)
+	}
+	return replies
+}
+
+// complete replaces the replies that have a passing error.
+func (c *Client) complete(ctx context.Context, commands []Command, replies []Reply) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
-	for ctx.Err() == nil {
+	for began := time.Now(); ctx.Err() == nil; {
 		open := map[string][]int{}
 		for i, command := range commands {
 			if IsPassing(replies[i].Err) {
@@ -165,7 +183,6 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 		}
 		sleep.For(ctx, Pause(began))
 	}
-	return replies
 }
 
 func (c *Client) attempt(ctx context.Context, addr string, commands []Command, indexes []int) (_ []Reply, final bool) {
