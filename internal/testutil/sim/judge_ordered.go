@@ -120,10 +120,10 @@ func (c *cluster) poorService(o *call) string {
 			continue
 		}
 		more, excused := e.excuses(o)
-		pause += more
 		if due := min(e.to, e.calm+recovered); excused && o.began <= due {
-			from, sick = due, true
+			from, sick, more = due, true, min(more, time.Second)
 		}
+		pause += more
 	}
 	took, limit := o.ended-from-o.waits-o.retries, max(pause, usualWrite)
 	switch {

@@ -48,7 +48,7 @@ func TestReadsDoNotGoBackwards(t *testing.T) {
 func TestServiceIsJudged(t *testing.T) {
 	const s = time.Second
 	healthy, cutOff := &life{}, &life{}
-	cut := &episode{period: period{0, 10 * s}, troubles: []trouble{{pause: pauseForSilence, sick: []*life{cutOff}}}}
+	cut := &episode{period: period{0, 10 * s}, calm: 6 * s, troubles: []trouble{{pause: pauseForSilence, sick: []*life{cutOff}}}}
 	c := &cluster{p: &Plan{}, ordered: orderedRun{episodes: []*episode{cut}}}
 	for name, x := range map[string]struct {
 		call
@@ -58,7 +58,7 @@ func TestServiceIsJudged(t *testing.T) {
 		"the majority is late":         {call{life: healthy, ended: 4 * s}, false},
 		"the majority hangs up":        {call{life: healthy, err: errKilled}, false},
 		"the minority waits":           {call{life: cutOff, ended: 10 * s}, true},
-		"the minority goes on waiting": {call{life: cutOff, ended: 14 * s}, false},
+		"the minority goes on waiting": {call{life: cutOff, ended: 11*s + 1}, false},
 		"the minority gives up":        {call{life: cutOff, ended: 4 * s, reply: "-LOADING"}, true},
 		"the minority refuses at once": {call{life: cutOff, reply: "-LOADING"}, false},
 		"a read takes a round trip":    {call{life: healthy, object: "idle", began: 11 * s, ended: 11*s + maxDelay}, false},
