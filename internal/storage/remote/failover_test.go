@@ -94,7 +94,7 @@ func TestSentinelWithDocumentedACL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := regexp.MustCompile(`ACL SETUSER .*`).FindString(string(manual))
+	command := regexp.MustCompile(`ACL SETUSER .*tracking.*`).FindString(string(manual)) // the user of a cache
 	if reply := master.CLI(strings.Fields(strings.ReplaceAll(command, "'", ""))...); reply != "OK" {
 		t.Fatalf("%s: %s", command, reply)
 	}
