@@ -157,7 +157,7 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 
 // dropOlderVariants removes overwritten values, which would return once the newest variant is gone. The tombstones
 // are older than that variant, so they cannot remove it anywhere. They are not sent, since each peer makes the same.
-// A collection stays beside a newer collection, whose writer has not replaced its members.
+// A collection stays beside a newer collection, since that write has not replaced its members.
 func (r *Region) dropOlderVariants(now int64, keys []string) {
 	held := r.heldVariants(keys)
 	if len(held) < 2 {
