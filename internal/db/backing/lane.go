@@ -4,6 +4,7 @@ package backing
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/format"
 )
 
@@ -298,6 +300,10 @@ func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limi
 	}
 	if l.failure.Err != nil {
 		l.failure.Since = l.failure.Since.Add(waited)
+	}
+	answered := func(err error) bool { return err != nil && !errors.Is(err, remote.ErrDown) }
+	if answered(err) && !answered(l.failure.Err) { // a first refusal has not lasted, however late this process reads it
+		l.failure, sent = masters.Failure{}, time.Now()
 	}
 	l.failure = l.failure.After(sent, err)
 	l.stalled = l.failure.Exceeds(limit)

@@ -147,7 +147,7 @@
 //   - They do so on all hosts (episode.excuses): "So do all hosts after faults that overlap, and after links of the primary
 //     were slow or came and went."
 //   - A call of such a host stays in doubt (poorService): "If the outcome of a write cannot be learned after a failure, the
-//     connection is closed".
+//     connection is closed". So does a call of a light host (outlastsRestart) "if the other hosts restart meanwhile".
 //   - A copy is current later than that (closeEpisode): "It counts again once it has been prompt for 2 s, or after relapses
 //     for up to 5 minutes."
 //   - Nil is answered during a fault (mayGiveUp): "A `WATCH` may fail meanwhile, and a blocking pop may time out although an

@@ -127,6 +127,7 @@ func (c *cluster) poorService(o *call) string {
 	}
 	took, limit := o.ended-from-o.waits-o.retries, max(pause, usualWrite)
 	switch {
+	case o.err != nil && !sick && c.outlastsRestart(o):
 	case !o.answered() && !o.abandoned && !sick:
 		return "no answer on a healthy host"
 	case o.refused() && !isLoading(o.reply) && !strings.HasPrefix(o.reply, "-EXECABORT"):
@@ -139,6 +140,13 @@ func (c *cluster) poorService(o *call) string {
 		return fmt.Sprint("it has waited for longer than ", limit)
 	}
 	return ""
+}
+
+// outlastsRestart reports whether a call of a light host has lost its primary to a host that has started during the call.
+// Neither of the two has the log in which it may have run.
+func (c *cluster) outlastsRestart(o *call) bool {
+	started := func(l *life) bool { return !c.p.isLight(l.host) && o.began < l.began && l.began < o.ended }
+	return o.failedOver && c.p.isLight(o.life.host) && slices.ContainsFunc(c.lives, started)
 }
 
 // judgeLedger wants each entry once, at the place that its client was given.

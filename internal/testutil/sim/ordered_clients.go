@@ -66,6 +66,7 @@ type call struct {
 	waits        time.Duration // that it asks for
 	retries      time.Duration // of all attempts but the longest
 	ready        bool          // its node had been ready before
+	failedOver   bool          // its node knows of another primary at its end
 	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
 	apart        bool          // its node has answered it as one of two primaries
 	discarded    bool          // with the history of that node
@@ -181,7 +182,8 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	primary, led := a.life.primary()
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
-	o.deposed = (led || o.kind == read) && successor != primary
+	o.failedOver = successor != primary
+	o.deposed = (led || o.kind == read) && o.failedOver
 	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()

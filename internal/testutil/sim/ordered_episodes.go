@@ -109,7 +109,7 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	begun := episode{hosts: e.hosts, troubles: slices.DeleteFunc(slices.Clone(e.troubles), func(t trouble) bool { return t.at > o.ended })}
 	hasFault := slices.ContainsFunc(begun.troubles, func(t trouble) bool { return t.pause > 0 }) // the start of a host is none
 	if len(begun.troubles) > 1 && hasFault && !begun.leavesMajority() {
-		return 0, true
+		return usualWrite, true
 	}
 	for _, t := range begun.troubles {
 		pause += t.pause
