@@ -142,14 +142,14 @@ func (a *application) writeImpatiently() {
 	const attempts = 3
 	a.timeout = a.c.p.Set.Timeout
 	for range attempts {
-		id, vacant := a.unique(), a.c.endedPrimary()
+		id, vacant, ran := a.unique(), a.c.endedPrimary(), a.life.pauses.Load() == 0
 		o := a.send(&call{object: "ledger", kind: increment, arg: id}, ledgerTransaction(id)...)
 		o.abandoned = errors.Is(o.err, os.ErrDeadlineExceeded)
 		if !o.abandoned {
 			return
 		}
 		// A process that stands still finds the command before it finds the end of the connection, as Redis would.
-		o.unreachable = vacant != 0 && a.c.endedPrimary() == vacant && a.life.pauses.Load() == 0
+		o.unreachable = vacant != 0 && a.c.endedPrimary() == vacant && ran && a.life.pauses.Load() == 0
 	}
 }
 

@@ -13,29 +13,34 @@ import (
 // and no earlier value may return.
 
 const (
-	pageSize  = 15 << 10 // light hosts keep such a value after any read
-	pageCount = 16
-	pageHead  = 16 // the bytes that tell values apart
+	pageSize      = 15 << 10 // light hosts keep such a value after any read
+	fillersAtOnce = 4
+	pageCount     = 16
+	pageHead      = 16 // the bytes that tell values apart
 )
 
 var fillScript = fmt.Sprintf(`EVAL "for i = 1, ARGV[2] do local k = ARGV[1] .. ':' .. i redis.call('SETRANGE', k, %d, 'x') `+
 	`redis.call('EXPIRE', k, 86400) end" 0 `, pageSize)
 
 func (a *application) usePage() {
-	const fillersAtOnce = 4
-	for a.c.ordered.fills.Add(1) < smallMemory*2/3/pageSize/fillersAtOnce {
-		a.send(&call{kind: update}, fmt.Sprint(fillScript, a.unique(), " ", fillersAtOnce))
+	for a.c.ordered.fills.Load() < smallMemory*2/3/pageSize/fillersAtOnce {
+		a.fill()
 	}
 	key := fmt.Sprint("page", a.IntN(pageCount))
 	switch a.IntN(6) {
 	case 0:
-		a.send(&call{kind: update}, fmt.Sprint(fillScript, a.unique(), " ", fillersAtOnce))
+		a.fill()
 	case 1, 2:
 		head := (a.unique() + strings.Repeat(".", pageHead))[:pageHead]
 		a.send(&call{object: key, kind: cachePage, arg: head}, transaction("SET "+key+" "+head+" EX 86400", fmt.Sprint("SETRANGE ", key, " ", pageSize, " x"))...)
 	default:
 		a.readPage(key)
 	}
+}
+
+// fill takes its names from a short list, since a new name would now and then share its slot in the log with the idle key.
+func (a *application) fill() {
+	a.send(&call{kind: update}, fmt.Sprint(fillScript, "filler", a.c.ordered.fills.Add(1)%100, " ", fillersAtOnce))
 }
 
 func (a *application) readPage(key string) {
