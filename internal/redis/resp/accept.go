@@ -20,6 +20,9 @@ const (
 	lastPause  = time.Second
 )
 
+// backlogTime is a wait after which a client may have given up, and is also enough to accept all that have waited.
+const backlogTime = 100 * time.Millisecond
+
 // usesLoops is false if a client would leave its event loop at once.
 func (s *Server) usesLoops() bool { return !s.space.Database(0).Base.OftenWaits() }
 
@@ -42,6 +45,8 @@ func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	for {
 		conn, err := ln.Accept()
 		switch {
+		case err == nil && time.Now().Before(s.backlogUntil) && hasHungUp(conn): // its client may have repeated its commands
+			closeConnection(conn)
 		case err == nil:
 			pause = firstPause
 			s.serve(serving, conn, from)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -223,11 +224,7 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	if c.connected != nil { // as for a pop that polls
 		return c.connected, func() {}
 	}
-	conn := c.conn
-	if secured, ok := conn.(*tls.Conn); ok {
-		conn = secured.NetConn()
-	}
-	c.hungUp = c.hungUp || rawsock.HungUp(conn)
+	c.hungUp = c.hungUp || hasHungUp(c.conn)
 	if c.hungUp {
 		gone, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -236,4 +233,15 @@ func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	stop = c.watchConnection(func(error) {})
 	sleep.For(c.connected, 5*time.Millisecond) // on other systems than Linux, only a read shows the end
 	return c.connected, stop
+}
+
+// hasHungUp reports whether a client is known to have closed its connection. It reads nothing.
+func hasHungUp(conn net.Conn) bool {
+	switch known := conn.(type) {
+	case *tls.Conn:
+		return hasHungUp(known.NetConn())
+	case interface{ HungUp() bool }: // as on a network in memory
+		return known.HungUp()
+	}
+	return rawsock.HungUp(conn)
 }

@@ -34,6 +34,7 @@ type Server struct {
 	scripts        command.Scripts
 	router         *forward.Router
 	primary        forward.Target // nil if no region is ordered
+	backlogUntil   time.Time      // the connections that are accepted before it may have waited for the primary
 	primaryChanges atomic.Uint64  // see reviewNotifier
 	longReply      chan struct{}  // has an item while a relayed read fetches a long reply
 	loops          *eventloop.Group
@@ -197,7 +198,11 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	background.Go(func() { sleep.Every(serving, time.Second, s.housekeeper()) })
 	background.Go(func() { sleep.Every(serving, loadingPoll, s.followLoading) })
 	listeners = s.forLoops(listeners)
+	began := time.Now()
 	s.awaitUsers(ctx)
+	if time.Since(began) > backlogTime {
+		s.backlogUntil = time.Now().Add(backlogTime)
+	}
 	s.resume(serving)
 	if s.archive != nil && !s.isWitness() && !s.isLight() {
 		background.Go(func() { s.archive.Run(ctx) })

@@ -34,6 +34,13 @@ type conn struct {
 // with RST.
 func (c *conn) gone() bool { return c.closed || c.reset }
 
+// HungUp reports whether FIN or RST has arrived, as POLLRDHUP does.
+func (c *conn) HungUp() bool {
+	c.n.mu.Lock()
+	defer c.n.mu.Unlock()
+	return c.in.fin || c.reset
+}
+
 // LocalAddr returns a *net.TCPAddr.
 func (c *conn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(c.local) }
 

@@ -162,8 +162,8 @@ func (c *cluster) judgeLedger(log []string) {
 		if o.abandoned {
 			c.judgeAbandoned(o, len(places[o.arg]) > 0)
 		}
-		if o.err != nil && len(places[o.arg]) > 0 {
-			o.place = places[o.arg][0]
+		if o.err != nil { // an open call would double the search for an order
+			o.place = append(places[o.arg], notRun)[0]
 		}
 		var want []int
 		if o.answered() && o.reply != "nil" && !o.discarded {
@@ -175,9 +175,8 @@ func (c *cluster) judgeLedger(log []string) {
 	}
 }
 
-// judgeAbandoned takes a write that has not run out of the history, which would otherwise be too open to decide.
+// judgeAbandoned wants no effect of a write that was given up while there was no primary.
 func (c *cluster) judgeAbandoned(o *call, ran bool) {
-	o.discarded = !ran
 	if !o.unreachable {
 		return
 	}

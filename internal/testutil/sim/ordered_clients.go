@@ -76,7 +76,7 @@ type call struct {
 	abandoned   bool // its client has hung up after its timeout
 	unreachable bool // the primary's process had ended before it began, and had no successor when it ended
 
-	place int // in the ledger, of a write that has run without an answer
+	place int // in the ledger, of a write without an answer; may be notRun
 
 	reply string
 	err   error // with one, the call may or may not have had an effect

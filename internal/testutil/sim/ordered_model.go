@@ -14,10 +14,13 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
+// notRun is the place of a write that the ledger lacks in the end.
+const notRun = -1
+
 // isModelled reports whether a call belongs in the history that redisObject judges.
 func (o *call) isModelled() bool {
 	switch {
-	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && (o.err == nil || o.abandoned):
+	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && o.err == nil, o.place == notRun:
 		return false
 	}
 	return o.isPage() || slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)
