@@ -145,7 +145,7 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	}
 	ended := l.confirmed.Run != "" && next.Run != l.confirmed.Run && nodes.IsOwnOrFailed(l.confirmed.Share.Node)
 	if ended && next.Moved != 0 {
-		if err := w.tier.c.ReportLoss(ctx, addr+" has failed while slots were moving, and may lack their keys"); err != nil {
+		if err := w.tier.c.ReportLoss(ctx, l.confirmed.Addr+" has failed while slots were moving, and may lack their keys"); err != nil {
 			return false
 		}
 		w.repair()

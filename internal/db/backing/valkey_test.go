@@ -133,6 +133,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 			promoted(servers[4])
 		},
 		func() {
+			r.awaitBeacons() // a failure right after a move counts as a possible loss
 			servers[2].Kill()
 			promoted(servers[5])
 		},
@@ -149,6 +150,23 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 	}
 	if stats := servers[1].CLI("INFO", "commandstats"); !strings.Contains(stats, "cmdstat_migrate") {
 		r.T.Error("no key has moved")
+	}
+}
+
+// awaitBeacons returns when the log says that no slot moves. One round notices the move, one covers it, and one logs that.
+func (r rig) awaitBeacons() {
+	for range 3 {
+		lab.Eventually(r.T, time.Minute, func() (err error) {
+			for _, n := range r.Nodes { // it succeeds only on the primary
+				opened, _ := n.Store("RespDB0")
+				d := node.OfStore(opened).Backing()
+				err = errors.Join(d.Tier().Verify(r.T.Context()), d.Confirm(r.T.Context()))
+				if err == nil {
+					break
+				}
+			}
+			return err
+		})
 	}
 }
 
