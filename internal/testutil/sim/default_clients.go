@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/db/order"
 )
 
 // What the applications of a default cluster use beside the objects of ordered_clients.go:
@@ -153,13 +154,14 @@ func (a *application) writeImpatiently() {
 	}
 }
 
-// endedPrimary returns the process that all nodes take for the primary, if none of them acts, and otherwise 0.
+// endedPrimary returns the process that all nodes take for the primary, if that has ended, and otherwise 0.
 func (c *cluster) endedPrimary() (ended cache.NodeID) {
 	c.mu.Lock()
 	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.out.dead.Load() }) // also those that stop
 	c.mu.Unlock()
 	for _, l := range running {
-		process, leads := l.primary()
+		process, _ := l.primary()
+		leads := slices.ContainsFunc(l.order().Hosts(), func(h order.HostState) bool { return h.Self && h.Primary && !h.Restarted })
 		if leads || (ended != 0 && process != ended) {
 			return 0
 		}

@@ -347,7 +347,7 @@ func (c *cluster) stepClock(l *life, off time.Duration) {
 	}
 	o := a.send(ownWrite(), fmt.Sprint("SET ", key, " 1 PX ", ttl.Milliseconds()))
 	c.hosts[l.host].skew.Store(int64(off))
-	if o.answered() {
+	if o.answered() && !c.p.Set.FullMemory { // a full cache may evict it
 		a.establish(fact{o, []string{"GET " + key}, "1"})
 	}
 }
