@@ -26,6 +26,9 @@ func (m *Machine) endEpoch() {
 	if !m.over && len(m.View.Voters()) <= 2 {
 		m.promised = m.now + padded(m.config.Lease)
 	}
+	if !m.over { // a primary that wakes amid an election and resigns may have split the vote
+		m.retryAt = min(m.retryAt, m.now+m.config.Lease/8)
+	}
 	m.over = true
 }
 
