@@ -33,7 +33,8 @@
 // A message is a byte for its kind, the number of the session, and its fields. Numbers are uvarints, a text is its length
 // and its bytes, and a fingerprint has 8 bytes.
 //
-//	1 renew    the holder's time; that of the request whose lease it has got last, or 0; a byte if it tracks. Session 0 ends all its sessions
+//	1 renew    the holder's time; the time of its last request that was granted a lease, or 0; a byte if it tracks.
+//	           Session 0 ends all its sessions
 //	2 release  fingerprint
 //	3 lease    the time of the request; duration in ns; the primary's clock in ms
 //	4 revoke

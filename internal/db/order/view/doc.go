@@ -19,8 +19,8 @@
 // primary ended or resigned while that lease lasted. The vote of the second host ends with its copy.
 //
 // A primary drops a copy that others hear only while its own links with a majority are steady, and only if it can store
-// its vote. Otherwise it resigns, and the others elect (handover.go). Beside two lasting hosts, an ephemeral one wins no
-// role. If a takeover or a change of the list has left it with the role, it hands over to the first current lasting copy.
+// its vote. Otherwise it resigns, and the others elect (handover.go). Beside two lasting hosts, an ephemeral one is not
+// elected. If a takeover or a change of the list has left it with the role, it hands over to the first current lasting copy.
 //
 // On a Failover the primary ends its writes, waits until all current copies have them, and resigns. It names its
 // successor, which the voters prefer among copies with equal logs.
