@@ -22,7 +22,8 @@ func (m *Machine) lead(out *Output) {
 	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
-	// Writes wait for a copy that this host cannot drop, but an election can. That would keep a copy that is only late.
+	// A primary that cannot vote drops no copy, but an election does. An election keeps a copy that is only late, so for
+	// such a copy the primary resigns only after its disk has failed for a lease.
 	dropped := func(p Process) bool { return !next.IsCurrent(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
