@@ -42,7 +42,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 		c.Order = evictionOrder{m.order, &m.n.persistence}
 	}
 	ofMirror := c.Hooks
-	c.Hooks.LogTime, c.Hooks.Chosen = m.order.LogTime, nil
+	c.Hooks.LogTime, c.Hooks.Chosen = m.order.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
 		if m.merges() && m.Backing() == nil {
 			ofMirror.Expire(now, key, hash, fields)
@@ -52,7 +52,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
 		if rec.State == cache.Live { // in a tier it would expire without a word to the clients that have cached it
-			m.order.Announce(name, rec.Key, "")
+			m.order.Grants.Announce(name, rec.Key, "")
 		}
 		return ofMirror.Evicted(rec)
 	}
@@ -216,15 +216,15 @@ func (m *memoryEngine) isolate(key string, read func()) {
 
 // A databaseLog is the db.Log of an ordered region.
 type databaseLog struct {
-	*order.Order
-	mesh *mesh.Mesh
-	n    *Node
+	Order *order.Order
+	mesh  *mesh.Mesh
+	n     *Node
 }
 
 // Append also serves the peers that share the region outside the order.
 func (l databaseLog) Append(c *cache.Change, record string) {
 	l.n.noteOrdered(&c.Element)
-	l.Order.Append(c, record)
+	l.Order.Executor.Append(c, record)
 	if c.Op == cache.Put {
 		l.n.coverage.raise(c.Element.Stamp)
 	}
@@ -232,3 +232,8 @@ func (l databaseLog) Append(c *cache.Change, record string) {
 		l.mesh.Append(c)
 	}
 }
+
+func (l databaseLog) Note(key, note string)             { l.Order.Notes.Note(key, note) }
+func (l databaseLog) Announce(region, key, note string) { l.Order.Grants.Announce(region, key, note) }
+func (l databaseLog) Refills() bool                     { return l.Order.Lead.Refills() }
+func (l databaseLog) CopiesAreEqual() bool              { return l.Order.CopiesAreEqual() }

@@ -129,7 +129,7 @@ func TestWatchersEnd(t *testing.T) {
 			if !watchers.Want(step.want) || watchers.Want(step.want+1) {
 				t.Errorf("after %s the interest is not %d", step.request, step.want)
 			}
-			if got := node.OfNode(c.Nodes[primary].Node).Order().NotesWanted(); got != step.notes {
+			if got := node.OfNode(c.Nodes[primary].Node).Order().Notes.NotesWanted(); got != step.notes {
 				t.Errorf("after %s the log has notes: %t", step.request, got)
 			}
 		}

@@ -34,7 +34,7 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
 	}
 	if e := n.orderedEndpoint(); e != nil {
-		e.order.AwaitSuccessor(ctx, e.c.DrainTimeout)
+		e.order.Views.AwaitSuccessor(ctx, e.c.DrainTimeout)
 	}
 	all.Wait()
 }

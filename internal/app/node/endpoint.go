@@ -124,7 +124,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.forgetRemoved)
 		e.serveRequests()
-		e.order.Handle(order.Revocations, e.serveRevocation)
+		e.order.Executor.Handle(order.Revocations, e.serveRevocation)
 	}
 	e.mesh.On.LinkUp.Add(e.auth.forgetLinked)
 	if e.java != nil {

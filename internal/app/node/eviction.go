@@ -127,7 +127,7 @@ func (n *Node) publishFlags(ctx context.Context) {
 		if o.IsLight() {
 			n.noteFlagsReviewed(true)
 		}
-		if o.Current() {
+		if o.Reads.Current() {
 			if err := n.reviewFlags(ctx, o); err != nil {
 				n.log.Debug("the flags about eviction are not published yet", "error", err)
 				retry = time.After(time.Second)

@@ -176,7 +176,7 @@ func (n *Node) compareFork(ctx context.Context, lost *lostHistory) error {
 	}
 	record := lost.record
 	record.Revision++
-	ask := func(request []byte) ([]byte, error) { return n.Order().Do(ctx, order.Revocations, request) }
+	ask := func(request []byte) ([]byte, error) { return n.Order().Calls.Do(ctx, order.Revocations, request) }
 	for _, r := range regions {
 		deleted, err := lost.Compare(r, func(key string) { record.AddCollision(r.Name + " " + merge.Redacted(key)) })
 		revoked := 0

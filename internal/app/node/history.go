@@ -66,7 +66,7 @@ func (n monitored) Endpoints() (out []history.Endpoint) {
 		if e.hasOnlyOrder() { // its list of hosts says which are behind
 			h.Stable = cache.StableStatus{Known: true}
 		}
-		h.Stalls = e.order != nil && e.order.Stalls()
+		h.Stalls = e.order != nil && e.order.Stalls.Stalls()
 		h.Apart, _ = e.apart()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))

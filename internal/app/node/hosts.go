@@ -26,7 +26,7 @@ func (e *endpoint) hosts() []order.HostState {
 	if e.order == nil {
 		return nil
 	}
-	return e.order.Hosts()
+	return e.order.Views.Hosts()
 }
 
 func (e *endpoint) isRemoved() bool {
@@ -67,10 +67,10 @@ func (e *endpoint) forgetDeparted(ctx context.Context) {
 			e.forgetUnlisted(name)
 		}
 		// The mesh notices a restart by itself only at the same address, which a container does not keep.
-		for _, id := range e.order.Succeeded() {
+		for _, id := range e.order.Views.Succeeded() {
 			e.forgetUnlisted(id.String())
 		}
-		for _, id := range e.order.VanishedLights(lightPatience) {
+		for _, id := range e.order.Grants.VanishedLights(lightPatience) {
 			e.forgetUnlisted(id.String())
 		}
 		sleep.For(ctx, membershipInterval)
@@ -166,7 +166,7 @@ func (n *Node) Failover(ctx context.Context, name string) (none cache.HostStatus
 	if err != nil {
 		return none, err
 	}
-	id, err := e.order.Failover(ctx, named.ID)
+	id, err := e.order.Failovers.Failover(ctx, named.ID)
 	if err != nil {
 		return none, err
 	}
@@ -200,12 +200,12 @@ var errLightDecides = unchanged("a light host has no say in the list of hosts; r
 var errNoList = unchanged("this host has no list of hosts yet; lateral status says what it waits for")
 
 func (e *endpoint) remove(ctx context.Context, h order.HostState) error {
-	err := e.order.Remove(ctx, h.ID)
+	err := e.order.Views.Remove(ctx, h.ID)
 	switch {
 	case err == nil:
 		e.n.log.Warn("host removed by operator", "host", h.Name)
 		return nil
-	case !e.order.Current() && !e.order.Relays() && !e.c.Witness && !h.Self:
+	case !e.order.Reads.Current() && !e.order.Reads.Relays() && !e.c.Witness && !h.Self:
 		return unchanged("%w; use a host that is ready, or if there is none, lateral takeover", err)
 	}
 	return unchanged("%w", err)
@@ -222,7 +222,7 @@ func (n *Node) Leave(ctx context.Context) error {
 	self := slices.IndexFunc(hosts, func(h order.HostState) bool { return h.Self && h.Listed })
 	switch {
 	case self >= 0:
-		e.order.AwaitSuccessor(ctx, e.c.DrainTimeout)
+		e.order.Views.AwaitSuccessor(ctx, e.c.DrainTimeout)
 		return e.remove(ctx, hosts[self])
 	case len(hosts) == 0 && !e.isUnadmitted():
 		return errNoList
@@ -240,7 +240,7 @@ func (n *Node) Takeover(ctx context.Context, confirm bool) (risk string, err err
 	if err != nil || !confirm {
 		return risk, err
 	}
-	if err := e.order.Takeover(ctx); err != nil {
+	if err := e.order.Views.Takeover(ctx); err != nil {
 		return "", unchanged("%w", err)
 	}
 	n.log.Warn("takeover by operator", "risk", risk)

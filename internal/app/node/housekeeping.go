@@ -65,7 +65,7 @@ func (m *memoryEngine) housekeep(now time.Time) {
 
 // reportsExpiry reports whether a watcher, or the client of a light host, may wait to hear that a key has expired.
 func (m *memoryEngine) reportsExpiry() bool {
-	return m.Watchers().Want(store.Losses) || (m.order != nil && m.order.HasGrants())
+	return m.Watchers().Want(store.Losses) || (m.order != nil && m.order.Grants.HasGrants())
 }
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
@@ -82,7 +82,7 @@ func (m *memoryEngine) logFlush() {
 }
 
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
-	if m.expiryDue && m.order.LogTime(now.UnixMilli()) > 0 {
+	if m.expiryDue && m.order.Ticks.LogTime(now.UnixMilli()) > 0 {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
 	}

@@ -49,7 +49,7 @@ func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) 
 
 func (n *Node) holdRegions(names []string, remote bool) {
 	if o := n.Order(); o != nil && len(names) == 0 {
-		o.AwaitWhole() // a region lacks its marker while it is being cleared
+		o.Executor.AwaitWhole() // a region lacks its marker while it is being cleared
 	}
 	held := n.importedRegions(names, remote)
 	for _, r := range n.regions.all() {

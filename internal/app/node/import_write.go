@@ -165,7 +165,7 @@ func (w importWriter) Begin(ctx context.Context, cleared, marked []string) error
 }
 
 func (w importWriter) Unmark(ctx context.Context, names []string) error {
-	behind := w.n.Order() != nil && w.n.Order().Follows() && !w.n.Order().Current() // its copy may lack the markers
+	behind := w.n.Order() != nil && w.n.Order().Follows() && !w.n.Order().Reads.Current() // its copy may lack the markers
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
 	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }

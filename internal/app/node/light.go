@@ -57,11 +57,11 @@ func (m *memoryEngine) completeLightTable(name string, c *store.Config) {
 	c.HasCopies, c.Marker = true, ""
 	c.Hooks.Chosen = nil
 	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
-		m.order.Losing(name, key)
+		m.order.Light.Losing(name, key)
 		m.db.ExpireGranted(key, hash)
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		m.order.Losing(name, rec.Key)
+		m.order.Light.Losing(name, rec.Key)
 		m.Dataset().History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
 		return false
 	}

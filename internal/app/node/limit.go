@@ -120,7 +120,7 @@ func (m *memoryEngine) CheckMemory() error {
 		return err
 	}
 	fits := m.Table().Admit() && !m.fillsTier()
-	if !fits && (m.order == nil || !m.order.Relays()) { // the copy of a host that relays may be outdated
+	if !fits && (m.order == nil || !m.order.Reads.Relays()) { // the copy of a host that relays may be outdated
 		m.n.limiter.refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}

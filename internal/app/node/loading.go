@@ -66,7 +66,7 @@ func (n *Node) isWitnessed(e engine) bool {
 }
 
 func loadTimeout(e engine) time.Duration {
-	if o := e.ordering(); o != nil && (o.Interrupted() || o.Loading()) {
+	if o := e.ordering(); o != nil && (o.Reads.Interrupted() || o.Loading()) {
 		return vacancyTimeout
 	}
 	return LoadTimeout
@@ -74,7 +74,7 @@ func loadTimeout(e engine) time.Duration {
 
 func relays(e engine) bool {
 	o := e.ordering()
-	return o != nil && o.Relays()
+	return o != nil && o.Reads.Relays()
 }
 
 func loadingError(e engine) error {
@@ -104,7 +104,7 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Table().Marked() || (m.order != nil && !m.order.Current()) {
+	if m.starting.Load() || m.held.Load() || m.Table().Marked() || (m.order != nil && !m.order.Reads.Current()) {
 		return 0
 	}
 	until := int64(mesh.Always)

@@ -14,7 +14,7 @@ func (n *Node) backlogPath() string { return filepath.Join(n.dataDir(), "backlog
 
 func (n *Node) saveBacklog() {
 	e := n.orderedEndpoint()
-	if e == nil || e.orderedFiles() == nil || !e.order.HasAbsent() {
+	if e == nil || e.orderedFiles() == nil || !e.order.Lead.HasAbsent() {
 		return
 	}
 	if err := vfs.WriteFile(n.fs, n.backlogPath(), e.order.WriteBacklog); err != nil {

@@ -65,7 +65,7 @@ func (*sumSink) Flush() error { return nil }
 
 // compareContent compares the content of an ordered region after its versions were found equal, and updates the verdict.
 func (e *endpoint) compareContent(ctx context.Context, v *cache.RegionVerdict) {
-	result, err := e.order.Compare(ctx, v.Region)
+	result, err := e.order.Comparisons.Compare(ctx, v.Region)
 	switch {
 	case err != nil:
 		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())

@@ -130,9 +130,9 @@ func (e *endpoint) orderedStable() uint64 {
 	case !e.order.HasViews():
 		return e.mesh.Stable()
 	case e.mesh.MirrorsOrdered():
-		return min(e.mesh.Stable(), e.order.Settled())
+		return min(e.mesh.Stable(), e.order.Ticks.Settled())
 	}
-	return e.order.Settled()
+	return e.order.Ticks.Settled()
 }
 
 // leaveOrder hands the ordered regions over. It fails if their data ends with this node although another wanted it.
@@ -141,8 +141,8 @@ func (n *Node) leaveOrder() error {
 	if e == nil || !e.order.HasViews() {
 		return nil
 	}
-	lacking := e.order.AwaitSuccessor(n.life, e.c.DrainTimeout)
-	e.order.Stop(n.life)
+	lacking := e.order.Views.AwaitSuccessor(n.life, e.c.DrainTimeout)
+	e.order.Views.Stop(n.life)
 	keys := orderedCopy{e}.Keys()
 	switch {
 	case e.orderedFiles() != nil || e.c.Light || keys == 0 || n.life.Err() != nil:

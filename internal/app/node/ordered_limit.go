@@ -24,13 +24,15 @@ type evictionOrder struct {
 	files *persistence
 }
 
-func (o evictionOrder) Enter() bool { return o.Join() }
+func (o evictionOrder) Enter() bool { return o.Executor.Join() }
+
+func (o evictionOrder) Leave() { o.Executor.Leave() }
 
 func (o evictionOrder) Role() store.Role {
 	switch {
 	case o.files.restoresCopy.Load():
 		return store.Follower
-	case o.Writing():
+	case o.Executor.Writing():
 		return store.Primary
 	case o.Follows() && !o.Loading():
 		return store.Follower

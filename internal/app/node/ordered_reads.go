@@ -47,7 +47,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 
 // readHere sees no part of a group or a transaction.
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	x.order.AwaitWhole()
+	x.order.Executor.AwaitWhole()
 	if writes(c.Op) || await { // it stays on this node, or must not wait under the gate
 		return x.memoryEngine.do(ctx, c, await)
 	}
@@ -61,9 +61,9 @@ func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool
 
 func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 	if read.Op == cache.Get || read.Op == cache.Touch {
-		return x.order.Uncommitted(read.Key)
+		return x.order.Reads.Uncommitted(read.Key)
 	}
-	return x.order.UncommittedAny()
+	return x.order.Reads.UncommittedAny()
 }
 
 // Load gives the region LoadTimeout, as the source is a better choice than a long wait.
@@ -80,7 +80,7 @@ func (x orderedEngine) Load(ctx context.Context, key string, from source) (cache
 		return loadUncached(ctx, key, from, errors.Join(cache.ErrLoading, err))
 	}
 	e, err := x.memoryEngine.Load(ctx, key, from)
-	if ticket := x.order.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
+	if ticket := x.order.Reads.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
 		err = x.order.AwaitRead(ctx, ticket)
 	}
 	return e, err

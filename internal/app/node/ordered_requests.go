@@ -19,10 +19,10 @@ func (e *endpoint) serveRequests() {
 		}
 		return nil
 	}
-	e.order.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.life, e.order, r, find) })
-	e.order.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, importWriter{e.n}.writeAsPrimary) })
-	e.order.Handle(order.Tiers, e.n.serveTier)
-	e.order.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
+	e.order.Executor.Handle(order.Commands, func(r *order.Request) { commands.Serve(e.n.life, e.order, r, find) })
+	e.order.Executor.Handle(order.Batches, func(r *order.Request) { commands.ServeBatch(r, importWriter{e.n}.writeAsPrimary) })
+	e.order.Executor.Handle(order.Tiers, e.n.serveTier)
+	e.order.Executor.Handle(order.Settings, func(r *order.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
 // copyForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of

@@ -210,7 +210,7 @@ func (n *Node) closePersistence() error {
 		m.kept.Store(true)
 	}
 	if o := n.Order(); o != nil {
-		o.FilesClosed()
+		o.Views.FilesClosed()
 	}
 	n.saveBacklog()
 	return nil

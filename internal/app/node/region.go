@@ -43,11 +43,11 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 		return "", nil, store.UseGet, true
 	}
 	if m.order != nil {
-		m.order.AwaitWhole()
+		m.order.Executor.AwaitWhole()
 	}
 	mark := m.tx.Mark()
 	bytes, held, result = m.Region.Read(now, key)
-	if m.order != nil && (m.order.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
+	if m.order != nil && (m.order.Reads.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
 		return "", nil, store.UseGet, false
 	}
 	return bytes, held, result, true
@@ -93,7 +93,7 @@ func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []
 	scan := func() { keys, next = r.ScanAll(r.n.now(), from, n) }
 	if o := r.ordering(); o != nil {
 		r.hits.isolate("", scan)
-		o.AwaitRead(ctx, o.UncommittedAny()) // the caller goes on in any case
+		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the caller goes on in any case
 	} else {
 		scan()
 	}
@@ -102,7 +102,7 @@ func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []
 
 // Committed reports whether what Get has just returned for a key may be shown.
 func (r *Region) Committed(key string) bool {
-	return r.hits == nil || r.hits.order == nil || r.hits.order.Uncommitted(key) == 0
+	return r.hits == nil || r.hits.order == nil || r.hits.order.Reads.Uncommitted(key) == 0
 }
 
 // Warm prefetches what Get and Do need for some keys.

@@ -62,7 +62,7 @@ func (e *endpoint) reject(addr netip.Addr, why error) {
 // refusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
 func (e *endpoint) refusedAt(addr string) {
 	if e.order != nil {
-		e.order.Refused(addr)
+		e.order.Views.Refused(addr)
 	}
 }
 

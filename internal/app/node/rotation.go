@@ -80,8 +80,8 @@ func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
 	if e.order == nil || !e.order.HasViews() {
 		return nil, false
 	}
-	leads, self := e.order.Acts() && e.order.Current(), e.order.Self()
-	for _, h := range slices.Concat(e.order.View().Hosts, e.order.LinkedLights()) {
+	leads, self := e.order.Acts() && e.order.Reads.Current(), e.order.Self()
+	for _, h := range slices.Concat(e.order.View().Hosts, e.order.Grants.LinkedLights()) {
 		if h.ID != self {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})
 		}

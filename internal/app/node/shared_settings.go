@@ -63,7 +63,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	case !e.order.HasViews():
 		return nil
 	}
-	return e.order.Barrier(ctx)
+	return e.order.Calls.Barrier(ctx)
 }
 
 func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
@@ -71,7 +71,7 @@ func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	if o == nil || !o.HasViews() {
 		return nil, nil
 	}
-	return o.Do(ctx, order.Settings, request)
+	return o.Calls.Do(ctx, order.Settings, request)
 }
 
 func (n *Node) confirmShared(ctx context.Context) error {

@@ -185,7 +185,7 @@ func (n *Node) switchTier(next *tierState) {
 	last := n.tier.state.Swap(next)
 	next.use(&n.remotes)
 	if next.client != nil && next.client != last.client { // it may have keys that light hosts know as absent
-		n.Order().RevokeGrants()
+		n.Order().Grants.RevokeGrants()
 	}
 	for _, m := range n.regions.memories() {
 		m.followTier(next)
@@ -203,7 +203,7 @@ func (n *Node) announceTier() {
 	if s := n.tier.state.Load(); s.tier != nil {
 		t = order.Tier{Name: s.Server.Name(), Evicts: s.Stage == backing.On, Works: s.client.Failure().Err == nil}
 	}
-	o.SetTier(t)
+	o.Heartbeats.SetTier(t)
 }
 
 // Backed reports whether a remote tier may have keys of a region that this node has not opened.

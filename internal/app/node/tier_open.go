@@ -54,7 +54,7 @@ func (n *Node) openBacked(region string) *backing.Database {
 func (n *Node) hostsHaveTier() bool {
 	state := n.tier.state.Load()
 	lacks := func(t order.Tier) bool { return t.Name != state.Server.Name() }
-	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(n.Order().Tiers())), lacks)
+	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(n.Order().Roster.Tiers())), lacks)
 }
 
 // connectTier returns a client that runs until stop. If a file is missing here, the status of the tier says so.

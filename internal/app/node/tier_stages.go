@@ -156,7 +156,7 @@ func (w tierWork) openStored(ctx context.Context) error {
 
 // checkHosts fails while another host has not put the stage in force.
 func (w tierWork) checkHosts() error {
-	tiers := w.order.Tiers()
+	tiers := w.order.Roster.Tiers()
 	for _, name := range slices.Sorted(maps.Keys(tiers)) {
 		switch t := tiers[name]; {
 		case t.Name != w.state.Server.Name() || t.Evicts:
@@ -232,7 +232,7 @@ func (w tierWork) endReturning(ctx context.Context) error {
 		return err
 	}
 	for _, m := range databases { // a copy may have a key that the tier has lost
-		w.order.Compare(w.n.life, m.Name()) // it refills one that differs, and is repeated regularly
+		w.order.Comparisons.Compare(w.n.life, m.Name()) // it refills one that differs, and is repeated regularly
 	}
 	return nil
 }

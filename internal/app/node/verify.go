@@ -76,7 +76,7 @@ func (e *endpoint) verify(ctx context.Context, m *memoryEngine, repair bool) cac
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
-	if v.Verdict == cache.Equal && m.order != nil && m.order.Current() {
+	if v.Verdict == cache.Equal && m.order != nil && m.order.Reads.Current() {
 		e.compareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
@@ -113,7 +113,7 @@ func (e *endpoint) awaitCommitted(ctx context.Context) error {
 	if e.order == nil {
 		return nil
 	}
-	return e.order.AwaitRead(ctx, e.order.UncommittedAny())
+	return e.order.AwaitRead(ctx, e.order.Reads.UncommittedAny())
 }
 
 // verifyObserved says what Java nodes disagree on, as far as can be heard.

@@ -139,7 +139,7 @@ func (v *service) loadRedisData(ctx context.Context) error {
 // mayImport is true of a node that is unready only because an earlier load was cut off.
 func (v *service) mayImport() bool {
 	if o := node.OfNode(v.node).Order(); o != nil && o.HasViews() {
-		return o.Current() || o.IsLight()
+		return o.Reads.Current() || o.IsLight()
 	}
 	begun, _ := os.ReadFile(v.options.loadMarker())
 	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Order() == nil)

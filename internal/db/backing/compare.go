@@ -186,7 +186,7 @@ func (d *Database) Recompare(context.Context) error {
 // the other hosts miss it. So it writes such keys, and the primary then drops the older versions that it has read.
 func (t *Tier) repairAsFollower(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
-		due := t.repairDue.Load() && t.c.Order.Current() && t.repairDue.Swap(false)
+		due := t.repairDue.Load() && t.c.Order.Reads.Current() && t.repairDue.Swap(false)
 		for _, d := range *t.databases.Load() {
 			if !due {
 				break
@@ -206,7 +206,7 @@ func (d *Database) repair(ctx context.Context) error {
 			lost = append(lost, here)
 		}
 	}, func() error {
-		if !d.order.Current() {
+		if !d.order.Reads.Current() {
 			return errMissed
 		}
 		var commands []masters.Command

@@ -243,7 +243,7 @@ func (t *Tier) followOldPrimary(ctx context.Context) {
 		pause := t.Client().Heartbeat / 4
 		for _, d := range *t.databases.Load() {
 			newest := d.old.newest.Load() // first, so that it is not from a later primary
-			if !t.c.Order.PrimaryLogsNoPosition() || t.c.Order.Loading() {
+			if !t.c.Order.Roster.PrimaryLogsNoPosition() || t.c.Order.Loading() {
 				break
 			}
 			pause = 10 * poll

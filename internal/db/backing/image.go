@@ -137,7 +137,7 @@ func (i *Image) apply(c changes) (read []string, _ error) {
 // Take chooses the moment. The caller holds the gate exclusively.
 func (i *Image) Take() {
 	i.last, i.whole = i.recorder.take()
-	i.whole = i.whole && i.d.order.Current()
+	i.whole = i.whole && i.d.order.Reads.Current()
 }
 
 var errOvertaken = errors.New("keys have changed before their values could be read; try again")
@@ -158,7 +158,7 @@ func (i *Image) Detach() error {
 		_, changed := later.keys[key]
 		return changed
 	})
-	if changed || len(later.ranges) > 0 || !whole || !i.d.order.Current() {
+	if changed || len(later.ranges) > 0 || !whole || !i.d.order.Reads.Current() {
 		return errOvertaken
 	}
 	return nil

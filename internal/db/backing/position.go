@@ -85,7 +85,7 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 		case <-w.checkpointDue:
 		}
 		w.tier.inGroup(w.term, w.logCheckpoint) // it fails only with the term
-		w.tier.c.Order.Flush()
+		w.tier.c.Order.Calls.Flush()
 		pause := checkpointEvery
 		for _, d := range *w.tier.databases.Load() {
 			d.table.Evict()
@@ -123,7 +123,7 @@ func (w *writer) logCheckpoint() error {
 		d.setPosition(&p.Position)
 		d.complete.Store(p.complete)
 		text := d.note()
-		d.order.LogPosition(d.name, text)
+		d.order.Executor.LogPosition(d.name, text)
 		appendNote(d.files, text)
 	}
 	return nil

@@ -121,7 +121,7 @@ func (r recall) logStored(ctx context.Context, keys []string) (again []string, e
 // step is write, and fails as soon as memory cannot keep what has been logged.
 func (r recall) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
 	err := r.write(ctx, r.term, func(by *db.Writer) error {
-		if r.order.NotesWanted() {
+		if r.order.Notes.NotesWanted() {
 			by.Note = db.QuietNote
 		}
 		keys, err := log(by)

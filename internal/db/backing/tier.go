@@ -128,9 +128,9 @@ func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 
 // CurrentTerm returns the one in which this host is the primary, or nil.
 func CurrentTerm(o *order.Order) *order.Term {
-	term := o.Enter()
+	term := o.Executor.Enter()
 	if term != nil {
-		o.Leave()
+		o.Executor.Leave()
 	}
 	return term
 }
@@ -142,9 +142,9 @@ func (t *Tier) inGroup(term *order.Term, f func() error) error {
 	o := t.c.Order
 	o.Gate().Lock()
 	defer o.Gate().Unlock()
-	o.Begin()
-	defer o.End()
-	if o.Term() != term {
+	o.Executor.Begin()
+	defer o.Executor.End()
+	if o.Executor.Term() != term {
 		return errDeposed
 	}
 	return f()

@@ -141,7 +141,7 @@ func (r rig) disturbQueue(servers []*redistest.Server) {
 		var moving sync.WaitGroup
 		moving.Go(func() {
 			lab.Eventually(r.T, time.Minute, func() error {
-				_, err := node.OfNode(r.Nodes[1].Node).Order().Failover(r.T.Context(), 0)
+				_, err := node.OfNode(r.Nodes[1].Node).Order().Failovers.Failover(r.T.Context(), 0)
 				return err
 			})
 		})

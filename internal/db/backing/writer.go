@@ -318,8 +318,8 @@ func (w *writer) each(d *Database, visit func(*change)) {
 // awaitCommit returns nil when no failover can undo what the log has now. Valkey gets nothing before that.
 func (w *writer) awaitCommit(ctx context.Context) error {
 	o := w.tier.c.Order
-	err := o.AwaitRead(ctx, o.UncommittedAny())
-	if err != nil || !o.Current() || !w.term.Lasts() {
+	err := o.AwaitRead(ctx, o.Reads.UncommittedAny())
+	if err != nil || !o.Reads.Current() || !w.term.Lasts() {
 		return errDeposed
 	}
 	return nil

@@ -16,12 +16,12 @@ import (
 type Decoder func(payload string) any
 
 // Decode sets the decoder of a service.
-func (e *executor) Decode(s Service, d Decoder) { e.queue.decoders[s].Store(&d) }
+func (e *Executor) Decode(s Service, d Decoder) { e.core.queue.decoders[s].Store(&d) }
 
 func isRequest(message string) bool { return message != "" && message[0] == requestMessage }
 
 // receiveRequest queues the request in a message. It keeps the message, unless that is lent.
-func (e *executor) receiveRequest(from cache.NodeID, message string, lent bool) error {
+func (e *Executor) receiveRequest(from cache.NodeID, message string, lent bool) error {
 	in := valuecodec.Reader{Rest: message[1:]}
 	r := &Request{executor: e}
 	r.id, r.claim, r.service = in.Uvarint64(), in.Uvarint64(), Service(in.Byte())
@@ -44,30 +44,30 @@ func (e *executor) receiveRequest(from cache.NodeID, message string, lent bool) 
 }
 
 // decoderOf returns nil for a long payload, which would keep the link from its heartbeats.
-func (e *executor) decoderOf(s Service, payload string) *Decoder {
+func (e *Executor) decoderOf(s Service, payload string) *Decoder {
 	if s >= services || len(payload) > borrow.MaxPooled {
 		return nil
 	}
-	return e.queue.decoders[s].Load()
+	return e.core.queue.decoders[s].Load()
 }
 
-func (e *executor) enqueue(from cache.NodeID, r *Request) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	m := e.calls.roster.members[from]
+func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
+	e.core.mu.Lock()
+	defer e.core.mu.Unlock()
+	m := e.roster.members[from]
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
 	r.pooled = r.pooled && !r.light // its grants name their keys until they are sent
-	if e.state.Busy {
-		e.wake() // it is sent back
+	if e.core.state.Busy {
+		e.core.wake() // it is sent back
 	}
-	origin := e.roleOf(m)
-	if m.received.View.Epoch() != e.View().Epoch() || origin == role.Removed {
+	origin := e.core.roleOf(m)
+	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed {
 		r.claim = 0 // it is sent back
 	}
 	r.forbidden = !r.service.permits(origin)
-	e.queue.push(job{request: r})
+	e.core.queue.push(job{request: r})
 	return nil
 }

@@ -36,7 +36,7 @@ type attempt struct {
 	to    *member // nil: this member
 	link  Link    // nil if that has ended, or to is nil
 	claim uint64
-	gaps  uint64 // following.gaps when it was sent
+	gaps  uint64 // followed.gaps when it was sent
 	at    time.Time
 	// notBefore is an index in the log of that claim. The attempt has run after it, if at all.
 	notBefore uint64
@@ -49,15 +49,13 @@ type attempt struct {
 	position uint64 // from the reply message: to's log has to be applied up to here
 }
 
-// calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
-type calls struct {
-	*core
-	roster    *roster
-	lead      *lead
-	following *following
-	executor  *executor
-	syncs     *syncs
-	probes    *probes
+// Calls is the origin's side of requests. It sends each until it has run once, and delivers its reply.
+type Calls struct {
+	core   *core
+	roster *Roster
+	probes *probes
+	syncs  *Syncs
+	lead   *Lead
 
 	lastID   uint64
 	waiting  []*Call
@@ -85,13 +83,13 @@ var (
 // Submit has the primary run a request once, and keeps the payload. The request leaves with the next
 // Flush, or when there is a primary. Any goroutine may call done, which must neither block nor change
 // the reply. After an error other than cache.ErrInDoubt the request has had no effect.
-func (cs *calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
+func (cs *Calls) Submit(s Service, payload []byte, done func(reply []byte, err error)) *Call {
 	return cs.submit(&Call{service: s, payload: payload, done: done, since: time.Now()})
 }
 
 // Try submits a request for a caller that does not watch its client. The request fails with ErrWithdrawn rather than be sent
 // after maxUnwatched, and the caller then waits with Block. A pooled payload is of borrow.Take, and is given up.
-func (cs *calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
+func (cs *Calls) Try(s Service, payload []byte, pooled bool, done func(reply []byte, err error)) {
 	now := time.Now()
 	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxUnwatched)})
 }
@@ -101,13 +99,13 @@ const maxUnwatched = 100 * time.Millisecond
 
 func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
 
-func (cs *calls) submit(c *Call) *Call {
-	cs.mu.Lock()
-	closed := cs.closed
+func (cs *Calls) submit(c *Call) *Call {
+	cs.core.mu.Lock()
+	closed := cs.core.closed
 	if !closed {
 		cs.waiting = append(cs.waiting, c)
 	}
-	cs.mu.Unlock()
+	cs.core.mu.Unlock()
 	if closed {
 		c.done(nil, cache.ErrClosed)
 	}
@@ -115,24 +113,24 @@ func (cs *calls) submit(c *Call) *Call {
 }
 
 // Flush sends the requests that have been submitted, and the changes that commits wait for.
-func (cs *calls) Flush() {
+func (cs *Calls) Flush() {
 	cs.lead.flushLog()
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+	cs.core.mu.Lock()
+	defer cs.core.mu.Unlock()
 	cs.sendWaiting(time.Now())
 	if len(cs.waiting) > 0 {
-		cs.wake()
+		cs.core.wake()
 	}
 }
 
 // Do submits a request and waits for its reply. When ctx ends, it fails with cache.ErrInDoubt unless the
 // request is known not to run.
-func (cs *calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
+func (cs *Calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, error) {
 	return cs.Block(ctx, ctx, s, payload)
 }
 
 // Reach waits until a primary has answered an empty request.
-func (cs *calls) Reach(ctx context.Context) error {
+func (cs *Calls) Reach(ctx context.Context) error {
 	err := cs.Barrier(ctx)
 	if errors.Is(err, cache.ErrInDoubt) { // it has answered, or has a successor
 		return ctx.Err()
@@ -142,7 +140,7 @@ func (cs *calls) Reach(ctx context.Context) error {
 
 // Block is Do for a request that may be parked. When wait ends, the request is withdrawn, and the result
 // is ErrWithdrawn unless it has been answered meanwhile.
-func (cs *calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
+func (cs *Calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]byte, error) {
 	type result struct {
 		reply []byte
 		err   error
@@ -168,9 +166,9 @@ func (cs *calls) Block(ctx, wait context.Context, s Service, payload []byte) ([]
 }
 
 // withdraw keeps a call from being sent again. If it is not under way, done is never called.
-func (cs *calls) withdraw(c *Call) (unsent bool) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+func (cs *Calls) withdraw(c *Call) (unsent bool) {
+	cs.core.mu.Lock()
+	defer cs.core.mu.Unlock()
 	c.withdrawn = true
 	i := slices.Index(cs.waiting, c)
 	if i >= 0 {
@@ -183,19 +181,19 @@ func (cs *calls) withdraw(c *Call) (unsent bool) {
 	return false
 }
 
-func (cs *calls) sendWithdrawal(c *Call) {
+func (cs *Calls) sendWithdrawal(c *Call) {
 	switch {
 	case c.to == nil:
-		cs.executor.queue.push(job{withdraw: requestKey{id: c.id}})
+		cs.core.queue.push(job{withdraw: requestKey{id: c.id}})
 	case c.link != nil:
 		c.link.Send(binary.AppendUvarint([]byte{withdrawMessage}, c.id), true)
 	}
 }
 
 // parkedOwn notes that a call waits for an item, which does not count as waiting for a primary.
-func (cs *calls) parkedOwn(id uint64) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+func (cs *Calls) parkedOwn(id uint64) {
+	cs.core.mu.Lock()
+	defer cs.core.mu.Unlock()
 	if c := cs.sent[id]; c != nil {
 		c.parked = true
 	}
@@ -204,13 +202,13 @@ func (cs *calls) parkedOwn(id uint64) {
 // retryAfter is the pause before a primary is sent a request again that it has not run.
 const retryAfter = 10 * time.Millisecond
 
-func (cs *calls) sendWaiting(now time.Time) {
+func (cs *Calls) sendWaiting(now time.Time) {
 	var to *member
-	claim := cs.state.Claim
+	claim := cs.core.state.Claim
 	if cs.roster.primaryActs() {
 		to, claim = cs.roster.primary, cs.roster.primary.state.Claim
 	}
-	vacant := to == nil && !cs.state.Acting
+	vacant := to == nil && !cs.core.state.Acting
 	last := len(cs.waiting) - 1
 	kept := cs.waiting[:0]
 	for i, c := range cs.waiting {
@@ -228,7 +226,7 @@ func (cs *calls) sendWaiting(now time.Time) {
 // maxCopied is the size up to which a request or reply is copied into its message.
 const maxCopied = 4 << 20
 
-func (cs *calls) send(c *Call, a attempt, single bool) {
+func (cs *Calls) send(c *Call, a attempt, single bool) {
 	cs.lastID++
 	a.id = cs.lastID
 	if a.claim != c.claim { // a blocked pop may outlast many primaries
@@ -237,11 +235,11 @@ func (cs *calls) send(c *Call, a attempt, single bool) {
 	c.attempt = a
 	cs.sent[c.id] = c
 	if a.to == nil {
-		r := &Request{Payload: c.payload, executor: cs.executor, requestKey: requestKey{id: c.id}, node: cs.config.Node, claim: a.claim, service: c.service}
-		cs.executor.queue.push(job{request: r})
+		r := &Request{Payload: c.payload, executor: cs.core.queue.executor, requestKey: requestKey{id: c.id}, node: cs.core.config.Node, claim: a.claim, service: c.service}
+		cs.core.queue.push(job{request: r})
 		return
 	}
-	c.link, c.gaps = a.to.link, cs.following.gaps
+	c.link, c.gaps = a.to.link, cs.core.followed.gaps
 	cs.probes.expect(a.to)
 	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
 		c.notBefore = p.Index
@@ -259,7 +257,7 @@ func (cs *calls) send(c *Call, a attempt, single bool) {
 	}
 }
 
-func (cs *calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
+func (cs *Calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks) {
 	c := cs.sent[in.Uvarint64()]
 	s := status(in.Byte())
 	position := in.Uvarint64()
@@ -276,10 +274,10 @@ func (cs *calls) takeReply(from *member, in *valuecodec.Reader, then *callbacks)
 	cs.deliverAnswered(then)
 }
 
-func (cs *calls) takeOwnReply(id uint64, s status, reply []byte) {
+func (cs *Calls) takeOwnReply(id uint64, s status, reply []byte) {
 	var then callbacks
-	cs.mu.Lock()
-	defer cs.unlock(&then)
+	cs.core.mu.Lock()
+	defer cs.core.unlock(&then)
 	switch c := cs.sent[id]; {
 	case c == nil:
 	case s == statusDone:
@@ -289,7 +287,7 @@ func (cs *calls) takeOwnReply(id uint64, s status, reply []byte) {
 	}
 }
 
-func (cs *calls) takeRefusal(c *Call, s status, then *callbacks) {
+func (cs *Calls) takeRefusal(c *Call, s status, then *callbacks) {
 	switch {
 	case s == statusNotRun:
 		cs.resend(c, then)
@@ -297,46 +295,45 @@ func (cs *calls) takeRefusal(c *Call, s status, then *callbacks) {
 		cs.finish(c, nil, ErrUnsuited, then)
 	case c.to != nil && c.service.isPatient(): // a primary that stops does not know, but the next one does
 		cs.orphan(c)
-		cs.wake()
+		cs.core.wake()
 	default:
 		cs.finish(c, nil, ErrDeposed, then)
 	}
 }
 
 // resend follows an attempt that has had no effect.
-func (cs *calls) resend(c *Call, then *callbacks) {
+func (cs *Calls) resend(c *Call, then *callbacks) {
 	if c.withdrawn {
 		cs.finish(c, nil, ErrWithdrawn, then)
 		return
 	}
 	cs.endAttempt(c)
-	if now := time.Now(); c.parked || now.Sub(c.at) > cs.config.LinkTimeout { // it has waited for an item
+	if now := time.Now(); c.parked || now.Sub(c.at) > cs.core.config.LinkTimeout { // it has waited for an item
 		c.since = now
 	}
 	cs.waiting = append(cs.waiting, c)
-	cs.wake()
+	cs.core.wake()
 }
 
-func (cs *calls) finish(c *Call, reply []byte, err error, then *callbacks) {
+func (cs *Calls) finish(c *Call, reply []byte, err error, then *callbacks) {
 	cs.endAttempt(c)
 	then.add(func() { c.done(reply, err) })
 }
 
-func (cs *calls) endAttempt(c *Call) {
+func (cs *Calls) endAttempt(c *Call) {
 	delete(cs.sent, c.id)
 	cs.ended++
 }
 
 // deliverAnswered delivers each reply once its changes have been applied here.
-func (cs *calls) deliverAnswered(then *callbacks) {
-	f := cs.following
-	if cs.isRemoved() { // no log follows, and the primary waits for this member no longer
+func (cs *Calls) deliverAnswered(then *callbacks) {
+	if cs.core.isRemoved() { // no log follows, and the primary waits for this member no longer
 		cs.abandonBarriers(then)
 		cs.deliverAll(then)
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
-		if (c.position > 0 || c.service == barrier) && (!f.whole || cs.syncs.deliverable() < c.position) {
+		if (c.position > 0 || c.service == barrier) && (!cs.core.followed.whole || cs.syncs.deliverable() < c.position) {
 			return false
 		}
 		if c.pooled && c.position > 0 { // the echoes of its values have been applied
@@ -349,7 +346,7 @@ func (cs *calls) deliverAnswered(then *callbacks) {
 }
 
 // deliverAll delivers the replies whose changes will not come by the log.
-func (cs *calls) deliverAll(then *callbacks) {
+func (cs *Calls) deliverAll(then *callbacks) {
 	for _, c := range cs.answered {
 		cs.finish(c, bytesOf(c.reply), nil, then)
 	}
@@ -357,7 +354,7 @@ func (cs *calls) deliverAll(then *callbacks) {
 }
 
 // orphanAll gives up the replies of a member whose link has ended, or that is the primary no longer.
-func (cs *calls) orphanAll(m *member) {
+func (cs *Calls) orphanAll(m *member) {
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool { return c.to == m })
 	var orphans []*Call
 	for _, c := range cs.sent {
@@ -372,14 +369,14 @@ func (cs *calls) orphanAll(m *member) {
 }
 
 // orphan gives up the wait for the reply message of a call.
-func (cs *calls) orphan(c *Call) {
+func (cs *Calls) orphan(c *Call) {
 	c.link = nil
 	if c.service == barrier {
 		cs.resend(c, nil)
 		return
 	}
-	if f := cs.following; !c.ran && c.gaps == f.gaps && c.claim == f.appliedIn {
-		c.notBefore = max(c.notBefore, f.applied)
+	if !c.ran && c.gaps == cs.core.followed.gaps && c.claim == cs.core.followed.appliedIn {
+		c.notBefore = max(c.notBefore, cs.core.followed.applied)
 	}
 	cs.orphans = append(cs.orphans, c)
 }
@@ -389,7 +386,7 @@ const removedPause = 100 * time.Millisecond
 
 var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", cache.ErrLoading)
 
-func (cs *calls) review(now time.Time, then *callbacks) {
+func (cs *Calls) review(now time.Time, then *callbacks) {
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
 		cs.addBarrier(inquiryAbout(orphans), now, func(answer []byte, err error) { cs.resolve(orphans, answer, err) })
@@ -398,7 +395,7 @@ func (cs *calls) review(now time.Time, then *callbacks) {
 	cs.deliverAnswered(then)
 	cs.sendWaiting(now)
 	patience, why := maxVacancy, errNoPrimary
-	if cs.isRemoved() {
+	if cs.core.isRemoved() {
 		patience, why = removedPause, errRemoved
 	}
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
@@ -417,7 +414,7 @@ func (cs *calls) review(now time.Time, then *callbacks) {
 	}
 }
 
-func (cs *calls) addBarrier(inquiry []byte, now time.Time, done func(answer []byte, err error)) {
+func (cs *Calls) addBarrier(inquiry []byte, now time.Time, done func(answer []byte, err error)) {
 	cs.waiting = append(cs.waiting, &Call{service: barrier, payload: inquiry, since: now, done: done})
 }
 
@@ -425,9 +422,9 @@ func (cs *calls) addBarrier(inquiry []byte, now time.Time, done func(answer []by
 const maxOvertaken = 64 << 10
 
 // abandonBarriers spares orphans the wait for the files, or for a refill, which brings no marks.
-func (cs *calls) abandonBarriers(then *callbacks) {
-	follows := cs.following.whole || (!cs.following.unfinished && cs.state.Refused == "" && cs.runsRules())
-	if follows && !cs.isRemoved() {
+func (cs *Calls) abandonBarriers(then *callbacks) {
+	follows := cs.core.followed.whole || (!cs.core.followed.unfinished && cs.core.state.Refused == "" && cs.core.runsRules())
+	if follows && !cs.core.isRemoved() {
 		return
 	}
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool {
@@ -440,10 +437,10 @@ func (cs *calls) abandonBarriers(then *callbacks) {
 
 // resolve decides on calls that have lost their link, when a later barrier has ended. answer is that of
 // the primary's ledger, and may be empty.
-func (cs *calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
+func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	var then callbacks
-	cs.mu.Lock()
-	defer cs.unlock(&then)
+	cs.core.mu.Lock()
+	defer cs.core.unlock(&then)
 	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
 		known := outcome{fate: fate(in.Byte()), reply: in.Text()}
@@ -452,9 +449,9 @@ func (cs *calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 		}
 		switch {
 		case cs.sent[c.id] != c: // the Order is closed
-		case !wasAnswered(barrierErr) && c.service.isPatient() && !cs.isRemoved():
+		case !wasAnswered(barrierErr) && c.service.isPatient() && !cs.core.isRemoved():
 			cs.orphans = append(cs.orphans, c)
-			cs.wake()
+			cs.core.wake()
 		case known.fate == fateNotRun: // also if it was answered, but no survivor has its changes
 			cs.resend(c, &then)
 		case known.fate == fateAnswered:
@@ -469,9 +466,9 @@ func (cs *calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 
 // outcomeInLog returns what the marks that this member has applied say of a call. That needs no ledger, which
 // a primary lacks if it has restarted meanwhile.
-func (cs *calls) outcomeInLog(c *Call, barrierErr error) outcome {
+func (cs *Calls) outcomeInLog(c *Call, barrierErr error) outcome {
 	switch {
-	case barrierErr != nil, c.gaps != cs.following.gaps:
+	case barrierErr != nil, c.gaps != cs.core.followed.gaps:
 		return outcome{}
 	case c.ran:
 		return outcome{fate: fateOfMarked(c.hasReply), reply: c.reply}
@@ -480,7 +477,7 @@ func (cs *calls) outcomeInLog(c *Call, barrierErr error) outcome {
 }
 
 // failWaiting ends the calls of clients that have not been sent. Barriers stay, as other calls depend on them.
-func (cs *calls) failWaiting(why error, then *callbacks) {
+func (cs *Calls) failWaiting(why error, then *callbacks) {
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
 		if c.service != barrier {
 			cs.finish(c, nil, why, then)
@@ -489,7 +486,7 @@ func (cs *calls) failWaiting(why error, then *callbacks) {
 	})
 }
 
-func (cs *calls) failAll(then *callbacks) {
+func (cs *Calls) failAll(then *callbacks) {
 	for _, c := range cs.sent {
 		cs.finish(c, nil, errClosedInDoubt, then)
 	}
@@ -500,7 +497,29 @@ func (cs *calls) failAll(then *callbacks) {
 }
 
 // Barrier returns when a write that changes nothing has reached all current copies.
-func (cs *calls) Barrier(ctx context.Context) error {
+func (cs *Calls) Barrier(ctx context.Context) error {
 	_, err := cs.Do(ctx, emptyWrites, nil)
 	return err
+}
+
+// choosePrimary finds the member to which calls go. What an earlier one answers no longer counts.
+func (cs *Calls) choosePrimary() {
+	v := cs.core.View()
+	next := cs.roster.linkedProcess(v.Epoch().Process)
+	if was := cs.roster.primary; was != next && was != nil && was.link != nil {
+		cs.orphanAll(was)
+	}
+	if v.HasRemoved(cs.core.self) { // the primary still answers, or sends back, what it has been sent
+		next = nil
+	}
+	cs.roster.primary = next
+	if next != nil && next.clock != 0 {
+		cs.core.host.PrimaryClock(next.clock + time.Since(next.clockAt).Milliseconds())
+		next.clock = 0
+	}
+	if cs.roster.primaryName() != "" {
+		cs.roster.vacant = time.Time{}
+	} else if cs.roster.vacant.IsZero() {
+		cs.roster.vacant = time.Now()
+	}
 }

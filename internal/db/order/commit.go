@@ -15,7 +15,7 @@ import (
 
 // A Term is a time in which this member acts as the primary.
 type Term struct {
-	lead   *lead
+	lead   *Lead
 	claim  uint64
 	epoch  view.EpochID
 	doubts uint64 // core.doubts at its beginning
@@ -24,19 +24,19 @@ type Term struct {
 }
 
 // Lasts reports whether the term has not ended. A writer that has entered it may finish in either case.
-func (t *Term) Lasts() bool { return t.lead.term.Load() == t }
+func (t *Term) Lasts() bool { return t.lead.core.term.Load() == t }
 
 // Context ends with the term.
 func (t *Term) Context() context.Context { return t.ctx }
 
 // Enter returns the current term, or nil if this member does not act. Until Leave, no linked member
 // runs writes. The caller must not wait for other members or for clients meanwhile.
-func (e *executor) Enter() *Term {
-	if e.term.Load() == nil {
+func (e *Executor) Enter() *Term {
+	if e.core.term.Load() == nil {
 		return nil
 	}
-	e.writers.Add(1)
-	t := e.term.Load() // a resignation that has not seen this writer has ended the term before
+	e.core.writers.Add(1)
+	t := e.core.term.Load() // a resignation that has not seen this writer has ended the term before
 	if t == nil {
 		e.Leave()
 	}
@@ -45,9 +45,9 @@ func (e *executor) Enter() *Term {
 
 // Join is Enter for a change that the primary makes by itself. It also succeeds while the last writers of a term
 // finish, since they may need room.
-func (e *executor) Join() (entered bool) {
-	for writers := e.writers.Load(); writers > 0; writers = e.writers.Load() {
-		joined := e.writers.CompareAndSwap(writers, writers+1)
+func (e *Executor) Join() (entered bool) {
+	for writers := e.core.writers.Load(); writers > 0; writers = e.core.writers.Load() {
+		joined := e.core.writers.CompareAndSwap(writers, writers+1)
 		if joined {
 			return true
 		}
@@ -56,13 +56,13 @@ func (e *executor) Join() (entered bool) {
 }
 
 // Writing reports whether this member acts, or still has writers.
-func (e *executor) Writing() bool { return e.Acts() || e.writers.Load() > 0 }
+func (e *Executor) Writing() bool { return e.core.Acts() || e.core.writers.Load() > 0 }
 
 // Leave follows an Enter that has returned a term.
-func (e *executor) Leave() {
-	last := e.writers.Add(-1) == 0
-	if last && e.term.Load() == nil {
-		e.wake()
+func (e *Executor) Leave() {
+	last := e.core.writers.Add(-1) == 0
+	if last && e.core.term.Load() == nil {
+		e.core.wake()
 	}
 }
 
@@ -71,21 +71,21 @@ const maxVacancy = 40 * time.Second
 
 var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxVacancy)
 
-func (l *lead) beginTerm() {
-	t := &Term{lead: l, claim: l.state.Claim, epoch: l.View().Epoch(), doubts: l.doubts.Load()}
+func (l *Lead) beginTerm() {
+	t := &Term{lead: l, claim: l.core.state.Claim, epoch: l.core.View().Epoch(), doubts: l.core.doubts.Load()}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	l.state.Acting, l.drained = true, false
-	l.term.Store(t)
+	l.core.state.Acting, l.drained = true, false
+	l.core.term.Store(t)
 }
 
-func (l *lead) endTerm() {
-	t := l.term.Swap(nil)
+func (l *Lead) endTerm() {
+	t := l.core.term.Swap(nil)
 	if t == nil {
 		return
 	}
-	l.state.Acting = false
+	l.core.state.Acting = false
 	t.cancel()
-	l.executor.queue.push(job{endOfTerm: true})
+	l.core.queue.push(job{endOfTerm: true})
 }
 
 type enteredKey struct{}
@@ -130,7 +130,7 @@ var (
 
 // Alone reports whether the writes of a term may be answered at once, as they go to no other member and no file.
 func (t *Term) Alone() bool {
-	return t.lead.alone.Load() && !t.doubted()
+	return t.lead.reads.alone.Load() && !t.doubted()
 }
 
 // Err returns an error if another member is known to have acted as the primary since the term began.
@@ -141,7 +141,7 @@ func (t *Term) Err() error {
 	return nil
 }
 
-func (t *Term) doubted() bool { return t.doubts != t.lead.doubts.Load() }
+func (t *Term) doubted() bool { return t.doubts != t.lead.core.doubts.Load() }
 
 // Commit calls done when all that has been written so far may be answered, or with cache.ErrInDoubt.
 // Any goroutine may call done, which must not block. The changes leave with the next Flush.
@@ -153,9 +153,9 @@ func (t *Term) CommitPatiently(done func(error)) { t.commit(true, done) }
 
 func (t *Term) commit(patient bool, done func(error)) {
 	var then callbacks
-	t.lead.mu.Lock()
-	defer t.lead.unlock(&then)
-	t.lead.addCommit(commit{position: t.lead.logEnd(), term: t, patient: patient, done: done}, &then)
+	t.lead.core.mu.Lock()
+	defer t.lead.core.unlock(&then)
+	t.lead.addCommit(commit{position: t.lead.core.logEnd(), term: t, patient: patient, done: done}, &then)
 	t.lead.advanceLocked(&then)
 }
 
@@ -180,8 +180,8 @@ func (t *Term) await(ctx context.Context, patient bool) error {
 	}
 }
 
-func (l *lead) addCommit(c commit, then *callbacks) {
-	if l.closed {
+func (l *Lead) addCommit(c commit, then *callbacks) {
+	if l.core.closed {
 		then.add(func() { c.done(errClosedInDoubt) })
 		return
 	}
@@ -196,7 +196,7 @@ type quorum struct {
 	least, second uint64
 }
 
-func (l *lead) quorum() quorum {
+func (l *Lead) quorum() quorum {
 	q := quorum{least: math.MaxUint64, second: math.MaxUint64}
 	for _, f := range l.followers {
 		if f.awaited() {
@@ -225,21 +225,21 @@ func (q *quorum) without(m *member) uint64 {
 
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
-func (l *lead) advanceLocked(then *callbacks) {
-	q, leads, durable := l.quorum(), l.leading.Load(), l.syncs.durable()
-	shown := min(l.flushed, durable.index)
-	l.log.Pin(q.least)
+func (l *Lead) advanceLocked(then *callbacks) {
+	q, leads, durable := l.quorum(), l.core.leading.Load(), l.durable()
+	shown := min(l.syncs.flushed, durable.index)
+	l.core.log.Pin(q.least)
 	if leads {
-		l.log.Commit(min(q.least, shown))
+		l.core.log.Commit(min(q.least, shown))
 	}
 	l.commits = slices.DeleteFunc(l.commits, func(c commit) bool {
 		var err error
 		switch inLog := !c.term.doubted(); {
 		case inLog && leads && c.number <= durable.commit && c.position <= min(q.without(c.origin), durable.index):
-		case inLog && !leads && c.position <= l.log.Committed():
+		case inLog && !leads && c.position <= l.core.log.Committed():
 		case c.term.settled():
 			err = c.verdict()
-		case l.reviewed.Sub(c.since) > maxVacancy && (!c.patient || l.isRemoved()):
+		case l.core.reviewed.Sub(c.since) > maxVacancy && (!c.patient || l.core.isRemoved()):
 			err = errNoCopies
 		default:
 			return false
@@ -254,8 +254,25 @@ func (l *lead) advanceLocked(then *callbacks) {
 			then.add(f.member.link.Wake)
 		}
 	}
-	if leads && !l.Acts() && len(l.commits) == 0 && q.least >= l.log.Index() && !l.drained {
+	if leads && !l.core.Acts() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
 		l.drained = true
-		l.wake()
+		l.core.wake()
 	}
+}
+
+// durable returns how far the primary may commit as far as disks are concerned.
+func (l *Lead) durable() filePlace {
+	if !l.core.state.Syncs {
+		return filePlace{math.MaxUint64, l.syncs.writtenCommit}
+	}
+	place := l.syncs.done
+	if !l.syncs.lagging {
+		return place
+	}
+	for _, f := range l.followers {
+		if f.awaited() && f.member != nil && f.member.state.Syncs && f.acked >= place.index {
+			place = filePlace{f.acked, l.syncs.writtenCommit}
+		}
+	}
+	return place
 }

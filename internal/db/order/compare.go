@@ -43,15 +43,14 @@ type Comparison struct {
 	Differing []string `json:"differing,omitempty"` // they are being refilled
 }
 
-// comparisons has the comparison that is under way, and begins those in the background. core.mu does not guard turn.
-type comparisons struct {
-	*core
-	lead      *lead
-	following *following
-	calls     *calls
-	executor  *executor
-	reads     *reads
-	ticks     *ticks
+// Comparisons has the comparison that is under way, and begins those in the background. core.mu does not guard turn.
+type Comparisons struct {
+	core     *core
+	ticks    *Ticks
+	reads    *Reads
+	calls    *Calls
+	lead     *Lead
+	executor *Executor
 
 	turn chan struct{} // has room for one, which the primary takes for each
 
@@ -66,7 +65,7 @@ type comparisons struct {
 
 // Compare has the primary compare the current copies of a region. The result is empty if there is nothing to compare,
 // and if the primary declines, as it does for a witness.
-func (c *comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
+func (c *Comparisons) Compare(ctx context.Context, region string) (result Comparison, err error) {
 	reply, err := c.calls.Do(ctx, comparison, []byte(region))
 	if errors.Is(err, ErrUnsuited) {
 		return result, nil
@@ -78,7 +77,7 @@ func (c *comparisons) Compare(ctx context.Context, region string) (result Compar
 	return result, err
 }
 
-func (c *comparisons) answer(r *Request) {
+func (c *Comparisons) answer(r *Request) {
 	r.AnswerAfter(func() []byte {
 		text, _ := json.Marshal(c.compare(string(r.Payload))) // texts cannot fail
 		return text
@@ -86,36 +85,36 @@ func (c *comparisons) answer(r *Request) {
 }
 
 // review begins a comparison in the background when that is due.
-func (c *comparisons) review(now time.Time) {
+func (c *Comparisons) review(now time.Time) {
 	if c.running || !c.reads.Current() {
 		return
 	}
 	switch {
-	case c.outvoted != "" && c.following.whole: // the next primary is to find it too
+	case c.outvoted != "" && c.core.followed.whole: // the next primary is to find it too
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
-	case !c.Acts() || len(c.lead.followers) == 0:
+	case !c.core.Acts() || len(c.lead.followers) == 0:
 		c.lastAt = now
-	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(c.host.Copy.Keys()):
+	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(c.core.host.Copy.Keys()):
 		c.lastAt = now
-		c.compareInBackground(c.host.Copy.Regions()...)
+		c.compareInBackground(c.core.host.Copy.Regions()...)
 	}
 }
 
-func (c *comparisons) compareInBackground(regions ...string) {
+func (c *Comparisons) compareInBackground(regions ...string) {
 	c.running = true
-	c.tasks.Go(func() {
+	c.core.tasks.Go(func() {
 		for _, region := range regions {
-			c.Compare(c.life, region) // it reports what it finds, and one that fails is made up for by the next
+			c.Compare(c.core.life, region) // it reports what it finds, and one that fails is made up for by the next
 		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
+		c.core.mu.Lock()
+		defer c.core.mu.Unlock()
 		c.running = false
 	})
 }
 
 // compare runs on the primary.
-func (c *comparisons) compare(region string) Comparison {
+func (c *Comparisons) compare(region string) Comparison {
 	c.turn <- struct{}{}
 	defer func() { <-c.turn }()
 	id, asked := c.begin()
@@ -131,14 +130,14 @@ func (c *comparisons) compare(region string) Comparison {
 	if !own.Known {
 		return Comparison{}
 	}
-	c.awaitView(term.Context(), maxSumWait, func() bool {
+	c.core.awaitView(term.Context(), maxSumWait, func() bool {
 		return !slices.ContainsFunc(asked, func(a askedCopy) bool {
 			_, answered := c.sums[a.process]
 			return !answered && c.stillFollows(a) != nil
 		})
 	})
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.core.mu.Lock()
+	defer c.core.mu.Unlock()
 	if !term.Lasts() {
 		return Comparison{}
 	}
@@ -152,7 +151,7 @@ type askedCopy struct {
 }
 
 // stillFollows returns nil if the copy has been left out since, or has subscribed anew.
-func (c *comparisons) stillFollows(a askedCopy) *follower {
+func (c *Comparisons) stillFollows(a askedCopy) *follower {
 	f := c.lead.followers[a.process]
 	if f == nil || !f.listed || f.feed == nil || f.subscription != a.subscription {
 		return nil
@@ -160,9 +159,9 @@ func (c *comparisons) stillFollows(a askedCopy) *follower {
 	return f
 }
 
-func (c *comparisons) begin() (id uint64, asked []askedCopy) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (c *Comparisons) begin() (id uint64, asked []askedCopy) {
+	c.core.mu.Lock()
+	defer c.core.mu.Unlock()
 	c.lastID, c.sums = c.lastID+1, map[cache.NodeID]Sum{}
 	for process, f := range c.lead.followers {
 		if f.listed && f.feed != nil {
@@ -173,25 +172,25 @@ func (c *comparisons) begin() (id uint64, asked []askedCopy) {
 }
 
 // takeImage takes the primary's image. The term is nil if this host does not act, or cannot be compared.
-func (c *comparisons) takeImage(id uint64, region string) (*Term, func() Sum) {
-	c.gate.Lock()
-	defer c.gate.Unlock()
+func (c *Comparisons) takeImage(id uint64, region string) (*Term, func() Sum) {
+	c.core.gate.Lock()
+	defer c.core.gate.Unlock()
 	term := c.executor.Enter()
 	if term == nil {
 		return nil, nil
 	}
 	defer c.executor.Leave()
-	now := max(c.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
-	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.config.Node))
+	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load()) // no copy has removed what expires later
+	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.core.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
-	sum := c.host.Copy.Image(region, now, func() { c.mark(string(mark) + region) })
+	sum := c.core.host.Copy.Image(region, now, func() { c.core.mark(string(mark) + region) })
 	if sum == nil {
 		return nil, nil
 	}
 	return term, sum
 }
 
-func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (result Comparison) {
+func (c *Comparisons) judgeSums(region string, own Sum, asked []askedCopy) (result Comparison) {
 	sums := map[*follower]Sum{}
 	votes := map[Sum]int{own: 1}
 	for _, a := range asked {
@@ -208,11 +207,11 @@ func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (resu
 		}
 	}
 	if right == own {
-		result.Equal = []string{c.host.Name}
+		result.Equal = []string{c.core.host.Name}
 	} else {
-		c.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", database)
-		result.Differing, c.outvoted = []string{c.host.Name}, region
-		c.wake()
+		c.core.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", database)
+		result.Differing, c.outvoted = []string{c.core.host.Name}, region
+		c.core.wake()
 	}
 	for f, sum := range sums {
 		name := f.member.received.Name
@@ -221,7 +220,7 @@ func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (resu
 			continue
 		}
 		result.Differing = append(result.Differing, name)
-		c.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
+		c.core.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
 		c.lead.loseFeed(f, fmt.Errorf("its content of database %s differs", database))
 	}
 	slices.Sort(result.Equal)
@@ -233,17 +232,17 @@ func (c *comparisons) judgeSums(region string, own Sum, asked []askedCopy) (resu
 func (t target) Compare(mark string) {
 	in := valuecodec.Reader{Rest: mark[1:]}
 	primary, id, now := cache.NodeID(in.Uint64()), in.Uvarint64(), int64(in.Uvarint64())
-	t.mu.Lock()
-	link, awaited := t.link, t.epoch.Process == primary
-	t.mu.Unlock()
+	t.core.mu.Lock()
+	link, awaited := t.core.followed.link, t.epoch.Process == primary
+	t.core.mu.Unlock()
 	if in.Bad != "" || link == nil || !awaited {
 		return
 	}
 	var sum func() Sum
-	if _, partial := t.log.Position(); !partial {
-		t.gate.RLock()
-		sum = t.host.Copy.Image(in.Rest, now, func() {})
-		t.gate.RUnlock()
+	if _, partial := t.core.log.Position(); !partial {
+		t.core.gate.RLock()
+		sum = t.core.host.Copy.Image(in.Rest, now, func() {})
+		t.core.gate.RUnlock()
 	}
 	go func() {
 		var s Sum
@@ -255,10 +254,10 @@ func (t target) Compare(mark string) {
 	}()
 }
 
-func (c *comparisons) receiveSum(m *member, in *valuecodec.Reader) {
+func (c *Comparisons) receiveSum(m *member, in *valuecodec.Reader) {
 	id, sum := in.Uvarint64(), Sum{in.Uvarint64(), in.Uint64(), in.Byte() == 1}
 	if in.Bad == "" && id == c.lastID && c.sums != nil {
 		c.sums[m.process] = sum
-		c.wake()
+		c.core.wake()
 	}
 }

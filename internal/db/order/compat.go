@@ -36,10 +36,10 @@ type compatTier struct {
 var ownCompatTier = compatTier{Known: true, Positions: true}
 
 // PrimaryLogsNoPosition reports whether this member follows a primary of 173fc03f.
-func (r *roster) PrimaryLogsNoPosition() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.primary != nil && !r.leading.Load() && !r.primary.state.Tier.Positions
+func (r *Roster) PrimaryLogsNoPosition() bool {
+	r.core.mu.Lock()
+	defer r.core.mu.Unlock()
+	return r.primary != nil && !r.core.leading.Load() && !r.primary.state.Tier.Positions
 }
 
 // compatSubscribe is part of a subscription. Without Echoes, a primary of 173fc03f sends a follower's values back to it.
@@ -80,7 +80,7 @@ func (o *Order) ReceiveFromOld(from cache.NodeID, message string) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m := o.roster.members[from]
+	m := o.Roster.members[from]
 	if m == nil || m.link == nil {
 		return
 	}
@@ -91,16 +91,16 @@ func (o *Order) ReceiveFromOld(from cache.NodeID, message string) {
 }
 
 // reviewOldHosts precedes each step of the rules.
-func (v *views) reviewOldHosts(now time.Time) {
+func (v *Views) reviewOldHosts(now time.Time) {
 	for _, m := range v.roster.members {
 		if m.link == nil || m.old.sent == 0 {
 			continue
 		}
 		prevails := v.prevailsOver(m.old)
-		if !prevails && v.runsRules() {
+		if !prevails && v.core.runsRules() {
 			v.machine.RefusedHost(v.now(), m.host)
 		}
-		if now.Sub(m.beaten) >= v.config.Silence/beatsPerSilence && m.link.Idle() {
+		if now.Sub(m.beaten) >= v.core.config.Silence/beatsPerSilence && m.link.Idle() {
 			m.link.Send(v.heartbeatForOld(m.old, prevails), true)
 			m.beaten = now
 		}
@@ -108,32 +108,32 @@ func (v *views) reviewOldHosts(now time.Time) {
 }
 
 // refusal is the reason for a wait beside a member that is too old, or "". The status of that member shows it too.
-func (r *roster) refusal() string {
-	if r.config.Refusal == nil || r.primaryName() != "" {
+func (r *Roster) refusal() string {
+	if r.core.config.Refusal == nil || r.primaryName() != "" {
 		return ""
 	}
-	return r.config.Refusal()
+	return r.core.config.Refusal()
 }
 
 // prevailsOver reports whether the old host is the one that has to wait.
-func (v *views) prevailsOver(old oldHost) bool {
-	own := v.View()
+func (v *Views) prevailsOver(old oldHost) bool {
+	own := v.core.View()
 	switch {
-	case own == nil, old.view == nil, v.IsLight():
+	case own == nil, old.view == nil, v.core.IsLight():
 		return false
 	case old.view.Precedes(own):
 		return true
 	}
-	return own.IsCurrent(v.config.Node) && !old.leads && own.IsRelated(old.view) && old.view.Number <= own.Number
+	return own.IsCurrent(v.core.config.Node) && !old.leads && own.IsRelated(old.view) && old.view.Number <= own.Number
 }
 
 // heartbeatForOld never names this host as the primary, since the receiver would send requests that get no answer.
 // Without the view it only keeps the receiver from ending a silent link.
-func (v *views) heartbeatForOld(old oldHost, withView bool) []byte {
-	h := heartbeat{State: State{compatState: ownCompatState, InView: v.HasViews()}}
+func (v *Views) heartbeatForOld(old oldHost, withView bool) []byte {
+	h := heartbeat{State: State{compatState: ownCompatState, InView: v.core.HasViews()}}
 	if withView {
-		position, _ := v.log.Position()
-		status := view.Status{Identity: v.identity(v.self), View: v.View(), Stopping: true} // no one counts on a host that stops
+		position, _ := v.core.log.Position()
+		status := view.Status{Identity: v.identity(v.core.self), View: v.core.View(), Stopping: true} // no one counts on a host that stops
 		h.Rules = &view.Heartbeat{Status: status, Position: position, Sent: v.now(), Ack: old.sent, Echo: old.sent}
 	}
 	text, _ := json.Marshal(&h) // none of its types can fail

@@ -20,24 +20,19 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
-type lead struct {
-	*core
-	grants   *grants
-	calls    *calls
-	executor *executor
-	reads    *reads
-	syncs    *syncs
-	roster   *roster
-	stalls   *stalls
-	probes   *probes
+// Lead is the primary's side of the log. It feeds the followers, decides for which of them writes wait, and commits.
+type Lead struct {
+	core   *core
+	roster *Roster
+	stalls *Stalls
+	probes *probes
+	reads  *Reads
+	grants *Grants
+	syncs  *Syncs
 
 	followers     map[cache.NodeID]*follower // by process; nil unless this member leads
-	alone         atomic.Bool                // it leads, and has no followers, light hosts or files
 	refills       atomic.Int32               // that are being sent
 	allPresent    time.Time                  // when no host was absent last
-	flushed       uint64                     // the end of the log that is in the files; no feed goes beyond it
-	writtenCommit uint64                     // the last commit whose changes are in the files
 	lastCopyDelay time.Duration              // see SetLastCopyDelay
 
 	commits    []commit                   // by position; they may outlast the lead
@@ -73,39 +68,39 @@ type follower struct {
 
 func (f *follower) awaited() bool { return f.listed || f.joined }
 
-func (l *lead) begin() {
-	v := l.View()
-	if own, _ := l.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
-		l.log.Reset(v.Epochs[0].Start, false)
+func (l *Lead) begin() {
+	v := l.core.View()
+	if own, _ := l.core.log.Position(); v.Epoch().First == 1 && own != v.Epochs[0].Start {
+		l.core.log.Reset(v.Epochs[0].Start, false)
 	}
-	l.log.Continue(v.Epoch())
-	l.ledger.begin(logPlace{claim: v.Epoch().First})
-	l.marker.mark(l.log, true)
-	l.state.Claim, l.state.Refused = v.Epoch().First, ""
-	l.followers, l.flushed = map[cache.NodeID]*follower{}, 0
+	l.core.log.Continue(v.Epoch())
+	l.core.ledger.begin(logPlace{claim: v.Epoch().First})
+	l.core.marker.mark(l.core.log, true)
+	l.core.state.Claim, l.core.state.Refused = v.Epoch().First, ""
+	l.followers, l.syncs.flushed = map[cache.NodeID]*follower{}, 0
 	l.syncs.reset()
 	l.grants.begin()
-	l.leading.Store(true)
+	l.core.leading.Store(true)
 }
 
-func (l *lead) end() {
+func (l *Lead) end() {
 	l.endTerm()
 	for _, f := range l.followers {
 		f.unsubscribe()
 	}
-	l.followers, l.state.Claim = nil, 0
+	l.followers, l.core.state.Claim = nil, 0
 	l.roster.forgetPaces()
 	l.syncs.reset()
-	l.leading.Store(false)
+	l.core.leading.Store(false)
 	l.grants.directory.End()
-	l.alone.Store(false)
-	l.host.Copy.Limit(0, "")
+	l.reads.alone.Store(false)
+	l.core.host.Copy.Limit(0, "")
 }
 
-func (l *lead) followerOf(process cache.NodeID) *follower {
+func (l *Lead) followerOf(process cache.NodeID) *follower {
 	if l.followers[process] == nil {
 		l.followers[process] = new(follower)
-		l.alone.Store(false)
+		l.reads.alone.Store(false)
 	}
 	return l.followers[process]
 }
@@ -113,7 +108,7 @@ func (l *lead) followerOf(process cache.NodeID) *follower {
 var errTooSmall = errors.New("its maxmemory was set below the size of the data")
 
 // awaitCopies is given the processes that every write must reach.
-func (l *lead) awaitCopies(listed []cache.NodeID) {
+func (l *Lead) awaitCopies(listed []cache.NodeID) {
 	for _, process := range listed {
 		l.followerOf(process).joined = false
 	}
@@ -127,38 +122,38 @@ func (l *lead) awaitCopies(listed []cache.NodeID) {
 		case f.member == nil:
 		case f.member.state.TooSmall && f.feed != nil:
 			l.loseFeed(f, errTooSmall)
-		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == l.View().Epoch():
+		case f.needsRefill && !f.listed && f.member.received.View.Epoch() == l.core.View().Epoch():
 			// No host drops a copy that counts, or one whose position the rules have not seen.
 			f.needsRefill = false
 			offer := binary.AppendUvarint([]byte{offerMessage}, f.subscription)
-			offer = binary.AppendUvarint(offer, uint64(l.host.Copy.Size()))
-			f.member.link.Send(binary.AppendUvarint(offer, l.log.Committed()), true)
+			offer = binary.AppendUvarint(offer, uint64(l.core.host.Copy.Size()))
+			f.member.link.Send(binary.AppendUvarint(offer, l.core.log.Committed()), true)
 		case f.listed && f.member.state.Limit > 0 && (limit == 0 || f.member.state.Limit < limit):
 			limit, smallest = f.member.state.Limit, f.member.received.Name
 		}
 	}
-	l.host.Copy.Limit(limit, smallest)
-	l.alone.Store(len(l.followers) == 0 && l.host.Files == nil && len(l.View().Lights) == 0)
+	l.core.host.Copy.Limit(limit, smallest)
+	l.reads.alone.Store(len(l.followers) == 0 && l.core.host.Files == nil && len(l.core.View().Lights) == 0)
 }
 
 // maxDelay leaves a copy in the view through short pauses, as the cluster survives less without it.
-func (l *lead) maxDelay() time.Duration { return max(l.host.AckTimeout, l.config.Silence/2) }
+func (l *Lead) maxDelay() time.Duration { return max(l.core.host.AckTimeout, l.core.config.Silence/2) }
 
 // transferTime keeps a current copy in the view through a long write, unless the writes behind it would fail.
-func (l *lead) transferTime(f *follower) time.Duration {
+func (l *Lead) transferTime(f *follower) time.Duration {
 	const bytesPerSecond = 16 << 20
 	if !f.listed || f.feed == nil {
 		return 0
 	}
-	return min(time.Duration(l.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
+	return min(time.Duration(l.core.log.BytesAfter(f.acked)/bytesPerSecond)*time.Second, maxVacancy/2)
 }
 
 // reviewCopies returns view.Input.InSync and Late.
-func (l *lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
+func (l *Lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 	l.reviewPaces()
 	for process, f := range l.followers {
-		if f.sampledAt.IsZero() || f.sampledAt.Before(l.resumed) {
-			f.sample, f.sampledAt, f.transfer = l.flushed, now, l.transferTime(f)
+		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
+			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
 		l.judge(f, now)
 		if f.late || f.needsRefill || f.isLeftOut() {
@@ -172,14 +167,14 @@ func (l *lead) reviewCopies(now time.Time) (inSync, late []cache.NodeID) {
 }
 
 // judge ends a sample. A follower that has taken one in time is waited for from then on.
-func (l *lead) judge(f *follower, now time.Time) {
+func (l *Lead) judge(f *follower, now time.Time) {
 	if f.sampledAt.IsZero() {
 		return
 	}
 	waited := now.Sub(f.sampledAt) - f.transfer
 	overdue := waited > l.maxDelay()
 	if m := f.member; m != nil && !m.lateSince.IsZero() { // not even the last copy may delay every write by that much
-		overdue = overdue || f.late || (waited > l.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
+		overdue = overdue || f.late || (waited > l.core.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
 	}
 	f.late = f.late || overdue
 	barred := overdue || f.isLeftOut()
@@ -190,7 +185,7 @@ func (l *lead) judge(f *follower, now time.Time) {
 	f.sampledAt, f.late = time.Time{}, overdue
 	l.noteWait(f, now, waited)
 	if !barred && !f.awaited() && f.member != nil && !f.member.received.Stopping {
-		f.joined, f.joinAt = true, l.log.Index()
+		f.joined, f.joinAt = true, l.core.log.Index()
 	}
 }
 
@@ -203,22 +198,22 @@ type subscribe struct {
 	compatSubscribe
 }
 
-func (l *lead) receiveSubscribe(m *member, text string) error {
+func (l *Lead) receiveSubscribe(m *member, text string) error {
 	var s subscribe
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return errMessage
 	}
 	l.endFeed(m)
-	v := l.View()
-	if s.ID == 0 || !l.leading.Load() || s.Epoch != v.Epoch() || l.roleOf(m) < role.Full || m.state.Light {
+	v := l.core.View()
+	if s.ID == 0 || !l.core.leading.Load() || s.Epoch != v.Epoch() || l.core.roleOf(m) < role.Full || m.state.Light {
 		return nil
 	}
 	f := l.followerOf(m.process)
 	f.member, f.subscription, f.whole, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
-	fits := f.listed || m.state.Limit == 0 || l.host.Copy.Size() <= m.state.Limit // else it refuses the offer
+	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit // else it refuses the offer
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
-		f.feed, _ = l.log.Resume(s.ID, s.Position) // nil if the log is too short
+		f.feed, _ = l.core.log.Resume(s.ID, s.Position) // nil if the log is too short
 	}
 	switch {
 	case f.feed != nil:
@@ -228,11 +223,11 @@ func (l *lead) receiveSubscribe(m *member, text string) error {
 	default:
 		f.needsRefill = true
 	}
-	l.wake()
+	l.core.wake()
 	return nil
 }
 
-func (l *lead) endFeed(m *member) {
+func (l *Lead) endFeed(m *member) {
 	if f := l.followers[m.process]; f != nil && f.member == m {
 		f.unsubscribe()
 	}
@@ -246,21 +241,21 @@ func (f *follower) unsubscribe() {
 	f.filling, f.needsRefill, f.joined = nil, false, false
 }
 
-func (l *lead) beginRefill(f *follower) {
-	ctx, cancel := context.WithCancel(l.life)
+func (l *Lead) beginRefill(f *follower) {
+	ctx, cancel := context.WithCancel(l.core.life)
 	f.endRefill, f.acked = cancel, 0
 	link, id := f.member.link, f.subscription
 	l.refills.Add(1)
-	l.tasks.Go(func() {
+	l.core.tasks.Go(func() {
 		defer l.refills.Add(-1)
 		emit, flush := link.Bulk(ctx)
-		refill, err := l.log.Refill(id, &l.gate, emit, func() error {
-			l.transferred.Add(1)
+		refill, err := l.core.log.Refill(id, &l.core.gate, emit, func() error {
+			l.core.transferred.Add(1)
 			return flush(false)
 		})
 		if err == nil {
 			l.noteFilling(f, id, refill.Feed)
-			err = l.host.Copy.Export(refill)
+			err = l.core.host.Copy.Export(refill)
 		}
 		if err == nil {
 			err = refill.Finish()
@@ -271,20 +266,20 @@ func (l *lead) beginRefill(f *follower) {
 }
 
 // Refills reports whether a follower is being sent this member's copy.
-func (l *lead) Refills() bool { return l.refills.Load() > 0 }
+func (l *Lead) Refills() bool { return l.refills.Load() > 0 }
 
-func (l *lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *Lead) noteFilling(f *follower, id uint64, feed *replica.Feed) {
+	l.core.mu.Lock()
+	defer l.core.mu.Unlock()
 	if f.subscription == id {
 		f.filling = feed
 		l.retainLog()
 	}
 }
 
-func (l *lead) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *Lead) endRefill(f *follower, id uint64, refill *replica.Refill, err error) {
+	l.core.mu.Lock()
+	defer l.core.mu.Unlock()
 	switch {
 	case f.subscription != id:
 	case err != nil:
@@ -294,14 +289,14 @@ func (l *lead) endRefill(f *follower, id uint64, refill *replica.Refill, err err
 	}
 }
 
-func (l *lead) loseFeed(f *follower, why error) {
-	l.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
+func (l *Lead) loseFeed(f *follower, why error) {
+	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
 	f.feed, f.filling = nil, nil
 	f.whole, f.joined, f.needsRefill = false, false, true
-	l.wake()
+	l.core.wake()
 }
 
-func (l *lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
+func (l *Lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, index, whole := in.Uvarint64(), in.Uvarint64(), in.Byte() == 1
 	f := l.followers[m.process]
 	if in.Bad != "" || f == nil || f.member != m || f.subscription != id {
@@ -314,40 +309,40 @@ func (l *lead) receiveAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	if f.feed == nil {
 		return
 	}
-	f.acked, f.whole = max(f.acked, min(index, l.log.Index())), f.whole || whole
+	f.acked, f.whole = max(f.acked, min(index, l.core.log.Index())), f.whole || whole
 	if f.acked >= f.sample && !f.sampledAt.IsZero() {
 		l.judge(f, time.Now())
 		if f.whole && (f.late || !f.listed) && !f.isLeftOut() {
-			l.wake()
+			l.core.wake()
 		}
 	}
 	l.advanceLocked(then)
 }
 
 // SendLog emits what is due for a member. The writer of its link calls it until it emits nothing.
-func (l *lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
-	if !l.leading.Load() {
+func (l *Lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
+	if !l.core.leading.Load() {
 		return
 	}
-	l.mu.Lock()
+	l.core.mu.Lock()
 	f := l.followers[to]
 	if f == nil || f.feed == nil || f.member.link != link {
-		l.mu.Unlock()
+		l.core.mu.Unlock()
 		return
 	}
 	q := l.quorum()
-	feed, upTo := f.feed, l.flushed
-	committed := min(q.without(f.member), upTo, l.syncs.durable().index)
+	feed, upTo := f.feed, l.syncs.flushed
+	committed := min(q.without(f.member), upTo, l.durable().index)
 	f.notified = committed
 	awaited := l.appendAwaited(make([]cache.NodeID, 0, 8), f)
-	l.mu.Unlock()
+	l.core.mu.Unlock()
 	feed.Await(upTo, awaited, emit)
 	_, err := feed.Next(upTo, committed, emit)
 	if err == nil {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.core.mu.Lock()
+	defer l.core.mu.Unlock()
 	if f.feed == feed {
 		l.loseFeed(f, err)
 	}
@@ -357,16 +352,16 @@ func (l *lead) SendLog(to cache.NodeID, link Link, emit replica.Emit) {
 const keptForAbsent = 24 * time.Hour
 
 // trimLongLog does not wait for the next review, until which a burst of writes would fill the log's share of memory.
-func (l *lead) trimLongLog() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *Lead) trimLongLog() {
+	l.core.mu.Lock()
+	defer l.core.mu.Unlock()
 	l.trimLog()
 }
 
 // retainLog lends the log spare memory for the followers that writes do not wait for. The log of a refill
 // stands still while a large key is sent.
-func (l *lead) retainLog() {
-	if l.host.Spare == nil {
+func (l *Lead) retainLog() {
+	if l.core.host.Spare == nil {
 		return
 	}
 	sent := uint64(math.MaxUint64)
@@ -375,26 +370,26 @@ func (l *lead) retainLog() {
 			sent = min(sent, feed.Sent())
 		}
 	}
-	l.log.Retain(sent, int(min(l.host.Spare(), math.MaxInt/2)))
+	l.core.log.Retain(sent, int(min(l.core.host.Spare(), math.MaxInt/2)))
 }
 
 // HasAbsent reports whether a host of the view may lack a part of the log.
-func (l *lead) HasAbsent() bool {
-	return l.HasViews() && slices.ContainsFunc(l.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+func (l *Lead) HasAbsent() bool {
+	return l.core.HasViews() && slices.ContainsFunc(l.core.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
 }
 
-func (l *lead) trimLog() {
+func (l *Lead) trimLog() {
 	l.retainLog()
-	needed := l.log.Committed()
+	needed := l.core.log.Committed()
 	for _, f := range l.followers {
 		needed = min(needed, f.acked)
 	}
 	absent := l.HasAbsent()
-	now := l.config.Now()
+	now := l.core.config.Now()
 	if !absent || l.allPresent.IsZero() {
 		l.allPresent = now
 	}
 	if !absent || now.Sub(l.allPresent) > keptForAbsent {
-		l.log.Trim(needed)
+		l.core.log.Trim(needed)
 	}
 }

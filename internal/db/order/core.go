@@ -30,6 +30,8 @@ type core struct {
 	log    *replica.Log // nil before Open
 	marker marker
 	ledger ledger
+	queue  queue // the jobs of the executor
+	clock  monotonic
 
 	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
 	loading     atomic.Bool               // see Loading
@@ -37,11 +39,13 @@ type core struct {
 	leading     atomic.Bool               // this member is the primary of the view
 	term        atomic.Pointer[Term]      // nil unless this member leads and runs writes
 	doubts      atomic.Uint64             // how often the copy has been given up, with the writes under way
+	writers     atomic.Int64              // between Enter and Leave; the role does not move before it is 0
 	transferred atomic.Uint64
 	minReplicas atomic.Int64
 
 	mu       sync.Mutex // guards the fields below, and those of the parts, members and calls unless they say otherwise
 	closed   bool
+	followed followed
 	state    State // what this member announces; each part sets the fields that concern it
 	self     view.HostID
 	changed  chan struct{} // closed at the next review; may be nil

@@ -61,24 +61,13 @@ func (c *commit) verdict() error {
 	return ErrDeposed
 }
 
-// reviewSettlement sends a barrier if a commit waits for one.
-func (l *lead) reviewSettlement(now time.Time) {
-	needed := slices.ContainsFunc(l.commits, func(c commit) bool { return c.term.doubted() })
-	if !needed || l.settling {
-		return
-	}
-	l.settling = true
-	doubts := l.doubts.Load()
-	l.calls.addBarrier(nil, now, func(_ []byte, err error) { l.settle(doubts, err) })
-}
-
-func (l *lead) settle(doubts uint64, barrierErr error) {
+func (l *Lead) settle(doubts uint64, barrierErr error) {
 	var then callbacks
-	l.mu.Lock()
-	defer l.unlock(&then)
+	l.core.mu.Lock()
+	defer l.core.unlock(&then)
 	l.settling = false
 	if wasAnswered(barrierErr) {
-		l.settlement.Store(&settlement{l.View(), doubts})
+		l.settlement.Store(&settlement{l.core.View(), doubts})
 		l.advanceLocked(&then)
 	}
 }
@@ -86,4 +75,15 @@ func (l *lead) settle(doubts uint64, barrierErr error) {
 // wasAnswered reports whether a barrier with that result has been committed by a primary.
 func wasAnswered(barrierErr error) bool {
 	return barrierErr == nil || errors.Is(barrierErr, errLogSkipped)
+}
+
+// reviewSettlement sends a barrier if a commit waits for one.
+func (o *Order) reviewSettlement(now time.Time) {
+	needed := slices.ContainsFunc(o.Lead.commits, func(c commit) bool { return c.term.doubted() })
+	if !needed || o.Lead.settling {
+		return
+	}
+	o.Lead.settling = true
+	doubts := o.doubts.Load()
+	o.Calls.addBarrier(nil, now, func(_ []byte, err error) { o.Lead.settle(doubts, err) })
 }

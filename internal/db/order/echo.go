@@ -23,7 +23,7 @@ type echoSource struct {
 }
 
 // beginEchoes precedes a request, and reports whether endEchoes has to follow.
-func (e *executor) beginEchoes(r *Request) (begun bool) {
+func (e *Executor) beginEchoes(r *Request) (begun bool) {
 	if len(r.Payload) < minEcho || r.Local() || r.Relayed() { // a relaying origin does not wait for the log
 		return false
 	}
@@ -38,15 +38,15 @@ func (e *executor) beginEchoes(r *Request) (begun bool) {
 	return true
 }
 
-func (e *executor) endEchoes() {
+func (e *Executor) endEchoes() {
 	e.echoes.mu.Lock()
 	defer e.echoes.mu.Unlock()
 	e.echoes.feed, e.echoes.payload = nil, ""
 }
 
-func (l *lead) feedForEchoes(r *Request) *replica.Feed {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *Lead) feedForEchoes(r *Request) *replica.Feed {
+	l.core.mu.Lock()
+	defer l.core.mu.Unlock()
 	f := l.followers[r.node]
 	if f == nil || f.member == nil || f.member.link != r.link {
 		return nil
@@ -73,8 +73,8 @@ func (s *echoSource) note(index uint64, value string) {
 
 // Request is that of replica.Target.
 func (t target) Request(id uint64) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	t.core.mu.Lock()
+	defer t.core.mu.Unlock()
 	if c := t.calls.sent[id]; c != nil {
 		return stringOf(c.payload)
 	}

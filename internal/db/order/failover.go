@@ -14,12 +14,12 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// failovers moves the role of the primary to another current copy: on request, and when the primary is slow.
-type failovers struct {
-	*core
-	roster *roster
-	views  *views
-	stalls *stalls
+// Failovers moves the role of the primary to another current copy: on request, and when the primary is slow.
+type Failovers struct {
+	core   *core
+	roster *Roster
+	stalls *Stalls
+	views  *Views
 
 	request view.Failover // of the operator, while Failover waits for it
 }
@@ -27,7 +27,7 @@ type failovers struct {
 // Failover has the primary hand over to a host, or with 0 to the fastest that can take over. It returns the new primary
 // when that runs writes. Naming the present primary changes nothing, and neither does a request that fails with
 // cache.ErrHostsUnchanged.
-func (fo *failovers) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
+func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	request, err := fo.begin(to)
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", cache.ErrHostsUnchanged, err)
@@ -35,22 +35,22 @@ func (fo *failovers) Failover(ctx context.Context, to view.HostID) (view.HostID,
 	if request == (view.Failover{}) {
 		return to, nil
 	}
-	defer fo.update(func() { fo.request = view.Failover{} })
-	moved := func() bool { return fo.View().Epoch() != request.From && fo.roster.primaryName() != "" }
-	if err := fo.awaitView(ctx, fo.config.LinkTimeout, moved); err != nil {
+	defer fo.core.update(func() { fo.request = view.Failover{} })
+	moved := func() bool { return fo.core.View().Epoch() != request.From && fo.roster.primaryName() != "" }
+	if err := fo.core.awaitView(ctx, fo.core.config.LinkTimeout, moved); err != nil {
 		return 0, fmt.Errorf("the handover has not ended in time; lateral status shows the primary: %w", err)
 	}
-	if v := fo.View(); v.Primary != request.To {
+	if v := fo.core.View(); v.Primary != request.To {
 		return 0, fmt.Errorf("the hosts have chosen %s instead", textfmt.Host(v.Host(v.Primary).Name))
 	}
 	return request.To, nil
 }
 
 // begin checks a request and announces it. It returns the zero request if the host is the primary already.
-func (fo *failovers) begin(to view.HostID) (request view.Failover, err error) {
-	fo.mu.Lock()
-	defer fo.mu.Unlock()
-	v := fo.View()
+func (fo *Failovers) begin(to view.HostID) (request view.Failover, err error) {
+	fo.core.mu.Lock()
+	defer fo.core.mu.Unlock()
+	v := fo.core.View()
 	switch {
 	case fo.request != request:
 		return request, errors.New("a failover is under way")
@@ -58,7 +58,7 @@ func (fo *failovers) begin(to view.HostID) (request view.Failover, err error) {
 		return request, ErrNoPrimary
 	case to == v.Primary:
 		return request, nil
-	case v.Host(fo.self).Process != fo.config.Node:
+	case v.Host(fo.core.self).Process != fo.core.config.Node:
 		return request, errors.New("this host is still joining; use another")
 	case to == 0:
 		to, err = fo.fastestSuccessor()
@@ -69,13 +69,13 @@ func (fo *failovers) begin(to view.HostID) (request view.Failover, err error) {
 		return request, err
 	}
 	fo.request = view.Failover{From: v.Epoch(), To: to}
-	fo.wake()
+	fo.core.wake()
 	return fo.request, nil
 }
 
 // checkSuccessor says why a host cannot be handed the role now, or would pass it on at once.
-func (fo *failovers) checkSuccessor(h view.Host) error {
-	v := fo.View()
+func (fo *Failovers) checkSuccessor(h view.Host) error {
+	v := fo.core.View()
 	primary := v.Host(v.Primary)
 	status, linked := fo.statusOf(h)
 	primaryStatus, _ := fo.statusOf(primary)
@@ -102,8 +102,8 @@ func (fo *failovers) checkSuccessor(h view.Host) error {
 }
 
 // statusOf returns what the listed process of a host announces, which may be this one.
-func (fo *failovers) statusOf(h view.Host) (status view.Status, linked bool) {
-	if h.Process == fo.config.Node {
+func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
+	if h.Process == fo.core.config.Node {
 		return fo.views.machine.OwnStatus(), true
 	}
 	m := fo.roster.linkedProcess(h.Process)
@@ -114,16 +114,16 @@ func (fo *failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 }
 
 // paceOf is given this host, or one that has a link.
-func (fo *failovers) paceOf(h view.Host) pace {
-	if h.Process == fo.config.Node {
+func (fo *Failovers) paceOf(h view.Host) pace {
+	if h.Process == fo.core.config.Node {
 		return fo.stalls.own.pace
 	}
 	return fo.roster.linkedProcess(h.Process).pace()
 }
 
 // fastestSuccessor fails with the reasons of all hosts if none can take over.
-func (fo *failovers) fastestSuccessor() (view.HostID, error) {
-	v := fo.View()
+func (fo *Failovers) fastestSuccessor() (view.HostID, error) {
+	v := fo.core.View()
 	var able []view.Host
 	problem := errors.New("no other host can take over")
 	for _, h := range v.Hosts {
@@ -148,12 +148,12 @@ func (fo *failovers) fastestSuccessor() (view.HostID, error) {
 
 // due returns view.Input.Failover: the operator's request, or else the request of this primary if it is slow. If the role itself
 // makes a host slow, as under equal CPU quotas, the growing probation of its predecessor has it move ever more rarely.
-func (fo *failovers) due() view.Failover {
-	resigns := fo.leading.Load() && fo.state.Slow
+func (fo *Failovers) due() view.Failover {
+	resigns := fo.core.leading.Load() && fo.core.state.Slow
 	if fo.request != (view.Failover{}) || !resigns {
 		return fo.request
 	}
-	v := fo.View()
+	v := fo.core.View()
 	to, err := fo.fastestSuccessor()
 	if err != nil || !fo.paceOf(v.Host(to)).outpaces(fo.stalls.own.pace) {
 		return view.Failover{}

@@ -16,39 +16,43 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// following is this member's subscription to the primary's log. It applies the log, and acknowledges it.
-type following struct {
-	*core
-	roster   *roster
-	views    *views
-	lead     *lead
-	calls    *calls
-	executor *executor
-	reads    *reads
-	syncs    *syncs
-	ticks    *ticks
-	notes    *notes
+// Following is this member's subscription to the primary's log. It applies the log, and acknowledges it.
+type Following struct {
+	core     *core
+	roster   *Roster
+	ticks    *Ticks
+	reads    *Reads
+	views    *Views
+	notes    *Notes
+	syncs    *Syncs
+	calls    *Calls
+	lead     *Lead
+	executor *Executor
 
 	subscription *replica.Subscription // nil without one
 	id           uint64
-	link         Link
 	busy         int       // goroutines that are changing the copy
 	unwritten    *progress // what is in memory, while a goroutine waits for the files; see awaitFiles
 
-	whole     bool // the copy is the primary's log up to applied
-	applied   uint64
-	acked     uint64 // the last that the primary was sent
-	appliedIn uint64 // the claim of the epoch whose log that is
+	acked uint64 // the last that the primary was sent
 
-	epoch   view.EpochID   // of the subscription
-	awaited []cache.NodeID // see replica.Subscription.Awaited
-	origins []cache.NodeID // of the requests that have been applied since the last acknowledgement
+	epoch view.EpochID // of the subscription
 
-	cleared    bool               // the copy is empty, for a refill
-	unfinished bool               // Copy.Filled is due or under way, so the copy does not count yet
-	endFilled  context.CancelFunc // nil unless it is under way
-	gaps       uint64             // changes whenever marks may have been skipped
-	retryAt    time.Time          // after a refusal
+	cleared   bool               // the copy is empty, for a refill
+	endFilled context.CancelFunc // nil unless it is under way
+	retryAt   time.Time          // after a refusal
+}
+
+// followed is how far this member has followed the log of a primary. Calls, syncs and ticks wait for it to advance.
+type followed struct {
+	link       Link // of the subscription
+	whole      bool // the copy is the primary's log up to applied
+	applied    uint64
+	appliedIn  uint64         // the claim of the epoch whose log that is
+	awaited    []cache.NodeID // see replica.Subscription.Awaited
+	origins    []cache.NodeID // of the requests that have been applied since the last acknowledgement
+	unfinished bool           // Copy.Filled is due or under way, so the copy does not count yet
+	gaps       uint64         // changes whenever marks may have been skipped
 }
 
 // progress is how far a subscription has come.
@@ -57,37 +61,37 @@ type progress struct {
 	awaited []cache.NodeID
 }
 
-func (f *following) review() {
-	v := f.View()
-	wanted := f.views.out.Follows && f.roster.primary != nil && f.roster.primary.state.Claim == v.Epoch().First && !f.host.Witness
+func (f *Following) review() {
+	v := f.core.View()
+	wanted := f.views.out.Follows && f.roster.primary != nil && f.roster.primary.state.Claim == v.Epoch().First && !f.core.host.Witness
 	if !wanted {
 		f.unsubscribe()
 	}
 	if !wanted || f.subscription != nil || !f.isIdle() || time.Now().Before(f.retryAt) {
 		return
 	}
-	if !f.roster.primary.state.Tier.admits(f.state.Tier) {
+	if !f.roster.primary.state.Tier.admits(f.core.state.Tier) {
 		return
 	}
 	f.id++
-	f.epoch, f.awaited = v.Epoch(), nil
-	f.link, f.subscription = f.roster.primary.link, f.log.Subscribe(f.id, v.Epoch(), target{f})
-	position, _ := f.log.Position()
+	f.epoch, f.core.followed.awaited = v.Epoch(), nil
+	f.core.followed.link, f.subscription = f.roster.primary.link, f.core.log.Subscribe(f.id, v.Epoch(), target{f})
+	position, _ := f.core.log.Position()
 	f.sendSubscribe(subscribe{ID: f.id, Epoch: v.Epoch(), Position: position, Cleared: f.cleared, compatSubscribe: ownCompatSubscribe})
 	f.cleared = false
 }
 
-func (f *following) sendSubscribe(s subscribe) {
+func (f *Following) sendSubscribe(s subscribe) {
 	text, _ := json.Marshal(&s) // numbers cannot fail
-	f.link.Send(append([]byte{subscribeMessage}, text...), true)
+	f.core.followed.link.Send(append([]byte{subscribeMessage}, text...), true)
 }
 
-func (f *following) unsubscribe() {
+func (f *Following) unsubscribe() {
 	if f.subscription != nil {
 		f.sendSubscribe(subscribe{})
 		f.syncs.reset()
 	}
-	f.subscription, f.link, f.whole, f.unwritten = nil, nil, false, nil
+	f.subscription, f.core.followed.link, f.core.followed.whole, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
 	for _, m := range f.roster.members {
 		m.tick = Tick{}
@@ -95,27 +99,27 @@ func (f *following) unsubscribe() {
 }
 
 // ReceiveLog applies a frame of package replica, and does not keep it. It waits for the gate.
-func (f *following) ReceiveLog(l Link, frame string) error {
-	f.mu.Lock()
+func (f *Following) ReceiveLog(l Link, frame string) error {
+	f.core.mu.Lock()
 	s := f.subscription
-	if f.link != l {
-		f.mu.Unlock()
+	if f.core.followed.link != l {
+		f.core.mu.Unlock()
 		return nil
 	}
 	f.busy++
 	written := f.unwritten == nil
-	f.mu.Unlock()
-	began, index := time.Now(), f.log.Index()
+	f.core.mu.Unlock()
+	began, index := time.Now(), f.core.log.Index()
 	err := s.Receive(frame)
-	if written && f.host.Files != nil && s.Whole() && f.log.Index() != index {
-		written = f.host.Files.WriteOutShort()
+	if written && f.core.host.Files != nil && s.Whole() && f.core.log.Index() != index {
+		written = f.core.host.Files.WriteOutShort()
 	}
 
 	var then callbacks
-	f.mu.Lock()
-	defer f.unlock(&then)
+	f.core.mu.Lock()
+	defer f.core.unlock(&then)
 	f.busy--
-	if time.Since(began) >= f.config.Silence { // no heartbeat was read meanwhile
+	if time.Since(began) >= f.core.config.Silence { // no heartbeat was read meanwhile
 		f.views.machine.Suspended(f.views.now())
 	}
 	switch {
@@ -123,10 +127,10 @@ func (f *following) ReceiveLog(l Link, frame string) error {
 		return err
 	case err == replica.ErrEcho:
 		f.unsubscribe()
-		f.wake()
+		f.core.wake()
 	case err != nil:
 		f.reads.lease.Store(0)
-		f.log.Reset(view.Position{}, true)
+		f.core.log.Reset(view.Position{}, true)
 		pause := failedRefillPause
 		if s.Whole() { // the copy has come to differ, which a refill mends
 			pause = 0
@@ -134,40 +138,40 @@ func (f *following) ReceiveLog(l Link, frame string) error {
 		f.refuse(err, pause)
 		f.changeCopy(func() error { f.clearCopy(); return nil })
 	case s != f.subscription:
-		f.wake()
+		f.core.wake()
 	case s.Whole() && written:
-		f.noteApplied(progress{f.log.Index(), s.Awaited()}, &then)
+		f.noteApplied(progress{f.core.log.Index(), s.Awaited()}, &then)
 	case s.Whole():
-		f.awaitFiles(&progress{f.log.Index(), s.Awaited()})
+		f.awaitFiles(&progress{f.core.log.Index(), s.Awaited()})
 	default:
-		f.transferred.Add(1)
+		f.core.transferred.Add(1)
 	}
 	return nil
 }
 
 // awaitFiles leaves the wait for a long write to a goroutine, because the link has to read heartbeats meanwhile. The
 // frames that follow join that wait.
-func (f *following) awaitFiles(p *progress) {
+func (f *Following) awaitFiles(p *progress) {
 	waits := f.unwritten != nil
 	f.unwritten = p
-	if waits || f.closed {
+	if waits || f.core.closed {
 		return
 	}
 	s := f.subscription
 	f.busy++
-	f.tasks.Go(func() {
+	f.core.tasks.Go(func() {
 		for next := p; next != nil; {
-			f.host.Files.WriteOut()
+			f.core.host.Files.WriteOut()
 			next = f.noteWritten(s, next)
 		}
 	})
 }
 
 // noteWritten returns what has been applied since, or nil if the wait is over.
-func (f *following) noteWritten(s *replica.Subscription, p *progress) (next *progress) {
+func (f *Following) noteWritten(s *replica.Subscription, p *progress) (next *progress) {
 	var then callbacks
-	f.mu.Lock()
-	defer f.unlock(&then)
+	f.core.mu.Lock()
+	defer f.core.unlock(&then)
 	if s == f.subscription {
 		f.noteApplied(*p, &then)
 		if f.unwritten != p {
@@ -176,63 +180,63 @@ func (f *following) noteWritten(s *replica.Subscription, p *progress) (next *pro
 		f.unwritten = nil
 	}
 	f.busy--
-	f.wake()
+	f.core.wake()
 	return nil
 }
 
-func (f *following) noteApplied(p progress, then *callbacks) {
-	first := !f.whole
-	f.whole, f.applied, f.appliedIn = true, p.index, f.epoch.First
+func (f *Following) noteApplied(p progress, then *callbacks) {
+	first := !f.core.followed.whole
+	f.core.followed.whole, f.core.followed.applied, f.core.followed.appliedIn = true, p.index, f.epoch.First
 	if first {
 		f.becomeWhole()
 	}
-	f.awaited = p.awaited
+	f.core.followed.awaited = p.awaited
 	f.syncs.begin()
 	f.commitByPeers(then)
 	f.acknowledge(first, then)
 }
 
 // acknowledge tells the origins and the primary how far this whole copy has come, if that is news.
-func (f *following) acknowledge(first bool, then *callbacks) {
+func (f *Following) acknowledge(first bool, then *callbacks) {
 	f.ackToOrigins(then)
 	if first || f.syncs.stored() > f.acked {
-		link, ack := f.link, f.ack()
+		link, ack := f.core.followed.link, f.ack()
 		then.add(func() { link.Send(ack, true) }) // after the replies, for which clients wait
 	}
 }
 
-func (f *following) ack() []byte {
+func (f *Following) ack() []byte {
 	f.acked = f.syncs.stored()
 	ack := binary.AppendUvarint(append(make([]byte, 0, 16), ackMessage), f.id)
-	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.unfinished)))
+	return append(binary.AppendUvarint(ack, f.acked), byte(bit(!f.core.followed.unfinished)))
 }
 
 // becomeWhole follows the first frame of a subscription, or the last of a refill.
-func (f *following) becomeWhole() {
-	f.marker.mark(f.log, true)
-	f.ledger.begin(logPlace{f.appliedIn, f.applied})
-	f.state.Refused = ""
-	f.wake()
-	if !f.unfinished {
+func (f *Following) becomeWhole() {
+	f.core.marker.mark(f.core.log, true)
+	f.core.ledger.begin(logPlace{f.core.followed.appliedIn, f.core.followed.applied})
+	f.core.state.Refused = ""
+	f.core.wake()
+	if !f.core.followed.unfinished {
 		f.views.machine.Fork = nil
 	}
-	if !f.unfinished || f.endFilled != nil || f.closed {
+	if !f.core.followed.unfinished || f.endFilled != nil || f.core.closed {
 		return
 	}
-	ctx, cancel := context.WithCancel(f.life)
+	ctx, cancel := context.WithCancel(f.core.life)
 	f.endFilled = cancel
-	f.gaps++
-	f.tasks.Go(func() {
+	f.core.followed.gaps++
+	f.core.tasks.Go(func() {
 		defer cancel()
-		f.host.Copy.Filled(ctx)
-		f.mu.Lock()
-		defer f.mu.Unlock()
+		f.core.host.Copy.Filled(ctx)
+		f.core.mu.Lock()
+		defer f.core.mu.Unlock()
 		if ctx.Err() != nil {
 			return
 		}
-		f.unfinished, f.endFilled, f.views.machine.Fork = false, nil, nil
-		if f.whole {
-			f.link.Send(f.ack(), true)
+		f.core.followed.unfinished, f.endFilled, f.views.machine.Fork = false, nil, nil
+		if f.core.followed.whole {
+			f.core.followed.link.Send(f.ack(), true)
 		}
 	})
 }
@@ -243,36 +247,36 @@ const (
 	failedRefillPause = 30 * time.Second
 )
 
-func (f *following) refuse(why error, pause time.Duration) {
-	if f.state.Refused == "" {
-		f.config.Logger.Error("this host cannot take a copy of the data", "because", why)
+func (f *Following) refuse(why error, pause time.Duration) {
+	if f.core.state.Refused == "" {
+		f.core.config.Logger.Error("this host cannot take a copy of the data", "because", why)
 	}
-	f.state.Refused, f.retryAt = why.Error(), time.Now().Add(pause)
+	f.core.state.Refused, f.retryAt = why.Error(), time.Now().Add(pause)
 }
 
 // receiveOffer prepares a refill. The primary waits for this member no longer, so its replies are final.
-func (f *following) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
+func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbacks) {
 	id, size := in.Uvarint64(), int64(in.Uvarint64())
 	var committed uint64
 	if in.Rest != "" {
 		committed = in.Uvarint64()
 	}
-	if in.Bad != "" || f.link != m.link || f.id != id {
+	if in.Bad != "" || f.core.followed.link != m.link || f.id != id {
 		return
 	}
 	f.calls.deliverAll(then)
 	f.reads.lease.Store(0)
-	position, partial := f.log.Position()
-	if position.Epoch == f.epoch && f.View().Contains(position) { // reads that still wait would be refused with the copy gone
-		f.log.Commit(min(committed, position.Index))
+	position, partial := f.core.log.Position()
+	if position.Epoch == f.epoch && f.core.View().Contains(position) { // reads that still wait would be refused with the copy gone
+		f.core.log.Commit(min(committed, position.Index))
 		f.reads.advance(then)
 	}
-	fork := cmp.Or(f.views.machine.Fork, f.View().Loss(position))
-	diverged := fork != nil && !partial && !f.unfinished && !f.View().Contains(position)
+	fork := cmp.Or(f.views.machine.Fork, f.core.View().Loss(position))
+	diverged := fork != nil && !partial && !f.core.followed.unfinished && !f.core.View().Contains(position)
 	f.changeCopy(func() error {
-		err := f.host.Copy.Fits(size)
+		err := f.core.host.Copy.Fits(size)
 		if err == nil && diverged {
-			err = f.host.Copy.SetAside(*fork)
+			err = f.core.host.Copy.SetAside(*fork)
 		}
 		if err == nil {
 			f.clearCopy()
@@ -282,69 +286,69 @@ func (f *following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 }
 
 // changeCopy ends the subscription, and has a goroutine clear the copy before the next.
-func (f *following) changeCopy(clear func() error) {
+func (f *Following) changeCopy(clear func() error) {
 	f.unsubscribe()
 	if f.endFilled != nil {
 		f.endFilled()
 	}
 	f.endFilled = nil
 	f.busy++
-	f.gaps++
-	f.doubts.Add(1)
-	f.wake() // commits now wait for a settlement
-	f.tasks.Go(func() {
+	f.core.followed.gaps++
+	f.core.doubts.Add(1)
+	f.core.wake() // commits now wait for a settlement
+	f.core.tasks.Go(func() {
 		err := clear()
-		f.mu.Lock()
-		defer f.mu.Unlock()
+		f.core.mu.Lock()
+		defer f.core.mu.Unlock()
 		f.busy--
 		if err != nil {
 			f.refuse(err, refusedPause)
 		} else {
-			f.cleared, f.unfinished = time.Now().After(f.retryAt), true
+			f.cleared, f.core.followed.unfinished = time.Now().After(f.retryAt), true
 		}
-		f.wake()
+		f.core.wake()
 	})
 }
 
-func (f *following) clearCopy() {
-	f.gate.Lock()
-	defer f.gate.Unlock()
-	f.log.Reset(view.Position{}, true)
-	f.ledger.reset()
+func (f *Following) clearCopy() {
+	f.core.gate.Lock()
+	defer f.core.gate.Unlock()
+	f.core.log.Reset(view.Position{}, true)
+	f.core.ledger.reset()
 	f.ticks.reached.Store(0)
-	f.host.Copy.Clear()
+	f.core.host.Copy.Clear()
 }
 
 // target is the replica.Target of the subscription.
-type target struct{ *following }
+type target struct{ *Following }
 
-func (t target) Prepare(size int) { t.host.Copy.Prepare(size) }
+func (t target) Prepare(size int) { t.core.host.Copy.Prepare(size) }
 
-func (t target) BeginRefill() { t.host.Copy.BeginRefill() }
+func (t target) BeginRefill() { t.core.host.Copy.BeginRefill() }
 
-func (t target) Restore(kind byte, c *cache.Change) error { return t.host.Copy.Restore(kind, c) }
+func (t target) Restore(kind byte, c *cache.Change) error { return t.core.host.Copy.Restore(kind, c) }
 
 func (t target) Apply(changes []replica.Change, more func() []replica.Change, endMark string) error {
 	apply := func() (err error) {
 		for next := changes; next != nil; next = more() {
-			err = t.host.Copy.Apply(next)
+			err = t.core.host.Copy.Apply(next)
 			if err != nil {
 				break
 			}
 		}
-		t.marker.mark(t.log, err == nil)
+		t.core.marker.mark(t.core.log, err == nil)
 		if err == nil {
-			t.log.NoteWhole()
+			t.core.log.NoteWhole()
 		}
 		return err
 	}
 	if endMark != "" {
 		return t.executor.Apply(endMark, apply)
 	}
-	t.gate.RLock() // a transaction that only reads runs here, and must see no change
-	defer t.gate.RUnlock()
+	t.core.gate.RLock() // a transaction that only reads runs here, and must see no change
+	defer t.core.gate.RUnlock()
 	return apply()
 }
 
 // isIdle reports whether nothing is changing the copy.
-func (f *following) isIdle() bool { return !f.Acts() && f.executor.writers.Load() == 0 && f.busy == 0 }
+func (f *Following) isIdle() bool { return !f.core.Acts() && f.core.writers.Load() == 0 && f.busy == 0 }

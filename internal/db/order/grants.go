@@ -12,32 +12,32 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// grants is the primary's side of the light hosts: their leases, and the directory of the keys that they hold.
-type grants struct {
-	*core
-	roster *roster
-	views  *views
-	stalls *stalls
+// Grants is the primary's side of the light hosts: their leases, and the directory of the keys that they hold.
+type Grants struct {
+	core   *core
+	roster *Roster
+	stalls *Stalls
+	views  *Views
 
 	directory partial.Directory
 	terms     partial.Terms
 	linked    []cache.NodeID // the light hosts that the last step was told of
 }
 
-func (g *grants) begin() {
+func (g *Grants) begin() {
 	g.terms, g.linked = partial.Terms{}, nil
-	inherited := g.View().Lights
+	inherited := g.core.View().Lights
 	if g.views.out.LeasesEnded {
 		inherited = nil
 	}
-	g.directory.Begin(g.now, g.config.Silence, inherited)
+	g.directory.Begin(g.now, g.core.config.Silence, inherited)
 }
 
-func (g *grants) now() view.Time { return time.Since(g.views.clock.began) }
+func (g *Grants) now() view.Time { return time.Since(g.core.clock.began) }
 
 // describeLights completes the input of a step. A primary that has just been elected has no directory yet.
-func (g *grants) describeLights(in *view.Input) {
-	if !g.leading.Load() {
+func (g *Grants) describeLights(in *view.Input) {
+	if !g.core.leading.Load() {
 		return
 	}
 	for _, m := range g.roster.members {
@@ -52,7 +52,7 @@ func (g *grants) describeLights(in *view.Input) {
 }
 
 // reviewPace judges a light host as a copy is judged. Its recalls take the place of acknowledgements.
-func (g *grants) reviewPace(m *member) {
+func (g *Grants) reviewPace(m *member) {
 	waited, measured := g.directory.TakeWait(m.process)
 	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
 		m.waits.add(now, max(waited-g.stalls.late, 0))
@@ -61,10 +61,10 @@ func (g *grants) reviewPace(m *member) {
 }
 
 // enforce follows a step on the primary.
-func (g *grants) enforce(out view.Output) {
-	g.terms = partial.Terms{Lease: g.config.Silence, Entries: directoryEntries(g.host.Room().Bytes)}
-	g.state.Announces = g.host.MayGrant == nil || g.host.MayGrant()
-	if out.Writes && g.state.Announces {
+func (g *Grants) enforce(out view.Output) {
+	g.terms = partial.Terms{Lease: g.core.config.Silence, Entries: directoryEntries(g.core.host.Room().Bytes)}
+	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
+	if out.Writes && g.core.state.Announces {
 		g.terms.Until = out.Lease
 		slow := g.roster.leftOut()
 		g.terms.Listed = slices.DeleteFunc(slices.Clone(out.Lights), func(p cache.NodeID) bool { return !slices.Contains(g.linked, p) || slices.Contains(slow, p) })
@@ -72,7 +72,7 @@ func (g *grants) enforce(out view.Output) {
 	g.reviewDirectory(g.linked)
 }
 
-func (g *grants) reviewDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
+func (g *Grants) reviewDirectory(linked []cache.NodeID) (leased []cache.NodeID) {
 	isLinked := func(p cache.NodeID) bool { return slices.Contains(linked, p) }
 	return g.directory.Review(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
 }
@@ -87,34 +87,34 @@ func directoryEntries(room int64) int {
 }
 
 // receive reports whether commits may have become possible.
-func (g *grants) receive(from *member, message string) (advanced bool, err error) {
+func (g *Grants) receive(from *member, message string) (advanced bool, err error) {
 	before := g.directory.Barrier()
-	err = g.directory.Receive(g.now(), g.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
+	err = g.directory.Receive(g.now(), g.core.config.Now().UnixMilli(), from.process, partialLink{from.link}, message)
 	return g.directory.Barrier() != before, err
 }
 
 // changing precedes the record of a change.
-func (g *grants) changing(c *cache.Change) {
+func (g *Grants) changing(c *cache.Change) {
 	switch key := c.Element.Key; {
 	case !g.directory.Active():
 	case c.Op == cache.Put || (c.Op == cache.Remove && !cache.IsPrefix(key)):
-		g.directory.Changing(c.Region, key, g.log.Index())
+		g.directory.Changing(c.Region, key, g.core.log.Index())
 	default:
-		g.directory.ChangingMany(g.log.Index())
+		g.directory.ChangingMany(g.core.log.Index())
 	}
 }
 
 // Announce follows each change of a key, also one that the log does not show. note may be "".
-func (g *grants) Announce(region, key, note string) { g.directory.Announce(region, key, note) }
+func (g *Grants) Announce(region, key, note string) { g.directory.Announce(region, key, note) }
 
 // RevokeGrants follows a change of the keys that the log does not show. The caller holds the exclusive gate.
-func (g *grants) RevokeGrants() { g.directory.ChangingMany(g.log.Index()) }
+func (g *Grants) RevokeGrants() { g.directory.ChangingMany(g.core.log.Index()) }
 
 // HasGrants reports whether this member is the primary, and a light host may hold or track a key.
-func (g *grants) HasGrants() bool { return g.directory.Active() }
+func (g *Grants) HasGrants() bool { return g.directory.Active() }
 
 // IsGranted reports whether a light host may hold a key.
-func (g *grants) IsGranted(region, key string) bool { return g.directory.IsHeld(region, key) }
+func (g *Grants) IsGranted(region, key string) bool { return g.directory.IsHeld(region, key) }
 
 // WantsKey reports whether the origin is a light host that would be granted a key.
 func (r *Request) WantsKey(region, key string) bool {
@@ -130,8 +130,8 @@ const MaxGranted = partial.MaxValue
 // Grant gives the origin a key, unless a change of that is not committed. The caller has locked the key. expires is in ms, or 0.
 func (r *Request) Grant(region, key string, expires int64, value []byte) {
 	e := r.executor
-	endsSoon := expires != 0 && expires < e.config.Now().UnixMilli()+2*partial.ExpiryMargin
-	if !endsSoon && e.log.Uncommitted(key) == 0 {
+	endsSoon := expires != 0 && expires < e.core.config.Now().UnixMilli()+2*partial.ExpiryMargin
+	if !endsSoon && e.core.log.Uncommitted(key) == 0 {
 		e.grants.directory.Grant(r.node, region, key, expires, value)
 	}
 }
@@ -139,7 +139,7 @@ func (r *Request) Grant(region, key string, expires int64, value []byte) {
 // Recall takes a key that the request will write back from the light hosts.
 func (r *Request) Recall(region, key string) {
 	if r.recalls.Done == nil {
-		r.recalls.Done = func() { r.executor.queue.push(job{resume: r}) }
+		r.recalls.Done = func() { r.executor.core.queue.push(job{resume: r}) }
 	}
 	r.executor.grants.directory.Recall(region, key, &r.recalls)
 }
@@ -150,25 +150,25 @@ func (r *Request) AwaitsRecalls() bool { return r.recalls.Pending() }
 // Postpone has the handler called again when the recalls have ended. The request has had no effect.
 func (r *Request) Postpone() {
 	r.postponed, r.withdraw = true, func() {}
-	r.executor.queue.parked[r.requestKey] = r
+	r.executor.core.queue.parked[r.requestKey] = r
 }
 
 // Resumed reports whether the request has been postponed before.
 func (r *Request) Resumed() bool { return r.resumed }
 
-func (e *executor) resume(r *Request) {
-	if !r.postponed || r.AwaitsRecalls() || e.queue.parked[r.requestKey] != r {
+func (e *Executor) resume(r *Request) {
+	if !r.postponed || r.AwaitsRecalls() || e.core.queue.parked[r.requestKey] != r {
 		return
 	}
-	delete(e.queue.parked, r.requestKey)
+	delete(e.core.queue.parked, r.requestKey)
 	r.postponed, r.resumed, r.withdraw = false, true, nil
 	e.runRequest(r)
 }
 
 // VanishedLights returns the light members that have had no link for some time.
-func (g *grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (g *Grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
+	g.core.mu.Lock()
+	defer g.core.mu.Unlock()
 	for id, m := range g.roster.members {
 		if m.state.Light && m.link == nil && time.Since(m.lostAt) >= after {
 			list = append(list, id)
@@ -179,9 +179,9 @@ func (g *grants) VanishedLights(after time.Duration) (list []cache.NodeID) {
 }
 
 // LinkedLights returns the light members that have a link.
-func (g *grants) LinkedLights() (list []view.Host) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (g *Grants) LinkedLights() (list []view.Host) {
+	g.core.mu.Lock()
+	defer g.core.mu.Unlock()
 	for _, m := range g.roster.members {
 		if m.link != nil && m.state.Light && m.received.ID != 0 {
 			list = append(list, view.Host{Identity: m.received.Identity, Addrs: m.addrs})
@@ -191,16 +191,16 @@ func (g *grants) LinkedLights() (list []view.Host) {
 }
 
 // lightHosts returns the linked ones, and this one if it is light.
-func (g *grants) lightHosts() (list []cache.HostStatus) {
+func (g *Grants) lightHosts() (list []cache.HostStatus) {
 	hosts := g.LinkedLights()
-	if g.IsLight() {
-		hosts = append(hosts, view.Host{Identity: g.views.identity(g.Self())})
+	if g.core.IsLight() {
+		hosts = append(hosts, view.Host{Identity: g.views.identity(g.core.Self())})
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	g.core.mu.Lock()
+	defer g.core.mu.Unlock()
 	for _, h := range hosts {
 		h.Ephemeral, h.Current = true, true
-		st := (&HostState{Host: h, Linked: true, Slow: g.roster.isSlow(h.Process), Self: h.Process == g.config.Node}).Status()
+		st := (&HostState{Host: h, Linked: true, Slow: g.roster.isSlow(h.Process), Self: h.Process == g.core.config.Node}).Status()
 		st.Light = true
 		list = append(list, st)
 	}

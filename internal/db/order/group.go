@@ -50,26 +50,26 @@ const (
 )
 
 // Begin begins a group. The caller has locked the gate exclusively.
-func (e *executor) Begin() {
+func (e *Executor) Begin() {
 	e.group.term = e.Enter()
 	e.Resume()
 }
 
 // Resume begins the group that follows Suspend.
-func (e *executor) Resume() {
+func (e *Executor) Resume() {
 	if invariant.Enabled {
 		e.checkGroup(false)
 	}
 	e.noteWhole()
 	e.group.open.Store(true)
-	e.config.Atomic(true)
+	e.core.config.Atomic(true)
 }
 
 // Term returns that in which the current group began, or nil. It lasts for the group as for a writer.
-func (e *executor) Term() *Term { return e.group.term }
+func (e *Executor) Term() *Term { return e.group.term }
 
 // Changing is called before a change of an ordered region is appended to the log.
-func (e *executor) Changing() {
+func (e *Executor) Changing() {
 	g := &e.group
 	if !g.open.Load() {
 		return
@@ -80,20 +80,20 @@ func (e *executor) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	needed := e.writers.Load() > 0 // a writer may outlast its term, and the group then has none
+	needed := e.core.writers.Load() > 0 // a writer may outlast its term, and the group then has none
 	g.marked = needed
 	if g.marked {
-		e.mark(beginMark)
+		e.core.mark(beginMark)
 	}
 }
 
 // End ends a group, and sends it. The caller unlocks the gate next.
-func (e *executor) End() {
+func (e *Executor) End() {
 	e.Suspend()
 	e.leaveGroup()
 }
 
-func (e *executor) leaveGroup() {
+func (e *Executor) leaveGroup() {
 	if e.group.term != nil {
 		e.group.term = nil
 		e.Leave()
@@ -101,7 +101,7 @@ func (e *executor) leaveGroup() {
 }
 
 // Suspend sends the group so far, and keeps its term. Earlier requests then need not wait for a long script.
-func (e *executor) Suspend() {
+func (e *Executor) Suspend() {
 	due := e.closeGroup()
 	if due {
 		e.lead.flushLog()
@@ -109,7 +109,7 @@ func (e *executor) Suspend() {
 }
 
 // closeGroup reports whether something waits for the next flush.
-func (e *executor) closeGroup() (due bool) {
+func (e *Executor) closeGroup() (due bool) {
 	if invariant.Enabled {
 		e.checkGroup(true)
 	}
@@ -117,7 +117,7 @@ func (e *executor) closeGroup() (due bool) {
 	g.mu.Lock()
 	marked := g.marked
 	if marked {
-		e.mark(e.recordAnswers())
+		e.core.mark(e.recordAnswers())
 	}
 	g.marked = false
 	g.open.Store(false)
@@ -125,20 +125,20 @@ func (e *executor) closeGroup() (due bool) {
 	g.mu.Unlock()
 	e.noteWhole()
 	if marked {
-		e.marker.mark(e.log, true)
+		e.core.marker.mark(e.core.log, true)
 	}
-	e.config.Atomic(false)
+	e.core.config.Atomic(false)
 
 	answered := len(g.answers) > 0
 	if answered {
 		e.commitAnswers()
 	}
-	awaited := e.lead.reads.awaitGroup.Swap(false)
+	awaited := e.reads.awaitGroup.Swap(false)
 	return answered || awaited
 }
 
 // recordAnswers enters the outcomes of the group in the ledger, and returns its end mark.
-func (e *executor) recordAnswers() string {
+func (e *Executor) recordAnswers() string {
 	g := &e.group
 	mark := make([]byte, 1, 1+24*len(g.answers)+min(g.bytes, maxRecorded))
 	mark[0] = endMark
@@ -155,7 +155,7 @@ func (e *executor) recordAnswers() string {
 		mark = binary.AppendUvarint(mark, a.request.id)
 		mark = valuecodec.AppendText(append(mark, byte(bit(included)+bit(included && a.request.delayed))), reply)
 		if !a.request.Local() {
-			e.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
+			e.core.ledger.note(a.request.node, outcome{a.request.id, fateOfMarked(included), reply})
 		}
 	}
 	return stringOf(mark)
@@ -169,11 +169,11 @@ func (a *answer) fitsAfter(bytes int) bool {
 	return a.hasEffect && len(a.reply) <= maxRecordedOfWrite && bytes+len(a.reply) <= maxLongMark
 }
 
-func (e *executor) commitAnswers() {
+func (e *Executor) commitAnswers() {
 	var then callbacks
-	e.mu.Lock()
-	defer e.unlock(&then)
-	g, position := &e.group, e.logEnd()
+	e.core.mu.Lock()
+	defer e.core.unlock(&then)
+	g, position := &e.group, e.core.logEnd()
 	for _, a := range g.answers {
 		origin, awaits := a.request.from, position
 		if e.repliesAtOnce(a.request) {
@@ -189,17 +189,17 @@ func (e *executor) commitAnswers() {
 }
 
 // Apply calls f, which applies a group of another member, while no client reads. mark is its end mark.
-func (e *executor) Apply(mark string, f func() error) error {
-	e.gate.Lock()
+func (e *Executor) Apply(mark string, f func() error) error {
+	e.core.gate.Lock()
 	if invariant.Enabled {
 		e.checkGroup(false)
 	}
 	e.group.partial.Store(true)
-	e.config.Atomic(true)
+	e.core.config.Atomic(true)
 	err := f()
-	e.config.Atomic(false)
+	e.core.config.Atomic(false)
 	e.group.partial.Store(false)
-	e.gate.Unlock()
+	e.core.gate.Unlock()
 	if err == nil && len(mark) > 1 {
 		e.calls.recordOutcomes(mark[1:])
 	}
@@ -208,30 +208,30 @@ func (e *executor) Apply(mark string, f func() error) error {
 
 // AwaitWhole returns when the regions have no part of a group. A read of one key that begins with it
 // needs no gate: if it sees a change of the next group, the next read waits for the rest.
-func (e *executor) AwaitWhole() {
+func (e *Executor) AwaitWhole() {
 	if e.group.partial.Load() {
-		e.gate.RLock()
-		defer e.gate.RUnlock()
+		e.core.gate.RLock()
+		defer e.core.gate.RUnlock()
 	}
 }
 
 // repliesAtOnce reports whether the origin of a request need not wait for the log, as it reads no copy of its own.
-func (e *executor) repliesAtOnce(r *Request) bool {
-	return !r.Local() && r.service != barrier && !e.View().IsCurrent(r.node)
+func (e *Executor) repliesAtOnce(r *Request) bool {
+	return !r.Local() && r.service != barrier && !e.core.View().IsCurrent(r.node)
 }
 
 // noteWhole is called under the exclusive gate, between groups. The log of a follower may be ahead of its regions even then.
-func (e *executor) noteWhole() {
+func (e *Executor) noteWhole() {
 	if e.group.term != nil {
-		e.log.NoteWhole()
+		e.core.log.NoteWhole()
 	}
 }
 
 // Append adds a change of an ordered region to the log, which sends it at the next Flush. Only the primary
 // logs, so other members drop the change.
-func (e *executor) Append(c *cache.Change, head string) {
+func (e *Executor) Append(c *cache.Change, head string) {
 	e.Changing()
-	if e.writers.Load() == 0 { // a change that the region makes by itself has no term
+	if e.core.writers.Load() == 0 { // a change that the region makes by itself has no term
 		term := e.Enter()
 		if term == nil {
 			return
@@ -239,7 +239,7 @@ func (e *executor) Append(c *cache.Change, head string) {
 		defer e.Leave()
 	}
 	e.grants.changing(c)
-	index := e.log.Append(c, head)
+	index := e.core.log.Append(c, head)
 	if value := c.Element.Value.Bytes; len(value) >= minEcho && c.Op == cache.Put {
 		e.echoes.note(index, value)
 	}
@@ -247,10 +247,10 @@ func (e *executor) Append(c *cache.Change, head string) {
 
 // checkGroup verifies that the gate is held exclusively, and whether a group of this member is open.
 // Checking builds call it, and no message of another member can make it fail.
-func (e *executor) checkGroup(open bool) {
-	shared := e.gate.Try(gate.Shared)
+func (e *Executor) checkGroup(open bool) {
+	shared := e.core.gate.Try(gate.Shared)
 	if shared {
-		e.gate.RUnlock()
+		e.core.gate.RUnlock()
 	}
 	invariant.Check(!shared, "a group is used without the gate")
 	invariant.Check(e.group.open.Load() == open, "groups nest, or one is used after its end")

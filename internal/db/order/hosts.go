@@ -34,15 +34,15 @@ type HostState struct {
 }
 
 // Hosts returns those of the view, and then the newcomers.
-func (v *views) Hosts() (list []HostState) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	inForce := v.View()
+func (v *Views) Hosts() (list []HostState) {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
+	inForce := v.core.View()
 	if inForce == nil {
 		return nil
 	}
 	for _, h := range inForce.Hosts {
-		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.runsRules() && v.machine.Misses(h.ID)})
+		list = append(list, HostState{Host: h, Listed: true, Primary: h.ID == inForce.Primary, Silent: v.core.runsRules() && v.machine.Misses(h.ID)})
 	}
 	linked := func(who view.Identity, addrs []string, refused string, p view.Position) *HostState {
 		i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == who.ID })
@@ -61,18 +61,18 @@ func (v *views) Hosts() (list []HostState) {
 		m := v.roster.members[id]
 		switch i := slices.IndexFunc(list, func(h HostState) bool { return h.ID == m.received.ID }); {
 		case m.link == nil, m.received.ID == 0, m.state.Light, v.roster.isOutsider(m):
-		case v.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.config.Silence*3/2: // its link takes longer to time out
-		case !m.isLoading() || v.IsLight(): // no heartbeat for a light host has a time
+		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2: // its link takes longer to time out
+		case !m.isLoading() || v.core.IsLight(): // no heartbeat for a light host has a time
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		case i >= 0: // the rules do not hear it yet, so only its link shows that it runs
-			list[i].Loading = m.link.Silence() < v.config.Silence
+			list[i].Loading = m.link.Silence() < v.core.config.Silence
 		}
 	}
-	if v.IsLight() {
+	if v.core.IsLight() {
 		return list
 	}
-	position, _ := v.log.Position()
-	own := linked(v.identity(v.self), nil, v.state.Refused, position)
+	position, _ := v.core.log.Position()
+	own := linked(v.identity(v.core.self), nil, v.core.state.Refused, position)
 	own.Self, own.CannotVote = true, v.out.CannotVote
 	return list
 }
@@ -86,15 +86,15 @@ var (
 )
 
 // Remove takes a listed host off the list for good.
-func (v *views) Remove(ctx context.Context, id view.HostID) error {
-	if v.View().Host(id).Current && !v.View().HasHeir(id) {
+func (v *Views) Remove(ctx context.Context, id view.HostID) error {
+	if v.core.View().Host(id).Current && !v.core.View().HasHeir(id) {
 		return ErrLastCopy
 	}
-	v.update(func() { v.removals = append(slices.Clip(v.removals), id) })
-	defer v.update(func() {
+	v.core.update(func() { v.removals = append(slices.Clip(v.removals), id) })
+	defer v.core.update(func() {
 		v.removals = slices.DeleteFunc(slices.Clone(v.removals), func(r view.HostID) bool { return r == id })
 	})
-	err := v.awaitView(ctx, v.config.LinkTimeout, func() bool { return v.View().Host(id).ID == 0 })
+	err := v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return v.core.View().Host(id).ID == 0 })
 	if err != nil && ctx.Err() == nil {
 		return ErrNoPrimary
 	}
@@ -102,40 +102,40 @@ func (v *views) Remove(ctx context.Context, id view.HostID) error {
 }
 
 // Takeover makes this host the primary, with the data that it has and without a vote.
-func (v *views) Takeover(ctx context.Context) error {
-	_, partial := v.log.Position()
+func (v *Views) Takeover(ctx context.Context) error {
+	_, partial := v.core.log.Position()
 	switch {
 	case (v.reads.Current() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
 		return ErrHasPrimary
-	case v.host.Witness || v.IsLight() || (partial && !v.host.Ephemeral):
+	case v.core.host.Witness || v.core.IsLight() || (partial && !v.core.host.Ephemeral):
 		return ErrNoCopy
 	}
-	v.update(func() { v.takeover = true })
-	defer v.update(func() { v.takeover = false })
-	return v.awaitView(ctx, v.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
+	v.core.update(func() { v.takeover = true })
+	defer v.core.update(func() { v.takeover = false })
+	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
 }
 
 // AwaitSuccessor waits while this is the only copy and another is on its way. It gives up after patience
 // without progress, and then returns the name of that host.
-func (v *views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
+func (v *Views) AwaitSuccessor(ctx context.Context, patience time.Duration) (lacking string) {
 	settled := func() bool {
 		m := v.roster.find(func(m *member) bool {
-			mayLead := !m.received.Witness && !m.received.CannotVote && v.View().MayLead(m.received.Identity)
+			mayLead := !m.received.Witness && !m.received.CannotVote && v.core.View().MayLead(m.received.Identity)
 			return m.stays() && mayLead && m.state.Refused == "" && !v.roster.isOutsider(m)
 		})
-		if m == nil || !v.leading.Load() || v.View().HasHeir(v.self) {
+		if m == nil || !v.core.leading.Load() || v.core.View().HasHeir(v.core.self) {
 			return true
 		}
 		lacking = m.peer.Name()
 		return false
 	}
 	for range maxSuccessorRounds {
-		before := v.Transferred()
-		err := v.awaitView(ctx, patience, settled)
+		before := v.core.Transferred()
+		err := v.core.awaitView(ctx, patience, settled)
 		if err == nil {
 			return ""
 		}
-		if ctx.Err() != nil || v.Transferred() == before {
+		if ctx.Err() != nil || v.core.Transferred() == before {
 			break
 		}
 	}
@@ -148,22 +148,22 @@ const maxSuccessorRounds = 60
 func (m *member) stays() bool { return m.votes() && !m.received.Stopping && !m.state.Light }
 
 // Stop has the others go on without this member, and waits briefly until they do.
-func (v *views) Stop(ctx context.Context) {
-	v.update(func() { v.stopping = true })
-	v.awaitView(ctx, v.config.Silence*5/4, func() bool {
-		inForce := v.View()
+func (v *Views) Stop(ctx context.Context) {
+	v.core.update(func() { v.stopping = true })
+	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
+		inForce := v.core.View()
 		heir := v.roster.find(func(m *member) bool {
 			return m.stays() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
 		})
-		return heir == nil || inForce.Host(v.self).ID == 0 || v.out.Spared
+		return heir == nil || inForce.Host(v.core.self).ID == 0 || v.out.Spared
 	})
 }
 
 // Succeeded returns the members of the mesh without a link whose host is listed and linked with another process.
-func (v *views) Succeeded() (list []cache.NodeID) {
+func (v *Views) Succeeded() (list []cache.NodeID) {
 	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
 	for id, m := range v.roster.members {
 		succeeds := func(h HostState) bool { return h.ID == m.received.ID && h.Process != m.received.Process }
 		if m.link == nil && slices.ContainsFunc(hosts, succeeds) {
@@ -194,26 +194,26 @@ func (h *HostState) Status() cache.HostStatus {
 // Status returns this member's view of the order, without partitions.
 func (o *Order) Status() cache.OrderStatus {
 	st := o.primaryStatus()
-	st.Light, st.GrantedKeys = o.light.lightStatus(), o.grants.directory.Entries()
-	hosts := o.views.Hosts()
+	st.Light, st.GrantedKeys = o.Light.lightStatus(), o.Grants.directory.Entries()
+	hosts := o.Views.Hosts()
 	if hosts == nil {
 		return st
 	}
 	v := o.View()
 	st.View, st.MinReplicas = v.Number, o.MinReplicas()
-	st.Unsaved = *cmp.Or(o.views.recorder.problem.Load(), new(string))
-	if o.reads.Current() && o.LacksReplicas() {
+	st.Unsaved = *cmp.Or(o.Views.recorder.problem.Load(), new(string))
+	if o.Reads.Current() && o.LacksReplicas() {
 		st.UnmetMinReplicas = st.MinReplicas
 	}
 	if v.IsPair() && v.TakeoverAfter != view.Never {
 		st.TakeoverAfter = v.TakeoverAfter
 	}
-	st.LightHosts = o.grants.lightHosts()
+	st.LightHosts = o.Grants.lightHosts()
 	var self HostState
 	if i := slices.IndexFunc(hosts, func(h HostState) bool { return h.Self }); i >= 0 {
 		self = hosts[i]
 	}
-	out := o.views.output()
+	out := o.Views.output()
 	votersMissing := slices.ContainsFunc(hosts, func(h HostState) bool { return h.Votes && !h.Linked })
 	switch {
 	case v.HasRemoved(self.ID):
@@ -226,7 +226,7 @@ func (o *Order) Status() cache.OrderStatus {
 		st.Obstacle, st.Problem = cache.ObstacleRefused, self.Refused
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
-	case o.reads.Current(), st.Primary != "" && !st.IsPrimary:
+	case o.Reads.Current(), st.Primary != "" && !st.IsPrimary:
 	case out.AwaitsTakeover:
 		st.Obstacle, st.Problem = cache.ObstacleLacksWrites, awaitsTakeoverText
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
@@ -244,9 +244,9 @@ func (o *Order) Status() cache.OrderStatus {
 	return st
 }
 
-func (v *views) output() view.Output {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (v *Views) output() view.Output {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
 	return v.out
 }
 
@@ -265,12 +265,12 @@ func isDeadlocked(hosts []HostState) bool {
 func (o *Order) primaryStatus() cache.OrderStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	st := cache.OrderStatus{Primary: o.roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.reads.Relays() && !o.IsLight()}
-	if st.Primary == "" && o.views.loaded.Load() && !o.Loading() && !o.roster.vacant.IsZero() && time.Since(o.roster.vacant) > o.config.Silence {
-		st.Problem = "no host has been the primary for " + time.Since(o.roster.vacant).Round(time.Second).String() + ", so writes wait"
+	st := cache.OrderStatus{Primary: o.Roster.primaryName(), IsPrimary: o.state.Acting, Relays: o.Reads.Relays() && !o.IsLight()}
+	if st.Primary == "" && o.Views.loaded.Load() && !o.Loading() && !o.Roster.vacant.IsZero() && time.Since(o.Roster.vacant) > o.config.Silence {
+		st.Problem = "no host has been the primary for " + time.Since(o.Roster.vacant).Round(time.Second).String() + ", so writes wait"
 	}
-	st.Problem = cmp.Or(o.views.awaited(), st.Problem)
-	if name := o.scripts.busyMember(); name != "" {
+	st.Problem = cmp.Or(o.Views.awaited(), st.Problem)
+	if name := o.Scripts.busyMember(); name != "" {
 		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
 	}
 	return st
@@ -278,61 +278,61 @@ func (o *Order) primaryStatus() cache.OrderStatus {
 
 // Unready says why this member has no lease, or returns "". A witness only has to be listed, and a light host to reach the primary.
 func (o *Order) Unready() string {
-	if o.reads.Current() || (o.IsLight() && o.reads.Relays()) {
+	if o.Reads.Current() || (o.IsLight() && o.Reads.Relays()) {
 		return ""
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	v := o.View()
-	own, refusal := v.Host(o.self), o.roster.refusal()
+	own, refusal := v.Host(o.self), o.Roster.refusal()
 	switch {
 	case refusal != "" && !v.HasRemoved(o.self):
 		return refusal
 	case v == nil:
-		return cmp.Or(o.views.awaited(), "this host has not reached its cluster yet")
+		return cmp.Or(o.Views.awaited(), "this host has not reached its cluster yet")
 	case o.IsLight():
 		return "this light host reaches no primary"
 	case v.HasRemoved(o.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.Loading():
 		return "reading the data on its disk"
-	case o.views.out.Apart:
+	case o.Views.out.Apart:
 		return apartText
-	case o.views.out.AwaitsTakeover:
+	case o.Views.out.AwaitsTakeover:
 		return awaitsTakeoverText
 	case o.state.Refused != "":
 		return "this host cannot take a copy: " + o.state.Refused
-	case o.roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
+	case o.Roster.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
-	case o.roster.primaryActs() && !o.roster.primary.state.Tier.admits(o.state.Tier):
-		return "this host has another tier than " + textfmt.Host(o.roster.primary.received.Name) +
+	case o.Roster.primaryActs() && !o.Roster.primary.state.Tier.admits(o.state.Tier):
+		return "this host has another tier than " + textfmt.Host(o.Roster.primary.received.Name) +
 			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
-	case o.roster.primaryActs() && o.following.unfinished:
-		return "copying the data from " + textfmt.Host(o.roster.primary.received.Name)
-	case o.roster.primaryActs() && o.roster.isSlow(o.config.Node):
-		return "this host is slow, and passes its commands to " + textfmt.Host(o.roster.primary.received.Name)
-	case o.roster.primaryActs():
-		return "catching up with " + textfmt.Host(o.roster.primary.received.Name)
+	case o.Roster.primaryActs() && o.followed.unfinished:
+		return "copying the data from " + textfmt.Host(o.Roster.primary.received.Name)
+	case o.Roster.primaryActs() && o.Roster.isSlow(o.config.Node):
+		return "this host is slow, and passes its commands to " + textfmt.Host(o.Roster.primary.received.Name)
+	case o.Roster.primaryActs():
+		return "catching up with " + textfmt.Host(o.Roster.primary.received.Name)
 	case !own.Current && !own.Witness:
-		return "this host lacks the latest writes, and waits for " + o.views.nameOf(v.Host(v.Primary))
+		return "this host lacks the latest writes, and waits for " + o.Views.nameOf(v.Host(v.Primary))
 	}
 	var missing []string
 	for _, h := range v.Hosts {
-		m := o.roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
+		m := o.Roster.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
 		if m != nil && m.isLoading() {
-			return "waiting for " + o.views.nameOf(h) + ", which reads the data on its disk"
+			return "waiting for " + o.Views.nameOf(h) + ", which reads the data on its disk"
 		}
 		if h.ID != own.ID && m == nil {
-			missing = append(missing, o.views.nameOf(h))
+			missing = append(missing, o.Views.nameOf(h))
 		}
 	}
 	waiting := "waiting for " + strings.Join(missing, ", ")
 	switch {
 	case len(missing) == 0:
 		return "the hosts are choosing the primary"
-	case o.views.out.Refused:
+	case o.Views.out.Refused:
 		return waiting + ", whose address answers but refuses this host, as with another secret"
-	case o.views.out.LacksWrites:
+	case o.Views.out.LacksWrites:
 		return waiting + ", which may have the writes that the files of this host lack"
 	}
 	return waiting + ", which may have gone on without this host"
@@ -343,8 +343,8 @@ const awaitsTakeoverText = "only an ephemeral host has the latest writes; latera
 const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
 
 // nameOf adds the address to the name of a host that has this one's, as a cloned machine does.
-func (v *views) nameOf(h view.Host) string {
-	if h.Name != v.host.Name || len(h.Addrs) == 0 {
+func (v *Views) nameOf(h view.Host) string {
+	if h.Name != v.core.host.Name || len(h.Addrs) == 0 {
 		return textfmt.Host(h.Name)
 	}
 	return textfmt.Host(h.Name) + " at " + h.Addrs[0]

@@ -14,16 +14,16 @@ func TestInvariants(t *testing.T) {
 	for want, c := range map[string]struct{ fault, check, call func(*openGroup) }{
 		"without the gate": {
 			fault: func(x *openGroup) { x.gate.Unlock() },
-			check: func(x *openGroup) { x.checkGroup(true) },
-			call:  func(x *openGroup) { x.End() },
+			check: func(x *openGroup) { x.Executor.checkGroup(true) },
+			call:  func(x *openGroup) { x.Executor.End() },
 		},
 		"after its end": {
-			fault: func(x *openGroup) { x.Suspend() },
-			check: func(x *openGroup) { x.checkGroup(true) },
-			call:  func(x *openGroup) { x.End() },
+			fault: func(x *openGroup) { x.Executor.Suspend() },
+			check: func(x *openGroup) { x.Executor.checkGroup(true) },
+			call:  func(x *openGroup) { x.Executor.End() },
 		},
 		"outside a term": {
-			fault: func(x *openGroup) { x.group.term = nil },
+			fault: func(x *openGroup) { x.Executor.group.term = nil },
 			check: func(x *openGroup) { x.request.checkAnswer() },
 			call:  func(x *openGroup) { x.request.Answer(nil) },
 		},
@@ -41,7 +41,7 @@ func TestInvariants(t *testing.T) {
 			check: func(x *openGroup) { x.checkRole() },
 		},
 		"left more often": {
-			fault: func(x *openGroup) { x.End(); x.Leave() },
+			fault: func(x *openGroup) { x.Executor.End(); x.Executor.Leave() },
 			check: func(x *openGroup) { x.checkRole() },
 			call:  func(x *openGroup) { x.review() },
 		},
@@ -70,15 +70,15 @@ type openGroup struct {
 func newOpenGroup() *openGroup {
 	o := newHost(nil, nil)
 	o.gate.Lock()
-	o.Begin()
-	return &openGroup{o, &Request{executor: &o.executor}}
+	o.Executor.Begin()
+	return &openGroup{o, &Request{executor: &o.Executor}}
 }
 
 func TestGroupsDoNotNest(t *testing.T) {
 	o := newOpenGroup()
-	begin := func() { o.checkGroup(false) }
+	begin := func() { o.Executor.checkGroup(false) }
 	if invariant.Enabled {
-		begin = o.Begin
+		begin = o.Executor.Begin
 	}
 	if invariant.Catch(begin) == "" {
 		t.Error("a group begins within another")

@@ -11,19 +11,18 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// light is the part of a member that keeps only the keys which its clients read. It takes no part in the rules. It adopts
+// Light is the part of a member that keeps only the keys which its clients read. It takes no part in the rules. It adopts
 // the views of a primary, relays its clients' commands there, and holds what that grants it (package partial).
-type light struct {
-	*core
-	roster *roster
-	views  *views
-	reads  *reads
+type Light struct {
+	core    *core
+	roster  *Roster
+	session *session
+	reads   *Reads
+	views   *Views
+	calls   *Calls
 
-	holder    *partial.Holder // nil unless this host is light
-	session   Link            // nil without one
-	epoch     view.EpochID    // of that session
+	epoch     view.EpochID // of the session
 	renewedAt time.Time
-	changes   atomic.Uint64 // see PrimaryChanges
 
 	announced atomic.Bool // see HearsChanges
 
@@ -37,10 +36,10 @@ type Grant = partial.Grant
 func (c *core) IsLight() bool { return c.host.Light != nil }
 
 // review takes the place of the rules.
-func (l *light) review(then *callbacks) {
+func (l *Light) review(then *callbacks) {
 	now := l.views.now()
 	l.chooseView()
-	l.roster.choosePrimary()
+	l.calls.choosePrimary()
 	serves := l.roster.mayRelay()
 	l.reads.renew(view.Output{}, serves)
 
@@ -52,94 +51,101 @@ func (l *light) review(then *callbacks) {
 	was := l.announced.Swap(announced)
 	switch {
 	case link == nil:
-		l.endSession()
-	case link != l.session || l.epoch != l.View().Epoch() || announced != was:
-		l.endSession()
-		l.session, l.epoch, l.renewedAt = link, l.View().Epoch(), time.Now()
-		l.holder.Begin(now, partialLink{link}.Send)
-	case time.Since(l.renewedAt) >= l.config.Silence/beatsPerSilence || !l.holder.Leased(now):
+		l.session.end()
+	case link != l.session.link || l.epoch != l.core.View().Epoch() || announced != was:
+		l.session.end()
+		l.session.link, l.epoch, l.renewedAt = link, l.core.View().Epoch(), time.Now()
+		l.session.holder.Begin(now, partialLink{link}.Send)
+	case time.Since(l.renewedAt) >= l.core.config.Silence/beatsPerSilence || !l.session.holder.Leased(now):
 		l.renewedAt = time.Now()
-		l.holder.Renew(now)
+		l.session.holder.Renew(now)
 	}
-	then.add(l.holder.Tidy)
+	then.add(l.session.holder.Tidy)
 }
 
-func (l *light) endSession() {
-	if l.session != nil {
-		l.holder.End()
-		l.session = nil
-		l.changes.Add(1)
+// A session is the time in which a light host holds keys from one primary, over one link.
+type session struct {
+	holder  *partial.Holder // nil unless this host is light
+	link    Link            // nil between two sessions
+	changes atomic.Uint64   // see PrimaryChanges
+}
+
+func (s *session) end() {
+	if s.link != nil {
+		s.holder.End()
+		s.link = nil
+		s.changes.Add(1)
 	}
 }
 
 // chooseView follows the branch of the present view. It changes to another branch only if the own has no primary.
-func (l *light) chooseView() {
+func (l *Light) chooseView() {
 	for _, m := range l.roster.members {
-		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.View() != nil && l.View().Precedes(next) {
+		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.core.View() != nil && l.core.View().Precedes(next) {
 			l.adopt(next)
 		}
 	}
-	l.roster.choosePrimary()
+	l.calls.choosePrimary()
 	if l.roster.primaryActs() {
 		return
 	}
 	other := l.roster.find(func(m *member) bool {
 		theirs := m.received.View
 		acts := m.link != nil && m.state.Acting && theirs.Epoch().Process == m.process && theirs.Epoch().First == m.state.Claim
-		return acts && (l.View() == nil || !theirs.Precedes(l.View()))
+		return acts && (l.core.View() == nil || !theirs.Precedes(l.core.View()))
 	})
 	if other != nil {
 		l.adopt(other.received.View)
 	}
 }
 
-func (l *light) adopt(next *view.View) {
-	was := l.View()
+func (l *Light) adopt(next *view.View) {
+	was := l.core.View()
 	if was == nil {
-		l.config.ViewsBegin()
+		l.core.config.ViewsBegin()
 	}
-	l.view.Store(next)
+	l.core.view.Store(next)
 	l.views.logView(was, next)
 	for _, m := range l.roster.members {
-		l.passRole(m)
+		l.core.passRole(m)
 	}
 }
 
 // receive leaves the message to a callback, since storing a key may wait for the collector.
-func (l *light) receive(from *member, message string, then *callbacks) {
+func (l *Light) receive(from *member, message string, then *callbacks) {
 	link := from.link
-	if link != l.session {
+	if link != l.session.link {
 		return
 	}
 	then.add(func() {
-		now, _ := l.views.clock.read()
-		if err := l.holder.Receive(now, message); err != nil {
+		now, _ := l.core.clock.read()
+		if err := l.session.holder.Receive(now, message); err != nil {
 			link.Abandon(err)
 		}
 	})
 }
 
 // PrimaryChanges returns a number that grows when a light host loses its primary, or the link with that.
-func (l *light) PrimaryChanges() uint64 { return l.changes.Load() }
+func (l *Light) PrimaryChanges() uint64 { return l.session.changes.Load() }
 
 // Track has a light host call changed for each key that changes from now on, for as long as it runs.
-func (l *light) Track(changed partial.Changed) {
-	now, _ := l.views.clock.read()
-	l.holder.Track(now, changed)
+func (l *Light) Track(changed partial.Changed) {
+	now, _ := l.core.clock.read()
+	l.session.holder.Track(now, changed)
 }
 
 // HearsChanges reports whether this host is light, and Track tells it of every change. A primary of 173fc03f tells none.
-func (l *light) HearsChanges() bool { return l.announced.Load() }
+func (l *Light) HearsChanges() bool { return l.announced.Load() }
 
 // FindGrant returns that of a key on a light host, or nil. A read of this host's memory counts if Granted holds afterwards.
-func (l *light) FindGrant(region, key string) *Grant { return l.holder.Find(region, key) }
+func (l *Light) FindGrant(region, key string) *Grant { return l.session.holder.Find(region, key) }
 
 // Granted reports whether all keys have been held since FindGrant, and so are as the cluster has them now.
-func (l *light) Granted(grants []*Grant) bool {
-	now, step := l.views.clock.read()
-	clock := l.config.Now().UnixMilli()
+func (l *Light) Granted(grants []*Grant) bool {
+	now, step := l.core.clock.read()
+	clock := l.core.config.Now().UnixMilli()
 	for _, g := range grants {
-		allowed := l.holder.Allows(g, now+max(step, 0), clock)
+		allowed := l.session.holder.Allows(g, now+max(step, 0), clock)
 		if !allowed {
 			return false
 		}
@@ -148,13 +154,13 @@ func (l *light) Granted(grants []*Grant) bool {
 }
 
 // Surrender precedes a write of a key by a client of a light host.
-func (l *light) Surrender(region, key string) { l.holder.Surrender(region, key) }
+func (l *Light) Surrender(region, key string) { l.session.holder.Surrender(region, key) }
 
 // Losing precedes the loss of a key from the memory of a light host. It may run under the lock of a shard.
-func (l *light) Losing(region, key string) { l.holder.Release(region, key) }
+func (l *Light) Losing(region, key string) { l.session.holder.Release(region, key) }
 
 // CountRead counts a read of a light host's client.
-func (l *light) CountRead(local bool) {
+func (l *Light) CountRead(local bool) {
 	if local {
 		l.local.Add(1)
 	} else {
@@ -163,12 +169,12 @@ func (l *light) CountRead(local bool) {
 }
 
 // lightStatus returns nil unless this host is light.
-func (l *light) lightStatus() *cache.LightStatus {
-	if !l.IsLight() {
+func (l *Light) lightStatus() *cache.LightStatus {
+	if !l.core.IsLight() {
 		return nil
 	}
-	now, _ := l.views.clock.read()
-	return &cache.LightStatus{Leased: l.holder.Leased(now), Keys: l.holder.Len(), LocalReads: l.local.Load(), RelayedReads: l.relayed.Load()}
+	now, _ := l.core.clock.read()
+	return &cache.LightStatus{Leased: l.session.holder.Leased(now), Keys: l.session.holder.Len(), LocalReads: l.local.Load(), RelayedReads: l.relayed.Load()}
 }
 
 // A partialLink carries the messages of package partial.

@@ -45,15 +45,15 @@ func (o *Order) Start(r Restored) {
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	v := &o.views
+	v := &o.Views
 	v.damaged, v.newest, v.restored = r.Damaged, r.Newest, o.host.Copy.Keys() > 0
 	v.newMachine()
 	if stored := v.machine.View; stored.Epoch() != o.View().Epoch() {
 		o.log.Rename(stored)
 	}
 	o.loading.Store(false)
-	for _, id := range slices.Sorted(maps.Keys(o.roster.members)) {
-		if m := o.roster.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
+	for _, id := range slices.Sorted(maps.Keys(o.Roster.members)) {
+		if m := o.Roster.members[id]; m.link != nil && m.received.ID != 0 && !m.state.Light {
 			v.machine.Receive(v.now(), m.received, m.addrs)
 			m.unanswered = true
 		}
@@ -64,27 +64,27 @@ func (o *Order) Start(r Restored) {
 // reviewRelay takes the place of the rules while the files are read. It puts the latest view in force to which this
 // host would yield with any content of its files.
 func (o *Order) reviewRelay() {
-	for _, m := range o.roster.members {
+	for _, m := range o.Roster.members {
 		next := m.received.View
-		if m.link != nil && !m.state.Light && o.views.machine.YieldsTo(next) && next.Number > o.View().Number {
+		if m.link != nil && !m.state.Light && o.Views.machine.YieldsTo(next) && next.Number > o.View().Number {
 			o.view.Store(next)
 		}
 	}
-	o.roster.choosePrimary()
-	o.reads.renew(view.Output{}, o.roster.mayRelay())
+	o.Calls.choosePrimary()
+	o.Reads.renew(view.Output{}, o.Roster.mayRelay())
 }
 
 // heartbeat returns the next for a member.
-func (v *views) heartbeat(to *member) (h view.Heartbeat) {
-	if v.runsRules() && !to.state.Light {
+func (v *Views) heartbeat(to *member) (h view.Heartbeat) {
+	if v.core.runsRules() && !to.state.Light {
 		return v.machine.Heartbeat(to.process)
 	}
-	if v.runsRules() {
-		h.Position, _ = v.log.Position()
+	if v.core.runsRules() {
+		h.Position, _ = v.core.log.Position()
 		h.CannotVote = v.out.CannotVote // a light host needs it to tell what the cluster survives
 	}
 	h.Stopping = v.stopping
-	h.Identity, h.View = v.identity(v.self), v.View() // a primary runs only the requests of its own epoch
+	h.Identity, h.View = v.identity(v.core.self), v.core.View() // a primary runs only the requests of its own epoch
 	if to.state.Light {
 		h.View = v.withoutLights()
 	}
@@ -92,8 +92,8 @@ func (v *views) heartbeat(to *member) (h view.Heartbeat) {
 }
 
 // withoutLights returns the view in force as light hosts get it. With their names, each change would cost the square of their number.
-func (v *views) withoutLights() *view.View {
-	if whole := v.View(); whole != v.brief.of {
+func (v *Views) withoutLights() *view.View {
+	if whole := v.core.View(); whole != v.brief.of {
 		v.brief.of, v.brief.view = whole, new(*whole)
 		v.brief.view.Lights = nil
 	}

@@ -17,12 +17,10 @@ type Tick struct {
 	Logged uint64 `json:"logged,omitempty"`
 }
 
-// ticks is the time of the log, as primary and as follower.
-type ticks struct {
-	*core
-	roster    *roster
-	following *following
-	executor  *executor
+// Ticks is the time of the log, as primary and as follower.
+type Ticks struct {
+	core   *core
+	roster *Roster
 
 	own     Tick
 	takenAt time.Time
@@ -33,44 +31,44 @@ type ticks struct {
 
 // LogTime returns the time by which this member may remove what has expired. It is now on the primary,
 // and never later.
-func (t *ticks) LogTime(now int64) int64 {
-	if t.Acts() {
+func (t *Ticks) LogTime(now int64) int64 {
+	if t.core.Acts() {
 		return now
 	}
 	return min(now, t.reached.Load())
 }
 
 // renew takes a tick while the gate is free. It holds up clients for one only if that is long overdue.
-func (t *ticks) renew(now time.Time) {
-	free := t.gate.Try(gate.Exclusive)
+func (t *Ticks) renew(now time.Time) {
+	free := t.core.gate.Try(gate.Exclusive)
 	if free {
 		t.take()
-		t.gate.Unlock()
-	} else if !t.queued && now.Sub(t.takenAt) > t.config.Silence/2 {
+		t.core.gate.Unlock()
+	} else if !t.queued && now.Sub(t.takenAt) > t.core.config.Silence/2 {
 		t.queued = true
-		t.executor.queue.push(job{tick: true})
+		t.core.queue.push(job{tick: true})
 	}
 }
 
 // take makes a tick. It needs the gate exclusively, because every writer reads the clock under the gate.
-func (t *ticks) take() {
-	t.own = Tick{Time: t.config.Now().UnixMilli(), Logged: t.logEnd()}
-	if t.leading.Load() {
+func (t *Ticks) take() {
+	t.own = Tick{Time: t.core.config.Now().UnixMilli(), Logged: t.core.logEnd()}
+	if t.core.leading.Load() {
 		t.reached.Store(t.own.Time)
-		t.marker.mark(t.log, true)
+		t.core.marker.mark(t.core.log, true)
 	}
 	t.takenAt = time.Now()
 }
 
-func (t *ticks) runJob() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (t *Ticks) runJob() {
+	t.core.mu.Lock()
+	defer t.core.mu.Unlock()
 	t.queued = false
 	t.take()
 }
 
 // receive keeps a tick unless an earlier one is still ahead: a member that always lags would reach none.
-func (t *ticks) receive(from *member, tick Tick) {
+func (t *Ticks) receive(from *member, tick Tick) {
 	if from != t.roster.primary || !from.state.Acting {
 		return
 	}
@@ -81,19 +79,19 @@ func (t *ticks) receive(from *member, tick Tick) {
 	t.review()
 }
 
-func (t *ticks) review() {
+func (t *Ticks) review() {
 	m := t.roster.primary
 	if m == nil || m.tick == (Tick{}) {
 		return
 	}
-	if f := t.following; f.whole && f.applied >= m.tick.Logged {
+	if t.core.followed.whole && t.core.followed.applied >= m.tick.Logged {
 		t.reached.Store(m.tick.Time)
 		m.tick = Tick{}
 	}
 }
 
 // Settled returns a version time up to which the log has no further change, or 0. Earlier tombstones are of no use.
-func (t *ticks) Settled() uint64 {
+func (t *Ticks) Settled() uint64 {
 	const margin = 1000 // ms by which the next primary's clock may be behind
 	return cache.StampAt(max(t.reached.Load()-margin, 0), 0).Time
 }

@@ -11,12 +11,15 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
+// Notes names the client behind a change.
+//
 // A change does not say which command or client has made it, but keyspace notifications and client-side
 // caches depend on that. While another member has a client that needs it, the primary therefore puts a note into
 // the log before each change.
-type notes struct {
-	*core
-	roster *roster
+type Notes struct {
+	core       *core
+	roster     *Roster
+	heartbeats *Heartbeats
 
 	wanted atomic.Bool // by another member
 	reader atomic.Pointer[NoteReader]
@@ -28,30 +31,30 @@ type NoteReader func(note string) (caller uint64)
 const noteMark = 3
 
 // ReadNotes asks for notes, or with nil for no more. The primary learns of that before any later request of this member.
-func (n *notes) ReadNotes(read NoteReader) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (n *Notes) ReadNotes(read NoteReader) {
+	n.core.mu.Lock()
+	defer n.core.mu.Unlock()
 	if read != nil {
 		n.reader.Store(&read)
 	}
-	if n.state.Watches != (read != nil) {
-		n.state.Watches = read != nil
-		n.roster.announce(time.Now(), false)
+	if n.core.state.Watches != (read != nil) {
+		n.core.state.Watches = read != nil
+		n.heartbeats.announce(time.Now(), false)
 	}
 }
 
 // NotesWanted reports whether changes are to have notes.
-func (n *notes) NotesWanted() bool { return n.wanted.Load() }
+func (n *Notes) NotesWanted() bool { return n.wanted.Load() }
 
-func (n *notes) review() {
+func (n *Notes) review() {
 	n.wanted.Store(n.roster.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
 }
 
 // Note appends a note for the next change of a key.
-func (n *notes) Note(key, note string) {
+func (n *Notes) Note(key, note string) {
 	mark := append(borrow.Take(1+binary.MaxVarintLen32+len(key)+len(note)), noteMark)
 	mark = append(valuecodec.AppendText(mark, key), note...)
-	n.mark(stringOf(mark))
+	n.core.mark(stringOf(mark))
 	borrow.Return(mark)
 }
 

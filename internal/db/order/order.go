@@ -22,26 +22,29 @@ import (
 // An Order is one member's part in ordering the writes of a cluster. Its methods may be called
 // concurrently. Run must be running.
 //
-// It hands messages and links to its parts, and reviews them in turn. The parts have all state, and most of the exported methods.
+// It hands messages and links to its parts, and reviews them in turn. A part uses the core, and the parts that are declared
+// before it. What needs a later part is a method of the Order.
 type Order struct {
 	core
-	roster      // the other members, their links and heartbeats, and which of them is the primary
-	views       // the rules of package view, their ballots and their record; the operator's requests
-	lead        // the primary's side: followers, feeds, refills and commits
-	following   // the follower's side: the subscription and the acknowledgements
-	calls       // the origin's side of requests: attempts, barriers and outcomes
-	executor    // writers, groups, and the requests that run here
-	reads       // the lease, and the reads that wait for a commit
-	syncs       // how far the disk has the log
-	comparisons // the comparison of copies by content
-	ticks       // the primary's time in the log
-	scripts     // long scripts, and SCRIPT KILL
-	notes       // which client has made a change
-	stalls      // how promptly this host works
-	failovers   // the handover on request, and that of a slow primary
-	probes      // the messages that make the kernel repeat a lost packet early
-	grants      // the primary's side of the light hosts
-	light       // a light host's side: its view, its lease and its keys
+	Roster      Roster      // the other members, their links, and which of them is the primary
+	session     session     // a light host's keys
+	Stalls      Stalls      // how promptly this host works
+	probes      probes      // the messages that make the kernel repeat a lost packet early
+	Ticks       Ticks       // the primary's time in the log
+	Reads       Reads       // the lease, and the reads that wait for a commit
+	Views       Views       // the rules of package view, their ballots and their record; the operator's requests
+	Heartbeats  Heartbeats  // the state that this member announces
+	Notes       Notes       // which client has made a change
+	Failovers   Failovers   // the handover on request, and that of a slow primary
+	Grants      Grants      // the primary's side of the light hosts
+	Syncs       Syncs       // how far the disk has the log
+	Lead        Lead        // the primary's side: followers, feeds, refills and commits
+	Calls       Calls       // the origin's side of requests: attempts, barriers and outcomes
+	Scripts     Scripts     // long scripts, and SCRIPT KILL
+	Light       Light       // a light host's view and lease
+	Executor    Executor    // writers, groups, and the requests that run here
+	Following   Following   // the follower's side: the subscription and the acknowledgements
+	Comparisons Comparisons // the comparison of copies by content
 
 	hasOwnValues, peersAreEqual atomic.Bool // see peer_memory.go
 }
@@ -52,25 +55,27 @@ func New(c Config) *Order {
 		c.Atomic = func(bool) {}
 	}
 	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
-	o.roster = roster{core: &o.core, views: &o.views, calls: &o.calls, ticks: &o.ticks, stalls: &o.stalls, members: map[cache.NodeID]*member{}, vacant: time.Now()}
-	o.views = views{core: &o.core, roster: &o.roster, reads: &o.reads, light: &o.light}
-	o.lead = lead{core: &o.core, grants: &o.grants, roster: &o.roster, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, stalls: &o.stalls, probes: &o.probes, lastCopyDelay: MaxLastCopyDelay}
-	o.following = following{core: &o.core, roster: &o.roster, views: &o.views, lead: &o.lead, calls: &o.calls, executor: &o.executor, reads: &o.reads, syncs: &o.syncs, ticks: &o.ticks, notes: &o.notes}
-	o.calls = calls{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, executor: &o.executor, syncs: &o.syncs, probes: &o.probes}
-	o.executor = executor{core: &o.core, grants: &o.grants, lead: &o.lead, calls: &o.calls, comparisons: &o.comparisons, ticks: &o.ticks}
-	o.reads = reads{core: &o.core, views: &o.views, lead: &o.lead, roster: &o.roster, probes: &o.probes}
-	o.syncs = syncs{core: &o.core, roster: &o.roster, lead: &o.lead, following: &o.following, reads: &o.reads}
-	o.comparisons = comparisons{core: &o.core, lead: &o.lead, following: &o.following, calls: &o.calls, executor: &o.executor, reads: &o.reads, ticks: &o.ticks, turn: make(chan struct{}, 1)}
-	o.ticks = ticks{core: &o.core, roster: &o.roster, following: &o.following, executor: &o.executor}
-	o.scripts = scripts{core: &o.core, roster: &o.roster, calls: &o.calls, executor: &o.executor}
-	o.notes = notes{core: &o.core, roster: &o.roster}
-	o.stalls = stalls{core: &o.core, roster: &o.roster}
-	o.failovers = failovers{core: &o.core, roster: &o.roster, views: &o.views, stalls: &o.stalls}
-	o.probes = probes{core: &o.core, roster: &o.roster, lead: &o.lead, calls: &o.calls, reads: &o.reads, began: time.Now()}
-	o.grants = grants{core: &o.core, stalls: &o.stalls, roster: &o.roster, views: &o.views}
-	o.light = light{core: &o.core, roster: &o.roster, views: &o.views, reads: &o.reads}
-	o.executor.queue = queue{poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
-	o.calls.sent = map[uint64]*Call{}
+	o.Roster = Roster{core: &o.core, members: map[cache.NodeID]*member{}, vacant: time.Now()}
+	o.Stalls = Stalls{core: &o.core, roster: &o.Roster}
+	o.probes = probes{core: &o.core, roster: &o.Roster, awaits: o.awaitsMessage, began: time.Now()}
+	o.Ticks = Ticks{core: &o.core, roster: &o.Roster}
+	o.Reads = Reads{core: &o.core, roster: &o.Roster, probes: &o.probes}
+	o.Views = Views{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads}
+	o.Heartbeats = Heartbeats{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, ticks: &o.Ticks, views: &o.Views}
+	o.Notes = Notes{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats}
+	o.Failovers = Failovers{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, views: &o.Views}
+	o.Grants = Grants{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, views: &o.Views}
+	o.Syncs = Syncs{core: &o.core, roster: &o.Roster, reads: &o.Reads, synced: o.afterSync}
+	o.Lead = Lead{core: &o.core, roster: &o.Roster, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastCopyDelay}
+	o.Calls = Calls{core: &o.core, roster: &o.Roster, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
+	o.Scripts = Scripts{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats, calls: &o.Calls}
+	o.Light = Light{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
+	o.Executor = Executor{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}
+	o.Following = Following{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
+	o.Comparisons = Comparisons{core: &o.core, ticks: &o.Ticks, reads: &o.Reads, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor, turn: make(chan struct{}, 1)}
+	o.queue = queue{executor: &o.Executor, poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
+	o.Executor.Handle(comparison, o.Comparisons.answer)
+	o.Calls.sent = map[uint64]*Call{}
 	o.state = State{compatState: ownCompatState}
 	o.life, o.endLife = context.WithCancel(context.Background())
 	return o
@@ -85,7 +90,7 @@ const (
 
 // Open gives the order its host, before that reads its files. It is called before Run and Start.
 func (o *Order) Open(h Host) {
-	v := &o.views
+	v := &o.Views
 	stored, err := decodeRecord(h.Record)
 	if err != nil && h.Record != nil {
 		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
@@ -94,9 +99,9 @@ func (o *Order) Open(h Host) {
 	o.log.Reset(view.Position{}, true)
 	o.loading.Store(true)
 	if h.Light != nil {
-		o.light.holder, o.state.Light = partial.NewHolder(h.Light), true
+		o.session.holder, o.state.Light = partial.NewHolder(h.Light), true
 	}
-	v.clock.began = time.Now()
+	v.core.clock.began = time.Now()
 	v.recorder = recorder{save: h.Save, saved: o.wake, stored: stored, latest: stored}
 	v.stored = stored.Record
 	v.newMachine()
@@ -110,15 +115,15 @@ func (o *Order) Open(h Host) {
 // Run elects, and serves requests, until ctx ends.
 func (o *Order) Run(ctx context.Context) error {
 	var serving sync.WaitGroup
-	serving.Go(func() { o.executor.serve(ctx) })
-	serving.Go(func() { o.stalls.run(ctx) })
-	defer o.views.recorder.close(o.config.LinkTimeout)
+	serving.Go(func() { o.Executor.serve(ctx) })
+	serving.Go(func() { o.Stalls.run(ctx) })
+	defer o.Views.recorder.close(o.config.LinkTimeout)
 	defer o.tasks.Wait()
 	defer o.close()
 	defer serving.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	flusher := flusher{lead: &o.lead, tasks: &serving}
+	flusher := flusher{lead: &o.Lead, tasks: &serving}
 	var long <-chan struct{}
 	if o.host.Records != nil {
 		long = o.host.Records.Long()
@@ -128,14 +133,14 @@ func (o *Order) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-long:
-			o.lead.trimLongLog()
+			o.Lead.trimLongLog()
 			continue
 		case <-o.poke:
 		case <-timer.C:
 		}
 		timer.Reset(o.review())
 		flusher.flush() // evictions have no commit
-		o.views.recorder.store(o.views.recorder.latest, o.config.Silence/8)
+		o.Views.recorder.store(o.Views.recorder.latest, o.config.Silence/8)
 	}
 }
 
@@ -146,19 +151,19 @@ func (o *Order) close() {
 	defer o.unlock(&then)
 	o.closed = true
 	o.endLife()
-	o.lead.endTerm()
-	o.light.endSession()
+	o.Lead.endTerm()
+	o.session.end()
 	if o.HasViews() {
-		o.marker.mark(o.log, o.following.isIdle())
-		o.lead.end()
-		o.following.unsubscribe()
-		o.reads.advance(&then)
+		o.marker.mark(o.log, o.Following.isIdle())
+		o.Lead.end()
+		o.Following.unsubscribe()
+		o.Reads.advance(&then)
 	}
-	for _, c := range o.lead.commits {
+	for _, c := range o.Lead.commits {
 		then.add(func() { c.done(errClosedInDoubt) })
 	}
-	o.lead.commits = nil
-	o.calls.failAll(&then)
+	o.Lead.commits = nil
+	o.Calls.failAll(&then)
 }
 
 // The kinds of messages.
@@ -185,12 +190,12 @@ var errMessage = errors.New("a malformed message")
 // Receive handles a message of a linked member. It does not block.
 func (o *Order) Receive(from cache.NodeID, message string) error {
 	if isRequest(message) {
-		return o.executor.receiveRequest(from, message, false)
+		return o.Executor.receiveRequest(from, message, false)
 	}
 	var then callbacks
 	o.mu.Lock()
 	defer o.unlock(&then)
-	m := o.roster.members[from]
+	m := o.Roster.members[from]
 	if m == nil || m.link == nil || !m.ordered {
 		return errMessage
 	}
@@ -199,21 +204,21 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	case stateMessage:
 		return o.receiveHeartbeat(m, r.Rest, &then)
 	case voteMessage:
-		return o.views.receiveVote(m, r.Rest)
+		return o.Views.receiveVote(m, r.Rest)
 	case subscribeMessage:
-		return o.lead.receiveSubscribe(m, r.Rest)
+		return o.Lead.receiveSubscribe(m, r.Rest)
 	case offerMessage:
-		o.following.receiveOffer(m, &r, &then)
+		o.Following.receiveOffer(m, &r, &then)
 	case ackMessage:
-		o.lead.receiveAck(m, &r, &then)
+		o.Lead.receiveAck(m, &r, &then)
 	case peerAckMessage:
-		o.following.receivePeerAck(m, &r, &then)
+		o.Following.receivePeerAck(m, &r, &then)
 	case confirmMessage:
 		o.ledger.receiveConfirmation(m.process, &r)
 	case syncedMessage:
-		o.syncs.receiveSynced(m, &r)
+		o.Syncs.receiveSynced(m, &r)
 	case sumMessage:
-		o.comparisons.receiveSum(m, &r)
+		o.Comparisons.receiveSum(m, &r)
 	case probeMessage:
 		o.probes.receiveProbe(m, &r)
 	case echoMessage:
@@ -221,9 +226,9 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	case partialMessage:
 		return o.receivePartial(m, r.Rest, &then)
 	case replyMessage:
-		o.calls.takeReply(m, &r, &then)
+		o.Calls.takeReply(m, &r, &then)
 	case withdrawMessage:
-		o.executor.takeWithdrawal(m, &r)
+		o.Executor.takeWithdrawal(m, &r)
 	default:
 		return errMessage
 	}
@@ -236,19 +241,19 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 // ReceiveLent is Receive for a message that it must not keep.
 func (o *Order) ReceiveLent(from cache.NodeID, message string) error {
 	if isRequest(message) {
-		return o.executor.receiveRequest(from, message, true)
+		return o.Executor.receiveRequest(from, message, true)
 	}
 	return o.Receive(from, borrow.Join("", message))
 }
 
 func (o *Order) receivePartial(from *member, message string, then *callbacks) error {
 	if o.IsLight() {
-		o.light.receive(from, message, then)
+		o.Light.receive(from, message, then)
 		return nil
 	}
-	advanced, err := o.grants.receive(from, message)
+	advanced, err := o.Grants.receive(from, message)
 	if advanced {
-		o.lead.advanceLocked(then)
+		o.Lead.advanceLocked(then)
 	}
 	return err
 }
@@ -258,20 +263,20 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	m := o.roster.members[p.ID()]
+	m := o.Roster.members[p.ID()]
 	if m != nil && m.link != nil { // the end of the link that this one replaces is reported later
 		o.unlink(m, now)
 	}
 	if m == nil || m.peer != p {
 		m = &member{id: p.ID(), peer: p, gone: true}
-		o.roster.members[m.id] = m
+		o.Roster.members[m.id] = m
 	}
 	m.link, m.ordered = l, hello != nil
 	m.beaten, m.confirmed, m.probing = time.Time{}, 0, probing{}
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
-	o.roster.company.Store(true)
+	o.Roster.company.Store(true)
 	if hello != nil {
 		o.takeState(m, *hello)
 		m.host, m.witness = hello.Host, hello.Witness
@@ -285,21 +290,21 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 func (o *Order) Unlinked(id cache.NodeID, l Link) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if m := o.roster.members[id]; m != nil && m.link == l {
+	if m := o.Roster.members[id]; m != nil && m.link == l {
 		o.unlink(m, time.Now())
 		o.wake()
 	}
 }
 
 func (o *Order) unlink(m *member, now time.Time) {
-	o.executor.queue.push(job{abandon: m.link})
-	o.calls.orphanAll(m)
-	o.lead.endFeed(m)
-	if o.following.link == m.link {
-		o.following.unsubscribe()
+	o.queue.push(job{abandon: m.link})
+	o.Calls.orphanAll(m)
+	o.Lead.endFeed(m)
+	if o.followed.link == m.link {
+		o.Following.unsubscribe()
 	}
-	if o.light.session == m.link {
-		o.light.endSession()
+	if o.session.link == m.link {
+		o.session.end()
 	}
 	m.heardAt = now.Add(-m.link.Silence())
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
@@ -311,13 +316,13 @@ func (o *Order) takeState(m *member, s State) {
 	}
 	m.state = s
 	if s.Watches {
-		o.notes.wanted.Store(true)
+		o.Notes.wanted.Store(true)
 	}
 	o.wake()
 }
 
 // isSettled reports whether a heartbeat without news can wait for the next periodic review.
-func (o *Order) isSettled() bool { return o.reads.Current() || o.light.session != nil }
+func (o *Order) isSettled() bool { return o.Reads.Current() || o.session.link != nil }
 
 func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error {
 	var h heartbeat
@@ -325,11 +330,11 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 		return errMessage
 	}
 	o.takeState(m, h.State)
-	o.ticks.receive(m, h.Tick)
-	o.scripts.review(then)
+	o.Ticks.receive(m, h.Tick)
+	o.Scripts.review(then)
 	m.clock, m.clockAt = h.Clock, time.Now()
 	m.stall, m.leavesOut = h.Stall, h.LeavesOut
-	rules, v := h.Rules, &o.views
+	rules, v := h.Rules, &o.Views
 	if rules == nil {
 		return nil
 	}
@@ -348,7 +353,7 @@ func (o *Order) receiveHeartbeat(m *member, text string, then *callbacks) error 
 	m.received, m.host, m.witness = *rules, rules.ID, rules.Witness
 	o.passRole(m)
 	m.lateSince = cmp.Or(m.lateSince, time.Now())
-	if v.clock.last-rules.Ack <= o.promptTime() {
+	if v.core.clock.last-rules.Ack <= o.promptTime() {
 		m.lateSince = time.Time{}
 	}
 	return nil

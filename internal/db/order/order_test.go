@@ -44,7 +44,7 @@ func newMember(h Host) *Order {
 	h.HasIP, h.Room, h.PrimaryClock = func(string) bool { return true }, func() Room { return Room{} }, func(int64) {}
 	o.Open(h)
 	o.Start(Restored{})
-	o.SetLoaded(true)
+	o.Views.SetLoaded(true)
 	return o
 }
 
@@ -55,7 +55,7 @@ func newFollower(t *testing.T, l Link) *Order {
 	o.Receive(2, "\x01"+`{"in_view":true,"claim":1,"acting":true,"rules":{"id":2,"process":2,"sent":1,"view":{"number":1,"primary":2,`+
 		`"hosts":[{"id":2,"process":2,"current":true,"votes":true}],"epochs":[{"first":1,"process":2}]}}}`)
 	o.review()
-	if o.following.subscription == nil {
+	if o.Following.subscription == nil {
 		t.Fatal("the member does not follow")
 	}
 	return o
@@ -76,14 +76,14 @@ func FuzzReceive(f *testing.F) {
 		o := newFollower(t, link)
 		defer o.tasks.Wait()
 		ended := 0
-		o.Submit(RESP, []byte("request"), func([]byte, error) { ended++ })
-		o.Flush()
+		o.Calls.Submit(RESP, []byte("request"), func([]byte, error) { ended++ })
+		o.Calls.Flush()
 		for _, message := range []string{first, second} {
 			o.Receive(2, message)
-			o.Apply(message, func() error { return nil })
+			o.Executor.Apply(message, func() error { return nil })
 			o.review()
 			for o.queue.pending() {
-				o.runGroup()
+				o.Executor.runGroup()
 			}
 		}
 		o.Unlinked(2, link)
@@ -98,15 +98,15 @@ func FuzzReceive(f *testing.F) {
 // A reply travels in the urgent lane, and so may overtake its changes.
 func TestOriginAppliesBeforeReply(t *testing.T) {
 	o := newFollower(t, &fakeLink{})
-	o.following.whole, o.following.applied = true, 4
+	o.followed.whole, o.followed.applied = true, 4
 	got := ""
-	o.Submit(RESP, []byte("request"), func(reply []byte, _ error) { got = string(reply) })
-	o.Flush()
+	o.Calls.Submit(RESP, []byte("request"), func(reply []byte, _ error) { got = string(reply) })
+	o.Calls.Flush()
 	o.Receive(2, string([]byte{replyMessage, 1, byte(statusDone), 5})+"ok")
 	if got != "" {
 		t.Fatalf("with 4 of 5 changes it delivers %q", got)
 	}
-	o.following.applied++
+	o.followed.applied++
 	o.review()
 	if got != "ok" {
 		t.Fatalf("with all changes it delivers %q", got)

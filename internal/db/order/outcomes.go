@@ -223,69 +223,69 @@ func inquiryAbout(calls []*Call) (inquiry []byte) {
 }
 
 // answerBarrier answers an inquiry after the commit, when the ledger has the barrier's own group too.
-func (e *executor) answerBarrier(r *Request) {
+func (e *Executor) answerBarrier(r *Request) {
 	if r.Local() || len(r.Payload) == 0 {
 		r.Answer(nil)
 		return
 	}
 	r.AnswerAfter(func() []byte {
-		if e.LacksReplicas() { // a write may then be answered only by an origin that has it too
+		if e.core.LacksReplicas() { // a write may then be answered only by an origin that has it too
 			return nil
 		}
-		return e.ledger.answer(r.node, string(r.Payload))
+		return e.core.ledger.answer(r.node, string(r.Payload))
 	})
 }
 
 // recordOutcomes notes which requests of this member have had an effect, and keeps the outcomes of others.
-func (cs *calls) recordOutcomes(outcomes string) {
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+func (cs *Calls) recordOutcomes(outcomes string) {
+	cs.core.mu.Lock()
+	defer cs.core.mu.Unlock()
 	for r := (valuecodec.Reader{Rest: outcomes}); r.Rest != "" && r.Bad == ""; {
 		node := cache.NodeID(r.Uint64())
 		id := r.Uvarint64()
 		how := r.Byte()
 		included, delayed := how != 0, how == 2
 		reply := r.Text()
-		cs.following.noteOrigin(node)
+		cs.core.followed.noteOrigin(node)
 		if r.Bad != "" {
 			return
 		}
-		if node != cs.config.Node {
-			cs.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)})
+		if node != cs.core.config.Node {
+			cs.core.ledger.note(node, outcome{id, fateOfMarked(included), strings.Clone(reply)})
 			continue
 		}
 		c := cs.sent[id]
 		if c == nil {
 			continue
 		}
-		c.notBefore = cs.log.Index() - 1
+		c.notBefore = cs.core.log.Index() - 1
 		c.ran = true
 		if !included || c.hasReply {
 			continue
 		}
 		c.reply, c.hasReply = strings.Clone(reply), true
-		if cs.following.whole && c.service != barrier && !delayed {
-			cs.logged = append(cs.logged, loggedCall{c.id, cs.log.Index()})
+		if cs.core.followed.whole && c.service != barrier && !delayed {
+			cs.logged = append(cs.logged, loggedCall{c.id, cs.core.log.Index()})
 		}
 	}
 }
 
 // reviewOutcomes confirms this member's outcomes, and drops those whose origin sends no confirmations.
-func (cs *calls) reviewOutcomes(now time.Time) {
-	if now.Sub(cs.confirmedAt) < cs.config.Silence/beatsPerSilence/2 {
+func (cs *Calls) reviewOutcomes(now time.Time) {
+	if now.Sub(cs.confirmedAt) < cs.core.config.Silence/beatsPerSilence/2 {
 		return
 	}
 	cs.confirmedAt = now
 	cs.sendConfirmations()
-	for _, origin := range cs.ledger.origins() {
+	for _, origin := range cs.core.ledger.origins() {
 		confirms := func(m *member) bool { return m.process == origin && m.ordered }
 		if cs.roster.find(confirms) == nil {
-			cs.ledger.forget(origin)
+			cs.core.ledger.forget(origin)
 		}
 	}
 }
 
-func (cs *calls) sendConfirmations() {
+func (cs *Calls) sendConfirmations() {
 	var message []byte
 	for _, m := range cs.roster.members {
 		if !m.votes() || m.state.Light || m.confirmed == cs.ended {
@@ -299,7 +299,7 @@ func (cs *calls) sendConfirmations() {
 	}
 }
 
-func (cs *calls) confirmation() []byte {
+func (cs *Calls) confirmation() []byte {
 	message := binary.AppendUvarint([]byte{confirmMessage}, cs.lastID)
 	previous := uint64(0)
 	for _, id := range slices.Sorted(maps.Keys(cs.sent)) {

@@ -54,13 +54,13 @@ func TestConfirmationLeavesOnlyOpenOutcomes(t *testing.T) {
 	link := new(fakeLink)
 	origin := newFollower(t, link)
 	for range 4 {
-		origin.Submit(RESP, nil, func([]byte, error) {})
+		origin.Calls.Submit(RESP, nil, func([]byte, error) {})
 	}
-	origin.Flush()
+	origin.Calls.Flush()
 	for _, id := range []byte{1, 3} {
 		origin.Receive(2, string([]byte{replyMessage, id, byte(statusDone), 0}))
 	}
-	origin.sendConfirmations()
+	origin.Calls.sendConfirmations()
 
 	keeper := newFollower(t, new(fakeLink))
 	keeper.ledger.note(2, outcome{1, fateAnswered, "confirmed"})
@@ -80,14 +80,14 @@ func TestPrimaryWithoutALedger(t *testing.T) {
 	for _, refilled := range []bool{false, true} {
 		link := new(fakeLink)
 		o := newFollower(t, link)
-		o.following.whole = true
+		o.followed.whole = true
 		var reply string
 		var failure error
-		o.Submit(RESP, nil, func(b []byte, err error) { reply, failure = string(b), err })
-		o.Flush()
+		o.Calls.Submit(RESP, nil, func(b []byte, err error) { reply, failure = string(b), err })
+		o.Calls.Flush()
 		o.Receive(2, string([]byte{replyMessage, 1, byte(statusInDoubt), 0}))
-		o.recordOutcomes("\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x03job")
-		o.following.gaps += uint64(bit(refilled))
+		o.Calls.recordOutcomes("\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x03job")
+		o.followed.gaps += uint64(bit(refilled))
 		o.review()
 		o.Receive(2, string([]byte{replyMessage, 2, byte(statusDone), 0}))
 		if errors.Is(failure, cache.ErrInDoubt) != refilled || (reply == "job") == refilled {
@@ -115,8 +115,8 @@ func TestFateOfASpan(t *testing.T) {
 		o := New(Config{})
 		c.successor.EpochID = next
 		epochs := []view.Epoch{{EpochID: before}, {EpochID: own, Start: at(before)}, c.successor}
-		o.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, doubts: 1})
-		kept, undone := Span{&Term{lead: &o.lead, epoch: own}, c.from, c.to}.Fate()
+		o.Lead.settlement.Store(&settlement{view: &view.View{Epochs: epochs}, doubts: 1})
+		kept, undone := Span{&Term{lead: &o.Lead, epoch: own}, c.from, c.to}.Fate()
 		if kept != c.kept || undone != c.undone {
 			t.Errorf("%+v: kept %v, undone %v", c, kept, undone)
 		}

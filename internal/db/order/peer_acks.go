@@ -28,8 +28,8 @@ type loggedCall struct{ id, index uint64 }
 
 // appendAwaited lists the followers that writes wait for, but for one. It lists none while they also wait for the
 // primary's disk or for light hosts, of which only the primary knows.
-func (l *lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
-	if l.state.Syncs || len(l.View().Lights) > 0 {
+func (l *Lead) appendAwaited(list []cache.NodeID, except *follower) []cache.NodeID {
+	if l.core.state.Syncs || len(l.core.View().Lights) > 0 {
 		return list
 	}
 	for process, f := range l.followers {
@@ -41,15 +41,8 @@ func (l *lead) appendAwaited(list []cache.NodeID, except *follower) []cache.Node
 	return list
 }
 
-// noteOrigin has the next acknowledgement go to the origin of a request too, if the primary waits for that origin.
-func (f *following) noteOrigin(process cache.NodeID) {
-	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
-		f.origins = append(f.origins, process)
-	}
-}
-
-func (f *following) ackToOrigins(then *callbacks) {
-	for _, process := range f.origins {
+func (f *Following) ackToOrigins(then *callbacks) {
+	for _, process := range f.core.followed.origins {
 		m := f.roster.linkedProcess(process)
 		if m == nil {
 			continue
@@ -59,27 +52,27 @@ func (f *following) ackToOrigins(then *callbacks) {
 		link := m.link
 		then.add(func() { link.Send(ack, true) })
 	}
-	f.origins = f.origins[:0]
+	f.core.followed.origins = f.core.followed.origins[:0]
 }
 
-func (f *following) receivePeerAck(m *member, in *valuecodec.Reader, then *callbacks) {
+func (f *Following) receivePeerAck(m *member, in *valuecodec.Reader, then *callbacks) {
 	ack := peerAck{in.Uvarint64(), cache.NodeID(in.Uvarint64()), in.Uvarint64()}
 	if in.Bad != "" {
 		return
 	}
 	m.acked = ack
-	if f.whole {
+	if f.core.followed.whole {
 		f.commitByPeers(then)
 	}
 }
 
 // ackedByPeers returns up to where this follower knows all copies to have the log.
-func (f *following) ackedByPeers() uint64 {
-	if len(f.awaited) == 0 { // the primary has not named them yet, or says so itself with each record
+func (f *Following) ackedByPeers() uint64 {
+	if len(f.core.followed.awaited) == 0 { // the primary has not named them yet, or says so itself with each record
 		return 0
 	}
-	index := f.applied
-	for _, process := range f.awaited {
+	index := f.core.followed.applied
+	for _, process := range f.core.followed.awaited {
 		m := f.roster.linkedProcess(process)
 		if m == nil || m.acked.first != f.epoch.First || m.acked.primary != f.epoch.Process {
 			return 0
@@ -90,29 +83,36 @@ func (f *following) ackedByPeers() uint64 {
 }
 
 // commitByPeers ends the reads and calls of a whole copy that wait no longer.
-func (f *following) commitByPeers(then *callbacks) {
-	f.log.Commit(f.ackedByPeers())
+func (f *Following) commitByPeers(then *callbacks) {
+	f.core.log.Commit(f.ackedByPeers())
 	f.lead.advanceLocked(then)
 	f.calls.answerLogged()
 	f.calls.deliverAnswered(then)
 }
 
 // answerLogged does for the calls that are committed what their reply messages would.
-func (cs *calls) answerLogged() {
+func (cs *Calls) answerLogged() {
 	if len(cs.logged) == 0 {
 		return
 	}
-	isReplica := cs.View().IsCurrent(cs.config.Node) // see Request.recordsReply
+	isReplica := cs.core.View().IsCurrent(cs.core.config.Node) // see Request.recordsReply
 	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
 		c := cs.sent[l.id]
-		if c == nil || c.answered || c.link != cs.following.link || !isReplica {
+		if c == nil || c.answered || c.link != cs.core.followed.link || !isReplica {
 			return true
 		}
-		if l.index > cs.log.Committed() {
+		if l.index > cs.core.log.Committed() {
 			return false
 		}
 		c.answered, c.position = true, l.index
 		cs.answered = append(cs.answered, c)
 		return true
 	})
+}
+
+// noteOrigin has the next acknowledgement go to the origin of a request too, if the primary waits for that origin.
+func (f *followed) noteOrigin(process cache.NodeID) {
+	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
+		f.origins = append(f.origins, process)
+	}
 }

@@ -24,10 +24,10 @@ func (o *Order) reviewPeerMemory() {
 	if v == nil {
 		return
 	}
-	equal := o.roster.find(func(m *member) bool { return m.votes() && !m.witness && !m.state.OnlyLogged }) == nil
+	equal := o.Roster.find(func(m *member) bool { return m.votes() && !m.witness && !m.state.OnlyLogged }) == nil
 	var least Room
 	for _, h := range v.Hosts {
-		switch m := o.roster.linkedProcess(h.Process); {
+		switch m := o.Roster.linkedProcess(h.Process); {
 		case h.Process == o.config.Node, h.Witness:
 		case m == nil:
 			equal = false

@@ -16,11 +16,10 @@ import (
 
 // probes is the timer of the probes of all members.
 type probes struct {
-	*core
-	roster *roster
-	lead   *lead
-	calls  *calls
-	reads  *reads
+	core   *core
+	roster *Roster
+
+	awaits func(*member) bool // reports whether a client still waits for a message of the member
 
 	began   time.Time   // probes carry the time since then
 	timer   *time.Timer // nil until it is needed
@@ -65,8 +64,8 @@ func (p *probes) schedule(due time.Time) {
 }
 
 func (p *probes) sendDue() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.core.mu.Lock()
+	defer p.core.mu.Unlock()
 	p.firesAt = time.Time{}
 	now := time.Now()
 	for _, m := range p.roster.members {
@@ -82,18 +81,6 @@ func (p *probes) sendDue() {
 		}
 		p.schedule(state.due)
 	}
-}
-
-// awaits reports whether a client still waits for a message of a member. Of the calls only the last counts: the
-// replies to earlier ones have a segment behind them, or are those of blocked commands.
-func (p *probes) awaits(m *member) bool {
-	if m.link == nil || p.closed {
-		return false
-	}
-	if f := p.lead.followers[m.process]; f != nil {
-		return f.awaited() && f.acked < p.lead.flushed
-	}
-	return m == p.roster.primary && (p.calls.sent[p.calls.lastID] != nil || len(p.reads.waiting) > 0)
 }
 
 func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {

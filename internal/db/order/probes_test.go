@@ -27,8 +27,8 @@ func TestProbesFollowALateReply(t *testing.T) {
 		link := new(fakeLink)
 		o := newFollower(t, link)
 		call := func() {
-			o.Submit(RESP, []byte("request"), func([]byte, error) {})
-			o.Flush()
+			o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
+			o.Calls.Flush()
 		}
 		expect := func(want int, d time.Duration, when string) []string {
 			t.Helper()
@@ -60,8 +60,8 @@ func TestProbesAllowForTheRoundTrip(t *testing.T) {
 		defer o.close()
 		time.Sleep(trip)
 		o.Receive(2, string(binary.AppendUvarint([]byte{echoMessage}, 0)))
-		o.Submit(RESP, []byte("request"), func([]byte, error) {})
-		o.Flush()
+		o.Calls.Submit(RESP, []byte("request"), func([]byte, error) {})
+		o.Calls.Flush()
 		early, due := probesWithin(o, link, 2*trip), probesWithin(o, link, probeSlack)
 		if len(early) != 0 || len(due) != 1 {
 			t.Errorf("%d probes within two round trips, and %d just after", len(early), len(due))

@@ -146,11 +146,11 @@ func (r *recorder) close(patience time.Duration) {
 }
 
 // FilesClosed follows Run, if the files have taken every change. A disk that was slow or full may have caught up only then.
-func (v *views) FilesClosed() {
+func (v *Views) FilesClosed() {
 	r := &v.recorder
-	if r.latest.Behind && r.latest.View.IsCurrent(v.config.Node) {
+	if r.latest.Behind && r.latest.View.IsCurrent(v.core.config.Node) {
 		r.latest.Behind = false
-		r.close(v.config.LinkTimeout)
+		r.close(v.core.config.LinkTimeout)
 	}
 }
 

@@ -20,20 +20,19 @@ import (
 	"lateral/internal/db/order/partial"
 )
 
-// executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
+// Executor admits the writers of a term, encloses their changes in groups, and runs the requests of all origins.
 // core.mu guards none of its fields.
-type executor struct {
-	*core
-	grants      *grants
-	lead        *lead
-	calls       *calls
-	comparisons *comparisons
-	ticks       *ticks
+type Executor struct {
+	core   *core
+	roster *Roster
+	ticks  *Ticks
+	reads  *Reads
+	grants *Grants
+	calls  *Calls
+	lead   *Lead
 
-	writers atomic.Int64 // between Enter and Leave; the role does not move before it is 0
-	group   group
-	queue   queue
-	echoes  echoSource
+	group  group
+	echoes echoSource
 }
 
 // A Service is what understands the payload of a request. These are wire numbers.
@@ -61,7 +60,7 @@ func (s Service) isPatient() bool { return s == RESP }
 type Handler func(r *Request)
 
 // Handle sets the handler of a service. A primary without one declines its requests.
-func (e *executor) Handle(s Service, h Handler) { e.queue.handlers[s].Store(&h) }
+func (e *Executor) Handle(s Service, h Handler) { e.core.queue.handlers[s].Store(&h) }
 
 // A Request is a call as the primary sees it. Its methods are called within a group that has a Term.
 type Request struct {
@@ -72,7 +71,7 @@ type Request struct {
 	// NeedsReplicas makes the answer depend on Order.ConfirmReplicas.
 	NeedsReplicas bool
 
-	executor *executor
+	executor *Executor
 	requestKey
 	from      *member // nil: this member
 	node      cache.NodeID
@@ -120,7 +119,7 @@ func statusOf(err error) status {
 func (r *Request) Local() bool { return r.from == nil }
 
 // Relayed reports whether the origin is not a current copy, and so sends its reads too.
-func (r *Request) Relayed() bool { return !r.executor.View().IsCurrent(r.node) }
+func (r *Request) Relayed() bool { return !r.executor.core.View().IsCurrent(r.node) }
 
 // Answer has a reply sent when the group is committed. It keeps the reply.
 func (r *Request) Answer(reply []byte) {
@@ -128,10 +127,10 @@ func (r *Request) Answer(reply []byte) {
 		r.checkAnswer()
 	}
 	g := &r.executor.group
-	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.executor.log.Index() != r.began})
+	g.answers = append(g.answers, answer{request: r, reply: reply, hasEffect: r.published || r.executor.core.log.Index() != r.began})
 	g.bytes += len(reply)
 	if r.withdraw != nil {
-		delete(r.executor.queue.parked, r.requestKey)
+		delete(r.executor.core.queue.parked, r.requestKey)
 	}
 }
 
@@ -140,7 +139,7 @@ func (r *Request) Answer(reply []byte) {
 func (r *Request) Publishes() cache.NodeID {
 	r.published = true
 	r.executor.Changing()
-	return r.executor.config.Node
+	return r.executor.core.config.Node
 }
 
 // AnswerAfter is Answer with a reply that a goroutine of its own makes after the commit. If the link ends
@@ -158,12 +157,12 @@ func (r *Request) ReadAfter(read func() (reply []byte, final bool)) {
 // recordsReply reports whether an origin that finds the request in the log may answer its client. It is then one
 // replica that has it.
 func (r *Request) recordsReply() bool {
-	return !r.Local() && (r.after == nil || r.delayed) && (!r.NeedsReplicas || r.executor.MinReplicas() <= 1)
+	return !r.Local() && (r.after == nil || r.delayed) && (!r.NeedsReplicas || r.executor.core.MinReplicas() <= 1)
 }
 
 func (r *Request) committed(err error, position uint64, reply []byte) {
 	if err == nil && r.NeedsReplicas {
-		err = r.executor.ConfirmReplicas()
+		err = r.executor.core.ConfirmReplicas()
 	}
 	if err == nil && r.after != nil {
 		go r.replyAfter(position)
@@ -191,7 +190,7 @@ func (r *Request) KeepPayload() { r.pooled = false }
 // Park leaves the Answer to a later group. Otherwise withdraw is called, under the gate.
 func (r *Request) Park(withdraw func()) {
 	r.withdraw = withdraw
-	r.executor.queue.parked[r.requestKey] = r
+	r.executor.core.queue.parked[r.requestKey] = r
 	if r.Local() {
 		r.executor.calls.parkedOwn(r.id)
 	}
@@ -203,7 +202,7 @@ func (r *Request) Defer() { r.executor.reply(r, statusNotRun, 0, nil) }
 // Decline fails a request that has had no effect.
 func (r *Request) Decline() { r.executor.reply(r, statusUnsuited, 0, nil) }
 
-func (e *executor) reply(r *Request, s status, position uint64, reply []byte) {
+func (e *Executor) reply(r *Request, s status, position uint64, reply []byte) {
 	if r.Local() {
 		e.calls.takeOwnReply(r.id, s, reply)
 		return
@@ -233,6 +232,7 @@ type job struct {
 
 // queue has the jobs in the order of their arrival. So a barrier follows whatever came by an earlier link.
 type queue struct {
+	executor *Executor // answers the requests
 	handlers [services]atomic.Pointer[Handler]
 	decoders [services]atomic.Pointer[Decoder]
 	poke     chan struct{}
@@ -288,10 +288,10 @@ func (q *queue) takeRequests() (taken []*Request) {
 	return taken
 }
 
-func (e *executor) takeWithdrawal(from *member, in *valuecodec.Reader) {
+func (e *Executor) takeWithdrawal(from *member, in *valuecodec.Reader) {
 	id := in.Uvarint64()
 	if in.Bad == "" {
-		e.queue.push(job{withdraw: requestKey{from.link, id}})
+		e.core.queue.push(job{withdraw: requestKey{from.link, id}})
 	}
 }
 
@@ -308,38 +308,38 @@ const (
 	maxGroupTime = 2 * time.Millisecond
 )
 
-func (e *executor) serve(ctx context.Context) {
+func (e *Executor) serve(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-e.queue.poke:
+		case <-e.core.queue.poke:
 		}
-		for more := e.queue.pending(); more; {
+		for more := e.core.queue.pending(); more; {
 			more = e.runGroup()
 			e.lead.flushLog() // outside the gate, as it waits for the files
 		}
 	}
 }
 
-func (e *executor) runGroup() (more bool) {
-	e.gate.Lock()
-	defer e.gate.Unlock()
+func (e *Executor) runGroup() (more bool) {
+	e.core.gate.Lock()
+	defer e.core.gate.Unlock()
 	e.Begin()
 	defer e.leaveGroup()
 	defer e.closeGroup()
 	began := time.Now()
 	for done := 0; done < maxGroupJobs && e.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
-		j, found := e.queue.pop()
+		j, found := e.core.queue.pop()
 		if !found {
 			return false
 		}
 		e.runJob(&j)
 	}
-	return e.queue.pending()
+	return e.core.queue.pending()
 }
 
-func (e *executor) runJob(j *job) {
+func (e *Executor) runJob(j *job) {
 	switch {
 	case j.request != nil:
 		e.runRequest(j.request)
@@ -350,10 +350,10 @@ func (e *executor) runJob(j *job) {
 	case j.tick:
 		e.ticks.runJob()
 	case j.withdraw.id != 0:
-		e.unpark(e.queue.parked[j.withdraw])
+		e.unpark(e.core.queue.parked[j.withdraw])
 	default:
 		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) } // the blocked clients of each origin keep their order
-		for _, r := range slices.SortedFunc(maps.Values(e.queue.parked), byID) {
+		for _, r := range slices.SortedFunc(maps.Values(e.core.queue.parked), byID) {
 			if j.endOfTerm || r.link == j.abandon {
 				e.unpark(r)
 			}
@@ -361,21 +361,21 @@ func (e *executor) runJob(j *job) {
 	}
 }
 
-func (e *executor) unpark(r *Request) {
+func (e *Executor) unpark(r *Request) {
 	if r == nil { // it has been answered
 		return
 	}
-	delete(e.queue.parked, r.requestKey)
+	delete(e.core.queue.parked, r.requestKey)
 	r.withdraw()
 	r.Defer()
 }
 
-func (e *executor) runRequest(r *Request) {
+func (e *Executor) runRequest(r *Request) {
 	if t := e.group.term; t == nil || !t.Lasts() || t.claim != r.claim {
 		r.Defer()
 		return
 	}
-	r.began = e.log.Index()
+	r.began = e.core.log.Index()
 	echoes := e.beginEchoes(r)
 	if echoes {
 		defer e.endEchoes()
@@ -386,15 +386,13 @@ func (e *executor) runRequest(r *Request) {
 	case r.service == emptyWrites:
 		e.Changing()
 		r.Answer(nil)
-	case r.service == comparison:
-		e.comparisons.answer(r)
 	case r.service == barrier:
 		e.answerBarrier(r)
-	case r.service == RESP && e.queue.handlers[RESP].Load() == nil: // the role goes to a host with a listener
+	case r.service == RESP && e.core.queue.handlers[RESP].Load() == nil: // the role goes to a host with a listener
 		r.Defer()
-	case r.service >= services || e.queue.handlers[r.service].Load() == nil:
+	case r.service >= services || e.core.queue.handlers[r.service].Load() == nil:
 		r.Decline()
 	default:
-		(*e.queue.handlers[r.service].Load())(r)
+		(*e.core.queue.handlers[r.service].Load())(r)
 	}
 }

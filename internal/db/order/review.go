@@ -18,22 +18,25 @@ func (o *Order) review() (next time.Duration) {
 	if !o.reviewed.IsZero() && now.Sub(o.reviewed) > o.grace() {
 		o.resumed = now
 	}
-	unsettled := o.roster.review(now, &then)
-	o.notes.review()
-	o.scripts.review(&then)
-	o.views.reviewOldHosts(now)
+	unsettled := o.Roster.review(now, &then)
+	o.Notes.review()
+	o.Scripts.review(&then)
+	o.Views.reviewOldHosts(now)
 	o.reviewRole(&then)
 	o.reviewPeerMemory()
 	now = time.Now() // the disk may have taken its time
-	o.ticks.review()
-	o.syncs.review(&then)
-	o.roster.announce(now, true)
-	o.views.sendVotes()
-	o.lead.advanceLocked(&then)
-	o.lead.reviewSettlement(now)
-	o.calls.review(now, &then)
-	o.calls.reviewOutcomes(now)
-	o.comparisons.review(now)
+	o.Ticks.review()
+	o.Syncs.review()
+	if o.followed.whole {
+		o.Following.acknowledge(false, &then)
+	}
+	o.Heartbeats.announce(now, true)
+	o.Views.sendVotes()
+	o.Lead.advanceLocked(&then)
+	o.reviewSettlement(now)
+	o.Calls.review(now, &then)
+	o.Calls.reviewOutcomes(now)
+	o.Comparisons.review(now)
 	if invariant.Enabled {
 		o.checkRole()
 	}
@@ -48,7 +51,7 @@ func (o *Order) review() (next time.Duration) {
 
 func (o *Order) reviewRole(then *callbacks) {
 	if o.IsLight() {
-		o.light.review(then)
+		o.Light.review(then)
 		return
 	}
 	if o.Loading() {
@@ -56,24 +59,24 @@ func (o *Order) reviewRole(then *callbacks) {
 		return
 	}
 	out := o.stepViews()
-	if o.views.machine.View == nil {
+	if o.Views.machine.View == nil {
 		return
 	}
 	o.enforce(out)
 	room := o.host.Room()
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
-	o.lead.trimLog()
-	if o.Acts() && time.Since(o.ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
-		o.ticks.renew(time.Now())
+	o.Lead.trimLog()
+	if o.Acts() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 { // there is no heartbeat
+		o.Ticks.renew(time.Now())
 	}
 }
 
 func (o *Order) nextReview(unsettled bool) time.Duration {
-	electing := !o.roster.vacant.IsZero() && o.roster.hasClaimant()
+	electing := !o.Roster.vacant.IsZero() && o.Roster.hasClaimant()
 	switch {
-	case unsettled, electing, o.roster.primaryName() != "" && len(o.calls.waiting)+len(o.calls.orphans) > 0:
+	case unsettled, electing, o.Roster.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
 		return reviewSoon
-	case o.roster.company.Load(), len(o.lead.commits) > 0, !o.Acts(), view.Time(o.reads.lease.Load()) != view.Never:
+	case o.Roster.company.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
 		return o.config.Silence / beatsPerSilence / 2
 	}
 	o.reviewed = time.Time{}
@@ -82,7 +85,7 @@ func (o *Order) nextReview(unsettled bool) time.Duration {
 
 // stepViews applies the rules until their record is stored. It releases core.mu meanwhile.
 func (o *Order) stepViews() view.Output {
-	v := &o.views
+	v := &o.Views
 	for {
 		epoch := v.machine.View.Epoch()
 		in := o.input()
@@ -100,14 +103,14 @@ func (o *Order) stepViews() view.Output {
 		}
 		if o.leading.Load() { // the step relies on it, and a follower may unsubscribe meanwhile
 			for _, process := range out.Awaited {
-				o.lead.followerOf(process).listed = true
+				o.Lead.followerOf(process).listed = true
 			}
 		}
 		o.mu.Unlock()
 		v.recorder.store(r, o.config.Silence/8)
 		if startsEmpty {
 			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the databases start empty")
-			o.following.clearCopy()
+			o.Following.clearCopy()
 			o.log.Reset(view.Position{}, false)
 			o.tasks.Go(func() { o.host.Copy.Filled(o.life) })
 		}
@@ -116,27 +119,27 @@ func (o *Order) stepViews() view.Output {
 }
 
 func (o *Order) input() view.Input {
-	v := &o.views
+	v := &o.Views
 	in := view.Input{Damaged: v.damaged, Stopping: v.stopping, Remove: v.removals, Takeover: v.takeover}
-	in.Failover = o.failovers.due()
+	in.Failover = o.Failovers.due()
 	in.Moved, in.Vacated = v.reviewAddresses()
 	in.Behind = o.host.FilesLag != nil && o.host.FilesLag()
-	if in.Behind && !o.syncs.lagging { // only a write shows whether this disk still stores a vote
+	if in.Behind && !o.Syncs.lagging { // only a write shows whether this disk still stores a vote
 		v.recorder.repeat()
 	}
-	o.syncs.lagging = in.Behind
+	o.Syncs.lagging = in.Behind
 	in.Unsaved = !v.recorder.isSaved()
 	if v.hasBallot() {
 		in.Ballot = v.ballot.State().Progress()
 	}
-	in.Preferred = o.executor.queue.handlers[RESP].Load() != nil && o.comparisons.outvoted == ""
-	in.Idle = o.following.isIdle() && !v.out.Follows
+	in.Preferred = o.queue.handlers[RESP].Load() != nil && o.Comparisons.outvoted == ""
+	in.Idle = o.Following.isIdle() && !v.out.Follows
 	in.Position, in.Partial = o.log.Position() // after Idle, so that it is final then
 	if o.leading.Load() {
-		in.InSync, in.Late = o.lead.reviewCopies(time.Now())
-		in.Drained = len(o.lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
+		in.InSync, in.Late = o.Lead.reviewCopies(time.Now())
+		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
-	o.grants.describeLights(&in)
+	o.Grants.describeLights(&in)
 	if !o.HasViews() {
 		v.describeFounder(&in)
 	}
@@ -145,7 +148,7 @@ func (o *Order) input() view.Input {
 
 // enforce puts the result of a step in force.
 func (o *Order) enforce(out view.Output) {
-	v := &o.views
+	v := &o.Views
 	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
 	if next != o.View() {
 		o.adopt(next)
@@ -154,33 +157,33 @@ func (o *Order) enforce(out view.Output) {
 		o.config.Logger.Error(apartText)
 	}
 	o.self, v.out = v.machine.Host, out
-	o.stalls.ailing = out.Unsteady || o.syncs.lagging
+	o.Stalls.ailing = out.Unsteady || o.Syncs.lagging
 	if out.Leads && !o.leading.Load() {
-		o.lead.begin()
+		o.Lead.begin()
 	}
 	if !out.Leads && o.leading.Load() {
-		o.lead.end()
+		o.Lead.end()
 	}
 	if out.Leads {
-		o.lead.awaitCopies(out.Awaited)
-		o.grants.enforce(out)
+		o.Lead.awaitCopies(out.Awaited)
+		o.Grants.enforce(out)
 	}
 	if out.Leads && o.host.Leads != nil {
 		o.host.Leads(len(next.Hosts) > 1)
 	}
 	if !out.Writes {
-		o.lead.endTerm()
+		o.Lead.endTerm()
 	} else if !o.Acts() {
-		o.lead.beginTerm()
+		o.Lead.beginTerm()
 	}
-	o.roster.choosePrimary()
-	o.following.review()
+	o.Calls.choosePrimary()
+	o.Following.review()
 
 	position, _ := o.log.Position()
 	if !next.Contains(position) {
 		out.Lease = 0
 	}
-	o.reads.renew(out, o.roster.mayRelay() && !out.Apart)
+	o.Reads.renew(out, o.Roster.mayRelay() && !out.Apart)
 	if !wasIdle && !out.Writes && !out.Follows {
 		o.wake()
 	}
@@ -194,24 +197,24 @@ func (o *Order) adopt(next *view.View) {
 		o.config.ViewsBegin()
 	}
 	if was.Epoch() != next.Epoch() {
-		o.lead.end()
-		o.following.unsubscribe()
+		o.Lead.end()
+		o.Following.unsubscribe()
 		o.log.Rename(was)
 	}
 	o.view.Store(next)
 	o.removed.Store(next.HasRemoved(o.self))
-	for _, m := range o.roster.members {
+	for _, m := range o.Roster.members {
 		o.passRole(m)
 		if m.link != nil && next.HasRemoved(m.host) && !was.HasRemoved(m.host) {
-			o.executor.queue.push(job{abandon: m.link})
+			o.queue.push(job{abandon: m.link})
 		}
 	}
-	o.views.logView(was, next)
+	o.Views.logView(was, next)
 }
 
 // checkRole verifies what holds after every review, whatever other members send. Checking builds call it under core.mu.
 func (o *Order) checkRole() {
 	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
 	invariant.Check(!o.Acts() || o.HasViews(), "a host acts without a view")
-	invariant.Check(o.executor.writers.Load() >= 0, "a term was left more often than it was entered")
+	invariant.Check(o.writers.Load() >= 0, "a term was left more often than it was entered")
 }

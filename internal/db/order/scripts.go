@@ -15,13 +15,13 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// scripts announces a script that holds this member's gate for long. Heartbeats need no gate, so they go on, and
+// Scripts announces a script that holds this member's gate for long. Heartbeats need no gate, so they go on, and
 // carry the request to end it.
-type scripts struct {
-	*core
-	roster   *roster
-	calls    *calls
-	executor *executor
+type Scripts struct {
+	core       *core
+	roster     *Roster
+	heartbeats *Heartbeats
+	calls      *Calls
 
 	busy  atomic.Bool // see PrimaryBusy
 	kills []*kill     // those that have no result yet
@@ -31,28 +31,28 @@ type scripts struct {
 var ErrBusy = fmt.Errorf("%w: the primary is busy running a script", cache.ErrLoading)
 
 // PrimaryBusy reports whether the primary is another member, and its script has passed the threshold.
-func (s *scripts) PrimaryBusy() bool { return s.busy.Load() }
+func (s *Scripts) PrimaryBusy() bool { return s.busy.Load() }
 
 // HoldChanged is called when the gate has got or lost a Hold, or that has become busy. Other members learn
 // of it before any later reply.
-func (s *scripts) HoldChanged() {
+func (s *Scripts) HoldChanged() {
 	var then callbacks
-	s.mu.Lock()
-	defer s.unlock(&then)
-	h := s.gate.Hold()
-	s.state.Script, s.state.Busy = 0, h.Busy()
+	s.core.mu.Lock()
+	defer s.core.unlock(&then)
+	h := s.core.gate.Hold()
+	s.core.state.Script, s.core.state.Busy = 0, h.Busy()
 	if h != nil {
-		s.state.Script = h.ID
+		s.core.state.Script = h.ID
 	}
 	s.review(&then)
-	s.roster.announce(time.Now(), false)
+	s.heartbeats.announce(time.Now(), false)
 }
 
 // busyMember names the member whose script makes this one refuse commands, or returns "".
-func (s *scripts) busyMember() string {
+func (s *Scripts) busyMember() string {
 	switch {
-	case s.state.Busy:
-		return cmp.Or(s.host.Name, s.config.Name)
+	case s.core.state.Busy:
+		return cmp.Or(s.core.host.Name, s.core.config.Name)
 	case s.busy.Load():
 		return "the primary"
 	}
@@ -68,12 +68,12 @@ type kill struct {
 }
 
 // KillScript ends a long script of another member, preferably the primary's, and reports whether it has.
-func (s *scripts) KillScript(ctx context.Context) (killed bool, err error) {
+func (s *Scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	k := s.addKill()
 	if k == nil {
 		return false, nil
 	}
-	timeout := time.NewTimer(s.config.LinkTimeout)
+	timeout := time.NewTimer(s.core.config.LinkTimeout)
 	defer timeout.Stop()
 	select {
 	case killed = <-k.result:
@@ -85,26 +85,26 @@ func (s *scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	}
 }
 
-func (s *scripts) addKill() *kill {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Scripts) addKill() *kill {
+	s.core.mu.Lock()
+	defer s.core.mu.Unlock()
 	m := s.roster.find(func(m *member) bool { return m.link != nil && m.state.Script != 0 })
 	if m == nil {
 		return nil
 	}
 	k := &kill{m, cmp.Or(m.received.Name, m.peer.Name()), m.state.Script, make(chan bool, 1)}
 	s.kills = append(s.kills, k)
-	s.wake()
+	s.core.wake()
 	return k
 }
 
-func (s *scripts) review(then *callbacks) {
+func (s *Scripts) review(then *callbacks) {
 	p := s.roster.primary
 	s.busy.Store(p != nil && p.link != nil && p.state.Busy) // first, or the command after SCRIPT KILL could be refused
 	s.reviewOwnKills()
 	s.obeyKills()
-	if s.state.Busy {
-		for _, r := range s.executor.queue.takeRequests() {
+	if s.core.state.Busy {
+		for _, r := range s.core.queue.takeRequests() {
 			then.add(r.Defer)
 		}
 	}
@@ -113,7 +113,7 @@ func (s *scripts) review(then *callbacks) {
 	}
 }
 
-func (s *scripts) reviewOwnKills() {
+func (s *Scripts) reviewOwnKills() {
 	s.kills = slices.DeleteFunc(s.kills, func(k *kill) bool {
 		ended := k.member.gone || k.member.state.Script != k.script
 		if ended {
@@ -121,19 +121,19 @@ func (s *scripts) reviewOwnKills() {
 		}
 		return ended
 	})
-	s.state.Kills = 0
+	s.core.state.Kills = 0
 	if len(s.kills) > 0 {
-		s.state.Kills = s.kills[len(s.kills)-1].script
+		s.core.state.Kills = s.kills[len(s.kills)-1].script
 	}
 }
 
-func (s *scripts) obeyKills() {
-	h := s.gate.Hold()
+func (s *Scripts) obeyKills() {
+	h := s.core.gate.Hold()
 	if h == nil || s.roster.find(func(m *member) bool { return m.state.Kills == h.ID }) == nil {
 		return
 	}
 	killed := h.Kill()
 	if killed {
-		s.state.Killed = h.ID
+		s.core.state.Killed = h.ID
 	}
 }

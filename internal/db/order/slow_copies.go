@@ -16,7 +16,7 @@ import (
 const MaxLastCopyDelay = time.Second
 
 // SetLastCopyDelay sets the average delay above which a slow copy is left out although no other could take over.
-func (l *lead) SetLastCopyDelay(d time.Duration) { l.update(func() { l.lastCopyDelay = d }) }
+func (l *Lead) SetLastCopyDelay(d time.Duration) { l.core.update(func() { l.lastCopyDelay = d }) }
 
 // pace joins what a member says about itself, and how long this primary's writes have waited for it. The latter
 // also covers a disk or a link that is only slow.
@@ -26,7 +26,7 @@ func (m *member) pace() pace {
 
 // noteWait takes a sample of how long a follower has held the log up. Catching up is no sign of slowness, and
 // neither is a wait while this host is slow itself.
-func (l *lead) noteWait(f *follower, now time.Time, waited time.Duration) {
+func (l *Lead) noteWait(f *follower, now time.Time, waited time.Duration) {
 	if f.member == nil {
 		return
 	}
@@ -40,9 +40,9 @@ func (l *lead) noteWait(f *follower, now time.Time, waited time.Duration) {
 }
 
 // reviewPaces decides which followers are left out for being slow.
-func (l *lead) reviewPaces() {
+func (l *Lead) reviewPaces() {
 	substitutes := l.substitutes()
-	mayBeAlone := l.lastCopyDelay < MaxLastCopyDelay && l.MinReplicas() == 0 && !l.state.Slow
+	mayBeAlone := l.lastCopyDelay < MaxLastCopyDelay && l.core.MinReplicas() == 0 && !l.core.state.Slow
 	for _, f := range l.followers {
 		m := f.member
 		if m == nil {
@@ -54,7 +54,7 @@ func (l *lead) reviewPaces() {
 		m.outpaced = own.slow && len(substitutes) > 0 && (staysOut || outpaced)
 		m.tooSlow = own.slow && mayBeAlone && (m.tooSlow || own.delay > l.lastCopyDelay)
 		if m.isLeftOut() && !was {
-			l.config.Logger.Warn("a host is slow, and writes go on without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
+			l.core.config.Logger.Warn("a host is slow, and writes go on without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
 		}
 	}
 }
@@ -78,8 +78,8 @@ func (f *follower) isLeftOut() bool { return f.member != nil && f.member.isLeftO
 
 // substitutes returns the current copies that are not slow. It returns none unless these suffice: one must
 // have a vote, so that it can take over, and they must be as many as a write needs.
-func (l *lead) substitutes() (prompt []*member) {
-	v, votes := l.View(), false
+func (l *Lead) substitutes() (prompt []*member) {
+	v, votes := l.core.View(), false
 	for process, f := range l.followers {
 		m := f.member
 		if m != nil && v.IsCurrent(process) && m.stays() && !f.late && !m.pace().slow {
@@ -87,14 +87,14 @@ func (l *lead) substitutes() (prompt []*member) {
 			votes = votes || v.Host(m.received.ID).Votes
 		}
 	}
-	if !votes || len(prompt) < l.MinReplicas() {
+	if !votes || len(prompt) < l.core.MinReplicas() {
 		return nil
 	}
 	return prompt
 }
 
 // leftOut returns the processes that this primary leaves out for being slow.
-func (r *roster) leftOut() (list []cache.NodeID) {
+func (r *Roster) leftOut() (list []cache.NodeID) {
 	for _, m := range r.members {
 		if m.link != nil && m.isLeftOut() {
 			list = append(list, m.process)
@@ -105,19 +105,19 @@ func (r *roster) leftOut() (list []cache.NodeID) {
 }
 
 // forgetPaces drops what this member has concluded as the primary.
-func (r *roster) forgetPaces() {
+func (r *Roster) forgetPaces() {
 	for _, m := range r.members {
 		m.waits, m.outpaced, m.tooSlow = gauge{}, false, false
 	}
 }
 
 // isSlow reports whether a process says that it is slow, or the primary leaves it out for that.
-func (r *roster) isSlow(process cache.NodeID) bool {
+func (r *Roster) isSlow(process cache.NodeID) bool {
 	if r.primary != nil && slices.Contains(r.primary.leavesOut, process) {
 		return true
 	}
-	if process == r.config.Node {
-		return r.state.Slow
+	if process == r.core.config.Node {
+		return r.core.state.Slow
 	}
 	m := r.linkedProcess(process)
 	return m != nil && (m.state.Slow || m.isLeftOut())

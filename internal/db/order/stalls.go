@@ -9,11 +9,11 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
+// Stalls measures the pace of this host. A round trip cannot tell which of its two ends is slow. But a timer that fires
 // late can, and so can files that are behind, and heartbeats that are late on most links.
-type stalls struct {
-	*core
-	roster *roster
+type Stalls struct {
+	core   *core
+	roster *Roster
 
 	own    gauge
 	late   time.Duration // the moving average of how late its timers fire
@@ -24,8 +24,8 @@ type stalls struct {
 const ailingDelay = 2 * paceFactor * slowDelay
 
 // run samples until ctx ends. A witness and a host without peers delay no writes, and count as prompt.
-func (s *stalls) run(ctx context.Context) {
-	for turn := 0; !s.host.Witness && ctx.Err() == nil; turn++ {
+func (s *Stalls) run(ctx context.Context) {
+	for turn := 0; !s.core.host.Witness && ctx.Err() == nil; turn++ {
 		alone := !s.roster.company.Load()
 		pause := stallPause(turn)
 		if alone {
@@ -33,8 +33,8 @@ func (s *stalls) run(ctx context.Context) {
 		}
 		due := time.Now().Add(pause)
 		sleep.For(ctx, pause)
-		if s.host.Stall != nil {
-			sleep.For(ctx, s.host.Stall())
+		if s.core.host.Stall != nil {
+			sleep.For(ctx, s.core.host.Stall())
 		}
 		s.note(max(time.Since(due), 0), alone)
 	}
@@ -44,29 +44,29 @@ func (s *stalls) run(ctx context.Context) {
 // all fall into the part of each period in which the process runs.
 func stallPause(turn int) time.Duration { return time.Duration(50+turn%100*61%100) * time.Millisecond }
 
-func (s *stalls) note(late time.Duration, alone bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Stalls) note(late time.Duration, alone bool) {
+	s.core.mu.Lock()
+	defer s.core.mu.Unlock()
 	s.late += (late - s.late) / 8
 	s.own.add(time.Now(), max(late, ailingDelay*time.Duration(bit(s.ailing))))
 	if alone {
 		s.own = gauge{}
 	}
-	if s.own.slow == s.state.Slow {
+	if s.own.slow == s.core.state.Slow {
 		return
 	}
-	s.state.Slow = s.own.slow
-	s.wake()
+	s.core.state.Slow = s.own.slow
+	s.core.wake()
 	if s.own.slow {
-		s.config.Logger.Warn("this host is slow", "wait_for_processor", s.late.Round(time.Millisecond), "disk_or_links_fail", s.ailing)
+		s.core.config.Logger.Warn("this host is slow", "wait_for_processor", s.late.Round(time.Millisecond), "disk_or_links_fail", s.ailing)
 	} else {
-		s.config.Logger.Info("this host is no longer slow")
+		s.core.config.Logger.Info("this host is no longer slow")
 	}
 }
 
 // Stalls reports whether this process lacks a processor, so that its measurements of other hosts mean nothing.
-func (s *stalls) Stalls() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Stalls) Stalls() bool {
+	s.core.mu.Lock()
+	defer s.core.mu.Unlock()
 	return s.late > slowDelay
 }

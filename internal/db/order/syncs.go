@@ -3,9 +3,7 @@
 package order
 
 import (
-	"context"
 	"encoding/binary"
-	"math"
 
 	"lateral/internal/base/valuecodec"
 )
@@ -17,13 +15,11 @@ import (
 // a stall of its disk it is left out like any slow copy. If the primary's disk stalls, it commits what a follower has synced.
 // Writes stop only if no disk takes them.
 
-// syncs is the progress of this host's disk in the log of the present epoch.
-type syncs struct {
-	*core
-	roster    *roster
-	lead      *lead
-	following *following
-	reads     *reads
+// Syncs is the progress of this host's disk in the log of the present epoch.
+type Syncs struct {
+	core   *core
+	roster *Roster
+	reads  *Reads
 
 	always  bool
 	lagging bool   // the files are behind, as of the last review
@@ -31,6 +27,12 @@ type syncs struct {
 	running bool   // a goroutine syncs
 	resets  uint64 // a sync that has begun before the last says nothing about the present log
 	done    filePlace
+
+	// On the primary.
+	flushed       uint64 // the end of the log that is in the files; no feed goes beyond it
+	writtenCommit uint64 // the last commit whose changes are in the files
+
+	synced func(then *callbacks) // is called under core.mu when done has advanced
 }
 
 // A filePlace is how far the files have the log.
@@ -46,37 +48,37 @@ type syncPoint struct {
 }
 
 // SyncAlways says whether a write is answered only when it outlasts a power failure.
-func (s *syncs) SyncAlways(always bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Syncs) SyncAlways(always bool) {
+	s.core.mu.Lock()
+	defer s.core.mu.Unlock()
 	if s.always != always {
 		s.always = always
-		s.state.Syncs = s.state.Syncs || (always && s.host.Files != nil) // the next write may come before the review
-		s.wake()
+		s.core.state.Syncs = s.core.state.Syncs || (always && s.core.host.Files != nil) // the next write may come before the review
+		s.core.wake()
 	}
 }
 
 // reset forgets what is synced, as the copy begins to follow or to lead another log.
-func (s *syncs) reset() {
+func (s *Syncs) reset() {
 	s.resets++
 	s.done = filePlace{}
 }
 
 // written returns how far the files have the log, synced or not. ok is false unless the copy is whole.
-func (s *syncs) written() (p filePlace, ok bool) {
-	if s.leading.Load() {
-		return filePlace{s.lead.flushed, s.lead.writtenCommit}, true
+func (s *Syncs) written() (p filePlace, ok bool) {
+	if s.core.leading.Load() {
+		return filePlace{s.flushed, s.writtenCommit}, true
 	}
-	return filePlace{index: s.following.applied}, s.following.whole
+	return filePlace{index: s.core.followed.applied}, s.core.followed.whole
 }
 
 // review follows the setting and the requests of the members, and answers those.
-func (s *syncs) review(then *callbacks) {
-	primarySyncs := s.roster.primary != nil && s.roster.primary.state.Syncs && !s.leading.Load()
-	s.state.Syncs = s.host.Files != nil && (s.always || primarySyncs)
-	s.wanted = s.askedIndex(s.state.AsksSync)
+func (s *Syncs) review() {
+	primarySyncs := s.roster.primary != nil && s.roster.primary.state.Syncs && !s.core.leading.Load()
+	s.core.state.Syncs = s.core.host.Files != nil && (s.always || primarySyncs)
+	s.wanted = s.askedIndex(s.core.state.AsksSync)
 	for _, m := range s.roster.members {
-		if m.link == nil || m.received.View.Epoch() != s.View().Epoch() {
+		if m.link == nil || m.received.View.Epoch() != s.core.View().Epoch() {
 			continue
 		}
 		asked := s.askedIndex(m.state.AsksSync)
@@ -88,22 +90,19 @@ func (s *syncs) review(then *callbacks) {
 		}
 	}
 	s.begin()
-	if s.following.whole {
-		s.following.acknowledge(false, then)
-	}
 }
 
 // askedIndex returns 0 for a point in another epoch.
-func (s *syncs) askedIndex(p syncPoint) uint64 {
-	if p.Claim != s.View().Epoch().First {
+func (s *Syncs) askedIndex(p syncPoint) uint64 {
+	if p.Claim != s.core.View().Epoch().First {
 		return 0
 	}
 	return p.Index
 }
 
 // begin starts a sync if it is due. What is written meanwhile shares the next.
-func (s *syncs) begin() {
-	if (!s.state.Syncs && s.done.index >= s.wanted) || s.running || s.closed || s.host.Files == nil {
+func (s *Syncs) begin() {
+	if (!s.core.state.Syncs && s.done.index >= s.wanted) || s.running || s.core.closed || s.core.host.Files == nil {
 		return
 	}
 	place, whole := s.written()
@@ -112,114 +111,75 @@ func (s *syncs) begin() {
 	}
 	s.running = true
 	resets := s.resets
-	s.tasks.Go(func() {
-		err := s.host.Files.Sync(s.life)
+	s.core.tasks.Go(func() {
+		err := s.core.host.Files.Sync(s.core.life)
 		if err == nil { // else this host has stopped
 			s.end(place, resets)
 		}
 	})
 }
 
-func (s *syncs) end(place filePlace, resets uint64) {
+func (s *Syncs) end(place filePlace, resets uint64) {
 	var then callbacks
-	s.mu.Lock()
-	defer s.unlock(&then)
+	s.core.mu.Lock()
+	defer s.core.unlock(&then)
 	s.running = false
 	if s.done.index < s.wanted {
-		s.wake()
+		s.core.wake()
 	}
 	if resets == s.resets {
 		s.done = place
 	}
 	s.begin()
-	if s.following.whole {
-		s.following.commitByPeers(&then)
-		s.following.acknowledge(false, &then)
-	} else {
-		s.lead.advanceLocked(&then)
-	}
-}
-
-// durable returns how far the primary may commit as far as disks are concerned.
-func (s *syncs) durable() filePlace {
-	if !s.state.Syncs {
-		return filePlace{math.MaxUint64, s.lead.writtenCommit}
-	}
-	place := s.done
-	if !s.lagging {
-		return place
-	}
-	for _, f := range s.lead.followers {
-		if f.awaited() && f.member != nil && f.member.state.Syncs && f.acked >= place.index {
-			place = filePlace{f.acked, s.lead.writtenCommit}
-		}
-	}
-	return place
+	s.synced(&then)
 }
 
 // stored returns how far this follower counts as having the log.
-func (s *syncs) stored() uint64 {
-	if s.state.Syncs {
-		return min(s.following.applied, s.done.index)
+func (s *Syncs) stored() uint64 {
+	if s.core.state.Syncs {
+		return min(s.core.followed.applied, s.done.index)
 	}
-	return s.following.applied
+	return s.core.followed.applied
 }
 
 // deliverable returns up to where this follower may answer its clients. The primary does not wait for the origin of a
 // write, so the origin waits for its own disk, unless that has made the cluster go on without it.
-func (s *syncs) deliverable() uint64 {
-	if s.lagging && !s.View().IsCurrent(s.config.Node) {
-		return s.following.applied
+func (s *Syncs) deliverable() uint64 {
+	if s.lagging && !s.core.View().IsCurrent(s.core.config.Node) {
+		return s.core.followed.applied
 	}
 	return s.stored()
 }
 
-func (s *syncs) receiveSynced(m *member, in *valuecodec.Reader) {
+func (s *Syncs) receiveSynced(m *member, in *valuecodec.Reader) {
 	p := syncPoint{in.Uvarint64(), in.Uvarint64()}
 	if in.Bad == "" {
 		m.synced = p
-		s.wake()
+		s.core.wake()
 	}
-}
-
-// AwaitSynced waits until all answered writes are synced on so many other hosts, and with own on this one, or until ctx
-// ends. It returns where they are known to be.
-func (s *syncs) AwaitSynced(ctx context.Context, own bool, others int) (isOwn bool, onOthers int) {
-	if err := s.reads.AwaitWrites(ctx); err != nil {
-		return false, 0
-	}
-	var goal syncPoint
-	s.awaitView(ctx, math.MaxInt64, func() bool {
-		if claim := s.View().Epoch().First; goal.Claim != claim || claim == 0 {
-			goal = s.askForSync()
-		}
-		isOwn, onOthers = s.countSynced(goal)
-		return (isOwn || !own) && onOthers >= others
-	})
-	return isOwn, onOthers
 }
 
 // askForSync announces the end of this copy, and returns it. That is zero unless the copy has all answered writes.
-func (s *syncs) askForSync() syncPoint {
+func (s *Syncs) askForSync() syncPoint {
 	_, whole := s.written()
 	if !whole || !s.reads.Current() {
 		return syncPoint{}
 	}
-	p, _ := s.log.Position()
-	s.state.AsksSync = syncPoint{s.View().Epoch().First, p.Index}
-	s.wake()
-	return s.state.AsksSync
+	p, _ := s.core.log.Position()
+	s.core.state.AsksSync = syncPoint{s.core.View().Epoch().First, p.Index}
+	s.core.wake()
+	return s.core.state.AsksSync
 }
 
-func (s *syncs) countSynced(goal syncPoint) (own bool, others int) {
+func (s *Syncs) countSynced(goal syncPoint) (own bool, others int) {
 	if goal.Claim == 0 {
 		return false, 0
 	}
 	for _, m := range s.roster.members {
 		hasGoal := m.synced.Claim == goal.Claim && m.synced.Index >= goal.Index
-		if m.link != nil && (hasGoal || (goal.Index == 0 && s.View().IsCurrent(m.process))) {
+		if m.link != nil && (hasGoal || (goal.Index == 0 && s.core.View().IsCurrent(m.process))) {
 			others++
 		}
 	}
-	return s.host.Files != nil && s.done.index >= goal.Index, others
+	return s.core.host.Files != nil && s.done.index >= goal.Index, others
 }

@@ -31,25 +31,13 @@ func (t Tier) admits(follower Tier) bool {
 	return t.Name == "" || t.Name == follower.Name
 }
 
-// SetTier announces the tier that is in force on this member.
-func (r *roster) SetTier(t Tier) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	t.compatTier = ownCompatTier
-	if r.state.Tier != t {
-		r.state.Tier = t
-		r.announce(time.Now(), false)
-		r.wake()
-	}
-}
-
 // Tiers returns the tiers of the other members that hold keys or are about to, by their names.
-func (r *roster) Tiers() map[string]Tier {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (r *Roster) Tiers() map[string]Tier {
+	r.core.mu.Lock()
+	defer r.core.mu.Unlock()
 	tiers := map[string]Tier{}
 	for _, m := range r.members {
-		if m.votes() && !m.witness && !m.state.Light && !r.View().HasRemoved(m.host) {
+		if m.votes() && !m.witness && !m.state.Light && !r.core.View().HasRemoved(m.host) {
 			tiers[m.peer.Name()] = m.state.Tier
 		}
 	}
@@ -63,21 +51,21 @@ func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	e := r.executor
 	go func() {
 		wait()
-		e.queue.push(job{call: func() { around(func() { e.resume(r) }) }})
+		e.core.queue.push(job{call: func() { around(func() { e.resume(r) }) }})
 	}()
 }
 
 // Repeat has the origin send a parked request again. It has had no effect, and its withdraw is not called.
 func (r *Request) Repeat() {
-	delete(r.executor.queue.parked, r.requestKey)
+	delete(r.executor.core.queue.parked, r.requestKey)
 	r.Defer()
 }
 
 // LogPosition tells the other copies what the backing tier has of a region. The caller is within a group that has a Term.
-func (e *executor) LogPosition(region, position string) {
+func (e *Executor) LogPosition(region, position string) {
 	change := cache.Change{Op: cache.Remove, Region: region}
 	change.Element.Value.Bytes = string(rune(replica.PositionMark)) + position
-	e.log.Append(&change, "")
+	e.core.log.Append(&change, "")
 }
 
 // AnswerDelayed is Answer with a reply that leaves only when wait has returned after the commit. The log has the reply
@@ -97,14 +85,26 @@ var errEqualize = errors.New("it holds other keys than the primary")
 // RefillAll makes the other copies equal to the primary's, and returns when they are current again.
 func (t *Term) RefillAll(ctx context.Context) error {
 	l := t.lead
-	l.update(func() {
+	l.core.update(func() {
 		for _, f := range l.followers {
 			if f.feed != nil {
 				l.loseFeed(f, errEqualize)
 			}
 		}
 	})
-	return l.awaitView(ctx, math.MaxInt64, func() bool {
+	return l.core.awaitView(ctx, math.MaxInt64, func() bool {
 		return !l.HasAbsent() && !slices.ContainsFunc(slices.Collect(maps.Values(l.followers)), func(f *follower) bool { return !f.whole })
 	})
+}
+
+// SetTier announces the tier that is in force on this member.
+func (b *Heartbeats) SetTier(t Tier) {
+	b.core.mu.Lock()
+	defer b.core.mu.Unlock()
+	t.compatTier = ownCompatTier
+	if b.core.state.Tier != t {
+		b.core.state.Tier = t
+		b.announce(time.Now(), false)
+		b.core.wake()
+	}
 }

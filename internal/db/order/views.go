@@ -15,19 +15,18 @@ import (
 	"lateral/internal/db/order/view"
 )
 
-// views runs the rules of package view. The machine may be ahead of core.view, since a step is in force only after
+// Views runs the rules of package view. The machine may be ahead of core.view, since a step is in force only after
 // its record has gone to the recorder. core.mu does not guard the recorder.
-type views struct {
-	*core
-	roster *roster
-	reads  *reads
-	light  *light
+type Views struct {
+	core    *core
+	roster  *Roster
+	session *session
+	reads   *Reads
 
 	machine  *view.Machine  // nil before Open
 	ballot   *ballot.Ballot // nil until it is needed
 	ballotOf view.ID
 	recorder recorder
-	clock    monotonic
 	places   places
 	brief    struct{ of, view *view.View } // see withoutLights
 	out      view.Output                   // of the step that is in force
@@ -61,38 +60,38 @@ func (c *monotonic) read() (now view.Time, step time.Duration) {
 }
 
 // now returns the next time for the machine.
-func (v *views) now() view.Time {
-	now, step := v.clock.read()
+func (v *Views) now() view.Time {
+	now, step := v.core.clock.read()
 	if step.Abs() > maxDrift { // the thread may have lost its processor between the two clocks
-		now, step = v.clock.read()
+		now, step = v.core.clock.read()
 	}
-	v.clock.last = max(now, v.clock.last+1)
+	v.core.clock.last = max(now, v.core.clock.last+1)
 	if step > maxDrift {
 		v.reads.lease.Store(0)
-		v.light.endSession()
-		v.machine.Suspended(v.clock.last)
+		v.session.end()
+		v.machine.Suspended(v.core.clock.last)
 	}
-	v.clock.drift.Add(int64(step))
-	return v.clock.last
+	v.core.clock.drift.Add(int64(step))
+	return v.core.clock.last
 }
 
 // newMachine starts the rules from the record that the host had at its start.
-func (v *views) newMachine() {
-	h := &v.host
-	c := view.Config{Lease: v.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
-	c.Prompt, c.TakeoverAtStart = v.promptTime(), h.TakeoverAtStart
+func (v *Views) newMachine() {
+	h := &v.core.host
+	c := view.Config{Lease: v.core.config.Silence, TakeoverAfter: max(h.TakeoverAfter, 2*v.core.config.Silence), Patience: h.Patience, Discovery: h.Discovery}
+	c.Prompt, c.TakeoverAtStart = v.core.promptTime(), h.TakeoverAtStart
 	if h.TakeoverAfter < 0 {
 		c.TakeoverAfter = view.Never
 	}
-	v.clock.last = max(time.Since(v.clock.began), v.clock.last+1)
-	v.machine = view.New(v.clock.last, c, v.identity(view.HostID(v.config.Node)&view.MaxHostID), v.stored)
+	v.core.clock.last = max(time.Since(v.core.clock.began), v.core.clock.last+1)
+	v.machine = view.New(v.core.clock.last, c, v.identity(view.HostID(v.core.config.Node)&view.MaxHostID), v.stored)
 }
 
-func (v *views) identity(id view.HostID) view.Identity {
-	return view.Identity{ID: id, Process: v.config.Node, Name: v.host.Name, Witness: v.host.Witness, Ephemeral: v.host.Ephemeral, KnowsLights: true}
+func (v *Views) identity(id view.HostID) view.Identity {
+	return view.Identity{ID: id, Process: v.core.config.Node, Name: v.core.host.Name, Witness: v.core.host.Witness, Ephemeral: v.core.host.Ephemeral, KnowsLights: true}
 }
 
-func (v *views) openBallot(stored *ballot.State) {
+func (v *Views) openBallot(stored *ballot.State) {
 	var voters []uint64
 	for _, id := range v.machine.View.Voters() {
 		voters = append(voters, uint64(id))
@@ -100,9 +99,9 @@ func (v *views) openBallot(stored *ballot.State) {
 	v.ballot, v.ballotOf = ballot.New(uint64(v.machine.Host), voters, stored), v.machine.View.ID()
 }
 
-func (v *views) hasBallot() bool { return v.ballot != nil && v.ballotOf == v.machine.View.ID() }
+func (v *Views) hasBallot() bool { return v.ballot != nil && v.ballotOf == v.machine.View.ID() }
 
-func (v *views) ensureBallot() *ballot.Ballot {
+func (v *Views) ensureBallot() *ballot.Ballot {
 	if !v.hasBallot() {
 		v.openBallot(nil)
 	}
@@ -115,7 +114,7 @@ type vote struct {
 	Raft []byte  `json:"raft"`
 }
 
-func (v *views) receiveVote(from *member, text string) error {
+func (v *Views) receiveVote(from *member, text string) error {
 	var in vote
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
 		return errMessage
@@ -124,11 +123,11 @@ func (v *views) receiveVote(from *member, text string) error {
 	if err != nil {
 		return errMessage
 	}
-	allowed := v.runsRules() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
+	allowed := v.core.runsRules() && v.machine.Vote(v.now(), from.process, in.View, message.IsRequest())
 	if !allowed {
 		return nil
 	}
-	defer v.wake()
+	defer v.core.wake()
 	err = v.ensureBallot().Receive(message)
 	if err != nil || len(v.ballot.Decided()) == 0 {
 		return err
@@ -141,8 +140,8 @@ func (v *views) receiveVote(from *member, text string) error {
 	return nil
 }
 
-func (v *views) sendVotes() {
-	if !v.runsRules() || !v.hasBallot() || v.machine.Abstains() {
+func (v *Views) sendVotes() {
+	if !v.core.runsRules() || !v.hasBallot() || v.machine.Abstains() {
 		return
 	}
 	for _, message := range v.ballot.TakeMessages() {
@@ -156,26 +155,26 @@ func (v *views) sendVotes() {
 }
 
 // Ended is given a process that has provably ended.
-func (v *views) Ended(process cache.NodeID) {
-	v.ledger.close(process)
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (v *Views) Ended(process cache.NodeID) {
+	v.core.ledger.close(process)
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
 	if v.machine != nil {
 		v.machine.Ended(v.now(), process)
-		v.wake()
+		v.core.wake()
 	}
 }
 
 // Refused is given an address at which a process has answered a dial, but no link has come of it.
-func (v *views) Refused(addr string) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+func (v *Views) Refused(addr string) {
+	v.core.mu.Lock()
+	defer v.core.mu.Unlock()
 	if v.machine != nil {
 		v.machine.Refused(v.now(), addr)
 	}
 }
 
-func (v *views) campaign(after uint64, proposal *view.View) {
+func (v *Views) campaign(after uint64, proposal *view.View) {
 	var value []byte
 	if proposal != nil {
 		value, _ = json.Marshal(proposal)
@@ -183,7 +182,7 @@ func (v *views) campaign(after uint64, proposal *view.View) {
 	v.ensureBallot().Campaign(after, value)
 }
 
-func (v *views) record() record {
+func (v *Views) record() record {
 	if v.machine.View == nil {
 		return v.recorder.latest
 	}
@@ -195,9 +194,9 @@ func (v *views) record() record {
 	return r
 }
 
-func (v *views) logView(was, next *view.View) {
-	log := v.config.Logger.With("view", next.Number)
-	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == v.config.Node) {
+func (v *Views) logView(was, next *view.View) {
+	log := v.core.config.Logger.With("view", next.Number)
+	if was.Epoch() != next.Epoch() && (was != nil || next.Epoch().Process == v.core.config.Node) {
 		log.Info("primary of the databases", "node", next.Host(next.Primary).Name)
 	}
 	if was == nil {
@@ -224,38 +223,38 @@ func (v *views) logView(was, next *view.View) {
 
 // SetLoaded says whether the mesh has looked for other members, and has loaded the regions from those that have
 // them in another mode.
-func (v *views) SetLoaded(loaded bool) {
+func (v *Views) SetLoaded(loaded bool) {
 	was := v.loaded.Swap(loaded)
 	if was != loaded {
-		v.wake()
+		v.core.wake()
 	}
 }
 
 // describeFounder completes the input of a member without a view.
-func (v *views) describeFounder(in *view.Input) {
-	in.Position = view.Position{Writes: uint64(v.host.Copy.Keys()), Time: v.newest}
+func (v *Views) describeFounder(in *view.Input) {
+	in.Position = view.Position{Writes: uint64(v.core.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
 	in.Loaded = v.loaded.Load() && v.awaited() == "" && v.roster.find(v.mayBringView) == nil
 	// While the mode is changed host by host, the view of a peer has what this member wrote in the other mode.
-	joins := v.host.Merged && v.roster.find(func(m *member) bool { return m.received.View != nil }) != nil
-	in.Founder = !v.host.Witness && v.host.MayFound() && !joins
+	joins := v.core.host.Merged && v.roster.find(func(m *member) bool { return m.received.View != nil }) != nil
+	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
 }
 
 // awaited says why a member without a view may not found one yet, or returns "".
-func (v *views) awaited() string {
-	if v.host.Awaits == nil || v.HasViews() {
+func (v *Views) awaited() string {
+	if v.core.host.Awaits == nil || v.core.HasViews() {
 		return ""
 	}
-	return v.host.Awaits()
+	return v.core.host.Awaits()
 }
 
 // mayBringView reports whether a member's first heartbeat is still due. If its hello has named a view, that also holds
 // between two links: when both hosts dial at once, the first link ends before the second begins.
-func (v *views) mayBringView(m *member) bool {
+func (v *Views) mayBringView(m *member) bool {
 	if m.link != nil {
 		return m.ordered && m.received.Sent == 0 && !m.state.Light
 	}
-	return m.state.InView && time.Since(m.lostAt) < max(v.host.Patience, v.config.LinkTimeout)
+	return m.state.InView && time.Since(m.lostAt) < max(v.core.host.Patience, v.core.config.LinkTimeout)
 }
 
 // A place is where a host was when the view last listed its process. A clone has another.
@@ -277,9 +276,9 @@ func newPlaces(stored place, h *Host) places {
 }
 
 // reviewPlace also covers a network that has come up after this process.
-func (v *views) reviewPlace() {
+func (v *Views) reviewPlace() {
 	p := &v.places
-	here := place{Name: v.host.Name}
+	here := place{Name: v.core.host.Name}
 	for _, m := range v.roster.members {
 		if m.link != nil && (here.IP != p.own.IP || here.IP == "") {
 			here.IP = m.localIP
@@ -289,7 +288,7 @@ func (v *views) reviewPlace() {
 	entry := machine.View.Host(machine.Host)
 	// The view may know of a move that this host's disk has not taken.
 	succeeds := p.moved && entry.Name == here.Name && hasIP(entry.Addrs, here.IP) && !hasIP(entry.Addrs, p.own.IP)
-	listed := entry.Process == v.config.Node || succeeds
+	listed := entry.Process == v.core.config.Node || succeeds
 	if listed && (here.IP != "" || p.moved || p.own.Name == "") {
 		p.own = here
 	}
@@ -298,12 +297,12 @@ func (v *views) reviewPlace() {
 
 // reviewAddresses returns view.Input.Moved and Vacated. Where a DNS name stands for all hosts, as for pods, the
 // platform says which addresses exist. A host whose old address is gone from that name has no original that still runs.
-func (v *views) reviewAddresses() (moved bool, vacated []view.HostID) {
+func (v *Views) reviewAddresses() (moved bool, vacated []view.HostID) {
 	p, latest := &v.places, v.machine.View
-	if v.host.Resolved == nil || latest == nil {
+	if v.core.host.Resolved == nil || latest == nil {
 		return p.moved, nil
 	}
-	ips := v.host.Resolved()
+	ips := v.core.host.Resolved()
 	if len(ips) == 0 {
 		return p.moved, nil
 	}
@@ -321,7 +320,7 @@ func (v *views) reviewAddresses() (moved bool, vacated []view.HostID) {
 	inherited := v.roster.find(func(m *member) bool {
 		return m.link != nil && m.received.ID != 0 && m.received.ID != v.machine.Host && hasIP(m.addrs, p.own.IP)
 	})
-	succeeds := p.own.Name == v.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)
+	succeeds := p.own.Name == v.core.host.Name && (!slices.Contains(ips, p.own.IP) || inherited != nil)
 	return p.moved && !succeeds, vacated
 }
 

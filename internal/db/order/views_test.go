@@ -96,7 +96,7 @@ func TestRecorderOutlastsItsDisk(t *testing.T) {
 }
 
 func TestRecordOutlastsABadByte(t *testing.T) {
-	want := newHost(nil, nil).views.recorder.latest
+	want := newHost(nil, nil).Views.recorder.latest
 	for i := range want.encode() {
 		text := want.encode()
 		text[i] ^= 1
@@ -108,15 +108,15 @@ func TestRecordOutlastsABadByte(t *testing.T) {
 
 func TestGroupOfAWriterThatOutlastsItsTerm(t *testing.T) {
 	o := newHost(nil, nil)
-	o.Enter()
-	o.endTerm()
+	o.Executor.Enter()
+	o.Lead.endTerm()
 	o.gate.Lock()
-	o.Begin()
-	o.Append(&cache.Change{Op: cache.RemoveAll}, "")
+	o.Executor.Begin()
+	o.Executor.Append(&cache.Change{Op: cache.RemoveAll}, "")
 	if end := o.logEnd(); end != 0 {
 		t.Errorf("an open group may be sent up to %d", end)
 	}
-	o.End()
+	o.Executor.End()
 	if end := o.logEnd(); end != 3 {
 		t.Errorf("the log ends at %d", end)
 	}

@@ -196,7 +196,7 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 			k.waiters.postponed.Store(true)
 			continue
 		}
-		if w.Term != nil && w.Term != k.config.Order.Term() { // it is on its way to the next primary
+		if w.Term != nil && w.Term != k.config.Order.Executor.Term() { // it is on its way to the next primary
 			continue
 		}
 		w.session.now = now

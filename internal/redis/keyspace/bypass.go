@@ -34,11 +34,11 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	}
 	// A transaction must not find a key live that this read has found expired.
 	s.now, possible = base.memory.Table().Budget().ReaderInstant(s.now)
-	return Bypass{s, d, s.Turn.order.LastWhole(), d.Tx().Mark()}, possible
+	return Bypass{s, d, s.Turn.order.Reads.LastWhole(), d.Tx().Mark()}, possible
 }
 
 // Allows reports whether a key has not been written since the bypass began, nor by the group that was open then.
 func (b Bypass) Allows(key []byte) bool {
 	k := b.s.Key(key)
-	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.Turn.order.UnchangedSince(b.lastWhole, k.Name)
+	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.Turn.order.Reads.UnchangedSince(b.lastWhole, k.Name)
 }

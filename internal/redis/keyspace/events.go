@@ -80,7 +80,7 @@ func (n *eventNames) bits(e Event) uint64 {
 	return uint64(n.number(e)) << eventShift
 }
 
-func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.NotesWanted() }
+func (n *eventNames) wantedElsewhere() bool { return n.order != nil && n.order.Notes.NotesWanted() }
 
 // note returns what tells other hosts the client and the event of a write; see Turn.needsNote. It is a uint64 for the
 // client, and the class and the name of the event. It is valid until the next call.

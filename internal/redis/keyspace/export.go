@@ -52,7 +52,7 @@ func (x *Export) reserve() error {
 		if primary == nil || time.Since(reached) < reachedFor {
 			continue
 		}
-		if err := primary.Reach(x.session.ctx); err != nil {
+		if err := primary.Calls.Reach(x.session.ctx); err != nil {
 			return err
 		}
 		reached = time.Now()

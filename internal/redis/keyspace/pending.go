@@ -27,19 +27,19 @@ func (t *Turn) CheckReplicas() error {
 
 // ReadsMayWait reports whether a read that has just ended needs NoteRead. It costs a few atomic loads.
 func (t *Turn) ReadsMayWait() bool {
-	return t.order != nil && t.held == nil && t.order.UncommittedAny() != 0
+	return t.order != nil && t.held == nil && t.order.Reads.UncommittedAny() != 0
 }
 
 // NoteRead follows the read of a key. If a write of it is under way, the reply waits until every current copy has
 // that. Otherwise the client's next read, on another host, could find the older value.
 func (t *Turn) NoteRead(k Key) {
 	if k.Region.Ordered {
-		t.ticket = max(t.ticket, t.order.Uncommitted(k.Name))
+		t.ticket = max(t.ticket, t.order.Reads.Uncommitted(k.Name))
 	}
 }
 
 // NoteReadOfAll is NoteRead for a request that does not name all the keys that it reads.
-func (t *Turn) NoteReadOfAll() { t.ticket = max(t.ticket, t.order.UncommittedAny()) }
+func (t *Turn) NoteReadOfAll() { t.ticket = max(t.ticket, t.order.Reads.UncommittedAny()) }
 
 // Uncommitted reports whether replies have to wait.
 func (t *Turn) Uncommitted() bool {
@@ -107,7 +107,7 @@ func (c Commit) Pending() bool { return c.term != nil || c.ticket != 0 }
 func (c Commit) Notify(done func(error)) {
 	switch {
 	case c.term == nil:
-		c.order.CommitRead(c.ticket, done)
+		c.order.Reads.CommitRead(c.ticket, done)
 	case c.ticket == 0 && !c.quorate:
 		c.term.CommitPatiently(done)
 	default:
@@ -123,7 +123,7 @@ func (c Commit) afterWrites(err error, done func(error)) {
 		done(err)
 		return
 	}
-	c.order.CommitRead(c.ticket, done)
+	c.order.Reads.CommitRead(c.ticket, done)
 }
 
 // Await is Notify for a caller that can wait.

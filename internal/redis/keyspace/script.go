@@ -102,7 +102,7 @@ func (sc *Script) end() error {
 		k.shorten()
 	}
 	if sc.hold != nil && s.grouped {
-		k.config.Order.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
+		k.config.Order.Executor.Changing() // the log then has the reply even without writes, so no later primary repeats a killed script
 	}
 	if killed {
 		return errKilled
@@ -205,12 +205,12 @@ func KillScript(s *Session) (killed bool, err error) {
 	}
 	s.MayWait()
 	s.Turn.Leave()
-	return k.config.Order.KillScript(s.ctx)
+	return k.config.Order.Scripts.KillScript(s.ctx)
 }
 
 // Busy reports whether a script has passed the threshold, on this node or on the primary.
 func (k *Keyspace) Busy() bool {
-	return k.gate.Hold().Busy() || (k.config.Order != nil && k.config.Order.PrimaryBusy())
+	return k.gate.Hold().Busy() || (k.config.Order != nil && k.config.Order.Scripts.PrimaryBusy())
 }
 
 // BusyThreshold returns after how long a script makes the Keyspace busy; 0 is never.

@@ -30,7 +30,7 @@ func (t *Turn) Take() (taken bool) {
 		return true
 	}
 	t.Leave()
-	t.held = t.order.Enter()
+	t.held = t.order.Executor.Enter()
 	if t.uncommitted == nil {
 		t.uncommitted = t.held
 	}
@@ -47,7 +47,7 @@ func (t *Turn) Term() *order.Term { return t.held }
 func (t *Turn) Leave() {
 	if t.held != nil {
 		t.held = nil
-		t.order.Leave()
+		t.order.Executor.Leave()
 	}
 }
 
@@ -55,7 +55,7 @@ func (t *Turn) Leave() {
 func (t *Turn) mayWrite(r *Region) bool { return !r.Ordered || t.held != nil }
 
 // needsNote reports whether another member has to learn the event and the client of a write to a region.
-func (t *Turn) needsNote(r *Region) bool { return r.Ordered && t.order.NotesWanted() }
+func (t *Turn) needsNote(r *Region) bool { return r.Ordered && t.order.Notes.NotesWanted() }
 
 // lock takes the gate exclusively. What is written until unlock reaches other members as a whole.
 func (k *Keyspace) lock() {
@@ -65,7 +65,7 @@ func (k *Keyspace) lock() {
 
 func (k *Keyspace) beginGroup() {
 	if k.config.Order != nil {
-		k.config.Order.Begin()
+		k.config.Order.Executor.Begin()
 	} else if k.config.Atomic != nil {
 		k.config.Atomic(true)
 	}
@@ -73,7 +73,7 @@ func (k *Keyspace) beginGroup() {
 
 func (k *Keyspace) unlock() {
 	if k.config.Order != nil {
-		k.config.Order.End()
+		k.config.Order.Executor.End()
 	} else if k.config.Atomic != nil {
 		k.config.Atomic(false)
 	}
@@ -84,7 +84,7 @@ func (k *Keyspace) unlock() {
 // goes to other members and to the disk.
 func (k *Keyspace) prolong(kill func() bool) *gate.Hold {
 	if k.config.Order != nil {
-		k.config.Order.Suspend()
+		k.config.Order.Executor.Suspend()
 	} else if k.config.Atomic != nil {
 		k.config.Atomic(false)
 	}
@@ -96,7 +96,7 @@ func (k *Keyspace) shorten() {
 	k.gate.Shorten()
 	k.holdChanged()
 	if k.config.Order != nil {
-		k.config.Order.Resume()
+		k.config.Order.Executor.Resume()
 	} else {
 		k.beginGroup()
 	}
@@ -104,7 +104,7 @@ func (k *Keyspace) shorten() {
 
 func (k *Keyspace) holdChanged() {
 	if k.config.Order != nil {
-		k.config.Order.HoldChanged()
+		k.config.Order.Scripts.HoldChanged()
 	}
 }
 
@@ -112,7 +112,7 @@ func (k *Keyspace) holdChanged() {
 // gate is held exclusively, and this member is the primary.
 func (s *Session) InGroup(f func()) {
 	s.grouped = true
-	s.Turn.held = s.Turn.order.Term()
+	s.Turn.held = s.Turn.order.Executor.Term()
 	defer func() {
 		s.grouped = false
 		s.Turn.held = nil

@@ -69,9 +69,9 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	}
 	k.events.enabled.Store(i.Names)
 	if o := k.config.Order; o != nil && (i.Names || i.Callers) {
-		o.ReadNotes(home.ReadNote)
+		o.Notes.ReadNotes(home.ReadNote)
 	} else if o != nil {
-		o.ReadNotes(nil)
+		o.Notes.ReadNotes(nil)
 	}
 	return home.watchLocked(home.open.Load().all)
 }

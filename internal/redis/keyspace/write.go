@@ -67,7 +67,7 @@ func (s *Session) doInStore(k Key, cmd *cache.Command) (cache.Reply, error) {
 	cmd.Caller |= s.caller
 	cmd.More = s.deferFlush(k.Region)
 	if s.Turn.needsNote(k.Region) {
-		s.Turn.order.Note(k.Name, s.note(cmd.Caller))
+		s.Turn.order.Notes.Note(k.Name, s.note(cmd.Caller))
 	}
 	if cmd.Value.Held != nil {
 		s.space.waiters.noteWrite(k) // they are served when this session has finished its command

@@ -114,7 +114,7 @@ func (b *broker) release(h, earlier *heldMessages) {
 
 	s := b.server
 	if h.term != nil {
-		s.config.Order.AwaitWhole()
+		s.config.Order.Executor.AwaitWhole()
 		if err := h.term.Await(context.Background()); err != nil { // the writes may count or not
 			h.list = nil
 			s.config.Bus.ReportLoss()

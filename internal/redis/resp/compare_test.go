@@ -154,7 +154,7 @@ func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 		})
 		for range 100 {
 			time.Sleep(30 * time.Millisecond) // each host removes expired keys at its own time
-			result, err := node.OfNode(c.Nodes[2].Node).Order().Compare(c.T.Context(), database0)
+			result, err := node.OfNode(c.Nodes[2].Node).Order().Comparisons.Compare(c.T.Context(), database0)
 			if err != nil || len(result.Equal) != 3 {
 				t.Errorf("%+v, %v", result, err)
 				break

@@ -81,7 +81,7 @@ func (s *Server) reviewNotifier() {
 	if !s.isLight() {
 		return
 	}
-	changes := s.config.Order.PrimaryChanges()
+	changes := s.config.Order.Light.PrimaryChanges()
 	known := s.primaryChanges.Swap(changes)
 	if known != changes {
 		s.disconnectIf("the primary", isNotification)

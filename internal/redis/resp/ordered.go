@@ -25,8 +25,8 @@ func (s *Server) servePrimary() {
 	}
 	executor := s.executorConfig()
 	executor.AnswerLimit = func() int { return s.limits.Load().unchecked }
-	s.config.Order.Decode(order.RESP, redis.NewDecoder(executor.Table))
-	s.config.Order.Handle(order.RESP, redis.NewHandler(executor, config))
+	s.config.Order.Executor.Decode(order.RESP, redis.NewDecoder(executor.Table))
+	s.config.Order.Executor.Handle(order.RESP, redis.NewHandler(executor, config))
 }
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }

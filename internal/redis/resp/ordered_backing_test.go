@@ -88,7 +88,7 @@ func TestLaterVersionOnTheBackingTierWins(t *testing.T) {
 	s := backedSite(t, server)
 	s.client(1, "0").Run("SET k old")
 	server.CLI("HSET", "lateral:O:k", cache.StampAt(time.Now().UnixMilli()+50, 1).String(), "new")
-	if _, err := node.OfNode(s.nodes[0]).Order().Failover(t.Context(), 0); err != nil { // each new primary compares
+	if _, err := node.OfNode(s.nodes[0]).Order().Failovers.Failover(t.Context(), 0); err != nil { // each new primary compares
 		t.Fatal(err)
 	}
 	for host := range 2 {

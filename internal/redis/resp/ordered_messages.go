@@ -25,7 +25,7 @@ func (c *client) publishes(cmd *command.Command) bool {
 // publishesByPrimary reports whether the messages of a request must not leave from this host.
 func (c *client) publishesByPrimary(cmd *command.Command) bool {
 	o := c.server.config.Order
-	if o == nil || !c.publishes(cmd) || o.Current() || !c.session.Database().Base.Ordered {
+	if o == nil || !c.publishes(cmd) || o.Reads.Current() || !c.session.Database().Base.Ordered {
 		return false
 	}
 	if v := o.View(); v != nil && len(v.Hosts) == 1 && v.Primary == o.Self() { // it has no one to be cut off from

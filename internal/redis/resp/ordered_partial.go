@@ -87,12 +87,12 @@ func (c *partialPath) readHeld(cmd *command.Command, args [][]byte) (answered bo
 	c.trackReads(cmd, args)
 	c.runner.Run(cmd, &c.out, args)
 	c.session.Finish() // it has written nothing that could fail
-	if !o.Granted(c.grants) {
+	if !o.Light.Granted(c.grants) {
 		c.out.Truncate(from)
 		c.tx, c.session.Hits, c.session.Misses = tx, hits, misses
 		return false
 	}
-	o.CountRead(true)
+	o.Light.CountRead(true)
 	c.tally.noteReply(&c.server.counts, c.tally.command, c.out.B, from)
 	if !cmd.Has(command.Executes) {
 		c.track.afterCommand()
@@ -125,7 +125,7 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 	}
 	for arg := range cmd.Keys.In(args) {
 		k := c.session.Key(arg)
-		g := c.server.config.Order.FindGrant(k.Region.Name(), k.Name)
+		g := c.server.config.Order.Light.FindGrant(k.Region.Name(), k.Name)
 		if g == nil {
 			return false
 		}
@@ -138,10 +138,10 @@ func (c *partialPath) find(cmd *command.Command, args [][]byte) (held bool) {
 func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
 	o := c.server.config.Order
 	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.tx.queued, isWrite)) {
-		o.CountRead(false)
+		o.Light.CountRead(false)
 	}
 	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use) // else a key that is read behind misses would count as cold
-	c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { o.Surrender(k.Region.Name(), k.Name) })
+	c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { o.Light.Surrender(k.Region.Name(), k.Name) })
 }
 
 func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
@@ -150,8 +150,8 @@ func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 // the way of forwarded requests, on which it waits for the recall without holding up other writes.
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
 	o := c.server.config.Order
-	if o.HasGrants() {
-		c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { granted = granted || o.IsGranted(k.Region.Name(), k.Name) })
+	if o.Grants.HasGrants() {
+		c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { granted = granted || o.Grants.IsGranted(k.Region.Name(), k.Name) })
 	}
 	return granted
 }

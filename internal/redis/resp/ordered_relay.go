@@ -19,7 +19,7 @@ const (
 	anyCopy need = true // the primary's will do
 )
 
-func (s *Server) relays() bool { return s.config.Order != nil && s.config.Order.Relays() }
+func (s *Server) relays() bool { return s.config.Order != nil && s.config.Order.Reads.Relays() }
 
 // available reports whether a request may use some regions now.
 func (s *Server) available(regions keyspace.Regions, n need) bool {
@@ -96,7 +96,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 // cachesRelayed reports whether the client may cache the next reply, though this member's copy will not tell when
 // that is outdated. A client with prefixes may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
-	if o := c.server.config.Order; !c.track.on || o.Current() || o.HearsChanges() {
+	if o := c.server.config.Order; !c.track.on || o.Reads.Current() || o.Light.HearsChanges() {
 		return false
 	}
 	return c.track.broadcast || c.track.cachesNextRead()

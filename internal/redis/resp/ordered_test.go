@@ -34,7 +34,7 @@ func expectPrimary(c *cluster.Cluster, want int) {
 func orderOf(n *cluster.Node) *order.Order { return node.OfNode(n.Node).Order() }
 
 // leaveOrder takes the first step of a stop: the node gives up its role and its copy, but keeps its clients.
-func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Stop(t.Context()) }
+func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Views.Stop(t.Context()) }
 
 // handOver has the primary of three hosts do that, and returns the next.
 func handOver(c *cluster.Cluster) (heir int) {

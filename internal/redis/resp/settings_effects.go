@@ -58,9 +58,9 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 func (s *Server) configureOrder(o *order.Order, row *setting.Setting, v setting.Value) {
 	switch row {
 	case setting.AppendFsync: // "no" is taken for "everysec", which costs a client nothing
-		o.SyncAlways(v.Text == "always")
+		o.Syncs.SyncAlways(v.Text == "always")
 	case setting.LastCopyDelay:
-		o.SetLastCopyDelay(time.Duration(v.Number) * time.Millisecond)
+		o.Lead.SetLastCopyDelay(time.Duration(v.Number) * time.Millisecond)
 	case setting.MinReplicas, setting.MaxLag:
 		o.SetMinReplicas(s.replicasToWrite())
 	}

@@ -182,7 +182,7 @@ func (t *tracking) countPrefixes() int {
 // add sends invalidations to a client from now on.
 func (t *tracking) add(c *client, mode trackMode, prefixes []string) error {
 	if t.server.isLight() {
-		t.server.config.Order.Track(t.announce)
+		t.server.config.Order.Light.Track(t.announce)
 	}
 	t.record(c, mode, prefixes)
 	return t.server.reviewEvents()

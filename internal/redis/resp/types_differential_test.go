@@ -89,13 +89,13 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 	s.swap()
 	leaveOrder(t, s.nodes[0])
 	lab.Eventually(t, time.Minute, func() error {
-		if !orderOf(s.nodes[0]).Relays() {
+		if !orderOf(s.nodes[0]).Reads.Relays() {
 			return errors.New("the node has its lease")
 		}
 		return nil
 	})
 	typesAsRedis(t, respconn.Dial(t, redis(t)), s, "0")
-	if !orderOf(s.nodes[0]).Relays() {
+	if !orderOf(s.nodes[0]).Reads.Relays() {
 		t.Error("the node has got its copy back")
 	}
 }

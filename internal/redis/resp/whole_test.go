@@ -38,7 +38,7 @@ func expectEverywhere(c *cluster.Cluster, want string) {
 	}
 	for _, host := range hosts {
 		c.Start(host)
-		if err := orderOf(c.Nodes[host]).Takeover(c.T.Context()); err != nil {
+		if err := orderOf(c.Nodes[host]).Views.Takeover(c.T.Context()); err != nil {
 			c.T.Fatal(err)
 		}
 		c.AwaitReady(host)

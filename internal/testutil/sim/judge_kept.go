@@ -83,10 +83,10 @@ func (s *survivalRun) observeHost(h *site) {
 		s.newest = v
 	}
 	h.id = o.Self()
-	if o.Current() {
+	if o.Reads.Current() {
 		h.holds, h.seen = s.now(), append(h.seen, s.now())
 	}
-	admitted := o.Current() || (s.p.isWitness(h.number) && o.Unready() == "")
+	admitted := o.Reads.Current() || (s.p.isWitness(h.number) && o.Unready() == "")
 	if admitted {
 		h.moved, h.lacking, h.old, h.unaware = false, false, false, false
 	}

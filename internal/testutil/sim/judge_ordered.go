@@ -64,7 +64,7 @@ func (c *cluster) compareCopies() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
-		result, _ := l.order().Compare(ctx, region)
+		result, _ := l.order().Comparisons.Compare(ctx, region)
 		cancel()
 		if len(result.Differing) > 0 {
 			c.breaks("equal content: %s differs on %v at %v", region, result.Differing, c.now())

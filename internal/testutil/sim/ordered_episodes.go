@@ -208,10 +208,10 @@ func (c *cluster) degraded() string {
 		if err := l.node.Ready(); err != nil {
 			return fmt.Sprint(l, " is ", err)
 		}
-		if !l.order().Current() {
+		if !l.order().Reads.Current() {
 			return fmt.Sprint(l, " is not current")
 		}
-		if l.order().Uncommitted("idle") != 0 { // its files may have had unanswered writes of any key
+		if l.order().Reads.Uncommitted("idle") != 0 { // its files may have had unanswered writes of any key
 			return fmt.Sprint(l, " waits for the other copies to confirm its data")
 		}
 		if len(l.order().View().Lights) != len(c.lightNodes()) {
@@ -258,7 +258,7 @@ func (c *cluster) copies() []*life {
 }
 
 // isPrimary reports whether a node has that role and a lease.
-func (l *life) isPrimary() bool { return l.order().Acts() && l.order().Current() }
+func (l *life) isPrimary() bool { return l.order().Acts() && l.order().Reads.Current() }
 
 func (p *Plan) does(verb string) bool { return p.count(verb) > 0 }
 

@@ -63,7 +63,7 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 
 // otherCurrent returns the other copies that have a lease, and therefore all answered writes.
 func (c *cluster) otherCurrent(l *life) []*life {
-	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Current() })
+	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Reads.Current() })
 }
 
 func (c *cluster) failPower(l *life) {

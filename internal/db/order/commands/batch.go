@@ -43,19 +43,19 @@ type BatchWriter func(Batch) (_ Receipt, pace func())
 
 // Start has the primary write a batch. done is called when that is committed, and must not block.
 func (b Batch) Start(o *order.Order, write BatchWriter, done func(Receipt)) {
-	term := o.Enter()
+	term := o.Executor.Enter()
 	if term == nil {
-		o.Submit(order.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
+		o.Calls.Submit(order.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
 	} else {
 		o.Gate().Lock()
-		o.Begin()
+		o.Executor.Begin()
 		receipt, _ := write(b) // the caller paces itself by its own tiers
-		o.End()
+		o.Executor.End()
 		o.Gate().Unlock()
-		o.Leave()
+		o.Executor.Leave()
 		term.Commit(func(doubt error) { done(Receipt{receipt.Time, errors.Join(receipt.Err, doubt)}) })
 	}
-	o.Flush()
+	o.Calls.Flush()
 }
 
 // ServeBatch handles a request on the primary.

@@ -47,12 +47,12 @@ func Write(ctx context.Context, o *order.Order, r Region, c *cache.Command) (rep
 	if o.LacksReplicas() {
 		return rep, order.ErrNoReplicas
 	}
-	term := o.Enter()
+	term := o.Executor.Enter()
 	if term == nil {
 		return Forward(ctx, o, r.Name(), c)
 	}
 	rep, err = runUnderGate(ctx, o, r, *c)
-	o.Leave()
+	o.Executor.Leave()
 	if err != nil {
 		return rep, err
 	}
@@ -72,8 +72,8 @@ func runUnderGate(ctx context.Context, o *order.Order, r Region, c cache.Command
 	}
 	gate.Lock()
 	defer gate.Unlock()
-	o.Begin()
-	defer o.End()
+	o.Executor.Begin()
+	defer o.Executor.End()
 	return run(ctx, r, c)
 }
 
@@ -136,7 +136,7 @@ func Forward(ctx context.Context, o *order.Order, region string, c *cache.Comman
 		return cache.Reply{}, collection.ErrOversized
 	}
 	request := commandcodec.AppendCommand(valuecodec.AppendText(nil, region), c)
-	reply, err := o.Do(ctx, order.Commands, request)
+	reply, err := o.Calls.Do(ctx, order.Commands, request)
 	if errors.Is(err, order.ErrWithdrawn) {
 		return cache.Reply{}, context.Cause(ctx)
 	}

@@ -52,12 +52,12 @@ func withOrder(t *testing.T, f func(t *testing.T, o *order.Order, r *mapRegion))
 	synctest.Test(t, func(t *testing.T) {
 		r := &mapRegion{values: map[string]cache.Value{"k": {Bytes: "old"}}}
 		o := ordertest.New()
-		o.Handle(order.Commands, func(request *order.Request) {
+		o.Executor.Handle(order.Commands, func(request *order.Request) {
 			r.served++
 			Serve(t.Context(), o, request, func(string) Region { return r })
 		})
 		go o.Run(t.Context())
-		time.AfterFunc(time.Second, func() { o.SetLoaded(true) })
+		time.AfterFunc(time.Second, func() { o.Views.SetLoaded(true) })
 		f(t, o, r)
 	})
 }
@@ -90,7 +90,7 @@ func TestWithdrawnAndMalformedRequestsHaveNoEffect(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		_, withdrawn := Write(ctx, o, r, take())
-		_, malformed := o.Do(t.Context(), order.Commands, []byte("\x01R\xff"))
+		_, malformed := o.Calls.Do(t.Context(), order.Commands, []byte("\x01R\xff"))
 		if withdrawn != context.DeadlineExceeded || malformed == nil || len(r.values) != 1 {
 			t.Errorf("got %v and %v, with %v left", withdrawn, malformed, r.values)
 		}
@@ -101,7 +101,7 @@ func TestReadThatFailsOnAnEndingPrimaryIsSentAgain(t *testing.T) {
 	withOrder(t, func(t *testing.T, o *order.Order, r *mapRegion) {
 		ended, end := context.WithCancel(t.Context())
 		end()
-		o.Handle(order.Commands, func(request *order.Request) {
+		o.Executor.Handle(order.Commands, func(request *order.Request) {
 			life := t.Context()
 			r.served++
 			r.failure = nil

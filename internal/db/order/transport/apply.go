@@ -92,7 +92,7 @@ func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
 }
 
 func (t *layer) apply(l *link, frame string) error {
-	if err := t.order.ReceiveLog(l, frame); err != nil {
+	if err := t.order.Following.ReceiveLog(l, frame); err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
 	return nil

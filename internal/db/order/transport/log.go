@@ -23,7 +23,7 @@ func (t *layer) AppendFrames(l *mesh.Link, buf []byte) []byte {
 		return buf
 	}
 	f := frames{buf}
-	t.order.SendLog(l.Process().Node, t.linkOf(l), f.emit)
+	t.order.Lead.SendLog(l.Process().Node, t.linkOf(l), f.emit)
 	return f.buf
 }
 

@@ -65,13 +65,13 @@ func Attach(m *mesh.Mesh, c Config) *order.Order {
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.order.Unlinked(l.Member().ID(), t.linkOf(l)) })
-	m.On.ProcessEnded.Add(t.order.Ended)
+	m.On.ProcessEnded.Add(t.order.Views.Ended)
 	m.AddTask(t.order.Run)
 	return t.order
 }
 
 func (t *layer) Hello() json.RawMessage {
-	text, _ := json.Marshal(t.order.Hello()) // numbers cannot fail
+	text, _ := json.Marshal(t.order.Roster.Hello()) // numbers cannot fail
 	return text
 }
 
@@ -102,7 +102,7 @@ func (t *layer) linkUp(l *mesh.Link) {
 	}
 }
 
-func (t *layer) Reviewed(loaded bool) { t.order.SetLoaded(loaded) }
+func (t *layer) Reviewed(loaded bool) { t.order.Views.SetLoaded(loaded) }
 
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
 	return t.deliver(l, p, t.order.ReceiveLent)

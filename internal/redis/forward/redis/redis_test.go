@@ -119,11 +119,11 @@ func withOrigin(t *testing.T, f func(o *origin)) {
 		executor := forward.ExecutorConfig{Catalog: func() *acl.Catalog { return acl.NewCatalog(command.NewTable(nil)) },
 			Table: o.runner.Table, AnswerLimit: func() int { return 1 << 20 }, Logger: log}
 		handle := NewHandler(executor, Config{Keyspace: space})
-		o.order.Handle(order.RESP, func(r *order.Request) {
+		o.order.Executor.Handle(order.RESP, func(r *order.Request) {
 			o.requests++
 			handle(r)
 		})
-		o.order.SetLoaded(true)
+		o.order.Views.SetLoaded(true)
 		go o.order.Run(t.Context())
 		f(o)
 	})

@@ -30,8 +30,8 @@ func (p primary) Call(ctx context.Context, request []byte, _ bool) ([]byte, erro
 		err   error
 	}
 	results := make(chan result, 1)
-	p.order.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
-	p.order.Flush()
+	p.order.Calls.Try(order.RESP, request, false, func(reply []byte, err error) { results <- result{reply, err} })
+	p.order.Calls.Flush()
 	select {
 	case r := <-results:
 		return p.Result(r.reply, r.err)
@@ -44,14 +44,14 @@ func (p primary) Repeat(ctx, wanted context.Context, request []byte, _ bool) ([]
 	if wanted.Err() != nil {
 		return nil, forward.ErrNotRun
 	}
-	return p.Result(p.order.Block(ctx, wanted, order.RESP, request))
+	return p.Result(p.order.Calls.Block(ctx, wanted, order.RESP, request))
 }
 
 func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
-	p.order.Try(order.RESP, request, true, done)
+	p.order.Calls.Try(order.RESP, request, true, done)
 }
 
-func (p primary) Flush() { p.order.Flush() }
+func (p primary) Flush() { p.order.Calls.Flush() }
 
 func (primary) Result(reply []byte, err error) ([]byte, error) {
 	if errors.Is(err, order.ErrWithdrawn) {
@@ -106,9 +106,9 @@ func (primary) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]by
 // Block waits at the primary, among the blocked pops of all members.
 func (p primary) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
-		reply, err := p.order.Block(ctx, wait, order.RESP, request)
+		reply, err := p.order.Calls.Block(ctx, wait, order.RESP, request)
 		for cmd.Has(command.ReadOnly) && errors.Is(err, cache.ErrInDoubt) && wait.Err() == nil { // a read may run twice
-			reply, err = p.order.Block(ctx, wait, order.RESP, request)
+			reply, err = p.order.Calls.Block(ctx, wait, order.RESP, request)
 		}
 		return p.Result(reply, err)
 	})
