@@ -32,9 +32,9 @@ var (
 	callLabels = []string{"front", "region"}
 
 	gets = prometheus.HistogramOpts{Name: prefix + "get_duration_seconds", Buckets: callBounds,
-		Help: "Duration of client gets in the node, by protocol (front) and region. RESP is sampled: one in 64 hits and one in 64 misses."}
+		Help: "Time from a client's read to its reply, by protocol (front) and region. RESP is sampled: one in 64."}
 	puts = prometheus.HistogramOpts{Name: prefix + "put_duration_seconds", Buckets: callBounds,
-		Help: "Duration of client puts in the node, by protocol (front) and region; over HTTP including acknowledgements. RESP is sampled: one in 64."}
+		Help: "Time from a client's write to its reply, including the wait for other hosts, by protocol (front) and region. RESP is sampled: one in 64."}
 )
 
 func callFamilies() []Family {

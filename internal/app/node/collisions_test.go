@@ -101,8 +101,7 @@ func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
 	}
 	backend := keyspace.Backend{Store: unaware{store.Unencoded()}}
 	if r := node.OfStore(store); inPlace {
-		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable, SampleRate: 1 << 20,
-			Timed: func(time.Time, bool) {}}
+		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
 	}
 	return resptest.NewClient(resptest.Keyspace(t, "0=App", func(string) keyspace.Backend { return backend }))
 }

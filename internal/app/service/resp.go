@@ -15,6 +15,10 @@ import (
 	"strings"
 	"time"
 
+	"lateral"
+	"lateral/internal/app/node"
+	"lateral/metrics"
+
 	"golang.org/x/sync/errgroup"
 
 	"lateral/ccf"
@@ -149,6 +153,7 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	}
 	o, c := v.options, v.databases.ServerConfig(v.node)
 	c.Open, c.Memory = v.openRegion, directMemory
+	c.ObserveWait, c.SampleRate = v.observeWait, metrics.SampleRate
 	c.Service, c.Logger, c.SaveDir = o.Service, v.log, v.saveDir()
 	c.BackupDir, err = v.backupDir()
 	if err != nil {
@@ -257,4 +262,24 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 		text += "; did you mean " + near + "?"
 	}
 	return text
+}
+
+// openRegion opens a region for the RESP API.
+func (v *service) openRegion(name string) (keyspace.Store, error) {
+	s, err := v.node.Store(name)
+	if err != nil {
+		return nil, err
+	}
+	v.calls.Front("resp", name) // its series exist before the first sample
+	return s.Unencoded(), nil
+}
+
+// directMemory returns the memory of a result of openRegion, or nil.
+func directMemory(s keyspace.Store) *keyspace.Memory {
+	r := node.OfStore(s.(*lateral.Store))
+	memory := r.DirectMemory()
+	if memory == nil {
+		return nil
+	}
+	return &keyspace.Memory{Region: memory, Database: r.Database, Writable: r.Writable}
 }

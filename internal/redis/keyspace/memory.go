@@ -3,9 +3,6 @@
 package keyspace
 
 import (
-	"math/rand/v2"
-	"time"
-
 	"lateral/internal/db"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
@@ -55,7 +52,6 @@ func (s *Session) begin(k Key, event Event) *db.Write {
 	if d == nil || !s.writable(k.Region) || !d.Complete() { // the Store paces the writes for a tier
 		return nil
 	}
-	s.sampler.begin(k.Region.memory)
 	by := s.writer(k.Region, s.space.events.bits(event))
 	if s.frozen == 0 {
 		by.Began = 0
@@ -82,7 +78,6 @@ func (s *Session) end(r *Region, w *db.Write, changed bool) {
 
 // wrote follows a write to the memory of a region.
 func (s *Session) wrote(r *Region) {
-	s.sampler.end(r.memory, true)
 	s.NoteWrite(r)
 	s.deferFlush(r)
 	if s.draft != nil {
@@ -96,11 +91,9 @@ func (s *Session) borrow(k Key, use func(string)) (found, done bool) {
 	if m == nil {
 		return false, false
 	}
-	s.sampler.begin(m)
 	_, _, result := m.Table().Borrow(s.now, k.Name, use)
 	switch result {
 	case store.Hit:
-		s.sampler.end(m, false)
 		s.Hits++
 		return true, true
 	case store.Miss:
@@ -119,39 +112,9 @@ func (s *Session) view(k Key, kind collection.Kind, f func(*collection.Collectio
 	if m == nil {
 		return false
 	}
-	s.sampler.begin(m)
 	done = m.Table().View(s.now, k.Name, kind, f)
 	if done {
-		s.sampler.end(m, false)
 		s.Hits++
 	}
 	return done
-}
-
-// A sampler chooses the accesses in place that are timed for the node's latency metrics.
-type sampler struct {
-	left  int       // accesses up to the next timed one; negative before that number is drawn
-	since time.Time // of the current access, if left is 0
-}
-
-func (s *sampler) begin(m *Memory) {
-	s.left--
-	if s.left <= 0 {
-		s.due(m)
-	}
-}
-
-func (s *sampler) due(m *Memory) {
-	if s.left < 0 { // geometric, so that short connections are sampled like long ones
-		s.left = int(rand.ExpFloat64() * (float64(m.SampleRate) - 0.5))
-	}
-	if s.left == 0 {
-		s.since = time.Now()
-	}
-}
-
-func (s *sampler) end(m *Memory, wrote bool) {
-	if s.left == 0 {
-		m.Timed(s.since, wrote)
-	}
 }

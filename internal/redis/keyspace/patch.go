@@ -97,7 +97,6 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 		return 0, false
 	}
 	m := k.Region.memory
-	s.sampler.begin(m)
 	result := m.Patch(s.now, k.Name, s.InLoop(), region.Patch{
 		Length: func(present int) (n int, ok bool) {
 			length, ok = p.lengthInPlace(present)

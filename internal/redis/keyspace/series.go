@@ -48,16 +48,12 @@ func (s *Session) RunSeries(key []byte, n int, member func(i int) []byte, run fu
 	if member != nil {
 		w.Warm(n, member)
 	}
-	m := k.Region.memory
 	s.series = series{write: w}
 	for more := true; more && done < n; done++ {
-
-		s.sampler.begin(m)
 		more = run(done)
 		if s.series.declined {
 			break
 		}
-		s.sampler.end(m, true)
 	}
 	changed := s.series.changed
 	s.series = series{}

@@ -73,7 +73,6 @@ type Session struct {
 	fetch  *Fetch // of the current batch; nil until that misses a key
 
 	// Reused, so that frequent commands do not allocate.
-	sampler      sampler
 	lastLifetime lifetime
 	warm         []string
 	digits       [20]byte

@@ -4,7 +4,6 @@ package keyspace
 
 import (
 	"context"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/db"
@@ -80,9 +79,6 @@ type Memory struct {
 	// Database returns the engine that takes the writes at present. It is nil for a cache region.
 	Database func() *db.DB
 	Writable func() bool
-	// Timed is called after one call in SampleRate, on average.
-	Timed      func(since time.Time, wrote bool)
-	SampleRate int
 }
 
 // A Backend is what stands behind one region of a Keyspace.

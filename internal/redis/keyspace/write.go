@@ -55,7 +55,6 @@ func (s *Session) apply(d *db.DB, r *Region, cmd *cache.Command) (cache.Reply, e
 			return cache.Reply{}, err
 		}
 	}
-	s.sampler.begin(r.memory)
 	defer s.wrote(r)
 	by := s.writer(r, cmd.Caller)
 	return d.Apply(&by, cmd)
@@ -124,7 +123,6 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		return err
 	}
 	if whole == "" && s.writable(k.Region) && k.Region.memory.InPlace() {
-		s.sampler.begin(k.Region.memory)
 		stored := k.Region.memory.PutBytes(s.now, k.Name, text, attr, s.InLoop())
 		if stored {
 			s.wrote(k.Region)

@@ -55,6 +55,7 @@ func (c *client) beginBlocking(ctx, stop context.Context) (context.Context, cont
 
 func (c *client) endBlocking(cancel context.CancelCauseFunc) {
 	c.unblock.Store(nil)
+	c.waits.blocked = true
 	cancel(nil)
 	c.endWait()
 }

@@ -94,6 +94,7 @@ type client struct {
 	listed        map[string]string // see listAhead; by the arguments
 	tally         tally
 	watch         stopwatch
+	waits         waitSampler
 }
 
 func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client {
@@ -133,6 +134,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.renames = s.config.Logins.Renames
 	c.access.markAuthenticated(c.access.logInAsDefault())
 	c.watch.c = c
+	c.waits.skip = drawSkip(&s.config)
 	c.partial.client = c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)
@@ -185,6 +187,9 @@ func (c *client) flush() {
 	}
 	c.tally.flush(&c.server.counts, c.session, c.in.Arrived)
 	c.session.SettleEvents()
+	if !c.sender.Pending() {
+		c.waits.answered(c.server)
+	}
 	rest := c.out.Rest
 	c.out.Rest = wire.Rest{}
 	if len(c.out.B) == 0 {

@@ -85,6 +85,11 @@ type Config struct {
 	Status       func() cache.Status
 	MeanLifetime func(region string) time.Duration
 
+	// ObserveWait is called for one read or write in SampleRate, when its reply leaves. since is when the request
+	// was read. It may be nil, and must not block.
+	ObserveWait func(region string, wrote bool, since time.Time)
+	SampleRate  int
+
 	// Notify has the classes of keyspace notifications at the start, in place of
 	// those of Directives. Notified is called with the classes that CONFIG SET chooses, to
 	// store them; it may be nil.
@@ -127,6 +132,7 @@ type Config struct {
 // withDefaults fills in the defaults.
 func (c Config) withDefaults() Config {
 	c.SendTimeout = cmp.Or(c.SendTimeout, time.Minute)
+	c.SampleRate = max(c.SampleRate, 1)
 	c.OutputLimit = cmp.Or(c.OutputLimit, 256<<20)
 	if c.Bus == nil {
 		c.Bus = bus.New(bus.Config{})

@@ -44,6 +44,7 @@ func (c *client) dispatch(args [][]byte) {
 	if runs {
 		series := before - len(c.batch.pending)
 		c.watch.ran(cmd, c.batch.pending[0], 1+series, c.batch.command(1))
+		c.waits.ran(c, cmd, c.batch.pending[0], 1+series)
 	}
 }
 

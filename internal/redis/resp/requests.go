@@ -101,6 +101,7 @@ func (c *client) turn() (open bool) {
 	if !open {
 		return false
 	}
+	c.waits.arrived = c.server.uptime()
 	for more := true; more && !c.closing; {
 		more = c.runBatch()
 	}

@@ -130,7 +130,7 @@ func directMemory(s keyspace.Store) *keyspace.Memory {
 	if r.DirectMemory() == nil {
 		return nil
 	}
-	return &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
+	return &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
 }
 
 // Serve serves Redis clients, on listeners of Edge or on real ones.

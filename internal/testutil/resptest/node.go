@@ -78,7 +78,7 @@ func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	backend := keyspace.Backend{Store: store.Unencoded()}
 	if inPlace {
 		r := node.OfStore(store)
-		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable, SampleRate: 1 << 20, Timed: func(time.Time, bool) {}}
+		backend.Memory = &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
 	}
 	return backend
 }

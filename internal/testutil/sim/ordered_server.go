@@ -60,7 +60,7 @@ func (c *cluster) serveRESP(l *life) error {
 	}
 	memory := func(r keyspace.Store) *keyspace.Memory {
 		b := node.OfStore(r.(*lateral.Store))
-		return &keyspace.Memory{Region: b.DirectMemory(), Database: b.Database, Writable: b.Writable, SampleRate: 4, Timed: func(time.Time, bool) {}}
+		return &keyspace.Memory{Region: b.DirectMemory(), Database: b.Database, Writable: b.Writable}
 	}
 	options := map[string]cache.Setting{}
 	if c.p.Set.Always {
