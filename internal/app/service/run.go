@@ -13,7 +13,6 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-	"time"
 
 	"lateral"
 	"lateral/cache"
@@ -206,7 +205,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if node.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
 		// The node reports no progress yet, and a restart would only begin to read again.
-		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir, patient: true} })
+		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir} })
 		defer end()
 	}
 	if err := v.checkJoin(context.Background(), dir); err != nil {
@@ -216,10 +215,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		return nil, err
 	}
 	v.filesRead = make(chan struct{})
-	filesRead := func() {
-		v.opened.Store(new(time.Now()))
-		close(v.filesRead)
-	}
+	filesRead := func() { close(v.filesRead) }
 	origin, grant := originOf(v.plan.Files)
 	// Background: after SIGTERM the node still hands over its changes.
 	ctx := node.WithOrigin(node.WithHeap(context.Background(), v.heap), origin)

@@ -107,8 +107,7 @@ type service struct {
 	bounds         memoryBounds
 	heap           *heapKeeper
 	node           *lateral.Node
-	opened         atomic.Pointer[time.Time] // when the node had read its files; nil before
-	filesRead      chan struct{}             // closed then
+	filesRead      chan struct{} // closed when the node has read its files
 	calls          *metrics.Calls
 	http           *listeners
 	metricsPort    net.Listener // nil without --metrics

@@ -8,14 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
-
-	"lateral/ccf"
-	"lateral/internal/ops/health"
 )
 
 const (
@@ -31,9 +27,6 @@ const (
 type condition struct {
 	unready  string // why; "": it is ready
 	progress uint64 // changes while regions are loaded, handed over, or written at the stop
-	// patient says that a restart would not help: only more nodes are missing (--ready-nodes), or the
-	// service reads its files or waits for those of others (PersistWait).
-	patient bool
 }
 
 // An event is a change that the service itself makes.
@@ -83,23 +76,8 @@ func (v *service) condition() condition {
 	c := condition{unready: reasonsText(v.reasons(&st)), progress: v.node.Progress()}
 	if err := v.node.Ready(); err != nil {
 		c.unready = cmp.Or(c.unready, err.Error())
-	} else {
-		c.patient = c.unready != "" && len(health.Reasons(&st)) == 0
-	}
-	if opened := v.opened.Load(); opened == nil || time.Since(*opened) < persistWait(v.config) || v.loadsRedisData.Load() {
-		c.patient = true
 	}
 	return c
-}
-
-// persistWait returns for how long after the start a region may wait for the files of other nodes.
-func persistWait(c *ccf.Config) (longest time.Duration) {
-	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions) {
-		if r.Persist {
-			longest = max(longest, r.PersistWait)
-		}
-	}
-	return longest
 }
 
 func (n *notifier) start() (notify func(event), end func()) {
@@ -185,7 +163,8 @@ func (n *notifier) update(c condition, interval time.Duration) {
 	}
 	advances := c.progress != n.progress
 	n.progress = c.progress
-	startGoesOn := n.awaited && (advances || c.patient)
+	// A restart never helps a service that waits for other hosts or reads its files. One that hangs sends nothing.
+	startGoesOn := n.awaited && (advances || !n.started)
 	if startGoesOn || (n.stopping && advances) {
 		states = append(states, fmt.Sprint("EXTEND_TIMEOUT_USEC=", extension.Microseconds()))
 	}

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"lateral/ccf"
 )
 
 // A manager stands for systemd, and for the service that a notifier inspects.
@@ -79,12 +77,12 @@ const (
 
 func TestSystemdFromStartToStop(t *testing.T) {
 	withManager(t, condition{unready: "loading\nREADY=1"}, func(m *manager) {
-		m.expect("STATUS=not ready: loading READY=1", keepAlive)
+		m.expect("STATUS=not ready: loading READY=1", extend, keepAlive)
 		m.set(condition{unready: "loading", progress: 1})
 		m.expect("STATUS=not ready: loading", extend, keepAlive)
 		m.notify(reloadBegins)
 		m.notify(reloadEnds)
-		m.expect(keepAlive)
+		m.expect(extend, keepAlive)
 		m.set(condition{progress: 2})
 		m.expect("READY=1", "STATUS=ready", keepAlive)
 		m.set(condition{progress: 3}) // it fills a peer
@@ -111,17 +109,10 @@ func TestReloadEndsWhenReady(t *testing.T) {
 }
 
 func TestWaitForOtherNodesDoesNotTimeOut(t *testing.T) {
-	withManager(t, condition{unready: "1 of 2", patient: true}, func(m *manager) {
+	withManager(t, condition{unready: "1 of 2"}, func(m *manager) {
 		m.expect("STATUS=not ready: 1 of 2", extend, keepAlive)
 		m.expect(extend, keepAlive)
 	})
-}
-
-func TestPersistWaitCountsOnlyWithPersist(t *testing.T) {
-	c := &ccf.Config{Default: ccf.Region{PersistWait: time.Hour}, Regions: []ccf.Region{{Persist: true, PersistWait: 5 * time.Minute}}}
-	if got := persistWait(c); got != 5*time.Minute {
-		t.Error(got)
-	}
 }
 
 func TestHangingServiceSendsNoKeepAlive(t *testing.T) {
