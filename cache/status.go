@@ -102,6 +102,7 @@ type Rotation struct {
 	Problem     string        `json:"problem,omitempty"`     // why this node cannot go on
 	File        string        `json:"file,omitempty"`        // in which it keeps the secret
 	Volatile    []string      `json:"volatile,omitempty"`    // the nodes that have no such file
+	Reached     []string      `json:"reached,omitempty"`     // the nodes that are known to have the new secret, light hosts too
 }
 
 // An AwaitedHost is one that a Rotation waits for.

@@ -28,6 +28,7 @@ all earlier invitations end with it. Clients only wait for a moment.
 
 If a host is off, the rotation ends by itself when that host returns or is removed.
 Until then, running the command again only waits for the same rotation.
+Light hosts get the new secret only if they run. The command names all hosts that have it.
 
 On a host with --join or LATERAL_JOIN it prints the new invitation. Store that in the
 place of the old one: new hosts need it, and so do those that keep nothing on disk.
@@ -79,8 +80,12 @@ func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation ends by itself when all hosts have the new one; lateral status shows that.\n",
 			console.Escape(health.RotationObstacle(r)))
 	} else {
-		s.Err.Printf("All hosts have the new secret %s. The old one has ended, and so have all earlier invitations.\n", r.Fingerprint)
+		s.Err.Printf("The old secret has ended, and so have all earlier invitations.\n")
 	}
+	if len(r.Reached) > 0 { // a server of 173fc03f does not name them
+		s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
+	}
+	s.Err.Printf("A light host that is off is not waited for. It must join with the new invitation, and so must a host that loses its state directory.\n")
 	if len(r.Volatile) > 0 {
 		s.Err.Printf("These keep nothing on disk, and need the new invitation for their next start: %s.\n",
 			console.Escape(strings.Join(textfmt.Redis.Names(r.Volatile), ", ")))

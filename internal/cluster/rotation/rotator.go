@@ -51,6 +51,10 @@ type Rotator struct {
 	begins  chan chan error // requests of Begin
 
 	own atomic.Pointer[standing] // only run replaces it
+
+	// reached has the new secret that each peer has reported, by the peer's name. It outlasts the links, which the end of a
+	// rotation closes.
+	reached sync.Map
 }
 
 // A standing is what this host has stored, and why it has stored nothing later.
@@ -94,6 +98,9 @@ func (r *Rotator) receive(l *mesh.Link, p *mesh.Payload) error {
 	m, s, err := decode([]byte(p.Rest))
 	if err != nil {
 		return mesh.ProtocolErrorf("a secret frame: %v", err)
+	}
+	if s.isPending() {
+		r.reached.Store(nameOf(l), s.fresh)
 	}
 	peer := r.stateOf(l)
 	peer.mu.Lock()
@@ -265,6 +272,25 @@ func (r *Rotator) ForInvitations() []secret.Secret {
 	return r.record().ForInvitations(r.config.Ring.Configured())
 }
 
+func (r *Rotator) ownName() string { return r.mesh.Config().Host + "/" + r.mesh.Config().Service }
+
+// holdersOf returns this node, and the peers that have reported its new secret.
+func (r *Rotator) holdersOf(fresh secret.Secret) []string {
+	names := []string{r.ownName()}
+	for name, reported := range r.reached.Range {
+		if reported == fresh {
+			names = append(names, name.(string))
+		}
+	}
+	for _, l := range r.links() {
+		if r.stateOf(l).report().fresh == fresh {
+			names = append(names, nameOf(l))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // Status returns nil before the first rotation.
 func (r *Rotator) Status() *cache.Rotation {
 	own, problem := r.record(), r.own.Load().problem
@@ -274,10 +300,10 @@ func (r *Rotator) Status() *cache.Rotation {
 	hosts, _ := r.config.Others()
 	st := &cache.Rotation{Pending: own.isPending(), Problem: problem, Awaited: r.awaited(&own.state, hosts)}
 	if own.phase != 0 {
-		st.Fingerprint = own.fresh.Fingerprint()
+		st.Fingerprint, st.Reached = own.fresh.Fingerprint(), r.holdersOf(own.fresh)
 	}
 	if r.config.Save == nil {
-		st.Volatile = append(st.Volatile, r.mesh.Config().Host+"/"+r.mesh.Config().Service)
+		st.Volatile = append(st.Volatile, r.ownName())
 	}
 	for _, l := range r.links() {
 		if r.stateOf(l).report().volatile {
