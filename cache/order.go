@@ -40,6 +40,16 @@ type OrderStatus struct {
 	Partitions []Partition `json:"partitions,omitempty"` // the latest, in order
 	// TierLoss says how the Valkey tier has lost keys. It is "" once that is acknowledged.
 	TierLoss string `json:"tier_loss,omitempty"`
+	// Brought is nil unless this process has joined with settings or users of its own.
+	Brought *BroughtSettings `json:"brought,omitempty"`
+}
+
+// BroughtSettings says what has become of the settings and users that a host had before it joined.
+type BroughtSettings struct {
+	Names       []string `json:"names"`                  // such as "timeout" and "user shop"
+	Pending     bool     `json:"pending,omitempty"`      // the host has not entered its cluster yet
+	Replaced    []string `json:"replaced,omitempty"`     // the names that have another value in the cluster, or none
+	OwnPassword bool     `json:"own_password,omitempty"` // the password counts only on this host
 }
 
 // A LightStatus describes a host that keeps only the keys which its clients read.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -25,7 +26,7 @@ import (
 //   - As many hosts as FoundingHosts demands are linked.
 //   - If lateral invite, join or leave has written its files, its data directory has the right to found. That
 //     right is granted to one start, and is lost with the directory.
-//   - No cluster with another secret has dialled it since that grant.
+//   - No cluster with another secret has dialled it since that grant, unless the host that dialled is linked by now.
 
 // An Origin says what has written a node's configuration.
 type Origin int
@@ -49,6 +50,7 @@ func WithOrigin(ctx context.Context, o Origin) context.Context {
 type founding struct {
 	origin    Origin
 	dialledBy atomic.Pointer[string] // membership.DialledBy, whose lock is held during writes to the disk
+	settled   atomic.Bool            // the settings that the host has brought are adopted or withdrawn
 }
 
 func (f *founding) open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
@@ -90,6 +92,16 @@ func (e *endpoint) dialledBy() string {
 	return ""
 }
 
+// isMissedElsewhere reports whether a host of another cluster has dialled this one. Hosts get a corrected invitation
+// one after the other, so the dial of a host that has followed since does not count.
+func (e *endpoint) isMissedElsewhere() bool {
+	address := e.dialledBy()
+	return address != "" && !slices.ContainsFunc(e.mesh.Roster().Links(), func(l *mesh.Link) bool {
+		host, _, _ := net.SplitHostPort(l.RemoteAddr().String())
+		return host == address
+	})
+}
+
 // needsRight is false for a host that stores no view, because each of its starts is a first one.
 func (e *endpoint) needsRight() bool {
 	return e.n.founding.origin != Unmanaged && e.orderedFiles() != nil
@@ -118,7 +130,7 @@ func (e *endpoint) foundingObstacle() (obstacle, problem string) {
 		return cache.ObstacleUnadmitted, unreached
 	case lacksRight && e.n.founding.origin == Left:
 		return cache.ObstacleLeft, "this host has left its cluster; lateral status says how to use it again"
-	case e.needsRight() && e.dialledBy() != "":
+	case e.needsRight() && len(unlinked) == 0 && e.isMissedElsewhere():
 		return cache.ObstacleReinstalled, "the cluster of " + e.dialledBy() + ", which has another secret, misses a host at this address"
 	case lacksRight:
 		return cache.ObstacleNoState, "this host has lost its state directory, and waits for another host of cluster " + e.cluster()

@@ -82,6 +82,12 @@ func JoinsAnew(config *ccf.Config, dataDir string) bool {
 	return err == nil && !was.Reset && !was.Removed && was.Cluster != clusterOf(c)
 }
 
+// HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
+func HasStayedAlone(dataDir, cluster string) bool {
+	m, err := readMembership(vfs.OS{}, filepath.Join(dataDir, membershipFile))
+	return err == nil && m.Cluster == cluster && m.Views && m.Founder && len(m.Peers) == 0
+}
+
 func (n *Node) firstEndpoint() *ccf.Lateral { return firstEndpointOf(n.ccf) }
 
 func firstEndpointOf(config *ccf.Config) *ccf.Lateral {
@@ -160,7 +166,10 @@ func (n *Node) setDataDirAside() error {
 	}
 	n.dropFlushes(aside)
 	n.log.Warn("this host starts as a new host; what it has held before is set aside, and lateral restore brings back any keys", "kept_in", aside)
-	return n.lockDataDir()
+	if err := n.lockDataDir(); err != nil {
+		return err
+	}
+	return n.bringSettings(aside)
 }
 
 // updateMembership changes the record, and writes it if it differs from the file. A failure is logged, since a

@@ -150,7 +150,7 @@ func (n *Node) orderStatus() *cache.OrderStatus {
 	st := e.order.Status()
 	st.Endpoint, st.Partitions = e.name, n.forks.records.List(n.host+"/"+n.service)
 	st.TierLoss, _ = n.shared.Get(tierLossSetting)
-	st.Resetting = n.recorder.resetting.Load()
+	st.Resetting, st.Brought = n.recorder.resetting.Load(), n.broughtSettings()
 	if obstacle, problem := e.whyUnadmitted(); obstacle != "" {
 		st.Obstacle, st.Problem = obstacle, problem
 	}

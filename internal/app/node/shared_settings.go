@@ -25,7 +25,7 @@ func (n *Node) Shared() *shared.Store { return n.shared }
 
 // openShared fails if the file cannot be read, because the node might serve without its password.
 func (n *Node) openShared() error {
-	c := shared.Config{Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
+	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
 	if n.dataLock != nil {
 		path := filepath.Join(n.dataDir(), SharedFile)
 		var err error
@@ -85,15 +85,19 @@ func (n *Node) confirmShared(ctx context.Context) error {
 	return n.awaitCurrentHosts(ctx) // one may have no link with this host
 }
 
-// keepShared stores the changes that no caller waits for, until ctx ends.
+// keepShared settles the proposals, and stores the changes that no caller waits for, until ctx ends.
 func (n *Node) keepShared(ctx context.Context) {
 	changed, stop := n.sharedChanges()
 	defer stop()
 	var retry <-chan time.Time
+	var reported []string
 	for ctx.Err() == nil {
+		viewChanged := n.settleProposals()
+		reported = n.logReplaced(reported)
 		select {
 		case <-ctx.Done():
 		case <-changed:
+		case <-viewChanged:
 		case <-retry:
 		}
 		err := n.shared.Save()

@@ -12,6 +12,12 @@
 // at a time. The grant has the version of the change. A lock expires, and the entries of a late holder then lose
 // against those of the next one, as with a fencing token. Entries travel before the request that ends their lock.
 //
+// # Proposals
+//
+// A host that joins gives up its keys, but brings its settings and users. They are proposals: entries of version 0,
+// which count on that host, are not sent, and give way to any entry of the cluster. If the host turns out to be among
+// the founders, they become the cluster's. Otherwise it withdraws them, since a new host must not change a running cluster.
+//
 // # Format
 //
 // A request for the lock is the byte 1, or 2 to end it, and a random ticket of 8 bytes. The reply is a uvarint: the

@@ -25,6 +25,13 @@ const (
 
 const sinceVersion = 9
 
+// The first byte of frameSettings. These are wire numbers.
+const (
+	entriesAreNew       = 0
+	entriesWereMissed   = 1
+	senderAwaitsCluster = 2 // no entries follow
+)
+
 // A Gossip carries the settings between the members of a mesh that have an order.
 //
 // A link begins with all entries, and each member passes on what is news to it. The frames take the urgent lane, so a
@@ -34,6 +41,8 @@ type Gossip struct {
 	mesh     *mesh.Mesh
 	requests *mesh.Requests[string]
 	stateOf  func(*mesh.Link) *linkState
+
+	awaiting sync.Map // a set of cache.NodeID; see WaitedWith
 
 	reporting sync.Mutex // guards own, and up and reported of each link
 	own       map[string]cache.Setting
@@ -75,26 +84,43 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	if !shares(l) {
 		return
 	}
+	if g.awaitsCluster() {
+		send(l, frameSettings, []byte{senderAwaitsCluster})
+	}
 	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answer(ctx, l) })
 	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
-		missed := []byte{0}
+		kind := []byte{entriesAreNew}
 		if c.Missed {
-			missed[0] = 1
+			kind[0] = entriesWereMissed
 		}
-		if len(c.Entries) > 0 {
-			send(l, frameSettings, AppendEntries(missed, c.Entries))
+		entries := slices.DeleteFunc(slices.Clone(c.Entries), Entry.isProposed)
+		if len(entries) > 0 {
+			send(l, frameSettings, AppendEntries(kind, entries))
 		}
 	})
 }
 
-func (g *Gossip) receiveSettings(_ *mesh.Link, p *mesh.Payload) error {
-	missed := p.Byte() == 1
+func (g *Gossip) awaitsCluster() bool {
+	return g.store.config.AwaitsCluster != nil && g.store.config.AwaitsCluster()
+}
+
+// WaitedWith reports whether a process was linked with this one while both waited for their cluster.
+func (g *Gossip) WaitedWith(process cache.NodeID) bool {
+	_, waited := g.awaiting.Load(process)
+	return waited
+}
+
+func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
+	kind := p.Byte()
+	if kind == senderAwaitsCluster && g.awaitsCluster() {
+		g.awaiting.Store(l.Member().Node(), struct{}{})
+	}
 	entries, err := DecodeEntries(p.Rest)
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	g.store.Merge(Change{Entries: entries, Missed: missed})
+	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil
 }
 

@@ -35,10 +35,11 @@ var (
 
 // A Lock is the right to change settings. Its holder has all changes that were made under earlier locks.
 type Lock struct {
-	store   *Store
-	ticket  uint64
-	version uint64 // of the next entry; 0 if no primary has granted the lock
-	used    bool
+	store    *Store
+	ticket   uint64
+	version  uint64 // of the next entry; 0 if no primary has granted the lock
+	used     bool
+	proposes bool // see Config.Proposes
 }
 
 // Change stores the entries that edit returns, and waits until all current hosts have them. No other change is made
@@ -64,7 +65,7 @@ func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 	if err != nil {
 		return err
 	}
-	if err := s.confirm(ctx); err != nil {
+	if err := s.confirm(ctx, l); err != nil {
 		return err
 	}
 	return doubt
@@ -72,7 +73,7 @@ func (s *Store) WithLock(ctx context.Context, change func(*Lock) error) error {
 
 // Lock waits for the primary's lock. Unlock must follow. The caller must not hold the gate of commands.
 func (s *Store) Lock(ctx context.Context) (*Lock, error) {
-	l := &Lock{store: s, ticket: rand.Uint64() | 1}
+	l := &Lock{store: s, ticket: rand.Uint64() | 1, proposes: s.config.Proposes != nil && s.config.Proposes()}
 	if err := l.acquire(ctx); err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
@@ -81,7 +82,7 @@ func (s *Store) Lock(ctx context.Context) (*Lock, error) {
 
 func (l *Lock) acquire(ctx context.Context) error {
 	s := l.store
-	if s.config.Admit != nil {
+	if s.config.Admit != nil && !l.proposes {
 		if err := s.config.Admit(ctx); err != nil {
 			return err
 		}
@@ -107,7 +108,7 @@ func (l *Lock) acquire(ctx context.Context) error {
 
 // ask returns the number with which the primary answers. ordered is false if no primary grants locks.
 func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bool, err error) {
-	if l.store.config.Ask == nil {
+	if l.store.config.Ask == nil || l.proposes {
 		return 0, false, nil
 	}
 	if ctx.Err() != nil {
@@ -124,7 +125,7 @@ func (l *Lock) Put(entries ...Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if err := l.store.put(l.version, entries); err != nil {
+	if err := l.store.put(l, entries); err != nil {
 		return err
 	}
 	l.used = true

@@ -22,10 +22,20 @@ const MaxBytes = 4 << 20
 const (
 	ConfigPrefix = "config/" // what CONFIG SET has chosen
 	FlagPrefix   = "flag/"   // a flag of one host that counts for all
+	AccessPrefix = "acl/"    // users and passwords
+)
+
+// Password names the passwords of the user default. Its value is NoPassword while any password is accepted.
+const (
+	Password   = AccessPrefix + "requirepass"
+	NoPassword = "nopass"
 )
 
 // Source is where a stored value comes from, as operators see it.
 const Source = "cluster"
+
+// ProposedSource takes the place of Source for a value that counts only on this host.
+const ProposedSource = "this host, until the cluster has a value"
 
 // ErrFull refuses a change that would pass MaxBytes.
 var ErrFull = errors.New("the shared settings would exceed 4 MiB")
@@ -34,6 +44,10 @@ var ErrFull = errors.New("the shared settings would exceed 4 MiB")
 type Config struct {
 	Entries []Entry // of the file
 	Save    func(file []byte) error
+	// Proposes reports whether this host waits for its cluster to begin, so that a change is only a proposal.
+	Proposes func() bool
+	// AwaitsCluster reports whether this host has an invitation, and has not been a part of its cluster yet.
+	AwaitsCluster func() bool
 	// Admit fails if this host may not change a setting now.
 	Admit func(context.Context) error
 	// Ask has the primary call Serve. The reply is empty if there is none that does.
@@ -50,6 +64,7 @@ type Store struct {
 	mu       sync.Mutex // held while entries are replaced and watchers are called
 	watchers []*func(Change)
 	granted  grant
+	brought  map[string]string // the values that this process has proposed, by name
 
 	locked chan struct{} // is full while this host has a Lock, or asks for one
 
@@ -66,9 +81,10 @@ type Change struct {
 
 // New returns a store with the entries of c.
 func New(c Config) *Store {
-	s := &Store{config: c, locked: make(chan struct{}, 1), saving: make(chan struct{}, 1)}
+	s := &Store{config: c, brought: map[string]string{}, locked: make(chan struct{}, 1), saving: make(chan struct{}, 1)}
 	s.entries.Store(&map[string]Entry{})
 	s.Merge(Change{Entries: c.Entries})
+	s.noteProposals(c.Entries)
 	s.saved = s.entries.Load()
 	return s
 }
@@ -118,16 +134,19 @@ func (s *Store) nextVersion() uint64 {
 	return version
 }
 
-// put numbers entries from a version that the primary has granted, or from the next one if that is 0.
-func (s *Store) put(granted uint64, entries []Entry) error {
+// put numbers entries from the version that the primary has granted to a lock, or else from the next one.
+func (s *Store) put(l *Lock, entries []Entry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := maps.Clone(*s.entries.Load())
-	before, version := sizeOf(next), cmp.Or(granted, s.nextVersion())
+	before, version := sizeOf(next), cmp.Or(l.version, s.nextVersion())
 	entries = slices.Clone(entries)
 	for i := range entries {
 		e := &entries[i]
 		e.Version = min(version+uint64(i), maxVersion)
+		if l.proposes {
+			e.Version = proposedVersion
+		}
 		if next[e.Name].Version > e.Version {
 			return errOvertaken
 		}
@@ -136,6 +155,7 @@ func (s *Store) put(granted uint64, entries []Entry) error {
 	if sizeOf(next) > max(MaxBytes, before) {
 		return ErrFull
 	}
+	s.noteProposals(entries)
 	s.publish(next, Change{Entries: entries})
 	return nil
 }
@@ -149,11 +169,11 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 }
 
 // confirm returns when all current hosts have applied the entries of this one.
-func (s *Store) confirm(ctx context.Context) error {
+func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	if err := s.Save(); err != nil {
 		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)
 	}
-	if s.config.Confirm == nil {
+	if s.config.Confirm == nil || l.proposes {
 		return nil
 	}
 	if err := s.config.Confirm(ctx); err != nil {
@@ -169,7 +189,7 @@ func (s *Store) Merge(c Change) {
 	next := maps.Clone(*s.entries.Load())
 	news := Change{Missed: c.Missed}
 	for _, e := range c.Entries {
-		if e.replaces(next[e.Name]) {
+		if old, known := next[e.Name]; !known || e.replaces(old) {
 			next[e.Name] = e
 			news.Entries = append(news.Entries, e)
 		}

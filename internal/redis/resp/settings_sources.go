@@ -39,6 +39,8 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 		switch _, ofCluster := stored[name]; {
 		case setting.CurrentName(name) != name:
 			continue
+		case s.config.Shared.IsProposed(shared.ConfigPrefix + name), row == setting.RequirePass && s.config.Shared.IsProposed(passwordSetting):
+			where = shared.ProposedSource
 		case ofCluster:
 			where = shared.Source
 		case row != nil && row.Scope == setting.Host && value != s.settings.own[name]:

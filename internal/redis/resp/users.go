@@ -77,14 +77,14 @@ func Catalog() *acl.Catalog { return builtIn().catalog }
 // The shared settings of users. Their values are encoded rules, or "" for a user that was deleted. The passwords of
 // default stand apart, so that a rule for that user leaves the password files of the hosts in force.
 const (
-	accessPrefix    = "acl/"
+	accessPrefix    = shared.AccessPrefix
 	userPrefix      = accessPrefix + "user/"
-	passwordSetting = accessPrefix + "requirepass"
+	passwordSetting = shared.Password
 	loadedSetting   = userPrefix // after ACL LOAD: of the users in the hosts' files only default counts
 )
 
 // noPassword is the value of passwordSetting while any password is accepted.
-const noPassword = "nopass"
+const noPassword = shared.NoPassword
 
 // ofReaderFile begins the value of the user reader while its password is that of each host's file.
 const ofReaderFile = "file\t"

@@ -48,7 +48,7 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 			return nil, err
 		}
 	}
-	passwordIsOwn := settings["requirepass"].Where != shared.Source
+	passwordIsOwn := !slices.Contains([]string{shared.Source, shared.ProposedSource}, settings["requirepass"].Where)
 	for _, name := range slices.Sorted(maps.Keys(source.Users)) {
 		p.compareUser(name, source.Users[name], users[name], passwordIsOwn)
 	}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shared
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// The versions of the settings that a host brings into a cluster. Every change by an operator has a higher one.
+const (
+	proposedVersion = 0 // the entry counts only on this host, and is not sent
+	foundingVersion = 1
+)
+
+func (e Entry) isProposed() bool { return e.Version == proposedVersion }
+
+// ProposalFile returns the file with which a host enters another cluster, or nil if it has nothing to bring. It keeps
+// the settings and users among the entries. The other entries, such as the tier, describe the data that stays behind.
+func ProposalFile(entries []Entry) []byte {
+	var kept []Entry
+	for _, e := range entries {
+		if !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix)) {
+			kept = append(kept, Entry{Name: e.Name, Value: e.Value, Version: proposedVersion})
+		}
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	return encodeFile(kept)
+}
+
+// IsProposed reports whether a setting has a value that counts only on this host.
+func (s *Store) IsProposed(name string) bool {
+	e, known := (*s.entries.Load())[name]
+	return known && e.isProposed() && !e.Unset
+}
+
+// AdoptProposals makes this host's proposals settings of the cluster that it has founded with others. Where founders
+// differ, all hosts choose the same value.
+func (s *Store) AdoptProposals() {
+	var adopted []Entry
+	for _, e := range s.Entries() {
+		if e.isProposed() && !e.Unset {
+			adopted = append(adopted, Entry{Name: e.Name, Value: e.Value, Version: foundingVersion})
+		}
+	}
+	s.Merge(Change{Entries: adopted, Missed: true})
+}
+
+// WithdrawProposals is for a host that has entered an existing cluster, whose clients must notice no change. A
+// password stays in force on this host until the cluster sets or unsets one, so joining never removes it.
+func (s *Store) WithdrawProposals() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := maps.Clone(*s.entries.Load())
+	withdrawn := Change{Missed: true}
+	for _, e := range s.Entries() {
+		isPassword := e.Name == Password && e.Value != NoPassword
+		if e.isProposed() && !isPassword {
+			delete(next, e.Name)
+			withdrawn.Entries = append(withdrawn.Entries, Entry{Name: e.Name, Unset: true})
+		}
+	}
+	if len(withdrawn.Entries) > 0 {
+		s.publish(next, withdrawn)
+	}
+}
+
+// noteProposals is called with mu held, or before the store is in use.
+func (s *Store) noteProposals(entries []Entry) {
+	for _, e := range entries {
+		switch {
+		case !e.isProposed():
+		case e.Unset:
+			delete(s.brought, e.Name)
+		default:
+			s.brought[e.Name] = e.Value
+		}
+	}
+}
+
+// Brought returns the settings and users that this process has proposed, and those among them that do not have the
+// proposed value now. Both have the names that operators know.
+func (s *Store) Brought() (all, replaced []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(s.brought)) {
+		_, label, _ := strings.Cut(name, "/")
+		label = strings.TrimSpace(strings.Replace(label, "/", " ", 1)) // "user shop"
+		all = append(all, label)
+		if value, isSet := s.Get(name); !isSet || value != s.brought[name] {
+			replaced = append(replaced, label)
+		}
+	}
+	return all, replaced
+}
