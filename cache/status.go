@@ -315,6 +315,8 @@ type RegionStatus struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
+	// MergesWith names a peer or a cache's tier for which an ordered region keeps versions. Its writes are slower then.
+	MergesWith string `json:"merges_with,omitempty"`
 	// Full names the region's own limit, if writes that need room are refused because of it.
 	Full string `json:"full,omitempty"`
 

@@ -50,7 +50,7 @@ func (m *memoryEngine) await(ctx context.Context, op cache.Op, want cache.Acks, 
 // ackedByOrder reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
 // peers that share the region outside it.
 func (m *memoryEngine) ackedByOrder(want int) bool {
-	return m.order != nil && (want <= m.order.Replicas() || !m.endpoints[0].mesh.MirrorsOrdered())
+	return m.order != nil && (want <= m.order.Replicas() || !m.merges())
 }
 
 // leastReplicas is what remains to be asked of a write that every current copy has.

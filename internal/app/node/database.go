@@ -3,8 +3,10 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -66,7 +68,7 @@ func (m *memoryEngine) openDatabase(files *persist.Journal) {
 		c.Files = files
 	}
 	if m.order != nil {
-		c.Log = databaseLog{m.order, m.endpoints[0].mesh, m.n}
+		c.Log = databaseLog{m.order, m.endpoints[0].mesh, m}
 	}
 	if m.order != nil && !c.Tiered {
 		m.tx = &m.n.tx
@@ -77,8 +79,39 @@ func (m *memoryEngine) openDatabase(files *persist.Journal) {
 
 // merges reports whether an ordered region has a Java peer, or one with another mode. These take no effects, and write
 // outside the log, so the mirror takes all writes meanwhile.
-func (m *memoryEngine) merges() bool {
-	return m.order != nil && (len(m.endpoints) > 1 || m.endpoints[0].mesh.MirrorsOrdered())
+func (m *memoryEngine) merges() bool { return m.merger.Load() != nil }
+
+// chooseEngine decides which engine takes the writes of an ordered region. It is called when the region is opened, and
+// when its peers may have changed.
+func (m *memoryEngine) chooseEngine() {
+	if m.order == nil {
+		return
+	}
+	m.choosing.Lock()
+	defer m.choosing.Unlock()
+	e := m.endpoints[0]
+	peer := e.mesh.Merger(m.Name())
+	if e.java != nil {
+		peer = cmp.Or(peer, e.java.links.Sharer(m.Name(), m.forJava.Load()))
+	}
+	if len(m.endpoints) > 1 {
+		peer = "the peers of " + m.endpoints[1].name
+	}
+	if peer == "" {
+		m.merger.Store(nil)
+	} else {
+		m.merger.Store(new(peer))
+	}
+}
+
+func (n *Node) chooseEngines() {
+	for _, m := range n.regions.memories() {
+		m.chooseEngine()
+	}
+}
+
+func (n *Node) anyMerges() bool {
+	return slices.ContainsFunc(n.regions.memories(), (*memoryEngine).merges)
 }
 
 func (m *memoryEngine) Database() *db.DB {
@@ -192,10 +225,7 @@ func (m *memoryEngine) shrink(now int64) {
 		m.Shrink(now)
 		return
 	}
-	t := m.Table()
-	t.ExpireFields(now, -1)
-	m.NoteShrunk(t.ExpireDue(now))
-	t.DropIdleTimeIndex(now)
+	m.ExpireDue(now)
 	if !m.follows() {
 		m.Dataset().DropParts()
 	}
@@ -218,17 +248,17 @@ func (m *memoryEngine) isolate(key string, read func()) {
 type databaseLog struct {
 	Order *order.Order
 	mesh  *mesh.Mesh
-	n     *Node
+	m     *memoryEngine
 }
 
 // Append also serves the peers that share the region outside the order.
 func (l databaseLog) Append(c *cache.Change, record string) {
-	l.n.noteOrdered(&c.Element)
+	l.m.n.noteOrdered(&c.Element)
 	l.Order.Executor.Append(c, record)
 	if c.Op == cache.Put {
-		l.n.coverage.raise(c.Element.Stamp)
+		l.m.n.coverage.raise(c.Element.Stamp)
 	}
-	if l.mesh.MirrorsOrdered() && !changelog.IsEffect(c) {
+	if l.m.merges() && !changelog.IsEffect(c) {
 		l.mesh.Append(c)
 	}
 }

@@ -123,6 +123,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.order = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.forgetRemoved)
+		e.mesh.On.SharesChanged.Add(n.chooseEngines)
 		e.serveRequests()
 		e.order.Executor.Handle(order.Revocations, e.serveRevocation)
 	}

@@ -50,8 +50,8 @@ func (m *memoryEngine) housekeep(now time.Time) {
 	}
 	m.dropLost()
 	m.warn()
-	m.Merge().Settle()
-	m.Merge().Rest(now.UnixMilli())
+	m.chooseEngine() // Java nodes leave without an event
+	m.Settle(now.UnixMilli())
 	m.compare()
 	m.watchDisks()
 	m.tellAlone()
@@ -139,8 +139,8 @@ const compareEvery = 10 * time.Second
 // comparison brings elements here, the second takes them to peers that could not get them
 // while this node had no room.
 func (m *memoryEngine) compare() {
-	due := m.Merge().ResyncDue() || m.compareAgain
-	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Merge().Lacks()
+	due := m.Built().ResyncDue() || m.compareAgain
+	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Built().Lacks()
 	if m.compareAgain {
 		m.compared = time.Now()
 	}

@@ -90,7 +90,7 @@ func (e *endpoint) openJava(a ccf.Auxiliary, id cache.NodeID, port int) {
 	c := e.c
 	j.links = link.New(link.Config{Requester: int64(id), Gen: j.gen, Serializer: ser, Receive: c.Receive, Filter: c.FilterRemoveByHashCode, Bridge: c.Bridge, ListenOnly: c.ListenOnly,
 		Regions: j.regions, Region: j.region, Clock: &e.n.clock, Now: e.n.wall, Dial: e.dialJava,
-		OpenTime: c.OpenTimeOut, AnswerTime: c.SocketTimeOut, Settle: javaSettle, Freed: func() { e.disc.Reconsider() }, Logger: e.n.log.With("endpoint", e.name)})
+		OpenTime: c.OpenTimeOut, AnswerTime: c.SocketTimeOut, Settle: javaSettle, Changed: e.n.chooseEngines, Freed: func() { e.disc.Reconsider() }, Logger: e.n.log.With("endpoint", e.name)})
 	e.java = j
 }
 
@@ -111,6 +111,10 @@ func (j *javaSide) region(name string) (link.Region, bool) {
 	m := j.e.replica(name)
 	if m == nil {
 		return nil, false
+	}
+	if !m.forJava.Load() {
+		m.forJava.Store(true)
+		m.chooseEngine()
 	}
 	return javaRegion{m}, true
 }

@@ -104,14 +104,7 @@ func (c lightCopy) MaxAbsent() int {
 }
 
 // mayGrant is order.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
-func (e *endpoint) mayGrant() bool {
-	for _, m := range e.orderedRegions() {
-		if m.merges() {
-			return false
-		}
-	}
-	return true
-}
+func (e *endpoint) mayGrant() bool { return !e.n.anyMerges() }
 
 // lightGarbagePart of the room for data is left to the collector. Each miss replaces a key, and the small allocations of
 // grants leave gaps that no defragmentation closes.

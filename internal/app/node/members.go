@@ -92,7 +92,7 @@ func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meetin
 		if meeting == mesh.First {
 			m.dropForgotten(f.Removed)
 		}
-		m.Merge().Forget(f.Removed)
+		m.Table().Forgot().Raise(f.Removed)
 		for _, d := range m.disks {
 			d.Alone(false)
 			if d.c.Restore != "ALWAYS" && m.digest != nil && meeting == mesh.First {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +31,6 @@ import (
 type memoryEngine struct {
 	*region.Region
 	tableView
-	replicaView
 
 	// These fields do not change after openMemory.
 	n           *Node
@@ -55,6 +55,9 @@ type memoryEngine struct {
 	db          *db.DB       // nil for a cache region; see database.go
 	tx          *db.Tx       // nil unless transactions write to db in place
 
+	merger       atomic.Pointer[string]       // see merges; the name of such a peer, or nil
+	choosing     sync.Mutex                   // held to set merger
+	forJava      atomic.Bool                  // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
 	backing      atomic.Pointer[backedRegion] // nil without such a tier
 	resumed      resumedWrite
 	tierWatchers []func() // guarded by regions.mu
@@ -317,7 +320,7 @@ func (m *memoryEngine) Empty() bool {
 	if m.order == nil {
 		return m.digest.Root().IsZero()
 	}
-	ranges, _ := m.Merge().Counts()
+	ranges, _ := m.Built().Counts()
 	return m.Size()+ranges == 0
 }
 

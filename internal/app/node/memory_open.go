@@ -4,6 +4,7 @@ package node
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -105,7 +106,10 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		}
 		return nil, err
 	}
-	m.tableView, m.replicaView = m.Table(), m.Merge()
+	m.tableView = m.Table()
+	declared := c.Where != ccf.Pos{} && c.Where != n.ccf.Default.Where
+	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
+	m.chooseEngine()
 	if s.Mirror != nil {
 		m.openDatabase(files)
 	}
@@ -200,7 +204,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Kind, to.Aux = cache.Lateral, e.auxiliary(m.session)
 			to.Gates = e.gates(c)
 			if m.order != nil {
-				to.Aux, to.AllowGet = orderedLog{e.peers(), databaseLog{m.order, e.mesh, n}, e.orderLog}, false
+				to.Aux, to.AllowGet = orderedLog{e.peers(), databaseLog{m.order, e.mesh, m}, e.orderLog}, false
 			}
 			if m.session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false

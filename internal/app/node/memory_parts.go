@@ -23,16 +23,25 @@ type tableView interface {
 	Marked() bool
 }
 
-// A replicaView is what an engine offers of its merge.Layer, mostly to the syncs of the mesh.
-type replicaView interface {
-	Each(yield func(cache.Element) bool)
-	Shared(key string) (e cache.Element, ok bool)
-	Common(now int64, key string) (e cache.Element, ok bool)
-	Covering(key, tags string, s cache.Stamp) []cache.Element
-	Evicted() uint64
-	Forgot() uint64
-	Unseen() uint64
-	SetMerger(merge.Merger)
+// The mesh asks these of the merge layer. What it asks of every region does not build one.
+
+func (m *memoryEngine) Each(yield func(cache.Element) bool)     { m.Merge().Each(yield) }
+func (m *memoryEngine) Shared(key string) (cache.Element, bool) { return m.Merge().Shared(key) }
+func (m *memoryEngine) Common(now int64, key string) (cache.Element, bool) {
+	return m.Merge().Common(now, key)
+}
+func (m *memoryEngine) Covering(key, tags string, s cache.Stamp) []cache.Element {
+	return m.Built().Covering(key, tags, s)
+}
+func (m *memoryEngine) SetMerger(f merge.Merger) { m.Merge().SetMerger(f) }
+func (m *memoryEngine) Evicted() uint64          { return m.Built().Evicted() }
+func (m *memoryEngine) Unseen() uint64           { return m.Built().Unseen() }
+
+func (m *memoryEngine) Forgot() uint64 {
+	if m.digest == nil {
+		return 0
+	}
+	return max(m.Built().Forgot(), m.Table().Forgot().Load())
 }
 
 func (m *memoryEngine) Watch(room int) *store.Watcher { return m.Watchers().Watch(room) }

@@ -187,7 +187,7 @@ const removalsKeptFor = time.Minute
 
 // orderedStable is region.Settings.Stable for an ordered region.
 func (m *memoryEngine) orderedStable() uint64 {
-	stable := m.endpoints[0].orderedStable()
+	stable := m.endpoints[0].orderedStable(m.merges())
 	if m.Backing() == nil {
 		return stable
 	}

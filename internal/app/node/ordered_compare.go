@@ -36,7 +36,7 @@ func (c orderedCopy) Image(region string, now int64, also func()) (sum func() or
 // holdsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
 // or if nodes without the order write.
 func (c orderedCopy) holdsOnlyTheLog(m *memoryEngine) bool {
-	otherWriters := c.java != nil || c.mesh.MirrorsOrdered() || len(m.endpoints) > 1
+	otherWriters := c.java != nil || m.merges()
 	return !m.hasTiers() && !otherWriters
 }
 

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/order"
 	"lateral/internal/db/order/replica"
+	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/journal"
 )
@@ -166,7 +167,7 @@ func (c orderedCopy) Clear() {
 	for _, m := range c.orderedRegions() {
 		c.repairer.WithdrawCoverage(m.Name())
 		m.db.Reset()
-		m.Merge().Rewind(0)
+		region.Mirror{Region: m.Region}.Rewind()
 		m.wipeDisks()
 		m.diskLoss.Store(noLoss)
 		if t := m.Backing(); t != nil {
@@ -193,7 +194,7 @@ func (c orderedCopy) Filled(ctx context.Context) {
 	if ctx.Err() == nil {
 		c.n.coverage.setPartial(false)
 	}
-	if c.mesh.MirrorsOrdered() {
+	if c.n.anyMerges() {
 		c.repairer.Compare()
 	}
 }

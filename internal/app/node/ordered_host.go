@@ -125,11 +125,11 @@ func (n *Node) hasIP(ip string) bool {
 }
 
 // orderedStable is region.Settings.Stable.
-func (e *endpoint) orderedStable() uint64 {
+func (e *endpoint) orderedStable(merges bool) uint64 {
 	switch {
 	case !e.order.HasViews():
 		return e.mesh.Stable()
-	case e.mesh.MirrorsOrdered():
+	case merges:
 		return min(e.mesh.Stable(), e.order.Ticks.Settled())
 	}
 	return e.order.Ticks.Settled()

@@ -59,7 +59,7 @@ func (n *Node) rewind() {
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
 	for _, m := range n.regions.memories() {
-		m.Merge().RecordStable()
+		m.Built().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)

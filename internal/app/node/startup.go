@@ -93,7 +93,7 @@ var errRelink = errors.New("this host has read its files, and links anew")
 // relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
 // peer that merges has not been shown the regions.
 func (e *endpoint) relink() {
-	if e.n.time.Synced() && !e.mesh.MirrorsOrdered() {
+	if e.n.time.Synced() && !e.n.anyMerges() {
 		return
 	}
 	for _, l := range e.mesh.Roster().Links() {

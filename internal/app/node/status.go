@@ -164,6 +164,11 @@ func (m *memoryEngine) Status() cache.RegionStatus {
 	if (m.Table().Refuses() && !m.isLight()) || m.fillsTier() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
 	}
+	if peer := m.merger.Load(); peer != nil {
+		st.MergesWith = *peer
+	} else if m.order != nil && len(m.disks)+len(m.tiers) > 0 {
+		st.MergesWith = "its disk or remote cache"
+	}
 	if m.fillsDisk() {
 		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
 	}

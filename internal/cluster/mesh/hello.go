@@ -52,7 +52,7 @@ func (l *Link) takeShares(s *Payload) error {
 	l.peer.mu.Lock()
 	l.peer.learnSharesLocked(more)
 	l.peer.mu.Unlock()
-	l.m.supervisor.noteMirrors()
+	l.m.On.SharesChanged.emit()
 	l.m.supervisor.wake()
 	l.m.ackers.Wake()
 	return nil

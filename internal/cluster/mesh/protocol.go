@@ -140,6 +140,7 @@ type Events struct {
 	LinkMissed      Signal // a peer's row says that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed
 	MembersEnded    Signal // the process of a member without a link may have been found to have ended
+	SharesChanged   Signal // the result of Merger may have changed; a handler must not call the Supervisor
 
 	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
 	Leaving   Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin

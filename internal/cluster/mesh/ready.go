@@ -15,7 +15,7 @@ import (
 // elements peers may have already.
 func (m *Mesh) RegionsChanged() {
 	m.supervisor.noteRegions()
-	m.supervisor.noteMirrors()
+	m.On.SharesChanged.emit()
 	for _, l := range m.roster.Links() {
 		l.moreDue.Store(true)
 		l.Out.Wake()

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"lateral/internal/base/coherence"
+	"lateral/internal/base/textfmt"
 )
 
 // Ordered regions follow the log of package order. The mesh merges such a region only with peers that have it in
@@ -27,31 +28,22 @@ func (s *Supervisor) IsReleased(region string) bool {
 	return s.released.Load() && s.IsOrdered(region)
 }
 
-// MirrorsOrdered reports whether the changes of released regions belong in the mesh's log too, because a Java
-// node or a peer with another mode reads them there. It takes no lock.
-func (m *Mesh) MirrorsOrdered() bool {
-	return m.supervisor.mirrors.Load() || (m.c.Followed != nil && m.c.Followed())
+// Merger names a member that has an ordered region in another mode, and so reads its changes in the mesh's log. It
+// returns "" if there is none. A member without a link counts, as it will resume the log.
+// On.SharesChanged follows a change of the result.
+func (m *Mesh) Merger(region string) (name string) {
+	for _, p := range m.roster.All() {
+		if p.needsMirror(region) {
+			name = max(name, p.Name())
+		}
+	}
+	return name
 }
 
-// noteMirrors updates MirrorsOrdered. A member without a link counts, as it will resume the log.
-func (s *Supervisor) noteMirrors() {
-	s.mirroring.Lock()
-	defer s.mirroring.Unlock()
-	s.mirrors.Store(isLayer(s.layer) && slices.ContainsFunc(s.roster.All(), (*Member).needsMirror))
-}
-
-func (p *Member) needsMirror() bool {
+func (p *Member) needsMirror(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.left || !p.known.Receive || p.withholdsOrderedLocked() {
-		return false
-	}
-	if p.known.Layer == nil { // it may create a region when a change names it
-		return true
-	}
-	return slices.ContainsFunc(p.m.supervisor.OrderedRegions(), func(region string) bool {
-		return p.shares[region] != "" && p.shares[region] != coherence.Ordered
-	})
+	return !p.left && p.known.Receive && p.mergesOrderedLocked(region)
 }
 
 // Merges reports whether the member's changes and elements of a region are applied here.
@@ -61,14 +53,20 @@ func (p *Member) Merges(r Region) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.mergesOrderedLocked(r.Name())
+}
+
+func (p *Member) mergesOrderedLocked(region string) bool {
 	if p.withholdsOrderedLocked() {
 		return false
 	}
-	mode := p.shares[r.Name()]
-	if mode == "" { // if it has just created the region, it requests a sync
-		return p.known.Layer == nil
+	if mode := p.shares[region]; mode != "" {
+		return mode != coherence.Ordered
 	}
-	return mode != coherence.Ordered
+	// A member without an order creates a region when a change names it, but a Redis database only if it serves those.
+	// A member that has just created the region by itself requests a sync.
+	lacksDatabases := p.known.Settings != nil && len(p.known.Settings.Databases) == 0
+	return p.known.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
 }
 
 // Replicates reports whether the member has a replica of a region that the mesh keeps equal to this node's.

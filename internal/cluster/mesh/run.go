@@ -50,7 +50,7 @@ func New(c Config) *Mesh {
 	m.dialer = Dialer{c: &m.c, roster: &m.roster, m: m, hints: make(chan string, handful),
 		dialling: make(chan struct{}, maxDialling), restartPursuits: make(chan struct{}, 1),
 		pursuits: map[string]context.CancelFunc{}, failures: map[string]string{}, warned: map[string][]string{}, answers: map[string]answer{}}
-	m.supervisor = Supervisor{c: &m.c, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
+	m.supervisor = Supervisor{c: &m.c, sharesChanged: func() { m.On.SharesChanged.emit() }, roster: &m.roster, dialer: &m.dialer, ackers: &m.ackers, counters: &m.counters,
 		poke: make(chan struct{}, 1), loads: map[string]*load{}}
 	m.SetLeases(noLeases{})
 	m.SetLayer(noLayer{})

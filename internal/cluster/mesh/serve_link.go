@@ -26,7 +26,7 @@ func (m *Mesh) up(l *Link) {
 	m.row.linked(l.seen())
 	l.rowDue.Store(true) // the first row on a link is sent at once
 	l.healthDue.Store(true)
-	m.supervisor.noteMirrors()
+	m.On.SharesChanged.emit()
 	m.endPredecessors(l)
 	l.startLifeline()
 	m.On.LinkUp.emit(l)

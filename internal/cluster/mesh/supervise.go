@@ -25,13 +25,14 @@ const (
 // A Supervisor decides when regions may answer clients, and which peers a write or a stop waits for.
 // It keeps the reports to the peers current. Its lock is taken before all others of the mesh.
 type Supervisor struct {
-	c        *Config
-	roster   *Roster
-	dialer   *Dialer
-	ackers   *Notifier
-	counters *counters
-	layer    Layer
-	repairs  Repairs
+	c             *Config
+	sharesChanged func()
+	roster        *Roster
+	dialer        *Dialer
+	ackers        *Notifier
+	counters      *counters
+	layer         Layer
+	repairs       Repairs
 
 	hasSessions  atomic.Bool              // one of the regions has Acks
 	hasLinked    atomic.Bool              // one of them has Acks=linked, and is not ordered
@@ -39,9 +40,7 @@ type Supervisor struct {
 	orderedNames atomic.Pointer[[]string] // see OrderedRegions
 	large        largeChanges
 
-	released  atomic.Bool // see Mesh.ReleaseOrdered
-	mirrors   atomic.Bool // see Mesh.MirrorsOrdered
-	mirroring sync.Mutex  // held while that is computed; taken after mu
+	released atomic.Bool // see Mesh.ReleaseOrdered
 
 	poke      chan struct{}
 	pauses    pauses
@@ -155,7 +154,7 @@ func (s *Supervisor) review(peers []*Member) (next time.Duration) {
 	}
 	s.reviewed = now
 	s.noteVersions(peers)
-	s.noteMirrors()
+	s.sharesChanged()
 	loading := s.advanceLoads(now)
 	if !s.resuming.IsZero() && s.unconfirmed(now) == "" {
 		s.resuming = time.Time{}

@@ -117,6 +117,7 @@ var examples = map[string]struct {
 	"tier-acl":         {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Stage: "on", Denied: []string{"+info"}}}}), "the user of the Valkey tier lacks +info"},
 	"remote-refusing":  {ofRegion(cache.RegionStatus{Remotes: []cache.RemoteStatus{{Refuses: "x"}}}), "the remote tier of region R refuses writes: x"},
 	"too-few-copies":   {ofOrder(cache.OrderStatus{UnmetMinReplicas: 2}), "writes are refused: min-replicas-to-write is 2, and fewer hosts follow the primary"},
+	"merging":          {ofRegion(cache.RegionStatus{MergesWith: "x"}), "region R is merged with x"},
 	"partly-loaded":    {ofRegion(cache.RegionStatus{Incomplete: "x"}), "region R on a/s is incomplete: x"},
 	"unleased":         {ofEndpoint(cache.EndpointStatus{Leases: []cache.LeaseStatus{{Addr: "b", Why: "x"}}}), "a/s E: strict regions bypass memory: no lease from b: x"},
 	"evicted":          {ofRegion(cache.RegionStatus{Mode: "ordered", MaxObjects: 5, Stats: cache.Stats{Evictions: 2}}), "a/s: region R is full: 2 keys were evicted since the start (MaxObjects=5)"},

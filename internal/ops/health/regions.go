@@ -47,6 +47,17 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
+		Code: "merging", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slower writes", Only: InOverview,
+		Sentence: "{region} is merged with {value}",
+		Why:      "its writes then carry whole values, and a key has at most 64 MiB",
+		Remedy:   "if that is not intended, give it Mode=ordered on all nodes, and no disk or remote cache",
+		Find: EachRegion(func(r *cache.RegionStatus, report func(Problem)) {
+			if r.MergesWith != "" {
+				report(Problem{Value: r.MergesWith})
+			}
+		}),
+	},
+	{
 		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh,
 		Sentence: "{region} on {node} is incomplete: {value}",
 		Why:      "it is served, and may lack keys that peers hold",

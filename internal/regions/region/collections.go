@@ -21,7 +21,7 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 	edit := c.Value.Held.(*collection.Edit)
 	continues := continuesCollection(w, edit.Kind())
 	if !continues || edit.Replaces() {
-		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.settings.HasLegacy(), r.members.KeepsRemoved())
+		flat, ok := edit.Flat(r.replacedUpTo(edit, w), r.settings.HasLegacy(), r.members().KeepsRemoved())
 		if ok {
 			c.Value = flat
 			return stamp, false
@@ -49,7 +49,7 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 		rec.Attr = rec.Attr.WithLife(&rec.Element)
 	}
 	delta := edit.Commit(onto, rec.Stamp, lifeCutoff)
-	next := r.members.Merge(onto, delta, rec.Stamp.Time)
+	next := r.members().Merge(onto, delta, rec.Stamp.Time)
 	if continues {
 		w.Merged = delta
 	}
@@ -129,7 +129,7 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 		return
 	}
 	if collection.LosesLaterChanges(&w.Prev.Value, removal) {
-		r.merge.RequestResync() // another replica may have kept them
+		r.Merge().RequestResync() // another replica may have kept them
 	}
 	next := w.Prev.Collection().Cut(removal)
 	if next.IsPlain() { // it has lost nothing, and records no removal
@@ -151,7 +151,7 @@ func (r *Region) purgeCollection(now int64, key string) {
 		return
 	}
 	next := rec.Collection().Fork()
-	r.members.Purge(next, r.clock.Reached(now))
+	r.members().Purge(next, r.clock.Reached(now))
 	rec.Value = next.Value()
 	r.mem.Store(rec, hash, now)
 }

@@ -96,13 +96,13 @@ func TestConcurrentChangesOfASet(t *testing.T) {
 func TestChangeOfAnEvictedCollectionAsksForASync(t *testing.T) {
 	a, b := replicas(t, Settings{MaxObjects: 1})
 	a.editSet("x")
-	if exchangeLogs(a, b); b.merge.ResyncDue() {
+	if exchangeLogs(a, b); b.Merge().ResyncDue() {
 		t.Error("a new collection needs no sync")
 	}
 	b.put("other", "v")
 	a.now++
 	a.editSet("y")
-	if exchangeLogs(a, b); !b.merge.ResyncDue() || a.digest.Load() == b.digest.Load() {
+	if exchangeLogs(a, b); !b.Merge().ResyncDue() || a.digest.Load() == b.digest.Load() {
 		t.Error("a part of the set passes for all of it")
 	}
 }
@@ -117,8 +117,8 @@ func TestCollectionsCountTowardsBytes(t *testing.T) {
 		t.Errorf("%d bytes with a tombstone of 1000", n)
 	}
 	stable = g.clock.Reached(g.now)
-	if g.Shrink(g.now); g.Status().Bytes > 100 || g.merge.Forgot() == 0 {
-		t.Errorf("%d bytes after the purge, forgot up to %d", g.Status().Bytes, g.merge.Forgot())
+	if g.Shrink(g.now); g.Status().Bytes > 100 || g.Merge().Forgot() == 0 {
+		t.Errorf("%d bytes after the purge, forgot up to %d", g.Status().Bytes, g.Merge().Forgot())
 	}
 	if g.editSet("-x"); g.Status().Bytes != 0 || g.Len() != 0 {
 		t.Errorf("%+v", g.Status())

@@ -17,9 +17,9 @@ func (r *Region) renew(now int64, keys []string) {
 		r.mem.Lock(hash)
 		// The stamp is older than anything that this node may not have received, so a concurrent
 		// write or removal wins.
-		stamp := cache.Stamp{Time: r.merge.Stable(), Node: r.clock.Node}
+		stamp := cache.Stamp{Time: r.Merge().Stable(), Node: r.clock.Node}
 		old, found := r.mem.Peek(key, hash)
-		if found && old.Stamp.Before(stamp) && r.merge.NeedsRenewal(now, &old) {
+		if found && old.Stamp.Before(stamp) && r.Merge().NeedsRenewal(now, &old) {
 			r.restamp(now, &old, hash, stamp)
 		}
 		r.mem.Unlock(hash)
@@ -37,7 +37,7 @@ func (r *Region) restamp(now int64, old *store.Record, hash uint64, stamp cache.
 		delta = nil // the older build has none of the members
 	}
 	r.aux.sendPut(&cache.Command{Op: cache.Put, Key: rec.Key}, &rec, old.Stamp, delta)
-	r.merge.UpdateDigest(old, &rec)
+	r.Merge().UpdateDigest(old, &rec)
 	r.journal.written(&store.Write{Prev: *old, Found: true, Live: true}, &rec)
 	r.mem.Store(rec, hash, now)
 }

@@ -29,7 +29,7 @@ func TestCoveringFloor(t *testing.T) {
 		"t": cache.FloorKey(cache.RemoveTag, "x"), "late": cache.FloorKey(cache.RemoveTag, "x"), "told": cache.FloorKey(cache.RemoveTag, "x")} {
 		e, _ := n.Lookup(key)
 		got := ""
-		for _, f := range n.merge.Covering(key, e.Attr.Tags, e.Stamp) {
+		for _, f := range n.Merge().Covering(key, e.Attr.Tags, e.Stamp) {
 			got += f.Key
 			if f.State != cache.Floor || !e.Stamp.Before(f.Stamp) {
 				t.Errorf("%q: %+v does not cover %+v", key, f, e)
@@ -39,7 +39,7 @@ func TestCoveringFloor(t *testing.T) {
 			t.Errorf("%q at %s: covered by %q, want %q", key, e.Stamp, got, want)
 		}
 	}
-	if got := n.merge.Covering("p:1", "x", cache.StampAt(n.now+1000, 9)); got != nil {
+	if got := n.Merge().Covering("p:1", "x", cache.StampAt(n.now+1000, 9)); got != nil {
 		t.Errorf("what is newer is covered by %v", got)
 	}
 }

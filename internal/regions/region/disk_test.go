@@ -85,8 +85,8 @@ func TestLateRemovalReachesDisk(t *testing.T) {
 	if got := g.disk.take(); got != "remove k, remove-group g" {
 		t.Errorf("told %q", got)
 	}
-	if g.merge.Forgot() != at(600, 2).Time {
-		t.Errorf("forgot %d", g.merge.Forgot())
+	if g.Merge().Forgot() != at(600, 2).Time {
+		t.Errorf("forgot %d", g.Merge().Forgot())
 	}
 }
 
@@ -98,37 +98,37 @@ func TestForgot(t *testing.T) {
 	g := open(t, Replicate, s)
 	g.reopen(0, 1)
 	g.put("k", "v")
-	if g.merge.Forgot() != 0 {
-		t.Error(g.merge.Forgot())
+	if g.Merge().Forgot() != 0 {
+		t.Error(g.Merge().Forgot())
 	}
 	first := g.remove("k").Stamp
-	if g.merge.Forgot() > first.Time {
-		t.Error(g.merge.Forgot())
+	if g.Merge().Forgot() > first.Time {
+		t.Error(g.Merge().Forgot())
 	}
 	stable = first.Time
-	g.merge.Settle()
-	if g.merge.Forgot() != first.Time {
-		t.Errorf("%d, want %d", g.merge.Forgot(), first.Time)
+	g.Merge().Settle()
+	if g.Merge().Forgot() != first.Time {
+		t.Errorf("%d, want %d", g.Merge().Forgot(), first.Time)
 	}
 	g.now += 10
 	pushed := g.remove("k2").Stamp
 	g.now += 10
 	g.remove("a") // the bound of the tombstones pushes it out
-	if g.merge.Forgot() != pushed.Time {
-		t.Errorf("%d, want %d", g.merge.Forgot(), pushed.Time)
+	if g.Merge().Forgot() != pushed.Time {
+		t.Errorf("%d, want %d", g.Merge().Forgot(), pushed.Time)
 	}
 	g.now += 10
 	floor := g.do(cache.Command{Op: cache.RemoveGroup, Key: "g"}).Stamp
 	stable = floor.Time + 1<<20
-	g.merge.Settle()
-	if g.merge.Forgot() < floor.Time {
-		t.Errorf("%d, want %d at least", g.merge.Forgot(), floor.Time)
+	g.Merge().Settle()
+	if g.Merge().Forgot() < floor.Time {
+		t.Errorf("%d, want %d at least", g.Merge().Forgot(), floor.Time)
 	}
-	g.merge.Forget(1)
-	if g.merge.Forgot() < floor.Time {
+	g.Merge().Forget(1)
+	if g.Merge().Forgot() < floor.Time {
 		t.Error("it falls")
 	}
-	if l := open(t, Local, swap(2)); l.merge.Forgot() != 0 {
+	if l := open(t, Local, swap(2)); l.Merge().Forgot() != 0 {
 		t.Error("of a local region")
 	}
 }
@@ -149,7 +149,7 @@ func TestDropOlder(t *testing.T) {
 	g.see("k2", "")
 	g.see("k3", "v")
 	var want sum
-	g.merge.Each(func(e cache.Element) bool { want.Add(e.Key, e.Stamp); return true })
+	g.Merge().Each(func(e cache.Element) bool { want.Add(e.Key, e.Stamp); return true })
 	if g.digest != want {
 		t.Error("the digest is not that of what is there")
 	}

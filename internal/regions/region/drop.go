@@ -18,14 +18,14 @@ func (r *Region) DropChanges(gone func(cache.Stamp) bool) (n int) { return r.dro
 func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 	return r.mem.Sweep(func(rec *store.Record) store.Verdict {
 		if hidden := rec.Hidden; hidden != nil && hidden.State != cache.Tombstone && gone(hidden.Stamp) {
-			r.merge.RemoveFromDigest(rec)
+			r.Merge().RemoveFromDigest(rec)
 			rec.Hidden = nil
 		}
 		droppable := rec.State == cache.Live || (tombstones && rec.State == cache.Tombstone)
 		if !droppable || !rec.Shared || !gone(rec.Stamp) {
 			return store.Keep
 		}
-		r.merge.RemoveFromDigest(rec)
+		r.Merge().RemoveFromDigest(rec)
 		r.journal.dropped(rec.Key)
 		r.notifyGone(cache.Evicted, rec)
 		return store.Drop
@@ -43,7 +43,7 @@ func (r *Region) DropOlder(time uint64) (n int) {
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
 		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time { // what peers hold is older, and obsolete
-			r.merge.RemoveFromDigest(rec)
+			r.Merge().RemoveFromDigest(rec)
 			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: cache.Tombstone})
 			return store.Drop
 		}
@@ -53,12 +53,12 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 		if r.mode.Replicated() && !rec.Shared {
 			return store.Keep // a local value beats no write
 		}
-		r.merge.RemoveFromDigest(rec)
+		r.Merge().RemoveFromDigest(rec)
 		r.journal.dropped(rec.Key)
 		els = append(els, rec.Element)
 		return store.Drop
 	})
-	els = append(els, r.merge.Rewind(time)...)
+	els = append(els, r.Merge().Rewind(time)...)
 	slices.SortFunc(els, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) })
 	return els
 }
@@ -69,7 +69,7 @@ func (r *Region) DropAll(now int64) int {
 	r.invalidateAll(now)
 	n := 0
 	r.mem.Clear(func(rec *store.Record) {
-		r.merge.RemoveFromDigest(rec)
+		r.Merge().RemoveFromDigest(rec)
 		r.journal.dropped(rec.Key)
 		if rec.State == cache.Live {
 			n++
@@ -86,7 +86,7 @@ func (r *Region) DropAll(now int64) int {
 // Those may have replaced the elements that are in memory now, which are then not spooled when they are
 // evicted. What disks have is the caller's to drop.
 func (r *Region) Doubts(unseen uint64) bool {
-	if !r.mode.Replicated() || unseen <= r.merge.Stable() {
+	if !r.mode.Replicated() || unseen <= r.Merge().Stable() {
 		return false
 	}
 	r.NoteWipedDisks()

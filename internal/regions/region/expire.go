@@ -47,12 +47,12 @@ func (r *Region) expireLocked(w *store.Write) {
 
 func (r *Region) dropExpired(w *store.Write) {
 	rec := &w.Prev
-	leavesTombstone := r.merge.ExpiryLeavesTombstone(w.Now, rec)
+	leavesTombstone := r.Merge().ExpiryLeavesTombstone(w.Now, rec)
 	if leavesTombstone {
-		stamp, written := r.merge.ExpiryTombstone(rec)
+		stamp, written := r.Merge().ExpiryTombstone(rec)
 		r.leaveTombstone(w, rec.Key, cache.FromSync, stamp, &cache.Attributes{Written: written})
 		return
 	}
-	r.merge.RemoveFromDigest(rec)
+	r.Merge().RemoveFromDigest(rec)
 	r.mem.Drop(rec.Key, w.Hash)
 }

@@ -82,7 +82,7 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 	if e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	return !(ok && e.Stamp.Before(rec.Stamp)) && !r.merge.Covers(e.Key, tags, e.Stamp)
+	return !(ok && e.Stamp.Before(rec.Stamp)) && !r.Merge().Covers(e.Key, tags, e.Stamp)
 }
 
 // Keep hands the disks what memory holds, whatever their pattern: before the node ends (JCS:

@@ -28,9 +28,9 @@ func (u *update) expireFields(limit int) {
 func (u *update) removeFields(expiry *collection.Delta) {
 	r, e := u.region, u.Entry
 	before := e.SharedVersion()
-	r.members.Apply(u.OwnCollection(), expiry, r.clock.Reached(u.now))
+	r.members().Apply(u.OwnCollection(), expiry, r.clock.Reached(u.now))
 	u.CollectionChanged()
-	r.merge.ReplaceInDigest(e.Key(), before, e.SharedVersion())
+	r.Merge().ReplaceInDigest(e.Key(), before, e.SharedVersion())
 	if r.watchers.Want(store.Keys) {
 		r.watchers.Send(&cache.Event{Kind: cache.Written, Op: cache.Expire, Element: e.Record().Element, Found: true, Origin: cache.LocalOnly})
 	}
@@ -46,11 +46,11 @@ func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	case prev.Shared && !prev.Collection().IsPlain():
 		rec := *prev
 		rec.PurgeAfter = r.clock.Reached(w.Now)
-		rec.Value, rec.State = r.members.Merge(prev.Collection(), expiry, rec.PurgeAfter).Value(), cache.Tombstone
-		r.merge.UpdateDigest(prev, &rec)
+		rec.Value, rec.State = r.members().Merge(prev.Collection(), expiry, rec.PurgeAfter).Value(), cache.Tombstone
+		r.Merge().UpdateDigest(prev, &rec)
 		r.mem.Store(rec, w.Hash, w.Now)
 	default:
-		r.merge.RemoveFromDigest(prev)
+		r.Merge().RemoveFromDigest(prev)
 		r.mem.Drop(prev.Key, w.Hash)
 	}
 	r.aux.dropFromDisks(cache.Remove, prev.Key, prev.Stamp)

@@ -44,7 +44,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 			return false, nil
 		}
 		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // that tier has every removal
-		if !backed && c.Stamp.Time <= r.merge.Stable() {
+		if !backed && c.Stamp.Time <= r.Merge().Stable() {
 			return false, nil // since it was asked for, its removal may have come and been forgotten
 		}
 		if c.Origin == cache.FromRemote {

@@ -13,9 +13,9 @@ import (
 // that of a peer. Without the layer, and for the copy of a tier, the newer value replaces the older as a whole.
 
 func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, stored bool) {
-	if r.merge != nil && merge.FromPeer(c.Origin) {
+	if r.Merge() != nil && merge.FromPeer(c.Origin) {
 		var d merge.Decision
-		r.merge.DecidePut(c, w, &d)
+		r.Merge().DecidePut(c, w, &d)
 		r.carryOut(c, w, &d)
 		return d.Reply, d.Counts
 	}
@@ -34,8 +34,8 @@ func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, 
 
 // admitWhole reports whether a value is newer than what its key holds. It advances the clock.
 func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
-	if r.merge != nil {
-		return r.merge.Admit(c, w) == store.Keep
+	if r.Merge() != nil {
+		return r.Merge().Admit(c, w) == store.Keep
 	}
 	followed := merge.Observe(r.clock, w.Now, c)
 	admitted := followed && w.Prev.Stamp.Before(c.Stamp)
@@ -59,8 +59,8 @@ func (r *Region) storeForeign(c *cache.Command, w *store.Write) {
 func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collection.Delta) {
 	next := collection.Empty(delta.Kind())
 	if c.Replaced.IsZero() { // else it is a part, from a peer that replicates the region: it invalidates
-		next = r.members.Merge(next, delta, c.Stamp.Time)
-		next = next.Cut(r.merge.RemovedUpTo(c.Key, store.TagsOf(c)))
+		next = r.members().Merge(next, delta, c.Stamp.Time)
+		next = next.Cut(r.Merge().RemovedUpTo(c.Key, store.TagsOf(c)))
 	}
 	rec := store.Record{Element: cache.Element{Key: c.Key, Attr: r.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: w.Now}}
 	if r.mode.Replicated() {
@@ -74,9 +74,9 @@ func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collect
 func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
 	removal := *c // a join replaces all of it
 	d := merge.Decision{Action: merge.StoreRemoval}
-	if r.merge != nil {
+	if r.Merge() != nil {
 		d.Action = merge.Ignore
-		r.merge.DecideRemoval(&removal, w, &d)
+		r.Merge().DecideRemoval(&removal, w, &d)
 	}
 	r.carryOut(&removal, w, &d)
 	if d.Action == merge.PutJoined {

@@ -145,7 +145,7 @@ func (u *update) put(key, value, whole string, object any, attr *cache.Attribute
 	rec.Accessed = u.now
 	rec.Key, rec.Value.Bytes, rec.Shared = key, value, true
 	u.Put(&rec, u.now)
-	r.merge.ReplaceInDigest(u.Entry.Key(), cache.Stamp{}, rec.Stamp)
+	r.Merge().ReplaceInDigest(u.Entry.Key(), cache.Stamp{}, rec.Stamp)
 	u.send(cache.Stamp{})
 }
 
@@ -179,7 +179,7 @@ func (u *update) receive(c *cache.Command) (stored bool) {
 func (u *update) restamp(stamp cache.Stamp, accessed int64) {
 	before := u.Entry.SharedVersion()
 	u.Restamp(stamp, accessed, u.now)
-	u.region.merge.ReplaceInDigest(u.Entry.Key(), before, u.Entry.SharedVersion())
+	u.region.Merge().ReplaceInDigest(u.Entry.Key(), before, u.Entry.SharedVersion())
 }
 
 // nextStamp begins a write of this node. send must follow: until then the clock settles no later

@@ -15,7 +15,7 @@ type journalWriter struct {
 	to     journal.Sink
 	region string
 	node   cache.NodeID
-	merge  *merge.Layer // nil unless the region has local versions beside shared ones
+	merge  func() *merge.Layer // returns nil unless the region has local versions beside shared ones
 }
 
 // HasJournal reports whether the region is kept in files.
@@ -26,7 +26,7 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	if j == nil {
 		return
 	}
-	if j.merge != nil && !rec.Shared {
+	if j.merge() != nil && !rec.Shared {
 		j.local(rec)
 		return
 	}
@@ -34,7 +34,7 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	if members != nil && members == w.Prev.Collection() {
 		delta = members.Unchanged()
 	}
-	followsJournal := w.Prev.Shared || j.merge == nil
+	followsJournal := w.Prev.Shared || j.merge() == nil
 	if len(rec.Value.Bytes) > cache.MaxValue {
 		return // the rewind of a clock has stored it again, and a snapshot follows
 	}
@@ -58,7 +58,7 @@ func (j *journalWriter) local(rec *store.Record) {
 		journal.AppendVersioned(j.to, rec.SharedElement(), journal.NoFlush)
 		return
 	}
-	j.merge.NoteMissing(rec.SharedStamp())
+	j.merge().NoteMissing(rec.SharedStamp())
 	j.dropped(rec.Key)
 }
 

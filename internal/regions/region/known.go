@@ -15,7 +15,7 @@ import (
 func (r *Region) Known(now int64, key string) cache.Known {
 	set := &r.settings
 	k := cache.Known{
-		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.merge.Stable(), Retention: set.RetentionOf(set.Retention).Milliseconds(),
+		State: cache.KnownAbsent, Mode: r.mode.String(), Stable: r.Merge().Stable(), Retention: set.RetentionOf(set.Retention).Milliseconds(),
 		Clock: now, Held: r.Held(key), Refused: r.refusals.Last(r.mem.Hash(key)),
 	}
 	live, _, bytes := r.mem.Counts()
@@ -26,7 +26,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 			k.State, k.Stamp = cache.KnownFloor, rec.Stamp
 		}
 		// A removal of everything makes older ones needless.
-		if all, found := r.merge.Range(cache.RemoveAll, ""); found {
+		if all, found := r.Merge().Range(cache.RemoveAll, ""); found {
 			k.Floor, k.FloorAt = cache.NameKey(all.Key).String(), all.Stamp
 		}
 		return k
@@ -36,7 +36,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 	if e := rec.SharedElement(); found && e.Attr != nil {
 		tags = e.Attr.Tags
 	}
-	if s, op, name := r.merge.NewestRange(key, tags); !s.IsZero() {
+	if s, op, name := r.Merge().NewestRange(key, tags); !s.IsZero() {
 		k.Floor, k.FloorAt = cache.NameKey(cache.FloorKey(op, name)).String(), s
 	}
 	if !found {

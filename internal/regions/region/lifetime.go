@@ -65,7 +65,7 @@ func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.R
 // fetchedRecord returns the element that an Expire has found on a disk or at another node, and that
 // memory had no room for. It is zero if there is none, or a range tombstone covers it.
 func (r *Region) fetchedRecord(c *cache.Command) store.Record {
-	if c.SeenAttr == nil || r.merge.Covers(c.Key, c.SeenAttr.Tags, c.Stamp) {
+	if c.SeenAttr == nil || r.Merge().Covers(c.Key, c.SeenAttr.Tags, c.Stamp) {
 		return store.Record{}
 	}
 	return store.Record{
@@ -92,7 +92,7 @@ func (r *Region) storeLifetime(c *cache.Command, w *store.Write, rec *store.Reco
 	}
 	r.aux.sendPut(&put, rec, rec.SharedStamp(), delta)
 	if r.mode.Replicated() {
-		r.merge.UpdateDigest(prev, rec)
+		r.Merge().UpdateDigest(prev, rec)
 	}
 	r.commit(&put, w, rec)
 }

@@ -202,7 +202,7 @@ func TestEachStops(t *testing.T) {
 	all := len(g.shares())
 	for stop := 1; stop <= all; stop++ {
 		n := 0
-		g.merge.Each(func(cache.Element) bool { n++; return n < stop })
+		g.Merge().Each(func(cache.Element) bool { n++; return n < stop })
 		if n != stop {
 			t.Errorf("asked to stop after %d, got %d", stop, n)
 		}

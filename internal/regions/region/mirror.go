@@ -14,16 +14,16 @@ import (
 type Mirror struct{ *Region }
 
 // Follows reports whether anything depends on the changes at present.
-func (r Mirror) Follows() bool { return r.tiered.Load() || r.merge.Counting() || r.invalid.used() }
+func (r Mirror) Follows() bool { return r.tiered.Load() || r.Built().Counting() || r.invalid.used() }
 
 // Cleared follows store.Table.Reset, under its locks.
-func (r Mirror) Cleared() { r.merge.ResetDigest() }
+func (r Mirror) Cleared() { r.Built().ResetDigest() }
 
 // Removing precedes a removal of many keys.
 func (r Mirror) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
 	r.invalidateAll(now)
-	if r.tiered.Load() && r.merge != nil { // until a tier has the removal, its copies must not pass for current
-		r.merge.AddRange(op, name, stamp)
+	if r.tiered.Load() && r.Merge() != nil { // until a tier has the removal, its copies must not pass for current
+		r.Merge().AddRange(op, name, stamp)
 	}
 }
 
@@ -53,4 +53,35 @@ func (r Mirror) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch
 			b.Backing.Observe(cache.Put, cache.Element{Key: key, Stamp: stamp, State: cache.Forgotten}, origin)
 		}
 	}
+}
+
+// isPlain reports whether the region is a replicated mirror that has had no use for its merge layer.
+func (r *Region) isPlain() bool {
+	if r.buildLayer == nil || r.Built() != nil || r.tiered.Load() {
+		return false
+	}
+	_, tombstones, _ := r.mem.Counts()
+	return tombstones == 0
+}
+
+// Settle drops the tombstones that all nodes have, and a digest that has not been wanted for a while.
+func (r *Region) Settle(now int64) {
+	if !r.isPlain() {
+		r.Merge().Settle()
+		r.Merge().Rest(now)
+	}
+}
+
+// Rewind forgets all removals, when the table of a mirror has been emptied for a refill.
+func (r Mirror) Rewind() {
+	r.flushed.Store(nil)
+	r.mem.Forgot().Store(0)
+	r.Built().Rewind(0)
+}
+
+// ExpireDue is the pass of housekeeping in a mirror without merging peers. The hooks of its table remove the keys.
+func (r *Region) ExpireDue(now int64) {
+	r.mem.ExpireFields(now, -1)
+	r.count.shrunk.Add(uint64(r.mem.ExpireDue(now)))
+	r.mem.DropIdleTimeIndex(now)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 
 	"lateral/cache"
 	"lateral/internal/base/textfmt"
@@ -47,7 +48,7 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 			laterals = append(laterals, b.Gates)
 			r.filterByHash = r.filterByHash || b.FilterRemoveByHashCode
 		}
-		r.members.TierMerges = r.members.TierMerges || b.MergesMembers
+		r.tierMerges = r.tierMerges || b.MergesMembers
 		r.hasRemote = r.hasRemote || b.Kind == cache.RemoteTier
 	}
 	r.mode = ModeOf(&s.Attr, laterals)
@@ -83,7 +84,7 @@ func (r *Region) tableConfig() store.Config {
 		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: store.ImportMarker,
 		Hooks: store.Hooks{
 			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(), Pinned: s.Pinned,
-			Spared: func() { r.merge.NoteUnequalEviction() },
+			Spared: func() { r.Merge().NoteUnequalEviction() },
 		},
 	}
 	if s.Mirror != nil {
@@ -100,24 +101,34 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
 		Parts: s.Mirror != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
 	if r.mode.Replicated() {
-		if s.Mirror == nil {
-			r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
-		}
-		bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
-		hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
-		r.merge = merge.New(merge.Config{
-			Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
-			Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.members.TierMerges,
-			OnDemand: s.Mirror != nil,
-		})
-		r.members.Layer = r.merge
+		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
+	}
+	if r.mode.Replicated() && s.Mirror == nil {
+		r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
+		r.buildLayer()
 	}
 	if s.Journal != nil {
-		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.merge}
+		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.Merge}
 	}
 	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.Mirror == nil {
 		r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
 	}
 	ignoresAccessTime := c.Policy == store.ByStamp || (c.Policy == store.ByFrequency && !s.UseShrinker)
 	r.timeless = s.Attr.Eternal && ignoresAccessTime
+}
+
+// newLayer may run under the lock of a shard. A mirror needs no pass over its table, since its digest is made on demand.
+func (r *Region) newLayer(digest merge.Digest) *merge.Layer {
+	s := &r.settings
+	bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()
+	hasDisk := slices.ContainsFunc(s.Auxiliaries, func(b Binding) bool { return b.Kind == cache.Disk })
+	l := merge.New(merge.Config{
+		Region: s.Name, Table: r.mem, Clock: r.clock, Digest: digest, Peers: s.Peers, Refusals: &r.refusals, Collisions: r.collisions,
+		Join: s.Join, Retention: s.Retention, Spills: bounded && hasDisk, TierMerges: r.tierMerges, OnDemand: s.Mirror != nil,
+	})
+	if stamp := r.flushed.Load(); stamp != nil {
+		l.AddRange(cache.RemoveAll, "", *stamp)
+	}
+	r.layer.Store(l)
+	return l
 }

@@ -51,15 +51,15 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 
 // onEvict is store.Hooks.Evicted.
 func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
-	r.merge.RemoveFromDigest(&rec)
+	r.Merge().RemoveFromDigest(&rec)
 	if rec.State == cache.Live {
 		r.journal.removed(rec.Key, rec.Stamp)
 	}
 	r.aux.tellEvicting(&rec)
-	if rec.Stamp.Time > r.aux.doubted.Load() && !r.merge.MayBeOutdated(&rec) {
+	if rec.Stamp.Time > r.aux.doubted.Load() && !r.Merge().MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}
 	r.notifyGone(cache.Evicted, &rec)
 
-	return r.merge.NoteEvicted(&rec)
+	return r.Merge().NoteEvicted(&rec)
 }

@@ -50,15 +50,15 @@ func TestOutlivedLeavesTombstone(t *testing.T) {
 				g.mustAudit()
 				stable = cache.StampAt(g.now, 0).Time
 				if read {
-					g.merge.Settle()
+					g.Merge().Settle()
 				} else {
 					g.Shrink(g.now)
 				}
 				if g.Status().Tombstones != 0 {
 					t.Error("it is not forgotten when all have it")
 				}
-				if covers := c.purgeQueue > 0 || c.seen; (g.merge.Forgot() >= written) != covers {
-					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.merge.Forgot(), written)
+				if covers := c.purgeQueue > 0 || c.seen; (g.Merge().Forgot() >= written) != covers {
+					t.Errorf("what is forgotten is said to be from before %d, this one is of %d", g.Merge().Forgot(), written)
 				}
 				g.mustAudit()
 			})
@@ -72,7 +72,7 @@ func TestArrivesOver(t *testing.T) {
 		Attr: &cache.Attributes{MaxLife: 5 * second, Lateral: true, Spool: true}}
 	g.do(over)
 	g.wantSent("", "remove k", "") // an older one may be there
-	if st := g.Status(); st.Tombstones != 0 || g.merge.ResyncDue() {
+	if st := g.Status(); st.Tombstones != 0 || g.Merge().ResyncDue() {
 		t.Errorf("what is over and finds nothing is remembered: %+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
@@ -81,14 +81,14 @@ func TestArrivesOver(t *testing.T) {
 	g.do(over)
 	g.see("k", "")
 	g.wantSent("", "remove k", "")
-	if st := g.Status(); st.Tombstones != 1 || !g.merge.ResyncDue() {
+	if st := g.Status(); st.Tombstones != 1 || !g.Merge().ResyncDue() {
 		t.Errorf("%+v", st)
 	}
 	g.arrives("k", "old", at(-10_000, 3))
 	g.see("k", "")
 	over.Key, over.Attr = "idle", &cache.Attributes{MaxIdle: 5 * second, Lateral: true}
 	g.arrives("idle", "old", at(-10_000, 3))
-	if g.do(over); g.merge.ResyncDue() { // it may be in use elsewhere
+	if g.do(over); g.Merge().ResyncDue() { // it may be in use elsewhere
 		t.Error("what is idle removes")
 	}
 	g.mustAudit()
@@ -118,27 +118,27 @@ func TestUnseen(t *testing.T) {
 	stable = first
 	g.put("b", "v")
 	g.put("c", "v")
-	if u := g.merge.Unseen(); u != 0 {
+	if u := g.Merge().Unseen(); u != 0 {
 		t.Errorf("%d: all have what was pushed out, up to %d", u, first)
 	}
 	g.put("d", "v")
-	b := g.merge.Unseen()
-	if b <= first || g.merge.Forgot() < b {
-		t.Errorf("%d was pushed out, after %d; %d is forgotten", b, first, g.merge.Forgot())
+	b := g.Merge().Unseen()
+	if b <= first || g.Merge().Forgot() < b {
+		t.Errorf("%d was pushed out, after %d; %d is forgotten", b, first, g.Merge().Forgot())
 	}
 	g.remove("c")
 	g.remove("d")
 	e := g.putFor("e", cache.Attributes{MaxLife: second})
 	g.pass(2 * second)
-	if g.Shrink(g.now); g.merge.Unseen() != e {
-		t.Errorf("%d, but what was over last is of %d", g.merge.Unseen(), e)
+	if g.Shrink(g.now); g.Merge().Unseen() != e {
+		t.Errorf("%d, but what was over last is of %d", g.Merge().Unseen(), e)
 	}
 	if g.Doubts(stable) || g.Doubted() {
 		t.Error("what all have is doubted")
 	}
 	g.disk.take()
 	g.put("f", "v")
-	if !g.Doubts(g.merge.Unseen()) || !g.Doubted() {
+	if !g.Doubts(g.Merge().Unseen()) || !g.Doubted() {
 		t.Error("what was not seen here is not doubted")
 	}
 	g.pass(time.Millisecond)

@@ -74,8 +74,8 @@ func TestMerger(t *testing.T) {
 	}
 	g, h := open(t, Replicate, Settings{MaxObjects: -1}), open(t, Replicate, Settings{MaxObjects: -1})
 	h.clock.Node = g.clock.Node + 1
-	g.merge.SetMerger(union)
-	h.merge.SetMerger(union)
+	g.Merge().SetMerger(union)
+	h.Merge().SetMerger(union)
 	a := g.put("k", "a")
 	b := h.put("k", "b") // the larger node wins
 	h.from("k", "a", a.Stamp, cache.Stamp{})
@@ -88,7 +88,7 @@ func TestMerger(t *testing.T) {
 	h.put("l", "b")
 	h.from("l", "same", at(0, 1), cache.Stamp{})
 	h.see("l", "b")
-	h.merge.SetMerger(nil)
+	h.Merge().SetMerger(nil)
 	h.put("m", "b")
 	h.from("m", "a", at(0, 1), cache.Stamp{})
 	h.see("m", "b")

@@ -43,7 +43,7 @@ func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	if planned.IsZero() {
 		return
 	}
-	latest := max(w.Prev.Stamp.Time, r.merge.RemovedUpTo(c.Key, store.TagsOf(c)).Time)
+	latest := max(w.Prev.Stamp.Time, r.Merge().RemovedUpTo(c.Key, store.TagsOf(c)).Time)
 	if w.Found {
 		latest = max(latest, w.Prev.Attr.LifeFrom)
 	}
@@ -59,7 +59,7 @@ func (r *Region) planForeign(now int64, c *cache.Command) {
 		return
 	}
 	snapshot := collection.Empty(delta.Kind())
-	if !r.members.KeepsRemoved() {
+	if !r.members().KeepsRemoved() {
 		delta.Plan(snapshot, 0)
 		return
 	}

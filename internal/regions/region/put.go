@@ -38,7 +38,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 		r.mem.Evict()
 	}
 	if !stored && c.Origin == cache.FromLateral {
-		merged := r.merge.MergeConcurrent(c, &rep)
+		merged := r.Merge().MergeConcurrent(c, &rep)
 		if merged != nil {
 			r.put(now, merged)
 		}
@@ -85,7 +85,7 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 			return stamp, true
 		}
 	}
-	if r.merge.CrossesRemoval(c, w) {
+	if r.Merge().CrossesRemoval(c, w) {
 		return w.Prev.Stamp, false
 	}
 	var rec store.Record
@@ -95,7 +95,7 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	if r.needsPlainLife(rec.Attr, w) {
 		rec.Attr = rec.PlainAttr()
 	}
-	r.merge.JoinOwn(&rec, w)
+	r.Merge().JoinOwn(&rec, w)
 	return r.storePut(c, w, &rec), true
 }
 
@@ -124,7 +124,7 @@ func (r *Region) fillRecord(rec *store.Record, now int64, c *cache.Command) {
 
 // storePut ends a put of a value that is no collection, and returns its stamp.
 func (r *Region) storePut(c *cache.Command, w *store.Write, rec *store.Record) cache.Stamp {
-	r.merge.CountOverwrite(c, w)
+	r.Merge().CountOverwrite(c, w)
 	r.publish(c, w, rec, nil)
 	r.commit(c, w, rec)
 	return rec.Stamp

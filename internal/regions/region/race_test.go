@@ -99,7 +99,7 @@ func (g *rig) hammer(worker uint64) {
 			case 1:
 				g.Shrink(now)
 			case 2:
-				g.merge.Each(func(e cache.Element) bool { return rng.IntN(20) > 0 })
+				g.Merge().Each(func(e cache.Element) bool { return rng.IntN(20) > 0 })
 			case 3:
 				c.Op = cache.GetMatching
 			case 4:

@@ -73,7 +73,7 @@ func (r *Region) Lookup(key string) (e cache.Element, shared bool) {
 
 func (r *Region) lookup(key string) (rec store.Record, isRange, ok bool) {
 	if op, name, ok := cache.SplitFloor(key); ok {
-		e, found := r.merge.Range(op, name)
+		e, found := r.Merge().Range(op, name)
 		return store.Record{Element: e}, true, found
 	}
 	rec, ok = r.mem.Lookup(key)
@@ -116,6 +116,3 @@ func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
 // NewImage returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
 func (r *Region) NewImage(to store.Sink) *store.Image { return r.mem.NewImage(to, r.tiered.Load()) }
-
-// NoteShrunk counts the elements that another engine's pass over the table has dropped.
-func (r *Region) NoteShrunk(n int) { r.count.shrunk.Add(uint64(n)) }

@@ -32,10 +32,10 @@ func (r *Region) recall(c *cache.Command, w *store.Write) {
 		if err != nil {
 			return
 		}
-		rec.Value = members.Cut(r.merge.RemovedUpTo(e.Key, e.Attr.Tags)).Value()
+		rec.Value = members.Cut(r.Merge().RemovedUpTo(e.Key, e.Attr.Tags)).Value()
 	}
 	if rec.Shared {
-		r.merge.UpdateDigest(&store.Record{}, &rec)
+		r.Merge().UpdateDigest(&store.Record{}, &rec)
 	}
 	r.journal.stored(&rec)
 	r.mem.Store(rec, w.Hash, w.Now)
@@ -60,7 +60,7 @@ func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
 			continue
 		}
 		e, state := disk.Look(key)
-		if state == cache.KnownLive && !r.merge.Covers(key, e.Attr.Tags, e.Stamp) {
+		if state == cache.KnownLive && !r.Merge().Covers(key, e.Attr.Tags, e.Stamp) {
 			return e, true
 		}
 	}
@@ -69,7 +69,7 @@ func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
 
 // Deny is that of merge.Layer, with the region's disks.
 func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
-	return r.merge.Deny(now, e, had, known, func(key string) bool {
+	return r.Merge().Deny(now, e, had, known, func(key string) bool {
 		_, found := r.diskCopy(key)
 		return found
 	})

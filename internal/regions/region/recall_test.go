@@ -33,7 +33,7 @@ func TestPeerChangeMergesWithDiskCopy(t *testing.T) {
 	a.now += 2
 	a.editSet("z -y")
 	exchangeLogs(a, b)
-	if got := b.members(); got != "x z" || b.merge.ResyncDue() {
+	if got := b.members(); got != "x z" || b.Merge().ResyncDue() {
 		t.Errorf("the peer has %q", got)
 	}
 	b.mustAudit()

@@ -108,15 +108,18 @@ type Region struct {
 	clock        *cache.Clock // shared by all regions of the node
 
 	mem        *store.Table
-	attrs      *store.Attributes // of mem
-	merge      *merge.Layer      // nil in a region that does not merge
-	members    merge.Members
-	collisions *merge.Collisions // nil unless it merges, and is no mirror
-	journal    *journalWriter    // nil unless it is kept in files
+	attrs      *store.Attributes   // of mem
+	buildLayer func() *merge.Layer // makes it once; nil in a region that does not merge
+	tierMerges bool                // see merge.Members
+	collisions *merge.Collisions   // nil unless it merges, and is no mirror
+	journal    *journalWriter      // nil unless it is kept in files
 
 	dataset  journal.Dataset
 	log      changeLog // the only auxiliary of a replicated region, if that allows writes in place
 	timeless bool      // a read of an eternal element needs no clock
+
+	layer   atomic.Pointer[merge.Layer] // nil until it is built
+	flushed atomic.Pointer[cache.Stamp] // of the last removal of everything that was restored before that
 
 	shards   [store.MaxShards]shardState
 	aux      auxiliaries
@@ -164,8 +167,20 @@ func (r *Region) Settings() Settings { return r.settings }
 // Table returns the region's memory, for reads and figures. Writes go through the region.
 func (r *Region) Table() *store.Table { return r.mem }
 
-// Merge returns the merge layer, which is nil in a region that does not merge.
-func (r *Region) Merge() *merge.Layer { return r.merge }
+// Merge returns the merge layer, which is nil in a region that does not merge. A mirror builds the layer at the first call.
+func (r *Region) Merge() *merge.Layer {
+	if l := r.layer.Load(); l != nil || r.buildLayer == nil {
+		return l
+	}
+	return r.buildLayer()
+}
+
+// Built is Merge for figures and housekeeping. It returns nil while nothing has needed the layer.
+func (r *Region) Built() *merge.Layer { return r.layer.Load() }
+
+func (r *Region) members() *merge.Members {
+	return &merge.Members{Layer: r.Merge(), TierMerges: r.tierMerges}
+}
 
 // Collisions returns the latest collisions, the most recent first, and the number of all since the start.
 func (r *Region) Collisions() (recent []cache.Collision, total uint64) { return r.collisions.Recent() }
@@ -186,7 +201,7 @@ func (r *Region) Status() cache.RegionStatus {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
 	st.Elements, st.Tombstones, st.Bytes = r.mem.Counts()
-	ranges, _ := r.merge.Counts()
+	ranges, _ := r.Built().Counts()
 	st.Tombstones += ranges
 	st.Stats = r.Stats()
 	st.Collisions, st.Stats.Collisions = r.collisions.Recent()
@@ -202,7 +217,7 @@ func (r *Region) Stats() cache.Stats {
 		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Gaps: c.gaps.Load(),
 	}
 	s.Stale, s.Skewed = r.refusals.Counts()
-	_, s.Overwrites = r.merge.Counts()
+	_, s.Overwrites = r.Built().Counts()
 	r.mem.AddStats(&s)
 	return s
 }

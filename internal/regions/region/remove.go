@@ -78,9 +78,9 @@ func (r *Region) forgetLocally(w *store.Write) {
 // leaveTombstone replaces what a key holds by a tombstone. A region that does not merge keeps
 // nothing. attr may be nil.
 func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
-	rec, leaves := r.merge.Tombstone(w, key, origin, stamp, attr)
+	rec, leaves := r.Merge().Tombstone(w, key, origin, stamp, attr)
 	if leaves {
-		r.merge.UpdateDigest(&w.Prev, &rec)
+		r.Merge().UpdateDigest(&w.Prev, &rec)
 		r.journal.stored(&rec)
 		r.mem.Store(rec, w.Hash, w.Now)
 		return

@@ -35,18 +35,18 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	}
 	var n int
 	switch {
-	case r.merge == nil:
+	case r.Merge() == nil:
 		n = r.dropRange(op, name)
 	case c.Origin == cache.LocalOnly:
 		n = r.forgetRange(now, op, name)
 	default:
-		added := r.merge.AdmitRange(now, c, op, name, stamp)
+		added := r.Merge().AdmitRange(now, c, op, name, stamp)
 		if !added {
 			return cache.Reply{Stamp: stamp}
 		}
 		n = r.applyRangeTombstone(now, op, name, stamp)
 		r.mem.Evict() // of tombstones
-		r.merge.NoteRemoval(c.Origin, n > 0)
+		r.Merge().NoteRemoval(c.Origin, n > 0)
 	}
 	if foreign(c) {
 		r.mem.CountReceived()
@@ -62,11 +62,11 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 
 // admitRange reports whether a foreign removal of many is to be applied. It advances the clock.
 func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name string) bool {
-	if r.merge == nil {
+	if r.Merge() == nil {
 		r.clock.Observe(now, c.Stamp)
 		return true
 	}
-	action := r.merge.DecideRange(now, c, op, name)
+	action := r.Merge().DecideRange(now, c, op, name)
 	if action == merge.RemoveFromDisks {
 		r.aux.removeFromDisks(op, name, c.Stamp)
 	}
@@ -76,7 +76,7 @@ func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name strin
 // dropRange drops the elements of a range, whatever their stamps, leaves no tombstones, and counts the values.
 func (r *Region) dropRange(op cache.Op, name string) (n int) {
 	if op == cache.RemoveAll {
-		n, _ = r.mem.Reset(math.MaxUint64, r.merge.ResetDigest)
+		n, _ = r.mem.Reset(math.MaxUint64, r.Merge().ResetDigest)
 	}
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
 		if !store.InRange(op, name, rec.Key, rec.Attr) {
@@ -85,7 +85,7 @@ func (r *Region) dropRange(op cache.Op, name string) (n int) {
 		if rec.State == cache.Live {
 			n++
 		}
-		r.merge.RemoveFromDigest(rec)
+		r.Merge().RemoveFromDigest(rec)
 		return store.Drop
 	})
 	return n
@@ -116,7 +116,7 @@ func (r *Region) forgetRange(now int64, op cache.Op, name string) (n int) {
 
 // applyRangeTombstone removes what a new range tombstone covers, and counts the values.
 func (r *Region) applyRangeTombstone(now int64, op cache.Op, name string, stamp cache.Stamp) (n int) {
-	n, newer := r.merge.SweepRange(op, name, stamp)
+	n, newer := r.Merge().SweepRange(op, name, stamp)
 	for _, key := range newer {
 		r.cutCollection(now, key, stamp)
 	}

@@ -17,21 +17,29 @@ func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 type history struct{ *Region }
 
 func (r history) Replaced(key string, before, after cache.Stamp) {
-	if r.merge.Counting() {
-		r.merge.ReplaceInDigest(key, before, after)
+	if r.Built().Counting() {
+		r.Merge().ReplaceInDigest(key, before, after)
 	}
 }
 
 func (r history) MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
-	return r.members.Merge(onto, d, at)
+	return r.members().Merge(onto, d, at)
 }
 
-func (r history) Ranges() []cache.Element { return r.merge.Ranges() }
+func (r history) Ranges() []cache.Element { return r.Built().Ranges() }
 
 func (r history) OnDisk(key string) (cache.Element, bool) { return r.diskCopy(key) }
 
 func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
-	if r.merge == nil {
+	if op == cache.RemoveAll && r.isPlain() {
+		_, dropped := r.mem.Reset(stamp.Time, func() {})
+		if dropped != nil { // else the table has later writes, which the layer tells from the rest
+			r.flushed.Store(&stamp)
+			r.mem.Forgot().Raise(stamp.Time)
+			return
+		}
+	}
+	if r.Merge() == nil {
 		r.mem.Sweep(func(rec *store.Record) store.Verdict {
 			if store.InRange(op, name, rec.Key, rec.Attr) && rec.Stamp.Before(stamp) {
 				return store.Drop
@@ -40,14 +48,16 @@ func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.S
 		})
 		return
 	}
-	r.merge.AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
+	r.Merge().AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
 	r.applyRangeTombstone(now, op, name, stamp)
 }
 
 // LimitRestore is called between records. It drops the tombstones that all nodes had by then. It evicts only far
 // above the memory limit, because the records say themselves what was evicted at the limit.
 func (r *Region) LimitRestore(stable uint64) {
-	r.merge.SettleUpTo(stable)
+	if !r.isPlain() {
+		r.Merge().SettleUpTo(stable)
+	}
 	if r.mem.Budget().FarOverLimit() {
 		r.mem.Evict()
 	}
@@ -55,7 +65,11 @@ func (r *Region) LimitRestore(stable uint64) {
 
 // EndRestore drops what has expired while the node was stopped, and applies the bounds.
 func (r *Region) EndRestore(now int64) {
-	if r.mem.MayExpire() {
+	switch {
+	case !r.mem.MayExpire():
+	case r.isPlain():
+		r.ExpireDue(now)
+	default:
 		r.Shrink(now)
 	}
 	r.dataset.EndRestore()

@@ -181,7 +181,7 @@ func (g *rig) pass(d time.Duration) { g.now += d.Milliseconds() }
 // shares lists what Each offers.
 func (g *rig) shares() map[string]cache.Element {
 	all := map[string]cache.Element{}
-	g.merge.Each(func(e cache.Element) bool {
+	g.Merge().Each(func(e cache.Element) bool {
 		if _, twice := all[e.Key]; twice {
 			g.t.Errorf("Each offers %q twice", e.Key)
 		}

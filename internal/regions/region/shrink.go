@@ -13,7 +13,7 @@ import (
 // the next sync would bring back.
 func (r *Region) Shrink(now int64) int {
 	r.mem.ExpireFields(now, -1)
-	pass := r.merge.BeginPass(now)
+	pass := r.Merge().BeginPass(now)
 	idle := r.settings.UseShrinker && !r.mode.Replicated() && r.settings.MaxMemoryIdle >= 0
 	left := r.settings.MaxPerShrink
 	expiry := r.mem.Horizon(now)
@@ -41,9 +41,9 @@ func (r *Region) Shrink(now int64) int {
 			}
 			r.aux.dropFromDisks(cache.Remove, rec.Key, rec.Stamp)
 			r.notifyGone(cache.Expired, rec)
-			leavesTombstone := r.merge.ExpiryLeavesTombstone(expiry, rec)
+			leavesTombstone := r.Merge().ExpiryLeavesTombstone(expiry, rec)
 			if leavesTombstone {
-				r.merge.DigestAsTombstone(rec)
+				r.Merge().DigestAsTombstone(rec)
 				return store.Tombstone
 			}
 		case idle && left != 0 && expiry-rec.Accessed > r.settings.MaxMemoryIdle.Milliseconds():
@@ -60,7 +60,7 @@ func (r *Region) Shrink(now int64) int {
 			}
 			return store.Keep
 		}
-		r.merge.RemoveFromDigest(rec)
+		r.Merge().RemoveFromDigest(rec)
 		return store.Drop
 	})
 	r.mem.Expire(now, over...)

@@ -32,20 +32,20 @@ func TestSettle(t *testing.T) {
 		g.now++
 		last := g.do(cache.Command{Op: cache.Remove, Key: "p:"}).Stamp
 		before := g.Status()
-		if g.merge.Settle() != 0 || before.Tombstones != 333+3 {
+		if g.Merge().Settle() != 0 || before.Tombstones != 333+3 {
 			t.Fatalf("%+v", before)
 		}
 		stable = at(250, 0).Time // of the 250 before: 166 are dead
-		if n := g.merge.Settle(); n != 166 {
+		if n := g.Merge().Settle(); n != 166 {
 			t.Errorf("%d went", n)
 		}
 		g.mustAudit()
 		stable = last.Time // floors go with the millisecond after theirs
-		if n := g.merge.Settle(); n != 333-166 || g.Status().Tombstones != 1 {
+		if n := g.Merge().Settle(); n != 333-166 || g.Status().Tombstones != 1 {
 			t.Errorf("%d went, %+v", n, g.Status())
 		}
 		stable = at(last.UnixMilli()-base+1, 0).Time
-		if g.merge.Settle(); g.Status().Tombstones != 0 || g.Status().Elements != 167 {
+		if g.Merge().Settle(); g.Status().Tombstones != 0 || g.Status().Elements != 167 {
 			t.Errorf("%+v", g.Status())
 		}
 		g.mustAudit()
@@ -100,7 +100,7 @@ func TestForgottenRemovalHolds(t *testing.T) {
 		if !known {
 			g.see("k", "")
 		}
-		g.merge.RecordStable()
+		g.Merge().RecordStable()
 		stable = 0
 		rep = g.do(cache.Command{Op: cache.Put, Origin: cache.FromSync, Key: "absent", Stamp: at(1, 2)})
 		if known != rep.Gone.IsZero() {
@@ -125,7 +125,7 @@ func TestForgottenFloors(t *testing.T) {
 		g.now++
 		g.do(cache.Command{Op: cache.Remove, Key: fmt.Sprintf("p%d:", i)})
 	}
-	if n, _ := g.merge.Counts(); n > maxRangeTombstones {
+	if n, _ := g.Merge().Counts(); n > maxRangeTombstones {
 		t.Errorf("%d floors", n)
 	}
 	g.see("lives", "v")
@@ -155,9 +155,9 @@ func TestLateRemovals(t *testing.T) {
 		g.see(key, "")
 	}
 	g.see("newer", "v")
-	g.merge.Settle()
+	g.Merge().Settle()
 	stable = at(1999, 0).Time
-	if g.merge.Settle(); g.Status().Tombstones == 0 {
+	if g.Merge().Settle(); g.Status().Tombstones == 0 {
 		t.Error("forgotten before all have met it")
 	}
 	g.arrives("k", "v", at(10, 2))
@@ -165,7 +165,7 @@ func TestLateRemovals(t *testing.T) {
 	g.see("k", "")
 	g.see("g:1", "")
 	stable = at(2001, 0).Time
-	if g.merge.Settle(); g.Status().Tombstones != 0 {
+	if g.Merge().Settle(); g.Status().Tombstones != 0 {
 		t.Errorf("%+v", g.Status())
 	}
 	g.mustAudit()
@@ -180,18 +180,18 @@ func TestLacks(t *testing.T) {
 		g.now++
 	}
 	g.remove("x") // evicts nothing
-	if g.merge.Lacks() {
+	if g.Merge().Lacks() {
 		t.Error("nothing was pushed out")
 	}
 	g.put("c", "v")
-	if g.merge.Lacks() {
+	if g.Merge().Lacks() {
 		t.Error("there is no room")
 	}
 	g.remove("b")
-	if !g.merge.Lacks() {
+	if !g.Merge().Lacks() {
 		t.Error("a may be somewhere")
 	}
-	if g.merge.Lacks() {
+	if g.Merge().Lacks() {
 		t.Error("it was said already")
 	}
 }

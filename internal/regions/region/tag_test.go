@@ -99,7 +99,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 		g.now++
 		g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 		g.see("k", c.see)
-		if e, shared := g.merge.Shared("k"); !shared || e.State != c.state || e.Stamp != s {
+		if e, shared := g.Merge().Shared("k"); !shared || e.State != c.state || e.Stamp != s {
 			t.Errorf("peers have %q, hidden by %q: %+v %v", c.peers, c.hides, e, shared)
 		}
 		g.mustAudit()
@@ -120,7 +120,7 @@ func TestTagsOfWhatHides(t *testing.T) {
 	g.now++
 	g.do(cache.Command{Op: cache.RemoveTag, Key: "x"})
 	g.see("k", "")
-	if e, shared := g.merge.Shared("k"); !shared || e.State != cache.Tombstone {
+	if e, shared := g.Merge().Shared("k"); !shared || e.State != cache.Tombstone {
 		t.Errorf("%+v %v", e, shared)
 	}
 	g.mustAudit()

@@ -61,9 +61,9 @@ func (r *Region) publish(c *cache.Command, w *store.Write, rec *store.Record, de
 		replaced = w.Prev.Stamp
 	}
 	sent := r.aux.sendPut(c, rec, replaced, delta)
-	if r.merge != nil {
+	if r.Merge() != nil {
 		r.setPeerState(c, rec, &w.Prev, sent)
-		r.merge.UpdateDigest(&w.Prev, rec)
+		r.Merge().UpdateDigest(&w.Prev, rec)
 	}
 	r.notifyExpired(w)
 }

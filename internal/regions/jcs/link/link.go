@@ -60,7 +60,9 @@ type Config struct {
 	Message    time.Duration // time limit from the first to the last byte of a message; 0 is 2 minutes
 	Settle     time.Duration // how long after opening its listener a node may still be creating its regions
 	Freed      func()        // called when an address no longer belongs to a Java node; may be nil
-	Logger     *slog.Logger
+	// Changed is called under no lock when Sharer may have found a new node. It may be nil.
+	Changed func()
+	Logger  *slog.Logger
 }
 
 // Links are one endpoint's connections with Java nodes. Run must be running.

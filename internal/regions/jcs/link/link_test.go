@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -470,5 +471,17 @@ func TestBridge(t *testing.T) {
 	}
 	if c := r.Counters(); c["jcs_bridged"] != 3 || c["jcs_bridged_foreign"] != 0 {
 		t.Errorf("%v", c)
+	}
+}
+
+func TestSharerOfARegion(t *testing.T) {
+	changes := 0
+	l := New(Config{Gen: jcs.JCS3, Log: changelog.New(7, 64<<10), Changed: func() { changes++ }})
+	l.Announced("found:1", &jcs.Packet{Gen: jcs.JCS3, Regions: []string{"alpha"}})
+	l.configure("listed:1", nil)
+	l.Announced("listed:1", &jcs.Packet{Gen: jcs.JCS3, Regions: []string{"beta"}})
+	got := []string{l.Sharer("alpha", false), l.Sharer("beta", false), l.Sharer("gamma", false), l.Sharer("gamma", true)}
+	if !slices.Equal(got, []string{"found:1", "listed:1", "", "listed:1"}) || changes != 3 {
+		t.Errorf("the sharers are %q, after %d changes", got, changes)
 	}
 }

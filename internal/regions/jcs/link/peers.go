@@ -39,8 +39,8 @@ type peer struct {
 
 	mu         sync.Mutex // guards what follows
 	gen        *jcs.Generation
-	regions    map[string]bool // the regions that it shares; nil means all
-	configured bool            // its address is in the ccf
+	regions    map[string]bool // the regions that it has announced
+	configured bool            // its address is in the ccf, so it is sent all regions
 	requester  int64           // 0 until a datagram arrived
 	heard      time.Time
 	at         netip.Addr // where it was last reached
@@ -60,6 +60,7 @@ type peer struct {
 // Announced records that a Java node listens at addr and shares these regions. It returns true
 // if the node is new.
 func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
+	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	x := l.peers[addr]
@@ -68,7 +69,6 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 			return false
 		}
 		x = l.newPeer(addr, p.Gen)
-		x.regions = map[string]bool{}
 		fresh = true
 		defer l.addLocked(x)
 	}
@@ -83,9 +83,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 	if x.requester != 0 && x.requester != p.Requester {
 		fresh = true // another process has the address by now
 	}
-	if !x.configured && !maps.Equal(x.regions, regions) {
-		x.regions = regions
-	}
+	x.regions = regions
 	x.gen, x.requester, x.heard = p.Gen, p.Requester, time.Now()
 	if fresh || x.conn == nil && startsLate(p.Gen) {
 		x.dialSoon() // a node that announces itself is listening
@@ -95,6 +93,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 
 // configure starts dialling a Java node at a configured address, for all regions. asked may be nil.
 func (l *Links) configure(addr string, asked *answer) {
+	defer l.changed()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.group == nil {
@@ -114,7 +113,7 @@ func (l *Links) configure(addr string, asked *answer) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.configured, p.regions = true, nil
+	p.configured = true
 	p.asked.close()
 	p.asked = asked
 	if asked != nil && !asked.closed {
@@ -231,5 +230,25 @@ func (p *peer) generation() *jcs.Generation {
 func (p *peer) shares(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.regions == nil || p.regions[region]
+	return p.configured || p.regions[region]
+}
+
+// Sharer returns the address of a Java node that has announced a region, or "". With configured, a node counts even
+// without that if the ccf lists it.
+func (l *Links) Sharer(region string, configured bool) string {
+	for _, p := range l.list() {
+		p.mu.Lock()
+		shares := p.regions[region] || (configured && p.configured)
+		p.mu.Unlock()
+		if shares {
+			return p.addr
+		}
+	}
+	return ""
+}
+
+func (l *Links) changed() {
+	if l.c.Changed != nil {
+		l.c.Changed()
+	}
 }

@@ -76,7 +76,7 @@ func (p *peer) status() (st cache.LinkStatus, why string) {
 		PeerID: peerID(p.requester), Remote: p.conn.RemoteAddr().String(), Direction: "out", Protocol: p.gen.Family, Since: p.since, Regions: []string{}}
 	st.Lag = p.l.c.Log.Lag(p.acked.Load(), p.l.c.Now().UnixMilli())
 	for _, r := range p.l.c.Regions() {
-		if p.regions == nil || p.regions[r.Name()] {
+		if p.configured || p.regions[r.Name()] {
 			st.Regions = append(st.Regions, r.Name())
 		}
 	}
