@@ -60,11 +60,11 @@ func TestPublicAPI(t *testing.T) {
 
 var (
 	changedType  = regexp.MustCompile(`: changed from (.+) to (.+)`)
-	internalPath = regexp.MustCompile(`lateral/internal/(\w+/)*`)
+	internalPath = regexp.MustCompile(`lateral/internal/[\w/]+\.\w+`)
 )
 
-// withoutMoves drops the changes in which only the folder of an internal package differs. A program cannot import
-// such a package, so it knows the type by its public alias alone.
+// withoutMoves drops the changes in which only the name or the package of an internal type differs. A program knows
+// the type by its public alias alone, and TestPublicAliases compares what that offers.
 func withoutMoves(report string) (rest string) {
 	for line := range strings.Lines(report) {
 		types := changedType.FindStringSubmatch(internalPath.ReplaceAllString(line, "internal/"))
@@ -76,8 +76,8 @@ func withoutMoves(report string) (rest string) {
 }
 
 func TestWithoutMoves(t *testing.T) {
-	const moved = "- T: changed from lateral/internal/a.T to lateral/internal/ops/a.T\n"
-	const broken = "- T: changed from lateral/internal/a.T to lateral/internal/ops/b.T\n- F: changed from func() to func(int)\n- G: removed\n"
+	const moved = "- T: changed from lateral/internal/a.T to lateral/internal/ops/b.U\n"
+	const broken = "- T: changed from lateral/internal/a.T to *lateral/internal/ops/b.T\n- F: changed from func() to func(int)\n- G: removed\n"
 	if got := withoutMoves(moved + broken); got != broken {
 		t.Errorf("%q", got)
 	}
