@@ -98,6 +98,7 @@ step_chart() {
     cd packaging/schema && gotest ./...)
   real_processes
   named packaging TestChart TestChartAfterTheLossOfAllPods TestChartWithLightSidecars TestRelease
+  LATERAL_EXHAUSTIVE=1 named packaging TestChartTakesReleasedValues
 }
 
 # It also upgrades the package of an older release, which only an exhaustive run builds.

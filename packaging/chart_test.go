@@ -51,10 +51,10 @@ func needHelm(t *testing.T) {
 	}
 }
 
-func install(t *testing.T, values string) *installation {
+func install(t *testing.T, values string, flags ...string) *installation {
 	l := containerLab(t, 1)
 	in := &installation{t: t, lab: l, client: l.Hosts[0]}
-	in.objects = documents(t, shell(t, ".", "helm template shop ../contrib/helm/lateral --kube-version 1.30.0 --values testdata/values/"+values+".yaml"))
+	in.objects = documents(t, shell(t, ".", "helm template shop ../contrib/helm/lateral --kube-version 1.30.0 "+strings.Join(flags, " ")+" --values testdata/values/"+values+".yaml"))
 	peers := in.object("Service", in.object("StatefulSet", chartName).Spec.ServiceName)
 	in.dns = serveDNS(t, in.client, peers.Metadata.Name)
 	for _, set := range in.objects {
@@ -115,6 +115,9 @@ func (in *installation) newPod(name string, spec container) *statefulPod {
 		if m.Path == stateDir {
 			p.mountVolume()
 		}
+		if m.Name == "token" {
+			p.mountFile(m.Path+"/token", in.secret(chartName, "token"))
+		}
 	}
 	return &statefulPod{pod: p, name: name, spec: spec}
 }
@@ -124,18 +127,17 @@ func (in *installation) start(pods ...*statefulPod) {
 	in.t.Helper()
 	in.run(pods...)
 	for _, p := range in.pods {
-		for _, probe := range []probe{p.spec.StartupProbe, p.spec.LivenessProbe, p.spec.ReadinessProbe} {
-			in.awaitProbe(p, probe)
-		}
+		p.awaitProbes()
 		p.retry("mesh", "--nodes", fmt.Sprint(len(in.pods)))
 		p.retry("status")
 	}
 }
 
-func (in *installation) awaitProbe(p *statefulPod, probe probe) {
-	in.t.Helper()
-	url := fmt.Sprintf("http://%s:%d%s", p.host.Addr, probe.HTTP.Port, probe.HTTP.Path)
-	in.client.Run("curl", "-fsS", "--noproxy", "*", "--retry", "60", "--retry-delay", "1", "--retry-all-errors", url)
+func (p *statefulPod) awaitProbes() {
+	p.t.Helper()
+	for _, probe := range []probe{p.spec.StartupProbe, p.spec.LivenessProbe, p.spec.ReadinessProbe} {
+		p.retry(probe.Exec.Command[1:]...)
+	}
 }
 
 func (in *installation) run(pods ...*statefulPod) {

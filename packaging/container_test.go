@@ -145,10 +145,6 @@ func (c container) checkFits(t *testing.T, im image) {
 
 type probe struct {
 	Exec struct{ Command []string }
-	HTTP struct {
-		Path string
-		Port int
-	} `yaml:"httpGet"`
 }
 
 // sidecar returns the Deployment's Lateral. Only an init container that is restarted always

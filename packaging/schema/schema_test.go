@@ -8,6 +8,7 @@ package schema
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
@@ -44,7 +45,7 @@ func render(values string, flags ...string) ([]byte, error) {
 func TestChart(t *testing.T) {
 	for values, kinds := range map[string]int{"three": 5, "witness": 6, "placed": 4} {
 		t.Run(values, func(t *testing.T) {
-			text, err := render(values)
+			text, err := render(values, "--set", fmt.Sprint("metrics.dashboard=", values == "witness"))
 			if err != nil {
 				t.Fatalf("%v\n%s", err, text)
 			}

@@ -116,7 +116,7 @@ var importRules = map[string]struct {
 	"internal/transfer/bulk":              {[]string{"cache", "internal/base/sleep"}, "holds and plans know neither regions nor links"},
 	"internal/transfer/migration":         {[]string{"internal/transfer/rdb", "internal/transfer/respclient"}, "it is a client of both servers"},
 	"internal/app/redisconf":              {[]string{"internal/redis/setting", "cache", "internal/storage/eviction", "internal/redis/resp", "internal/redis/acl", "ccf", "internal/app/console", "internal/redis/command", "internal/redis/wire"}, "it says what a redis.conf means, and opens nothing"},
-	"internal/transfer/profile":           {[]string{"cache", "internal/db/shared", "internal/redis/acl", "internal/transfer/rdb", "internal/transfer/respclient"}, "it changes settings and users only by commands"},
+	"internal/transfer/profile":           {[]string{"cache", "internal/db/shared", "internal/redis/acl", "internal/redis/setting", "internal/transfer/rdb", "internal/transfer/respclient"}, "it changes settings and users only by commands"},
 	"internal/transfer/rdb":               {nil, "Redis's files exist without a cache"},
 	"internal/transfer/respclient":        {nil, "a client knows no server"},
 	"internal/transfer/importer":          {[]string{"internal/transfer/profile", "internal/redis/acl", "internal/redis/wire", "internal/transfer/restore", "cache", "internal/regions/exact", "internal/transfer/rdb", "internal/transfer/respclient", "internal/transfer/backup", "internal/redis/command", "internal/base/sleep"}, "it is a client of both servers, and has no node"},
@@ -432,7 +432,7 @@ func TestSwitches(t *testing.T) {
 	}
 	variable := regexp.MustCompile(`LATERAL_[A-Z_]+`)
 	ofProduct := []string{"LATERAL_RUNTIME_DIR", "LATERAL_FLAGS", "LATERAL_STAGE", "LATERAL_ARCH", "LATERAL_VERSION",
-		"LATERAL_JOIN", "LATERAL_LIGHT", "LATERAL_BIND", "LATERAL_REQUIREPASS"}
+		"LATERAL_JOIN", "LATERAL_LIGHT", "LATERAL_BIND", "LATERAL_REQUIREPASS", "LATERAL_PORT", "LATERAL_HTTP", "LATERAL_MAXMEMORY"}
 	known := slices.Concat(ofProduct, variable.FindAllString(string(guide), -1), []string{lab.Child})
 	sources(t, func(path string, f *ast.File, _ *token.FileSet) {
 		isTest := strings.HasSuffix(path, "_test.go") || within(filepath.ToSlash(path), "internal/testutil", "test")

@@ -28,7 +28,7 @@ witness:
 # The password of Redis clients. The default is a random one, which upgrades keep.
 password: ""
 
-# A Secret of your own, with the keys "password" and "invitation".
+# A Secret of your own, with the keys "password" and "invitation", and "token" for metrics.dashboard.
 # The invitation is the output of: lateral invite --print --address NAME-peers
 # Set it wherever the chart is rendered without access to the cluster, as by "helm template" and
 # Argo CD. Each rendering would make a new secret, and new pods could not link with the old ones.
@@ -36,7 +36,7 @@ existingSecret: ""
 
 # Lines of a redis.conf, such as "maxmemory-policy allkeys-lru".
 config: []
-# Further variables of the containers. Each flag of "lateral run" has one.
+# Further variables of the containers. "lateral run --help" lists them.
 extraEnv: []
 
 # The memory limit is Lateral's maxmemory. A cache fills it, so request all of it.
@@ -45,6 +45,7 @@ resources:
   limits: {memory: 512Mi}
 
 # The volume of each pod. Eight times the memory limit lets a full pod undo a flush; add one for each backup.
+# Kubernetes refuses an upgrade that changes the size; docs/guide/containers.md says how to grow the volumes.
 persistence:
   size: 4Gi
   # The default is the cluster's default class.
@@ -55,11 +56,15 @@ service:
   port: 6379
   annotations: {}
 
-# Each pod's port "http" serves /metrics and the probes. It needs no token, and shows no key.
+# Each pod's port "http" serves /metrics. It needs no token, and shows no key.
+# If LATERAL_HTTP in extraEnv names that port, the HTTP API gets it instead.
 metrics:
   # Lets the clients of the network policy reach that port.
   enabled: false
   port: 8080
+  # With true, the port also serves the read-only dashboard and API, and all of it needs the Secret's
+  # "token". The default is false, but with "enabled" an upgrade keeps what the running pods do.
+  dashboard: null
 
 # Closes the port for peers to all other pods, but those of this namespace with the label
 # "lateral-light: NAME", where NAME is that of the Service.

@@ -24,3 +24,24 @@ labels:
   app.kubernetes.io/managed-by: {{ .Release.Service }}
   helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
+
+{{/* Not empty if the port "http" serves the dashboard for the token. Without a value, running pods keep what they have. */}}
+{{- define "lateral.dashboard" -}}
+{{- if kindIs "bool" .Values.metrics.dashboard -}}
+{{- ternary "true" "" .Values.metrics.dashboard -}}
+{{- else if .Values.metrics.enabled -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "lateral.name" .) -}}
+{{- range dig "spec" "template" "spec" "volumes" list $running -}}
+{{- if eq .name "token" }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* Not empty if extraEnv gives the port "http" to the HTTP API, or may do so while metrics are not asked for. */}}
+{{- define "lateral.portIsTaken" -}}
+{{- $address := printf `(^|[:,\s])%d($|[/,\s])` (int .Values.metrics.port) -}}
+{{- range .Values.extraEnv -}}
+{{- $unknown := and (or .valueFrom (contains "$(" (toString .value))) (not $.Values.metrics.enabled) -}}
+{{- if and (eq .name "LATERAL_HTTP") (or $unknown (regexMatch $address (toString .value))) }}true{{ end -}}
+{{- end -}}
+{{- end }}

@@ -16,4 +16,5 @@ metadata:
 data:
   invitation: {{ $kept.invitation | default (b64enc $invitation) | quote }}
   password: {{ coalesce (b64enc .Values.password) $kept.password (randAlphaNum 32 | b64enc) | quote }}
+  token: {{ $kept.token | default (randAlphaNum 32 | b64enc) | quote }}
 {{- end }}

@@ -10,6 +10,7 @@
 {{- $repository := required "set image.repository to where you have pushed the image of contrib/container/Containerfile" $values.image.repository }}
 {{- $name := include "lateral.name" . }}
 {{- $secret := include "lateral.secret" . | quote }}
+{{- $dashboard := include "lateral.dashboard" . }}
 {{- $annotations := deepCopy $values.podAnnotations }}
 {{- with $values.password }}
 {{- /* A new password replaces the pods. */}}
@@ -73,7 +74,12 @@ spec:
             - {name: LATERAL_REQUIREPASS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: password}}}
             - {name: LATERAL_FOUNDING_HOSTS, valueFrom: {configMapKeyRef: {name: {{ $name }}, key: hosts}}}
             - {name: LATERAL_BIND, value: "* -::*"}
+            {{- if $dashboard }}
+            - {name: LATERAL_HTTP, value: ":{{ $values.metrics.port }}"}
+            - {name: LATERAL_HTTP_READ_TOKEN_FILE, value: /run/secrets/lateral/token}
+            {{- else if not (include "lateral.portIsTaken" $) }}
             - {name: LATERAL_METRICS, value: ":{{ $values.metrics.port }}"}
+            {{- end }}
             {{- if eq .component "witness" }}
             - {name: LATERAL_WITNESS, value: "true"}
             {{- end }}
@@ -92,17 +98,18 @@ spec:
           lifecycle:
             preStop: {sleep: {seconds: 5}}
           {{- end }}
+          # The probes use no port, so they work with the image of any release and with any extraEnv.
           startupProbe: # there is no answer while the files are read
-            httpGet: {path: /healthz, port: {{ $values.metrics.port }}}
+            exec: {command: [/usr/bin/lateral, ready, --live]}
             periodSeconds: 2
             timeoutSeconds: 6
             failureThreshold: 300
           livenessProbe:
-            httpGet: {path: /healthz, port: {{ $values.metrics.port }}}
+            exec: {command: [/usr/bin/lateral, ready, --live]}
             timeoutSeconds: 6
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: {{ $values.metrics.port }}}
+            exec: {command: [/usr/bin/lateral, ready]}
             periodSeconds: 2
             timeoutSeconds: 5
           securityContext: {{- toYaml $values.securityContext | nindent 12 }}
@@ -110,9 +117,19 @@ spec:
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: data, mountPath: /var/lib/lateral}
+            {{- if $dashboard }}
+            - {name: token, mountPath: /run/secrets/lateral, readOnly: true}
+            {{- end }}
       volumes:
         - name: tmp # the socket of the command line
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        {{- if $dashboard }}
+        - name: token
+          secret:
+            secretName: {{ $secret }}
+            defaultMode: 288 # 0440
+            items: [{key: token, path: token}]
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
