@@ -54,6 +54,7 @@ func (j *job) compareFile(file io.Reader) error {
 
 func (j *job) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
+	source.Partial = source.Partial || j.config.Existing == Merge
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
 	if _, refused := errors.AsType[respclient.Error](err); refused && !take { // an earlier build still loads the keys
 		j.note("settings and users are not compared, because the service answers: %v", err)

@@ -48,6 +48,12 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 			return nil, err
 		}
 	}
+	p.compareLimit(source, settings)
+	for _, name := range slices.Sorted(maps.Keys(source.Others)) {
+		if there, here := source.Others[name], settings[name].Value; there != here {
+			p.differs("%s is %.200q in the source, and %q here; it is not copied, so set it if it suits the cluster", name, there, here)
+		}
+	}
 	passwordIsOwn := !slices.Contains([]string{shared.Source, shared.ProposedSource}, settings["requirepass"].Where)
 	for _, name := range slices.Sorted(maps.Keys(source.Users)) {
 		p.compareUser(name, source.Users[name], users[name], passwordIsOwn)
@@ -83,7 +89,7 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 		return nil
 	}
 	difference := fmt.Sprintf("%.64s is %.200q in the source, and %q here", name, there, here.Value)
-	if !slices.Contains([]string{"", "default", shared.Source}, here.Where) {
+	if isOfHost(here) {
 		p.differs("%s; that stays, because %s sets it", difference, here.Where)
 		return nil
 	}
@@ -95,6 +101,11 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 		return nil
 	}
 	return err
+}
+
+// isOfHost reports whether a flag or a file of this host has chosen a value.
+func isOfHost(s cache.Setting) bool {
+	return !slices.Contains([]string{"", "default", shared.Source}, s.Where)
 }
 
 // comparedForm sorts the classes of notifications, whose order depends on the server's version.

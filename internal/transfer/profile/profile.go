@@ -19,6 +19,13 @@ package profile
 type Profile struct {
 	Settings map[string]string
 	Users    map[string][]string // their rules
+	// Others are the further settings of a running server that differ from their defaults. They are only named.
+	Others map[string]string
+	// MaxMemory is the limit of a running server, or 0. Databases has the numbers of its databases with keys.
+	MaxMemory int64
+	Databases []string
+	// Partial says that the cluster will have other keys too, for which MaxMemory has no room.
+	Partial bool
 	// Unread says which parts a server has not shown, and why.
 	Unread []string
 }

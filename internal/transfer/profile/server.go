@@ -3,9 +3,12 @@
 package profile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+
+	"lateral/internal/redis/setting"
 
 	"lateral/internal/transfer/respclient"
 )
@@ -13,16 +16,19 @@ import (
 // A Pipeline sends requests to a server, and returns a reply for each. An error reply is no error of the Pipeline.
 type Pipeline func(requests ...[]string) ([]respclient.Reply, error)
 
-// serverSettings are those that decide what applications see. The others concern the server's machine, its replicas
-// or its diagnosis, and a value that suits Redis need not suit a cluster.
+// serverSettings are those that decide what applications see.
 var serverSettings = []string{"maxmemory-policy", "lfu-log-factor", "lfu-decay-time", notifications, "timeout", "lua-time-limit", "appendfsync"}
+
+// otherSettings concern the server's machine, its replicas or its diagnosis. A value that suits Redis need not suit a cluster.
+var otherSettings = []string{"maxclients", "databases", "client-output-buffer-limit", "tracking-table-max-keys", "acl-pubsub-default", "acllog-max-len",
+	"min-replicas-to-write", "min-replicas-max-lag", "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold"}
 
 const notifications = "notify-keyspace-events"
 
 // ReadServer returns the Profile of a Redis or Valkey. Providers often refuse CONFIG or ACL, which is no error.
 func ReadServer(send Pipeline) (Profile, error) {
 	requests := [][]string{{"INFO"}, {"ACL", "LIST"}}
-	for _, name := range serverSettings { // Redis 6 takes one name at a time
+	for _, name := range slices.Concat(serverSettings, otherSettings) { // Redis 6 takes one name at a time
 		requests = append(requests, []string{"CONFIG", "GET", name})
 	}
 	replies, err := send(requests...)
@@ -30,9 +36,11 @@ func ReadServer(send Pipeline) (Profile, error) {
 		return Profile{}, err
 	}
 	p, info := New(), replies[0]
-	if err := p.addSettings(replies[2:]); err != nil {
+	if err := p.addSettings(replies[2 : 2+len(serverSettings)]); err != nil {
 		p.Unread = append(p.Unread, "its settings, since it answers CONFIG GET with: "+err.Error())
 	}
+	p.addOthers(replies[2+len(serverSettings):])
+	p.addLimit(info)
 	if err := p.addUsers(replies[1]); err != nil {
 		p.Unread = append(p.Unread, "its users, since it answers ACL LIST with: "+err.Error())
 	}
@@ -57,6 +65,21 @@ func (p Profile) addSettings(replies []respclient.Reply) error {
 		}
 	}
 	return nil
+}
+
+func (p *Profile) addOthers(replies []respclient.Reply) {
+	p.Others = map[string]string{}
+	defaults := setting.NewValues()
+	for i, reply := range replies {
+		row, pair := setting.Lookup(otherSettings[i]), reply.Texts()
+		if len(pair) != 2 {
+			continue
+		}
+		value, _ := row.Parse(pair[1], defaults.Get(row)) // a value that Lateral does not take is named as it is
+		if value.Text != defaults.Get(row).Text {
+			p.Others[row.Name] = cmp.Or(value.Text, pair[1])
+		}
+	}
 }
 
 // presentName replaces the only name that Redis 6 knows.
