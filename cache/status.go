@@ -29,8 +29,10 @@ type Status struct {
 	Persistence *PersistenceStatus `json:"persistence,omitempty"` // nil unless a region has Persist
 	Differences []HostDifference   `json:"differences,omitempty"`
 	Overridden  []Override         `json:"overridden,omitempty"`
-	Backup      *BackupStatus      `json:"backup,omitempty"` // nil without Redis databases, and on a witness
-	Access      ClientAccess       `json:"access,omitzero"`
+	// UnknownVariables describes each variable of the process that begins with LATERAL_ and has no effect.
+	UnknownVariables []string      `json:"unknown_variables,omitempty"`
+	Backup           *BackupStatus `json:"backup,omitempty"` // nil without Redis databases, and on a witness
+	Access           ClientAccess  `json:"access,omitzero"`
 }
 
 // ClientAccess says which credentials a service asks of its clients.

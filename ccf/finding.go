@@ -241,3 +241,6 @@ func sortFindings(list []Finding, files []string) {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Severity, b.Severity))
 	})
 }
+
+// CodeUnknownVariable is the Code of a variable that begins with LATERAL_, and that lateral run does not read.
+const CodeUnknownVariable = "unknown-variable"

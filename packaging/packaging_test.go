@@ -232,11 +232,11 @@ func analyze(t *testing.T, prefix, name string) {
 
 var help string
 
-// runHelp is what lateral run --help prints.
+// runHelp is what lateral run --help --all prints.
 func runHelp(t *testing.T) string {
 	if help == "" {
 		dist, _ := versions(t)
-		out, err := exec.Command(filepath.Join(dist, "lateral-linux-amd64"), "run", "--help").Output()
+		out, err := exec.Command(filepath.Join(dist, "lateral-linux-amd64"), "run", "--help", "--all").Output()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -550,6 +550,13 @@ groups:
           summary: "{{ $labels.instance }} sees a problem in its cluster"
           description: "lateral status names it, with the command that mends it."
 
+      - alert: LateralUnknownVariable
+        expr: lateral_health_problems{code="unknown-variable"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Variable without effect"
+          description: "lateral status has the details. Why it matters: it has no effect, so a password or a limit may be missing. What to do: correct or remove it, and restart that host; lateral run --help lists the variables."
+
       - alert: LateralWritesCollide
         expr: increase(lateral_region_collisions_total[1h]) > 0
         labels: {severity: warning}

@@ -10,7 +10,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/signal"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"lateral/internal/app/cli/bench"
 	"lateral/internal/app/cli/demo"
 	"lateral/internal/app/cli/doctor"
+	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
 )
@@ -38,6 +38,7 @@ type commands struct {
 	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
 	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
 	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its server."`
+	Start  startCmd  `cmd:"" group:"start" help:"Start the server of the package, now and at every boot."`
 	Stop   stopCmd   `cmd:"" group:"start" help:"Stop the server of this host, and wait until it has ended."`
 	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
 	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
@@ -87,7 +88,7 @@ type commands struct {
 // newParser returns the parser of the command line, from which help, manual
 // page and completion are made, too.
 func newParser(cli *commands) *kong.Kong {
-	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(printHelp),
+	parser := kong.Must(cli, kong.Name("lateral"), kong.Description(description), commandGroups, kong.Help(helpPrinter(false)),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true, WrapUpperBound: 100}))
 	declareVariables(parser)
 	declareSettings(commandNamed(parser, "run"))
@@ -104,16 +105,8 @@ var commandGroups = kong.Groups{
 	"start": "Start and stop:", "watch": "Watch a cluster:", "data": "Read, write and move data:", "operate": "Configure and repair:", "other": "Other:",
 }
 
-// printHelp begins the help of the program with what it is.
-func printHelp(options kong.HelpOptions, c *kong.Context) error {
-	if c.Selected() == nil {
-		fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
-	}
-	return kong.DefaultHelpPrinter(options, c)
-}
-
 // everydayCommands are all that a cluster of Redis databases needs. A problem names any other that mends it.
-var everydayCommands = []string{"run", "invite", "join", "leave", "stop", "status", "dashboard", "backup", "restore", "import", "config", "remove"}
+var everydayCommands = []string{"run", "invite", "join", "leave", "start", "stop", "status", "dashboard", "backup", "restore", "import", "config", "remove"}
 
 // printShortHelp lists the everydayCommands.
 func printShortHelp(s *console.Screen, parser *kong.Kong) {
@@ -147,8 +140,11 @@ func Main(now func() time.Time) int {
 		return 0
 	case "--all --help", "--help --all", "all --help":
 		args = []string{"--help"}
+	case "run --all --help", "run --help --all", "--all run --help":
+		args = []string{"run", "--help"}
+		_ = kong.Help(helpPrinter(true)).Apply(parser) // it only stores the function
 	}
-	line, err := parseLine(parser, args, os.Getenv)
+	line, err := parseLine(parser, args, preflight.Variables(os.Environ()))
 	if err != nil {
 		s.Err.Problem(usage(line, err))
 		return 2

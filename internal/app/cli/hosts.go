@@ -54,9 +54,9 @@ type failoverCmd struct {
 }
 
 func (*failoverCmd) Help() string {
-	return `Run it on any host. The primary finishes its writes and hands over, so no write
-is lost, and clients only wait for a moment. A primary that lacks CPU, or that is
-stopped, does this by itself.
+	return `Run it on any host but a light one. The primary finishes its writes and hands over,
+so no write is lost, and clients only wait for a moment. A primary that lacks CPU,
+or that is stopped, does this by itself.
 
 Without a running primary, see lateral takeover.
 

@@ -34,7 +34,7 @@ type importCmd struct {
 	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
 	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
 	Evict        bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
-	Settings     bool   `help:"Take over the source's eviction policy, notifications, timeouts and users."`
+	Settings     bool   `help:"Take over the source's eviction policy, notifications, timeouts and users, and the memory limit of a cache."`
 	PasswordFile string `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
 	CA           string `name:"ca" placeholder:"FILE" help:"Authorities (PEM) of the server's certificate; default the system's."`
 	Cert         string `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`

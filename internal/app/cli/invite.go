@@ -54,11 +54,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 		}
 	}
 	if c.Print {
-		addresses, err := c.addresses(cmp.Or(c.MeshPort, invitation.DefaultPort), "")
-		if err == nil {
-			s.Out.Printf("%s\n", invitation.New(c.Name, addresses).Text())
-		}
-		return err
+		return c.printNew(ctx, s)
 	}
 	m, err := c.openMember(ctx)
 	if err != nil {
@@ -73,14 +69,14 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 		printInvitation(s, m, v)
 		return nil
 	}
-	changed, err := m.enter(v, nil)
-	if err != nil {
+	runs, err := m.apply(ctx, s, func() error {
+		changed, err := m.enter(v, nil)
+		if changed {
+			m.change.say("Made the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
+		}
+		c.noteIgnoredPort(m)
 		return err
-	}
-	if changed {
-		s.Err.Printf("Made the cluster %s: wrote %s and %s.\n", v.Cluster, m.path, m.secretPath())
-	}
-	runs, err := m.activate(ctx, s, changed)
+	})
 	if err != nil {
 		return err
 	}
@@ -88,6 +84,19 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 		return console.No
 	}
 	printInvitation(s, m, v)
+	return nil
+}
+
+func (c *inviteCmd) printNew(ctx context.Context, s *console.Streams) error {
+	addresses, err := c.addresses(cmp.Or(c.MeshPort, invitation.DefaultPort), "")
+	if err != nil {
+		return err
+	}
+	m, err := c.openMember(ctx) // it may fail, since any machine can make an invitation
+	if err == nil && (m.clusterName() != "" || hasSecret(&m.status)) {
+		s.Err.Printf("This invitation is for a new cluster. To add a host to this host's cluster, leave out --print.\n")
+	}
+	s.Out.Printf("%s\n", invitation.New(c.Name, addresses).Text())
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
@@ -34,9 +33,13 @@ and cluster.secret, where lateral invite does, and restarts the local server. Th
 the cluster's data, and sets aside what it has held. The hosts connect by the
 invitation's addresses or by multicast, whichever works, and encrypt their links.
 
-It can be repeated. On a host of that cluster it updates the addresses, and brings a
-removed host back. lateral restore brings back what was set aside. To move a host
-to another cluster, run lateral leave first.
+The hosts that begin a cluster keep their settings and users. A later host takes the
+cluster's, and keeps its own password until the cluster has one.
+
+It can be repeated. A host without data takes a corrected invitation, or another role,
+as a whole. On other hosts of that cluster it updates the addresses, and brings a
+removed host back. To move such a host to another cluster, run lateral leave first.
+If the server cannot start with the new files, the host is left as it was.
 
 The exit status is 1 if the files are written but the running server reaches no peer.
 It is 0 on a host that the invitation names, which waits for the other named ones:
@@ -45,11 +48,10 @@ Other users of a host can see arguments, but not a file or standard input.
 
 Examples:
 
-  lateral join lateral://shop:SECRET@10.0.0.1:7462
+  lateral join -
   lateral join @invitation.txt
-  lateral join - < invitation.txt
-  lateral join --witness @invitation.txt
-  lateral join --light @invitation.txt
+  lateral join --witness -
+  lateral join --light -
   lateral join --again`
 }
 
@@ -65,15 +67,16 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	restart, answered, err := c.write(ctx, s, m, v)
-	if err != nil {
+	var answered bool
+	runs, err := m.apply(ctx, s, func() (err error) {
+		answered, err = c.write(ctx, m, v)
+		c.noteIgnoredPort(m)
 		return err
-	}
-	runs, err := m.activate(ctx, s, restart)
+	})
 	if err != nil || !runs {
 		return err
 	}
-	named := len(m.toOthers(v).Addresses) < len(v.Addresses)
+	named := m.isNamedBy(v)
 	return awaitPeers(ctx, s, m, answered, func(st *cache.Status) bool { return needsNoPeer(st, named) })
 }
 
@@ -88,25 +91,24 @@ func needsNoPeer(st *cache.Status, named bool) bool {
 }
 
 // write makes the files those of the invitation's cluster. answered says that a host of it is known to run.
-func (c *joinCmd) write(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (restart, answered bool, err error) {
+func (c *joinCmd) write(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
 	k, err := m.kinshipWith(v)
 	switch {
 	case err != nil:
-	case k == inSameCluster:
-		return c.update(ctx, s, m, v)
+		return false, err
 	case k == inNoCluster:
-		answered, err = c.join(ctx, s, m, v)
-	case c.mayMove(m):
-		answered, err = c.move(ctx, s, m, v)
+		return c.join(ctx, m, v, v.Peers())
+	case c.mayMove(ctx, m, v, k):
+		return c.move(ctx, m, v)
+	case k == inSameCluster:
+		return c.update(ctx, m, v)
 	case k == withOtherSecret && c.Force:
-		if err := c.takeSecret(ctx, s, m, v); err != nil {
-			return false, false, err
+		if err := c.takeSecret(ctx, m, v); err != nil {
+			return false, err
 		}
-		return c.update(ctx, s, m, v)
-	default:
-		err = m.refusal(v, k)
+		return c.update(ctx, m, v)
 	}
-	return true, answered, err
+	return false, m.refusal(v, k)
 }
 
 func (c *joinCmd) read(ctx context.Context, s *console.Streams) (invitation.Invitation, error) {
@@ -125,34 +127,56 @@ func (c *joinCmd) read(ctx context.Context, s *console.Streams) (invitation.Invi
 }
 
 // join writes the files. They keep all addresses, because any host may be gone when this one starts without its data.
-func (c *joinCmd) join(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (answered bool, err error) {
+func (c *joinCmd) join(ctx context.Context, m *member, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
 	answering, unreached := m.toOthers(v).Reach(ctx)
-	if errors.Is(unreached, invitation.ErrRefused) {
+	// Some host must be the first to get a corrected invitation, while the others still have the wrong one.
+	isCorrection := m.dropped && !c.Light && (m.isNamedBy(v) || isUnfounded(&m.status))
+	if errors.Is(unreached, invitation.ErrRefused) && !isCorrection {
 		return false, &console.Problem{Saw: unreached.Error(), Why: "the invitation is mistyped or outdated, or the clocks differ; nothing was changed", Err: unreached,
-			Do: "run lateral invite on that host again, and paste its line"}
+			Do: "run lateral invite on that host again, and paste its line; if this invitation is to replace that host's, join that host first"}
 	}
 	if err := c.checkDirection(ctx, m, v, answering); err != nil {
 		return false, err
 	}
-	settings := append(v.Peers(), invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}.Settings()...)
+	settings := append(peers, c.role().Settings()...)
 	if len(answering) == 0 {
 		// The first invitation of a cluster names only its first host. Given to that host after
 		// a reinstallation, it must not begin the cluster again while the others are off.
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: "2"})
 	}
+	before, _ := m.server()
 	if _, err := m.enter(v, settings); err != nil {
 		return false, err
 	}
-	s.Err.Printf("Joined the cluster %s: wrote %s and %s.\n", v.Cluster, m.path, m.secretPath())
+	m.change.say("Joined the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
 	if unreached != nil {
-		s.Err.Printf("No server of it answers yet: %s\nThe hosts link as soon as one runs, and a firewall allows TCP port %d.\n",
+		m.change.say("No server of it answers yet: %s\nThe hosts link as soon as one runs, and a firewall allows TCP port %d.",
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keys(); keys > 0 {
-		s.Err.Printf("The server sets aside what it has held (%s); lateral restore brings it back.\n", console.Count(keys, "key"))
+		m.change.say("The server sets aside what it has held (%s); lateral restore brings it back.", console.Count(keys, "key"))
+	}
+	if c.Light && len(before.StoredNames) > 0 {
+		m.change.say("A light host stores no settings, so only the cluster's count. This host gives up: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
 	}
 	return len(answering) > 0, nil
+}
+
+func (c *joinCmd) role() invitation.Role {
+	return invitation.Role{Witness: c.Witness, Light: c.Light, Ephemeral: c.Ephemeral}
+}
+
+// roleChange returns the keys of roles that the files lack, and those that an earlier join has written and this one does not ask for.
+func (c *joinCmd) roleChange(m *member) (added []invitation.Setting, removed []string) {
+	l, wanted := m.endpoint.Lateral, c.role().Settings()
+	present := invitation.Role{Witness: l.Witness, Light: l.Light, Ephemeral: l.Ephemeral}.Settings()
+	for _, s := range present {
+		if !slices.Contains(wanted, s) && m.isJoined(s.Key) {
+			removed = append(removed, s.Key)
+		}
+	}
+	return slices.DeleteFunc(wanted, func(s invitation.Setting) bool { return slices.Contains(present, s) }), removed
 }
 
 func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.Invitation, answering []string) error {
@@ -163,50 +187,68 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *member, v invitation.In
 }
 
 // update is join for a host whose files name the cluster already.
-func (c *joinCmd) update(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (restart, answered bool, err error) {
-	l, resets := m.endpoint.Lateral, needsReset(&m.status)
-	settings := invitation.Role{Witness: c.Witness && !l.Witness, Light: c.Light && !l.Light, Ephemeral: c.Ephemeral && !l.Ephemeral}.Settings()
-	dropsKeys := ((c.Witness && !l.Witness) || (c.Light && !l.Light)) && m.storedKeys(ctx) > 0
-	if len(settings) > 0 && (m.node != nil || dropsKeys) && !resets {
-		return false, false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
+func (c *joinCmd) update(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
+	settings, removed := c.roleChange(m)
+	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeys(ctx) > 0
+	switch {
+	case needsReset(&m.status):
+	case len(removed) > 0:
+		flag := "--" + strings.ToLower(removed[0])
+		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role: it has joined with " + flag, Why: "nothing was changed",
+			Do: "to keep that role, use " + flag + "; to change it, run lateral leave, and then this command again"}
+	case len(settings) > 0 && (m.node != nil || dropsKeys):
+		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
 			Do: "run lateral leave, and then this command again"}
 	}
 	var answering []string
 	if len(peersOf(&m.status)) == 0 { // a node that has a link learns all addresses by it
 		answering, _ = m.toOthers(v).Reach(ctx)
 	}
-	if slices.ContainsFunc(answering, func(address string) bool { return !slices.Contains(l.InvitedBy, address) }) {
+	if slices.ContainsFunc(answering, func(address string) bool { return !slices.Contains(m.endpoint.Lateral.InvitedBy, address) }) {
 		settings = append(settings, m.peerSettings(v)...)
 	}
-	s.Err.Printf("This host has the files of cluster %s already: %s.\n", v.Cluster, m.path)
-	if len(settings) > 0 {
-		if err := m.replace(settings); err != nil {
-			return false, false, err
+	m.change.say("This host has the files of cluster %s already: %s.", v.Cluster, m.path)
+	if len(settings)+len(removed) > 0 {
+		if err := m.replace(settings, removed); err != nil {
+			return false, err
 		}
-		if err := writeConfig(m.path, m.sources[0].Data); err != nil {
-			return false, false, err
+		if err := m.writeConfig(); err != nil {
+			return false, err
 		}
 	}
 	for _, setting := range settings {
-		s.Err.Printf("Wrote %s=%s.\n", setting.Key, setting.Value)
+		m.change.say("Wrote %s=%s.", setting.Key, setting.Value)
 	}
-	if resets {
-		return true, true, reset(ctx, s, m)
+	m.sayRoleEnds(removed)
+	if needsReset(&m.status) {
+		m.rejoinAsNew()
 	}
-	return len(settings) > 0, len(answering) > 0, nil
+	return m.change.reset || len(answering) > 0, nil
+}
+
+func (m *member) sayRoleEnds(keys []string) {
+	for _, key := range keys {
+		m.change.say("This host gives up the role --%s, since the command lacks that flag.", strings.ToLower(key))
+	}
 }
 
 // peerSettings returns those of an invitation, with the names that the operator has added to DnsPeers.
 func (m *member) peerSettings(v invitation.Invitation) []invitation.Setting {
 	l, settings := m.endpoint.Lateral, v.Peers()
-	for i, s := range settings {
-		for _, name := range l.DnsPeers {
-			if s.Key == "DnsPeers" && !slices.Contains(l.InvitedBy, name) && !slices.Contains(v.Addresses, name) {
-				settings[i].Value += "," + name
-			}
+	for _, name := range l.DnsPeers {
+		switch last := len(settings) - 1; {
+		case slices.Contains(l.InvitedBy, name), slices.Contains(v.Addresses, name):
+		case last >= 0 && settings[last].Key == "DnsPeers":
+			settings[last].Value += "," + name
+		default:
+			settings = append(settings, invitation.Setting{Key: "DnsPeers", Value: name})
 		}
 	}
 	return settings
+}
+
+func (m *member) isNamedBy(v invitation.Invitation) bool {
+	return len(m.toOthers(v).Addresses) < len(v.Addresses)
 }
 
 // toOthers returns an invitation without the addresses that lateral invite would print for this host.
@@ -221,13 +263,13 @@ func needsReset(st *cache.Status) bool {
 	return obstacleOf(st) == cache.ObstacleRemoved || obstacleOf(st) == cache.ObstacleUnrelated
 }
 
-func reset(ctx context.Context, s *console.Streams, m *member) error {
+func (m *member) rejoinAsNew() {
 	why := "This host was removed."
 	if obstacleOf(&m.status) == cache.ObstacleUnrelated {
 		why = "The data of this host is unrelated to the cluster's."
 	}
-	s.Err.Printf("%s It joins as a new host, and sets its data aside; lateral restore brings that back.\n", why)
-	return m.node.Reset(ctx, true)
+	m.change.say("%s It joins as a new host, and sets its data aside; lateral restore brings that back.", why)
+	m.change.reset, m.change.rejoin = true, true
 }
 
 // rejoin needs no file, so it also serves a container.
@@ -244,59 +286,13 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "this host has not been removed, and has no unrelated data, as far as it knows", Do: "lateral status shows its state"}
 	}
 	m := &member{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
-	if err := reset(ctx, s, m); err != nil {
-		return err
-	}
+	m.rejoinAsNew()
 	if files := m.status.Files; len(files) > 0 {
 		m.path, m.named, m.packaged = files[0], true, isPackaged(files[0])
 	}
-	runs, err := m.activate(ctx, s, true)
+	runs, err := m.apply(ctx, s, func() error { return nil })
 	if err != nil || !runs {
 		return err
 	}
 	return awaitPeers(ctx, s, m, true, func(*cache.Status) bool { return false })
-}
-
-// linkPatience is how long join waits for the first link.
-const linkPatience = 10 * time.Second
-
-// awaitPeers fails unless the node gets a link, or needs none. If a host has answered, the link is
-// waited for in both cases.
-func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered bool, needsNone func(*cache.Status) bool) error {
-	st := new(cache.Status)
-	m.await(ctx, linkPatience, func(now *cache.Status) bool {
-		st = now
-		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
-	})
-	switch {
-	case len(peersOf(st)) > 0:
-		s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))
-	case !needsNone(st):
-		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status says what it waits for",
-			Do: "start the server on another host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
-		return console.No
-	case obstacleOf(st) == cache.ObstacleFounding:
-		s.Out.Printf("%s serves nothing yet: %s\n", st.Host, console.Escape(st.Order.Problem))
-	default:
-		s.Out.Printf("%s runs, and is linked with no other host yet\n", st.Host)
-	}
-	return nil
-}
-
-func obstacleOf(st *cache.Status) string {
-	if st.Order == nil {
-		return ""
-	}
-	return st.Order.Obstacle
-}
-
-// peersOf returns the hosts that a node has links with.
-func peersOf(st *cache.Status) (hosts []string) {
-	for _, e := range st.Endpoints {
-		for _, l := range e.Links {
-			hosts = append(hosts, cmp.Or(l.To.Host, l.Remote))
-		}
-	}
-	slices.Sort(hosts)
-	return slices.Compact(hosts)
 }

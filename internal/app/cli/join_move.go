@@ -5,16 +5,18 @@ package cli
 import (
 	"cmp"
 	"context"
+	"os"
 	"slices"
 	"time"
 
 	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/app/service"
 	"lateral/internal/cluster/invitation"
 	"lateral/secret"
 )
 
-// What join does on a host whose files have another name or secret than the invitation. Either of the two
+// What join does on a host whose files have another name, secret or role than it asks for. Either of the two
 // clusters may be the one with the data, so no message here advises discarding this host's keys.
 
 // A kinship is how the files of a host relate to an invitation.
@@ -49,26 +51,66 @@ func (m *member) isAlone() bool {
 	return m.status.Order != nil && len(m.status.Order.Hosts) <= 1 && len(peersOf(&m.status)) == 0
 }
 
-// mayMove reports whether the host can give its cluster up without a loss that the operator has not accepted.
-// The keys of a reinstalled host are those of a standalone one, which checkDirection protects.
-func (c *joinCmd) mayMove(m *member) bool {
-	return m.isAlone() && (c.Force || m.keys() == 0 || obstacleOf(&m.status) == cache.ObstacleReinstalled)
+// isUnfounded reports whether a node waits for a cluster of which it has no data.
+func isUnfounded(st *cache.Status) bool {
+	waits := []string{cache.ObstacleFounding, cache.ObstacleUnadmitted, cache.ObstacleNoState, cache.ObstacleReinstalled}
+	return slices.Contains(waits, obstacleOf(st)) && st.Order.View == 0
 }
 
-// move is join for a host that is the only one of another cluster.
-func (c *joinCmd) move(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) (answered bool, err error) {
-	if err := m.dropCluster(""); err != nil {
+// hasNoPlace reports whether the host has neither keys nor a place in a cluster that works.
+func (m *member) hasNoPlace(ctx context.Context) bool {
+	switch {
+	case m.endpoint.Lateral.Light && len(peersOf(&m.status)) == 0:
+		return true
+	case m.node != nil:
+		return isUnfounded(&m.status) && m.keys() == 0
+	}
+	grant, _ := os.ReadFile(invitation.GrantFile(m.path)) // the first start spends it
+	dir := m.defaultDataDir()
+	isNew := len(grant) > 0 || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))
+	return isNew && m.storedKeys(ctx) == 0
+}
+
+// mayMove reports whether the host differs from what join asks for, and can start anew without a loss that the
+// operator has not accepted. The keys of a reinstalled host are those of a standalone one, which checkDirection protects.
+func (c *joinCmd) mayMove(ctx context.Context, m *member, v invitation.Invitation, k kinship) bool {
+	if k != inSameCluster {
+		return m.hasNoPlace(ctx) || (m.isAlone() && (c.Force || m.keys() == 0 || obstacleOf(&m.status) == cache.ObstacleReinstalled))
+	}
+	l := m.endpoint.Lateral
+	added, removed := c.roleChange(m)
+	otherRole := len(added)+len(removed) > 0
+	otherHosts := !slices.Equal(slices.Sorted(slices.Values(l.InvitedBy)), slices.Sorted(slices.Values(v.Addresses)))
+	otherPort := c.MeshPort != 0 && c.MeshPort != l.TcpListenerPort && (m.isJoined("TcpListenerPort") || !m.states("TcpListenerPort"))
+	if otherRole && l.Light && m.isJoined("Light") { // no list has it, so it need not leave
+		return true
+	}
+	return m.isJoined("InvitedBy") && (otherRole || otherHosts || otherPort) && m.hasNoPlace(ctx)
+}
+
+// move replaces all that an earlier invite or join has written. The operator's own lines stay.
+func (c *joinCmd) move(ctx context.Context, m *member, v invitation.Invitation) (answered bool, err error) {
+	peers := m.peerSettings(v)
+	_, removed := c.roleChange(m)
+	keys := slices.Concat(invitationKeys, removed)
+	l := m.endpoint.Lateral
+	portOfInvitation := len(l.InvitedBy) > 0 && l.TcpListenerPort == invitation.Invitation{Addresses: l.InvitedBy}.Port()
+	if m.isJoined("TcpListenerPort") && (portOfInvitation || c.MeshPort != 0) {
+		keys = append(keys, "TcpListenerPort")
+	}
+	for _, s := range c.role().Settings() { // it is written again, among the new lines
+		keys = append(keys, s.Key)
+	}
+	if err := m.dropCluster("", keys); err != nil {
 		return false, err
 	}
-	answered, err = c.join(ctx, s, m, v)
-	if err != nil {
-		return false, err
-	}
-	return answered, m.node.Reset(ctx, false)
+	m.sayRoleEnds(removed)
+	m.change.reset = true
+	return c.join(ctx, m, v, peers)
 }
 
 // takeSecret is for a host that has missed a change of its cluster's secret. It keeps its data.
-func (c *joinCmd) takeSecret(ctx context.Context, s *console.Streams, m *member, v invitation.Invitation) error {
+func (c *joinCmd) takeSecret(ctx context.Context, m *member, v invitation.Invitation) error {
 	if l := m.endpoint.Lateral; l.ClusterSecret != "" {
 		return &console.Problem{Saw: l.Where["ClusterSecret"].String() + " has the secret of this host", Do: "put the new one there, and restart the server"}
 	}
@@ -77,10 +119,13 @@ func (c *joinCmd) takeSecret(ctx context.Context, s *console.Streams, m *member,
 		return &console.Problem{Saw: "no host of the invitation answers and has keys", Why: "its secret may be that of a host that was set up again; nothing was changed",
 			Do: keepData}
 	}
+	if err := m.change.remember(m.secretPath()); err != nil {
+		return err
+	}
 	if err := secret.Replace(m.secretPath(), []secret.Secret{v.Secret}, time.Now()); err != nil {
 		return &console.Problem{Saw: err.Error(), Do: "run the command with sudo", Err: err}
 	}
-	s.Err.Printf("Wrote the new secret of cluster %s to %s.\n", v.Cluster, m.secretPath())
+	m.change.say("Wrote the new secret of cluster %s to %s.", v.Cluster, m.secretPath())
 	return nil
 }
 

@@ -70,7 +70,7 @@ func manual(m *kong.Application, date time.Time) string {
 	p.terms([][2]string{
 		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
 		{"LATERAL_SERVICE", "The name for lateral run, and the service that other commands ask."},
-		{"LATERAL_PORT, LATERAL_CONFIG, …", "Each flag of lateral run has a variable, which counts unless the flag is given. Commas separate several addresses or files."},
+		{"LATERAL_PORT, LATERAL_CONFIG, …", "The flags of lateral run name their variables, which count unless the flag is given. A misspelt one gets a warning. Commas separate several addresses or files."},
 		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
 		{"XDG_STATE_HOME", "Takes the place of ~/.local/state, in which the default state directory is."},
 		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},

@@ -49,6 +49,8 @@ type member struct {
 
 	node   *web.Client // nil if none runs
 	status cache.Status
+
+	change change
 }
 
 const memberConfig = `# "lateral config reference" lists all keys. Give all hosts the same regions and limits.
@@ -174,6 +176,12 @@ func (m *member) port() int {
 	return m.meshPort
 }
 
+func (f *memberFlags) noteIgnoredPort(m *member) {
+	if l := m.endpoint.Lateral; f.MeshPort != 0 && f.MeshPort != l.TcpListenerPort {
+		m.change.say("--mesh-port has no effect: this host keeps port %d until you set TcpListenerPort in %s.", l.TcpListenerPort, m.path)
+	}
+}
+
 // clusterName is "" as long as the files have neither a name nor a secret.
 func (m *member) clusterName() string {
 	l := m.endpoint.Lateral
@@ -228,11 +236,12 @@ func (m *member) configuredSecrets() ([]secret.Secret, error) {
 func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
-	if !l.Secured() && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
+	neverSecured := !l.Secured() && !m.dropped
+	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
 		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,
 			Why: "they would override the file", Do: "change LATERAL_JOIN or --join, and restart it"}
 	}
-	if hosts := peersOf(&m.status); !l.Secured() && len(hosts) > 0 {
+	if hosts := peersOf(&m.status); neverSecured && len(hosts) > 0 {
 		return false, &console.Problem{Saw: "the server is linked with " + strings.Join(hosts, ", ") + ", without a secret",
 			Why: "a new name and secret would cut it off from them", Do: `follow "Adding a secret to a running cluster" in docs/jcs/security.md`}
 	}
@@ -269,7 +278,7 @@ func (m *member) enter(v invitation.Invitation, peers []invitation.Setting) (cha
 		err = m.writeForServer(m.secretPath(), secret.Text([]secret.Secret{v.Secret}, time.Now()))
 	}
 	if err == nil && lines != "" {
-		err = writeConfig(m.path, m.sources[0].Data)
+		err = m.writeConfig()
 	}
 	if err != nil {
 		return false, &console.Problem{Saw: err.Error(), Do: "run the command with sudo, or name a directory that you can write to with --config", Err: err}
@@ -283,6 +292,10 @@ func (m *member) writeForServer(path, text string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+	if err := m.change.remember(path); err != nil {
+		return err
+	}
+	m.change.restart = true
 	err := vfs.ReplaceFile(vfs.OS{}, path, []byte(text))
 	if err != nil || !m.packaged {
 		return err
@@ -294,6 +307,14 @@ func (m *member) writeForServer(path, text string) error {
 	uid, _ := strconv.Atoi(account.Uid)
 	gid, _ := strconv.Atoi(account.Gid)
 	return os.Chown(path, uid, gid)
+}
+
+func (m *member) writeConfig() error {
+	if err := m.change.remember(m.path); err != nil {
+		return err
+	}
+	m.change.restart = true
+	return writeConfig(m.path, m.sources[0].Data)
 }
 
 // writeConfig keeps the owner, mode and links of a file that exists. A new one is readable whatever the umask is,

@@ -15,9 +15,18 @@ import (
 
 const leftComment = invitation.LeftComment + "\n"
 
-// clusterKeys are those that have no meaning outside a cluster.
-var clusterKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers", "TcpServers",
-	"Witness", "Light", "Ephemeral", "FoundingHosts"}
+// invitationKeys say which cluster a host belongs to.
+var invitationKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers"}
+
+// clusterKeys have no meaning outside a cluster.
+var clusterKeys = slices.Concat(invitationKeys, []string{"TcpServers", "Witness", "Light", "Ephemeral", "FoundingHosts"})
+
+// isJoined reports whether a key stands below the comment of invite and join, and so counts as written by them.
+func (m *member) isJoined(key string) bool {
+	above, _, found := strings.Cut(m.text(), invitation.EnteredComment)
+	at := m.endpoint.Lateral.Where[key]
+	return found && at.File == m.path && at.Line > strings.Count(above, "\n")
+}
 
 func (m *member) line(key, value string) string {
 	return "jcs.auxiliary." + m.endpoint.Name + ".attributes." + key + "=" + value + "\n"
@@ -56,12 +65,12 @@ func (m *member) makeStandalone() error {
 	if m.endpoint.Lateral.UdpDiscoveryEnabled {
 		keys = append(keys, "UdpDiscoveryEnabled")
 	}
-	return m.dropCluster("\n"+leftComment+m.line("Standalone", "true"), keys...)
+	return m.dropCluster("\n"+leftComment+m.line("Standalone", "true"), slices.Concat(clusterKeys, keys))
 }
 
-// dropCluster puts lines in the place of those of the cluster, and of further keys.
-func (m *member) dropCluster(lines string, keys ...string) error {
-	text := strings.ReplaceAll(m.without(slices.Concat(clusterKeys, keys)...), clusterComment, "")
+// dropCluster puts lines in the place of some keys, among which are the invitationKeys.
+func (m *member) dropCluster(lines string, keys []string) error {
+	text := strings.ReplaceAll(m.without(keys...), clusterComment, "")
 	if err := m.setText(text, lines); err != nil {
 		return err
 	}
@@ -80,9 +89,9 @@ func (m *member) undoLeave() error {
 	return m.setText(strings.ReplaceAll(m.without("Standalone"), leftComment, ""), "")
 }
 
-// replace gives keys other values.
-func (m *member) replace(settings []invitation.Setting) error {
-	var keys []string
+// replace gives keys other values, and removes further keys.
+func (m *member) replace(settings []invitation.Setting, removed []string) error {
+	keys := slices.Clone(removed)
 	lines := ""
 	for _, s := range settings {
 		keys = append(keys, s.Key)

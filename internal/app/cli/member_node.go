@@ -88,38 +88,23 @@ func (m *member) keys() (n int) {
 
 // storedKeys is keys, or without a node the number in the files that lateral run would read by default.
 func (m *member) storedKeys(ctx context.Context) int {
-	if m.node != nil || m.named {
-		return m.keys()
+	if dir := m.defaultDataDir(); m.node == nil && dir != "" {
+		return service.StoredKeys(ctx, dir)
 	}
+	return m.keys()
+}
+
+// defaultDataDir returns where the server keeps its data unless a flag says otherwise, or "" if that is unknown.
+func (m *member) defaultDataDir() string {
 	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
 	if m.packaged {
 		options.StateDir = packagedStateDir
 	}
 	dir, err := options.FilesDir()
-	if err != nil {
-		return 0
+	if err != nil || m.named {
+		return ""
 	}
-	return service.StoredKeys(ctx, dir)
-}
-
-// activate has the local node run with the files, if it can, and says what is left to do otherwise.
-func (m *member) activate(ctx context.Context, s *console.Streams, changed bool) (runs bool, err error) {
-	switch {
-	case m.node != nil && !changed && hasSecret(&m.status):
-		return true, nil
-	case m.underSystemd():
-		return true, m.restartUnit(ctx, s)
-	case m.node == nil:
-		s.Err.Printf("Start the server of this host with: %s\n", m.runCommand())
-		return false, nil
-	}
-	restarted, err := m.restartInPlace(ctx)
-	if restarted {
-		s.Err.Printf("The server of this host has restarted with them.\n")
-	} else if err == nil {
-		s.Err.Printf("The running server does not use them yet; its log says why. Stop it, and start it with: %s\n", m.runCommand())
-	}
-	return restarted, err
+	return dir
 }
 
 func (m *member) underSystemd() bool { return m.packaged && exists("/run/systemd/system") }
@@ -154,20 +139,20 @@ func hasSecret(st *cache.Status) bool {
 // obstaclePatience is how long a node that has started may need to find the other hosts.
 const obstaclePatience = 3 * time.Second
 
-// restartUnit returns when the node is ready, or waits for other hosts. systemctl would then wait until the start times out.
-func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
-	s.Err.Printf("Restarting %s; it also starts after a reboot.\n", packagedUnit)
-	if err := systemctl(ctx, packagedUnit, "enable"); err != nil {
-		return err
-	}
+// readyPatience is how long a command waits for a node that runs to become ready.
+const readyPatience = 30 * time.Second
+
+// startUnit returns when the node is ready, or runs and waits for other hosts. systemctl alone would wait along with it.
+func (m *member) startUnit(ctx context.Context, verb string) error {
 	restartCtx, cancel := context.WithCancel(ctx) // its end leaves the job of systemd running
 	defer cancel()
 	restarted := make(chan error, 1)
-	go func() { restarted <- systemctl(restartCtx, packagedUnit, "restart") }()
+	go func() { restarted <- systemctl(restartCtx, packagedUnit, verb) }()
 	poll := time.NewTicker(200 * time.Millisecond)
 	defer poll.Stop()
 	old := m.status.Node
-	for unhindered := time.Now(); time.Since(unhindered) < obstaclePatience; {
+	absent, unhindered := time.Now(), time.Now()
+	for time.Since(unhindered) < obstaclePatience && time.Since(absent) < readyPatience {
 		select {
 		case err := <-restarted:
 			m.findNode(ctx)
@@ -175,6 +160,9 @@ func (m *member) restartUnit(ctx context.Context, s *console.Streams) error {
 		case <-poll.C:
 		}
 		st := m.currentStatus(ctx)
+		if st.Node == old || st.Node == "" {
+			absent = time.Now()
+		}
 		if st.Node == old || obstacleOf(&st) == "" {
 			unhindered = time.Now()
 		}
@@ -234,7 +222,7 @@ func (m *member) restartInPlace(ctx context.Context) (restarted bool, err error)
 	runs := func(st *cache.Status) bool { return st.Node != "" && st.Node != m.status.Node }
 	st, _ := m.await(ctx, restartPatience, func(st *cache.Status) bool { return runs(st) || ended() })
 	if !runs(st) {
-		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why",
+		return false, &console.Problem{Saw: "the server has stopped, and has not started with the new files", Why: "its output says why; the files are as they were",
 			Do: "mend that, start it with " + m.runCommand() + ", and run this command again"}
 	}
 	return true, nil

@@ -39,7 +39,7 @@ func TestRemediesCanBePasted(t *testing.T) {
 				}
 				checked[line] = true
 				words, cli := split(strings.TrimSpace(line))[1:], commands{}
-				_, err := parseLine(newParser(&cli), words, func(string) string { return "" })
+				_, err := parseLine(newParser(&cli), words, nil)
 				name := cli.Config.Set.Name + cli.Config.Unset.Name
 				row := setting.Lookup(name)
 				changeable := name == "" || cli.Config.Unset.Name == "users" || (row != nil && row.Scope != setting.Start)

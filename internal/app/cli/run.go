@@ -24,7 +24,7 @@ and joins no other host; lateral invite adds one. With both --service and a
 cache.ccf in --config, it serves Redis clients and keeps data only if asked to.
 
 On SIGTERM or SIGINT the service delivers the answers under way, hands over what
-only it holds, leaves the cluster and exits with status 0. It waits as long as a
+only it holds, and exits with status 0; it stays a member. It waits as long as a
 peer makes progress; if the hand-over does not finish, or with Persist the last
 changes cannot be written, the exit status is 1. A second signal stops it at once.
 SIGHUP reloads the files and logs each changed key and whether it needs a restart.
@@ -40,7 +40,7 @@ Examples:
   lateral run /etc/redis/redis.conf
   lateral run --service groupware --config ccf/stock/groupware
   lateral run --beside /opt/open-xchange/etc/groupware
-  lateral run --service web --config cache.ccf --resp 127.0.0.1:6379`
+  lateral run --service web --config cache.ccf --port 6379`
 }
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {

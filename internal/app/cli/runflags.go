@@ -21,12 +21,12 @@ import (
 )
 
 // RunOptions returns the options that lateral run gets from arguments and an environment. It reads no file.
-func RunOptions(args []string, getenv func(string) string) (*service.Options, error) {
+func RunOptions(args []string, env map[string]string) (*service.Options, error) {
 	var cli commands
 	parser := newParser(&cli)
 	var asksForHelp bool
 	parser.Stdout, parser.Exit = io.Discard, func(int) { asksForHelp = true }
-	line, err := parseLine(parser, append([]string{"run"}, args...), getenv)
+	line, err := parseLine(parser, append([]string{"run"}, args...), env)
 	if asksForHelp {
 		return nil, errors.New("with --help no service is started")
 	}
@@ -42,7 +42,7 @@ func RunOptions(args []string, getenv func(string) string) (*service.Options, er
 }
 
 // parseLine is parse with the spellings of other programs, and with variables for the flags that are not given.
-func parseLine(parser *kong.Kong, args []string, getenv func(string) string) (*kong.Context, error) {
+func parseLine(parser *kong.Kong, args []string, env map[string]string) (*kong.Context, error) {
 	args = normalize(args)
 	var directives []string
 	if len(args) > 0 && args[0] == "run" {
@@ -65,12 +65,12 @@ func parseLine(parser *kong.Kong, args []string, getenv func(string) string) (*k
 	if isRun && run.File != "" {
 		origins["config"] = "--config"
 	}
-	if err := applyVariables(line.Flags(), origins, getenv); err != nil {
+	if err := applyVariables(line.Flags(), origins, env); err != nil {
 		return line, err
 	}
 	if isRun {
-		run.RedisLine = append(directiveVariables(line.Selected(), origins, getenv), run.RedisLine...)
-		run.Origins = origins
+		run.RedisLine = append(directiveVariables(line.Selected(), origins, env), run.RedisLine...)
+		run.Origins, run.UnusedVariables = origins, unusedVariables(line.Selected(), origins, env)
 	}
 	return line, checkEnums(line.Selected())
 }
@@ -180,6 +180,7 @@ func declareVariables(parser *kong.Kong) {
 // follows declareVariables.
 func declareSettings(run *kong.Node) {
 	line := flagNamed(run, "redis-line")
+	ofCluster := &kong.Group{Key: "cluster", Title: "Settings of the cluster, usually changed with lateral config set:"}
 	for _, row := range setting.All() {
 		f := flagNamed(run, row.Name)
 		if f == nil {
@@ -190,11 +191,14 @@ func declareSettings(run *kong.Node) {
 		if f.Group.Key != line.Group.Key { // it has a syntax of its own
 			continue
 		}
+		if row.Scope == setting.Cluster {
+			f.Group = ofCluster
+		}
 		f.PlaceHolder, f.Help = row.Type.Placeholder, row.Help
 		if row.Default != "" {
 			f.Help += " Default: " + row.Default + "."
 		}
-		if hasVariable(row.Name) && !row.PerDatabase() {
+		if hasVariable(row.Name) {
 			f.Help += " [$" + variableOf(row.Name) + "]"
 		}
 	}
@@ -219,10 +223,10 @@ var separators = map[string]string{"config": ",", "resp": ", \n", "http": ", \n"
 var linkAddress = regexp.MustCompile(`^(tcp|udp|sctp)://`)
 
 // variable returns the value of a flag's variable; "" if a flag overrides it.
-func variable(flag string, origins map[string]string, getenv func(string) string) string {
+func variable(flag string, origins, env map[string]string) string {
 	isFlag := func(name string) bool { return strings.HasPrefix(origins[name], "--") }
 	overrides := func(group []string) bool { return slices.Contains(group, flag) && slices.ContainsFunc(group, isFlag) }
-	value := getenv(variableOf(flag))
+	value := env[variableOf(flag)]
 	injected := strings.HasSuffix(flag, "port") && linkAddress.MatchString(value)
 	if isFlag(flag) || slices.ContainsFunc(rivals, overrides) || injected {
 		return ""
@@ -230,12 +234,12 @@ func variable(flag string, origins map[string]string, getenv func(string) string
 	return value
 }
 
-func applyVariables(flags []*kong.Flag, origins map[string]string, getenv func(string) string) error {
+func applyVariables(flags []*kong.Flag, origins, env map[string]string) error {
 	for _, f := range flags {
 		if len(f.Envs) == 0 {
 			continue
 		}
-		text := variable(f.Name, origins, getenv)
+		text := variable(f.Name, origins, env)
 		for _, value := range strings.FieldsFunc(text, func(c rune) bool { return strings.ContainsRune(separators[f.Name], c) }) {
 			if f.IsCumulative() {
 				value = strings.TrimSpace(value)
@@ -256,12 +260,12 @@ func hasVariable(directive string) bool {
 }
 
 // directiveVariables returns the lines of variables such as LATERAL_APPENDONLY.
-func directiveVariables(run *kong.Node, origins map[string]string, getenv func(string) string) (lines []string) {
-	for _, name := range redisconf.Names() {
+func directiveVariables(run *kong.Node, origins, env map[string]string) (lines []string) {
+	for _, name := range slices.Concat(redisconf.Names(), databaseDirectives(env)) {
 		if !hasVariable(name) || !isLine(run, name) {
 			continue
 		}
-		value := variable(name, origins, getenv)
+		value := variable(name, origins, env)
 		if value == "" {
 			continue
 		}

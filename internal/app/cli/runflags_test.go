@@ -14,13 +14,13 @@ import (
 )
 
 // environment takes words such as port=1, by the names of flags.
-func environment(words string) func(string) string {
+func environment(words string) map[string]string {
 	values := map[string]string{}
 	for _, word := range split(words) {
 		flag, value, _ := strings.Cut(word, "=")
 		values[variableOf(flag)] = value
 	}
-	return func(name string) string { return values[name] }
+	return values
 }
 
 func TestRunOptions(t *testing.T) {
@@ -68,8 +68,9 @@ func TestRunOptions(t *testing.T) {
 func TestHelpNamesTheVariableOfEachFlag(t *testing.T) {
 	t.Parallel()
 	for _, f := range commandNamed(newParser(&commands{}), "run").Flags {
-		o, err := RunOptions(nil, environment(f.Name+"=1"))
-		isRead := err != nil || o.Origins[f.Name] != ""
+		name := strings.Replace(f.Name, "-dbN", "-db1", 1)
+		o, err := RunOptions(nil, environment(name+"=1"))
+		isRead := err != nil || o.Origins[name] != ""
 		if strings.Contains(f.Help, "$"+variableOf(f.Name)) != isRead {
 			t.Errorf("--%s: %s", f.Name, f.Help)
 		}
@@ -88,6 +89,34 @@ func TestSystemctlStop(t *testing.T) {
 		proc := fstest.MapFS{"7/cgroup": {Data: []byte(c.group)}, "7/environ": {Data: []byte(c.environment)}}
 		if got := systemctlStop(proc, 7); got != c.want {
 			t.Errorf("%q: %q, want %q", c.group, got, c.want)
+		}
+	}
+}
+
+func TestUnusedVariablesAreNamed(t *testing.T) {
+	t.Parallel()
+	for env, want := range map[string]string{
+		"max-memory=1G":       "LATERAL_MAXMEMORY?",
+		"require-pass=sesame": "LATERAL_REQUIREPASS?",
+		"password=sesame":     "LATERAL_REQUIREPASS?",
+		"max-memory-db3=1G":   variableOf("maxmemory-db3") + "?",
+		"timeout=300":         "--timeout",
+		"colour=red":          "no such variable",
+		"dir=/srv":            "a flag takes its place",
+		"maxmemory-db1=1G flags=-x runtime-dir=/run bind=* misspelt=":                                                          "",
+		"service-host=10.0.0.1 service-port=6379 service-port-redis=6379 port=tcp://10.0.0.1:6379 port-6379-tcp-addr=10.0.0.1": "",
+		"peers-service-host=10.0.0.1 peers-port=tcp://10.0.0.1:7462 peers-port-7462-tcp-proto=tcp":                             "",
+	} {
+		o, err := RunOptions([]string{"--state-dir", "/data"}, environment(env))
+		if err != nil {
+			t.Fatalf("%s: %v", env, err)
+		}
+		got := ""
+		for _, f := range o.UnusedVariables {
+			got += f.Saw + "; " + f.Do
+		}
+		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "sesame") {
+			t.Errorf("%s: %q, want %q", env, got, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,6 +61,9 @@ func (s span) judge(app *kong.Node) error {
 	if len(words) < 2 || words[0] != "lateral" {
 		return nil
 	}
+	if words[1] == "help" {
+		return s.call(app, slices.DeleteFunc(words[2:], func(w string) bool { return w == "--all" }))
+	}
 	if !strings.Contains(words[1], "|") {
 		return s.call(app, words[1:])
 	}
@@ -104,6 +108,9 @@ func (s span) call(node *kong.Node, words []string) error {
 		return fmt.Errorf("%s has no command %q", path, words[0])
 	}
 	for _, w := range words {
+		if w == "-" { // standard input
+			continue
+		}
 		if w == "--" {
 			break
 		}

@@ -38,7 +38,7 @@ var foreignWords = map[string][]string{
 	"--ttl": {"--max-life"}, "--expire": {"--max-life"}, "--time": {"--duration", "--wait"}, "--timeout": {"--wait"},
 	"-p": {"--port"}, "--password": {"--requirepass"}, "--pass": {"--requirepass"}, "--listen": {"--resp"}, "--socket": {"--unixsocket"}, "--name": {"--service"},
 	"server": {"run"}, "shutdown": {"stop"},
-	"start": {"run"}, "serve": {"run"}, "hosts": {"status"}, "info": {"status"}, "health": {"status"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
+	"serve": {"run"}, "hosts": {"status"}, "info": {"status"}, "health": {"status"}, "set": {"put"}, "del": {"rm"}, "delete": {"rm"}, "list": {"keys"}, "ls": {"keys"},
 }
 
 var (

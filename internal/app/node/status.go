@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/regions/lease"
@@ -23,6 +24,9 @@ func (n *Node) Status() cache.Status {
 		Started: n.started, Now: n.wall(), Stopping: n.stopping.Load() || n.closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
 	for _, f := range n.ccf.Findings {
 		st.Warnings = append(st.Warnings, f.String())
+		if f.Code == ccf.CodeUnknownVariable {
+			st.UnknownVariables = append(st.UnknownVariables, f.File+": "+f.Saw)
+		}
 	}
 	for _, e := range n.endpoints {
 		st.Endpoints = append(st.Endpoints, e.status())

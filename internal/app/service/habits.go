@@ -45,6 +45,7 @@ type habitOptions struct {
 type habits struct {
 	redis          *redisconf.Settings
 	stored         map[string]string // the cluster's settings in the state directory
+	storedNames    []string          // see Plan
 	findings       []ccf.Finding
 	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
 	respAddresses  []address           // those of Resp, unless that has the default
@@ -80,19 +81,20 @@ func (o *Options) applyHabits() error {
 	if err := o.applyStorage(); err != nil {
 		return err
 	}
-	o.stored = o.readStored()
+	entries := o.readStored()
+	o.stored, o.storedNames = resp.StoredSettings(shared.New(shared.Config{Entries: entries})), shared.Labels(entries)
 	return o.applyListeners()
 }
 
 // readStored returns the settings that the cluster had when this host last ran. It leaves errors to the node, which
 // does not start with a file that it cannot read.
-func (o *Options) readStored() map[string]string {
+func (o *Options) readStored() []shared.Entry {
 	dir, err := o.dirForData()
 	if err != nil {
 		return nil
 	}
 	entries, _ := node.ReadShared(vfs.OS{}, node.DataDir(dir, cmp.Or(o.Service, DefaultName)))
-	return resp.StoredSettings(shared.New(shared.Config{Entries: entries}))
+	return entries
 }
 
 // takeRedisFiles moves each redis.conf from Config to RedisFiles.
@@ -271,6 +273,13 @@ func (v *service) logHabits() error {
 // finishHabits adds the findings about flags and redis.conf to those of the ccf files.
 func (o *Options) finishHabits(p *Plan) error {
 	o.noteIgnoredFiles(p)
+	for _, f := range o.UnusedVariables {
+		if f.Severity == ccf.Note {
+			o.findings = append(o.findings, f)
+		} else { // the node keeps showing it, since it may be a misspelt password or limit
+			p.Config.Findings = append(p.Config.Findings, f)
+		}
+	}
 	err := o.checkBesideCCF(p)
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)

@@ -77,7 +77,7 @@ func (o *Options) choosePassword(named []address) error {
 			Saw: "it takes the place of the password in Redis's files"})
 	case strings.HasPrefix(origin, "--"):
 		o.findings = append(o.findings, ccf.Finding{File: origin, Severity: ccf.Warning,
-			Saw: "other users of this host can see the password among the arguments", Do: "use --resp-password-file or LATERAL_REQUIREPASS"})
+			Saw: "other users of this host can see the password among the arguments", Do: "use lateral config set requirepass -, or in a container LATERAL_REQUIREPASS"})
 	case origin == "" && s.Has("requirepass") && readableByAll(s.Where("requirepass").File):
 		o.note(ccf.Warning, "requirepass", "every user of this host can read this file", "chmod o-r "+s.Where("requirepass").File)
 	}
@@ -168,7 +168,7 @@ func (o *Options) hasDefaultPort(named []address) bool {
 // noteExposure says what other hosts get at a port without a password.
 func (o *Options) noteExposure() {
 	exposed := slices.ContainsFunc(o.respAddresses, func(a address) bool { return !localOnly(a.target) })
-	const do = "set a password with requirepass, or for all hosts with lateral config set requirepass"
+	const do = "set a password with lateral config set requirepass -"
 	switch {
 	case !exposed && o.foundRedisFile && o.HasPassword() && !o.redis.Has("bind"):
 		o.findings = append(o.findings, ccf.Finding{File: o.RedisFiles[0], Severity: ccf.Note,

@@ -21,6 +21,9 @@ func StoredKeys(ctx context.Context, dir string) int {
 	return summary.Keys
 }
 
+// HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
+func HasStayedAlone(dir, cluster string) bool { return node.HasStayedAlone(dir, cluster) }
+
 // CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
 // answering are the addresses that have answered, and force names the flag that overrides the refusal.
 func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {

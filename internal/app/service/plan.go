@@ -36,7 +36,8 @@ type Plan struct {
 	Files  []string    // empty if the built-in configuration applies
 	Config *ccf.Config // with the regions of the databases
 	// Stored are the cluster's settings, which take the place of Config.Directives.
-	Stored map[string]string
+	Stored      map[string]string
+	StoredNames []string // of those settings, and of the cluster's users
 
 	MaxMemory    int64 // 0 is no limit
 	MemorySource string
@@ -66,7 +67,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Server: o.Service == "" || len(o.Config) == 0, Stored: o.stored}
+	p := &Plan{Server: o.Service == "" || len(o.Config) == 0, Stored: o.stored, StoredNames: o.storedNames}
 	o.Service = cmp.Or(o.Service, DefaultName)
 	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
 		o.Resp = []string{DefaultAddress}

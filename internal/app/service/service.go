@@ -38,7 +38,7 @@ type Options struct {
 	ccffiles.Properties
 	readyOptions
 	hostOptions  `group:"Among the hosts:"`
-	habitOptions `group:"As in redis-server:"`
+	habitOptions `group:"Settings of this host:"`
 	respOptions  `group:"Redis clients:"`
 	httpOptions  `group:"HTTP API and dashboard:"`
 
@@ -47,6 +47,8 @@ type Options struct {
 	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
 	RedisTexts map[string][]byte `kong:"-"` // the contents of those of them that the caller has read
 	habits     `kong:"-"`
+
+	UnusedVariables []ccf.Finding `kong:"-"` // those that begin like Lateral's, and have no effect
 
 	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself
 
@@ -59,7 +61,7 @@ type Options struct {
 type hostOptions struct {
 	Witness       bool   `help:"Only vote, and hold no data."`
 	Light         bool   `help:"Keep only the keys that this host's clients read, with no disk and no vote."`
-	Ephemeral     bool   `help:"Leave the cluster by stopping, as under autoscaling."`
+	Ephemeral     bool   `help:"Hold all keys, but leave the cluster by stopping."`
 	TakeoverAfter string `placeholder:"DUR" help:"Of two hosts, how long the other waits for a silent primary; or never. Default 30s. If set, it also limits the wait of a host that starts alone."`
 	FoundingHosts uint16 `placeholder:"N" help:"Begin a new cluster only when N hosts are linked, witnesses included. For an invitation with a DNS name that lists only running hosts."`
 }

@@ -16,12 +16,33 @@ const (
 
 func (e Entry) isProposed() bool { return e.Version == proposedVersion }
 
+// isChosen reports whether an entry is a setting or a user that an operator has set.
+func (e Entry) isChosen() bool {
+	return !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix))
+}
+
+// labelOf returns the name of an entry as operators know it, such as "timeout" or "user shop".
+func labelOf(name string) string {
+	_, label, _ := strings.Cut(name, "/")
+	return strings.TrimSpace(strings.Replace(label, "/", " ", 1))
+}
+
+// Labels returns the settings and users among some entries, by the names that operators know.
+func Labels(entries []Entry) (labels []string) {
+	for _, e := range entries {
+		if e.isChosen() {
+			labels = append(labels, labelOf(e.Name))
+		}
+	}
+	return labels
+}
+
 // ProposalFile returns the file with which a host enters another cluster, or nil if it has nothing to bring. It keeps
 // the settings and users among the entries. The other entries, such as the tier, describe the data that stays behind.
 func ProposalFile(entries []Entry) []byte {
 	var kept []Entry
 	for _, e := range entries {
-		if !e.Unset && (strings.HasPrefix(e.Name, ConfigPrefix) || strings.HasPrefix(e.Name, AccessPrefix)) {
+		if e.isChosen() {
 			kept = append(kept, Entry{Name: e.Name, Value: e.Value, Version: proposedVersion})
 		}
 	}
@@ -87,11 +108,9 @@ func (s *Store) Brought() (all, replaced []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.brought)) {
-		_, label, _ := strings.Cut(name, "/")
-		label = strings.TrimSpace(strings.Replace(label, "/", " ", 1)) // "user shop"
-		all = append(all, label)
+		all = append(all, labelOf(name))
 		if value, isSet := s.Get(name); !isSet || value != s.brought[name] {
-			replaced = append(replaced, label)
+			replaced = append(replaced, labelOf(name))
 		}
 	}
 	return all, replaced

@@ -81,6 +81,7 @@ var examples = map[string]struct {
 	"config-differs": {differingConfig("timeout"), "timeout is 1 on a/s (--flag), but 2 on b/s"},
 	"config-overridden": {cache.Status{Overridden: []cache.Override{{Name: "timeout", Own: cache.Setting{Value: "1", Where: "--timeout"}, InForce: cache.Setting{Value: "2", Where: "cluster"}}}},
 		"a/s: timeout 1 of --timeout has no effect; it is 2 (cluster)"},
+	"unknown-variable":     {cache.Status{UnknownVariables: []string{"X: unknown"}}, "a/s: X: unknown"},
 	"config-remark":        {differingConfig("maxmemory"), "maxmemory is 1 on a/s (--flag), but 2 on b/s"},
 	"persist-beside-small": {smallPeer(), "a/s evicts keys of region R and has no files, while a peer has Persist"},
 	"persist-differs":      {differing(PersistKey, ""), "Persist is 1 in s, and 2 in b/s"},

@@ -41,6 +41,17 @@ var configConditions = []*Condition{
 			}
 		}),
 	},
+	{
+		Code: "unknown-variable", Level: Warning, Topic: TopicAgreement, Headline: "Variable without effect", Advisory: true,
+		Sentence: "{node}: {value}",
+		Why:      "it has no effect, so a password or a limit may be missing",
+		Remedy:   "correct or remove it, and restart that host; lateral run --help lists the variables",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			for _, text := range n.UnknownVariables {
+				report(Problem{Subject: text, Value: text})
+			}
+		}),
+	},
 }
 
 func remedyForDifference(name string) string {

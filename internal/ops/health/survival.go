@@ -145,7 +145,7 @@ func orderSurvives(o *cache.OrderStatus) Survival {
 	s.Text = []string{text}
 	switch {
 	case o.TakeoverAfter != 0:
-		s.Text = append(s.Text, fmt.Sprintf("A network split of over %v costs the writes of one side; a witness or third host prevents that.", o.TakeoverAfter))
+		s.Text = append(s.Text, fmt.Sprintf("A network split of over %v costs the writes of one side; a witness or a third host with all keys prevents that.", o.TakeoverAfter))
 	case len(o.Hosts) > 1:
 		s.Text = append(s.Text, "It survives a network split: at most one side goes on.")
 	}

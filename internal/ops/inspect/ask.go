@@ -67,6 +67,9 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 	return nil, &console.Problem{Saw: fmt.Sprintf("service %s does not run: there is no live socket for it in %s", name, p.Dir()), Do: do, Err: ErrNoService}
 }
 
+// packagedFlags exists on a host with the package.
+const packagedFlags = "/usr/share/lateral/flags"
+
 // NoService returns the error for a host on which no service was found. A user who looked in
 // their own directory is told about services of the system, whose sockets only root and the
 // user of the services may open.
@@ -74,6 +77,9 @@ func (p *Locator) NoService(system string) error {
 	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
 		Why: "commands reach a service through its socket there, as the service's user or root",
 		Do:  "start one with lateral run, or name its directory with --runtime-dir"}
+	if _, err := os.Stat(packagedFlags); err == nil && p.Dir() == system {
+		out.Do = "start it with sudo lateral start; journalctl -u lateral says why it has ended"
+	}
 	if p.Chosen() || p.Dir() == system {
 		return out
 	}

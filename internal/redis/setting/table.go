@@ -12,7 +12,7 @@ import (
 // Clients and commands.
 var (
 	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster,
-		Help: "Password of Redis clients. Other users can see arguments, so prefer --resp-password-file or the variable."})
+		Help: "Password of Redis clients. Other users can see arguments, so use lateral config set requirepass -, or in a container the variable."})
 	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Harmless: true,
 		Help: "Most clients of this host, as far as open files and memory allow."})
 	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster,
@@ -43,9 +43,9 @@ var (
 	_ = add(Setting{Name: eviction.DatabaseLimit + anyDatabase, Type: ofEviction(eviction.DatabaseLimit, "SIZE"), Default: "0", Scope: Cluster, Published: true,
 		Help: "Limit of the data of database N; 0 is none."})
 	_ = add(Setting{Name: eviction.LogFactorName, Type: ofEviction(eviction.LogFactorName, "N"), Default: eviction.Defaults[eviction.LogFactorName], Scope: Cluster, Published: true,
-		Help: "How slowly the counter of a key grows with its uses."})
+		Help: "How slowly a key's counter for the lfu policies grows with its uses."})
 	_ = add(Setting{Name: eviction.DecayName, Type: ofEviction(eviction.DecayName, "N"), Default: eviction.Defaults[eviction.DecayName], Scope: Cluster, Published: true,
-		Help: "Minutes after which that counter falls by one."})
+		Help: "Minutes without a use after which a key's counter for the lfu policies falls by one."})
 )
 
 // Copies and files.
@@ -67,7 +67,7 @@ var (
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
 		Help: "With yes, the data is kept on disk."})
 	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start,
-		Help: "The same as --state-dir."})
+		Help: "Where the data is kept; default $STATE_DIRECTORY, else ~/.local/state/lateral."})
 	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start,
 		Help: "Number of databases."})
 )

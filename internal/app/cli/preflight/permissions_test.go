@@ -42,7 +42,7 @@ func TestPermissions(t *testing.T) {
 	must(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755), os.Mkdir(in("keys"), 0o700), os.Mkdir(in("data"), 0o755),
 		os.WriteFile(in("cache.ccf"), []byte(files), 0o644), errorOf(secret.Create(in("keys/secret"), time.Now())))
 	nobody := &Account{Name: "nobody", UID: 65534, GID: 65534}
-	finder := Finder{Parse: func([]string, func(string) string) (*service.Options, error) {
+	finder := Finder{Parse: func([]string, map[string]string) (*service.Options, error) {
 		return &service.Options{StateDir: in("data/state"), Config: []string{dir}}, nil
 	}}
 	expect := func(want ...string) {

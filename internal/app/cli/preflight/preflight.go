@@ -23,7 +23,7 @@ import (
 )
 
 // A Parser returns the options that lateral run gets from arguments and variables.
-type Parser func(args []string, getenv func(string) string) (*service.Options, error)
+type Parser func(args []string, env map[string]string) (*service.Options, error)
 
 // A Finder finds the services of this host.
 type Finder struct {
@@ -37,12 +37,13 @@ type Service struct {
 	ccf.Service // Config is never nil
 	Files       []string
 	// Complete is set if the flags are known, and not only the files. Only then the fields below are set.
-	Complete  bool
-	FlagsFile string   // "" unless the service is a unit
-	Account   *Account // nil unless it is a unit of this host
-	Listeners []Listener
-	Stored    map[string]string // see service.Plan
-	Invited   bool              // --join or its variable gives it its cluster
+	Complete    bool
+	FlagsFile   string   // "" unless the service is a unit
+	Account     *Account // nil unless it is a unit of this host
+	Listeners   []Listener
+	Stored      map[string]string // see service.Plan
+	StoredNames []string          // likewise
+	Invited     bool              // --join or its variable gives it its cluster
 
 	// Findings beyond those of Config.
 	Flags   []ccf.Finding
@@ -75,12 +76,15 @@ func (f Finder) Default() []Service {
 	if f.packaged() && (err != nil || isUnit) {
 		return compare(f.units(packagedUnits()))
 	}
-	s := start{origin: "lateral run", env: variables(os.Environ())}
+	s := start{origin: "lateral run", env: Variables(os.Environ())}
 	if f.Locator.RuntimeDir != "" {
 		s.args = []string{"--runtime-dir", f.Locator.RuntimeDir}
 	}
 	return []Service{f.resolve(s)}
 }
+
+// Packaged returns lateral.service as systemd would start it.
+func (f Finder) Packaged() Service { return f.unit(defaultUnit()) }
 
 // Named returns the services of files and directories, and of further sets of files.
 func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
@@ -93,7 +97,7 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 		case standalone:
 			list = append(list, f.unit(u))
 		case !ok && HasRedisFile(path) && !hasRedisLines(path):
-			list = append(list, f.resolve(start{origin: path, env: variables(os.Environ()), args: []string{"--config=" + path}}))
+			list = append(list, f.resolve(start{origin: path, env: Variables(os.Environ()), args: []string{"--config=" + path}}))
 		default:
 			others = append(others, path)
 		}
@@ -145,7 +149,7 @@ func hasRedisLines(path string) bool {
 // server returns the service of files among which is a redis.conf, which stands for flags. With the package it is
 // lateral.service as it would run with a copy of that file, so the service's user need not be able to read the original.
 func (f Finder) server(set ccffiles.Set) Service {
-	s := start{env: variables(os.Environ())}
+	s := start{env: Variables(os.Environ())}
 	forUnit := f.packaged() && len(set.Files) == 1
 	if forUnit {
 		s, _ = defaultUnit().start() // the findings are about the flags file, which was not named
@@ -211,7 +215,8 @@ func (f Finder) define(o *service.Options) {
 	maps.Copy(o.Define, f.Define)
 }
 
-func variables(environ []string) map[string]string {
+// Variables returns the entries of os.Environ by name.
+func Variables(environ []string) map[string]string {
 	all := map[string]string{}
 	for _, entry := range environ {
 		if name, value, ok := strings.Cut(entry, "="); ok {

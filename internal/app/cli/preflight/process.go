@@ -31,9 +31,9 @@ func startOf(pid int) (start, bool) {
 	proc := fmt.Sprintf("/proc/%d/", pid)
 	args, env := procList(proc+"cmdline"), procList(proc+"environ")
 	if len(args) < 2 || args[1] != "run" || len(env) == 0 {
-		return start{dir: proc + "cwd", env: variables(os.Environ())}, false
+		return start{dir: proc + "cwd", env: Variables(os.Environ())}, false
 	}
-	return start{origin: "lateral run", args: args[2:], env: variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
+	return start{origin: "lateral run", args: args[2:], env: Variables(env), dir: proc + "cwd", account: accountOf(proc)}, true
 }
 
 // procList reads a file of /proc with strings that end in NUL. It returns none if that is not allowed.
@@ -83,7 +83,7 @@ func (f Finder) OfHost() []Service {
 		if !ok {
 			continue
 		}
-		for name, value := range variables(os.Environ()) {
+		for name, value := range Variables(os.Environ()) {
 			if strings.HasPrefix(name, "LATERAL_") {
 				s.env[name] = value
 			}
@@ -122,7 +122,7 @@ func (f Finder) Running(st *cache.Status, files []string) Service {
 	}
 	s, known := startOf(st.PID)
 	o := &service.Options{Service: st.Service, Config: files}
-	if given, err := f.Parse(s.args, s.getenv); known && err == nil {
+	if given, err := f.Parse(s.args, s.env); known && err == nil {
 		o = given
 		dir, _ := os.Readlink(s.dir) // findings name files by paths that work from here
 		for i, path := range o.Config {

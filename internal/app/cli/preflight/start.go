@@ -30,8 +30,6 @@ type start struct {
 	redisTexts map[string][]byte // see service.Options
 }
 
-func (s start) getenv(name string) string { return s.env[name] }
-
 // enter calls f with the environment, the working directory and the user of the service.
 func (s start) enter(f func()) error {
 	if s.dir != "" {
@@ -45,7 +43,7 @@ func (s start) enter(f func()) error {
 		}
 		defer here.Chdir()
 	}
-	defer setEnvironment(variables(os.Environ()))
+	defer setEnvironment(Variables(os.Environ()))
 	setEnvironment(s.env)
 	return s.account.Do(f)
 }
@@ -87,7 +85,7 @@ func (f Finder) inspect(s start, v *Service) error {
 			return err
 		}
 	}
-	o, err := f.Parse(s.args, s.getenv)
+	o, err := f.Parse(s.args, s.env)
 	if err != nil {
 		return err
 	}
@@ -99,6 +97,7 @@ func (f Finder) inspect(s start, v *Service) error {
 		return err
 	}
 	v.Files, v.Config, v.Stored, v.Invited = plan.Files, plan.Config, plan.Stored, o.Join != ""
+	v.StoredNames = plan.StoredNames
 	if inFiles := (ccf.Errors)(nil); errors.As(err, &inFiles) && len(ccf.CheckHost(v.Service)) > 0 {
 		return nil
 	}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"fmt"
+
+	"github.com/alecthomas/kong"
+)
+
+// otherSpellings are flags of run that do what the guide does in another way.
+var otherSpellings = []struct{ flag, usual string }{
+	{"resp", "--port, --bind and --unixsocket"},
+	{"resp-password-file", "lateral config set requirepass"},
+	{"resp-read-password-file", "ACL SETUSER"},
+	{"resp-cert", "--tls-cert-file"},
+	{"resp-key", "--tls-key-file"},
+	{"resp-max-clients", "--maxclients"},
+	{"resp-idle", "lateral config set timeout"},
+	{"resp-notify", "lateral config set notify-keyspace-events"},
+	{"state-dir", "--dir"},
+	{"persist", "--appendonly yes"},
+	{"loglevel", "--log-level"},
+	{"log-format", "--log"},
+}
+
+// rareFlags are flags of run that a cluster of Redis databases does not need.
+var rareFlags = []string{"define", "busy-poll", "ready-nodes", "resp-map", "ephemeral", "image-defaults"}
+
+// helpPrinter returns a printer that leaves otherSpellings and rareFlags out of the help of run, unless all is set.
+// They are hidden only here, so the manual page and the completion have them.
+func helpPrinter(all bool) kong.HelpPrinter {
+	return func(options kong.HelpOptions, c *kong.Context) error {
+		command := c.Selected()
+		if command == nil {
+			return printProgramHelp(options, c)
+		}
+		if command.Name != "run" || all {
+			return kong.DefaultHelpPrinter(options, c)
+		}
+		for _, name := range rareFlags {
+			flagNamed(command, name).Hidden = true
+		}
+		for _, s := range otherSpellings {
+			flagNamed(command, s.flag).Hidden = true
+		}
+		err := kong.DefaultHelpPrinter(options, c)
+		fmt.Fprintln(c.Stdout, "\n\"lateral help --all run\" adds other spellings, and the flags for a cache.ccf.")
+		return err
+	}
+}
+
+func printProgramHelp(options kong.HelpOptions, c *kong.Context) error {
+	fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
+	err := kong.DefaultHelpPrinter(options, c)
+	fmt.Fprintln(c.Stdout, "\nOther spellings among the flags of run, which \"lateral help --all run\" explains:")
+	for _, s := range otherSpellings {
+		fmt.Fprintf(c.Stdout, "  --%-25s usually %s\n", s.flag, s.usual)
+	}
+	return err
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/app/console"
+)
+
+// linkPatience is how long join waits for the first link.
+const linkPatience = 10 * time.Second
+
+// awaitPeers fails unless the node gets a link, or needs none. If a host has answered, the link is
+// waited for in both cases.
+func awaitPeers(ctx context.Context, s *console.Streams, m *member, answered bool, needsNone func(*cache.Status) bool) error {
+	st := new(cache.Status)
+	m.await(ctx, linkPatience, func(now *cache.Status) bool {
+		st = now
+		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
+	})
+	if len(peersOf(st)) > 0 && isEntering(st) {
+		st = m.awaitEntry(ctx, st)
+	}
+	if st.Order != nil && st.Order.Brought != nil && !m.change.isEmpty() {
+		printBrought(s, st.Order.Brought)
+	}
+	switch {
+	case len(peersOf(st)) > 0 && isUnfounded(st):
+		s.Out.Printf("%s is linked with %s, but serves nothing yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))
+	case len(peersOf(st)) > 0:
+		s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))
+	case !needsNone(st):
+		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status says what it waits for",
+			Do: "start the server on another host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
+		return console.No
+	case obstacleOf(st) == cache.ObstacleFounding:
+		s.Out.Printf("%s serves nothing yet: %s\n", st.Host, console.Escape(st.Order.Problem))
+	default:
+		s.Out.Printf("%s runs, and is linked with no other host yet\n", st.Host)
+	}
+	return nil
+}
+
+// isEntering reports whether a node lacks the list of hosts, or does not know yet what becomes of its settings.
+func isEntering(st *cache.Status) bool {
+	return st.Order != nil && (st.Order.View == 0 || (st.Order.Brought != nil && st.Order.Brought.Pending))
+}
+
+// awaitEntry returns the status of a linked node once it has entered its cluster, or evidently waits for further hosts.
+func (m *member) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
+	unhindered := time.Now()
+	m.await(ctx, linkPatience, func(now *cache.Status) bool {
+		if len(peersOf(now)) > 0 {
+			st = now
+		}
+		if obstacleOf(st) == "" {
+			unhindered = time.Now()
+		}
+		return !isEntering(st) || time.Since(unhindered) > obstaclePatience
+	})
+	return st
+}
+
+func printBrought(s *console.Streams, b *cache.BroughtSettings) {
+	if b.Pending {
+		s.Err.Printf("A new cluster takes this host's settings: %s. If it gets other values, the log says so.\n", console.Escape(strings.Join(b.Names, ", ")))
+		return
+	}
+	if len(b.Replaced) > 0 {
+		s.Err.Printf("The cluster's settings replace what this host had for: %s.\n", console.Escape(strings.Join(b.Replaced, ", ")))
+	}
+	if b.OwnPassword {
+		s.Err.Printf("This host keeps its password, but the cluster has stored none. To set one for all hosts: lateral config set requirepass -\n")
+	}
+}
+
+func obstacleOf(st *cache.Status) string {
+	if st.Order == nil {
+		return ""
+	}
+	return st.Order.Obstacle
+}
+
+// peersOf returns the hosts that a node has links with.
+func peersOf(st *cache.Status) (hosts []string) {
+	for _, e := range st.Endpoints {
+		for _, l := range e.Links {
+			hosts = append(hosts, cmp.Or(l.To.Host, l.Remote))
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/alecthomas/kong"
+
+	"lateral/ccf"
+	"lateral/internal/app/redisconf"
+	"lateral/internal/redis/setting"
+)
+
+// flagBehind is the inverse of variableOf. It reports false for the variables of other programs.
+func flagBehind(variable string) (flag string, ok bool) {
+	return strings.CutPrefix(strings.ToLower(strings.ReplaceAll(variable, "_", "-")), "lateral-")
+}
+
+// databaseDirectives returns the settings of single databases that have a variable, such as maxmemory-db1.
+func databaseDirectives(env map[string]string) (names []string) {
+	for _, variable := range slices.Sorted(maps.Keys(env)) {
+		name, ok := flagBehind(variable)
+		if row := setting.Lookup(name); ok && row != nil && row.PerDatabase() {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// serviceLink matches what Kubernetes sets for a Service whose name begins with lateral, and Docker for such a link.
+var serviceLink = regexp.MustCompile(`_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(ADDR|PORT|PROTO))?$|_ENV_`)
+
+// readElsewhere are the variables of the systemd units and of the other commands, and
+// the switches of the project's tests, which the program inherits.
+var readElsewhere = []string{"flags", "runtime-dir", "checkouts", "exhaustive", "full", "mutant", "require", "test-child"}
+
+// unusedVariables returns a finding for each variable that looks like Lateral's and has no effect. None is an error,
+// because the variable may belong to the application or to another release. None shows a value, which may be a password.
+func unusedVariables(run *kong.Node, origins, env map[string]string) (list []ccf.Finding) {
+	used := slices.Collect(maps.Values(origins))
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		flag, ours := flagBehind(name)
+		injected := serviceLink.MatchString(name) || (strings.HasSuffix(name, "_PORT") && linkAddress.MatchString(env[name]))
+		if ours && env[name] != "" && !injected && !slices.Contains(used, name) && !slices.Contains(readElsewhere, flag) {
+			list = append(list, whyUnused(run, name, flag))
+		}
+	}
+	return list
+}
+
+func whyUnused(run *kong.Node, name, flag string) ccf.Finding {
+	f := ccf.Finding{File: name, Code: ccf.CodeUnknownVariable, Severity: ccf.Warning, Saw: "Lateral has no such variable", Why: "it has no effect",
+		Do: "correct or remove it; lateral run --help lists the variables"}
+	number := flag[len(strings.TrimRight(flag, "0123456789")):]
+	var known []string
+	for _, name := range redisconf.Names() {
+		known = append(known, "--"+name)
+	}
+	for _, f := range run.Flags {
+		known = append(known, "--"+strings.Replace(f.Name, "-dbN", "-db"+cmp.Or(number, "0"), 1))
+	}
+	switch near := suggest("--"+flag, known); {
+	case !hasVariable(flag):
+		f.Do = "use the flag --" + flag + ", or a line in LATERAL_REDIS_LINE"
+	case slices.Contains(known, "--"+flag) && name == variableOf(flag):
+		f.Code, f.Severity, f.Saw, f.Do = "", ccf.Note, "a flag takes its place", "remove the flag or the variable"
+	case slices.Contains(known, "--"+flag):
+		f.Saw += "; did you mean " + variableOf(flag) + "?"
+	case near != "" && hasVariable(near[2:]):
+		f.Saw += "; did you mean " + variableOf(near[2:]) + "?"
+	}
+	return f
+}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"os"
+
+	"lateral/internal/app/ccffiles"
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+	"lateral/web"
+)
+
+type startCmd struct{}
+
+func (*startCmd) Help() string {
+	return `Starts lateral.service, and has it start at every boot. If the server cannot start,
+for example because Redis has its port, the unit is left stopped and is not enabled.
+The package, lateral invite and lateral join start the server in the same way.
+Without the package, use lateral run.
+
+Examples:
+
+  lateral start`
+}
+
+func (*startCmd) Run(ctx context.Context, s *console.Streams) error {
+	m := &member{Locator: inspect.Locator{RuntimeDir: web.SystemDir}, packaged: packageInstalled()}
+	switch {
+	case !m.underSystemd():
+		return &console.Problem{Saw: "this host has no lateral.service that systemd could start", Do: "lateral run starts a server in the foreground"}
+	case os.Geteuid() != 0:
+		return &console.Problem{Saw: "only root can start lateral.service", Do: "run the command with sudo"}
+	}
+	if files := ccffiles.In(ccffiles.SystemDir()); len(files) > 0 {
+		m.path = files[0]
+	}
+	m.findNode(ctx)
+	var err error
+	if m.node == nil {
+		_, err = m.apply(ctx, s, func() error { return nil })
+	} else {
+		err = systemctl(ctx, packagedUnit, "enable")
+	}
+	if err == nil {
+		s.Out.Printf("The server runs, and starts at every boot.\n")
+	}
+	return err
+}
