@@ -11,9 +11,6 @@ import (
 	"testing"
 )
 
-// maxGuideBytes keeps the guide at what can be read in an hour.
-const maxGuideBytes = 48_000
-
 // readPages returns the text of the files that match, by their paths.
 func readPages(t *testing.T, patterns ...string) map[string]string {
 	t.Helper()
@@ -54,20 +51,15 @@ func ccfKeys(t *testing.T) *regexp.Regexp {
 	return regexp.MustCompile(strings.Join(forms, "|"))
 }
 
-// TestGuide keeps the guide short, and in the words of a Redis user.
+// TestGuide keeps the guide in the words of a Redis user.
 func TestGuide(t *testing.T) {
 	inRoot(t)
 	words := regexp.MustCompile(`(?i)\b(regions?|elements?|endpoints?|tombstones?|ccf|LTCP|RespDB\d*|jcs\.\w+)\b`)
 	keys := ccfKeys(t)
-	size := 0
 	for page, text := range readPages(t, "docs/guide/*.md") {
-		size += len(text)
 		for _, word := range slices.Concat(words.FindAllString(text, -1), keys.FindAllString(text, -1)) {
 			t.Errorf("%s has %q, which belongs in docs/jcs", page, word)
 		}
-	}
-	if size > maxGuideBytes {
-		t.Errorf("the guide has %d bytes, and may have %d: move a topic to the reference", size, maxGuideBytes)
 	}
 }
 

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package main
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+)
+
+var setupSeed = flag.Uint64("setup-seed", 1, "the first seed of TestSetUpInAnyOrder")
+
+// A setupHost is a machine, and what its operator may expect of it by now.
+type setupHost struct {
+	*process.Machine
+	port        int  // of Lateral
+	hasRedis    bool // at port 6379
+	hasPassword bool
+}
+
+func (h *setupHost) isBlocked() bool { return h.hasRedis && h.port == 6379 }
+
+// TestSetUpInAnyOrder types each set-up command twice on each of two hosts, in a random order. Among them are
+// invitations with a typo, and one host has a Redis at Lateral's port. No step may lose a password or disturb that
+// Redis, and a command that is refused must change nothing. At the end, the right invitation must give one cluster.
+func TestSetUpInAnyOrder(t *testing.T) {
+	t.Parallel()
+	for i := range uint64(lab.Count(2, 6)) {
+		seed := *setupSeed + i
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			setUpInOrder(t, rand.New(rand.NewPCG(seed, 0)))
+		})
+	}
+}
+
+func setUpInOrder(t *testing.T, rnd *rand.Rand) {
+	list, deb := machines(t, 2)
+	hosts := []*setupHost{{Machine: list[0], port: 6379}, {Machine: list[1], port: 6379}}
+	beside := hosts[rnd.IntN(2)]
+	beside.hasRedis = true
+	beside.Type("systemctl start redis-server && redis-cli -e set login anna")
+	for _, h := range hosts {
+		h.Install(deb)
+	}
+	invite := func(second netip.Addr) string {
+		return strings.TrimSpace(hosts[0].Lateral("invite", "--print", "--address", fmt.Sprint(hosts[0].Addr, ",", second)))
+	}
+	nobody := hosts[1].Addr.Next()
+	right := invite(hosts[1].Addr)
+	mistyped := strings.Replace(right, hosts[1].Addr.String()+":", nobody.String()+":", 1)
+	commands := []string{"start", "invite", "config set requirepass " + password, "join " + mistyped, "join " + invite(nobody)}
+
+	var steps []func()
+	for _, h := range slices.Concat(hosts, hosts) {
+		for _, command := range commands {
+			steps = append(steps, func() { h.step(command) })
+		}
+	}
+	rnd.Shuffle(len(steps), reflect.Swapper(steps))
+	steps = slices.Insert(steps, len(steps)/4+rnd.IntN(len(steps)/4), beside.takeOtherPort)
+	for _, h := range slices.Concat(hosts, hosts) { // late, because little can go wrong once both hosts have it
+		steps = slices.Insert(steps, len(steps)-rnd.IntN(len(steps)/3), func() { h.step("join " + right) })
+	}
+	for _, step := range steps {
+		step()
+	}
+
+	// A host may be told that the other one has to go first.
+	for _, h := range hosts {
+		h.step("join " + right)
+	}
+	for _, h := range hosts {
+		h.Lateral("join", right)
+	}
+	for i, h := range hosts {
+		h.Lateral("status", "--wait", "1m")
+		h.hasPassword = hosts[0].hasPassword || hosts[1].hasPassword
+		h.check()
+		expectOutput(h.Machine, fmt.Sprintf("redis-cli --no-raw -p %d -a %s incr hosts", h.port, password), fmt.Sprint("(integer) ", i+1))
+		expectOutput(h.Machine, "systemctl is-enabled lateral", "enabled")
+	}
+}
+
+func (h *setupHost) takeOtherPort() {
+	h.port = 6380
+	h.Type("echo LATERAL_PORT=6380 >> /etc/lateral/flags")
+}
+
+// state returns the files of the host, and the state and the process of its unit.
+func (h *setupHost) state() string {
+	return h.Type("find /etc/lateral -type f | sort | xargs cksum; systemctl show lateral -p MainPID,UnitFileState")
+}
+
+func (h *setupHost) step(command string) {
+	before := h.state()
+	said, status := h.Try(strings.Fields(command)...)
+	h.T.Logf("%s$ lateral %s\n%s(exit status %d)", h.Name, command, said, status)
+	if after := h.state(); status == 2 && after != before {
+		h.T.Fatalf("the command was refused, but has changed\n%s\nto\n%s", before, after)
+	}
+	if h.isBlocked() && status != 2 {
+		h.T.Fatal("the command was not refused, although Redis has the port")
+	}
+	h.hasPassword = h.hasPassword || (status == 0 && strings.Contains(command, "requirepass"))
+	h.check()
+}
+
+func (h *setupHost) check() {
+	if h.hasPassword {
+		expectOutput(h.Machine, fmt.Sprintf("redis-cli -p %d get login", h.port), "NOAUTH")
+	}
+	if h.hasRedis {
+		expectOutput(h.Machine, "redis-cli get login", "anna")
+	}
+	if h.isBlocked() { // nothing may be left that takes the port when Redis pauses
+		expectOutput(h.Machine, "systemctl show lateral --value -p ActiveState,UnitFileState", "inactive\ndisabled")
+	}
+}
+
+// TestFailedStartIsUndone has a start fail for a reason that no check foresees.
+func TestFailedStartIsUndone(t *testing.T) {
+	t.Parallel()
+	list, deb := machines(t, 1)
+	h := &setupHost{Machine: list[0], port: 6379}
+	h.Install(deb)
+	h.Type(`redis-cli -e set login anna && mkdir /etc/systemd/system/lateral.service.d &&
+		printf '[Service]\nExecStartPre=test ! -e /etc/lateral/cache.ccf\n' > /etc/systemd/system/lateral.service.d/fail.conf && systemctl daemon-reload`)
+	expectOutput(h.Machine, "! lateral invite", "runs with its old files again")
+	expectOutput(h.Machine, "redis-cli get login; ls -A /etc/lateral", "anna\nflags\n")
+
+	h.Type("systemctl disable --now lateral")
+	h.step("invite")
+	expectOutput(h.Machine, "systemctl show lateral --value -p ActiveState,UnitFileState", "inactive\ndisabled")
+}
+
+// TestLaterHostChangesNoSetting joins a running cluster with settings of its own, first as a light host.
+func TestLaterHostChangesNoSetting(t *testing.T) {
+	t.Parallel()
+	list, deb := machines(t, 2)
+	first, later := list[0], list[1]
+	first.Install(deb)
+	later.Install(deb)
+	line := func() string { return regexp.MustCompile(`lateral://\S+`).FindString(first.Lateral("invite")) }
+	later.Type("lateral config set timeout 300 && lateral config set requirepass " + password)
+	expectOutput(later, "lateral join --light "+line(), "gives up: requirepass, timeout")
+	expectOutput(first, "lateral rotate", first.Name+", "+later.Name+".")
+
+	later.Type("systemctl stop lateral")
+	expectOutput(first, "lateral rotate", ": "+first.Name+".")
+	expectOutput(later, "lateral join --light "+line(), "is linked with")
+
+	expectOutput(later, "lateral join "+line(), "what this host had for: timeout.\nThis host keeps its password")
+	expectOutput(later, "systemctl restart lateral && redis-cli get login", "NOAUTH")
+	expectOutput(later, "redis-cli -a "+password+" set login anna", "OK")
+	expectOutput(first, "redis-cli config get timeout", "timeout\n0")
+	first.AwaitOutput("status", 1, "lateral config set requirepass")
+	first.Lateral("config", "set", "requirepass", password)
+	later.Lateral("status", "--wait", "1m")
+}
