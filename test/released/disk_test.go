@@ -16,7 +16,7 @@ func TestDiskUpgrade(t *testing.T) {
 	})
 }
 
-// TestDiskRollback leaves out the values for which there is no rollback (see CHANGELOG.md). One
+// TestDiskRollback leaves out the values for which there is no rollback (see docs/reference/upgrade.md). One
 // record of such a value makes the release set the whole file aside.
 func TestDiskRollback(t *testing.T) {
 	eachRelease(t, 0, func(t *testing.T, p pair) {
