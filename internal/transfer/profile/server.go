@@ -47,6 +47,9 @@ func ReadServer(send Pipeline) (Profile, error) {
 	if info.Field("aof_enabled") != "1" { // the setting has had no effect
 		delete(p.Settings, "appendfsync")
 	}
+	if strings.HasPrefix(info.Field("redis_version"), "6.") { // it has another default, which the rules of its users spell out
+		delete(p.Others, "acl-pubsub-default")
+	}
 	if strings.HasPrefix(info.Field("redis_version"), "6.0.") { // it has no rules for channels
 		for name, rules := range p.Users {
 			p.Users[name] = append(rules, "allchannels")
