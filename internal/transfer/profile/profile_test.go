@@ -30,7 +30,7 @@ var example = Profile{
 func TestFileKeepsAnyBytes(t *testing.T) {
 	got, err := ReadFile(bytes.NewReader(fileOf(example)))
 	if err != nil || !reflect.DeepEqual(got, example) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("%+v, %v", got, err)
 	}
 }
 
@@ -76,7 +76,7 @@ func FuzzFile(f *testing.F) {
 		}
 		again, err := ReadFile(bytes.NewReader(fileOf(p)))
 		if err != nil || !reflect.DeepEqual(again, p) {
-			t.Errorf("%q becomes %q, %v", p, again, err)
+			t.Errorf("%+v becomes %+v, %v", p, again, err)
 		}
 	})
 }
@@ -87,7 +87,7 @@ func FuzzUsers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		p, err := ReadServer(serverWith("7.4.0", line))
 		if err != nil || len(p.Users)+len(p.Unread) != 2 { // CONFIG is always unread
-			t.Errorf("the line is neither read nor reported: %q, %v", p, err)
+			t.Errorf("the line is neither read nor reported: %+v, %v", p, err)
 		}
 	})
 }
