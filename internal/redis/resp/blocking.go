@@ -34,13 +34,24 @@ func (c *client) beginWait() {
 
 // noteWait is beginWait for a client that holds neither.
 func (c *client) noteWait() {
-	c.waiting.Store(true)
+	c.setWaiting(true)
 	c.watch.pause()
+}
+
+// setWaiting also keeps the count for INFO, which would otherwise visit every client.
+func (c *client) setWaiting(waiting bool) {
+	was := c.waiting.Swap(waiting)
+	switch {
+	case waiting && !was:
+		c.server.waiting.Add(1)
+	case was && !waiting:
+		c.server.waiting.Add(-1)
+	}
 }
 
 func (c *client) endWait() {
 	c.lastActive.Store(c.server.second.Load())
-	c.waiting.Store(false)
+	c.setWaiting(false)
 	c.watch.resume()
 }
 
@@ -116,6 +127,8 @@ func (c *client) giveUp(cause error) {
 // unlocked calls wait without the client's lock, so that messages and invalidations are pushed meanwhile.
 // wait must use nothing that the lock guards.
 func (c *client) unlocked(wait func()) {
+	inTurn := c.pushes.setInTurn(false)
+	defer c.pushes.setInTurn(inTurn)
 	c.mu.Unlock()
 	defer c.mu.Lock()
 	wait()

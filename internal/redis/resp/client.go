@@ -179,6 +179,22 @@ func (c *client) write(b []byte, own bool) bool {
 
 // flush sends the replies. If the connection has ended, closing is set.
 func (c *client) flush() {
+	c.settleReplies()
+	c.writeReplies()
+}
+
+// flushLast is flush at the end of a turn. Pushes follow the replies if no request is left that they could overtake.
+func (c *client) flushLast() {
+	c.settleReplies()
+	large := cap(c.out.B) > wire.MaxKeptBuffer // growing it would copy it
+	if !c.sender.Pending() && !c.closing && !large {
+		c.out.B = c.pushes.appendTo(c.out.B)
+	}
+	c.writeReplies()
+}
+
+// settleReplies returns when the replies may leave, and the invalidations of the client's writes are queued.
+func (c *client) settleReplies() {
 	c.session.Release()
 	c.watch.answered()
 	c.commit.await()
@@ -190,6 +206,9 @@ func (c *client) flush() {
 	if !c.sender.Pending() {
 		c.waits.answered(c.server)
 	}
+}
+
+func (c *client) writeReplies() {
 	rest := c.out.Rest
 	c.out.Rest = wire.Rest{}
 	if len(c.out.B) == 0 {
@@ -240,6 +259,7 @@ func (c *client) disconnect() {
 	c.pushes.close()
 	c.output.drain() // fails at once
 	c.cancel()
+	c.setWaiting(false)
 	c.memory.remove()
 	c.server.removeClient(c)
 	if c.socket != nil {

@@ -33,8 +33,8 @@
 //
 // # Messages and invalidations
 //
-// They wait in a bounded queue per client (push.go) and are written when no request of that
-// client is being answered. A client receives a reply before the invalidation of the key
+// They wait in a bounded queue per client (push.go) and leave with the last replies of a turn, or between
+// turns. A client receives a reply before the invalidation of the key
 // that it read, so it never caches a value for good that was stale when it arrived.
 //
 // Invalidations come from the events of the regions, which also report changes by peers. If events

@@ -23,6 +23,7 @@ func (s *Server) housekeeper() func() {
 		s.budget.review()
 		s.users.sweepAgain()
 		s.space.OpenUsed()
+		s.surveys.renew(s)
 		for _, r := range s.space.Regions() {
 			if _, evicted := r.Gone(); evicted > 0 && !warned[r] && !r.Backed() {
 				warned[r] = true

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/borrow"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/eviction"
@@ -22,109 +23,106 @@ import (
 // An infoSection is a section of INFO.
 type infoSection struct {
 	name  string
-	write func(s *Server, line func(name string, value any))
+	write func(s *Server, r *infoReport)
 }
 
 var infoSections = []infoSection{
-	{"Server", func(s *Server, line func(string, any)) {
+	{"Server", func(s *Server, r *infoReport) {
 		up := int64(time.Since(s.started) / time.Second)
-		line("redis_version", redisVersion)
-		line("redis_mode", "standalone")
-		line("lateral_version", s.config.Version)
-		line("lateral_service", s.config.Service)
-		line("arch_bits", strconv.IntSize)
-		line("os", runtime.GOOS+" "+runtime.GOARCH)
-		line("process_id", os.Getpid())
-		line("run_id", s.config.Node)
-		line("tcp_port", s.port.Load())
-		line("server_time_usec", time.Now().UnixMicro())
-		line("uptime_in_seconds", up)
-		line("uptime_in_days", up/86400)
+		r.line("redis_version", redisVersion)
+		r.line("redis_mode", "standalone")
+		r.line("lateral_version", s.config.Version)
+		r.line("lateral_service", s.config.Service)
+		r.line("arch_bits", strconv.IntSize)
+		r.line("os", runtime.GOOS+" "+runtime.GOARCH)
+		r.line("process_id", os.Getpid())
+		r.line("run_id", s.config.Node)
+		r.line("tcp_port", s.port.Load())
+		r.line("server_time_usec", time.Now().UnixMicro())
+		r.line("uptime_in_seconds", up)
+		r.line("uptime_in_days", up/86400)
 	}},
-	{"Clients", func(s *Server, line func(string, any)) {
-		st := s.statusSinceReset()
-		line("connected_clients", st.Clients)
-		line("maxclients", st.MaxClients)
-		blocked := 0
-		for _, c := range s.allClients() {
-			if c.waiting.Load() {
-				blocked++
-			}
-		}
-		line("blocked_clients", blocked)
-		line("tracking_clients", st.Tracking)
+	{"Clients", func(s *Server, r *infoReport) {
+		st := s.totals()
+		r.line("connected_clients", st.Clients)
+		r.line("maxclients", st.MaxClients)
+		r.line("blocked_clients", s.waiting.Load())
+		r.line("tracking_clients", st.Tracking)
 	}},
 	{"Memory", writeMemory},
-	{"Persistence", func(s *Server, line func(string, any)) {
+	{"Persistence", func(s *Server, r *infoReport) {
 		if why := s.whyLoading(); why != nil {
-			line("loading", 1)
-			line("lateral_loading_reason", strings.Join(strings.Fields(why.Error()), " "))
+			r.line("loading", 1)
+			r.line("lateral_loading_reason", strings.Join(strings.Fields(why.Error()), " "))
 		} else {
-			line("loading", 0)
+			r.line("loading", 0)
 		}
-		s.saver.describe(line)
-		writeLogOnDisk(s.nodeStatus().OnDisk(), line)
+		s.saver.describe(r.line)
+		writeLogOnDisk(r.survey().onDisk, r)
 	}},
-	{"Stats", func(s *Server, line func(string, any)) {
-		st := s.statusSinceReset()
-		line("total_connections_received", st.Connections)
-		line("total_commands_processed", total(st.Commands))
-		line("instantaneous_ops_per_sec", s.CommandRate())
-		line("total_net_input_bytes", st.In)
-		line("total_net_output_bytes", st.Out)
-		line("instantaneous_input_kbps", fmt.Sprintf("%.2f", float64(s.rates.in.perSecond.Load())/1024))
-		line("instantaneous_output_kbps", fmt.Sprintf("%.2f", float64(s.rates.out.perSecond.Load())/1024))
-		line("rejected_connections", st.Refused)
+	{"Stats", func(s *Server, r *infoReport) {
+		from, st := s.baseline(), s.totals()
+		r.line("total_connections_received", st.Connections-from.Connections)
+		r.line("total_commands_processed", uint64(s.counts.requests())-from.requests)
+		r.line("instantaneous_ops_per_sec", s.CommandRate())
+		r.line("total_net_input_bytes", st.In-from.In)
+		r.line("total_net_output_bytes", st.Out-from.Out)
+		r.line("instantaneous_input_kbps", fmt.Sprintf("%.2f", float64(s.rates.in.perSecond.Load())/1024))
+		r.line("instantaneous_output_kbps", fmt.Sprintf("%.2f", float64(s.rates.out.perSecond.Load())/1024))
+		r.line("rejected_connections", st.Refused-from.Refused)
 		var expired, evicted, expiredFields uint64
 		timedHashes := 0
-		for _, r := range s.space.Regions() {
-			e, o := r.Gone()
+		for _, region := range s.space.Regions() {
+			e, o := region.Gone()
 			expired, evicted = expired+e, evicted+o
-			hashes, fields := r.FieldStats()
+			hashes, fields := region.FieldStats()
 			timedHashes, expiredFields = timedHashes+hashes, expiredFields+fields
 		}
-		line("lateral_subexpiry", timedHashes)
-		line("expired_subkeys", expiredFields)
-		line("expired_keys", expired)
-		line("evicted_keys", evicted)
-		line("keyspace_hits", st.Hits)
-		line("keyspace_misses", st.Misses)
-		line("pubsub_channels", st.Channels)
-		line("pubsub_patterns", st.Patterns)
-		line("acl_access_denied_auth", s.users.denials.Count("auth"))
-		line("acl_access_denied_cmd", s.users.denials.Count("command"))
-		line("acl_access_denied_key", s.users.denials.Count("key"))
-		line("acl_access_denied_channel", s.users.denials.Count("channel"))
-		line("total_error_replies", total(st.Errors))
-		line("client_output_buffer_limit_disconnections", st.Slow)
-		line("protocol_errors", st.Protocol)
-		line("lateral_requests_over_limits", st.Over)
-		line("tracking_total_keys", st.TrackedKeys)
-		line("tracking_total_items", st.TrackedPairs)
-		line("tracking_total_prefixes", s.tracking.countPrefixes())
+		r.line("lateral_subexpiry", timedHashes)
+		r.line("expired_subkeys", expiredFields)
+		r.line("expired_keys", expired)
+		r.line("evicted_keys", evicted)
+		r.line("keyspace_hits", st.Hits-from.Hits)
+		r.line("keyspace_misses", st.Misses-from.Misses)
+		r.line("pubsub_channels", st.Channels)
+		r.line("pubsub_patterns", st.Patterns)
+		r.line("acl_access_denied_auth", s.users.denials.Count("auth"))
+		r.line("acl_access_denied_cmd", s.users.denials.Count("command"))
+		r.line("acl_access_denied_key", s.users.denials.Count("key"))
+		r.line("acl_access_denied_channel", s.users.denials.Count("channel"))
+		r.line("total_error_replies", total(s.errorsSinceReset()))
+		r.line("client_output_buffer_limit_disconnections", st.Slow-from.Slow)
+		r.line("protocol_errors", st.Protocol-from.Protocol)
+		r.line("lateral_requests_over_limits", st.Over-from.Over)
+		r.line("tracking_total_keys", st.TrackedKeys)
+		r.line("tracking_total_items", st.TrackedPairs)
+		r.line("tracking_total_prefixes", s.tracking.countPrefixes())
 		s.eachUsedDatabase(func(d *keyspace.Database, _ int) {
 			_, evicted := d.Base.Gone()
-			line(fmt.Sprint("lateral_database_", d.Index), fmt.Sprintf("region=%s,mode=%s,evicted=%d", d.Base.Name(), d.Base.Mode(), evicted))
+			r.line(fmt.Sprint("lateral_database_", d.Index), fmt.Sprintf("region=%s,mode=%s,evicted=%d", d.Base.Name(), d.Base.Mode(), evicted))
 		})
 	}},
 	{"Replication", writeReplication},
-	{"CPU", func(_ *Server, line func(string, any)) {
+	{"CPU", func(_ *Server, r *infoReport) {
 		if system, user, known := cpuTime(); known {
-			line("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
-			line("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
+			r.line("used_cpu_sys", fmt.Sprintf("%.6f", system.Seconds()))
+			r.line("used_cpu_user", fmt.Sprintf("%.6f", user.Seconds()))
 		}
 	}},
-	{"Modules", func(*Server, func(string, any)) {}},
+	{"Modules", func(*Server, *infoReport) {}},
 	{"Commandstats", writeCommandStats},
-	{"Errorstats", func(s *Server, line func(string, any)) {
-		eachNonZero(s.statusSinceReset().Errors, func(code string, n uint64) { line("errorstat_"+code, fmt.Sprint("count=", n)) })
+	{"Errorstats", func(s *Server, r *infoReport) {
+		counts := s.errorsSinceReset()
+		for _, code := range slices.Sorted(maps.Keys(counts)) {
+			r.line("errorstat_"+code, fmt.Sprint("count=", counts[code]))
+		}
 	}},
 	{"Latencystats", writeLatencyStats},
-	{"Cluster", func(s *Server, line func(string, any)) { line("cluster_enabled", 0) }},
-	{"Keyspace", func(s *Server, line func(string, any)) {
+	{"Cluster", func(s *Server, r *infoReport) { r.line("cluster_enabled", 0) }},
+	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
 			// Exporters drop a line that has other fields than these.
-			line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), s.meanLifetime(d)))
+			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.survey().meanLifetimes[d.Index]))
 		})
 	}},
 }
@@ -140,22 +138,6 @@ func (s *Server) eachUsedDatabase(report func(d *keyspace.Database, keys int)) {
 	}
 }
 
-// meanLifetime estimates how many ms the keys of a database that expire have left.
-func (s *Server) meanLifetime(d *keyspace.Database) int64 {
-	var millis, keys float64
-	for _, r := range d.Regions {
-		n := float64(r.Expiring())
-		if n == 0 || s.config.MeanLifetime == nil {
-			continue
-		}
-		if mean := s.config.MeanLifetime(r.Name()); mean > 0 {
-			millis += n * float64(mean.Milliseconds())
-			keys += n
-		}
-	}
-	return int64(millis / max(keys, 1))
-}
-
 func (s *Server) nodeStatus() *cache.Status {
 	if s.config.Status == nil {
 		return &cache.Status{}
@@ -164,68 +146,57 @@ func (s *Server) nodeStatus() *cache.Status {
 }
 
 // writeLogOnDisk reports persistence under the names of Redis's append-only file. p may be nil.
-func writeLogOnDisk(p *cache.PersistenceStatus, line func(string, any)) {
+func writeLogOnDisk(p *cache.PersistenceStatus, r *infoReport) {
 	if p == nil {
-		line("aof_enabled", 0)
-		line("aof_last_write_status", "ok")
+		r.line("aof_enabled", 0)
+		r.line("aof_last_write_status", "ok")
 		return
 	}
 	status := "ok"
 	if len(p.Problems) > 0 {
 		status = "err"
 	}
-	line("aof_enabled", 1)
-	line("aof_rewrites", p.Snapshots)
-	line("aof_last_write_status", status)
-	line("aof_current_size", p.Bytes)
+	r.line("aof_enabled", 1)
+	r.line("aof_rewrites", p.Snapshots)
+	r.line("aof_last_write_status", status)
+	r.line("aof_current_size", p.Bytes)
 }
 
 // writeReplication counts the peers that WAIT can count in database 0. It does not list them, since
 // clients would connect to their addresses, at which no Redis protocol is served.
-func writeReplication(s *Server, line func(string, any)) {
-	st, region := s.nodeStatus(), s.space.Database(0).Base.Name()
-	peers := map[string]bool{}
-	for _, e := range st.Endpoints {
-		for _, l := range e.Links {
-			if l.Protocol == "mesh" && slices.Contains(l.Regions, region) {
-				peers[l.PeerID] = true
-			}
-		}
-	}
-	replicas := len(peers)
-	if st.Order != nil && len(st.Order.LightHosts) > 0 { // they are linked, and no copies
-		replicas = s.config.Order.Replicas()
-	}
-	line("role", "master")
-	line("connected_slaves", replicas)
+func writeReplication(s *Server, r *infoReport) {
+	st := r.survey()
+	r.line("role", "master")
+	r.line("connected_slaves", st.replicas)
 	if o := s.config.Order; o != nil && o.MinReplicas() > 0 {
-		line("min_slaves_good_slaves", o.Replicas())
+		r.line("min_slaves_good_slaves", o.Replicas())
 	}
-	if st.Order != nil {
-		line("lateral_primary", st.Order.Primary)
+	if st.order != nil {
+		r.line("lateral_primary", st.order.Primary)
 	}
-	if st.Order != nil && st.Order.Light != nil {
-		line("lateral_local_reads", st.Order.Light.LocalReads)
-		line("lateral_relayed_reads", st.Order.Light.RelayedReads)
+	if st.order != nil && st.order.Light != nil {
+		r.line("lateral_local_reads", st.order.Light.LocalReads)
+		r.line("lateral_relayed_reads", st.order.Light.RelayedReads)
 	}
 }
 
-func writeCommandStats(s *Server, line func(string, any)) {
-	requests := s.statusSinceReset().Commands
+func writeCommandStats(s *Server, r *infoReport) {
+	from := s.baseline()
 	for _, cmd := range s.table.All() {
 		name, stats := strings.ToLower(cmd.Name), s.counts.commands[cmd]
-		if requests[name] == 0 {
+		requests := stats.requests.Load() - int64(from.Commands[name])
+		if requests == 0 {
 			continue
 		}
 		rejected := stats.rejected.Load()
-		calls := max(int64(requests[name])-rejected, 0)
+		calls := max(requests-rejected, 0)
 		micros := float64(stats.nanos.Load()) / 1000
-		line("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%.0f,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
+		r.line("cmdstat_"+name, fmt.Sprintf("calls=%d,usec=%.0f,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 			calls, micros, micros/float64(max(calls, 1)), rejected, stats.failed.Load()))
 	}
 }
 
-func writeLatencyStats(s *Server, line func(string, any)) {
+func writeLatencyStats(s *Server, r *infoReport) {
 	for _, cmd := range s.table.All() {
 		stats := s.counts.commands[cmd]
 		if stats.times.Load() == nil {
@@ -233,7 +204,7 @@ func writeLatencyStats(s *Server, line func(string, any)) {
 		}
 		h := stats.histogram()
 		micros := func(percent float64) float64 { return float64(h.percentile(percent)) / 1000 }
-		line("latency_percentiles_usec_"+strings.ToLower(cmd.Name),
+		r.line("latency_percentiles_usec_"+strings.ToLower(cmd.Name),
 			fmt.Sprintf("p50=%.3f,p99=%.3f,p99.9=%.3f", micros(50), micros(99), micros(99.9)))
 	}
 }
@@ -261,36 +232,36 @@ func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
 	return uint64(float64(counted) * float64(st.Limit) / float64(st.DataLimit))
 }
 
-func writeMemory(s *Server, line func(string, any)) {
+func writeMemory(s *Server, r *infoReport) {
 	heap, resident, largest := readHeap()
 	st := s.memoryStatus()
 	used := s.usedMemory(&st, heap)
 	largest = max(largest, used, s.peakMemory.Load())
 	s.peakMemory.Store(largest)
-	line("used_memory", used)
-	line("used_memory_human", megabytes(used))
-	line("used_memory_rss", resident)
-	line("used_memory_rss_human", megabytes(resident))
-	line("used_memory_peak", largest)
-	line("used_memory_peak_human", megabytes(largest))
-	line("used_memory_dataset", st.Data+st.Tombstones)
-	line("number_of_cached_scripts", s.scripts.Len())
-	line("maxmemory", st.Limit)
+	r.line("used_memory", used)
+	r.line("used_memory_human", megabytes(used))
+	r.line("used_memory_rss", resident)
+	r.line("used_memory_rss_human", megabytes(resident))
+	r.line("used_memory_peak", largest)
+	r.line("used_memory_peak_human", megabytes(largest))
+	r.line("used_memory_dataset", st.Data+st.Tombstones)
+	r.line("number_of_cached_scripts", s.scripts.Len())
+	r.line("maxmemory", st.Limit)
 	if st.Limit == 0 {
-		line("maxmemory_human", "0B")
+		r.line("maxmemory_human", "0B")
 	} else {
-		line("maxmemory_human", megabytes(uint64(st.Limit)))
+		r.line("maxmemory_human", megabytes(uint64(st.Limit)))
 	}
-	line("maxmemory_policy", s.evictionPolicy(&st))
-	line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(heap)))
-	line("mem_clients_normal", s.budget.used.Load())
-	line("mem_replication_backlog", st.Log)
-	line("lateral_dataset_limit", st.DataLimit)
-	line("lateral_memory_state", memoryState(&st))
+	r.line("maxmemory_policy", s.evictionPolicy(&st))
+	r.line("mem_fragmentation_ratio", fmt.Sprintf("%.2f", float64(resident)/float64(heap)))
+	r.line("mem_clients_normal", s.budget.used.Load())
+	r.line("mem_replication_backlog", st.Log)
+	r.line("lateral_dataset_limit", st.DataLimit)
+	r.line("lateral_memory_state", memoryState(&st))
 	databases := s.space.Databases()
 	for _, index := range slices.Sorted(maps.Keys(databases)) {
 		if bytes, ok := databases[index].Base.Counted(); ok {
-			line("lateral_used_memory_db"+strconv.Itoa(index), bytes)
+			r.line("lateral_used_memory_db"+strconv.Itoa(index), bytes)
 		}
 	}
 }
@@ -329,28 +300,56 @@ func total(counts map[string]uint64) (n uint64) {
 	return n
 }
 
-// eachNonZero reports counters in the order of their names.
-func eachNonZero(counts map[string]uint64, report func(name string, n uint64)) {
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		if n := counts[name]; n > 0 {
-			report(name, n)
-		}
+// An infoReport is the text of one INFO.
+type infoReport struct {
+	server *Server
+	text   []byte
+	taken  *survey // nil until a section needs it
+}
+
+func (r *infoReport) survey() *survey {
+	if r.taken == nil {
+		r.taken = takeSurvey(r.server)
 	}
+	return r.taken
+}
+
+// line appends a field. Package fmt would take most of the time of an INFO.
+func (r *infoReport) line(name string, value any) {
+	b := append(append(r.text, name...), ':')
+	switch v := value.(type) {
+	case string:
+		b = append(b, v...)
+	case int:
+		b = strconv.AppendInt(b, int64(v), 10)
+	case int64:
+		b = strconv.AppendInt(b, v, 10)
+	case uint64:
+		b = strconv.AppendUint(b, v, 10)
+	default:
+		b = fmt.Append(b, v)
+	}
+	r.text = append(b, "\r\n"...)
 }
 
 func runInfo(s *Server, w *wire.Writer, args [][]byte) error {
-	var b strings.Builder
+	const usualSize = 4 << 10
+	r := &infoReport{server: s, text: borrow.Take(usualSize)}
+	if len(args) == 1 {
+		r.taken = s.surveys.recent(s)
+	}
 	for _, section := range infoSections {
 		if !section.selectedBy(args[1:]) {
 			continue
 		}
-		if b.Len() > 0 {
-			b.WriteString("\r\n")
+		if len(r.text) > 0 {
+			r.text = append(r.text, "\r\n"...)
 		}
-		fmt.Fprintf(&b, "# %s\r\n", section.name)
-		section.write(s, func(name string, value any) { fmt.Fprintf(&b, "%s:%v\r\n", name, value) })
+		r.text = append(r.text, "# "+section.name+"\r\n"...)
+		section.write(s, r)
 	}
-	w.Verbatim(b.String())
+	w.Verbatim(string(r.text))
+	borrow.Return(r.text)
 	return nil
 }
 

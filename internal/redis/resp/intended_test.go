@@ -76,7 +76,7 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`INFO` has fewer fields, plus `lateral_…` and `protocol_errors`", func(args []string, theirs, ours string) bool {
+	{"`INFO` has fewer fields, plus `lateral_…` and `protocol_errors`. Unless a section is named, `avg_ttl`, `aof_…` and the fields on replication may be two seconds old", func(args []string, theirs, ours string) bool {
 		return args[0] == "INFO" && namesIn(infoName, ours, theirs, "lateral_", "protocol_errors")
 	}},
 	{"`CLIENT LIST` and `CLIENT INFO` have fewer fields", func(args []string, theirs, ours string) bool {

@@ -9,11 +9,15 @@ import (
 	"sync"
 
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/sleep"
 	"lateral/internal/redis/wire"
 )
 
 // pushes are what a client is sent without a request: messages and invalidations. Adding one
 // does not block; a client that does not read them is disconnected at its limit.
+//
+// Only the holder of the client's lock writes to the connection. During a turn that is the goroutine that answers, which
+// sends the pushes together with its last replies. A goroutine of the pushes is woken only between turns.
 type pushes struct {
 	c    *client
 	wake chan struct{}
@@ -26,6 +30,7 @@ type pushes struct {
 	queue      wire.Writer
 	usual      int // the length of the last queue that was sent, up to outputChunk
 	ended      bool
+	inTurn     bool // the goroutine that answers will look at the queue
 
 	overSince int64 // for the housekeeper: the second from which the soft limit is exceeded, or 0
 }
@@ -74,14 +79,40 @@ func (p *pushes) addMessage(size int, f func(w *wire.Writer)) {
 		closeAtOnce(p.c.conn)
 	}
 	p.c.memory.charge(pushBuffer, p.held+cap(p.queue.B))
+	p.wakeLocked()
+}
+
+func (p *pushes) wakeLocked() {
+	if p.inTurn || p.ended || len(p.queue.B) == 0 {
+		return
+	}
 	if p.done == nil {
 		p.done = make(chan struct{})
 		go p.write(p.done)
 	}
-	select {
-	case p.wake <- struct{}{}:
-	default:
+	sleep.Wake(p.wake)
+}
+
+// setInTurn is called under the client's lock, and returns the previous state.
+func (p *pushes) setInTurn(inTurn bool) (was bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	was, p.inTurn = p.inTurn, inTurn
+	p.wakeLocked()
+	return was
+}
+
+// appendTo moves a short queue to the end of the replies. A client with a cache thus gets the invalidation of its
+// own write in the same packet as the reply, and cannot read the old value in between.
+func (p *pushes) appendTo(replies []byte) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.queue.B) == 0 || p.size+len(p.queue.B) >= outputChunk {
+		return replies
 	}
+	_, queued := p.takeLocked()
+	defer borrow.Return(queued)
+	return append(replies, queued...)
 }
 
 // retireLocked empties queue into earlier. A backlog of long messages is copied into chunks, which fit between the
@@ -160,10 +191,7 @@ func (p *pushes) close() {
 	p.ended = true
 	done := p.done
 	p.mu.Unlock()
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	sleep.Wake(p.wake)
 	if done != nil {
 		<-done
 	}

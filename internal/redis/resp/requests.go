@@ -97,6 +97,8 @@ func (c *client) refuseRest(why error) {
 func (c *client) turn() (open bool) {
 	c.lastActive.Store(c.server.second.Load())
 	c.adoptLimits()
+	c.pushes.setInTurn(true)
+	defer c.pushes.setInTurn(false)
 	open = c.pushes.send()
 	if !open {
 		return false
@@ -107,11 +109,11 @@ func (c *client) turn() (open bool) {
 	}
 	deferred := c.commit.leaveToLoop()
 	if !deferred {
-		c.flush()
+		c.flushLast()
 	}
 	if c.sender.Pending() && !c.session.InLoop() { // a commit has taken it out of the loop that was to send them
 		c.sender.Flush()
-		c.flush()
+		c.flushLast()
 	}
 	c.endPipeline()
 	c.settleMemory()

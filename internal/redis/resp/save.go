@@ -195,10 +195,10 @@ func beginLongCommand(c *client) (end func()) {
 	c.flushBeforeWait()
 	c.session.MayWait()
 	c.session.Turn.Leave()
-	c.waiting.Store(true)
+	c.setWaiting(true)
 	return func() {
 		c.lastActive.Store(c.server.second.Load())
-		c.waiting.Store(false)
+		c.setWaiting(false)
 	}
 }
 

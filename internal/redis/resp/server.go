@@ -75,10 +75,12 @@ type Server struct {
 	slowLog     slowLog
 	spikes      spikes
 	monitors    monitors
-	port        atomic.Int64                     // of the first TCP listener; 0: there is none
-	countError  func(text string)                // counts.noteError, bound once for all clients
-	unread      atomic.Int64                     // bytes pending for all clients together
-	statsReset  atomic.Pointer[cache.RespStatus] // at the last CONFIG RESETSTAT
+	port        atomic.Int64             // of the first TCP listener; 0: there is none
+	countError  func(text string)        // counts.noteError, bound once for all clients
+	unread      atomic.Int64             // bytes pending for all clients together
+	statsReset  atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
+	waiting     atomic.Int64             // clients that are blocked, paused or wait for a load
+	surveys     surveys
 
 	changedSettings chan struct{} // has room for one
 

@@ -3,6 +3,7 @@
 package resp
 
 import (
+	"cmp"
 	"math"
 	"strings"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 type counts struct {
 	connections, refused, hits, misses, slow, protocol, over, in, out atomic.Int64
 
+	stats    []commandStats                     // of all commands
 	commands map[*command.Command]*commandStats // nil: unknown ones
 	errors   map[string]*atomic.Int64           // by code, and otherError
 }
@@ -33,14 +35,22 @@ const (
 )
 
 func (n *counts) init(t *command.Table) {
-	n.commands = map[*command.Command]*commandStats{nil: {}}
-	for _, cmd := range t.All() {
-		n.commands[cmd] = &commandStats{}
+	n.stats = make([]commandStats, 1+len(t.All()))
+	n.commands = map[*command.Command]*commandStats{nil: &n.stats[0]}
+	for i, cmd := range t.All() {
+		n.commands[cmd] = &n.stats[1+i]
 	}
 	n.errors = map[string]*atomic.Int64{otherError: {}}
 	for _, code := range errorCodes {
 		n.errors[code] = &atomic.Int64{}
 	}
+}
+
+func (n *counts) requests() (sum int64) {
+	for i := range n.stats {
+		sum += n.stats[i].requests.Load()
+	}
+	return sum
 }
 
 // noteError counts a reply that is an error.
@@ -121,6 +131,24 @@ func (t *tally) flush(n *counts, session *keyspace.Session, read int64) {
 // Status returns counters and current values. It may be called concurrently, whether or not
 // Run is running.
 func (s *Server) Status() *cache.RespStatus {
+	st := s.totals()
+	st.Commands = make(map[string]uint64, len(s.counts.commands))
+	for cmd, stats := range s.counts.commands {
+		name := unknownCommand
+		if cmd != nil {
+			name = strings.ToLower(cmd.Name)
+		}
+		st.Commands[name] = uint64(stats.requests.Load())
+	}
+	st.Errors = make(map[string]uint64, len(s.counts.errors))
+	for code, counter := range s.counts.errors {
+		st.Errors[code] = uint64(counter.Load())
+	}
+	return st
+}
+
+// totals returns the status without its maps, which take a hundred times as long as the rest.
+func (s *Server) totals() *cache.RespStatus {
 	n := &s.counts
 	load := func(v *atomic.Int64) uint64 { return uint64(v.Load()) }
 	st := &cache.RespStatus{
@@ -134,18 +162,6 @@ func (s *Server) Status() *cache.RespStatus {
 		Misses:      load(&n.misses),
 		In:          load(&n.in),
 		Out:         load(&n.out),
-		Commands:    make(map[string]uint64, len(n.commands)),
-		Errors:      make(map[string]uint64, len(n.errors)),
-	}
-	for cmd, stats := range n.commands {
-		name := unknownCommand
-		if cmd != nil {
-			name = strings.ToLower(cmd.Name)
-		}
-		st.Commands[name] = load(&stats.requests)
-	}
-	for code, counter := range n.errors {
-		st.Errors[code] = load(counter)
 	}
 	s.mu.Lock()
 	st.Clients = len(s.clients)
@@ -155,8 +171,21 @@ func (s *Server) Status() *cache.RespStatus {
 	return st
 }
 
+// A baseline has the counters at the last CONFIG RESETSTAT, which INFO subtracts. Clients cannot reset what
+// monitoring reads.
+type baseline struct {
+	cache.RespStatus
+	requests uint64 // the sum of Commands
+}
+
+// baseline is called before the counters are read, so that no difference is negative.
+func (s *Server) baseline() *baseline { return cmp.Or(s.statsReset.Load(), &noBaseline) }
+
+var noBaseline baseline
+
 func (s *Server) resetStats() {
-	s.statsReset.Store(s.Status())
+	st := s.Status()
+	s.statsReset.Store(&baseline{*st, total(st.Commands)})
 	for _, stats := range s.counts.commands {
 		stats.reset()
 	}
@@ -179,11 +208,7 @@ func (r *rates) update(n *counts, now time.Duration) {
 		return
 	}
 	r.updated = now
-	var commands int64
-	for _, stats := range n.commands {
-		commands += stats.requests.Load()
-	}
-	r.commands.update(commands, seconds)
+	r.commands.update(n.requests(), seconds)
 	r.in.update(n.in.Load(), seconds)
 	r.out.update(n.out.Load(), seconds)
 }
@@ -196,27 +221,13 @@ func (r *rate) update(total int64, seconds float64) {
 // CommandRate returns how many requests arrived in the last second.
 func (s *Server) CommandRate() int64 { return s.rates.commands.perSecond.Load() }
 
-// statusSinceReset is Status as INFO reports it: since CONFIG RESETSTAT. Clients cannot reset what
-// monitoring reads.
-func (s *Server) statusSinceReset() *cache.RespStatus {
-	st, from := s.Status(), s.statsReset.Load()
-	if from == nil {
-		return st
+// errorsSinceReset returns the counts of the codes that have occurred.
+func (s *Server) errorsSinceReset() map[string]uint64 {
+	from, counts := s.baseline(), map[string]uint64{}
+	for code, counter := range s.counts.errors {
+		if n := uint64(counter.Load()) - from.Errors[code]; n > 0 {
+			counts[code] = n
+		}
 	}
-	st.Connections -= from.Connections
-	st.Refused -= from.Refused
-	st.Slow -= from.Slow
-	st.Protocol -= from.Protocol
-	st.Over -= from.Over
-	st.Hits -= from.Hits
-	st.Misses -= from.Misses
-	st.In -= from.In
-	st.Out -= from.Out
-	for name, n := range from.Commands {
-		st.Commands[name] -= n
-	}
-	for code, n := range from.Errors {
-		st.Errors[code] -= n
-	}
-	return st
+	return counts
 }
