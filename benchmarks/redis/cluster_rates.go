@@ -79,10 +79,11 @@ func (j *clusterJob) compareRates(w workload) error {
 func compareSeries(w workload, hosts, servers []*series) result {
 	slowest, fastest := slices.MinFunc(hosts, byRate), slices.MaxFunc(servers, byRate)
 	dearest, cheapest := slices.MaxFunc(hosts, byCPU), slices.MinFunc(servers, byCPU)
+	ratio := func(a, b []float64) float64 { return harness.Median(a) / harness.Median(b) } // a reader can check it
 	return result{title: w.title, unit: perSecond, rival: fastest.system.name,
 		ours: harness.Median(slowest.rates), theirs: harness.Median(fastest.rates),
-		ratio: harness.Ratio(slowest.rates, fastest.rates), onPrimary: harness.Ratio(hosts[0].rates, fastest.rates),
-		cpu: harness.Median(dearest.cpu), cpuRatio: harness.Ratio(dearest.cpu, cheapest.cpu)}
+		ratio: ratio(slowest.rates, fastest.rates), onPrimary: ratio(hosts[0].rates, fastest.rates),
+		cpu: harness.Median(dearest.cpu), cpuRatio: ratio(dearest.cpu, cheapest.cpu)}
 }
 
 const profileSeconds = 5

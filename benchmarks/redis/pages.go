@@ -32,7 +32,7 @@ type pagesJob struct {
 }
 
 func (j *pagesJob) Flags(flags *flag.FlagSet) {
-	j.productFlags(flags, "redis8")
+	j.productFlags(flags, "valkey9")
 	j.wordpress.flags(flags)
 	harness.Choice(flags, &j.parts, "parts", []string{"model", "wordpress"}, "the pages")
 	harness.Counts(flags, &j.micros, "micros", []int{250, 500, 1000, 2000}, "round trips in µs beside that of loopback, as the time of a PING to a server on another host")

@@ -42,7 +42,11 @@ func (c *chart) table() string {
 	for _, line := range c.curves {
 		row := []string{line.name}
 		for _, ms := range line.times {
-			row = append(row, harness.Fixed(ms, 1))
+			decimals := 1
+			if ms < 10 {
+				decimals = 2
+			}
+			row = append(row, harness.Fixed(ms, decimals))
 		}
 		rows = append(rows, row)
 	}

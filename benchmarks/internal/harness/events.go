@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package harness
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// threads returns the ids of the threads that the processes have now.
+func (g Group) threads() (ids []int) {
+	for _, p := range g {
+		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.PID)) // a process that has ended has none
+		for _, e := range entries {
+			id, _ := strconv.Atoi(e.Name())
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// WakeUps returns how often the threads have gone to sleep so far, and so have been woken.
+func (g Group) WakeUps() (n int) {
+	for _, id := range g.threads() {
+		switches, _ := strconv.Atoi(field(fmt.Sprintf("/proc/%d/status", id), "voluntary_ctxt_switches"))
+		n += switches
+	}
+	return n
+}
+
+// SystemCalls counts those of the processes while a function runs. Counting slows them down. Without access to the
+// kernel's tracepoints, which usually needs root, the result is NaN and the function is not called.
+func (g Group) SystemCalls(during func()) (n float64) {
+	text, _ := os.ReadFile("/sys/kernel/tracing/events/raw_syscalls/sys_enter/id")
+	tracepoint, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
+	if err != nil {
+		return math.NaN()
+	}
+	event := unix.PerfEventAttr{Type: unix.PERF_TYPE_TRACEPOINT, Config: tracepoint, Bits: unix.PerfBitInherit}
+	var counters []*os.File
+	for _, id := range g.threads() {
+		fd, err := unix.PerfEventOpen(&event, id, -1, -1, unix.PERF_FLAG_FD_CLOEXEC)
+		if err != nil {
+			return math.NaN()
+		}
+		counter := os.NewFile(uintptr(fd), "counter")
+		defer counter.Close()
+		counters = append(counters, counter)
+	}
+	during()
+	for _, counter := range counters {
+		var count uint64
+		if err := binary.Read(counter, binary.NativeEndian, &count); err != nil {
+			return math.NaN()
+		}
+		n += float64(count)
+	}
+	return n
+}
