@@ -9,15 +9,20 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// A Layer is the protocol of the ordered regions, as far as that needs more than frames and link events. No method
-// waits for anything but locks.
+// A Layer is the protocol of the ordered regions, as far as that needs more than frames and link events. No method but
+// BeforeRead waits for anything but locks.
 type Layer interface {
 	// Hello returns its part of a hello, and CheckHello may refuse that of a peer; see Link.LayerHello.
 	Hello() json.RawMessage
 	// A peer that is too old keeps its link, but takes no part in ordered regions.
 	CheckHello(json.RawMessage) (tooOld bool, err error)
-	// AppendFrames appends what a link's write loop sends before the next changes.
+	// AppendFrames appends what a link's write loop sends before the next changes. Outbox.Flush calls it too, but
+	// never at the same time.
 	AppendFrames(l *Link, buf []byte) []byte
+	// BeforeRead is called by a link's read loop when it has handled all whole frames that it has read. more says that
+	// another has begun. The layer may work for any length of time, provided that it calls resume soon, in a new
+	// goroutine, and then reports relieved. That goroutine is the read loop from then on.
+	BeforeRead(l *Link, more bool, resume func()) (relieved bool)
 	// Reviewed says whether the ordered regions are loaded. It is called under the supervisor's lock after each of
 	// its reviews.
 	Reviewed(loaded bool)
@@ -40,6 +45,7 @@ type noLayer struct{}
 func (noLayer) Hello() json.RawMessage                   { return nil }
 func (noLayer) CheckHello(json.RawMessage) (bool, error) { return false, nil }
 func (noLayer) AppendFrames(_ *Link, buf []byte) []byte  { return buf }
+func (noLayer) BeforeRead(*Link, bool, func()) bool      { return false }
 func (noLayer) Reviewed(bool)                            {}
 
 func isLayer(l Layer) bool { return l != noLayer{} }

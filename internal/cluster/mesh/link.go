@@ -17,6 +17,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"
 )
 
@@ -78,7 +79,7 @@ func (l *Link) direction() string {
 
 // A Link is one connection to a peer, after the exchange of hellos. Two loops serve it: read
 // applies what arrives, and write sends what is due from the log, the row and the queues.
-// Neither waits for the other.
+// Neither waits for the other. The read loop may move to another goroutine between two frames; see Layer.
 type Link struct {
 	Out Outbox
 
@@ -309,3 +310,6 @@ func (l *Link) HasSmallerID() bool { return l.own.ID < l.peerHello.ID }
 
 // AddLoop is called at Events.LinkUp. The function runs until its context ends with the link.
 func (l *Link) AddLoop(loop func(context.Context)) { l.loops = append(l.loops, loop) }
+
+// NewAlarm returns one for the late answers of the peer. The caller closes it.
+func (l *Link) NewAlarm(ring func()) rawsock.Alarm { return rawsock.NewAlarm(rawConn(l.conn), ring) }

@@ -24,6 +24,7 @@ type Outbox struct {
 	bulk     chan []byte  // frames of a sync, one at a time
 	lent     atomic.Int64 // answers being read from memory
 	bypass   bypass
+	layer    layerFrames
 
 	mu       sync.Mutex   // guards what follows; taken last
 	queue    frameQueue   // of the urgent lane
@@ -119,40 +120,108 @@ func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 // SendExpress queues a frame, and does not keep the payload. Small ones stay in order, and are sent
 // before any later acknowledgement. With now the caller may write to the socket.
 func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
-	if o.forbids(t) {
-		return
-	}
-	o.mu.Lock()
-	if len(payload) > fragmentSize {
-		o.ordered.force(AppendFrame(nil, t, payload))
-	} else {
-		o.express.push(t, payload)
-	}
-	o.mu.Unlock()
-	written := now && len(payload) <= fragmentSize && o.tryExpress()
+	o.HoldExpress(t, payload)
+	written := now && o.tryExpress(nil)
 	if !written {
 		o.Wake()
 	}
 }
 
-// tryExpress writes the express frames if the write loop is idle.
-func (o *Outbox) tryExpress() bool {
+// HoldExpress is SendExpress for a frame that may wait for the next Flush.
+func (o *Outbox) HoldExpress(t FrameType, payload []byte) {
+	if o.forbids(t) {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(payload) > fragmentSize {
+		o.ordered.force(AppendFrame(nil, t, payload))
+		o.Wake()
+	} else {
+		o.express.push(t, payload)
+	}
+}
+
+// maxFlushed bounds the frames of the Layer that a caller of Flush encrypts and writes. More are worth the hand-over to
+// the write loop, which works beside the caller.
+const maxFlushed = 16 << 10
+
+// Flush sends the express frames and the frames of the Layer. If they are few and the write loop is idle, the caller
+// writes them, as one packet. It must hold no lock of the Layer.
+func (o *Outbox) Flush() {
+	written := o.tryFlush()
+	if !written {
+		o.Wake()
+	}
+}
+
+func (o *Outbox) tryFlush() (written bool) {
+	locked := o.layer.mu.TryLock()
+	if !locked {
+		return false
+	}
+	defer o.layer.mu.Unlock()
+	if !o.bypass.isOpen() {
+		return false
+	}
+	for len(o.layer.frames) <= maxFlushed {
+		before := len(o.layer.frames)
+		o.layer.frames = o.link.m.layer.AppendFrames(o.link, o.layer.frames)
+		if len(o.layer.frames) > before {
+			continue
+		}
+		written = o.tryExpress(o.layer.frames)
+		if written {
+			o.layer.frames = o.layer.frames[:0]
+		}
+		return written
+	}
+	return false
+}
+
+// layerFrames has what Flush has taken from the Layer, and has left to the write loop.
+type layerFrames struct {
+	mu     sync.Mutex // also held during Layer.AppendFrames; taken before the locks of the Layer
+	frames []byte
+}
+
+// takeLayer appends the next frames of the Layer, for the write loop.
+func (o *Outbox) takeLayer(buf []byte) []byte {
+	o.layer.mu.Lock()
+	defer o.layer.mu.Unlock()
+	left := o.layer.frames
+	switch {
+	case len(left) == 0:
+		return o.link.m.layer.AppendFrames(o.link, buf)
+	case len(buf) == 0:
+		o.layer.frames = buf
+		return left
+	}
+	o.layer.frames = reuse(left)
+	return append(buf, left...)
+}
+
+// tryExpress sends the express frames, and then some frames of the ordered lane, if the write loop is idle and has
+// nothing that precedes them. It does not keep those.
+func (o *Outbox) tryExpress(ordered []byte) (taken bool) {
 	b := &o.bypass
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if b.out == nil || len(o.queue.frames) > 0 || len(o.express.full) > 0 {
+	overtakes := len(ordered) > 0 && len(o.ordered.frames) > 0
+	if b.out == nil || len(o.queue.frames) > 0 || len(o.express.full) > 0 || overtakes {
 		return false
 	}
-	frames := o.express.last
+	frames := append(o.express.last, ordered...)
 	o.bytesOut.Add(int64(len(frames)))
 	whole := len(frames) == 0 || b.out.TryWrite(frames)
 	o.express.last = frames[:0]
 	if !whole {
-		b.out = nil // the write loop sends the rest
+		b.out = nil
+		o.Wake() // the write loop sends the rest
 	}
-	return whole
+	return true
 }
 
 // ExpressIdle reports whether the small express frames have left their queue.
@@ -247,6 +316,12 @@ func (b *bypass) open(out rawsock.BuffersWriter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.out, _ = out.(rawsock.TryWriter)
+}
+
+func (b *bypass) isOpen() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.out != nil
 }
 
 func (b *bypass) close() { b.open(nil) }

@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"bufio"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/relief"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/rawsock"
 )
@@ -28,6 +30,7 @@ type input struct {
 	raw     io.Reader
 	timeout atomic.Int64 // ns; 0: another goroutine has set a deadline
 	opened  time.Time
+	expires time.Time    // the deadline that readConn has set last
 	waiting atomic.Int64 // ns after opened since when a read waits; 0 while none does. It stays after a failure
 	filled  bool         // the last reads would have filled the small buffer
 	calm    int          // frames in a row since then
@@ -66,6 +69,15 @@ func (in *input) fit() (calm bool) {
 	return calm
 }
 
+// hasFrame reports whether a whole frame is buffered.
+func (in *input) hasFrame() bool {
+	if in.Buffered() < HeaderSize {
+		return false
+	}
+	header, _ := in.Peek(HeaderSize) // it is buffered
+	return int64(in.Buffered()-HeaderSize) >= int64(binary.BigEndian.Uint32(header[1:]))
+}
+
 type readFunc func(p []byte) (int, error)
 
 func (f readFunc) Read(p []byte) (int, error) { return f(p) }
@@ -73,13 +85,16 @@ func (f readFunc) Read(p []byte) (int, error) { return f(p) }
 func (in *input) readConn(p []byte) (int, error) {
 	now := time.Now()
 	in.waiting.Store(max(1, int64(now.Sub(in.opened))))
-	if t := in.timeout.Load(); t > 0 {
-		in.conn.SetReadDeadline(now.Add(time.Duration(t)))
-		if in.timeout.Load() == 0 { // meanwhile the final deadline was set
-			in.conn.SetReadDeadline(time.Now().Add(farewellTime))
-		}
+	if !now.Before(in.expires) {
+		in.moveDeadline(now)
 	}
 	n, err := in.raw.Read(p)
+	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
+		moved := in.moveDeadline(now)
+		if moved {
+			n, err = in.raw.Read(p)
+		}
+	}
 	if err == nil {
 		in.waiting.Store(0)
 	}
@@ -87,12 +102,44 @@ func (in *input) readConn(p []byte) (int, error) {
 	return n, err
 }
 
+// moveDeadline sets the deadline of a read that began at some time. The reads that follow keep that deadline until it
+// passes, so that a frame costs no timer.
+func (in *input) moveDeadline(began time.Time) (moved bool) {
+	timeout := time.Duration(in.timeout.Load())
+	if timeout == 0 {
+		return false
+	}
+	in.expires = began.Add(timeout)
+	in.conn.SetReadDeadline(in.expires)
+	if in.timeout.Load() == 0 { // meanwhile the final deadline was set
+		in.conn.SetReadDeadline(time.Now().Add(farewellTime))
+	}
+	return true
+}
+
 // read is the loop that applies what arrives. It returns the reason why the link ended.
 func (l *Link) read() error {
 	l.in.timeout.Store(int64(l.m.c.LinkTimeout))
 	l.in.raw, _ = rawsock.Raw(l.conn) // the hello has been read, so a rawsock.Wrapper can be left out
+	var why error
+	relief.Run(func(resume func()) (relieved bool) {
+		err := l.readFrames(resume)
+		if err != nil {
+			why = err
+		}
+		return err == nil
+	})
+	return why
+}
+
+// readFrames returns nil if another goroutine has taken the loop over.
+func (l *Link) readFrames(resume func()) error {
 	var buf []byte
 	for {
+		relieved := !l.in.hasFrame() && l.m.layer.BeforeRead(l, l.in.Buffered() > 0, resume)
+		if relieved {
+			return nil
+		}
 		t, p, err := l.m.frames.read(l.in, buf)
 		if err != nil {
 			return l.readError(err)

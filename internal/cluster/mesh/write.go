@@ -134,7 +134,7 @@ func (w *Writer) readsAhead(fragmented bool) bool {
 func (w *Writer) nextBatch() error {
 	l := w.l
 	w.priority.passed(w.first, w.end)
-	w.head = l.m.layer.AppendFrames(l, l.Out.takeOrdered(reuse(w.head)))
+	w.head = l.Out.takeLayer(l.Out.takeOrdered(reuse(w.head)))
 	records, err := w.changes()
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@
 //
 //   - Raw reads and writes a connection that Go's poller watches, also under TLS.
 //   - A Socket is a connection that it does not watch, for an event loop. Listener accepts them.
+//   - An Alarm reports a late answer, and wakes no thread for a prompt one.
 //   - BusyPoll keeps a thread awake while an answer is about to arrive.
 //
 // All this is for Linux. Elsewhere the functions fall back to package net.

@@ -37,7 +37,7 @@ func Raw(conn net.Conn) (io.Reader, BuffersWriter) {
 	if c := corkableUnder(conn); c != nil {
 		return conn, &tlsWriter{tls: conn, c: c}
 	}
-	return conn, ordinary{conn}
+	return conn, writerOf(conn)
 }
 
 // WriteNow returns a function that writes what a connection accepts without blocking, for one goroutine

@@ -15,8 +15,10 @@ const supported = false
 
 func anyReadable([]int) bool { return true }
 
+func newKernelAlarm(net.Conn, func()) Alarm { return nil }
+
 // Raw returns a connection's reader and writer.
-func Raw(conn net.Conn) (io.Reader, BuffersWriter) { return conn, ordinary{conn} }
+func Raw(conn net.Conn) (io.Reader, BuffersWriter) { return conn, writerOf(conn) }
 
 // UnderTLS prepares a connection for a TLS layer.
 func UnderTLS(conn net.Conn) net.Conn { return conn }

@@ -120,3 +120,21 @@ func TestRawKeepsBytesAndErrors(t *testing.T) {
 		t.Errorf("after Close: %v", err)
 	}
 }
+
+func TestAlarmRingsAtTheLastTimeSet(t *testing.T) {
+	socket, _ := loopback(t)
+	for _, conn := range []net.Conn{socket, nil} {
+		rings := make(chan struct{}, 1)
+		a := NewAlarm(conn, func() { rings <- struct{}{} })
+		if _, ofGo := a.(timerAlarm); ofGo != (conn == nil || !supported) {
+			t.Errorf("%T has a %T", conn, a)
+		}
+		for range 2 {
+			a.Set(time.Hour)
+			a.Set(time.Microsecond)
+			<-rings
+			a.Clear()
+		}
+		a.Close()
+	}
+}

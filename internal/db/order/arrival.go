@@ -68,6 +68,6 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		r.claim = 0 // it is sent back
 	}
 	r.forbidden = !r.service.permits(origin)
-	e.core.queue.push(job{request: r})
+	e.core.queue.add(job{request: r})
 	return nil
 }

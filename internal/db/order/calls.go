@@ -115,6 +115,10 @@ func (cs *Calls) submit(c *Call) *Call {
 // Flush sends the requests that have been submitted, and the changes that commits wait for.
 func (cs *Calls) Flush() {
 	cs.lead.flushLog()
+	cs.sendSubmitted()
+}
+
+func (cs *Calls) sendSubmitted() {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
 	cs.sendWaiting(time.Now())
@@ -240,7 +244,7 @@ func (cs *Calls) send(c *Call, a attempt, single bool) {
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.core.followed.gaps
-	cs.probes.expect(a.to)
+	defer cs.probes.expect(a.to) // the request need not wait for that system call
 	if p := &a.to.received.Position; p.Epoch.First == a.claim && !p.Inexact {
 		c.notBefore = p.Index
 	}

@@ -113,11 +113,20 @@ type commit struct {
 	number   uint64
 	position uint64
 	origin   *member // which is not waited for, as it applies the log before it replies; may be nil
+	link     Link    // on which done holds a reply back; may be nil
 	term     *Term
 	since    time.Time
 	patient  bool // it waits for longer than maxVacancy
 	late     bool // the copy had been given up before, so position is not one of the term's log
 	done     func(error)
+}
+
+// abort ends a commit of an Order that is closed.
+func (c commit) abort() {
+	c.done(errClosedInDoubt)
+	if c.link != nil {
+		c.link.Wake()
+	}
 }
 
 // ErrDeposed ends a commit whose writes the next primary may lack. Span.Fate then tells which.
@@ -182,7 +191,7 @@ func (t *Term) await(ctx context.Context, patient bool) error {
 
 func (l *Lead) addCommit(c commit, then *callbacks) {
 	if l.core.closed {
-		then.add(func() { c.done(errClosedInDoubt) })
+		then.add(c.abort)
 		return
 	}
 	c.number, c.since = l.lastCommit.Add(1), time.Now()
@@ -223,6 +232,16 @@ func (q *quorum) without(m *member) uint64 {
 	return q.least
 }
 
+// links is a small set.
+type links []Link
+
+func (ls links) with(l Link) links {
+	if l == nil || slices.Contains(ls, l) {
+		return ls
+	}
+	return append(ls, l)
+}
+
 // advanceLocked completes the commits and reads that are ready. Those of a deposed primary succeed if the
 // next one has their changes.
 func (l *Lead) advanceLocked(then *callbacks) {
@@ -232,6 +251,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 	if leads {
 		l.core.log.Commit(min(q.least, shown))
 	}
+	due := make(links, 0, 8)
 	l.commits = slices.DeleteFunc(l.commits, func(c commit) bool {
 		var err error
 		switch inLog := !c.term.doubted(); {
@@ -246,13 +266,18 @@ func (l *Lead) advanceLocked(then *callbacks) {
 		}
 		done := c.done
 		then.add(func() { done(err) })
+		due = due.with(c.link)
 		return true
 	})
 	l.reads.advance(then)
 	for _, f := range l.followers {
-		if f.feed != nil && f.notified < min(q.without(f.member), shown) {
-			then.add(f.member.link.Wake)
+		if f.feed != nil && (f.announced < l.syncs.flushed || f.notified < min(q.without(f.member), shown)) {
+			f.announced = l.syncs.flushed
+			due = due.with(f.member.link)
 		}
+	}
+	for _, link := range due {
+		then.add(link.Flush)
 	}
 	if leads && !l.core.Acts() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
 		l.drained = true

@@ -52,12 +52,15 @@ type Link interface {
 	// Send queues a message, which it does not keep. Small ones stay in order, and are sent before
 	// any later acknowledgement. With now the caller may write it to the socket.
 	Send(message []byte, now bool)
+	// Hold is Send for a message that may wait for the next Flush or Wake.
+	Hold(message []byte)
 	// SendLong queues a message that others may overtake, and keeps both its parts.
 	SendLong(head, body []byte)
 	// Idle reports whether all messages have been written.
 	Idle() bool
 	// Silence returns for how long a read of the connection has been waiting.
 	Silence() time.Duration
+	NewAlarm(ring func()) Alarm
 	Abandon(why error)
 	// SetRole limits what the peer may ask, and what it is sent.
 	SetRole(role.Role)
@@ -67,8 +70,17 @@ type Link interface {
 	LocalIP() string
 	// Wake has Order.SendLog called.
 	Wake()
+	// Flush is Wake for a caller that does not hold core.mu, and may call SendLog and write to the socket itself.
+	Flush()
 	// Bulk returns a writer of frames of the log. flush may wait for the link, and without all it may keep a few.
 	Bulk(ctx context.Context) (emit replica.Emit, flush func(all bool) error)
+}
+
+// An Alarm is a rawsock.Alarm: a timer that wakes no thread unless it fires.
+type Alarm interface {
+	Set(after time.Duration)
+	Clear()
+	Close()
 }
 
 // A Host is the node as an Order uses it.
@@ -151,6 +163,6 @@ type Copy interface {
 type Files interface {
 	Mark(mark []byte)
 	WriteOut()
-	WriteOutShort() (done bool)
+	WriteOutHere()
 	Sync(context.Context) error
 }

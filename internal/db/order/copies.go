@@ -52,9 +52,11 @@ type follower struct {
 	endRefill    context.CancelFunc
 	needsRefill  bool // it needs one, and has not been offered one yet
 
-	acked    uint64
-	whole    bool   // it has a whole copy, up to acked
-	notified uint64 // how far it knows the others to be
+	acked     uint64
+	whole     bool   // it has a whole copy, up to acked
+	notified  uint64 // how far it knows the others to be
+	announced uint64 // the end of the log when its link was last flushed
+	expected  uint64 // the end of the log when probes last began to wait for it
 
 	listed bool   // the view, or a proposal, has it as current
 	joined bool   // writes wait for it, so that it can be listed

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/relief"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/gate"
 	"lateral/internal/db/order/replica"
@@ -26,12 +27,13 @@ type core struct {
 	endLife context.CancelFunc
 	tasks   sync.WaitGroup
 
-	gate   gate.Gate
-	log    *replica.Log // nil before Open
-	marker marker
-	ledger ledger
-	queue  queue // the jobs of the executor
-	clock  monotonic
+	gate     gate.Gate
+	log      *replica.Log // nil before Open
+	marker   marker
+	ledger   ledger
+	watchdog relief.Watchdog
+	queue    queue // the jobs of the executor
+	clock    monotonic
 
 	view        atomic.Pointer[view.View] // the one in force; never nil again once it is set
 	loading     atomic.Bool               // see Loading

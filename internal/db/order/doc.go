@@ -27,6 +27,16 @@
 //	redis      the commands of Redis clients
 //	commands   the writes of Go programs and of the HTTP API
 //
+// # Goroutines of a write
+//
+// A lone request stays in the goroutine that has read it (inline.go). The origin's event loop sends it. The primary's read
+// loop runs it, writes the files, and sends log and reply in one packet. The origin's read loop applies that, writes the
+// files, answers the client and acknowledges. The executor's goroutine runs the same steps for a burst, for requests
+// that meet a locked gate, and for the jobs that no link has brought.
+//
+// A watchdog looks twice in each period of the heartbeats, and gives every loop that is at such work to a new goroutine. A
+// script that becomes a gate.Hold does that at once.
+//
 // # Views
 //
 // One goroutine reviews the state: it steps the rules, stores their record, puts the result in force,

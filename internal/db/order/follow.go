@@ -20,6 +20,7 @@ import (
 type Following struct {
 	core     *core
 	roster   *Roster
+	probes   *probes
 	ticks    *Ticks
 	reads    *Reads
 	views    *Views
@@ -29,10 +30,13 @@ type Following struct {
 	lead     *Lead
 	executor *Executor
 
-	subscription *replica.Subscription // nil without one
-	id           uint64
-	busy         int       // goroutines that are changing the copy
-	unwritten    *progress // what is in memory, while a goroutine waits for the files; see awaitFiles
+	subscription  *replica.Subscription // nil without one
+	id            uint64
+	busy          int       // goroutines that are changing the copy
+	unwritten     *progress // what is in memory, and may not be in the files; nil if they have all
+	frames, noted uint64    // the numbers of the last progress, and of the last that the files have
+	awaitsFiles   bool      // the goroutine of awaitFiles runs
+	due           *progress // for the next write of that goroutine
 
 	acked uint64 // the last that the primary was sent
 
@@ -57,6 +61,7 @@ type followed struct {
 
 // progress is how far a subscription has come.
 type progress struct {
+	number  uint64 // 0 if it needs no write
 	index   uint64
 	awaited []cache.NodeID
 }
@@ -91,6 +96,8 @@ func (f *Following) unsubscribe() {
 		f.sendSubscribe(subscribe{})
 		f.syncs.reset()
 	}
+	f.awaitFiles() // the next subscription acknowledges what this one has applied
+	f.noted = f.frames
 	f.subscription, f.core.followed.link, f.core.followed.whole, f.unwritten = nil, nil, false, nil
 	f.calls.logged = nil
 	for _, m := range f.roster.members {
@@ -98,7 +105,8 @@ func (f *Following) unsubscribe() {
 	}
 }
 
-// ReceiveLog applies a frame of package replica, and does not keep it. It waits for the gate.
+// ReceiveLog applies a frame of package replica, and does not keep it. It waits for the gate. Order.WorkInLoop
+// must follow.
 func (f *Following) ReceiveLog(l Link, frame string) error {
 	f.core.mu.Lock()
 	s := f.subscription
@@ -107,13 +115,9 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		return nil
 	}
 	f.busy++
-	written := f.unwritten == nil
 	f.core.mu.Unlock()
 	began, index := time.Now(), f.core.log.Index()
 	err := s.Receive(frame)
-	if written && f.core.host.Files != nil && s.Whole() && f.core.log.Index() != index {
-		written = f.core.host.Files.WriteOutShort()
-	}
 
 	var then callbacks
 	f.core.mu.Lock()
@@ -139,49 +143,68 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		f.changeCopy(func() error { f.clearCopy(); return nil })
 	case s != f.subscription:
 		f.core.wake()
-	case s.Whole() && written:
-		f.noteApplied(progress{f.core.log.Index(), s.Awaited()}, &then)
+	case s.Whole() && f.unwritten == nil && (f.core.host.Files == nil || f.core.log.Index() == index):
+		f.noteApplied(progress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
 	case s.Whole():
-		f.awaitFiles(&progress{f.core.log.Index(), s.Awaited()})
+		f.frames++
+		f.unwritten = &progress{f.frames, f.core.log.Index(), s.Awaited()}
 	default:
 		f.core.transferred.Add(1)
 	}
 	return nil
 }
 
-// awaitFiles leaves the wait for a long write to a goroutine, because the link has to read heartbeats meanwhile. The
-// frames that follow join that wait.
-func (f *Following) awaitFiles(p *progress) {
-	waits := f.unwritten != nil
-	f.unwritten = p
-	if waits || f.core.closed {
+// lastUnwritten returns what has been applied and waits for a write to the files, or nil.
+func (f *Following) lastUnwritten() *progress {
+	f.core.mu.Lock()
+	defer f.core.mu.Unlock()
+	return f.unwritten
+}
+
+// awaitFiles leaves the wait for a long write or a stalled disk to a goroutine, because the link has to read heartbeats
+// meanwhile.
+func (f *Following) awaitFiles() {
+	if f.unwritten == nil || f.core.closed {
 		return
 	}
-	s := f.subscription
-	f.busy++
+	f.due = f.unwritten
+	if f.awaitsFiles {
+		return
+	}
+	f.awaitsFiles = true
 	f.core.tasks.Go(func() {
-		for next := p; next != nil; {
+		for p := f.nextDue(); p != nil; p = f.nextDue() {
 			f.core.host.Files.WriteOut()
-			next = f.noteWritten(s, next)
+			f.noteWritten(p)
 		}
 	})
 }
 
-// noteWritten returns what has been applied since, or nil if the wait is over.
-func (f *Following) noteWritten(s *replica.Subscription, p *progress) (next *progress) {
+// nextDue returns nil when the goroutine of awaitFiles is to end.
+func (f *Following) nextDue() *progress {
+	f.core.mu.Lock()
+	defer f.core.mu.Unlock()
+	p := f.due
+	f.due, f.awaitsFiles = nil, p != nil
+	if p == nil && f.subscription == nil {
+		f.core.wake()
+	}
+	return p
+}
+
+// noteWritten ignores a progress that another goroutine has passed, or whose subscription has ended.
+func (f *Following) noteWritten(p *progress) {
 	var then callbacks
 	f.core.mu.Lock()
 	defer f.core.unlock(&then)
-	if s == f.subscription {
-		f.noteApplied(*p, &then)
-		if f.unwritten != p {
-			return f.unwritten
-		}
+	if p.number <= f.noted {
+		return
+	}
+	f.noted = p.number
+	if f.unwritten == p {
 		f.unwritten = nil
 	}
-	f.busy--
-	f.core.wake()
-	return nil
+	f.noteApplied(*p, &then)
 }
 
 func (f *Following) noteApplied(p progress, then *callbacks) {
@@ -193,6 +216,7 @@ func (f *Following) noteApplied(p progress, then *callbacks) {
 	f.core.followed.awaited = p.awaited
 	f.syncs.begin()
 	f.commitByPeers(then)
+	f.probes.settle(f.roster.primary)
 	f.acknowledge(first, then)
 }
 
@@ -351,4 +375,6 @@ func (t target) Apply(changes []replica.Change, more func() []replica.Change, en
 }
 
 // isIdle reports whether nothing is changing the copy.
-func (f *Following) isIdle() bool { return !f.core.Acts() && f.core.writers.Load() == 0 && f.busy == 0 }
+func (f *Following) isIdle() bool {
+	return !f.core.Acts() && f.core.writers.Load() == 0 && f.busy == 0 && !f.awaitsFiles
+}

@@ -181,7 +181,7 @@ func (e *Executor) commitAnswers() {
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
 		patient := a.request.Local() && a.request.service.isPatient() // another origin inquires by itself
-		e.lead.addCommit(commit{position: position, origin: origin, term: g.term, patient: patient, done: done}, &then)
+		e.lead.addCommit(commit{position: position, origin: origin, link: a.request.link, term: g.term, patient: patient, done: done}, &then)
 	}
 	clear(g.answers)
 	g.answers, g.bytes = g.answers[:0], 0

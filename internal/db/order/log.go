@@ -6,18 +6,36 @@ import (
 	"sync"
 	"time"
 
+	"lateral/internal/base/relief"
 	"lateral/internal/db/gate"
 )
 
 // flushLog writes the changes to the files, and only then sends them. So the primary's files have all that a
 // client has seen on any host.
-func (l *Lead) flushLog() {
+func (l *Lead) flushLog() { l.flushLogBy(Files.WriteOut) }
+
+// flushInLoop is flushLog for a loop that another goroutine can resume; see Order.WorkInLoop.
+func (l *Lead) flushInLoop(resume func()) (relieved bool) {
+	var s *relief.Shift
+	if l.core.leading.Load() && l.core.host.Files != nil {
+		s = l.core.watchdog.Begin(resume)
+	}
+	if s == nil {
+		l.flushLog()
+		return false
+	}
+	l.flushLogBy(Files.WriteOutHere)
+	return l.core.watchdog.End(s)
+}
+
+func (l *Lead) flushLogBy(writeOut func(Files)) {
 	if !l.core.leading.Load() {
 		return
 	}
 	epoch, commits, end := l.core.View().Epoch(), l.lastCommit.Load(), l.core.logEnd()
 	if l.core.host.Files != nil {
-		l.writeOut()
+		l.markFiles()
+		writeOut(l.core.host.Files)
 	}
 	var then callbacks
 	l.core.mu.Lock()
@@ -25,24 +43,32 @@ func (l *Lead) flushLog() {
 	if epoch != l.core.View().Epoch() {
 		return
 	}
-	for _, f := range l.followers {
-		if f.feed != nil && end > l.syncs.flushed {
-			f.member.link.Wake()
-			l.probes.expect(f.member)
-		}
-	}
 	l.syncs.flushed, l.syncs.writtenCommit = max(l.syncs.flushed, end), max(l.syncs.writtenCommit, commits)
 	l.syncs.begin()
 	l.advanceLocked(&then)
+	l.expectAcks()
 }
 
-func (l *Lead) writeOut() {
+// expectAcks starts the probes for the followers that lack a part of the log. The only follower answers its own writes
+// and probes for them, so its acknowledgement matters only once a client of this host waits.
+func (l *Lead) expectAcks() {
+	if len(l.followers) == 1 && len(l.commits)+len(l.reads.waiting) == 0 {
+		return
+	}
+	for _, f := range l.followers {
+		if f.feed != nil && max(f.acked, f.expected) < l.syncs.flushed {
+			f.expected = l.syncs.flushed
+			l.probes.expect(f.member)
+		}
+	}
+}
+
+func (l *Lead) markFiles() {
 	quiet := l.core.gate.Try(gate.Exclusive)
 	l.core.marker.mark(l.core.log, quiet)
 	if quiet {
 		l.core.gate.Unlock()
 	}
-	l.core.host.Files.WriteOut()
 }
 
 // A flusher calls flushLog for the goroutine that sends heartbeats, which must not wait until the files have a

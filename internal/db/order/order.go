@@ -13,6 +13,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/relief"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/order/partial"
 	"lateral/internal/db/order/replica"
@@ -57,7 +58,7 @@ func New(c Config) *Order {
 	o := &Order{core: core{config: c, poke: make(chan struct{}, 1)}}
 	o.Roster = Roster{core: &o.core, members: map[cache.NodeID]*member{}, vacant: time.Now()}
 	o.Stalls = Stalls{core: &o.core, roster: &o.Roster}
-	o.probes = probes{core: &o.core, roster: &o.Roster, awaits: o.awaitsMessage, began: time.Now()}
+	o.probes = probes{core: &o.core, awaits: o.awaitsMessage, began: time.Now()}
 	o.Ticks = Ticks{core: &o.core, roster: &o.Roster}
 	o.Reads = Reads{core: &o.core, roster: &o.Roster, probes: &o.probes}
 	o.Views = Views{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads}
@@ -71,10 +72,11 @@ func New(c Config) *Order {
 	o.Scripts = Scripts{core: &o.core, roster: &o.Roster, heartbeats: &o.Heartbeats, calls: &o.Calls}
 	o.Light = Light{core: &o.core, roster: &o.Roster, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
 	o.Executor = Executor{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, grants: &o.Grants, calls: &o.Calls, lead: &o.Lead}
-	o.Following = Following{core: &o.core, roster: &o.Roster, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
+	o.Following = Following{core: &o.core, roster: &o.Roster, probes: &o.probes, ticks: &o.Ticks, reads: &o.Reads, views: &o.Views, notes: &o.Notes, syncs: &o.Syncs, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor}
 	o.Comparisons = Comparisons{core: &o.core, ticks: &o.Ticks, reads: &o.Reads, calls: &o.Calls, lead: &o.Lead, executor: &o.Executor, turn: make(chan struct{}, 1)}
 	o.queue = queue{executor: &o.Executor, poke: make(chan struct{}, 1), parked: map[requestKey]*Request{}}
 	o.Executor.Handle(comparison, o.Comparisons.answer)
+	o.watchdog = relief.Watchdog{Period: c.Silence / beatsPerSilence / 2, Delegate: o.delegate}
 	o.Calls.sent = map[uint64]*Call{}
 	o.state = State{compatState: ownCompatState}
 	o.life, o.endLife = context.WithCancel(context.Background())
@@ -121,6 +123,7 @@ func (o *Order) Run(ctx context.Context) error {
 	defer o.tasks.Wait()
 	defer o.close()
 	defer serving.Wait()
+	defer o.watchdog.Close()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	flusher := flusher{lead: &o.Lead, tasks: &serving}
@@ -160,7 +163,7 @@ func (o *Order) close() {
 		o.Reads.advance(&then)
 	}
 	for _, c := range o.Lead.commits {
-		then.add(func() { c.done(errClosedInDoubt) })
+		then.add(c.abort)
 	}
 	o.Lead.commits = nil
 	o.Calls.failAll(&then)
@@ -187,7 +190,7 @@ const (
 
 var errMessage = errors.New("a malformed message")
 
-// Receive handles a message of a linked member. It does not block.
+// Receive handles a message of a linked member. It does not block. WorkInLoop must follow.
 func (o *Order) Receive(from cache.NodeID, message string) error {
 	if isRequest(message) {
 		return o.Executor.receiveRequest(from, message, false)
@@ -232,6 +235,7 @@ func (o *Order) Receive(from cache.NodeID, message string) error {
 	default:
 		return errMessage
 	}
+	o.probes.settle(m)
 	if r.Bad != "" {
 		return errMessage
 	}
@@ -272,7 +276,7 @@ func (o *Order) Linked(p Peer, l Link, hello *State) {
 		o.Roster.members[m.id] = m
 	}
 	m.link, m.ordered = l, hello != nil
-	m.beaten, m.confirmed, m.probing = time.Time{}, 0, probing{}
+	m.beaten, m.confirmed = time.Time{}, 0
 	m.synced, m.syncAnswered = syncPoint{}, syncPoint{}
 	m.process, m.addrs, m.localIP = p.Node(), l.Addrs(), l.LocalIP()
 	m.sent, m.received, m.old = view.Heartbeat{}, view.Heartbeat{}, oldHost{}
@@ -306,6 +310,7 @@ func (o *Order) unlink(m *member, now time.Time) {
 	if o.session.link == m.link {
 		o.session.end()
 	}
+	m.probing.end()
 	m.heardAt = now.Add(-m.link.Silence())
 	m.link, m.lostAt, m.watched = nil, now, time.Time{}
 }

@@ -9,6 +9,7 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/base/role"
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"
 )
 
@@ -25,9 +26,13 @@ type fakeLink struct {
 	sent []string
 }
 
-func (l *fakeLink) Addrs() []string { return nil }
-func (l *fakeLink) LocalIP() string { return "" }
-func (l *fakeLink) Wake()           {}
+func (l *fakeLink) Addrs() []string     { return nil }
+func (l *fakeLink) LocalIP() string     { return "" }
+func (l *fakeLink) Wake()               {}
+func (l *fakeLink) Flush()              {}
+func (l *fakeLink) Hold(message []byte) { l.Send(message, false) }
+
+func (l *fakeLink) NewAlarm(ring func()) Alarm { return rawsock.NewAlarm(nil, ring) }
 
 func (l *fakeLink) SendLong(head, body []byte)  { l.Send(append(head, body...), false) }
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
@@ -83,7 +88,7 @@ func FuzzReceive(f *testing.F) {
 			o.Executor.Apply(message, func() error { return nil })
 			o.review()
 			for o.queue.pending() {
-				o.Executor.runGroup()
+				o.Executor.tryGroup()
 			}
 		}
 		o.Unlinked(2, link)

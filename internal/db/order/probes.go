@@ -14,23 +14,21 @@ import (
 // late is sent a probe, which it echoes. The probe reveals a loss on the way there, and the echo one on the way back.
 // While answers are on time, nothing is sent.
 
-// probes is the timer of the probes of all members.
+// probes sends those of all members.
 type probes struct {
-	core   *core
-	roster *Roster
+	core *core
 
 	awaits func(*member) bool // reports whether a client still waits for a message of the member
 
-	began   time.Time   // probes carry the time since then
-	timer   *time.Timer // nil until it is needed
-	firesAt time.Time   // zero unless the timer is set
+	began time.Time // probes carry the time since then
 }
 
 // A probing is the state of the probes on a member's link.
 type probing struct {
-	trip time.Duration // the shortest round trip of a probe; 0 before the first
-	due  time.Time     // when the answer counts as late; zero if none is expected
-	gap  time.Duration // between the last probe and due
+	alarm Alarm         // nil until it is needed; it is set unless due is zero
+	trip  time.Duration // the shortest round trip of a probe; 0 before the first
+	due   time.Time     // when the answer counts as late; zero if none is expected
+	gap   time.Duration // between the last probe and due
 }
 
 const (
@@ -42,45 +40,51 @@ const (
 
 // expect notes that a client has begun to wait for a message of a member. m may be nil.
 func (p *probes) expect(m *member) {
-	if m == nil {
+	if m == nil || m.link == nil || p.core.closed {
 		return
 	}
-	m.probing.gap = probeSlack + 2*m.probing.trip
-	m.probing.due = time.Now().Add(m.probing.gap)
-	p.schedule(m.probing.due)
+	state := &m.probing
+	if state.alarm == nil {
+		state.alarm = m.link.NewAlarm(func() { p.sendDue(m) })
+	}
+	gap := probeSlack + 2*state.trip
+	due := time.Now().Add(gap)
+	if state.due.IsZero() || due.Before(state.due) { // overlapping writes share an alarm, which then rings early
+		state.alarm.Set(gap)
+	}
+	state.gap, state.due = gap, due
 }
 
-// schedule leaves a timer alone that fires earlier, so that a stream of writes does not reset it each time.
-func (p *probes) schedule(due time.Time) {
-	if !p.firesAt.IsZero() && !p.firesAt.After(due) {
-		return
-	}
-	p.firesAt = due
-	if p.timer == nil {
-		p.timer = time.AfterFunc(time.Until(due), p.sendDue)
-	} else {
-		p.timer.Reset(time.Until(due))
+// settle clears the alarm of a member that has answered. m may be nil.
+func (p *probes) settle(m *member) {
+	if m != nil && !m.probing.due.IsZero() && !p.awaits(m) {
+		m.probing.due = time.Time{}
+		m.probing.alarm.Clear()
 	}
 }
 
-func (p *probes) sendDue() {
+// end follows the end of the link.
+func (state *probing) end() {
+	if state.alarm != nil {
+		state.alarm.Close()
+	}
+	*state = probing{}
+}
+
+func (p *probes) sendDue(m *member) {
 	p.core.mu.Lock()
 	defer p.core.mu.Unlock()
-	p.firesAt = time.Time{}
-	now := time.Now()
-	for _, m := range p.roster.members {
-		state := &m.probing
-		if state.due.IsZero() || state.gap > maxProbeGap || !p.awaits(m) {
-			state.due = time.Time{}
-			continue
-		}
-		if !now.Before(state.due) {
-			m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(time.Since(p.began))), true)
-			state.gap *= 2
-			state.due = now.Add(state.gap)
-		}
-		p.schedule(state.due)
+	state, now := &m.probing, time.Now()
+	if state.due.IsZero() || state.gap > maxProbeGap || !p.awaits(m) {
+		state.due = time.Time{}
+		return
 	}
+	if !now.Before(state.due) {
+		m.link.Send(binary.AppendUvarint([]byte{probeMessage}, uint64(time.Since(p.began))), true)
+		state.gap *= 2
+		state.due = now.Add(state.gap)
+	}
+	state.alarm.Set(state.due.Sub(now))
 }
 
 func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {

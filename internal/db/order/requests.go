@@ -16,7 +16,10 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/relief"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
+	"lateral/internal/db/gate"
 	"lateral/internal/db/order/partial"
 )
 
@@ -168,7 +171,7 @@ func (r *Request) committed(err error, position uint64, reply []byte) {
 		go r.replyAfter(position)
 		return
 	}
-	r.executor.reply(r, statusOf(err), position, reply)
+	r.executor.holdReply(r, statusOf(err), position, reply)
 	if r.pooled && r.after == nil {
 		borrow.Return(r.Payload)
 		r.Payload, r.pooled = nil, false
@@ -203,6 +206,14 @@ func (r *Request) Defer() { r.executor.reply(r, statusNotRun, 0, nil) }
 func (r *Request) Decline() { r.executor.reply(r, statusUnsuited, 0, nil) }
 
 func (e *Executor) reply(r *Request, s status, position uint64, reply []byte) {
+	e.holdReply(r, s, position, reply)
+	if !r.Local() {
+		r.link.Wake()
+	}
+}
+
+// holdReply leaves a reply to the next flush of its link, so that it shares a packet with the log.
+func (e *Executor) holdReply(r *Request, s status, position uint64, reply []byte) {
 	if r.Local() {
 		e.calls.takeOwnReply(r.id, s, reply)
 		return
@@ -215,11 +226,11 @@ func (e *Executor) reply(r *Request, s status, position uint64, reply []byte) {
 		return
 	}
 	message = append(message, reply...)
-	r.link.Send(message, false)
+	r.link.Hold(message)
 	borrow.Return(message)
 }
 
-// A job is the next thing for the goroutine that runs requests. One field is set.
+// A job is the next thing to run under the gate. One field is set.
 type job struct {
 	request   *Request
 	resume    *Request // see Postpone
@@ -237,20 +248,46 @@ type queue struct {
 	decoders [services]atomic.Pointer[Decoder]
 	poke     chan struct{}
 	parked   map[requestKey]*Request // guarded by the gate
+	served   atomic.Bool             // the executor's goroutine is awake
+	loops    sync.WaitGroup          // that are running jobs
 
-	mu   sync.Mutex // guards what follows; no lock is taken under it
-	jobs []job
-	next int // the index of the first that has not been taken
+	mu      sync.Mutex // guards what follows; no lock is taken under it
+	stopped bool
+	jobs    []job
+	next    int // the index of the first that has not been taken
 }
 
+// push adds a job for the executor's goroutine.
 func (q *queue) push(j job) {
+	q.add(j)
+	q.wake()
+}
+
+// add adds a job that the caller will run, unless it calls wake.
+func (q *queue) add(j job) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.jobs = append(q.jobs, j)
-	q.mu.Unlock()
-	select {
-	case q.poke <- struct{}{}:
-	default:
+}
+
+func (q *queue) wake() { sleep.Wake(q.poke) }
+
+// admitLoop counts a loop in q.loops, unless the executor has stopped.
+func (q *queue) admitLoop() (admitted bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.stopped {
+		q.loops.Add(1)
 	}
+	return !q.stopped
+}
+
+// stop returns when no loop runs jobs any more.
+func (q *queue) stop() {
+	q.mu.Lock()
+	q.stopped = true
+	q.mu.Unlock()
+	q.loops.Wait()
 }
 
 func (q *queue) pending() bool {
@@ -308,22 +345,57 @@ const (
 	maxGroupTime = 2 * time.Millisecond
 )
 
+// serve runs the jobs that no loop has run. It returns when ctx has ended, and no job is running.
 func (e *Executor) serve(ctx context.Context) {
+	relief.Run(func(resume func()) bool { return e.serveJobs(ctx, resume) })
+	e.core.queue.stop()
+}
+
+func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool) {
+	q := &e.core.queue
 	for {
+		q.served.Store(false)
 		select {
 		case <-ctx.Done():
-			return
-		case <-e.core.queue.poke:
+			return false
+		case <-q.poke:
 		}
-		for more := e.core.queue.pending(); more; {
-			more = e.runGroup()
-			e.lead.flushLog() // outside the gate, as it waits for the files
+		q.served.Store(true)
+		for more := true; more; more = q.pending() {
+			if q.pending() {
+				e.core.gate.Lock()
+				e.runGroup()
+			}
+			relieved = e.lead.flushInLoop(resume) // also without a job, for a loop that has been relieved
+			if relieved {
+				return true
+			}
 		}
 	}
 }
 
-func (e *Executor) runGroup() (more bool) {
-	e.core.gate.Lock()
+// tryGroup runs and sends one group within a shift. It leaves further jobs, or a wait for the gate, to serve.
+func (e *Executor) tryGroup() {
+	q := &e.core.queue
+	admitted := q.admitLoop()
+	if !admitted {
+		return
+	}
+	locked := e.core.gate.Try(gate.Exclusive)
+	if locked {
+		e.runGroup()
+	}
+	q.loops.Done()
+	if q.pending() {
+		q.wake()
+	}
+	if locked {
+		e.lead.flushLogBy(Files.WriteOutHere)
+	}
+}
+
+// runGroup is called under the exclusive gate, and unlocks it.
+func (e *Executor) runGroup() {
 	defer e.core.gate.Unlock()
 	e.Begin()
 	defer e.leaveGroup()
@@ -332,11 +404,10 @@ func (e *Executor) runGroup() (more bool) {
 	for done := 0; done < maxGroupJobs && e.group.bytes < maxRecorded && time.Since(began) < maxGroupTime; done++ {
 		j, found := e.core.queue.pop()
 		if !found {
-			return false
+			return
 		}
 		e.runJob(&j)
 	}
-	return e.core.queue.pending()
 }
 
 func (e *Executor) runJob(j *job) {

@@ -36,6 +36,7 @@ func (s *Scripts) PrimaryBusy() bool { return s.busy.Load() }
 // HoldChanged is called when the gate has got or lost a Hold, or that has become busy. Other members learn
 // of it before any later reply.
 func (s *Scripts) HoldChanged() {
+	s.core.watchdog.RelieveAll() // the script may run in the goroutine that reads heartbeats
 	var then callbacks
 	s.core.mu.Lock()
 	defer s.core.unlock(&then)

@@ -22,6 +22,10 @@
 // to them does not queue behind a sync, and what a power failure does to them is no damage. A start appends to the
 // log those of their blocks that continue it without a gap.
 //
+// The tail is written by an ordinary system call. A mapped file or a raw call would be cheaper, but if either hangs, Go's
+// collector waits for that thread, and all other threads wait for the collector. A file in memory would not hang, but
+// vanishes with its container.
+//
 // Sync has the next block written at once, and waits for it (sync.go).
 //
 // During a refill the log gets only the records of the other regions. The next log then has provisional records

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -110,6 +111,30 @@ func TestStalledDiskDelaysWriteOutOnce(t *testing.T) {
 		g.tailDelay.Store(int64(time.Millisecond))
 		g.write(0)
 		g.expectWriteOut(time.Millisecond)
+	})
+}
+
+func TestStalledDiskKeepsOnlyTheFirstCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer func() { g.abandon() }()
+		synctest.Wait()
+		g.tailDelay.Store(int64(time.Second))
+		g.write(0)
+		began := time.Now()
+		var first sync.WaitGroup
+		first.Go(g.WriteOutHere)
+		time.Sleep(tailPatience / 2)
+		for range 2 {
+			g.write(0)
+			g.WriteOutHere()
+		}
+		others := time.Since(began)
+		first.Wait()
+		if others != tailPatience || time.Since(began) < time.Second {
+			t.Errorf("the first caller returned after %v, and the others after %v", time.Since(began), others)
+		}
+		g.tailDelay.Store(0)
 	})
 }
 

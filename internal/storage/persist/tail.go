@@ -14,8 +14,6 @@ import (
 const (
 	// tailPatience is how long WriteOut waits for one write, or for each megabyte of a long one.
 	tailPatience = 250 * time.Millisecond
-	// shortStrides is the megabytes up to which a write is short.
-	shortStrides = 4
 	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
 	tailProbation = 10 * time.Second
 	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
@@ -27,7 +25,8 @@ const (
 var tailNames = [2]string{"0.tail", "1.tail"}
 
 // A tail copies the records that the log has not synced yet to two files, which are overwritten in turn, and synced
-// only by the next process. It has a goroutine of its own, because nothing interrupts a write to a stalled disk.
+// only by the next process. One goroutine at a time uses the files, for one round: a caller of WriteOutHere, or the
+// tail's own. That goroutine works for the callers of WriteOut, because nothing interrupts a write to a stalled disk.
 type tail struct {
 	store *Store
 	wake  chan struct{} // has room for one
@@ -36,19 +35,19 @@ type tail struct {
 	mu        sync.Mutex // guards this group
 	changed   sync.Cond
 	stopped   bool
-	wanted    uint64    // events that WriteOut has been called for
+	wanted    uint64    // events that the tail's goroutine is to write
 	handled   uint64    // events that have been written, or given up
-	strides   int       // megabytes of the present write so far
+	deadline  time.Time // of the present round, or of its present megabyte; zero between rounds
+	alarmed   bool      // a timer is set, which ends waits at the deadline
 	stalled   bool      // WriteOut does not wait
 	stalledAt time.Time // of the end of the last slow write
 	resumeAt  time.Time // stalled holds at least until then
 
-	// The rest belongs to the goroutine.
+	// The rest belongs to the goroutine of the present round.
 	files    [2]tailFile
 	current  int
 	written  point
 	failedAt time.Time
-	watchdog *time.Timer
 	buf      []byte
 }
 
@@ -62,83 +61,96 @@ func (t *tail) path(index int) string { return filepath.Join(t.store.c.Dir, tail
 
 // WriteOut returns when all whole transactions so far outlast the process, though not yet a power failure. It
 // waits for neither a sync nor an open transaction, and gives up on a disk that stalls or fails.
-func (s *Store) WriteOut() { s.writeOut(math.MaxInt) }
+func (s *Store) WriteOut() { s.tail.await(s.queue.unsyncedEvents(), false) }
 
-// WriteOutShort is WriteOut for a caller with other duties. It returns false as soon as the write turns out to be long.
-func (s *Store) WriteOutShort() (done bool) { return s.writeOut(shortStrides) }
+// WriteOutHere is WriteOut in the caller's goroutine, which spares two hand-overs between threads. A disk that
+// begins to stall keeps that goroutine, so it must hold no lock, and have no duty that another cannot take over.
+func (s *Store) WriteOutHere() { s.tail.await(s.queue.unsyncedEvents(), true) }
 
-func (s *Store) writeOut(mostStrides int) (done bool) {
-	events := s.queue.unsyncedEvents()
-	t := &s.tail
+func (t *tail) await(events uint64, here bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.handled >= events {
-		return true
-	}
-	t.wanted = max(t.wanted, events)
-	sleep.Wake(t.wake)
-	for t.handled < events && !t.stalled {
-		if t.strides > mostStrides {
-			return false
+	for t.handled < events {
+		if here && !t.stalled && !t.inRound() {
+			t.round(t.write)
+			continue
 		}
+		if events > t.wanted && (!here || t.stalled) {
+			t.wanted = events
+			sleep.Wake(t.wake)
+		}
+		if t.stalled {
+			return
+		}
+		t.setAlarm()
 		t.changed.Wait()
 	}
-	return true
 }
 
 func (t *tail) run() {
 	defer close(t.done)
-	watchdog := time.AfterFunc(tailPatience, t.stall)
-	watchdog.Stop()
-	t.watchdog = watchdog
 	for range t.wake {
 		t.mu.Lock()
-		due, stopped := t.wanted > t.handled, t.stopped
-		t.mu.Unlock()
-		if stopped {
+		for t.inRound() {
+			t.changed.Wait()
+		}
+		switch {
+		case t.stopped:
+			t.mu.Unlock()
 			return
+		case t.wanted > t.handled:
+			t.round(t.write)
+		default:
+			t.round(func() uint64 { t.shrink(); return 0 })
 		}
-		watchdog.Reset(tailPatience)
-		var events uint64
-		before := t.written.events
-		if due {
-			events = t.write()
-		} else {
-			t.shrink()
-		}
-		inTime := watchdog.Stop()
-		t.finishRound(events, t.written.events != before, inTime)
+		t.mu.Unlock()
 	}
+}
+
+func (t *tail) inRound() bool   { return !t.deadline.IsZero() }
+func (t *tail) isOverdue() bool { return t.inRound() && !time.Now().Before(t.deadline) }
+
+// setAlarm leaves an alarm alone that is set already, so that a stream of waits sets it four times a second.
+func (t *tail) setAlarm() {
+	if t.alarmed {
+		return
+	}
+	t.alarmed = true
+	wait := tailPatience
+	if t.inRound() {
+		wait = time.Until(t.deadline)
+	}
+	time.AfterFunc(wait, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.alarmed, t.stalled = false, t.stalled || t.isOverdue()
+		t.changed.Broadcast()
+	})
 }
 
 func (t *tail) noteStride() {
-	inTime := t.watchdog.Stop()
-	if inTime {
-		t.watchdog.Reset(tailPatience)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.isOverdue() {
+		t.deadline = time.Now().Add(tailPatience)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.strides++
-	t.changed.Broadcast()
 }
 
-func (t *tail) stall() {
+// round is called under mu, and releases that while it uses the files.
+func (t *tail) round(use func() (events uint64)) {
+	t.deadline = time.Now().Add(tailPatience)
+	before := t.written.events
+	t.mu.Unlock()
+	events := use()
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.stalled = true
-	t.changed.Broadcast()
-}
-
-func (t *tail) finishRound(events uint64, wrote, inTime bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.handled, t.strides = max(t.handled, events), 0
+	inTime, wrote := !t.isOverdue(), t.written.events != before
+	t.handled, t.deadline = max(t.handled, events), time.Time{}
 	switch {
 	case !inTime:
 		if time.Since(t.stalledAt) < tailProbation {
 			t.resumeAt = time.Now().Add(tailProbation)
 		}
-		t.stalledAt = time.Now()
+		t.stalled, t.stalledAt = true, time.Now()
 	case t.stalled && wrote:
 		t.stalled = time.Now().Before(t.resumeAt)
 	}

@@ -111,6 +111,16 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
+// WriteRoom returns how many bytes a Write takes without waiting.
+func (c *conn) WriteRoom() int {
+	c.n.mu.Lock()
+	defer c.n.mu.Unlock()
+	if c.writing {
+		return 0
+	}
+	return Buffer - c.out.size
+}
+
 func (c *conn) writeErr() error {
 	switch {
 	case c.closed:

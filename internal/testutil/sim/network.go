@@ -82,6 +82,7 @@ func (l listener) Accept() (net.Conn, error) {
 type halfCloser interface {
 	net.Conn
 	CloseWrite() error
+	WriteRoom() int
 }
 
 // slowConn belongs to a process that may be slow to read.

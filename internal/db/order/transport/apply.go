@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/base/borrow"
+	"lateral/internal/base/relief"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/changelog"
@@ -86,6 +87,7 @@ func (t *layer) receiveLog(l *mesh.Link, p *mesh.Payload) error {
 	if taken {
 		return nil
 	}
+	own.received = true
 	frame := borrow.Lend(p.Rest)
 	defer borrow.Revoke(frame)
 	return t.apply(own, frame)
@@ -100,21 +102,29 @@ func (t *layer) apply(l *link, frame string) error {
 
 // applyQueued runs until the link ends. What is left then has not been acknowledged.
 func (t *layer) applyQueued(ctx context.Context, l *link) {
+	defer close(l.applier.ended)
+	relief.Run(func(resume func()) bool { return t.applyFrames(ctx, l, resume) })
+}
+
+func (t *layer) applyFrames(ctx context.Context, l *link, resume func()) (relieved bool) {
 	a := &l.applier
-	defer close(a.ended)
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return false
 		case buffer := <-a.frames:
 			frame := borrow.String(buffer)
 			if err := t.apply(l, frame); err != nil {
 				l.End(err)
-				return
+				return false
 			}
 			a.bytes.Add(-costOf(frame))
 			sleep.Wake(a.applied)
 			returnFrame(buffer)
+		}
+		relieved = t.order.WorkInLoop(true, resume)
+		if relieved {
+			return true
 		}
 	}
 }

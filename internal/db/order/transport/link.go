@@ -2,13 +2,17 @@
 
 package transport
 
-import "lateral/internal/cluster/mesh"
+import (
+	"lateral/internal/cluster/mesh"
+	"lateral/internal/db/order"
+)
 
 // A link is an order.Link.
 type link struct {
 	*mesh.Link
-	sender  partSender
-	applier applier
+	sender   partSender
+	applier  applier
+	received bool // the order has got something since its last WorkInLoop; belongs to the read loop
 }
 
 func newLink(l *mesh.Link) *link {
@@ -17,8 +21,14 @@ func newLink(l *mesh.Link) *link {
 
 func (l *link) Send(message []byte, now bool) { l.Out.SendExpress(frameOrder, message, now) }
 
+func (l *link) Hold(message []byte) { l.Out.HoldExpress(frameOrder, message) }
+
+func (l *link) Flush() { l.Out.Flush() }
+
 func (l *link) SendLong(head, body []byte) {
 	l.sender.push(longMessage{head, body})
 }
 
 func (l *link) Idle() bool { return l.Out.ExpressIdle() }
+
+func (l *link) NewAlarm(ring func()) order.Alarm { return l.Link.NewAlarm(ring) }

@@ -104,6 +104,15 @@ func (t *layer) linkUp(l *mesh.Link) {
 
 func (t *layer) Reviewed(loaded bool) { t.order.Views.SetLoaded(loaded) }
 
+func (t *layer) BeforeRead(l *mesh.Link, more bool, resume func()) (relieved bool) {
+	own := t.linkOf(l)
+	if !own.received {
+		return false
+	}
+	own.received = false
+	return t.order.WorkInLoop(more, resume)
+}
+
 func (t *layer) receiveMessage(l *mesh.Link, p *mesh.Payload) error {
 	return t.deliver(l, p, t.order.ReceiveLent)
 }
@@ -113,6 +122,7 @@ func (t *layer) deliver(l *mesh.Link, p *mesh.Payload, receive func(from cache.N
 		t.order.ReceiveFromOld(l.Member().ID(), p.Rest)
 		return nil
 	}
+	t.linkOf(l).received = true
 	if err := receive(l.Member().ID(), p.Rest); err != nil {
 		return mesh.ProtocolErrorf("order: %v", err)
 	}

@@ -53,6 +53,9 @@ func (p primary) Submit(request []byte, _ bool, done func([]byte, error)) {
 
 func (p primary) Flush() { p.order.Calls.Flush() }
 
+// FlushInLoop implements eventloop.LoopFlusher.
+func (p primary) FlushInLoop(resume func()) (relieved bool) { return p.order.FlushInLoop(resume) }
+
 func (primary) Result(reply []byte, err error) ([]byte, error) {
 	if errors.Is(err, order.ErrWithdrawn) {
 		return nil, forward.ErrNotRun
@@ -65,7 +68,7 @@ func (primary) Count(hits, misses uint64) {}
 
 func (primary) SharesScripts() bool { return true }
 
-// IsSlow reports false, since the order runs all requests in a goroutine of its own.
+// IsSlow reports false, since the order runs no request in an event loop.
 func (primary) IsSlow(*command.Table, [][]byte) bool { return false }
 
 func (p primary) AppendSettings(b []byte, ks *keyspace.Session) []byte {

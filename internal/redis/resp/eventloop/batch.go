@@ -26,6 +26,12 @@ const (
 // A Flusher sends what it has held back.
 type Flusher = interface{ Flush() }
 
+// A LoopFlusher is a Flusher with a faster way, which may keep the goroutine. Another goroutine then calls resume to
+// continue the loop, and the result is true; see package relief.
+type LoopFlusher interface {
+	FlushInLoop(resume func()) (relieved bool)
+}
+
 // A batch is the Flushers that hold something back.
 type batch struct {
 	flushers []Flusher // each once
@@ -45,6 +51,21 @@ func (b *batch) flush() {
 	}
 	b.flushers = b.flushers[:0]
 	b.count = 0
+}
+
+// flushBetweenTurns is flush where another goroutine could continue the loop, and so flush the rest.
+func (b *batch) flushBetweenTurns(resume func()) (relieved bool) {
+	b.count = 0
+	for !relieved && len(b.flushers) > 0 {
+		next := b.flushers[0]
+		b.flushers = slices.Delete(b.flushers, 0, 1)
+		if f, ok := next.(LoopFlusher); ok {
+			relieved = f.FlushInLoop(resume)
+		} else {
+			next.Flush()
+		}
+	}
+	return relieved
 }
 
 // A pace measures how frequent writes are.

@@ -31,7 +31,7 @@ func (c *Conn) Detach() {
 	l.flush() // the caller may be about to wait for what it has held back
 	l.remove(c)
 	c.detached = true
-	l.group.running.Go(l.run)
+	l.start()
 }
 
 // Rejoin follows Detach. When Turn returns, the connection goes to a loop again, or is dismissed if they have ended.

@@ -12,7 +12,8 @@
 // the loop. This is the leader/followers pattern (Schmidt et al. 2000), except that no goroutine
 // returns.
 //
-// A loop also batches what its connections hold back for others to send (batch.go).
+// A loop also batches what its connections hold back for others to send (batch.go). Between two turns it may write files for
+// them, since another goroutine can take over there too.
 //
 // Loops need epoll. On other systems Group.Add declines, and each connection has its own goroutine.
 package eventloop

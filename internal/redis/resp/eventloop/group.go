@@ -38,7 +38,7 @@ func (g *Group) openLocked() {
 		}
 		l := &loop{group: g, poller: p, conns: map[int]*Conn{}}
 		g.loops = append(g.loops, l)
-		g.running.Go(l.run)
+		l.start()
 	}
 }
 

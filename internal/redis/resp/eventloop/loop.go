@@ -30,14 +30,34 @@ type loop struct {
 // other goroutines run, such as those that send writes to peers.
 const yieldEvery = 16
 
-// run serves the connections that are ready, until one of them keeps the goroutine or the loop ends.
-func (l *loop) run() {
+// start has a new goroutine run the loop. If that is relieved, its successor takes its place in Group.running, so that
+// Close waits for no stalled disk.
+func (l *loop) start() {
+	l.group.running.Add(1)
+	go l.resume()
+}
+
+func (l *loop) resume() {
+	relieved := l.run(l.resume)
+	if !relieved {
+		l.group.running.Done()
+	}
+}
+
+// run serves the connections that are ready, until one of them or a flush keeps the goroutine, or the loop ends.
+func (l *loop) run(resume func()) (relieved bool) {
 	for {
-		detached := l.serveReady()
+		more, detached := l.serveReady()
 		if detached {
-			return
+			return false
 		}
-		l.requests.flush()
+		relieved = l.requests.flushBetweenTurns(resume)
+		if relieved {
+			return true
+		}
+		if more {
+			continue
+		}
 		l.flushWhenDue()
 		if l.poller.busyPolls()%yieldEvery == yieldEvery-1 {
 			runtime.Gosched()
@@ -45,17 +65,18 @@ func (l *loop) run() {
 		err := l.poller.wait()
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 			l.end()
-			return
+			return false
 		}
 	}
 }
 
-// serveReady gives turns to what is left of the last poll. After Detach the loop is another goroutine's.
-func (l *loop) serveReady() (detached bool) {
-	for {
+// serveReady gives turns to what is left of the last poll, until a batch of requests is full. After Detach
+// the loop is another goroutine's.
+func (l *loop) serveReady() (more, detached bool) {
+	for l.requests.count < maxBatchRequests {
 		fd, ok := l.poller.next()
 		if !ok {
-			return false
+			return false, false
 		}
 		c := l.conn(fd)
 		if c == nil { // it has left since the poll
@@ -64,12 +85,10 @@ func (l *loop) serveReady() (detached bool) {
 		c.Handler.Turn()
 		if c.detached {
 			c.endDetachedTurn()
-			return true
-		}
-		if l.requests.count >= maxBatchRequests {
-			l.requests.flush()
+			return false, true
 		}
 	}
+	return true, false
 }
 
 func (l *loop) conn(fd int) *Conn {

@@ -151,3 +151,33 @@ func TestPauseAndWake(t *testing.T) {
 	paused.Wake()
 	expect(0)
 }
+
+// A stuckFlusher gives its loop away, and returns when it is closed.
+type stuckFlusher chan struct{}
+
+func (f stuckFlusher) Flush() { <-f }
+
+func (f stuckFlusher) FlushInLoop(resume func()) (relieved bool) {
+	go resume()
+	<-f
+	return true
+}
+
+func TestStuckFlushHoldsUpNeitherTheLoopNorClose(t *testing.T) {
+	g, connect := oneLoop(t)
+	var behind flushCounter
+	disk, flushes := make(stuckFlusher), make(chan int)
+	defer close(disk)
+	client := connect(func(p *peer, _ byte) {
+		p.FlushAfterPoll(disk)
+		p.FlushAfterPoll(&behind)
+		flushes <- behind.flushes
+	})
+	for want := range 3 {
+		client.send(1)
+		if got := <-flushes; got != want {
+			t.Errorf("%d flushes after %d turns", got, want)
+		}
+	}
+	g.Close()
+}
